@@ -314,7 +314,8 @@ impl Storage for Cacher {
     }
 
     fn foretell(&self, key: &Key, value: &Bytes, known: Known) -> Option<Telling> {
-        Some(self.shared.foretold().tell(key, value, known))
+        // What comes back sealed is not known by its bytes.
+        self.codec().seal().is_none().then(|| self.shared.foretold().tell(key, value, known))
     }
 
     fn written(&self, key: &Key, value: Bytes, revision: Revision) -> Result<Arc<Object>, Error> {

@@ -100,7 +100,7 @@ fn checked(body: Body, kind: &GroupVersionKind, validation: Strictness, terms: &
     if body.object.kind.group_version() != kind.group_version() {
         return Err(of_another_version(&body.object.kind.group_version(), kind));
     }
-    body.problems.iter().flat_map(|problem| warnings(problem)).for_each(|warning| terms.warn(warning));
+    warn(terms, &body.problems);
     Ok(body.object)
 }
 
@@ -111,8 +111,13 @@ fn of_another_version(found: &GroupVersion, kind: &GroupVersionKind) -> Status {
     ))
 }
 
+/// Tells the client what was wrong with a body that is taken all the same.
+pub(crate) fn warn(terms: &Terms, problems: &[String]) {
+    problems.iter().flat_map(|problem| warnings(problem)).for_each(|warning| terms.warn(warning));
+}
+
 /// YAML's complaints come in lines under a head.
-pub(crate) fn warnings(problem: &str) -> Vec<&str> {
+fn warnings(problem: &str) -> Vec<&str> {
     const HEADS: [&str; 2] = ["yaml: unmarshal errors:\n", "error converting YAML to JSON: yaml: unmarshal errors:\n"];
     match HEADS.iter().find_map(|head| problem.strip_prefix(head)) {
         Some(lines) => lines.split('\n').map(str::trim).collect(),

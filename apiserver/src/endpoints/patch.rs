@@ -63,11 +63,7 @@ pub(crate) async fn patch(
     let source: Box<Patched<'_>> = match kind {
         Kind::Apply => {
             let configuration = patch::configuration(&bytes, options.validation)?;
-            configuration
-                .warnings
-                .iter()
-                .flat_map(|said| decode::warnings(said))
-                .for_each(|warning| terms.warn(warning));
+            decode::warn(&terms, &configuration.warnings);
             let (configuration, force) = (configuration.object, ask.parameters.truth("force").unwrap_or_default());
             Box::new(move |old| patching.applied(old, &configuration, force))
         }

@@ -150,18 +150,15 @@ fn strategy(resource: &GroupResource) -> &'static dyn Strategy {
             (name, Judged(fairlead_kinds::strategy(&resource), DeviceSelectors))
         })
     });
-    match (&*resource.group, &*resource.resource) {
-        ("apiextensions.k8s.io", "customresourcedefinitions") => &*DEFINITIONS,
-        ("resource.k8s.io", name) => match CHOOSING.iter().find(|(each, _)| *each == name) {
-            Some((_, judged)) => judged,
-            None => fairlead_kinds::strategy(resource),
-        },
-        ("admissionregistration.k8s.io", name) => match JUDGED.iter().find(|(each, _)| *each == name) {
-            Some((_, judged)) => judged,
-            None => fairlead_kinds::strategy(resource),
-        },
-        _ => fairlead_kinds::strategy(resource),
-    }
+    let judged: Option<&'static dyn Strategy> = match (&*resource.group, &*resource.resource) {
+        ("apiextensions.k8s.io", "customresourcedefinitions") => Some(&*DEFINITIONS),
+        ("resource.k8s.io", name) => CHOOSING.iter().find(|(each, _)| *each == name).map(|(_, judged)| judged as _),
+        ("admissionregistration.k8s.io", name) => {
+            JUDGED.iter().find(|(each, _)| *each == name).map(|(_, judged)| judged as _)
+        }
+        _ => None,
+    };
+    judged.unwrap_or_else(|| fairlead_kinds::strategy(resource))
 }
 
 /// A built-in kind.

@@ -13,7 +13,7 @@ use x509_parser::prelude::FromDer;
 use super::pem::{self, Block};
 use super::signer;
 use crate::check::{Cursor, names};
-use crate::strategy::{Cell, Context, Errors, Finalizers, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Strategy, Writes};
 
 const BYTES_MAX: usize = 1 << 20;
 
@@ -23,10 +23,6 @@ pub(crate) struct ClusterTrustBundle;
 impl Strategy for ClusterTrustBundle {
     fn writes(&self) -> Writes {
         Writes { create_on_update: false, unconditional_update: false }
-    }
-
-    fn finalizers(&self) -> Finalizers {
-        Finalizers::Every
     }
 
     fn name_problems(&self, _: &str, _: bool) -> Vec<String> {

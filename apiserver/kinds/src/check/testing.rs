@@ -21,6 +21,33 @@ use super::coverage::{Proof, complaints, tell};
 use super::{metadata, names};
 use crate::strategy::{Cell, Context, Errors, Finalizers, Part, Strategy};
 
+// Rows of tables for kinds that ask little else of their metadata.
+
+/// An empty finalizer.
+pub(crate) const EMPTY_FINALIZER: (&str, &str) = (
+    "metadata.finalizers = [\"\"]",
+    "metadata.finalizers: Invalid value: \"\": name part must be non-empty
+         metadata.finalizers: Invalid value: \"\": <name part>
+         metadata.finalizers[0]: Invalid value: \"\": name is neither a standard finalizer name nor is \
+         it fully qualified",
+);
+
+/// A label whose value is too long.
+pub(crate) const LONG_LABEL: (&str, &str) = (
+    "metadata.labels = {a: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa}",
+    "metadata.labels: Invalid value: \
+         \"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa\": must be no more than 63 \
+         bytes",
+);
+
+/// A label whose key is too long.
+pub(crate) const LONG_LABEL_KEY: (&str, &str) = (
+    "metadata.labels = {aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa: b}",
+    "metadata.labels: Invalid value: \
+         \"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa\": name part must be no \
+         more than 63 bytes",
+);
+
 /// The time at which tests take place.
 pub(crate) const NOW: Instant = Instant { seconds: 1_700_000_000, nanos: 0 };
 

@@ -75,7 +75,7 @@ pub(crate) fn decoded_len(base64: &str) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use crate::check::testing::{each_change_is_refused, each_is_refused};
+    use crate::check::testing::{EMPTY_FINALIZER, each_change_is_refused, each_is_refused};
     use crate::strategy::Part;
 
     const GOOD: &str =
@@ -125,13 +125,7 @@ mod tests {
                      data[../x]: Invalid value: \"../x\": must not start with '..'",
                 ),
                 ("metadata.labels = {A.b/c: d}", "metadata.labels: Invalid value: \"A.b/c\": prefix part <subdomain>"),
-                (
-                    "metadata.finalizers = [\"\"]",
-                    "metadata.finalizers: Invalid value: \"\": name part must be non-empty
-                     metadata.finalizers: Invalid value: \"\": <name part>
-                     metadata.finalizers[0]: Invalid value: \"\": name is neither a standard finalizer name nor is \
-                     it fully qualified",
-                ),
+                EMPTY_FINALIZER,
                 (
                     "metadata.ownerReferences = [{apiVersion: v1, kind: Pod, name: a, uid: \"\"}]",
                     "metadata.ownerReferences.uid: Invalid value: \"\": must not be empty",

@@ -53,7 +53,10 @@ fn keep_names(object: &mut Object) {
 
 #[cfg(test)]
 mod tests {
-    use crate::check::testing::{each_is_created_as, each_is_refused, each_is_warned_of, each_prints};
+    use crate::check::testing::{
+        EMPTY_FINALIZER, LONG_LABEL, LONG_LABEL_KEY, each_is_created_as, each_is_refused, each_is_warned_of,
+        each_prints,
+    };
 
     const GOOD: &str = "{apiVersion: v1, kind: ServiceAccount, metadata: {name: a, namespace: b}}";
 
@@ -77,18 +80,8 @@ mod tests {
                 ("metadata.name -", "metadata.name: Required value: name or generateName is required"),
                 ("metadata.labels = {a: '-'}", "metadata.labels: Invalid value: \"-\": <label value>"),
                 ("metadata.name = a_b", "metadata.name: Invalid value: \"a_b\": <subdomain>"),
-                (
-                    "metadata.labels = {a: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa}",
-                    "metadata.labels: Invalid value: \
-                     \"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa\": must be no more than 63 \
-                     bytes",
-                ),
-                (
-                    "metadata.labels = {aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa: b}",
-                    "metadata.labels: Invalid value: \
-                     \"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa\": name part must be no \
-                     more than 63 bytes",
-                ),
+                LONG_LABEL,
+                LONG_LABEL_KEY,
                 ("metadata.labels = {A.b/c: d}", "metadata.labels: Invalid value: \"A.b/c\": prefix part <subdomain>"),
                 (
                     "metadata.labels = {a/: b}",
@@ -101,13 +94,7 @@ mod tests {
                     "metadata.annotations: Invalid value: \"a b/c\": prefix part <subdomain>",
                 ),
                 ("metadata.annotations = {a/b/c: d}", "metadata.annotations: Invalid value: \"a/b/c\": <label key>"),
-                (
-                    "metadata.finalizers = [\"\"]",
-                    "metadata.finalizers: Invalid value: \"\": name part must be non-empty
-                     metadata.finalizers: Invalid value: \"\": <name part>
-                     metadata.finalizers[0]: Invalid value: \"\": name is neither a standard finalizer name nor is \
-                     it fully qualified",
-                ),
+                EMPTY_FINALIZER,
                 (
                     "metadata.finalizers = [\"-\", \"a.b/\"]",
                     "metadata.finalizers: Invalid value: \"-\": <name part>

@@ -9,7 +9,7 @@ use fairlead_api::object::Object;
 use crate::check::{Cursor, internal, names};
 use crate::edit;
 use crate::generic::keep_other_part_whole;
-use crate::strategy::{Cell, Context, Errors, Finalizers, Generation, Part, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Generation, Part, Strategy, Writes};
 
 const PRECEDENCE: i64 = 1_000;
 const PRECEDENCE_MAX: i64 = 10_000;
@@ -42,10 +42,6 @@ pub(crate) struct FlowSchema;
 impl Strategy for FlowSchema {
     fn writes(&self) -> Writes {
         super::WRITES
-    }
-
-    fn finalizers(&self) -> Finalizers {
-        Finalizers::Every
     }
 
     fn generation(&self) -> Generation {

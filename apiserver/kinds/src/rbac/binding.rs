@@ -106,7 +106,7 @@ fn subject(subject: &Cursor<'_>, of_cluster: bool, errors: &mut Errors) {
 #[cfg(test)]
 mod tests {
     use crate::check::tables::{each_becomes, each_is_shown};
-    use crate::check::testing::{each_change_is_refused, each_is_refused};
+    use crate::check::testing::{EMPTY_FINALIZER, each_change_is_refused, each_is_refused};
     use crate::strategy::Part;
 
     const GOOD: &str =
@@ -266,13 +266,7 @@ mod tests {
                 ),
                 ("metadata.generateName = \"..\"", "metadata.generateName: Invalid value: \"..\": may not be '..'"),
                 ("metadata.annotations = {a/b/c: d}", "metadata.annotations: Invalid value: \"a/b/c\": <label key>"),
-                (
-                    "metadata.finalizers = [\"\"]",
-                    "metadata.finalizers: Invalid value: \"\": name part must be non-empty
-                     metadata.finalizers: Invalid value: \"\": <name part>
-                     metadata.finalizers[0]: Invalid value: \"\": name is neither a standard finalizer name nor is \
-                     it fully qualified",
-                ),
+                EMPTY_FINALIZER,
             ],
         );
     }

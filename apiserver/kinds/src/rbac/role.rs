@@ -89,7 +89,7 @@ fn aggregated(rule: &Cursor<'_>, old: Option<&Object>, errors: &mut Errors) {
 
 #[cfg(test)]
 mod tests {
-    use crate::check::testing::{each_change_is_refused, each_is_refused};
+    use crate::check::testing::{EMPTY_FINALIZER, each_change_is_refused, each_is_refused};
     use crate::strategy::Part;
 
     const GOOD: &str = "{apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: {name: 'a:b', namespace: c},
@@ -174,13 +174,7 @@ mod tests {
                 ),
                 ("metadata.generateName = \"..\"", "metadata.generateName: Invalid value: \"..\": may not be '..'"),
                 ("metadata.labels = {A.b/c: d}", "metadata.labels: Invalid value: \"A.b/c\": prefix part <subdomain>"),
-                (
-                    "metadata.finalizers = [\"\"]",
-                    "metadata.finalizers: Invalid value: \"\": name part must be non-empty
-                     metadata.finalizers: Invalid value: \"\": <name part>
-                     metadata.finalizers[0]: Invalid value: \"\": name is neither a standard finalizer name nor is \
-                     it fully qualified",
-                ),
+                EMPTY_FINALIZER,
                 (
                     "metadata.ownerReferences = [{apiVersion: a/b/c, kind: Pod, name: a, uid: u}]",
                     "metadata.ownerReferences.apiVersion: Invalid value: \"a/b/c\": version must not be empty",

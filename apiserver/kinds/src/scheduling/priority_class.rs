@@ -94,7 +94,7 @@ fn unknown_to_system(object: &Object, value: i64) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use crate::check::tables::{each_becomes, each_is_shown};
-    use crate::check::testing::{each_change_is_refused, each_is_refused};
+    use crate::check::testing::{EMPTY_FINALIZER, LONG_LABEL, LONG_LABEL_KEY, each_change_is_refused, each_is_refused};
     use crate::strategy::Part;
 
     const GOOD: &str = "{apiVersion: scheduling.k8s.io/v1, kind: PriorityClass, metadata: {name: a}, value: 5}";
@@ -188,27 +188,11 @@ mod tests {
                      value: Forbidden: maximum allowed value of a user defined priority is 1000000000",
                 ),
                 ("metadata.generateName = 'A_-'", "metadata.generateName: Invalid value: \"A_-\": <subdomain>"),
-                (
-                    "metadata.labels = {a: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa}",
-                    "metadata.labels: Invalid value: \
-                     \"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa\": must be no more than 63 \
-                     bytes",
-                ),
-                (
-                    "metadata.labels = {aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa: b}",
-                    "metadata.labels: Invalid value: \
-                     \"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa\": name part must be no \
-                     more than 63 bytes",
-                ),
+                LONG_LABEL,
+                LONG_LABEL_KEY,
                 ("metadata.labels = {A.b/c: d}", "metadata.labels: Invalid value: \"A.b/c\": prefix part <subdomain>"),
                 ("metadata.annotations = {a/b/c: d}", "metadata.annotations: Invalid value: \"a/b/c\": <label key>"),
-                (
-                    "metadata.finalizers = [\"\"]",
-                    "metadata.finalizers: Invalid value: \"\": name part must be non-empty
-                     metadata.finalizers: Invalid value: \"\": <name part>
-                     metadata.finalizers[0]: Invalid value: \"\": name is neither a standard finalizer name nor is \
-                     it fully qualified",
-                ),
+                EMPTY_FINALIZER,
                 (
                     "metadata.ownerReferences = [{apiVersion: apps/, kind: StatefulSet, name: a, uid: u}]",
                     "metadata.ownerReferences.apiVersion: Invalid value: \"apps/\": version must not be empty",

@@ -195,11 +195,7 @@ pub(in crate::endpoints) async fn patch(
     let next = |before: &Object| {
         if kind == Kind::Apply {
             let configuration = fairlead_api::patch::configuration(&bytes, options.validation)?;
-            configuration
-                .warnings
-                .iter()
-                .flat_map(|said| decode::warnings(said))
-                .for_each(|warning| terms.warn(warning));
+            decode::warn(&terms, &configuration.warnings);
             let manager = manager.as_manager();
             return Ok(managed_fields::apply(&rules()?, &SCALE, Some(before), &configuration.object, &manager, force)?);
         }

@@ -49,7 +49,7 @@ use fairlead_api::object::{Object, Value};
 
 use crate::check::{Cursor, ip, names};
 use crate::generic::news;
-use crate::strategy::{Cell, Context, Errors, Finalizers, Generation, Grace, Part, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Generation, Grace, Part, Strategy, Writes};
 
 /// Asks about each container of a spec.
 fn each_container(spec: &Cursor<'_>, mut ask: impl FnMut(&Cursor<'_>)) {
@@ -64,10 +64,6 @@ pub(crate) struct Pod;
 impl Strategy for Pod {
     fn writes(&self) -> Writes {
         Writes { create_on_update: false, unconditional_update: true }
-    }
-
-    fn finalizers(&self) -> Finalizers {
-        Finalizers::Every
     }
 
     fn generation(&self) -> Generation {

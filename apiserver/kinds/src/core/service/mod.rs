@@ -17,7 +17,7 @@ use fairlead_api::object::{Map, Object, Value};
 use crate::check::{Cursor, names};
 use crate::edit::fill;
 use crate::generic::{keep_other_part, labels_text};
-use crate::strategy::{Cell, Context, Errors, Finalizers, Part, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Part, Strategy, Writes};
 
 const AFFINITY_SECONDS: i64 = 10_800;
 
@@ -27,10 +27,6 @@ pub(crate) struct Service;
 impl Strategy for Service {
     fn writes(&self) -> Writes {
         Writes { create_on_update: true, unconditional_update: true }
-    }
-
-    fn finalizers(&self) -> Finalizers {
-        Finalizers::Every
     }
 
     fn name_problems(&self, name: &str, is_prefix: bool) -> Vec<String> {
