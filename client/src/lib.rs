@@ -3,7 +3,6 @@
 //! [`etcd`] speaks etcd's gRPC API, to Fairlead's store as well as to etcd itself. [`rest`] speaks the Kubernetes API, and on
 //! it stand the parts that every component is made of: [`cache`] keeps objects at hand and tells what changes, [`workqueue`]
 //! says what to look at next, [`leader_election`] who may act, [`events`] tells people what happened. Below all of them
-//! [`gather`] has connections send what belongs together.
 //!
 //! [`kms`] asks plugins to turn keys.
 //!
@@ -16,7 +15,6 @@ pub mod etcd;
 pub mod events;
 #[cfg(any(test, feature = "fake"))]
 pub mod fake;
-pub mod gather;
 pub mod kms;
 pub mod leader_election;
 pub mod rate;

@@ -1,4 +1,4 @@
-//! Wire messages and service stubs, generated from `protos/`; no logic.
+//! The wire: messages and service stubs, generated from `protos/`, and [`gather`], by which all connections of HTTP/2 send them.
 //!
 //! [`etcd`] has etcd's messages as clients see them. [`served`] has the same messages for a server that keeps records in
 //! wire form: every `KeyValue` and `Event` in them is its encoding ([`encoded`]), so that an answer is a copy of stored
@@ -6,6 +6,7 @@
 //! Source: etcd `api/etcdserverpb/rpc.proto`, `api/mvccpb/kv.proto`, level 3.7.
 
 pub mod encoded;
+pub mod gather;
 
 /// etcd's messages and client stubs.
 pub mod etcd {

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::body::Body;
-use fairlead_client::gather::Gather;
+use fairlead_proto::gather::Gather;
 use http::header::CONNECTION;
 use http::{HeaderValue, Request, Response, Version};
 use hyper::body::Incoming;
@@ -171,9 +171,7 @@ impl Serving {
                 Ok::<_, std::convert::Infallible>(goodbye(response, version, &leave))
             }
         });
-        // What is upgraded goes to others, who expect a flush to be one.
-        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-        let stream = if is_http2 { Gather::new(stream) } else { Gather::eager(stream) };
+        let stream = Gather::accepted(stream);
         let serving = self.http.serve_connection_with_upgrades(TokioIo::new(stream), service);
         let mut serving = std::pin::pin!(serving);
         let ended = tokio::select! {

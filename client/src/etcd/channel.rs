@@ -8,6 +8,7 @@ use std::future::Future;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use fairlead_proto::gather::Gather;
 use futures::future::BoxFuture;
 use http::{Request, Response, Uri};
 use hyper_util::rt::TokioIo;
@@ -19,7 +20,6 @@ use tower::{Service, ServiceExt, service_fn};
 
 use super::error::{BoxError, Error};
 use super::tls::Tls;
-use crate::gather::Gather;
 
 /// HTTP/2 window of a stream: a large range comes without a stop for every 64 KiB.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use fairlead_proto::gather::Gather;
 use http::Request;
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -306,7 +307,7 @@ async fn serve_http(shared: &Arc<Shared>, stream: Stream, connection: Connection
         }
         router.clone().call(request)
     });
-    let stream = TokioIo::new(Repaired::new(stream));
+    let stream = TokioIo::new(Repaired::new(Gather::accepted(stream)));
     let serving = shared.http.serve_connection(stream, service);
     let mut serving = std::pin::pin!(serving);
     let ended = tokio::select! {

@@ -4,7 +4,8 @@
 //! one connection are a hundred calls of the system, and as many records of TLS. Here they wait until the connection's task has
 //! nothing more to say: a flush has the task woken again, and its next read sends all that has come together.
 //!
-//! Expects: whoever drives it reads each time it runs, as HTTP/2 connections do. For others there is [`Gather::eager`].
+//! Expects: whoever drives it reads each time it runs, as HTTP/2 connections do. What a server has [accepted](Gather::accepted)
+//! and turns out to be something else passes as it comes.
 //! Promises: bytes in their order, all of them before the end of the stream; no timer, so nothing waits for longer than the tasks
 //! that are ready now; no more than [`HELD_BYTES_MAX`] in memory.
 
@@ -20,11 +21,14 @@ pub const HELD_BYTES_MAX: usize = 64 << 10;
 /// Room that a quiet connection keeps.
 const KEPT_BYTES_MAX: usize = 4 << 10;
 
-/// See above.
+/// How a client of HTTP/2 begins (RFC 9113 §3.4); no other request has this method.
+const PREFACE_START: &[u8] = b"PRI ";
+
+/// A connection that holds what is written until its task's next turn.
 #[derive(Debug)]
 pub struct Gather<S> {
     stream: S,
-    is_eager: bool,
+    protocol: Protocol,
     held: Vec<u8>,
     /// How many of `held` are out.
     sent: usize,
@@ -32,15 +36,27 @@ pub struct Gather<S> {
     is_due: bool,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Protocol {
+    /// The client has not spoken yet.
+    Unknown,
+    Http2,
+    Other,
+}
+
 impl<S: AsyncRead + AsyncWrite + Unpin> Gather<S> {
     /// For a stream of HTTP/2.
     pub fn new(stream: S) -> Gather<S> {
-        Gather { stream, is_eager: false, held: Vec::new(), sent: 0, is_due: false }
+        Gather { stream, protocol: Protocol::Http2, held: Vec::new(), sent: 0, is_due: false }
     }
 
-    /// Passes all on as it comes.
-    pub fn eager(stream: S) -> Gather<S> {
-        Gather { is_eager: true, ..Gather::new(stream) }
+    /// For a server's stream, of which nothing has been read: gathers if the first read shows HTTP/2.
+    pub fn accepted(stream: S) -> Gather<S> {
+        Gather { protocol: Protocol::Unknown, ..Gather::new(stream) }
+    }
+
+    fn is_eager(&self) -> bool {
+        self.protocol != Protocol::Http2
     }
 
     /// Sends what is held.
@@ -52,7 +68,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Gather<S> {
             }
         }
         self.held.clear();
-        self.held.shrink_to(KEPT_BYTES_MAX);
         self.sent = 0;
         Pin::new(&mut self.stream).poll_flush(cx)
     }
@@ -61,14 +76,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Gather<S> {
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gather<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        if this.is_due {
-            // A stream that takes no more wakes the task when it does, and must not keep it from reading until then.
-            this.is_due = match this.poll_send(cx) {
-                Poll::Ready(sent) => sent.map(|()| false)?,
-                Poll::Pending => true,
-            };
+        // A stream that takes no more wakes the task when it does, and must not keep it from reading until then.
+        if this.is_due && this.poll_send(cx)?.is_ready() {
+            this.is_due = false;
+            this.held.shrink_to(KEPT_BYTES_MAX);
         }
-        Pin::new(&mut this.stream).poll_read(cx, buf)
+        let before = buf.filled().len();
+        ready!(Pin::new(&mut this.stream).poll_read(cx, buf))?;
+        if this.protocol == Protocol::Unknown {
+            let is_http2 = buf.filled()[before..].starts_with(PREFACE_START);
+            this.protocol = if is_http2 { Protocol::Http2 } else { Protocol::Other };
+        }
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -83,7 +102,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Gather<S> {
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        if this.is_eager {
+        if this.is_eager() {
             return Pin::new(&mut this.stream).poll_write_vectored(cx, bufs);
         }
         if this.held.len() >= HELD_BYTES_MAX {
@@ -98,12 +117,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Gather<S> {
     }
 
     fn is_write_vectored(&self) -> bool {
-        !self.is_eager || self.stream.is_write_vectored()
+        !self.is_eager() || self.stream.is_write_vectored()
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        if this.is_eager {
+        if this.is_eager() {
             return Pin::new(&mut this.stream).poll_flush(cx);
         }
         if !this.held.is_empty() && !this.is_due {
@@ -198,10 +217,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_eager_one_holds_nothing() {
-        let (ours, mut theirs) = duplex(64);
-        let mut stream = Gather::eager(ours);
-        stream.write_all(b"now").await.unwrap();
-        assert_eq!(arrived(&mut theirs).await, 3);
+    async fn a_server_gathers_for_clients_of_http2_alone() {
+        for (first, at_once) in [("PRI * HTTP/2.0", 0), ("PUT / HTTP/1.1", 3), ("P", 3)] {
+            let (ours, mut theirs) = duplex(64);
+            let mut stream = Gather::accepted(ours);
+            theirs.write_all(first.as_bytes()).await.unwrap();
+            assert_eq!(arrived(&mut stream).await, first.len());
+            stream.write_all(b"now").await.unwrap();
+            stream.flush().await.unwrap();
+            assert_eq!(arrived(&mut theirs).await, at_once, "after {first:?}");
+            turn(&mut stream).await;
+            assert_eq!(arrived(&mut theirs).await, 3 - at_once, "after {first:?}");
+        }
     }
 }
