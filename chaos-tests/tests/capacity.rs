@@ -3,6 +3,9 @@
 //! `make test` does it with a few keys and asserts that nothing is lost; `make proof` with 100 k, 1 M and 3 M keys of 256 B
 //! beside a real etcd, and asserts the aims: 1 M keys served again within [`READY_MAX`], [`KEY_BYTES_MAX`] a key above the
 //! caches. One member: it has nobody to be caught up by.
+//!
+//! After kill -9 the memtables and caches hold what was replayed, which is bounded and depends on when the last flush came, not on
+//! the number of keys. So that memory is told, and what a key costs is judged after a stop that leaves nothing to replay.
 
 use std::time::{Duration, Instant};
 
@@ -29,6 +32,7 @@ const KEY_BYTES_MAX: f64 = 4.0;
 /// Restarts at each size. What one holds differs by megabytes from the next, with the allocator's luck and the moment: memory
 /// is the least of them, time the longest.
 const RESTARTS: u32 = 3;
+const STOPPED_WITHIN: Duration = Duration::from_secs(30);
 
 type Kv = KvClient<Channel>;
 
@@ -85,22 +89,30 @@ async fn read_all(kv: &mut Kv) -> anyhow::Result<u64> {
     }
 }
 
+/// Of one start.
+#[derive(Clone, Copy)]
 struct Seen {
-    keys: u64,
     ready: Duration,
-    /// Resident right after the restart, and after everything was read once.
+    /// Resident right after it, and after everything was read once.
     fresh_bytes: u64,
     warm_bytes: u64,
+}
+
+/// How a member ends before it is started again.
+#[derive(Clone, Copy, Debug)]
+enum End {
+    Killed,
+    Stopped,
 }
 
 fn resident(member: &Member) -> anyhow::Result<u64> {
     Ok(cpu::resident_bytes(member.pid().ok_or_else(|| anyhow::anyhow!("the member has ended"))?)?)
 }
 
-async fn measure(member: &Member, keys: u64) -> anyhow::Result<Seen> {
-    let mut all = restarted(member, keys).await?;
+async fn measure(member: &Member, keys: u64, end: End) -> anyhow::Result<Seen> {
+    let mut all = restarted(member, keys, end).await?;
     for _ in 1..RESTARTS {
-        let seen = restarted(member, keys).await?;
+        let seen = restarted(member, keys, end).await?;
         all.ready = all.ready.max(seen.ready);
         all.fresh_bytes = all.fresh_bytes.min(seen.fresh_bytes);
         all.warm_bytes = all.warm_bytes.min(seen.warm_bytes);
@@ -108,8 +120,11 @@ async fn measure(member: &Member, keys: u64) -> anyhow::Result<Seen> {
     Ok(all)
 }
 
-async fn restarted(member: &Member, keys: u64) -> anyhow::Result<Seen> {
-    member.kill().await?;
+async fn restarted(member: &Member, keys: u64, end: End) -> anyhow::Result<Seen> {
+    match end {
+        End::Killed => member.kill().await.map(drop)?,
+        End::Stopped => member.terminate(STOPPED_WITHIN).await.map(drop)?,
+    }
     let started = Instant::now();
     member.start().await?;
     let mut kv = connect(member).await?;
@@ -119,10 +134,11 @@ async fn restarted(member: &Member, keys: u64) -> anyhow::Result<Seen> {
     let fresh_bytes = resident(member)?;
     let read = read_all(&mut kv).await?;
     anyhow::ensure!(read == keys, "{read} of {keys} keys are there");
-    Ok(Seen { keys, ready, fresh_bytes, warm_bytes: resident(member)? })
+    Ok(Seen { ready, fresh_bytes, warm_bytes: resident(member)? })
 }
 
-async fn figures(name: &str, target: Target, sizes: &[u64]) -> anyhow::Result<Vec<Seen>> {
+/// What is seen after each of `ends`, at one size after the other.
+async fn figures(name: &str, target: Target, sizes: &[u64], ends: &[End]) -> anyhow::Result<Vec<Seen>> {
     let mut config = Config { members: 1, ..Config::new(target) };
     config.args = vec!["--quota-backend-bytes=17179869184".to_owned()];
     config.ready_within = Duration::from_secs(120);
@@ -132,14 +148,17 @@ async fn figures(name: &str, target: Target, sizes: &[u64]) -> anyhow::Result<Ve
     for keys in sizes {
         fill(member, there, *keys).await?;
         there = *keys;
-        let seen = measure(member, *keys).await?;
-        println!(
-            "capacity {name:9} {keys:>8} keys  kill -9 to first read {:>8.2?}  resident {:>6.1} MiB, {:>6.1} MiB when all was read",
-            seen.ready,
-            seen.fresh_bytes as f64 / 1_048_576.0,
-            seen.warm_bytes as f64 / 1_048_576.0
-        );
-        all.push(seen);
+        for end in ends {
+            let seen = measure(member, *keys, *end).await?;
+            println!(
+                "capacity {name:9} {keys:>8} keys  {:7} to first read {:>8.2?}  resident {:>6.1} MiB, {:>6.1} MiB when all was read",
+                format!("{end:?}").to_lowercase(),
+                seen.ready,
+                seen.fresh_bytes as f64 / 1_048_576.0,
+                seen.warm_bytes as f64 / 1_048_576.0
+            );
+            all.push(seen);
+        }
     }
     cluster.shutdown().await?;
     Ok(all)
@@ -148,20 +167,21 @@ async fn figures(name: &str, target: Target, sizes: &[u64]) -> anyhow::Result<Ve
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_keys_cost_neither_time_at_start_nor_memory() -> anyhow::Result<()> {
     if std::env::var_os("FAIRLEAD_PROOF").is_none() {
-        figures("fairlead", Target::fairlead()?, &KEYS_TEST).await?;
+        figures("fairlead", Target::fairlead()?, &KEYS_TEST, &[End::Killed, End::Stopped]).await?;
         return Ok(());
     }
-    figures("etcd", Target::etcd()?, &KEYS_PROOF).await?;
-    let ours = figures("fairlead", Target::fairlead()?, &KEYS_PROOF).await?;
-    let (million, most) = (&ours[1], &ours[2]);
-    assert!(million.ready <= READY_MAX, "{} keys: {:?} to the first read", million.keys, million.ready);
+    let ours = figures("fairlead", Target::fairlead()?, &KEYS_PROOF, &[End::Killed, End::Stopped]).await?;
+    let [_, _, killed, million, _, most] = ours[..] else { anyhow::bail!("three sizes, two ends each") };
+    let [_, fewer, more] = KEYS_PROOF;
+    assert!(killed.ready <= READY_MAX, "{fewer} keys: {:?} to the first read", killed.ready);
     for (when, from, to) in [
         ("after the restart", million.fresh_bytes, most.fresh_bytes),
         ("when all was read", million.warm_bytes, most.warm_bytes),
     ] {
-        let each = (to as f64 - from as f64) / (most.keys - million.keys) as f64;
-        println!("capacity fairlead  {when}: {each:.2} B a key from {} to {} keys", million.keys, most.keys);
+        let each = (to as f64 - from as f64) / (more - fewer) as f64;
+        println!("capacity fairlead  {when}: {each:.2} B a key from {fewer} to {more} keys");
         assert!(each <= KEY_BYTES_MAX, "{when}: {each:.1} B a key");
     }
+    figures("etcd", Target::etcd()?, &KEYS_PROOF, &[End::Killed]).await?;
     Ok(())
 }

@@ -322,8 +322,11 @@ fn family_options(family: Family, cache: &Cache, config: &Config) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
     blocks.set_block_size(BLOCK_BYTES);
-    blocks.set_bloom_filter(BLOOM_BITS, false);
-    blocks.set_whole_key_filtering(true);
+    // `history` is asked only for rows that it has, and its files do not overlap: a filter would cost memory and spare nothing.
+    if family != Family::History {
+        blocks.set_bloom_filter(BLOOM_BITS, false);
+        blocks.set_whole_key_filtering(true);
+    }
     // In a small cache they push each other out: 35 µs a get at a million keys, 7 with them outside.
     blocks.set_cache_index_and_filter_blocks(false);
     blocks.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);

@@ -192,8 +192,10 @@ impl Mvcc {
         self.shared.lock_sizes().sizes
     }
 
-    /// Gives back what is not in use, in the account: on this member only, and without blocking anything.
+    /// Gives back what is not in use, on this member only and without blocking anything: in the account at once, and on
+    /// disk in the background, where values that were overwritten wait for the engine's next compaction.
     pub fn defragmented(&self) {
+        self.shared.published().engine.compact_soon(Family::Latest, &[], &[u8::MAX]);
         let mut local = self.shared.lock_sizes();
         local.sizes.total = local.sizes.in_use;
         local.defragmented = true;
