@@ -58,24 +58,15 @@ pub(crate) fn start(logging: &Logging) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What follows a panic, once it is logged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Then {
-    /// The process ends: a task of it is gone, and the others rely on it.
-    Abort,
-    /// What the build says: it unwinds, or ends the process too.
-    Unwind,
-}
-
-/// Makes every panic a log line.
-pub(crate) fn on_panic(then: Then) {
+/// Makes every panic a log line. Unless it `is_recovered`, the process ends: a task of it is gone, and the others rely on it.
+pub(crate) fn abort_on_panic(is_recovered: fn() -> bool) {
     std::panic::set_hook(Box::new(move |panic| {
         let message = panic.payload_as_str().unwrap_or("(no text)");
         let place = panic.location().map(ToString::to_string).unwrap_or_default();
         let thread = std::thread::current().name().unwrap_or("(unnamed)").to_owned();
         let backtrace = std::backtrace::Backtrace::capture().to_string();
         tracing::error!(message, place, thread, backtrace, panic = true, "a bug");
-        if then == Then::Abort {
+        if !is_recovered() {
             std::process::abort();
         }
     }));

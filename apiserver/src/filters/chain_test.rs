@@ -69,7 +69,7 @@ impl Handler for Echo {
         assert!(!headers.contains_key(AUTHORIZATION) && !headers.contains_key("impersonate-user"));
         match request.uri().path().rsplit('/').next().unwrap() {
             "slow" => std::future::pending().await,
-            "panic" => panic!("on purpose"),
+            "panic" if super::is_recovering() => panic!("on purpose"),
             "warn" => call.warn("careful"),
             "missing" => {
                 let pods = fairlead_api::gvk::GroupResource::of("", "pods");
@@ -193,6 +193,7 @@ async fn what_hangs_is_told_so_and_what_panics_costs_one_answer() {
     assert_eq!(response.status(), StatusCode::INTERNAL_SERVER_ERROR);
     drop(response);
     assert_eq!(world.stages().last(), Some(&("Panic".to_owned(), 500)));
+    assert!(!super::is_recovering(), "beside a request nobody catches a panic");
     // Both have given back their place: there is one.
     assert_eq!(world.ask(get("/api/v1/pods"), "").await.status(), StatusCode::OK);
     assert_eq!(world.ask(get("/api/v1/pods?timeout=x"), "").await.status(), StatusCode::BAD_REQUEST);

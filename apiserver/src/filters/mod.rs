@@ -48,6 +48,7 @@ use crate::request::Info;
 
 pub use cors::{BadOrigin, Cors};
 pub use headers::Headers;
+pub use panic::is_recovering;
 
 /// One thing that is looked after around the handler.
 #[async_trait]

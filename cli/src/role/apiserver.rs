@@ -35,7 +35,7 @@ pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
 
 fn serve(config: Config) -> anyhow::Result<u8> {
     telemetry::start(&logging(config.verbosity, config.logs_json))?;
-    telemetry::on_panic(telemetry::Then::Unwind);
+    telemetry::abort_on_panic(fairlead_apiserver::filters::is_recovering);
     tracing::info!(version = env!("CARGO_PKG_VERSION"), "starting an apiserver");
     if let Err(error) = raise_open_files_limit() {
         tracing::warn!(error = &error as &dyn std::error::Error, "cannot raise the limit on open files");

@@ -37,7 +37,7 @@ pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
 
 fn serve(config: Config, notices: &[String]) -> anyhow::Result<u8> {
     telemetry::start(&logging(config.verbosity, config.logs_json))?;
-    telemetry::on_panic(telemetry::Then::Unwind);
+    telemetry::abort_on_panic(|| false);
     notices.iter().for_each(|notice| tracing::warn!("{notice}"));
     let runtime = runtime("controllers")?;
     let shutdown = Shutdown::listen(SHUTDOWN_WITHIN).context("cannot listen for signals")?;

@@ -50,7 +50,7 @@ pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
 fn run_server(serve: Serve) -> anyhow::Result<u8> {
     let Serve { config, logging, notices } = serve;
     telemetry::start(&logging)?;
-    telemetry::on_panic(telemetry::Then::Abort);
+    telemetry::abort_on_panic(|| false);
     tracing::info!(
         "etcd-version" = ETCD_VERSION,
         version = env!("CARGO_PKG_VERSION"),
