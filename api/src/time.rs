@@ -165,7 +165,7 @@ impl Instant {
     /// Of text in one of the layouts; what the layout does not show is dropped.
     ///
     /// # Errors
-    /// When Go would refuse it, with Go's text.
+    /// When Go would refuse it, with Go's text; and when its year in UTC has more than four digits, or a sign.
     pub fn parse(text: &str, precision: Precision) -> Result<Instant, BadTime> {
         let mut pieces = Pieces { layout: precision.layout(), text, rest: text };
         let year = pieces.number("2006", 4, 4)?;
@@ -192,6 +192,10 @@ impl Instant {
             return Err(pieces.beyond("day"));
         }
         let seconds = days_from_civil(year, month, day) * 86_400 + hour * 3_600 + minute * 60 + second - offset;
+        // A zone can move it into a year that is printed, in UTC, and never read again.
+        if !(days_from_civil(0, 1, 1)..days_from_civil(10_000, 1, 1)).contains(&seconds.div_euclid(86_400)) {
+            return Err(pieces.beyond("year"));
+        }
         let nanos = if precision == Precision::Micros { nanos } else { 0 };
         Ok(Instant { seconds, nanos })
     }

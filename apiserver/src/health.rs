@@ -9,6 +9,7 @@
 //! Source: apiserver `pkg/server/healthz/healthz.go`, `pkg/server/healthz.go`.
 
 mod checks;
+mod log;
 
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use crate::metrics::Metrics;
 use crate::request::parameters;
 
 pub use checks::{Component, Done, Etcd, Fine, Hook, Keys, Stopping};
+pub use log::Log;
 
 /// Something that can be well or not.
 #[async_trait]
@@ -127,7 +129,10 @@ impl Health {
             say(&mut said, format_args!("warn: some health checks cannot be excluded: no matches for {unknown}"));
         }
         if !failed.is_empty() {
-            tracing::info!(check = question, failed = failed.join("; "), "health check failed");
+            // A log that is stuck would keep the answer, too.
+            if !failed.iter().any(|failure| failure.starts_with("log: ")) {
+                tracing::info!(check = question, failed = failed.join("; "), "health check failed");
+            }
             return answer::words(StatusCode::INTERNAL_SERVER_ERROR, &format!("{said}{question} check failed"));
         }
         match parameters.iter().any(|(name, _)| name == "verbose") {

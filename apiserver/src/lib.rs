@@ -25,6 +25,8 @@ mod expiring;
 pub mod file;
 pub mod filters;
 pub mod flow_control;
+#[cfg(any(test, fuzzing))]
+pub mod fuzzing;
 pub mod handler;
 pub mod health;
 pub mod inside;

@@ -89,7 +89,7 @@ pub fn decode(ty: TypeId, bytes: &[u8], unknown: Unknown) -> Result<Decoded, Err
 
 /// The same, of JSON that has been checked.
 pub(crate) fn decode_valid(ty: TypeId, bytes: &[u8], unknown: Unknown) -> Result<Decoded, Error> {
-    let text = String::from_utf8_lossy(bytes);
+    let text = as_text(bytes);
     let mut decoder = Decoder::new(&text, unknown);
     let fields = match decoder.reader.peek() {
         Token::Object => decoder.structure(ty)?,
@@ -112,7 +112,7 @@ pub fn decode_free(bytes: &[u8], unknown: Unknown) -> Result<Decoded, Error> {
 
 /// The same, of JSON that has been checked.
 pub(crate) fn decode_free_valid(bytes: &[u8], unknown: Unknown) -> Result<Decoded, Error> {
-    let text = String::from_utf8_lossy(bytes);
+    let text = as_text(bytes);
     let mut decoder = Decoder::new(&text, unknown);
     match decoder.any() {
         Ok(Value::Map(fields)) => decoder.finish(fields),
@@ -144,10 +144,15 @@ pub fn decode_value(bytes: &[u8]) -> Result<Value, Error> {
 /// When it is no JSON.
 pub fn decode_any(bytes: &[u8], unknown: Unknown) -> Result<(Value, Vec<String>), Error> {
     validate(bytes)?;
-    let text = String::from_utf8_lossy(bytes);
+    let text = as_text(bytes);
     let mut decoder = Decoder::new(&text, unknown);
     let value = decoder.any()?;
     Ok((value, decoder.problems))
+}
+
+/// What is no UTF-8 is replaced, as Go does. The strict check comes first, as it takes whole words at a time.
+fn as_text(bytes: &[u8]) -> Cow<'_, str> {
+    std::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
 }
 
 pub(super) fn word(token: Token) -> &'static str {

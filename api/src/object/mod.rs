@@ -8,9 +8,13 @@
 //! present even when zero; lists and maps that are empty but not nil are present and empty. Quantities, times and durations
 //! are text in their canonical form, bytes are base64 text, and JSON that upstream keeps as it came is [`Value::Raw`].
 
+mod empty;
+mod extent;
 mod map;
 pub mod meta;
 
+pub use empty::forget_empty;
+pub(crate) use extent::Extent;
 pub use map::Map;
 
 use crate::gvk::GroupVersionKind;

@@ -2,13 +2,13 @@
 //!
 //! Promises: upstream's limits ([`OPERATIONS_MAX`], [`COPIED_BYTES_MAX`]) and its leniencies: `replace` also sets a new key,
 //! indices may count from the end, a missing key equals null. The server tells clients only that a patch did not fit; the
-//! texts here are for logs and tests.
+//! texts here are for logs and tests. No operation nests deeper than a body may, for what walks a document does so on the stack.
 //! Source: RFC 6902, RFC 6901, `gopkg.in/evanphx/json-patch.v4` (`patch.go`), apiserver `pkg/endpoints/handlers/patch.go`.
 
 use thiserror::Error;
 
 use crate::json;
-use crate::object::{Map, Value};
+use crate::object::{Extent, Map, Value};
 use crate::text::quote;
 
 /// Operations that a patch has at most.
@@ -59,6 +59,9 @@ pub enum Error {
         "Unable to complete the copy, the accumulated size increase of copy is {0}, exceeding the limit {COPIED_BYTES_MAX}"
     )]
     Copied(usize),
+    /// The document would have more than [`json::DEPTH_MAX`] levels.
+    #[error("exceeded max depth")]
+    Deep,
 }
 
 /// One operation.
@@ -115,13 +118,21 @@ impl Patch {
     /// When an operation does not fit. The document is then worth nothing.
     pub fn apply(self, document: &mut Value) -> Result<(), Error> {
         let mut copied = 0;
+        let mut count = |bytes: usize| {
+            copied += bytes;
+            if copied > COPIED_BYTES_MAX { Err(Error::Copied(copied)) } else { Ok(()) }
+        };
         for Operation { kind, path, from, value } in self.0 {
             match kind.as_str() {
-                "add" => add(document, "add", &path, value)?,
+                "add" => fitting(&path, &value).and_then(|_| add(document, "add", &path, value))?,
                 "remove" => drop(remove(document, "remove", &path)?),
-                "replace" => replace(document, &path, value)?,
+                "replace" => fitting(&path, &value).and_then(|_| replace(document, &path, value))?,
                 "move" => {
                     let value = remove(document, "move", &from)?;
+                    if levels(&path) > levels(&from) {
+                        // Measuring it is work like copying it.
+                        count(fitting(&path, &value)?.values)?;
+                    }
                     add(document, "move", &path, value)?;
                 }
                 "test" => {
@@ -134,10 +145,8 @@ impl Patch {
                     let value = get(document, "copy", &from)?.cloned().unwrap_or_default();
                     let mut text = Vec::new();
                     json::encode_value(&mut text, &value);
-                    copied += text.len();
-                    if copied > COPIED_BYTES_MAX {
-                        return Err(Error::Copied(copied));
-                    }
+                    count(text.len())?;
+                    fitting(&path, &value)?;
                     add(document, "copy", &path, value)?;
                 }
                 _ => return Err(Error::Unknown(kind)),
@@ -145,6 +154,16 @@ impl Patch {
         }
         Ok(())
     }
+}
+
+/// Lists and maps around what is at a path.
+fn levels(path: &str) -> usize {
+    path.matches('/').count()
+}
+
+/// The extent of a value that is not too deep for this place.
+fn fitting(path: &str, value: &Value) -> Result<Extent, Error> {
+    Some(Extent::of(value)).filter(|extent| levels(path) + extent.depth <= json::DEPTH_MAX).ok_or(Error::Deep)
 }
 
 fn word(value: &Value) -> &'static str {

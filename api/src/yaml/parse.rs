@@ -5,18 +5,19 @@
 //! Does not: give syntax errors in the very words of Go's library, or take U+0085, U+2028 and U+2029 for line breaks.
 //! Source: `sigs.k8s.io/yaml` `yaml.go`, `go.yaml.in/yaml/v2` `decode.go`.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Span, Tag};
 use thiserror::Error;
 
 use super::resolve::{Resolved, resolve};
+use crate::gvk::Name;
 use crate::json;
-use crate::object::{Map, Value};
+use crate::object::{Extent, Map, Value};
 use crate::text::quote;
 
-/// Values that aliases may repeat in all.
-const ALIASED_VALUES_MAX: usize = 400_000;
+/// Memory that anchors and aliases may take in all: each is a copy.
+const COPIED_BYTES_MAX: usize = 16 << 20;
 
 /// Why text is no YAML, or has no JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -74,8 +75,11 @@ fn syntax_error(error: &ScanError) -> Error {
 /// A collection that is not closed yet.
 enum Open {
     List(Vec<Value>),
-    Map { entries: Map, key: Option<Key> },
+    Map { entries: Entries, key: Option<Key> },
 }
+
+/// Keys come in any order, and a [`Map`] would move half of them for each.
+type Entries = BTreeMap<Name, Value>;
 
 enum Key {
     Name(String),
@@ -87,8 +91,8 @@ enum Key {
 struct Builder {
     open: Vec<(Open, usize)>,
     root: Value,
-    anchors: HashMap<usize, (Value, usize)>,
-    aliased: usize,
+    anchors: HashMap<usize, Value>,
+    copied_bytes: usize,
     duplicates: Vec<String>,
 }
 
@@ -100,30 +104,28 @@ impl Builder {
             Event::DocumentEnd | Event::StreamEnd => return Ok(true),
             Event::Nothing | Event::StreamStart | Event::DocumentStart(_) => {}
             Event::SequenceStart(anchor, _) => self.push(Open::List(Vec::new()), anchor)?,
-            Event::MappingStart(anchor, _) => self.push(Open::Map { entries: Map::new(), key: None }, anchor)?,
+            Event::MappingStart(anchor, _) => self.push(Open::Map { entries: Entries::new(), key: None }, anchor)?,
             Event::SequenceEnd | Event::MappingEnd => match self.open.pop() {
                 Some((Open::List(elements), anchor)) => self.value(Value::List(elements), anchor, line)?,
-                Some((Open::Map { entries, .. }, anchor)) => self.value(Value::Map(entries), anchor, line)?,
+                Some((Open::Map { entries, .. }, anchor)) => {
+                    self.value(Value::Map(Map::from_sorted(entries.into_iter().collect())), anchor, line)?
+                }
                 None => return Err(value_error("yaml: a collection ends that did not begin")),
             },
             Event::Scalar(text, style, anchor, tag) => {
                 let plain = style == ScalarStyle::Plain;
                 if self.wants_key() {
                     let key = if plain && text == "<<" { Key::Merge } else { Key::Name(name(&text, plain, &tag)?) };
-                    self.anchors.insert(anchor, (Value::String(text.into_owned()), 1));
+                    self.anchors.insert(anchor, Value::String(text.into_owned()));
                     self.set_key(key);
                 } else {
                     self.value(scalar(&text, plain, &tag)?, anchor, line)?;
                 }
             }
             Event::Alias(anchor) => {
-                let (value, size) =
-                    self.anchors.get(&anchor).ok_or_else(|| value_error("yaml: an anchor's value contains itself"))?;
-                self.aliased += size;
-                if self.aliased > ALIASED_VALUES_MAX {
-                    return Err(value_error("yaml: document contains excessive aliasing"));
-                }
-                let value = value.clone();
+                let value = self.anchors.get(&anchor).cloned();
+                let value = value.ok_or_else(|| value_error("yaml: an anchor's value contains itself"))?;
+                self.count_copy(&value)?;
                 match (self.wants_key(), value) {
                     (true, Value::String(text)) => self.set_key(Key::Name(text)),
                     (true, _) => return Err(value_error("unsupported map key of a collection")),
@@ -138,11 +140,26 @@ impl Builder {
         if self.wants_key() {
             return Err(value_error("yaml: invalid map key: a collection"));
         }
-        if self.open.len() >= json::DEPTH_MAX {
-            return Err(value_error(format!("yaml: exceeded max depth of {}", json::DEPTH_MAX)));
-        }
+        self.room_for(1)?;
         self.open.push((open, anchor));
         Ok(())
+    }
+
+    /// Whether so many more levels may stand here.
+    fn room_for(&self, depth: usize) -> Result<(), Error> {
+        if self.open.len() + depth > json::DEPTH_MAX {
+            return Err(value_error(format!("yaml: exceeded max depth of {}", json::DEPTH_MAX)));
+        }
+        Ok(())
+    }
+
+    fn count_copy(&mut self, value: &Value) -> Result<(), Error> {
+        let extent = Extent::of(value);
+        self.copied_bytes += extent.bytes();
+        if self.copied_bytes > COPIED_BYTES_MAX {
+            return Err(value_error("yaml: document contains excessive aliasing"));
+        }
+        self.room_for(extent.depth)
     }
 
     fn wants_key(&self) -> bool {
@@ -157,18 +174,18 @@ impl Builder {
 
     fn value(&mut self, value: Value, anchor: usize, line: usize) -> Result<(), Error> {
         if anchor > 0 {
-            let size = size(&value);
-            self.anchors.insert(anchor, (value.clone(), size));
+            self.count_copy(&value)?;
+            self.anchors.insert(anchor, value.clone());
         }
         match self.open.last_mut() {
             None => self.root = value,
             Some((Open::List(elements), _)) => elements.push(value),
             Some((Open::Map { entries, key }, _)) => match key.take() {
                 Some(Key::Name(name)) => {
-                    if entries.get(&name).is_some() {
+                    if entries.contains_key(name.as_str()) {
                         self.duplicates.push(format!("line {line}: key {} already set in map", quote(&name)));
                     }
-                    entries.insert(name, value);
+                    entries.insert(name.into(), value);
                 }
                 Some(Key::Merge) => merge(entries, value)?,
                 None => return Err(value_error("yaml: a value without a key")),
@@ -179,12 +196,10 @@ impl Builder {
 }
 
 /// A map, or a list of maps of which the first counts.
-fn merge(into: &mut Map, value: Value) -> Result<(), Error> {
+fn merge(into: &mut Entries, value: Value) -> Result<(), Error> {
     const SAID: &str = "yaml: map merge requires map or sequence of maps as the value";
     match value {
-        Value::Map(map) => map.into_iter().for_each(|(name, value)| {
-            into.insert(name, value);
-        }),
+        Value::Map(map) => into.extend(map),
         Value::List(maps) => {
             for map in maps.into_iter().rev() {
                 match map {
@@ -196,14 +211,6 @@ fn merge(into: &mut Map, value: Value) -> Result<(), Error> {
         _ => return Err(value_error(SAID)),
     }
     Ok(())
-}
-
-fn size(value: &Value) -> usize {
-    1 + match value {
-        Value::List(elements) => elements.iter().map(size).sum(),
-        Value::Map(map) => map.iter().map(|(_, value)| size(value)).sum(),
-        _ => 0,
-    }
 }
 
 /// The part of a tag behind YAML's own prefix.

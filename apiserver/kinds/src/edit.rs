@@ -1,6 +1,8 @@
 //! Words for defaults: what is absent is filled in, what is there stays, and nothing is made to find that out.
 
 use fairlead_api::object::{Map, Value};
+use fairlead_api::protobuf;
+use fairlead_api::schema::Schema;
 
 /// Fills in a text.
 pub(crate) fn text(map: &mut Map, name: &'static str, value: &str) {
@@ -70,6 +72,19 @@ pub(crate) fn same(one: Option<&Value>, other: Option<&Value>) -> bool {
         }
         (one, other) => one == other,
     }
+}
+
+/// Whether two structs of the type of that name say the same. Stricter than [`same`]: an empty struct behind a pointer is
+/// something, as a selector of everything is.
+pub(crate) fn same_struct(type_name: &str, one: &Value, other: &Value) -> bool {
+    let ty = Schema::builtin().by_name(type_name).expect("a type of the table");
+    // Protobuf tells apart just that: it has no word for an empty list or map.
+    let written = |value: &Value| {
+        let mut wire = Vec::new();
+        protobuf::encode_into(&mut wire, ty, value.as_map()?);
+        Some(wire)
+    };
+    one == other || written(one) == written(other)
 }
 
 #[cfg(test)]

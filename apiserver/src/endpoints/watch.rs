@@ -5,6 +5,7 @@
 //! Source: apiserver `pkg/endpoints/handlers/{get,watch}.go`.
 
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
@@ -19,7 +20,7 @@ use fairlead_api::protobuf::envelope;
 use fairlead_api::resource_version::Asked;
 use fairlead_api::schema::Definition;
 use fairlead_api::status::Status;
-use futures::{StreamExt as _, stream};
+use futures::{FutureExt as _, StreamExt as _, stream};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response};
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -79,7 +80,8 @@ pub(crate) async fn watch(ask: &Ask, definition: &Definition) -> Result<Response
         is_over: false,
         sent: Sent::new(&ask.api.metrics, &labels, has_end),
     };
-    let events = stream::unfold(watching, Watching::next);
+    // Boxed, since it is moved several times for each event.
+    let events = stream::unfold(Box::new(watching), Watching::next);
     if let Some(socket) = socket {
         // Messages need no length before them.
         let begins = if messages == Messages::Binary { envelope::WATCH_LENGTH_BYTES } else { 0 };
@@ -116,7 +118,7 @@ struct Watching {
 }
 
 impl Watching {
-    async fn next(mut self) -> Option<(Result<Bytes, Infallible>, Watching)> {
+    async fn next(mut self: Box<Self>) -> Option<(Result<Bytes, Infallible>, Box<Self>)> {
         while !self.is_over {
             match self.event().await? {
                 Ok(Event::Bookmark { .. }) if !self.has_bookmarks => {}
@@ -142,19 +144,18 @@ impl Watching {
     /// What happens next; `None` when the time is up.
     async fn event(&mut self) -> Option<Result<Event, Error>> {
         let mut next = self.watch.next();
-        if let Poll::Ready(event) = futures::poll!(&mut next) {
-            return Some(event);
-        }
-        self.sent.tell();
-        tokio::select! {
-            biased;
-            event = next => Some(event),
-            () = &mut self.deadline => None,
-        }
+        poll_fn(|cx| match next.poll_unpin(cx) {
+            Poll::Ready(event) => Poll::Ready(Some(event)),
+            Poll::Pending => {
+                self.sent.tell();
+                self.deadline.poll_unpin(cx).map(|()| None)
+            }
+        })
+        .await
     }
 
     /// The last event: what has gone wrong.
-    fn fail(mut self, status: &Status) -> Option<(Result<Bytes, Infallible>, Watching)> {
+    fn fail(mut self: Box<Self>, status: &Status) -> Option<(Result<Bytes, Infallible>, Box<Self>)> {
         self.is_over = true;
         let object = body::encode(&status.to_object(), if self.is_protobuf() { Form::Protobuf } else { Form::Json });
         let event = framed("ERROR", &object.unwrap_or_default(), self.is_protobuf());
@@ -171,7 +172,7 @@ impl Watching {
             return self.encode(event);
         }
         let model = Arc::clone(self.showing.store.model());
-        conversions::run(&*model, || self.encode(event)).await
+        Box::pin(conversions::run(&*model, || self.encode(event))).await
     }
 
     fn encode(&mut self, event: &Event) -> Result<Bytes, Status> {

@@ -306,8 +306,7 @@ fn checks(config: &Config, client: &Client) -> (Checks, Done, Hooks) {
     let etcd = |name, timeout| Arc::new(health::Etcd::new(name, client.clone(), &config.etcd.prefix, timeout));
     let mut checks: Checks = vec![
         (Scope::All, Arc::new(Fine("ping"))),
-        // Upstream's asks whether its log was flushed of late; ours is written line by line.
-        (Scope::All, Arc::new(Fine("log"))),
+        (Scope::All, Arc::new(health::Log::of_stderr())),
         (Scope::All, etcd("etcd", live)),
         (Scope::Ready, etcd("etcd-readiness", ready)),
     ];
@@ -387,10 +386,14 @@ mod answers_test;
 #[cfg(test)]
 mod bad_input_test;
 #[cfg(test)]
+mod changes_test;
+#[cfg(test)]
 mod corpus_test;
 #[cfg(test)]
 mod escalation_test;
 #[cfg(test)]
 mod every_kind_test;
+#[cfg(test)]
+mod growth_test;
 #[cfg(test)]
 mod whole;

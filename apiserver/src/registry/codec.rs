@@ -12,14 +12,18 @@ use bytes::Bytes;
 use fairlead_api::body::{self, Form};
 use fairlead_api::gvk::{GroupVersion, GroupVersionKind};
 use fairlead_api::json::{self, Unknown};
-use fairlead_api::object::{Object, Value};
+use fairlead_api::object::{Object, Value, forget_empty};
 use fairlead_api::protobuf::envelope;
 use fairlead_api::resource_version::ResourceVersion;
 use fairlead_api::schema::TypeId;
 use fairlead_api::splice::{Outline, Seams};
+use fairlead_api::status::Status;
 
 use super::model::Model;
 use crate::storage::{self, Attributes, BoxError, Revision, Seal};
+
+/// Levels of JSON that lists, tables, events and reviews put around an object.
+const LEVELS_AROUND_MAX: usize = 8;
 
 /// Reads and writes what is stored of one resource.
 #[derive(Clone, Debug)]
@@ -53,12 +57,39 @@ impl Codec {
         Codec { seal, ..self }
     }
 
-    /// An object as it is stored: without its resourceVersion.
+    /// An object as it is stored: without its resourceVersion. It is left as it would be read back.
     pub(crate) fn encode(&self, object: &mut Object) -> Bytes {
         let metadata = object.metadata_mut();
         metadata.remove("resourceVersion");
         metadata.remove("selfLink");
+        self.forget_empty(object);
         json::encode(object, self.ty).into()
+    }
+
+    /// The same of what a client has written.
+    ///
+    /// # Errors
+    /// That it could not be read again, which would fail every list of the resource. Owners of fields, defaults and webhooks
+    /// can make an object deeper than the body that it came in.
+    pub(crate) fn encode_checked(&self, object: &mut Object) -> Result<Bytes, Status> {
+        let json = self.encode(object);
+        let depth_max = json::DEPTH_MAX - LEVELS_AROUND_MAX;
+        // Most objects have fewer brackets than that in all.
+        let may_be_deep = json.iter().filter(|byte| matches!(byte, b'{' | b'[')).count() > depth_max;
+        let wrapped = || [&[b'['; LEVELS_AROUND_MAX][..], &json, &[b']'; LEVELS_AROUND_MAX]].concat();
+        if may_be_deep && json::validate(&wrapped()).is_err() {
+            return Err(Status::bad_request(format!(
+                "the object, with its managedFields, is nested deeper than {depth_max} levels"
+            )));
+        }
+        Ok(json)
+    }
+
+    /// Takes out of an object what [`Codec::encode`] would not write, so that it compares equal to what is read back.
+    pub(crate) fn forget_empty(&self, object: &mut Object) {
+        if let Some(ty) = self.ty {
+            forget_empty(ty, &mut object.fields);
+        }
     }
 
     /// The type of built-in objects.

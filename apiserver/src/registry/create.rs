@@ -122,7 +122,7 @@ impl Store {
             return Err(Status::invalid(&place.kind, object.name(), &errors));
         }
         strategy.warnings(&object, None).into_iter().for_each(|warning| terms.warn(warning));
-        let value = self.0.codec.encode(&mut object);
+        let value = self.0.codec.encode_checked(&mut object)?;
         Ok((value, terms.judge(place, Operation::Create, object, None).await?))
     }
 }

@@ -3,6 +3,9 @@
 //! Source: apiserver `pkg/registry/rest/{meta,update}.go`, `pkg/endpoints/handlers/rest.go`,
 //! apimachinery `pkg/util/managedfields/internal/managedfieldsupdater.go`.
 
+use std::collections::HashSet;
+
+use fairlead_api::json;
 use fairlead_api::object::{Object, Value};
 use fairlead_api::status::Status;
 
@@ -36,17 +39,20 @@ pub fn place(object: &mut Object, namespace: &str) -> Result<(), Status> {
 /// Drops owners that are named twice; returns the warning that the client gets.
 pub fn distinct_owners(object: &mut Object, after_admission: bool) -> Option<String> {
     let owners = object.owner_references();
-    let is_repeated = |at: usize| owners[..at].contains(&owners[at]);
-    if !(1..owners.len()).any(is_repeated) {
+    if owners.len() < 2 {
         return None;
     }
-    let (mut distinct, mut repeated) = (Vec::new(), Vec::new());
-    for owner in owners {
-        match distinct.contains(owner) {
-            true => repeated.push(owner.at(&["uid"]).and_then(Value::as_str).unwrap_or_default().to_owned()),
-            false => distinct.push(owner.clone()),
-        }
+    let mut seen = HashSet::new();
+    let (distinct, repeated): (Vec<_>, Vec<_>) = owners.iter().cloned().partition(|owner| {
+        let mut text = Vec::new();
+        json::encode_value(&mut text, owner);
+        seen.insert(text)
+    });
+    if repeated.is_empty() {
+        return None;
     }
+    let repeated: Vec<_> =
+        repeated.iter().map(|owner| owner.at(&["uid"]).and_then(Value::as_str).unwrap_or_default()).collect();
     object.metadata_mut().insert("ownerReferences", distinct);
     let when = if after_admission { " after mutating admission happens" } else { "" };
     Some(format!(

@@ -148,7 +148,7 @@ impl Updating<'_> {
         self.prepare(&mut object, &old).await?;
         managed_fields::keep_times(&old, &mut object);
         let version = object.resource_version().to_owned();
-        let value = store.0.codec.encode(&mut object);
+        let value = store.0.codec.encode_checked(&mut object)?;
         object.set_resource_version(&version);
         let is_ended = metadata::ends(&object, &old) && !super::namespace::is_held(&object);
         if is_ended {
@@ -184,6 +184,7 @@ impl Updating<'_> {
     async fn prepare(&self, object: &mut Object, old: &Object) -> Result<(), Status> {
         let (strategy, context) = (self.store.strategy_at(self.place), self.terms.context(self.store.0.world.now()));
         object.set_generation(old.generation());
+        self.store.0.codec.forget_empty(object);
         strategy.prepare_update(&context, object, old);
         metadata::restore(object, old);
         let differs = match strategy.generation() {

@@ -62,8 +62,8 @@ impl Strategy for StatefulSet {
         number(spec, "replicas", 1);
         number(spec, "revisionHistoryLimit", 10);
         for claim in maps(spec, "volumeClaimTemplates") {
-            text(claim, "apiVersion", "v1");
-            text(claim, "kind", "PersistentVolumeClaim");
+            claim.insert("apiVersion", "v1");
+            claim.insert("kind", "PersistentVolumeClaim");
             text(claim.map_entry("status"), "phase", "Pending");
             claim_spec::default(claim.map_entry("spec"));
         }

@@ -8,7 +8,7 @@ use fairlead_api::object::{Map, Value};
 use super::policies;
 use crate::check::{Cursor, counts, domains, internal, selector};
 use crate::core::pod::template;
-use crate::edit::{map, maps, same};
+use crate::edit::{map, maps, same, same_struct};
 use crate::strategy::Errors;
 
 /// What an indexed job may have at most, so that its status can tell its indexes.
@@ -151,7 +151,7 @@ pub(super) fn updated(spec: &Cursor<'_>, before: &Cursor<'_>, is_open: bool, err
 }
 
 fn pods(template: &Cursor<'_>, before: &Cursor<'_>, is_open: bool, errors: &mut Errors) {
-    if same(Some(template.value()), Some(before.value())) {
+    if same_struct("io.k8s.api.core.v1.PodTemplateSpec", template.value(), before.value()) {
         return;
     }
     let (spec, old) = (template.get("spec"), before.get("spec"));

@@ -36,7 +36,7 @@ impl Strategy for CsiStorageCapacity {
         let mut problems = Errors::new();
         selector::valid(&before, false, &mut problems);
         let mut errors = CsiStorageCapacity::judge(object, !problems.is_empty());
-        if !edit::same(Some(topology.value()), Some(before.value())) {
+        if !edit::same_struct(SELECTOR, topology.value(), before.value()) {
             internal::immutable(SELECTOR, &topology, &before, &mut errors);
         }
         Cursor::field(object, "storageClassName").immutable(&mut errors, &Cursor::field(old, "storageClassName"));

@@ -13,7 +13,7 @@ use super::containers::image_of_pod;
 use super::{annotations, scheduling};
 use crate::check::Cursor;
 use crate::diff;
-use crate::edit::{map, maps, same};
+use crate::edit::{map, maps, same, same_struct};
 use crate::strategy::Errors;
 
 const CHANGEABLE: &str = "`spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,\
@@ -114,9 +114,13 @@ fn the_rest(spec: &Cursor<'_>, before: &Cursor<'_>, errors: &mut Errors) {
             Some(nodes) => drop(munged.map_entry("affinity").insert("nodeAffinity", nodes.clone())),
             None => map(&mut munged, "affinity").into_iter().for_each(|affinity| drop(affinity.remove("nodeAffinity"))),
         }
+        // What held nothing but the affinity to nodes comes and goes with it.
+        if same(munged.get("affinity"), None) && same(old.get("affinity"), None) {
+            restore(&mut munged, old, "affinity");
+        }
     }
     let munged = Value::Map(munged);
-    if !same(Some(&munged), Some(before.value())) {
+    if !same_struct("io.k8s.api.core.v1.PodSpec", &munged, before.value()) {
         let difference = diff::unified(before.value(), &munged);
         spec.forbidden(errors, format!("pod updates may not change fields other than {CHANGEABLE}\n{difference}"));
     }
