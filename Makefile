@@ -67,5 +67,5 @@ proof: build ## the long runs whose results are committed under docs/proof, hour
 	scripts/proof.sh $(PROOF)
 
 fuzz: ## every fuzz target, FUZZ_SECONDS (600) each; FUZZ=name runs one
-	@scripts/setup.sh build
+	@scripts/setup.sh test
 	scripts/fuzz.sh $(FUZZ)

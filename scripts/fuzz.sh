@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Runs each fuzz target (or those named) for FUZZ_SECONDS, and fails on the first finding.
+# Runs each fuzz target (or those named) for FUZZ_SECONDS, and fails if one has a finding.
 #
 # Needs a nightly toolchain; installs cargo-fuzz beside the target folder if it is not there. Corpora are kept there too, so
-# each run goes on where the last one ended. A finding is left in fuzz/artifacts/<target>/; replay it with
-#   cargo +nightly fuzz run --sanitizer none <target> fuzz/artifacts/<target>/<file>
+# each run goes on where the last one ended; fuzz/seeds.py gives the first inputs. FUZZ_JOBS (1) targets run at once.
+# A finding is left in fuzz/artifacts/<target>/; replay it with
+#   cargo +nightly fuzz run --sanitizer none --all-features <target> fuzz/artifacts/<target>/<file>
 # No sanitizer: our code is safe Rust, and speed finds more.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -24,19 +25,36 @@ export CARGO_TARGET_DIR=$cache/fuzz-target
 # Nothing of RocksDB is watched here, for it is C++.
 . scripts/rocksdb.sh "${tests_target:-$cache/target}" fuzz
 # cargo-fuzz sets RUSTFLAGS, which hides those of .cargo/config.toml.
-export RUSTFLAGS='--cfg tokio_unstable'
+export RUSTFLAGS='--cfg tokio_unstable' RUST_BACKTRACE=0
+
+readonly built=$CARGO_TARGET_DIR/$(rustc +nightly --print host-tuple)/release
+
+build() {
+    local feature
+    feature=$(sed -n "/^name = \"$1\"/{n;s/^required-features = \[\"\(.*\)\"\]/\1/p}" fuzz/Cargo.toml)
+    cargo +nightly fuzz build --sanitizer none --codegen-units 16 ${feature:+--features "$feature"} "$1"
+}
+
+# One line for a target that finds nothing; else the end of what it said.
+run() {
+    local target=$1 corpus=$cache/corpus/$1 said
+    mkdir -p "$corpus" "fuzz/artifacts/$target"
+    python3 fuzz/seeds.py "$target" "$corpus" || return
+    if said=$(exec 2>&1; TIMEFORMAT='CPU %0U'; time "$built/$target" "$corpus" -artifact_prefix="fuzz/artifacts/$target/" \
+        -max_total_time="$seconds" -entropic_scale_per_exec_time=1 -timeout=10 -rss_limit_mb=2048); then
+        awk -v target="$target" -v seconds="$seconds" \
+            '$2 == "DONE" { runs = substr($1, 2); edges = $4 } $1 == "CPU" { cpu = $2 } END {
+                printf "fuzz: %-14s %d s (%d of CPU), %9d runs, %5d edges, no finding\n", target, seconds, cpu, runs, edges }' <<<"$said"
+    else
+        grep -avE '^#[0-9]|NEW_FUNC' <<<"$said" | tail -n 20 >&2
+        printf 'fuzz: %s has a finding, see fuzz/artifacts/%s\n' "$target" "$target" >&2
+        return 1
+    fi
+}
 
 targets=("$@")
 [ ${#targets[@]} -gt 0 ] || mapfile -t targets < <(cargo +nightly fuzz list)
-for target in "${targets[@]}"; do
-    corpus=$cache/corpus/$target
-    mkdir -p "$corpus"
-    printf '== %s, %s s\n' "$target" "$seconds"
-    cargo +nightly fuzz run --sanitizer none "$target" "$corpus" -- \
-        -max_total_time="$seconds" -max_len=4096 -timeout=10 -rss_limit_mb=2048 -print_final_stats=1 2>&1 |
-        grep -vE '^(#[0-9]+\s+(NEW|REDUCE|pulse|RELOAD)|\s+Compiling|NEW_FUNC)' || {
-        printf 'fuzz: %s has a finding, see fuzz/artifacts/%s\n' "$target" "$target" >&2
-        exit 1
-    }
-done
-printf 'fuzz: %s targets, %s s each, no finding\n' "${#targets[@]}" "$seconds"
+for target in "${targets[@]}"; do build "$target"; done
+export cache seconds built
+export -f run
+printf '%s\n' "${targets[@]}" | xargs -P "${FUZZ_JOBS:-1}" -I{} bash -c 'run {}'

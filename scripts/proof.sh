@@ -97,6 +97,7 @@ say() {
     chaos) seeds smoke && seeds pr && "${chaos[@]}" rest ;;
     checkers) cargo run --release --locked --package fairlead-chaos-tests --example history -- time 100000 2>/dev/null ;;
     control) "${chaos[@]}" control --target etcd && "${chaos[@]}" control --target etcd-3.5.1 ;;
+    fuzz) scripts/fuzz.sh api_json api_yaml api_protobuf api_words patch apply kinds cel crd request ;;
     performance) bench performance ;;
     apiserver) bench apiserver --target kube ${KUBE_APISERVER:+--target "kube=$KUBE_APISERVER"} ;;
     simulation) simulated every_seed ;;
@@ -110,7 +111,7 @@ say() {
 
 proofs=("$@")
 if [ ${#proofs[@]} = 0 ]; then
-    proofs=(durability power failover simulation planted capacity informers checkers performance apiserver chaos control soak)
+    proofs=(durability power failover simulation planted capacity informers checkers fuzz performance apiserver chaos control soak)
     [ -z "${FAIRLEAD_KUBERNETES_BIN:-}" ] || proofs+=(upstream)
 fi
 status=0

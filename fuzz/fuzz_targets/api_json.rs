@@ -2,11 +2,9 @@
 
 #![no_main]
 
+use fairlead_api::body::{self, Form};
 use fairlead_api::gvk::GroupVersionKind;
 use fairlead_api::json::{self, Unknown};
-use fairlead_api::object::Object;
-use fairlead_api::protobuf;
-use fairlead_api::schema::Schema;
 use fairlead_api::splice::{Header, Seams};
 use libfuzzer_sys::fuzz_target;
 
@@ -17,23 +15,13 @@ fuzz_target!(|bytes: &[u8]| {
         Header::read(text);
         Seams::find(text);
     }
-    if json::decode_free(bytes, Unknown::Report).is_err() {
-        return;
-    }
-    for (group, kind) in [("", "Pod"), ("apps", "Deployment"), ("apiextensions.k8s.io", "CustomResourceDefinition")] {
-        let kind = GroupVersionKind::of(group, "v1", kind);
-        let ty = Schema::builtin().kind(&kind).expect("a kind of the table");
-        let Ok(decoded) = json::decode(ty, bytes, Unknown::Report) else { continue };
-        let mut object = Object { kind: kind.clone(), fields: decoded.fields };
-        object.fields.remove("kind");
-        object.fields.remove("apiVersion");
-        let once = json::encode(&object, Some(ty));
-        let mut again = json::decode(ty, &once, Unknown::Report).expect("what we wrote is JSON of the type").fields;
-        again.remove("kind");
-        again.remove("apiVersion");
-        assert_eq!(json::encode(&Object { kind, fields: again }, Some(ty)), once);
-        let mut wire = Vec::new();
-        protobuf::encode_into(&mut wire, ty, &object.fields);
-        drop(protobuf::decode(ty, &wire));
+    drop(json::decode_free(bytes, Unknown::Report));
+    let pod = GroupVersionKind::of("", "v1", "Pod");
+    let Ok(body) = body::decode(bytes, Form::Json, Some(&pod), Unknown::Report) else { return };
+    let once = json::encode(&body.object, body.ty);
+    let again = body::decode(&once, Form::Json, Some(&body.object.kind), Unknown::Report).expect("we wrote an object");
+    assert_eq!(String::from_utf8_lossy(&json::encode(&again.object, again.ty)), String::from_utf8_lossy(&once));
+    if let Some(wire) = body::encode(&body.object, Form::Protobuf) {
+        drop(body::decode(&wire, Form::Protobuf, None, Unknown::Ignore));
     }
 });

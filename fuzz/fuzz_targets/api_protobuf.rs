@@ -2,20 +2,21 @@
 
 #![no_main]
 
-use fairlead_api::protobuf::{self, envelope};
-use fairlead_api::schema::Schema;
+use fairlead_api::body::{self, Form};
+use fairlead_api::json::{self, Unknown};
+use fairlead_api::protobuf;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {
-    drop(envelope::open(bytes));
-    for (group, kind) in [("", "Pod"), ("apps", "Deployment"), ("apiextensions.k8s.io", "CustomResourceDefinition")] {
-        let ty = Schema::builtin().find_kind(group, "v1", kind).expect("a kind of the table");
-        let Ok(fields) = protobuf::decode(ty, bytes) else { continue };
-        let mut once = Vec::new();
-        protobuf::encode_into(&mut once, ty, &fields);
-        let again = protobuf::decode(ty, &once).expect("what we wrote is a message of the type");
-        let mut twice = Vec::new();
-        protobuf::encode_into(&mut twice, ty, &again);
-        assert_eq!(twice, once);
-    }
+    let Ok(body) = body::decode(bytes, Form::Protobuf, None, Unknown::Report) else { return };
+    let Some(ty) = body.ty else { return };
+    let mut once = Vec::new();
+    protobuf::encode_into(&mut once, ty, &body.object.fields);
+    let again = protobuf::decode(ty, &once).expect("what we wrote is a message of the type");
+    let mut twice = Vec::new();
+    protobuf::encode_into(&mut twice, ty, &again);
+    assert_eq!(twice, once);
+    // It is stored as JSON: what cannot be read from there would break every list of its resource.
+    let stored = json::encode(&body.object, Some(ty));
+    json::decode(ty, &stored, Unknown::Ignore).expect("what we wrote is JSON of the type");
 });

@@ -15,7 +15,7 @@ fuzz_target!(|text: &str| {
     }
     for precision in [Precision::Seconds, Precision::Micros] {
         if let Ok(instant) = Instant::parse(text, precision) {
-            drop(instant.format(precision));
+            Instant::parse(&instant.format(precision), precision).expect("what we print is a time");
         }
     }
     if let Ok(duration) = Duration::parse(text) {

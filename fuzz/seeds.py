@@ -1,0 +1,119 @@
+"""First inputs for a fuzz target, out of what the tests have: from nothing, ten minutes hardly get past a decoder.
+
+Usage, from the top of the tree: python3 fuzz/seeds.py TARGET FOLDER. A target without a function here starts from nothing.
+"""
+
+import gzip
+import json
+import re
+import sys
+from pathlib import Path
+
+# Larger ones cost more runs than they add.
+SEED_BYTES_MAX = 32 << 10
+
+
+def fixtures():
+    """Every kind in four fillings: (kind, JSON, protobuf in its envelope, YAML). The form is that of api/tests/kinds.rs."""
+    with gzip.open("api/tests/fixtures/kinds.gz") as file:
+        while head := file.readline().split():
+            parts = [file.read(int(length)) for length in head[3:]]
+            if not head[1].endswith(b"List"):
+                yield head[1].decode(), *parts[:3]
+
+
+def changes():
+    """Objects with patches and configurations of them."""
+    with gzip.open("api/tests/fixtures/patches.gz") as file:
+        return [json.loads(line) for line in file]
+
+
+def literals(*patterns):
+    """The texts in quotes in these Rust files."""
+    for path in (path for pattern in patterns for path in sorted(Path().glob(pattern))):
+        for raw, plain in re.findall(r'r#"(.*?)"#|"((?:[^"\\]|\\.)*)"', path.read_text(), re.S):
+            yield raw or re.sub(r"\\(.)", r"\1", plain)
+
+
+def together(*documents):
+    """Documents of YAML as one list."""
+    return "".join("- " + document.strip().replace("\n", "\n  ") + "\n" for document in documents)
+
+
+def api_json():
+    return (text for _, text, _, _ in fixtures())
+
+
+def api_yaml():
+    yield from (text for _, _, _, text in fixtures() if len(text) < 1024)
+    yield from literals("api/src/yaml/*.rs")
+
+
+def api_protobuf():
+    return (wire for _, _, wire, _ in fixtures())
+
+
+def api_words():
+    for name in ("quantities", "selectors", "times"):
+        yield from re.split(r'[\t\n"]', Path(f"api/tests/fixtures/{name}.txt").read_text())
+
+
+def patch():
+    yield from (json.dumps([each["a"], each.get("patch")]) for each in changes())
+    containers = [{"name": "a", "ports": [{"containerPort": 80}]}, {"name": "b"}]
+    metadata = {"name": "a", "labels": {"a/b": "1"}, "finalizers": ["x", "y"]}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"containers": containers}}
+    for op in ("add", "remove", "replace", "move", "copy", "test"):
+        for path in ("/metadata/labels/a~1b", "/spec/containers/1", "/metadata/finalizers/-"):
+            yield json.dumps([pod, [{"op": op, "path": path, "from": "/spec/containers/0", "value": "1"}]])
+    for directive in ("delete", "replace", "merge"):
+        yield json.dumps([pod, {"spec": {"containers": [{"name": "a", "$patch": directive}]}}])
+
+
+def apply():
+    for each in changes():
+        if "applied" in each:
+            yield json.dumps([each["applied"], each["d"]]).replace('"applier"', '"kubectl"')
+    keyed = {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["k"]}
+    keyed["items"] = {"type": "object", "properties": {"k": {"type": "string", "default": "a"}}}
+    schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True, "properties": {"l": keyed}}
+    foo = {"apiVersion": "a.b/v1", "kind": "Foo", "metadata": {"name": "a"}, "l": [{"k": "a"}]}
+    yield json.dumps([{**foo, "schema": schema}, {**foo, "l": [{"k": "b"}, {}]}])
+
+
+def kinds():
+    for kind, text, _, _ in fixtures():
+        empty = json.dumps({"apiVersion": json.loads(text).get("apiVersion"), "kind": kind}).encode()
+        yield b"[%s,%s]" % (text, text if 2 * len(text) < SEED_BYTES_MAX else empty)
+    good = Path("cli/tests/upstream/exchange.yaml").read_text().replace("WHO", "a").split("\n---\n")
+    good += (text for text in literals("apiserver/kinds/src/**/*.rs") if "apiVersion: " in text)
+    yield from (together(text, text) for text in good)
+
+
+def cel():
+    return literals("apiserver/cel/src/program_test.rs", "apiserver/cel/src/library/*.rs")
+
+
+def crd():
+    definition, *texts = literals("apiserver/crd/src/version_test.rs")
+    foo = "{apiVersion: a.b/v1, kind: Foo, metadata: {name: a}, spec: %s}"
+    specs = [foo % text for text in texts if text.startswith("{color")]
+    yield from (together(definition, old, new) for old, new in zip(specs, specs[1:]))
+    for form in literals("apiserver/cel/src/formats*.rs", "apiserver/cel/src/formats/*.rs"):
+        if re.fullmatch(r"[a-z][a-z0-9-]+", form):
+            yield together(definition.replace("date-time", form), specs[0], foo % "{color: red, when: a}")
+
+
+def request():
+    files = ("fuzzing", "request", "endpoints/negotiate", "endpoints/endpoints_test", "storage/continue_token")
+    yield from (text.split(" ")[-1] for text in literals(*(f"apiserver/src/{file}.rs" for file in files)))
+    yield from ("/api/v1/pods?" + text for text in literals("apiserver/src/endpoints/parameters.rs"))
+
+
+SEEDS = {each.__name__: each for each in (api_json, api_yaml, api_protobuf, api_words, patch, apply, kinds, cel, crd, request)}
+
+if __name__ == "__main__":
+    target, folder = sys.argv[1:]
+    for number, seed in enumerate(dict.fromkeys(SEEDS.get(target, list)())):
+        if 0 < len(seed) <= SEED_BYTES_MAX:
+            Path(folder, f"seed-{number}").write_bytes(seed if isinstance(seed, bytes) else seed.encode())
