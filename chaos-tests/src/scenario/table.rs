@@ -29,7 +29,7 @@ pub static ALL: &[Scenario] = &[
     not(
         "S-03",
         "a crash during defragmentation rolls the revision back (etcd#14685)",
-        "ours rewrites nothing when it is asked to defragment; etcd's needs crash points in its source",
+        "ours swaps no file, it has RocksDB compact as usual; etcd's needs crash points in its source",
     ),
     planned("S-04", "a crash between the batches of a compaction (etcd#17780)", crash_in_compaction),
     planned("S-05", "a read index answered although the leader has changed (etcd#20418 a)", reads_over_elections),
