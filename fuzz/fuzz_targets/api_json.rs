@@ -18,9 +18,14 @@ fuzz_target!(|bytes: &[u8]| {
     drop(json::decode_free(bytes, Unknown::Report));
     let pod = GroupVersionKind::of("", "v1", "Pod");
     let Ok(body) = body::decode(bytes, Form::Json, Some(&pod), Unknown::Report) else { return };
+    let rewritten = |json: &[u8]| {
+        let read = body::decode(json, Form::Json, Some(&body.object.kind), Unknown::Report);
+        json::encode(&read.expect("we wrote an object").object, body.ty)
+    };
     let once = json::encode(&body.object, body.ty);
-    let again = body::decode(&once, Form::Json, Some(&body.object.kind), Unknown::Report).expect("we wrote an object");
-    assert_eq!(String::from_utf8_lossy(&json::encode(&again.object, again.ty)), String::from_utf8_lossy(&once));
+    // Without a schema `-0.0` is written as `-0` and read as the integer 0, as by Go: only the second writing stays.
+    let once = if body.ty.is_some() { once } else { rewritten(&once) };
+    assert_eq!(String::from_utf8_lossy(&rewritten(&once)), String::from_utf8_lossy(&once));
     if let Some(wire) = body::encode(&body.object, Form::Protobuf) {
         drop(body::decode(&wire, Form::Protobuf, None, Unknown::Ignore));
     }
