@@ -4,8 +4,7 @@
 //! beside a real etcd, and asserts the aims: 1 M keys served again within [`READY_MAX`], [`KEY_BYTES_MAX`] a key above the
 //! caches. One member: it has nobody to be caught up by.
 //!
-//! After kill -9 the memtables and caches hold what was replayed, which is bounded and depends on when the last flush came, not on
-//! the number of keys. So that memory is told, and what a key costs is judged after a stop that leaves nothing to replay.
+//! After kill -9 the memtables and caches hold what was replayed. The same is measured after a clean stop, to tell the two apart.
 
 use std::time::{Duration, Instant};
 
@@ -170,10 +169,11 @@ async fn many_keys_cost_neither_time_at_start_nor_memory() -> anyhow::Result<()>
         figures("fairlead", Target::fairlead()?, &KEYS_TEST, &[End::Killed, End::Stopped]).await?;
         return Ok(());
     }
+    figures("etcd", Target::etcd()?, &KEYS_PROOF, &[End::Killed]).await?;
     let ours = figures("fairlead", Target::fairlead()?, &KEYS_PROOF, &[End::Killed, End::Stopped]).await?;
-    let [_, _, killed, million, _, most] = ours[..] else { anyhow::bail!("three sizes, two ends each") };
+    let [_, _, million, _, most, _] = ours[..] else { anyhow::bail!("three sizes, two ends each") };
     let [_, fewer, more] = KEYS_PROOF;
-    assert!(killed.ready <= READY_MAX, "{fewer} keys: {:?} to the first read", killed.ready);
+    assert!(million.ready <= READY_MAX, "{fewer} keys: {:?} to the first read", million.ready);
     for (when, from, to) in [
         ("after the restart", million.fresh_bytes, most.fresh_bytes),
         ("when all was read", million.warm_bytes, most.warm_bytes),
@@ -182,6 +182,5 @@ async fn many_keys_cost_neither_time_at_start_nor_memory() -> anyhow::Result<()>
         println!("capacity fairlead  {when}: {each:.2} B a key from {fewer} to {more} keys");
         assert!(each <= KEY_BYTES_MAX, "{when}: {each:.1} B a key");
     }
-    figures("etcd", Target::etcd()?, &KEYS_PROOF, &[End::Killed]).await?;
     Ok(())
 }
