@@ -2,7 +2,7 @@
 //!
 //! [`etcd`] speaks etcd's gRPC API, to Fairlead's store as well as to etcd itself. [`rest`] speaks the Kubernetes API, and on
 //! it stand the parts that every component is made of: [`cache`] keeps objects at hand and tells what changes, [`workqueue`]
-//! says what to look at next, [`leader_election`] who may act, [`events`] tells people what happened. Below all of them
+//! says what to look at next, [`leader_election`] who may act, [`events`] tells people what happened.
 //!
 //! [`kms`] asks plugins to turn keys.
 //!

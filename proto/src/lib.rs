@@ -1,4 +1,4 @@
-//! The wire: messages and service stubs, generated from `protos/`, and [`gather`], by which all connections of HTTP/2 send them.
+//! The wire: messages and service stubs, generated from `protos/`, and [`gather`], by which a connection sends many in one write.
 //!
 //! [`etcd`] has etcd's messages as clients see them. [`served`] has the same messages for a server that keeps records in
 //! wire form: every `KeyValue` and `Event` in them is its encoding ([`encoded`]), so that an answer is a copy of stored

@@ -201,7 +201,7 @@ fn is_left_out(field: &Field, shape: Shape, value: Option<&Value>) -> bool {
 }
 
 /// Go's `omitempty`.
-fn is_empty(value: &Value) -> bool {
+pub(crate) fn is_empty(value: &Value) -> bool {
     match value {
         Value::Null => true,
         Value::Bool(truth) => !truth,

@@ -16,7 +16,7 @@ pub(crate) use codec::complaint;
 pub use decode::{Decoded, PROBLEMS_MAX, Unknown, decode, decode_any, decode_free, decode_value};
 pub(crate) use decode::{decode_free_valid, decode_valid, is_zero, zero};
 pub use encode::{encode, encode_into, encode_value};
-pub(crate) use encode::{escaped, string};
+pub(crate) use encode::{escaped, is_empty, string};
 pub use error::Error;
 pub use indent::indent;
 pub use interpret::{Interpreted, NoKind, interpret};

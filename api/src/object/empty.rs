@@ -5,6 +5,7 @@
 //! Source: apimachinery `pkg/api/equality/semantic.go`, by which empty and nil are equal.
 
 use super::{Map, Value};
+use crate::json::is_empty;
 use crate::schema::{Codec, Omit, Schema, Shape, TypeId};
 
 /// Makes the fields of a struct of type `ty` what they are once encoded and decoded.
@@ -35,12 +36,6 @@ fn within(shape: Shape, value: &mut Value) {
         (Shape::Map(id), Value::Map(all)) => all.iter_mut().for_each(|(_, each)| within(of(id), each)),
         _ => {}
     }
-}
-
-fn is_empty(value: &Value) -> bool {
-    value.as_list().is_some_and(<[Value]>::is_empty)
-        || value.as_map().is_some_and(Map::is_empty)
-        || value.as_str() == Some("")
 }
 
 #[cfg(test)]

@@ -89,13 +89,11 @@ impl Stores {
         at: At,
     ) -> Result<Option<Arc<Object>>, Status> {
         let (store, place) = self.find(resource, namespace, name)?;
-        // Names come out of objects that are not validated yet: nothing has one that is no key.
-        if store.key(&place).is_err() {
-            return Ok(None);
-        }
         match store.get(&place, at).await {
             Ok(object) => store.decoded(&object).map(Some),
             Err(status) if status.reason == Some(Reason::NotFound) => Ok(None),
+            // Names come out of objects that are not validated yet: nothing has one that is no key.
+            Err(_) if store.key(&place).is_err() => Ok(None),
             Err(status) => Err(status),
         }
     }
