@@ -466,7 +466,8 @@ impl Node {
             last_index: next(metrics.last_log_index),
             committed_index: next(metrics.cluster_committed.as_ref().map(|id| id.index())),
             applied_index: *self.parts.applied.borrow(),
-            learner: metrics.state == ServerState::Learner,
+            // Not `ServerState::Learner`: openraft also calls so whoever has no membership yet.
+            learner: metrics.membership_config.membership().learner_ids().any(|id| id == me),
         }
     }
 }
