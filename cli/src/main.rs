@@ -15,6 +15,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 
 /// Allocation was a tenth of a put's CPU with glibc's; see `docs/decisions/0016-allocator-and-link-time-optimisation.md`.
+/// It stands in for `malloc` too, so RocksDB shares it (decision 0025).
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

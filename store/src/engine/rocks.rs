@@ -26,6 +26,8 @@ use super::{Batch, Direction, Engine, Error, Family, Op, Snapshot, Visit, schema
 
 /// Data blocks, bytes: larger than RocksDB's 4 KiB because lists are scans (−17 to −30 % CPU measured).
 const BLOCK_BYTES: usize = 16 << 10;
+/// Entries of a file's index from one whole key to the next; those between are differences. Indexes stay in memory.
+const INDEX_RESTART_ENTRIES: i32 = 8;
 /// Bits a key of the whole-key Bloom filters: about 1 % false positives, so that "no such key" costs no block.
 const BLOOM_BITS: f64 = 10.0;
 /// Wishes of [`Engine::compact_soon`] that wait; further ones are dropped, for they are advice.
@@ -322,6 +324,7 @@ fn family_options(family: Family, cache: &Cache, config: &Config) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
     blocks.set_block_size(BLOCK_BYTES);
+    blocks.set_index_block_restart_interval(INDEX_RESTART_ENTRIES);
     // `history` is asked only for rows that it has, and its files do not overlap: a filter would cost memory and spare nothing.
     if family != Family::History {
         blocks.set_bloom_filter(BLOOM_BITS, false);

@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::compact::{self, Step};
 use super::{Config, Mvcc, Writer};
 use crate::engine::mem::MemEngine;
+use crate::engine::rocks::{self, RocksEngine};
 use crate::engine::{Direction, Engine, Family};
 
 fn config() -> Config {
@@ -156,4 +157,29 @@ async fn rows_stay_until_readers_that_began_before_have_ended() {
     tokio::time::timeout(Duration::from_secs(20), mvcc.physical_done(15)).await.expect("removed");
     shutdown.cancel();
     service.await.expect("joined").expect("ended well");
+}
+
+#[test]
+fn defragment_gives_the_disk_of_overwritten_values_back() {
+    const VALUE_BYTES: usize = 1 << 20;
+    let folder = tempfile::tempdir().expect("a folder");
+    let engine = Arc::new(RocksEngine::open(folder.path(), &rocks::Config::default()).expect("opens"));
+    let (mvcc, mut writer) = Mvcc::open(engine.clone(), config()).expect("opens");
+    // Two files: too few for RocksDB to compact them by itself.
+    for _ in 0..2 {
+        let value = rand::random_iter::<u8>().take(VALUE_BYTES).collect();
+        let mut group = writer.begin();
+        let r = pb::PutRequest { key: "k".into(), value, ..Default::default() };
+        group.put(&r, &|_| true).expect("applied").expect("put");
+        group.commit().expect("committed");
+        engine.flush().expect("flushed");
+    }
+    let before = engine.disk_bytes();
+    mvcc.defragmented();
+    // The engine tells nobody when a compaction is done.
+    let has_shrunk = (0..3_000).any(|_| {
+        std::thread::sleep(Duration::from_millis(10));
+        engine.disk_bytes() < before - VALUE_BYTES as u64 / 2
+    });
+    assert!(has_shrunk, "{before} bytes before, {} now", engine.disk_bytes());
 }
