@@ -4,7 +4,7 @@
 //! Source: apimachinery `pkg/util/managedfields/internal/{managedfields,capmanagers}.go`.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use super::{BadEntry, Manager, UPDATERS_MAX};
 use crate::object::{Map, Value};
@@ -68,10 +68,12 @@ impl<'a> Entry<'a> {
     }
 
     pub(super) fn is_same(&self, other: &Entry<'_>) -> bool {
-        self.is_applied == other.is_applied
-            && self.manager == other.manager
-            && self.subresource == other.subresource
-            && (self.is_applied || self.version == other.version)
+        self.identity() == other.identity()
+    }
+
+    /// Manager, subresource, and the version of an update.
+    fn identity(&self) -> (Cow<'a, str>, Cow<'a, str>, Option<Cow<'a, str>>) {
+        (self.manager.clone(), self.subresource.clone(), (!self.is_applied).then(|| self.version.clone()))
     }
 
     fn operation(&self) -> &'static str {
@@ -105,15 +107,22 @@ impl<'a> Entry<'a> {
 
 /// Reads all entries; of those that are the same the last one counts.
 pub(super) fn read(list: &[Value]) -> Result<Vec<Entry<'_>>, BadEntry> {
-    let mut entries: Vec<Entry<'_>> = Vec::with_capacity(list.len());
-    for (at, entry) in list.iter().enumerate() {
-        let entry = Entry::read(at, entry)?;
-        match entries.iter_mut().find(|each| each.is_same(&entry)) {
-            Some(same) => *same = entry,
-            None => entries.push(entry),
+    let entries = list.iter().enumerate().map(|(at, entry)| Entry::read(at, entry)).collect::<Result<_, _>>()?;
+    Ok(distinct(entries, |earlier, later| *earlier = later))
+}
+
+/// Each entry once, where it first stands; `merge` is given those that come again.
+fn distinct<'a>(entries: Vec<Entry<'a>>, merge: impl Fn(&mut Entry<'a>, Entry<'a>)) -> Vec<Entry<'a>> {
+    let mut places = BTreeMap::new();
+    let mut kept = Vec::with_capacity(entries.len());
+    for entry in entries {
+        let place: usize = *places.entry(entry.identity()).or_insert(kept.len());
+        match kept.get_mut(place) {
+            Some(earlier) => merge(earlier, entry),
+            None => kept.push(entry),
         }
     }
-    Ok(entries)
+    kept
 }
 
 /// Reads what we have written: entries that stay as they are need not be written again.
@@ -161,38 +170,33 @@ pub(super) fn cap(entries: &mut Vec<Entry<'_>>) {
         let entry = &entries[*at];
         (entry.seconds(), entry.manager.to_string(), entry.version.to_string(), entry.subresource.to_string())
     });
-    let mut first_of: HashMap<String, usize> = HashMap::new();
+    // By version: its oldest entry, and the fields that go into it.
+    let mut buckets: HashMap<String, (usize, Vec<Set<'_>>)> = HashMap::new();
     let mut gone = vec![false; entries.len()];
     for at in oldest {
         if updaters <= UPDATERS_MAX {
             break;
         }
         let version = entries[at].version.to_string();
-        let Some(&bucket) = first_of.get(&version) else {
-            first_of.insert(version, at);
+        let Some((bucket, fields)) = buckets.get_mut(&version) else {
+            buckets.insert(version, (at, Vec::new()));
             continue;
         };
-        let fields = std::mem::take(&mut entries[at].fields);
+        fields.push(std::mem::take(&mut entries[at].fields));
         let time = entries[at].time.clone();
-        let into = &mut entries[bucket];
-        into.fields.unite(fields);
+        let into = &mut entries[*bucket];
         (into.manager, into.subresource, into.time, into.written) = (ANCIENT.into(), "".into(), time, None);
         gone[at] = true;
         updaters -= 1;
     }
+    for (bucket, fields) in buckets.into_values() {
+        entries[bucket].fields.unite(Set::union_of(fields));
+    }
     let mut gone = gone.into_iter();
     entries.retain(|_| gone.next() != Some(true));
     // A bucket that is left from an earlier time, and newer than what went into this one.
-    let mut at = 0;
-    while at < entries.len() {
-        let is_same = |other: &usize| entries[*other].is_same(&entries[at]);
-        match (at + 1..entries.len()).find(is_same) {
-            Some(other) => {
-                let other = entries.remove(other);
-                entries[at].fields.unite(other.fields);
-                (entries[at].time, entries[at].written) = (other.time, None);
-            }
-            None => at += 1,
-        }
-    }
+    *entries = distinct(std::mem::take(entries), |earlier, later| {
+        earlier.fields.unite(later.fields);
+        (earlier.time, earlier.written) = (later.time, None);
+    });
 }

@@ -83,13 +83,13 @@ pub(super) fn prune(
 
 /// What all managers own, by version; the first version first.
 fn by_version<'a>(first: &'a str, others: &'a [Entry<'_>], own: &'a Entry<'_>) -> Vec<(&'a str, Set<'a>)> {
-    let mut found: Vec<(&str, Set<'_>)> = vec![(first, Set::new())];
+    let mut found: Vec<(&str, Vec<Set<'_>>)> = vec![(first, Vec::new())];
     for entry in others.iter().chain([own]) {
         let fields = entry.fields.clone();
         match found.iter_mut().find(|(version, _)| *version == entry.version) {
-            Some((_, owned)) => owned.unite(fields),
-            None => found.push((&entry.version, fields)),
+            Some((_, owned)) => owned.push(fields),
+            None => found.push((&entry.version, vec![fields])),
         }
     }
-    found
+    found.into_iter().map(|(version, owned)| (version, Set::union_of(owned))).collect()
 }

@@ -133,6 +133,16 @@ impl<'a> Set<'a> {
         self.branches.extend(mine);
     }
 
+    /// The fields of all sets. By halves: one after the other, each would walk all that came before it.
+    pub fn union_of(mut sets: Vec<Set<'a>>) -> Set<'a> {
+        if sets.len() <= 1 {
+            return sets.pop().unwrap_or_default();
+        }
+        let mut all = Set::union_of(sets.split_off(sets.len() / 2));
+        all.unite(Set::union_of(sets));
+        all
+    }
+
     /// Takes the fields of another set out, and tells whether one of them was there.
     pub fn subtract(&mut self, other: &Set<'_>) -> bool {
         self.without(other, |branch, other| {
@@ -275,6 +285,12 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_union_of_many_has_the_paths_of_each(all in proptest::collection::vec(paths(), 0..8)) {
+            let union = Set::union_of(all.iter().map(set).collect());
+            prop_assert_eq!(union, set(&all.into_iter().flatten().collect()));
+        }
+
         #[test]
         fn it_behaves_as_a_set_of_paths(a in paths(), b in paths()) {
             let (left, right) = (set(&a), set(&b));
