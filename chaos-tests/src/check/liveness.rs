@@ -123,18 +123,22 @@ enum Lag {
     Behind(Mark, String),
 }
 
-/// Whether the last word of every member is of one applied index, and came in time after the traffic stopped.
+/// Whether all members were at one applied index in time after the traffic stopped.
 fn converged(evidence: &Evidence<'_>, healed: Mark, within: u64) -> Result<(), Lag> {
+    let quiet = evidence.phase(Phase::End).map_or(healed.at, |end| end.at);
+    let members = &evidence.history.header().members;
     let mut last: BTreeMap<u64, (Mark, u64)> = BTreeMap::new();
+    let mut were_level = false;
     for (mark, member) in evidence.members.iter().filter(|(mark, _)| *mark >= healed) {
         if let MemberStep::Status { applied, .. } = &member.step {
             last.insert(member.id, (*mark, *applied));
+            let is_level = |id| last.get(id).is_some_and(|(seen, index)| seen.at >= quiet && index == applied);
+            were_level |= members.iter().all(is_level);
         }
     }
-    if let Some(silent) = evidence.history.header().members.iter().find(|member| !last.contains_key(member)) {
+    if let Some(silent) = members.iter().find(|member| !last.contains_key(member)) {
         return Err(Lag::Unseen(format!("member {silent} gave no status after the heal")));
     }
-    let quiet = evidence.phase(Phase::End).map_or(healed.at, |end| end.at);
     let highest = last.values().map(|(_, applied)| *applied).max().unwrap_or(0);
     match last.iter().find(|(_, (_, applied))| *applied < highest) {
         None => Ok(()),
@@ -145,6 +149,8 @@ fn converged(evidence: &Evidence<'_>, healed: Mark, within: u64) -> Result<(), L
                 (mark.at - quiet) / 1_000_000
             ),
         )),
+        // Leases go on expiring without traffic, and a later look may fall between two members' applying that.
+        Some(_) if were_level => Ok(()),
         Some((member, (_, applied))) => Err(Lag::Unseen(format!(
             "member {member} was last seen at index {applied} of {highest}, and not asked again"
         ))),

@@ -11,6 +11,8 @@ struct Script {
     now: u64,
     ops: u64,
     limits: Limits,
+    /// Members beside the first.
+    peers: u64,
 }
 
 fn script() -> Script {
@@ -137,7 +139,7 @@ impl Script {
             target: "hand".into(),
             version: "0".into(),
             argv: vec![],
-            members: vec![1],
+            members: (1..=1 + self.peers).collect(),
             limits: self.limits,
             plan: None,
         };
@@ -229,6 +231,26 @@ fn writes_go_on_under_faults_where_the_plan_says_so() {
         ("a long one", run(3_000, 4_000), "liveness", Some("for 4000 ms while faults were in force")),
         ("a long one that nobody minds", run(0, 4_000), "liveness", None),
     ]);
+}
+
+/// S-13 with seed 7 was unknown for the first of these.
+#[test]
+fn members_that_were_level_after_the_traffic_have_converged_though_a_lease_expires_then() {
+    let look = |mut script: Script, indexes: [u64; 3]| {
+        for (id, applied) in (1..).zip(indexes) {
+            script.push(Event::Member(Member { id, step: MemberStep::Status { applied, revision: 2, term: 1 } }));
+        }
+        script
+    };
+    let verdict = |first, pause, second| {
+        let script = Script { peers: 2, ..script() };
+        let busy = look(script.phase(Phase::Liveness).op(put("a", "1"), 2, done()), [3, 3, 3]);
+        look(look(busy.phase(Phase::End), first).wait(pause), second).verdict("liveness")
+    };
+    assert!(verdict([4, 4, 4], 80, [4, 5, 5]).is_valid());
+    assert!(matches!(verdict([3, 4, 4], 80, [4, 5, 5]), Verdict::Unknown { .. }), "never level");
+    let stuck = verdict([4, 4, 4], Limits::default().converge_ms, [4, 5, 5]).to_string();
+    assert!(stuck.contains("still at index 4 of 5"), "{stuck}");
 }
 
 #[test]

@@ -32,7 +32,7 @@ pub(super) async fn watch(ground: Arc<Ground>) {
                 let Some(status) = status else { continue };
                 let (number, header) = (ground.number(name), status.header.unwrap_or_default());
                 let step = MemberStep::Status {
-                    applied: status.raft_applied_index.max(status.raft_index),
+                    applied: status.raft_applied_index,
                     revision: header.revision,
                     term: status.raft_term,
                 };

@@ -9,6 +9,7 @@ use std::process::{Child, ChildStderr, ExitStatus};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
+use rustix::io::Errno;
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 use tokio::sync::watch;
 
@@ -26,7 +27,7 @@ pub(crate) enum Progress {
 /// A child that is reaped under its lock: whoever holds the lock and finds it alive may signal its pid.
 pub(crate) type SharedChild = Arc<Mutex<Child>>;
 
-/// Starts the reader of a run. `ended` is called after the exit and before the pid is reaped.
+/// Starts the reader of a run. `ended` is called after the exit and before the reader reaps the pid.
 pub(crate) fn follow(
     member: &str,
     child: SharedChild,
@@ -69,8 +70,11 @@ fn reap(child: &SharedChild, ended: impl FnOnce()) -> io::Result<ExitStatus> {
     let pid = child.lock().unwrap_or_else(PoisonError::into_inner).id();
     let pid = Pid::from_raw(pid as i32).ok_or_else(|| io::Error::other("a child has pid 0"))?;
     // Waits without reaping, so that the lock is not held while the child lives.
-    waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT)?;
-    ended();
+    match waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT) {
+        // No such child: somebody who came to signal it has reaped it, and `Child` has kept its status.
+        Ok(_) | Err(Errno::CHILD) => ended(),
+        Err(errno) => return Err(errno.into()),
+    }
     child.lock().unwrap_or_else(PoisonError::into_inner).wait()
 }
 
@@ -85,4 +89,18 @@ pub(crate) fn tail(log: &Path) -> String {
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     };
     read().unwrap_or_else(|error| format!("(no log: {error})"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_child_that_was_reaped_by_who_came_to_kill_it_has_ended_all_the_same() {
+        let mut child = std::process::Command::new("false").spawn().expect("it starts");
+        let status = child.wait().expect("it ends");
+        let mut is_told = false;
+        assert_eq!(reap(&Arc::new(Mutex::new(child)), || is_told = true).expect("its end is known"), status);
+        assert!(is_told);
+    }
 }
