@@ -48,10 +48,10 @@ find_missing() {
     has curl || need curl
     has python3 || need python3
     python3 -c 'import ensurepip, venv' 2>/dev/null || need python3-venv
-    [ "$what" = proof ] || return 0
-    # Faults of the disk and of the clock: `fairlead chaos doctor` says what they need.
-    has strace || need strace
+    # Faults of the clock and of the disk: `fairlead chaos doctor` says what they need.
     compgen -G '/usr/lib*/*/faketime/libfaketimeMT.so.1' >/dev/null || need libfaketime
+    [ "$what" = proof ] || return 0
+    has strace || need strace
 }
 
 as_root() {

@@ -29,6 +29,13 @@ fn exit_statuses_tell_usage_from_what_is_missing_and_from_what_cannot_be_judged(
     assert_status(&["check", "no-such-history"], 3, "no-such-history");
 }
 
+/// libfaketime calls `free` before the binary's allocator is set up, and the allocator asks it for the time.
+#[test]
+fn members_run_under_the_library_that_moves_their_clocks() {
+    let folder = tempfile::tempdir().unwrap();
+    assert_status(&["run", "clocks", "--out", folder.path().to_str().unwrap()], 0, "2 faults");
+}
+
 /// A history that is kept in the tree.
 fn kept(name: &str) -> String {
     let path = Path::new("../chaos-tests/histories").join(name);
