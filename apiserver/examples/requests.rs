@@ -2,7 +2,7 @@
 //!
 //! ```sh
 //! etcd --data-dir /tmp/speed --unsafe-no-fsync &
-//! cargo run --release -p fairlead-apiserver --example speed -- http://127.0.0.1:2379
+//! cargo run --release -p fairlead-apiserver --example requests -- http://127.0.0.1:2379
 //! ```
 
 use std::sync::Arc;
