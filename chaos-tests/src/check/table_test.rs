@@ -248,7 +248,7 @@ fn members_that_were_level_after_the_traffic_have_converged_though_a_lease_expir
         look(look(busy.phase(Phase::End), first).wait(pause), second).verdict("liveness")
     };
     assert!(verdict([4, 4, 4], 80, [4, 5, 5]).is_valid());
-    assert!(matches!(verdict([3, 4, 4], 80, [4, 5, 5]), Verdict::Unknown { .. }), "never level");
+    assert!(matches!(verdict([3, 5, 5], 80, [4, 6, 6]), Verdict::Unknown { .. }), "never level");
     let stuck = verdict([4, 4, 4], Limits::default().converge_ms, [4, 5, 5]).to_string();
     assert!(stuck.contains("still at index 4 of 5"), "{stuck}");
 }

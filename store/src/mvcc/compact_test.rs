@@ -165,12 +165,14 @@ fn defragment_gives_the_disk_of_overwritten_values_back() {
     let folder = tempfile::tempdir().expect("a folder");
     let engine = Arc::new(RocksEngine::open(folder.path(), &rocks::Config::default()).expect("opens"));
     let (mvcc, mut writer) = Mvcc::open(engine.clone(), config()).expect("opens");
-    // Two files: too few for RocksDB to compact them by itself.
+    // Two files: too few for RocksDB to compact them by itself. Two keys: files that do not overlap are only moved.
     for _ in 0..2 {
-        let value = rand::random_iter::<u8>().take(VALUE_BYTES).collect();
         let mut group = writer.begin();
-        let r = pb::PutRequest { key: "k".into(), value, ..Default::default() };
-        group.put(&r, &|_| true).expect("applied").expect("put");
+        for key in ["a", "b"] {
+            let value = rand::random_iter::<u8>().take(VALUE_BYTES).collect();
+            let r = pb::PutRequest { key: key.into(), value, ..Default::default() };
+            group.put(&r, &|_| true).expect("applied").expect("put");
+        }
         group.commit().expect("committed");
         engine.flush().expect("flushed");
     }

@@ -8,7 +8,7 @@ use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use super::Error;
 
@@ -29,8 +29,12 @@ for pid in $pids; do kill -9 "$pid" 2>/dev/null; done
 #[derive(Debug)]
 pub(crate) struct Guard {
     shell: Child,
-    pipe: Mutex<Option<ChildStdin>>,
+    pipe: Arc<Pipe>,
 }
+
+/// The way to the guard, until it ends.
+#[derive(Debug)]
+struct Pipe(Mutex<Option<ChildStdin>>);
 
 impl Guard {
     /// Starts a guard that also removes `temporary` when it ends, if given.
@@ -44,21 +48,29 @@ impl Guard {
             .process_group(0)
             .spawn()
             .map_err(|source| Error::Spawn { program: "/bin/sh".to_owned(), source })?;
-        let pipe = Mutex::new(shell.stdin.take());
+        let pipe = Arc::new(Pipe(Mutex::new(shell.stdin.take())));
         Ok(Guard { shell, pipe })
     }
 
     pub(crate) fn add(&self, pid: u32) {
-        self.tell("add", pid);
+        self.pipe.tell("add", pid);
     }
 
     /// To be called before the pid is reaped, lest it be somebody else's by then.
     pub(crate) fn del(&self, pid: u32) {
-        self.tell("del", pid);
+        self.pipe.tell("del", pid);
     }
 
+    /// [`del`](Self::del) for a thread that may outlive the guard, and must not put off its end.
+    pub(crate) fn del_later(&self, pid: u32) -> impl FnOnce() + Send + use<> {
+        let pipe = Arc::clone(&self.pipe);
+        move || pipe.tell("del", pid)
+    }
+}
+
+impl Pipe {
     fn tell(&self, op: &str, pid: u32) {
-        let mut pipe = self.pipe.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pipe = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(pipe) = pipe.as_mut() else { return };
         if let Err(error) = writeln!(pipe, "{op} {pid}") {
             tracing::warn!(pid, %error, "the guard process is gone; members may outlive this process");
@@ -68,7 +80,7 @@ impl Guard {
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        drop(self.pipe.lock().unwrap_or_else(PoisonError::into_inner).take());
+        drop(self.pipe.0.lock().unwrap_or_else(PoisonError::into_inner).take());
         if let Err(error) = self.shell.wait() {
             tracing::warn!(%error, "could not wait for the guard process");
         }

@@ -130,12 +130,9 @@ impl Supervised {
         started(pid);
         let stderr = child.stderr.take().expect("standard error was asked for as a pipe");
         let child = Arc::new(Mutex::new(child));
-        // Weak: the thread that calls this may outlive the cluster by a moment, the guard must not.
-        let guard = Arc::downgrade(&self.guard);
+        let release = self.guard.del_later(pid);
         let ended = move || {
-            if let Some(guard) = guard.upgrade() {
-                guard.del(pid);
-            }
+            release();
             ended();
         };
         let progress =
