@@ -243,6 +243,7 @@ impl Visit for Fields {
 #[cfg(test)]
 mod tests {
     use std::io::Read as _;
+    use std::os::unix::process::ExitStatusExt as _;
     use std::time::Duration;
 
     use super::*;
@@ -256,6 +257,27 @@ mod tests {
         io::Seek::rewind(&mut file).unwrap();
         file.read_to_string(&mut text).unwrap();
         text
+    }
+
+    /// A hook is the whole process's, so the test starts itself as another.
+    #[test]
+    fn a_panic_ends_the_process_unless_it_is_recovered() {
+        const RECOVERED: &str = "FAIRLEAD_TEST_RECOVERED";
+        if std::env::var_os(RECOVERED).is_some() {
+            abort_on_panic(|| std::env::var(RECOVERED).unwrap() == "true");
+            let text = logged(LogFormat::Json, || drop(std::panic::catch_unwind(|| panic!("planted"))));
+            assert!(text.contains("planted"), "{text}");
+            return;
+        }
+        let for_core_dumps = tempfile::tempdir().unwrap();
+        let end = |recovered: bool| {
+            let mut test = std::process::Command::new(std::env::current_exe().unwrap());
+            test.arg("a_panic_ends_the_process").env(RECOVERED, recovered.to_string()).current_dir(&for_core_dumps);
+            test.output().unwrap()
+        };
+        let recovered = end(true);
+        assert!(recovered.status.success(), "{recovered:?}");
+        assert_eq!(end(false).status.signal(), Some(rustix::process::Signal::ABORT.as_raw()));
     }
 
     #[test]
