@@ -24,6 +24,8 @@ type Operation = Arc<dyn Fn() -> BoxFuture<'static, Attempt> + Send + Sync>;
 struct State {
     waiting: Vec<oneshot::Sender<Attempt>>,
     running: usize,
+    /// One of those running has not begun, and will take all that wait.
+    gathering: bool,
 }
 
 /// Shares attempts among reads.
@@ -47,16 +49,24 @@ impl Rounds {
         let (waiter, result) = oneshot::channel();
         let mut state = self.state.lock().expect("no holder panics");
         state.waiting.push(waiter);
-        if state.running < READ_ROUNDS_MAX {
+        if state.running < READ_ROUNDS_MAX && !state.gathering {
             state.running += 1;
-            let first = std::mem::take(&mut state.waiting);
-            tokio::spawn(self.clone().run(first));
+            state.gathering = true;
+            tokio::spawn(self.clone().run());
         }
         result
     }
 
+    /// All that came until the round's task had its turn: the first reads of a burst do not take a round each.
+    fn gather(&self) -> Vec<oneshot::Sender<Attempt>> {
+        let mut state = self.state.lock().expect("no holder panics");
+        state.gathering = false;
+        std::mem::take(&mut state.waiting)
+    }
+
     /// Runs rounds as long as reads wait.
-    async fn run(self, mut served: Vec<oneshot::Sender<Attempt>>) {
+    async fn run(self) {
+        let mut served = self.gather();
         loop {
             let attempt = (self.operation)().await;
             for waiter in served {
@@ -64,7 +74,7 @@ impl Rounds {
                 waiter.send(attempt).ok();
             }
             let mut state = self.state.lock().expect("no holder panics");
-            if state.waiting.is_empty() {
+            if state.waiting.is_empty() || state.gathering {
                 state.running -= 1;
                 return;
             }
@@ -78,6 +88,14 @@ mod tests {
     use super::*;
     use std::sync::atomic::{AtomicU64, Ordering};
     use tokio::sync::Semaphore;
+
+    #[tokio::test]
+    async fn a_burst_of_reads_takes_one_round() {
+        let begun = AtomicU64::new(0);
+        let rounds = Rounds::new(move || Box::pin(std::future::ready(Some(begun.fetch_add(1, Ordering::SeqCst)))));
+        assert_eq!(futures::future::join_all((0..10).map(|_| rounds.join())).await, [Some(0); 10]);
+        assert_eq!(rounds.join().await, Some(1));
+    }
 
     #[tokio::test]
     async fn a_read_never_joins_a_round_that_has_begun() {
@@ -98,15 +116,18 @@ mod tests {
             let rounds = rounds.clone();
             tokio::spawn(async move { rounds.join().await })
         };
-        let early: Vec<_> = (0..READ_ROUNDS_MAX).map(|_| spawn()).collect();
-        while begun.load(Ordering::SeqCst) < READ_ROUNDS_MAX as u64 {
-            tokio::task::yield_now().await;
+        let mut early = Vec::new();
+        for round in 1..=READ_ROUNDS_MAX as u64 {
+            early.push((round, spawn()));
+            while begun.load(Ordering::SeqCst) < round {
+                tokio::task::yield_now().await;
+            }
         }
         let late: Vec<_> = (0..10).map(|_| spawn()).collect();
         tokio::task::yield_now().await;
         gate.add_permits(100);
-        for read in early {
-            assert!(read.await.unwrap() <= Some(READ_ROUNDS_MAX as u64));
+        for (round, read) in early {
+            assert_eq!(read.await.unwrap(), Some(round));
         }
         for read in late {
             assert_eq!(read.await.unwrap(), Some(READ_ROUNDS_MAX as u64 + 1), "ten reads share the next round");
