@@ -18,52 +18,56 @@ DEV := --workspace --features failpoints --locked
 # Naming a test makes cargo take the dev-dependencies' features too: the same units as `cargo test`.
 DEV_BINARY := $(DEV) --bin fairlead --test tidy
 BINARY := $(CARGO_TARGET_DIR)/debug/fairlead
+# Where scripts/setup.sh installs Kubernetes' own programs.
+KUBERNETES_BIN := $(CACHE)/kubernetes/bin
 
-.PHONY: help setup demo test build verify fix proof fuzz
+# $(call prepare,NEEDS,PROFILE): warns of a first build, installs what is missing, builds RocksDB and points cargo at it.
+define prepare
+[ -d "$(CARGO_TARGET_DIR)/$(2)" ] || echo "make: the first build is long, about 15 minutes on two cores; later ones reuse $(CARGO_TARGET_DIR)"
+scripts/setup.sh $(1)
+. scripts/rocksdb.sh "$(CARGO_TARGET_DIR)"
+endef
+
+.PHONY: help setup demo test lint build verify fix proof fuzz
 
 help: ## this list
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 16
 
 demo: ## three members and a prompt to break them with; ARGS="--keep DIR" goes through
-	@scripts/setup.sh build
-	. scripts/rocksdb.sh "$(CARGO_TARGET_DIR)" debug
+	@$(call prepare,build,debug)
 	cargo build $(DEV_BINARY)
 	exec "$(BINARY)" demo $(ARGS)
 
 test: ## all tests; TEST=words runs those whose names hold them
-	@scripts/setup.sh test
-	. scripts/rocksdb.sh "$(CARGO_TARGET_DIR)" debug
-	cargo build $(DEV_BINARY)
-	if cargo nextest --version >/dev/null 2>&1; then
-		cargo nextest run --no-fail-fast $(DEV) $(TEST)
-		cargo test $(DEV) --doc $(TEST)
-	else
-		cargo test --no-fail-fast $(DEV) $(TEST)
-	fi
+	@$(call prepare,test,debug)
+	[ ! -x "$(KUBERNETES_BIN)/kube-apiserver" ] || export FAIRLEAD_KUBERNETES_BIN=$${FAIRLEAD_KUBERNETES_BIN:-$(KUBERNETES_BIN)}
+	cargo test --no-fail-fast $(DEV) -- --show-output $(TEST) 2>&1 | scripts/test-report.sh
+
+lint: ## rustfmt's check and clippy, tests included
+	@$(call prepare,build,debug)
+	scripts/lint.sh $(DEV)
 
 build: ## bin/fairlead, and bin/etcd, a link to it (release profile)
-	@scripts/setup.sh build
-	. scripts/rocksdb.sh "$(CARGO_TARGET_DIR)" release
+	@$(call prepare,build,release)
 	cargo build --release --locked --package fairlead-cli --bin fairlead
 	mkdir -p bin
 	install -m 755 "$(CARGO_TARGET_DIR)/release/fairlead" bin/fairlead
 	ln -sfn fairlead bin/etcd
 
 verify: ## what a change must pass: format, lints, documentation, tests and tidy; writes nothing here
-	@scripts/setup.sh test
-	. scripts/rocksdb.sh "$(CARGO_TARGET_DIR)" debug
-	cargo fmt --all --check
-	cargo clippy $(DEV) --all-targets -- -D warnings
+	@$(call prepare,test,debug)
+	scripts/lint.sh $(DEV)
 	RUSTDOCFLAGS='-D warnings' cargo doc $(DEV) --no-deps --document-private-items
 	$(MAKE) --no-print-directory test
 
 fix: ## let the tools repair format and lints
+	@$(call prepare,build,debug)
 	cargo fmt --all
 	cargo clippy $(DEV) --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
 proof: build ## the long runs whose results are committed under docs/proof, hours in all; PROOF=name runs one
-	@scripts/setup.sh proof
+	@$(call prepare,proof,release)
 	scripts/proof.sh $(PROOF)
 
 fuzz: ## every fuzz target, FUZZ_SECONDS (600) each; FUZZ=name runs one

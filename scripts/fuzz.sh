@@ -23,7 +23,7 @@ command -v cargo-fuzz >/dev/null 2>&1 ||
 readonly tests_target=${CARGO_TARGET_DIR:-}
 export CARGO_TARGET_DIR=$cache/fuzz-target
 # Nothing of RocksDB is watched here, for it is C++.
-. scripts/rocksdb.sh "${tests_target:-$cache/target}" fuzz
+. scripts/rocksdb.sh "${tests_target:-$cache/target}"
 # cargo-fuzz sets RUSTFLAGS, which hides those of .cargo/config.toml.
 export RUSTFLAGS='--cfg tokio_unstable' RUST_BACKTRACE=0
 

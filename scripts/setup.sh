@@ -8,6 +8,8 @@ set -euo pipefail
 
 readonly what=${1:-test}
 readonly rustc_min=1.95
+readonly kubernetes_version=1.34.3
+readonly kubernetes_dir=${XDG_CACHE_HOME:-$HOME/.cache}/fairlead/kubernetes
 
 fail() {
     printf 'setup: %s\n' "$*" >&2
@@ -84,6 +86,17 @@ install_missing() {
     fi
 }
 
+# Kubernetes' own programs, which tests compare with. Without micromamba those tests are reported as skipped.
+install_kubernetes() {
+    [ -z "${FAIRLEAD_KUBERNETES_BIN:-}" ] && has micromamba || return 0
+    ! compgen -G "$kubernetes_dir/conda-meta/kubernetes-server-$kubernetes_version-*" >/dev/null || return 0
+    printf 'setup: installing Kubernetes %s into %s\n' "$kubernetes_version" "$kubernetes_dir" >&2
+    micromamba create --yes --quiet --prefix "$kubernetes_dir" --override-channels --channel conda-forge \
+        kubernetes-{server,node,client}="$kubernetes_version" </dev/null >&2 ||
+        fail "micromamba could not install Kubernetes $kubernetes_version; FAIRLEAD_KUBERNETES_BIN can name another copy"
+}
+
 check_rust
 find_missing
 [ ${#missing[@]} -eq 0 ] || install_missing
+[ "$what" = build ] || install_kubernetes
