@@ -28,8 +28,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
         let at = line.iter().position(|byte| *byte == b'=')?;
         Some((os(&[b"ETCD_", &line[..at]].concat()), os(&line[at + 1..])))
     });
-    let text = String::from_utf8_lossy(file.unwrap_or_default()).into_owned();
-    match etcd_flags::parse(args, environment, |_| Ok(text.clone())) {
+    match etcd_flags::parse(args, environment, |_| Ok(file.unwrap_or_default().to_vec())) {
         Ok(etcd_flags::Request::Serve(serve)) => {
             // Resolving names is the only part left out: it asks the network.
             assert!(serve.config.validate().is_ok(), "what is served is valid");

@@ -300,7 +300,7 @@ fn number(literal: &str) -> String {
 }
 
 /// Go's `FormatFloat(…, 'g', -1, 64)`.
-pub(super) fn go_float(number: f64) -> String {
+pub(super) fn go_float(number: impl std::fmt::Display + std::fmt::LowerExp) -> String {
     let scientific = format!("{number:e}");
     let (digits, power) = scientific.split_once('e').expect("this format has an exponent");
     let power: i32 = power.parse().expect("an exponent is a number");

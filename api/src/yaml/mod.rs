@@ -4,9 +4,13 @@
 //! one encoder, and YAML only has to agree with upstream on what a scalar means and how text is quoted.
 
 mod emit;
+mod encoding;
+mod lenient;
 mod parse;
 mod resolve;
 mod scalar;
+#[cfg(test)]
+mod upstream_test;
 
 pub use emit::from_json;
-pub use parse::{Converted, Error, to_json};
+pub use parse::{Converted, Error, to_json, to_strings};

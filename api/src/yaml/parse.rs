@@ -5,19 +5,23 @@
 //! Does not: give syntax errors in the very words of Go's library, or take U+0085, U+2028 and U+2029 for line breaks.
 //! Source: `sigs.k8s.io/yaml` `yaml.go`, `go.yaml.in/yaml/v2` `decode.go`.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 
-use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Span, Tag};
+use granit_parser::{Event, Parser, ScalarStyle, ScanError, Span, Tag};
 use thiserror::Error;
 
 use super::resolve::{Resolved, resolve};
+use super::{encoding, lenient};
 use crate::gvk::Name;
-use crate::json;
 use crate::object::{Extent, Map, Value};
 use crate::text::quote;
+use crate::{base64, json};
 
 /// Memory that anchors and aliases may take in all: each is a copy.
 const COPIED_BYTES_MAX: usize = 16 << 20;
+/// Bytes that may be parsed again in all, once after each [`lenient::rewrite`]. Beyond that the syntax error stands.
+const REREAD_BYTES_MAX: usize = 4 << 20;
 
 /// Why text is no YAML, or has no JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -53,14 +57,7 @@ pub struct Converted {
 /// # Errors
 /// When it is no YAML, or says what JSON cannot.
 pub fn to_json(text: &[u8]) -> Result<Converted, Error> {
-    let text = String::from_utf8_lossy(text);
-    let mut builder = Builder::default();
-    for event in Parser::new_from_str(&text) {
-        let (event, span) = event.map_err(|error| syntax_error(&error))?;
-        if builder.take(event, span)? {
-            break;
-        }
-    }
+    let builder = Builder::read(text, false)?;
     let mut json = Vec::with_capacity(text.len());
     json::encode_value(&mut json, &builder.root);
     let said = (!builder.duplicates.is_empty())
@@ -68,8 +65,17 @@ pub fn to_json(text: &[u8]) -> Result<Converted, Error> {
     Ok(Converted { json, duplicates: said })
 }
 
+/// The first document, with every value that is not null as the string it was written as: `no` and `007` stay as they are.
+/// For files in which the key decides the type of its value. Of duplicate keys the last one counts.
+///
+/// # Errors
+/// As [`to_json`].
+pub fn to_strings(text: &[u8]) -> Result<Value, Error> {
+    Ok(Builder::read(text, true)?.root)
+}
+
 fn syntax_error(error: &ScanError) -> Error {
-    Error::Syntax { line: error.marker().line(), problem: error.info().to_owned() }
+    Error::Syntax { line: error.marker().line(), problem: error.info() }
 }
 
 /// A collection that is not closed yet.
@@ -94,44 +100,89 @@ struct Builder {
     anchors: HashMap<usize, Value>,
     copied_bytes: usize,
     duplicates: Vec<String>,
+    strings_only: bool,
 }
 
 impl Builder {
+    fn read(bytes: &[u8], strings_only: bool) -> Result<Builder, Error> {
+        // Where YAML 1.2 and libyaml differ, follow libyaml: Go's library is a port of it. `push` bounds the nesting.
+        let options = granit_parser::options! {
+            strict_indentation: false,
+            bom_inside_document_as_content: true,
+            block_scalar_eof_without_line_feed: true,
+            block_scalar_indent_at_least_one: true,
+            flow_nesting_limit: json::DEPTH_MAX + 1,
+            block_nesting_limit: json::DEPTH_MAX + 1,
+        };
+        let mut text = encoding::decode(bytes)?;
+        let mut reread_bytes = 0;
+        loop {
+            let mut builder = Builder { strings_only, ..Builder::default() };
+            let mut events = Parser::new_from_str_with_options(&text, options.clone());
+            let error = loop {
+                match events.next() {
+                    Some(Ok((event, span))) => {
+                        if builder.take(event, span)? {
+                            return Ok(builder);
+                        }
+                    }
+                    Some(Err(error)) => break error,
+                    None => return Ok(builder),
+                }
+            };
+            drop(events);
+            reread_bytes += text.len() + builder.copied_bytes;
+            let rewritten = lenient::rewrite(&text, &error).filter(|_| reread_bytes <= REREAD_BYTES_MAX);
+            text = Cow::Owned(rewritten.ok_or_else(|| syntax_error(&error))?);
+        }
+    }
+
     /// Takes an event; true when the document is done.
     fn take(&mut self, event: Event<'_>, span: Span) -> Result<bool, Error> {
         let line = span.start.line();
         match event {
-            Event::DocumentEnd | Event::StreamEnd => return Ok(true),
-            Event::Nothing | Event::StreamStart | Event::DocumentStart(_) => {}
-            Event::SequenceStart(anchor, _) => self.push(Open::List(Vec::new()), anchor)?,
-            Event::MappingStart(anchor, _) => self.push(Open::Map { entries: Entries::new(), key: None }, anchor)?,
-            Event::SequenceEnd | Event::MappingEnd => match self.open.pop() {
+            Event::DocumentEnd { .. } | Event::StreamEnd { .. } => return Ok(true),
+            Event::SequenceStart { anchor_id: anchor, .. } => self.push(Open::List(Vec::new()), anchor)?,
+            Event::MappingStart { anchor_id: anchor, .. } => {
+                self.push(Open::Map { entries: Entries::new(), key: None }, anchor)?
+            }
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => match self.open.pop() {
                 Some((Open::List(elements), anchor)) => self.value(Value::List(elements), anchor, line)?,
                 Some((Open::Map { entries, .. }, anchor)) => {
                     self.value(Value::Map(Map::from_sorted(entries.into_iter().collect())), anchor, line)?
                 }
                 None => return Err(value_error("yaml: a collection ends that did not begin")),
             },
-            Event::Scalar(text, style, anchor, tag) => {
-                let plain = style == ScalarStyle::Plain;
+            Event::Scalar { value: text, style, anchor_id: anchor, tag, .. } => {
+                let plain = matches!(style, ScalarStyle::Plain { .. });
                 if self.wants_key() {
                     let key = if plain && text == "<<" { Key::Merge } else { Key::Name(name(&text, plain, &tag)?) };
-                    self.anchors.insert(anchor, Value::String(text.into_owned()));
+                    if anchor > 0 {
+                        self.anchors.insert(anchor, scalar(&text, plain, &tag)?);
+                    }
                     self.set_key(key);
+                } else if self.strings_only && !matches!(meaning(&text, plain, &tag)?, Resolved::Null | Resolved::Text)
+                {
+                    self.value(Value::String(text.into_owned()), anchor, line)?;
                 } else {
                     self.value(scalar(&text, plain, &tag)?, anchor, line)?;
                 }
             }
-            Event::Alias(anchor) => {
+            Event::Alias { anchor_id: anchor, .. } => {
                 let value = self.anchors.get(&anchor).cloned();
                 let value = value.ok_or_else(|| value_error("yaml: an anchor's value contains itself"))?;
                 self.count_copy(&value)?;
                 match (self.wants_key(), value) {
                     (true, Value::String(text)) => self.set_key(Key::Name(text)),
+                    (true, Value::Bool(truth)) => self.set_key(Key::Name(truth.to_string())),
+                    (true, Value::Int(number)) => self.set_key(Key::Name(number.to_string())),
+                    (true, Value::Float(number)) => self.set_key(Key::Name(float_name(number as f32))),
                     (true, _) => return Err(value_error("unsupported map key of a collection")),
                     (false, value) => self.value(value, 0, line)?,
                 }
             }
+            // The start of the stream or of the document.
+            _ => {}
         }
         Ok(false)
     }
@@ -214,13 +265,29 @@ fn merge(into: &mut Entries, value: Value) -> Result<(), Error> {
 }
 
 /// The part of a tag behind YAML's own prefix.
-fn core_tag<'t>(tag: &'t Option<std::borrow::Cow<'_, Tag>>) -> Option<&'t str> {
-    tag.as_ref().filter(|tag| tag.is_yaml_core_schema()).map(|tag| tag.suffix.as_str())
+fn core_tag<'t>(tag: &'t Option<Cow<'_, Tag>>) -> Option<Cow<'t, str>> {
+    tag.as_ref()?.suffix_in_namespace("tag:yaml.org,2002:")
 }
 
-fn meaning(text: &str, plain: bool, tag: &Option<std::borrow::Cow<'_, Tag>>) -> Result<Resolved, Error> {
+/// The value of a scalar that is a string. Bytes of a `!!binary` that are not UTF-8 become U+FFFD each, as in Go's JSON.
+fn string(text: &str, tag: &Option<Cow<'_, Tag>>) -> Result<String, Error> {
+    if core_tag(tag).as_deref() != Some("binary") {
+        return Ok(text.to_owned());
+    }
+    let bytes = base64::decode(text).map_err(|_| value_error("yaml: !!binary value contains invalid base64 data"))?;
+    let mut decoded = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        decoded.push_str(chunk.valid());
+        decoded.extend(chunk.invalid().iter().map(|_| char::REPLACEMENT_CHARACTER));
+    }
+    Ok(decoded)
+}
+
+fn meaning(text: &str, plain: bool, tag: &Option<Cow<'_, Tag>>) -> Result<Resolved, Error> {
+    let untagged = tag.is_none();
     let tag = core_tag(tag);
-    if tag == Some("str") || tag.is_none() && !plain {
+    let tag = tag.as_deref();
+    if !(untagged && plain || matches!(tag, Some("null" | "bool" | "int" | "float" | "timestamp"))) {
         return Ok(Resolved::Text);
     }
     let found = resolve(text);
@@ -234,14 +301,14 @@ fn meaning(text: &str, plain: bool, tag: &Option<std::borrow::Cow<'_, Tag>>) -> 
     };
     match (tag, found) {
         (Some("float"), Resolved::Int(number)) => Ok(Resolved::Float(number as f64)),
-        (Some(wanted @ ("null" | "bool" | "int" | "float" | "timestamp")), _) if wanted != kind => {
+        (Some(wanted), _) if wanted != kind => {
             Err(value_error(format!("yaml: cannot decode !!{kind} `{text}` as a !!{wanted}")))
         }
         (_, found) => Ok(found),
     }
 }
 
-fn scalar(text: &str, plain: bool, tag: &Option<std::borrow::Cow<'_, Tag>>) -> Result<Value, Error> {
+fn scalar(text: &str, plain: bool, tag: &Option<Cow<'_, Tag>>) -> Result<Value, Error> {
     match meaning(text, plain, tag)? {
         Resolved::Null => Ok(Value::Null),
         Resolved::Bool(truth) => Ok(Value::Bool(truth)),
@@ -258,14 +325,14 @@ fn scalar(text: &str, plain: bool, tag: &Option<std::borrow::Cow<'_, Tag>>) -> R
             };
             Err(value_error(format!("json: unsupported value: {name}")))
         }
-        Resolved::Timestamp | Resolved::Text => Ok(Value::String(text.to_owned())),
+        Resolved::Timestamp | Resolved::Text => string(text, tag).map(Value::String),
     }
 }
 
 /// A key as text.
-fn name(text: &str, plain: bool, tag: &Option<std::borrow::Cow<'_, Tag>>) -> Result<String, Error> {
+fn name(text: &str, plain: bool, tag: &Option<Cow<'_, Tag>>) -> Result<String, Error> {
     match meaning(text, plain, tag)? {
-        Resolved::Text | Resolved::Timestamp => Ok(text.to_owned()),
+        Resolved::Text | Resolved::Timestamp => string(text, tag),
         Resolved::Bool(truth) => Ok(truth.to_string()),
         Resolved::Int(number) => Ok(number.to_string()),
         Resolved::Uint(number) => Ok(number.to_string()),
@@ -280,7 +347,7 @@ fn float_name(number: f32) -> String {
         _ if number.is_nan() => ".nan".to_owned(),
         f32::INFINITY => ".inf".to_owned(),
         f32::NEG_INFINITY => "-.inf".to_owned(),
-        _ => super::emit::go_float(f64::from(number)),
+        _ => super::emit::go_float(number),
     }
 }
 
@@ -305,6 +372,13 @@ mod tests {
         assert_eq!(json(""), "null");
         assert_eq!(json(r#"{"a": [1, {"b": "\u00e9"}]}"#), r#"{"a":[1,{"b":"é"}]}"#);
         assert_eq!(json("t: 2001-02-03\nv: !!str 1\n"), r#"{"t":"2001-02-03","v":"1"}"#);
+    }
+
+    #[test]
+    fn rewriting_of_lenient_syntax_is_bounded() {
+        let line = format!("- \"{}\"# comment\n", "x".repeat(10_000));
+        assert!(to_json(line.repeat(10).as_bytes()).is_ok());
+        assert!(matches!(to_json(line.repeat(100).as_bytes()), Err(Error::Syntax { .. })));
     }
 
     #[test]

@@ -22,7 +22,7 @@ fn parse_all(args: &[&str], environment: &[(&str, &str)], file: &str) -> Result<
     }
     let environment = environment.iter().map(|(name, value)| (OsString::from(name), OsString::from(value)));
     parse(args, environment, |path: &Path| {
-        if path == Path::new(FILE) { Ok(file.to_owned()) } else { Err(io::ErrorKind::NotFound.into()) }
+        if path == Path::new(FILE) { Ok(file.into()) } else { Err(io::ErrorKind::NotFound.into()) }
     })
 }
 
@@ -334,22 +334,17 @@ fn the_files_path_may_come_from_a_variable() {
 #[test]
 fn bad_files_are_refused_with_the_place() {
     for (file, what) in [
-        ("nmae: x", "unknown key nmae"),
-        ("peer-transport-security: {cert-fil: x}", "unknown key peer-transport-security.cert-fil"),
-        ("client-transport-security: {skip-client-san-verification: true}", "unknown key"),
+        ("peer-transport-security: yes", "peer-transport-security is not a mapping"),
         ("name: [a, [b]]", "neither a text"),
         ("- a", "no mapping"),
         ("a: b: c", "is not YAML"),
         ("pre-vote: maybe", "pre-vote: invalid value"),
-        ("1: x", "it is no text"),
     ] {
         let error = parse_all(&[], &[], file).unwrap_err();
         assert_eq!(error.exit_status(), 1);
         let text = error.to_string();
         assert!(text.contains(what) && text.contains(FILE) && text.contains("try: "), "{file}: {text}");
     }
-    let error = parse_all(&[], &[], "peer-transport-security: {cert-fil: x}").unwrap_err().to_string();
-    assert!(error.contains("try: cert-file"), "{error}");
 }
 
 #[test]

@@ -1,17 +1,19 @@
 //! The YAML file: keys are flag names, lists may be lists, durations may be integer nanoseconds, TLS has two blocks.
 //!
-//! An unknown key is refused, where etcd passes over it: a misspelt security setting must not be silent.
+//! An unknown key is ignored, as in etcd, but with a warning: a misspelt security setting must not be silent.
 //! Source: etcd `server/embed/config.go` `configYAML`, `securityConfig`.
 
 use std::path::Path;
 
+use fairlead_api::object::{Map, Value};
 use fairlead_api::text::nearest;
+use fairlead_api::{json, yaml};
 use fairlead_store::config::Invalid;
-use serde_yaml_ng::{Mapping, Value};
 
+use super::notice::Notice;
 use super::settings::{Origin, Settings};
 use super::table;
-use super::table::Kind;
+use super::table::{Flag, Kind};
 
 const CLIENT_BLOCK: &str = "client-transport-security";
 const PEER_BLOCK: &str = "peer-transport-security";
@@ -29,14 +31,21 @@ const BLOCK_KEYS: [(&str, &str, &str); 11] = [
     ("crl-file", "client-crl-file", "peer-crl-file"),
     ("skip-client-san-verification", "", "peer-skip-client-san-verification"),
 ];
+/// Keys of the other blocks with the flags they stand for.
+const OTHER_NESTED_KEYS: [(&str, &str); 4] = [
+    ("socket-options.reuse-address", "socket-reuse-address"),
+    ("socket-options.reuse-port", "socket-reuse-port"),
+    ("discovery-config.token", "discovery-token"),
+    ("discovery-config.client.endpoints", "discovery-endpoints"),
+];
 
 /// Reads the file at `path` into `settings`.
 ///
 /// # Errors
-/// When it cannot be read, is no YAML mapping, has an unknown key or a malformed value.
+/// When it cannot be read, is no YAML mapping, or has a malformed value.
 pub(super) fn parse(
     path: &Path,
-    read_file: impl Fn(&Path) -> std::io::Result<String>,
+    read_file: impl Fn(&Path) -> std::io::Result<Vec<u8>>,
     settings: &mut Settings,
 ) -> Result<(), Invalid> {
     let place = path.display();
@@ -47,64 +56,66 @@ pub(super) fn parse(
             "a path that exists and may be read, in --config-file or ETCD_CONFIG_FILE",
         )
     })?;
-    let document: Value = serde_yaml_ng::from_str(&text).map_err(|error| {
+    let document = yaml::to_strings(&text).map_err(|error| {
         Invalid::new(format!("the config file {place} is not YAML"), error.to_string(), "lines of the form name: value")
     })?;
-    let mapping = match document {
-        Value::Null => return Ok(()),
-        Value::Mapping(mapping) => mapping,
-        _ => {
-            return Err(Invalid::new(
-                format!("the config file {place} is no mapping"),
-                "settings are names with values",
-                "lines of the form name: value",
-            ));
+    match document {
+        Value::Null => Ok(()),
+        Value::Map(mapping) => parse_mapping("", &mapping, settings).map_err(|e| e.at(place.to_string())),
+        _ => Err(Invalid::new(
+            format!("the config file {place} is no mapping"),
+            "settings are names with values",
+            "lines of the form name: value",
+        )),
+    }
+}
+
+/// Every key inside a block, as a dotted path, with the flag that it sets.
+fn nested_keys() -> impl Iterator<Item = (String, &'static str)> {
+    let tls = BLOCK_KEYS.iter().flat_map(|(key, client, peer)| {
+        [(format!("{CLIENT_BLOCK}.{key}"), *client), (format!("{PEER_BLOCK}.{key}"), *peer)]
+    });
+    let others = OTHER_NESTED_KEYS.iter().map(|(path, flag)| ((*path).to_owned(), *flag));
+    tls.chain(others).filter(|(_, flag)| !flag.is_empty())
+}
+
+/// `prefix` is empty at the top level, and else the path of the block with a final dot.
+fn parse_mapping(prefix: &str, mapping: &Map, settings: &mut Settings) -> Result<(), Invalid> {
+    for (key, value) in mapping.iter() {
+        // etcd decodes the file with Go's JSON package, which ignores the case of keys.
+        let path = format!("{prefix}{}", key.to_ascii_lowercase());
+        let block_prefix = format!("{path}.");
+        let name = nested_keys().find(|(nested, _)| *nested == path).map_or(path.as_str(), |(_, flag)| flag);
+        if let Some(flag) = table::find(name) {
+            set(flag, &path, value, settings)?;
+        } else if nested_keys().any(|(nested, _)| nested.starts_with(&block_prefix)) {
+            match value {
+                Value::Null => {}
+                Value::Map(block) => parse_mapping(&block_prefix, block, settings)?,
+                _ => {
+                    let what = format!("{path} is not a mapping");
+                    return Err(Invalid::new(what, "it is a block of settings", "indented name: value lines below it"));
+                }
+            }
+        } else {
+            let blocks = [CLIENT_BLOCK, PEER_BLOCK].map(str::to_owned);
+            let nearest = nearest(&path, table::names().chain(blocks).chain(nested_keys().map(|(nested, _)| nested)));
+            settings.note(Notice::UnknownKey { key: format!("{prefix}{key}"), nearest });
         }
-    };
-    for (key, value) in &mapping {
-        let key = key_text(key).map_err(|e| e.at(place.to_string()))?;
-        match (key, value) {
-            (CLIENT_BLOCK | PEER_BLOCK, Value::Null) => Ok(()),
-            (CLIENT_BLOCK | PEER_BLOCK, Value::Mapping(block)) => parse_block(key, block, settings),
-            _ => set(key, key, value, settings),
-        }
-        .map_err(|e| e.at(place.to_string()))?;
     }
     Ok(())
 }
 
-fn parse_block(block_name: &str, block: &Mapping, settings: &mut Settings) -> Result<(), Invalid> {
-    for (key, value) in block {
-        let key = key_text(key)?;
-        let spelt = format!("{block_name}.{key}");
-        let flag = BLOCK_KEYS
-            .iter()
-            .find(|(name, ..)| *name == key)
-            .map(|(_, client, peer)| if block_name == PEER_BLOCK { *peer } else { *client })
-            .filter(|flag| !flag.is_empty())
-            .ok_or_else(|| unknown(&spelt, nearest(key, BLOCK_KEYS.iter().map(|(name, ..)| (*name).to_owned()))))?;
-        set(flag, &spelt, value, settings)?;
-    }
-    Ok(())
-}
-
-fn set(name: &str, spelt: &str, value: &Value, settings: &mut Settings) -> Result<(), Invalid> {
-    let Some(flag) = table::find(name) else {
-        let blocks = [CLIENT_BLOCK, PEER_BLOCK].map(str::to_owned);
-        return Err(unknown(spelt, nearest(name, table::names().chain(blocks))));
-    };
+fn set(flag: &'static Flag, spelt: &str, value: &Value, settings: &mut Settings) -> Result<(), Invalid> {
     let text = match value {
         Value::Null => return Ok(()),
-        Value::Number(nanos) if flag.kind == Kind::Duration => format!("{nanos}ns"),
-        Value::Sequence(items) => {
-            items.iter().map(|item| scalar(spelt, item)).collect::<Result<Vec<_>, _>>()?.join(",")
-        }
-        Value::Mapping(gates) if flag.name == "feature-gates" => gates
+        Value::List(items) => items.iter().map(|item| scalar(spelt, item)).collect::<Result<Vec<_>, _>>()?.join(","),
+        Value::Map(gates) if flag.name == "feature-gates" => gates
             .iter()
-            .map(|(gate, on)| Ok(format!("{}={}", scalar(spelt, gate)?, scalar(spelt, on)?)))
+            .map(|(gate, on)| Ok(format!("{gate}={}", flag_syntax(Kind::Bool, scalar(spelt, on)?))))
             .collect::<Result<Vec<_>, Invalid>>()?
             .join(","),
-        other => scalar(spelt, other)?,
+        other => flag_syntax(flag.kind, scalar(spelt, other)?),
     };
     if text.is_empty() {
         return Ok(()); // as in etcd's own sample file: an empty text stands for the default
@@ -112,28 +123,84 @@ fn set(name: &str, spelt: &str, value: &Value, settings: &mut Settings) -> Resul
     settings.set(flag, Origin::File, spelt, text)
 }
 
-fn scalar(spelt: &str, value: &Value) -> Result<String, Invalid> {
-    match value {
-        Value::String(text) => Ok(text.clone()),
-        Value::Number(number) => Ok(number.to_string()),
-        Value::Bool(on) => Ok(on.to_string()),
-        _ => Err(Invalid::new(
+fn scalar<'a>(spelt: &str, value: &'a Value) -> Result<&'a str, Invalid> {
+    value.as_str().ok_or_else(|| {
+        Invalid::new(
             format!("the value of {spelt}"),
             "it is neither a text, a number nor true or false",
             format!("{spelt}: VALUE"),
-        )),
+        )
+    })
+}
+
+/// Rewrites YAML's booleans and numbers (`yes`, `8e9`) as a flag of this kind takes them. A string flag keeps what was written.
+fn flag_syntax(kind: Kind, written: &str) -> String {
+    let typed = || json::decode_value(&yaml::to_json(written.as_bytes()).ok()?.json).ok();
+    match (kind, typed()) {
+        (Kind::Bool, Some(Value::Bool(on))) => on.to_string(),
+        (Kind::Duration, Some(Value::Int(nanos))) => format!("{nanos}ns"),
+        (Kind::Uint | Kind::Int | Kind::Bytes | Kind::Millis, Some(Value::Int(number))) => number.to_string(),
+        _ => written.to_owned(),
     }
 }
 
-fn key_text(key: &Value) -> Result<&str, Invalid> {
-    key.as_str()
-        .ok_or_else(|| Invalid::new(format!("the key {key:?}"), "it is no text", "lines of the form name: value"))
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-fn unknown(key: &str, near: Option<String>) -> Invalid {
-    Invalid::new(
-        format!("unknown key {key}"),
-        "no setting has that name, and a misspelt one must not be passed over",
-        near.unwrap_or_else(|| "--help for the names; they are those of the flags".to_owned()),
-    )
+    fn read(file: &[u8]) -> Settings {
+        let mut settings = Settings::default();
+        parse(Path::new("etcd.yml"), |_| Ok(file.to_vec()), &mut settings).unwrap();
+        settings
+    }
+
+    #[test]
+    fn files_are_read_as_editors_save_them() {
+        let utf16: Vec<u8> = "\u{feff}name: a\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for file in
+            [&b"\xef\xbb\xbfname: a\n"[..], b"name: a\n---\n", b"name: b\nname: a\n", b"{\"name\": \"a\"}", &utf16]
+        {
+            assert_eq!(read(file).text("name"), "a", "{file:?}");
+        }
+    }
+
+    #[test]
+    fn the_flag_decides_the_type_of_its_value() {
+        for (line, flag, value) in [
+            ("strict-reconfig-check: yes", "strict-reconfig-check", "true"),
+            ("enable-pprof: no", "enable-pprof", "false"),
+            ("quota-backend-bytes: 8.589934592e+09", "quota-backend-bytes", "8589934592"),
+            ("grpc-keepalive-timeout: 5_000", "grpc-keepalive-timeout", "5000ns"),
+            ("feature-gates: {LeaseCheckpoint: on}", "feature-gates", "LeaseCheckpoint=true"),
+            ("name: n", "name", "n"),
+            ("initial-cluster-token: 007", "initial-cluster-token", "007"),
+            ("socket-options: {reuse-address: true, reuse-port: true}", "socket-reuse-port", "true"),
+            ("discovery-config: {client: {endpoints: [a, b]}}", "discovery-endpoints", "a,b"),
+            ("Client-Transport-Security: {Client-Cert-Auth: true}", "client-cert-auth", "true"),
+        ] {
+            let settings = read(line.as_bytes());
+            assert!(settings.is_set(flag), "{line}");
+            assert_eq!(settings.text(flag), value, "{line}");
+        }
+    }
+
+    #[test]
+    fn an_unknown_key_gets_a_warning_that_names_it() {
+        for (line, key, suggestion) in [
+            ("log-output: default", "log-output", "log-outputs"),
+            (
+                "peer-transport-security: {cert-fil: x}",
+                "peer-transport-security.cert-fil",
+                "peer-transport-security.cert-file",
+            ),
+            (
+                "peer-transport-security: {peer-client-cert-auth: true}",
+                "peer-transport-security.peer-client-cert-auth",
+                "peer-transport-security.client-cert-auth",
+            ),
+        ] {
+            let warning = Notice::UnknownKey { key: key.to_owned(), nearest: Some(suggestion.to_owned()) };
+            assert_eq!(read(line.as_bytes()).into_notices(), [warning], "{line}");
+        }
+    }
 }

@@ -82,7 +82,7 @@ impl Error {
 pub(crate) fn parse(
     args: impl IntoIterator<Item = OsString>,
     environment: impl IntoIterator<Item = (OsString, OsString)>,
-    read_file: impl Fn(&Path) -> std::io::Result<String>,
+    read_file: impl Fn(&Path) -> std::io::Result<Vec<u8>>,
 ) -> Result<Request, Error> {
     let mut settings = Settings::default();
     match args::parse(args, &mut settings).map_err(Error::Usage)? {

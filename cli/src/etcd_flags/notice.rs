@@ -15,6 +15,8 @@ pub(crate) enum Notice {
     },
     /// A variable of our form that no flag has.
     UnknownVariable { variable: String, nearest: Option<String> },
+    /// A key of the config file that is not a setting.
+    UnknownKey { key: String, nearest: Option<String> },
     /// A setting by a name it had once.
     OldName { spelt: String, name: &'static str },
     /// A setting that does nothing here.
@@ -38,6 +40,9 @@ impl Notice {
                 nearest = nearest.as_deref(),
                 "unrecognized environment variable"
             ),
+            Notice::UnknownKey { key, nearest } => {
+                tracing::warn!(key, nearest = nearest.as_deref(), "ignored unknown key in the config file")
+            }
             Notice::OldName { spelt, name } => tracing::info!(setting = spelt, name, "old name of a setting"),
             Notice::WithoutEffect { spelt, origin, reason } => {
                 tracing::warn!(setting = spelt, origin = origin.as_str(), reason, "accepted, no effect yet")

@@ -30,7 +30,7 @@ const SHUTDOWN_MAX: Duration = Duration::from_millis(1_400);
 
 /// Runs the role with the words that follow its name.
 pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
-    match etcd_flags::parse(args, std::env::vars_os(), |path| std::fs::read_to_string(path)) {
+    match etcd_flags::parse(args, std::env::vars_os(), |path| std::fs::read(path)) {
         Ok(Request::Help) => print(&etcd_flags::usage()),
         Ok(Request::Version) => print(&etcd_flags::version()),
         Ok(Request::Serve(serve)) => match run_server(*serve) {

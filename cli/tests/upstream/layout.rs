@@ -113,7 +113,7 @@ impl Layout {
     /// What runs a part of the control plane, as its manifest says; with `ours`, that program and these words in place of upstream's.
     pub(crate) fn command(&self, part: &str, ours: Option<(&Path, &str)>) -> anyhow::Result<Command> {
         let manifest = fs::read_to_string(self.file(&format!("manifests/{part}.yaml")))?;
-        let manifest: Value = serde_yaml_ng::from_str(&manifest)?;
+        let manifest: Value = serde_json::from_slice(&fairlead_api::yaml::to_json(manifest.as_bytes())?.json)?;
         let words = manifest["spec"]["containers"][0]["command"].as_array().context("a manifest without a command")?;
         let words = words.iter().filter_map(Value::as_str);
         let words = words.map(|word| word.replace(ETC, &self.folder.display().to_string())).skip(1);
