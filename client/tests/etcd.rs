@@ -187,10 +187,31 @@ async fn a_large_revision_comes_whole() {
         client.txn(txn.clone()).await.unwrap();
     }
     let mut with_previous = client.watch(kv::watch_prefix("big/").from(2).with_previous());
-    let Update::Events { events, .. } = with_previous.next().await.unwrap() else { panic!("progress") };
-    let of =
-        |revision: i64| events.iter().filter(|e| e.kv.as_ref().is_some_and(|kv| kv.mod_revision == revision)).count();
-    assert_eq!((of(2), of(3)), (4, 4));
+    let mut sizes = std::collections::BTreeMap::new();
+    while sizes.len() < 2 {
+        let Update::Events { events, .. } = with_previous.next().await.unwrap() else { panic!("progress") };
+        let revisions: Vec<_> = events.iter().map(|event| event.kv.as_ref().unwrap().mod_revision).collect();
+        for of_one in revisions.chunk_by(PartialEq::eq) {
+            assert_eq!(sizes.insert(of_one[0], of_one.len()), None, "a revision was split");
+        }
+    }
+    assert_eq!(sizes, [(2, 4), (3, 4)].into());
+}
+
+#[tokio::test]
+async fn unread_watches_do_not_block_other_requests() {
+    let member = Member::start().await;
+    let client = member.client();
+    let mut unread = Vec::new();
+    for _ in 0..8 {
+        let mut watch = client.watch(kv::watch_key("big"));
+        watch.open().await.unwrap();
+        unread.push(watch);
+    }
+    for _ in 0..4 {
+        client.put(kv::put("big", vec![b'x'; 400_000])).await.unwrap();
+        assert_eq!(client.range(kv::key("big")).await.unwrap().count, 1);
+    }
 }
 
 #[tokio::test]

@@ -23,8 +23,9 @@ use super::tls::Tls;
 
 /// HTTP/2 window of a stream: a large range comes without a stop for every 64 KiB.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
-/// HTTP/2 window of a connection.
-const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
+/// HTTP/2 window of a connection: the largest that the protocol allows, so that streams which are not read do not stop the others.
+/// Memory is bounded by the windows of the streams.
+const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 /// Requests that may wait for a connection.
 const WAITING_REQUESTS_MAX: usize = 1024;
 

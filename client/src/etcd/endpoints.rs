@@ -1,55 +1,42 @@
 //! The members that a client may ask, and whose turn it is.
 //!
-//! Round robin over all of them; one that has just failed is passed over for [`COOL_DOWN`] unless all have.
-//! Does not: probe, discover members, or know the leader (any member serves everything).
+//! Round robin over the members with the best [`Health`]: one that failed gets no requests until a [probe](super::probe)
+//! succeeds, unless no other is better off. So a cluster that is slow as a whole is still used as a whole.
+//! Does not: discover members, or know the leader (any member serves everything).
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use super::channel::Channel;
-
-/// How long a member that has failed is passed over.
-const COOL_DOWN: Duration = Duration::from_secs(2);
+use super::health::{Endpoint, Health};
+use super::probe;
 
 #[derive(Debug)]
 pub(crate) struct Endpoints {
     all: Vec<Arc<Endpoint>>,
     turn: AtomicUsize,
-}
-
-#[derive(Debug)]
-pub(crate) struct Endpoint {
-    pub(crate) name: String,
-    pub(crate) channel: Channel,
-    failed_at: Mutex<Option<Instant>>,
-}
-
-impl Endpoint {
-    pub(crate) fn failed(&self) {
-        *self.failed_at.lock().expect("nothing panics under this lock") = Some(Instant::now());
-    }
-
-    pub(crate) fn answered(&self) {
-        *self.failed_at.lock().expect("nothing panics under this lock") = None;
-    }
-
-    fn is_cooling_down(&self) -> bool {
-        let failed_at = *self.failed_at.lock().expect("nothing panics under this lock");
-        failed_at.is_some_and(|at| at.elapsed() < COOL_DOWN)
-    }
+    /// Signals every change of a member's health.
+    changes: watch::Sender<()>,
+    /// One task per member, started by the first request and aborted on drop. None for a lone member: there is no choice.
+    probes: OnceLock<JoinSet<()>>,
 }
 
 impl Endpoints {
     /// `None` when there is none.
     pub(crate) fn new(all: impl IntoIterator<Item = (String, Channel)>) -> Option<Self> {
-        let all: Vec<_> = all
-            .into_iter()
-            .map(|(name, channel)| Arc::new(Endpoint { name, channel, failed_at: Mutex::new(None) }))
-            .collect();
-        (!all.is_empty()).then(|| Endpoints { all, turn: AtomicUsize::new(0) })
+        let changes = watch::Sender::new(());
+        let endpoint = |(name, channel)| Arc::new(Endpoint::new(name, channel, changes.clone()));
+        let all: Vec<_> = all.into_iter().map(endpoint).collect();
+        (!all.is_empty()).then(|| Endpoints::of(all, changes))
+    }
+
+    fn of(all: Vec<Arc<Endpoint>>, changes: watch::Sender<()>) -> Self {
+        Endpoints { all, turn: AtomicUsize::new(0), changes, probes: OnceLock::new() }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -63,53 +50,37 @@ impl Endpoints {
     /// That one alone, with what is known of it.
     pub(crate) fn only(&self, name: &str) -> Option<Self> {
         let found = self.all.iter().find(|endpoint| endpoint.name == name)?;
-        Some(Endpoints { all: vec![Arc::clone(found)], turn: AtomicUsize::new(0) })
+        Some(Endpoints::of(vec![Arc::clone(found)], self.changes.clone()))
     }
 
     /// Whose turn it is.
+    ///
+    /// # Panics
+    /// Outside a tokio runtime.
     pub(crate) fn next(&self) -> &Arc<Endpoint> {
+        if self.all.len() > 1 {
+            self.probes.get_or_init(|| self.all.iter().cloned().map(probe::run).collect());
+        }
         let first = self.turn.fetch_add(1, Ordering::Relaxed);
         let in_order = (0..self.all.len()).map(|step| &self.all[first.wrapping_add(step) % self.all.len()]);
-        let mut in_order = in_order.peekable();
-        let first = *in_order.peek().expect("there is at least one end-point");
-        in_order.find(|endpoint| !endpoint.is_cooling_down()).unwrap_or(first)
+        in_order.min_by_key(|endpoint| endpoint.health()).expect("there is at least one end-point")
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn three() -> Endpoints {
-        let nowhere = || {
-            Channel::connector("http://nowhere".parse().unwrap(), Default::default(), || async {
-                Err::<tokio::io::DuplexStream, _>(std::io::ErrorKind::ConnectionRefused.into())
-            })
+    /// Returns once `endpoint` has been unresponsive for `grace` while another member responded. A request or stream that is
+    /// waiting for it should then be given up.
+    pub(crate) async fn abandoned(&self, endpoint: &Endpoint, grace: Duration) {
+        if self.all.len() == 1 {
+            return std::future::pending().await;
+        }
+        let is_bypassed = || {
+            endpoint.health() == Health::Unresponsive && self.iter().any(|other| other.health() != Health::Unresponsive)
         };
-        Endpoints::new(["a", "b", "c"].map(|name| (name.to_owned(), nowhere()))).unwrap()
-    }
-
-    fn names(endpoints: &Endpoints, count: usize) -> String {
-        (0..count).map(|_| endpoints.next().name.as_str()).collect()
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn every_member_has_its_turn_and_one_that_failed_is_passed_over_for_a_while() {
-        let endpoints = three();
-        assert_eq!(names(&endpoints, 6), "abcabc");
-        endpoints.all[1].failed();
-        assert_eq!(names(&endpoints, 6), "accacc");
-        tokio::time::advance(COOL_DOWN).await;
-        assert_eq!(names(&endpoints, 3), "abc");
-        endpoints.all[1].failed();
-        endpoints.all[1].answered();
-        assert_eq!(names(&endpoints, 3), "abc");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn when_all_have_failed_all_are_asked() {
-        let endpoints = three();
-        endpoints.all.iter().for_each(|endpoint| endpoint.failed());
-        assert_eq!(names(&endpoints, 3), "abc");
+        let mut changes = self.changes.subscribe();
+        loop {
+            changes.wait_for(|()| is_bypassed()).await.expect("the sender is ours");
+            if timeout(grace, changes.wait_for(|()| !is_bypassed())).await.is_err() {
+                return;
+            }
+        }
     }
 }

@@ -3,6 +3,7 @@
 //! Requests and answers are the wire's own types ([`pb`], [`mvccpb`]) with shared bytes; [`kv`] has constructors for the
 //! common requests. Any number of end-points, taken in turn:
 //!
+//! - of several members, one that fails or stops responding gets no requests until a probe succeeds, unless all are as bad;
 //! - a **read** that gets no answer is asked again of the next end-point;
 //! - a **write** is sent once. Only a connection that could not be made lets the next end-point have it. Errors tell
 //!   "refused" from "outcome unknown" ([`Error`]);
@@ -31,9 +32,11 @@
 mod channel;
 mod endpoints;
 mod error;
+mod health;
 pub mod kv;
 mod lease;
 mod maintenance;
+mod probe;
 mod tls;
 mod watch;
 
@@ -53,8 +56,12 @@ pub use maintenance::SnapshotStream;
 pub use tls::{Identity, Tls, TlsOptions};
 pub use watch::{Update, Watch, WatchOptions};
 
-use endpoints::{Endpoint, Endpoints};
+use endpoints::Endpoints;
 use error::Effect;
+use health::Endpoint;
+
+/// How long a write waits for a member that has failed a probe. It cannot be sent again, so a short pause should not fail it.
+const WRITE_GRACE: Duration = Duration::from_secs(2);
 
 /// How a client behaves.
 #[derive(Clone, Debug)]
@@ -135,6 +142,11 @@ impl Client {
         self.endpoints.next()
     }
 
+    /// Returns when a stream should leave this member, because it is unresponsive and another one is not.
+    pub(crate) async fn abandoned(&self, endpoint: &Endpoint) {
+        self.endpoints.abandoned(endpoint, Duration::ZERO).await;
+    }
+
     pub(crate) fn endpoint_count(&self) -> usize {
         self.endpoints.len()
     }
@@ -157,13 +169,20 @@ impl Client {
                 Effect::Write => deadline,
                 Effect::Read => deadline.min(Instant::now() + self.options.read_attempt_timeout),
             };
-            let error = match timeout_at(limit, send(endpoint.channel.clone(), request.clone())).await {
-                Ok(Ok(response)) => {
+            let is_last_try = effect == Effect::Write || attempts == attempts_max;
+            let grace = if is_last_try { WRITE_GRACE } else { Duration::ZERO };
+            let sent = tokio::select! {
+                biased;
+                sent = timeout_at(limit, send(endpoint.channel.clone(), request.clone())) => sent.ok(),
+                () = self.endpoints.abandoned(endpoint, grace) => None,
+            };
+            let error = match sent {
+                Some(Ok(response)) => {
                     endpoint.answered();
                     return Ok(response.into_inner());
                 }
-                Ok(Err(status)) => Error::from_status(effect, &endpoint.name, status),
-                Err(_) => Error::no_answer_in_time(effect, &endpoint.name),
+                Some(Err(status)) => Error::from_status(effect, &endpoint.name, status),
+                None => Error::no_answer_in_time(effect, &endpoint.name),
             };
             match &error {
                 Error::Refused { code, .. } if *code != Code::Unavailable => endpoint.answered(),

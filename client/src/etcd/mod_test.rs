@@ -38,7 +38,14 @@ impl Fake {
 impl Kv for Fake {
     type RangeStreamStream = tokio_stream::Empty<Result<served::RangeStreamResponse, Status>>;
 
-    async fn range(&self, _: tonic::Request<served::RangeRequest>) -> Result<Response<served::RangeResponse>, Status> {
+    async fn range(
+        &self,
+        range: tonic::Request<served::RangeRequest>,
+    ) -> Result<Response<served::RangeResponse>, Status> {
+        // Every member passes its probes: these tests are about single requests.
+        if range.get_ref().key == probe::KEY.as_bytes() {
+            return Ok(Response::new(served::RangeResponse::default()));
+        }
         self.answer().await
     }
     async fn range_stream(

@@ -23,8 +23,8 @@ use tonic::{Code, Request, Status, Streaming};
 
 use fairlead_proto::etcd::etcdserverpb::watch_client::WatchClient;
 
-use super::endpoints::Endpoint;
 use super::error::{Effect, Error};
+use super::health::Endpoint;
 use super::pb::watch_create_request::FilterType;
 use super::pb::watch_request::RequestUnion;
 use super::{Channel, Client, mvccpb, pb};
@@ -199,6 +199,18 @@ impl Watch {
         self.next_revision
     }
 
+    /// Whether the watch has a stream to a member.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        self.stream.is_some()
+    }
+
+    /// Closes the stream, if there is one. The next stream starts at `revision`, even if that has been delivered already.
+    pub fn restart_from(&mut self, revision: i64) {
+        self.close();
+        self.next_revision = revision;
+    }
+
     /// How often the watch had to be created anew.
     #[must_use]
     pub fn resumes(&self) -> u64 {
@@ -220,8 +232,12 @@ impl Watch {
     async fn create(&mut self) -> Result<(), Error> {
         let endpoint = Arc::clone(self.client.endpoint());
         let opening = timeout(CREATE_TIMEOUT, self.open_at(Arc::clone(&endpoint)));
-        let late = |_| Status::unavailable("no answer in time");
-        let (stream, first) = match opening.await.map_err(late).flatten() {
+        let opened = tokio::select! {
+            biased;
+            opened = opening => opened.ok(),
+            () = self.client.abandoned(&endpoint) => None,
+        };
+        let (stream, first) = match opened.unwrap_or_else(|| Err(Status::unavailable("no answer in time"))) {
             Ok(opened) => opened,
             Err(status) => return self.failed(&endpoint, status),
         };
@@ -251,11 +267,23 @@ impl Watch {
         Ok((OpenStream { endpoint, requests, responses }, first))
     }
 
-    /// One response; `None` when there is nothing to deliver yet.
-    async fn receive(&mut self) -> Result<Option<Update>, Error> {
+    /// Like [`Watch::next`], but reads one response only and never opens a stream: `None` when the response has nothing to
+    /// deliver, or when [`Watch::is_open`] is or has become false. For callers that check something before they resume.
+    ///
+    /// # Errors
+    /// As for [`Watch::next`].
+    ///
+    /// # Cancel safety
+    /// Nothing is lost.
+    pub async fn receive(&mut self) -> Result<Option<Update>, Error> {
         let Some(stream) = &mut self.stream else { return Ok(None) };
         let endpoint = Arc::clone(&stream.endpoint);
-        match stream.responses.message().await {
+        let message = tokio::select! {
+            biased;
+            message = stream.responses.message() => message,
+            () = self.client.abandoned(&endpoint) => Err(Status::unavailable("the member is unresponsive")),
+        };
+        match message {
             Ok(Some(response)) => self.accept(response),
             Ok(None) => self.failed(&endpoint, Status::unavailable("the stream has ended")).map(|()| None),
             Err(status) => self.failed(&endpoint, status).map(|()| None),
@@ -280,14 +308,14 @@ impl Watch {
         self.failures = 0;
         let is_progress = response.events.is_empty() && self.fragments.is_empty();
         self.fragments.extend(response.events);
-        if response.fragment {
-            return Ok(None);
-        }
-        if is_progress {
+        if is_progress && !response.fragment {
             self.next_revision = self.next_revision.max(revision + 1);
             return Ok(Some(Update::Progress { revision }));
         }
-        let mut events = std::mem::take(&mut self.fragments);
+        // etcd puts up to a thousand revisions into one fragmented response. Only the last one so far can be incomplete.
+        let incomplete = self.fragments.last().filter(|_| response.fragment).map_or(i64::MAX, mod_revision);
+        let rest = self.fragments.split_off(self.fragments.partition_point(|event| mod_revision(event) < incomplete));
+        let mut events = std::mem::replace(&mut self.fragments, rest);
         events.retain(|event| mod_revision(event) >= self.next_revision);
         let Some(last) = events.last() else { return Ok(None) };
         self.next_revision = mod_revision(last) + 1;

@@ -176,3 +176,16 @@ async fn a_dropped_next_loses_nothing() {
     }
     assert_eq!(seen, [5, 6]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn complete_revisions_of_a_fragmented_response_are_delivered_before_its_end() {
+    let (script, client) = script(vec![
+        vec![created(4), events(&[5, 6, 7], true), events(&[7, 8], true), cut()],
+        vec![created(8), events(&[8, 8], false)],
+    ]);
+    let mut watch = client.watch(kv::watch_key("a"));
+    assert_eq!(next_revisions(&mut watch).await, [5, 6]);
+    assert_eq!(next_revisions(&mut watch).await, [7, 7]);
+    assert_eq!(next_revisions(&mut watch).await, [8, 8]);
+    assert_eq!(*script.created_from.lock().unwrap(), [0, 8]);
+}

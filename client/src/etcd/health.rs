@@ -1,0 +1,72 @@
+//! One member of the cluster, and what requests and probes have shown of its health.
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU8, Ordering};
+
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+use super::channel::Channel;
+
+/// How well a member serves, best first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Health {
+    /// Nothing has failed since the last successful linearizable probe.
+    Serving,
+    /// It responds, but a request has failed or it has no leader.
+    Failing,
+    /// A probe got no response, and neither did any request.
+    Unresponsive,
+}
+
+#[derive(Debug)]
+pub(crate) struct Endpoint {
+    pub(crate) name: String,
+    pub(crate) channel: Channel,
+    /// A [`Health`].
+    health: AtomicU8,
+    last_response: Mutex<Instant>,
+    /// Wakes the probe task when a request fails.
+    failure: Notify,
+    /// Signals changes of `health`; shared by all members of a client.
+    changes: watch::Sender<()>,
+}
+
+impl Endpoint {
+    pub(super) fn new(name: String, channel: Channel, changes: watch::Sender<()>) -> Self {
+        let (health, last_response) = (AtomicU8::new(Health::Serving as u8), Mutex::new(Instant::now()));
+        Endpoint { name, channel, health, last_response, failure: Notify::new(), changes }
+    }
+
+    pub(super) fn health(&self) -> Health {
+        [Health::Serving, Health::Failing, Health::Unresponsive][usize::from(self.health.load(Ordering::Acquire))]
+    }
+
+    /// Records the result of a probe.
+    pub(super) fn set_health(&self, health: Health) {
+        if self.health.swap(health as u8, Ordering::AcqRel) != health as u8 {
+            self.changes.send_replace(());
+        }
+    }
+
+    /// Records that a request or a stream has failed. Only a probe makes the member [`Health::Serving`] again.
+    pub(crate) fn failed(&self) {
+        if self.health.fetch_max(Health::Failing as u8, Ordering::AcqRel) == Health::Serving as u8 {
+            self.failure.notify_one();
+        }
+    }
+
+    /// Records a response.
+    pub(crate) fn answered(&self) {
+        *self.last_response.lock().expect("nothing panics under this lock") = Instant::now();
+    }
+
+    pub(super) fn last_response(&self) -> Instant {
+        *self.last_response.lock().expect("nothing panics under this lock")
+    }
+
+    /// Returns when a request has failed on a member that was serving.
+    pub(super) async fn failure(&self) {
+        self.failure.notified().await;
+    }
+}
