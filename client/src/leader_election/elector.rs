@@ -20,6 +20,8 @@ pub struct Elector {
     pub(super) election: Election,
     /// What the Lease said last, and when we first saw it say so.
     seen: Option<(Record, Instant)>,
+    /// When we first found the Lease deleted.
+    missing_since: Option<Instant>,
 }
 
 impl Elector {
@@ -31,7 +33,7 @@ impl Elector {
     pub fn new(client: &Client, election: Election) -> Elector {
         assert!(election.renew_deadline < election.lease_duration, "a leader has to stop before the others begin");
         assert!(election.retry_period < election.renew_deadline, "a leader has to renew before it must stop");
-        Elector { leases: client.api(&LEASES).within(&election.namespace), election, seen: None }
+        Elector { leases: client.api(&LEASES).within(&election.namespace), election, seen: None, missing_since: None }
     }
 
     /// Waits until we are the leader.
@@ -42,7 +44,7 @@ impl Elector {
         tracing::info!(lease = self.election.name, identity = self.election.identity, "standing for election");
         loop {
             let asked = Instant::now();
-            match tokio::time::timeout(self.election.renew_deadline, self.claim()).await {
+            match tokio::time::timeout(self.election.attempt_timeout(), self.claim()).await {
                 Ok(Ok(Some(lease))) => {
                     let term = Term::new(self.leases.clone(), self.election.clone(), lease, asked);
                     if term.permit().is_valid() {
@@ -70,12 +72,10 @@ impl Elector {
     async fn claim(&mut self) -> Result<Option<Object>, Error> {
         let mut lease = match self.leases.get(&self.election.name).await {
             Ok(lease) => lease,
-            Err(error) if error.is_not_found() => {
-                let first = Record::first(&self.election, clock::now()).lease(&self.election);
-                return won(self.leases.create(&first).await);
-            }
+            Err(error) if error.is_not_found() => return self.create().await,
             Err(error) => return Err(error),
         };
+        self.missing_since = None;
         let record = Record::of(&lease);
         let since = match &self.seen {
             // Only that it changes counts, and not the times in it: they are from another clock.
@@ -83,12 +83,27 @@ impl Elector {
             _ => self.seen.insert((record.clone(), Instant::now())).1,
         };
         // It is the holder who says how long it may act.
-        let held = !record.holder.is_empty() && record.holder != self.election.identity;
-        if held && since.elapsed() < record.duration {
+        if self.is_held(&record, since) {
             return Ok(None);
         }
         record.claimed(&self.election, clock::now()).write(&mut lease);
         won(self.leases.update(&lease).await)
+    }
+
+    /// Creates the Lease. Deleting it does not end its holder's term, so a holder that we have seen gets its time to recreate it.
+    async fn create(&mut self) -> Result<Option<Object>, Error> {
+        let since = *self.missing_since.get_or_insert_with(Instant::now);
+        let record = match &self.seen {
+            Some((last, _)) if self.is_held(last, since) => return Ok(None),
+            Some((last, _)) => last.claimed(&self.election, clock::now()),
+            None => Record::first(&self.election, clock::now()),
+        };
+        won(self.leases.create(&record.lease(&self.election)).await)
+    }
+
+    /// Whether another candidate may still act on a record that was last renewed before `since`.
+    fn is_held(&self, record: &Record, since: Instant) -> bool {
+        !record.holder.is_empty() && record.holder != self.election.identity && since.elapsed() < record.duration
     }
 }
 

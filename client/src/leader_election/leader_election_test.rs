@@ -76,6 +76,49 @@ async fn a_leader_that_is_not_answered_stops_before_its_deadline() {
     assert!(!term.permit().is_valid());
 }
 
+#[tokio::test(start_paused = true)]
+async fn leader_keeps_its_term_when_one_renewal_hangs() {
+    let server = Server::new([LEASES]);
+    let link = server.link();
+    let mut term = elector(&link, "a").acquire().await;
+    link.set_delay(Duration::from_secs(3_600));
+    tokio::select! {
+        loss = term.keep() => panic!("{loss}"),
+        () = async {
+            sleep(Duration::from_secs(3)).await;
+            link.set_delay(Duration::ZERO);
+            sleep(Duration::from_secs(60)).await;
+        } => assert!(term.permit().is_valid()),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_recreates_a_deleted_lease_and_keeps_its_term() {
+    let (server, key) = (Server::new([LEASES]), Key::new("kube-system", "test"));
+    elector(&server.link(), "a").acquire().await.release().await.unwrap();
+    let mut term = elector(&server.link(), "bb").acquire().await;
+    let mut standby = elector(&server.link(), "ccc");
+    let deleting = async {
+        // At every phase of the two periods, so that the standby is sometimes the first to notice.
+        for _ in 0..20 {
+            sleep(Duration::from_millis(2_700)).await;
+            server.delete(&LEASES, &key);
+            sleep(Duration::from_millis(2_100)).await;
+            let record = record::Record::of(&server.get(&LEASES, &key).expect("the Lease is back"));
+            assert_eq!((record.holder.as_str(), record.transitions), ("bb", 1));
+        }
+    };
+    tokio::select! {
+        loss = term.keep() => panic!("{loss}"),
+        _ = standby.acquire() => panic!("two leaders"),
+        () = deleting => {}
+    }
+    server.delete(&LEASES, &key);
+    let next = standby.acquire().await;
+    assert!(!term.permit().is_valid());
+    assert_eq!(record::Record::of(next.lease()).transitions, 2);
+}
+
 /// A candidate that stands again and again, and shows its permit.
 async fn stand(link: Link, name: String, permit: Arc<Mutex<Option<Leadership>>>) {
     loop {

@@ -57,6 +57,11 @@ impl Election {
             fenced: false,
         }
     }
+
+    /// Time limit of one attempt to take or renew the Lease: half the deadline, so that a request that hangs leaves time for another.
+    fn attempt_timeout(&self) -> Duration {
+        self.renew_deadline / 2
+    }
 }
 
 #[cfg(test)]

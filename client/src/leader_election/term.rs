@@ -103,13 +103,13 @@ impl Term {
             if asked >= until {
                 break Loss::Late;
             }
-            match tokio::time::timeout_at(until, self.renew()).await {
+            match tokio::time::timeout_at(until.min(asked + self.election.attempt_timeout()), self.renew()).await {
                 Ok(Ok(None)) => self.leadership.extend(asked + self.election.renew_deadline),
                 Ok(Ok(Some(other))) => break Loss::Replaced(other),
                 Ok(Err(error)) => {
                     tracing::warn!(lease = self.election.name, error = chain(&error), "a renewal has failed");
                 }
-                Err(_) => break Loss::Late,
+                Err(_) => tracing::warn!(lease = self.election.name, "renewal of the Lease timed out"),
             }
             self.next_renewal = asked + self.election.retry_period;
         };
@@ -120,23 +120,39 @@ impl Term {
 
     /// `Some` is another who has the Lease.
     async fn renew(&mut self) -> Result<Option<String>, Error> {
-        let mut renewed = self.lease.clone();
-        Record::of(&renewed).claimed(&self.election, clock::now()).write(&mut renewed);
-        match self.leases.update(&renewed).await {
+        match self.leases.update(&self.renewed()).await {
             Ok(lease) => self.lease = lease,
-            Err(error) if error.is_conflict() || error.is_not_found() => {
-                // Somebody has written to it: an admission hook, a person, or another leader.
-                let lease = self.leases.get(&self.election.name).await?;
-                let holder = Record::of(&lease).holder;
-                self.lease = lease;
-                if holder != self.election.identity {
-                    return Ok(Some(holder));
-                }
-                return Err(error);
-            }
+            // Somebody has written to it: an admission hook, a person, another leader, or a renewal of ours that timed out.
+            Err(error) if error.is_conflict() || error.is_not_found() => return self.renew_changed().await,
             Err(error) => return Err(error),
         }
         Ok(None)
+    }
+
+    /// Renews a Lease that was changed or deleted since our last write, unless it has another holder.
+    async fn renew_changed(&mut self) -> Result<Option<String>, Error> {
+        self.lease = match self.leases.get(&self.election.name).await {
+            Ok(lease) => {
+                let holder = Record::of(&lease).holder;
+                if holder != self.election.identity {
+                    return Ok(Some(holder));
+                }
+                self.lease = lease;
+                self.leases.update(&self.renewed()).await?
+            }
+            // With the same number of transitions, which our fence names.
+            Err(error) if error.is_not_found() => {
+                self.leases.create(&Record::of(&self.renewed()).lease(&self.election)).await?
+            }
+            Err(error) => return Err(error),
+        };
+        Ok(None)
+    }
+
+    fn renewed(&self) -> Object {
+        let mut renewed = self.lease.clone();
+        Record::of(&renewed).claimed(&self.election, clock::now()).write(&mut renewed);
+        renewed
     }
 
     /// Gives the Lease up, so that another need not wait. To be called when all that the term allowed has stopped.
