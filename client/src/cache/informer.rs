@@ -222,9 +222,11 @@ impl Shared {
             self.remove(readers, &key, None);
         }
         for (key, object) in objects {
-            let known = self.read().get(&key).is_some_and(|old| is_same_state(old, &object));
+            let object = self.trimmed(object);
+            // By content: a restored store hands out the same resource versions again, for other states.
+            let known = self.read().get(&key).is_some_and(|old| old.fields == object.fields);
             if !known {
-                self.put(readers, key, self.trimmed(object));
+                self.put(readers, key, object);
             }
         }
     }
@@ -245,10 +247,6 @@ impl Shared {
             mailbox.tell(|letters| letters.fifo.gone(key, &old, last.as_ref().unwrap_or(&old), last.is_some()));
         }
     }
-}
-
-fn is_same_state(one: &Object, other: &Object) -> bool {
-    one.uid() == other.uid() && one.resource_version() == other.resource_version()
 }
 
 impl Mailbox {
@@ -324,5 +322,28 @@ impl Changes {
 impl Drop for Changes {
     fn drop(&mut self) {
         lock(&self.shared.readers).mailboxes.retain(|mailbox| !Arc::ptr_eq(mailbox, &self.mailbox));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_api::object::Map;
+
+    use super::*;
+    use crate::fake::Server;
+    use crate::rest::Resource;
+
+    #[tokio::test]
+    async fn relist_replaces_an_object_whose_resource_version_was_reused() {
+        const PODS: Resource = Resource::namespaced("", "v1", "pods", "Pod");
+        let informer = Informer::new(Server::new([PODS]).client(1).api(&PODS), InformerOptions::default());
+        for node in ["before the restore", "after the restore"] {
+            let mut pod = Object { kind: PODS.gvk(), fields: Map::new() };
+            pod.set_name("a");
+            pod.set_resource_version("7");
+            pod.fields.map_entry("spec").insert("nodeName", node);
+            informer.shared.apply(Change::Replaced(vec![pod.clone()]));
+            assert_eq!(informer.shared.read().get(&Key::of(&pod)).map(|known| &**known), Some(&pod));
+        }
     }
 }
