@@ -35,6 +35,7 @@ pub mod metrics;
 pub mod objects;
 mod openapi;
 pub mod process;
+mod recover;
 pub mod registry;
 pub mod remote;
 pub mod request;

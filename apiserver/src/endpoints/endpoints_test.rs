@@ -151,6 +151,17 @@ async fn a_watch_ends_at_its_time_after_a_bookmark() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn watch_ends_at_its_deadline_though_events_are_waiting() {
+    let server = with_maps(&["a", "b"]).await;
+    let mut watch = server.watch(&format!("{MAPS}?watch=1&timeoutSeconds=5")).await;
+    assert_eq!(watch.short().await, "ADDED a");
+    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+    assert_eq!(watch.short().await, "END");
+    let mut endless = server.watch(&format!("{MAPS}?watch=1&timeoutSeconds={}", i64::MAX)).await;
+    assert_eq!(endless.short().await, "ADDED a");
+}
+
+#[tokio::test(start_paused = true)]
 async fn initial_events_end_with_a_marked_bookmark() {
     let server = with_maps(&["a"]).await;
     // Also where a watch says nothing of where it begins.

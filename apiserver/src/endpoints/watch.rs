@@ -34,11 +34,16 @@ use super::table::{self, Frame, Include};
 use crate::metrics::Labels;
 use crate::registry::conversions;
 use crate::registry::views::{self, View};
+use crate::server::SendLimit;
 use crate::storage::{Error, Event, Revision, Watch, WatchFrom, WatchOptions};
 use crate::websocket::{self, Messages};
 
 /// What marks the bookmark behind the initial state.
 const INITIAL_EVENTS_END: &str = "k8s.io/initial-events-end";
+/// How long after a watch's deadline the client may take to read the rest, before the response is aborted.
+const DEADLINE_GRACE: Duration = Duration::from_secs(2);
+/// The longest that a watch runs, whatever its `timeoutSeconds`.
+const LIFE_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 pub(crate) async fn watch(ask: &Ask, definition: &Definition) -> Result<Response<Body>, Status> {
     let showing = ask.showing(definition, true)?;
@@ -51,7 +56,7 @@ pub(crate) async fn watch(ask: &Ask, definition: &Definition) -> Result<Response
     let life = options
         .seconds
         .map_or_else(|| life(ask.api.watch_life_min, ask.api.stores.world().random()), Duration::from_secs);
-    let deadline = Instant::now() + life;
+    let deadline = Instant::now() + life.min(LIFE_MAX);
     let (from, asked) = match (options.version, options.initial_events) {
         (Asked::At(version), _) => (WatchFrom::After(Revision::new(version.get())), version.get()),
         (_, Some(false)) => (WatchFrom::After(showing.store.revision(&place).await?), 0),
@@ -82,13 +87,16 @@ pub(crate) async fn watch(ask: &Ask, definition: &Definition) -> Result<Response
     };
     // Boxed, since it is moved several times for each event.
     let events = stream::unfold(Box::new(watching), Watching::next);
-    if let Some(socket) = socket {
+    let limit = SendLimit::Until(deadline + DEADLINE_GRACE);
+    if let Some(mut socket) = socket {
+        socket.extensions_mut().insert(limit);
         // Messages need no length before them.
         let begins = if messages == Messages::Binary { envelope::WATCH_LENGTH_BYTES } else { 0 };
         let events = events.map(move |event| event.map(|event| event.slice(begins..)));
         return Ok(socket.map(|()| Body::from_stream(events)));
     }
     let mut response = Response::new(Body::from_stream(events));
+    response.extensions_mut().insert(limit);
     let media_type = match form {
         Form::Protobuf => "application/vnd.kubernetes.protobuf;stream=watch",
         Form::Json | Form::Yaml => "application/json",
@@ -143,6 +151,10 @@ impl Watching {
 
     /// What happens next; `None` when the time is up.
     async fn event(&mut self) -> Option<Result<Event, Error>> {
+        // The timer below is polled only when there is no event, which for a slow client is never.
+        if Instant::now() >= self.deadline.deadline() {
+            return None;
+        }
         let mut next = self.watch.next();
         poll_fn(|cx| match next.poll_unpin(cx) {
             Poll::Ready(event) => Poll::Ready(Some(event)),

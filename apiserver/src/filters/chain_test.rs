@@ -70,6 +70,14 @@ impl Handler for Echo {
         match request.uri().path().rsplit('/').next().unwrap() {
             "slow" => std::future::pending().await,
             "panic" if super::is_recovering() => panic!("on purpose"),
+            "stream-panic" => {
+                // Where the process's hook would abort, the stream ends without an error and the test fails.
+                let frames = futures::stream::poll_fn(|_| {
+                    assert!(!super::is_recovering(), "on purpose");
+                    std::task::Poll::Ready(None::<Result<bytes::Bytes, axum::Error>>)
+                });
+                return Response::new(Body::from_stream(frames));
+            }
             "warn" => call.warn("careful"),
             "missing" => {
                 let pods = fairlead_api::gvk::GroupResource::of("", "pods");
@@ -198,6 +206,15 @@ async fn what_hangs_is_told_so_and_what_panics_costs_one_answer() {
     assert_eq!(world.ask(get("/api/v1/pods"), "").await.status(), StatusCode::OK);
     assert_eq!(world.ask(get("/api/v1/pods?timeout=x"), "").await.status(), StatusCode::BAD_REQUEST);
     assert_eq!(world.ask(get("/api/v1/pods/%zz"), "").await.status(), StatusCode::BAD_REQUEST);
+}
+
+#[tokio::test(start_paused = true)]
+async fn panic_while_streaming_a_watch_aborts_only_that_response() {
+    let world = World::new();
+    let response = world.ask(get("/api/v1/watch/namespaces/a/pods/stream-panic"), "").await;
+    assert_eq!(response.status(), StatusCode::OK);
+    assert!(response.into_body().collect().await.is_err());
+    assert_eq!(world.ask(get("/api/v1/pods"), "").await.status(), StatusCode::OK);
 }
 
 #[tokio::test(start_paused = true)]

@@ -46,9 +46,9 @@ use crate::lifecycle::Lifecycle;
 use crate::metrics::Metrics;
 use crate::request::Info;
 
+pub use crate::recover::is_recovering;
 pub use cors::{BadOrigin, Cors};
 pub use headers::Headers;
-pub use panic::is_recovering;
 
 /// One thing that is looked after around the handler.
 #[async_trait]

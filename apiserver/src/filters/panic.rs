@@ -1,28 +1,21 @@
 //! A bug that panics costs one answer: whoever finds one must not be able to end every apiserver with it.
 //!
-//! Does not: catch panics of other tasks, which requests rely on. Those end the process, which asks [`is_recovering`] (decision 0024).
+//! Does not: catch panics of other tasks, which requests rely on. Those end the process, which asks [`recover::is_recovering`] (decision 0024).
 //! Source: apiserver `pkg/server/filters/wrap.go`.
 
-use std::panic::AssertUnwindSafe;
+use std::pin::Pin;
+use std::task::{Context, Poll};
 
 use async_trait::async_trait;
 use axum::body::Body;
-use futures::FutureExt as _;
-use http::{Request, Response, StatusCode};
+use bytes::Bytes;
+use http::{Request, Response, StatusCode, Uri};
+use http_body::{Body as _, Frame};
 
 use super::{Filter, Next, answer, call};
+use crate::recover;
 
-tokio::task_local! {
-    /// Set while a request is answered behind [`Recover`].
-    static RECOVERING: ();
-}
-
-/// Whether a panic of the code that runs now becomes a request's answer. For panic hooks.
-pub fn is_recovering() -> bool {
-    RECOVERING.try_with(|()| ()).is_ok()
-}
-
-/// Answers 500 where what is behind it panics.
+/// Answers 500 where what is behind it panics, and aborts a response whose stream panics.
 #[derive(Debug)]
 pub(super) struct Recover;
 
@@ -31,13 +24,37 @@ impl Filter for Recover {
     async fn pass(&self, request: Request<Body>, next: Next<'_>) -> Response<Body> {
         let (call, method, uri) = (call(&request), request.method().clone(), request.uri().clone());
         // Whatever was half done belongs to this request, or lies behind locks that tell.
-        match AssertUnwindSafe(RECOVERING.scope((), next.serve(request))).catch_unwind().await {
-            Ok(response) => response,
-            Err(_) => {
+        match recover::catching(next.serve(request)).await {
+            Some(response) if response.body().size_hint().exact().is_some() => response,
+            Some(response) => response.map(|body| Body::new(Stream { body, uri })),
+            None => {
                 tracing::error!(%method, %uri, "audit-id" = call.id, "a bug: answering this request panicked");
                 let text = "This request caused apiserver to panic. Look in the logs for details.";
                 answer::words(StatusCode::INTERNAL_SERVER_ERROR, text)
             }
         }
+    }
+}
+
+/// A body that is produced while it is sent, such as a watch.
+struct Stream {
+    body: Body,
+    uri: Uri,
+}
+
+impl http_body::Body for Stream {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        recover::catching_sync(|| Pin::new(&mut self.body).poll_frame(cx)).unwrap_or_else(|| {
+            tracing::error!(uri = %self.uri, "a bug: streaming this response panicked");
+            self.body = Body::empty();
+            Poll::Ready(Some(Err(axum::Error::new("streaming this response panicked"))))
+        })
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
     }
 }

@@ -19,6 +19,7 @@ use super::{Filter, Next, answer, call, info, is_long_running};
 use crate::audit::Auditor;
 use crate::metrics::{Labels, Metrics};
 use crate::request::parameter;
+use crate::server::SendLimit;
 
 /// See above.
 #[derive(Debug)]
@@ -60,7 +61,10 @@ impl Filter for Deadline {
         match timeout_at(deadline, next.serve(request)).await {
             // What is in memory goes out at the client's pace; only what is still being made is bounded.
             Ok(response) if response.body().size_hint().exact().is_some() => response,
-            Ok(response) => response.map(|body| until(body, sleep_until(deadline), Stop::Cut)),
+            Ok(mut response) => {
+                response.extensions_mut().insert(SendLimit::Stall(self.longest));
+                response.map(|body| until(body, sleep_until(deadline), Stop::Cut))
+            }
             Err(_) => {
                 let labels = Labels::of(&method, &info, "");
                 self.metrics.requests.terminations.with_label_values(&labels.ended("504")).inc();

@@ -11,7 +11,7 @@ use http::header::CONNECTION;
 use http::{HeaderValue, Request, Response, Version};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -20,6 +20,8 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::cutoff::{self, Executor, SendLimit};
+use super::idle::Activity;
 use super::{Options, Tls, unread};
 use crate::authn::Peer;
 use crate::handler::Handler;
@@ -30,8 +32,14 @@ use crate::websocket::{self, Messages};
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 /// From accept to the end of the TLS handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
-/// Headers of an HTTP/1.1 request (upstream: `ReadHeaderTimeout`).
-const HEADERS_MAX: Duration = Duration::from_secs(32);
+/// From the end of the TLS handshake to the end of the first request's headers (upstream: `ReadHeaderTimeout`).
+const FIRST_REQUEST_MAX: Duration = Duration::from_secs(32);
+/// From the end of the last response to the end of the next request's headers (upstream: `IdleTimeout`).
+const IDLE_MAX: Duration = Duration::from_secs(90);
+/// How long an idle connection may take to close in order, before it is dropped.
+const CLOSE_MAX: Duration = Duration::from_secs(5);
+/// Header fields of an HTTP/1.1 request. hyper reserves space for as many on each request.
+const HEADER_FIELDS_MAX: usize = 1_000;
 /// A silent HTTP/2 connection is asked whether it is there, and has this long to say so.
 const PING: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(20));
 /// Flow-control window of a stream: 99 % of objects are smaller (upstream: `MaxUploadBufferPerStream`).
@@ -47,7 +55,7 @@ const HEADER_BYTES_MAX: u32 = 1 << 20;
 pub(super) struct Serving {
     tls: Tls,
     handler: Arc<dyn Handler>,
-    http: Builder<TokioExecutor>,
+    http: Builder<Executor>,
     slots: Arc<Semaphore>,
     metrics: Metrics,
     draining: CancellationToken,
@@ -55,9 +63,9 @@ pub(super) struct Serving {
     cut: CancellationToken,
 }
 
-fn http(options: &Options) -> Builder<TokioExecutor> {
-    let mut builder = Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADERS_MAX);
+fn http(options: &Options) -> Builder<Executor> {
+    let mut builder = Builder::new(Executor);
+    builder.http1().header_read_timeout(None).max_headers(HEADER_FIELDS_MAX);
     builder
         .http2()
         .timer(TokioTimer::new())
@@ -134,7 +142,7 @@ impl Serving {
             stream = tokio::time::timeout(HANDSHAKE_MAX, handshake) => stream,
         };
         match stream {
-            Ok(Ok(stream)) => self.serve(stream, address).await,
+            Ok(Ok(stream)) => cutoff::run(self.serve(stream, address)).await,
             failed => {
                 self.metrics.requests.tls_handshake_errors.inc();
                 let error = failed.map_or("it took too long".to_owned(), |failed| {
@@ -154,10 +162,14 @@ impl Serving {
         let (handler, told) = (Arc::clone(&self.handler), leave.clone());
         let socket = Arc::<Mutex<Option<Socket>>>::default();
         let opened = Arc::clone(&socket);
+        let activity = Activity::new();
+        let requests = activity.clone();
         let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(Arc::clone(&peer));
             let (handler, leave, opened) = (Arc::clone(&handler), told.clone(), Arc::clone(&opened));
+            let requests = requests.clone();
             async move {
+                let in_flight = requests.begin();
                 let (version, upgrade) = (request.version(), request.extensions().get::<OnUpgrade>().cloned());
                 let (request, unread) = unread::lend(request);
                 let mut response = handler.serve(request).await;
@@ -168,18 +180,29 @@ impl Serving {
                 {
                     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                 }
-                Ok::<_, std::convert::Infallible>(goodbye(response, version, &leave))
+                Ok::<_, std::convert::Infallible>(cutoff::limited(goodbye(response, version, &leave), in_flight))
             }
         });
         let stream = Gather::accepted(stream);
         let serving = self.http.serve_connection_with_upgrades(TokioIo::new(stream), service);
         let mut serving = std::pin::pin!(serving);
+        // Yields how long the connection may then stay idle.
+        let closing = async {
+            tokio::select! {
+                () = self.draining.cancelled() => IDLE_MAX,
+                () = leave.cancelled() => IDLE_MAX,
+                () = activity.timed_out(FIRST_REQUEST_MAX, IDLE_MAX) => CLOSE_MAX,
+            }
+        };
         let ended = tokio::select! {
             biased;
             ended = serving.as_mut() => ended,
-            () = async { tokio::select! { () = self.draining.cancelled() => {}, () = leave.cancelled() => {} } } => {
+            idle_max = closing => {
                 serving.as_mut().graceful_shutdown();
-                serving.await
+                tokio::select! {
+                    ended = serving => ended,
+                    () = async { tokio::time::sleep(CLOSE_MAX).await; activity.idle_for(idle_max).await } => return,
+                }
             }
         };
         if let Err(error) = ended {
@@ -200,18 +223,21 @@ struct Socket {
     upgrade: OnUpgrade,
     body: Body,
     messages: Messages,
+    limit: Option<SendLimit>,
 }
 
 impl Socket {
     /// Takes the body out of an answer that begins a WebSocket.
     fn take(response: &mut Response<Body>, upgrade: OnUpgrade) -> Option<Socket> {
         let messages = response.extensions_mut().remove::<Messages>()?;
-        Some(Socket { upgrade, body: std::mem::take(response.body_mut()), messages })
+        let limit = response.extensions_mut().remove::<SendLimit>();
+        Some(Socket { upgrade, body: std::mem::take(response.body_mut()), messages, limit })
     }
 
     /// Tells the client all that is in the body.
     async fn tell(self) -> io::Result<()> {
         let connection = self.upgrade.await.map_err(io::Error::other)?;
+        self.limit.into_iter().for_each(SendLimit::start);
         websocket::tell(TokioIo::new(connection), self.body, self.messages).await
     }
 }

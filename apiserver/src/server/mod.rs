@@ -9,6 +9,8 @@
 //! Does not: speak without TLS. Source: apiserver `pkg/server/secure_serving.go`, `pkg/server/dynamiccertificates`.
 
 mod connection;
+mod cutoff;
+mod idle;
 mod listen;
 mod tls;
 mod unread;
@@ -23,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 use crate::handler::Handler;
 use crate::metrics::Metrics;
 
+pub(crate) use cutoff::SendLimit;
 pub use listen::{CannotBind, bind};
 pub use tls::{Error as TlsError, Pair, Tls, TlsOptions, Version};
 

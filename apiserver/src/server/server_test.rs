@@ -29,6 +29,19 @@ use crate::websocket::{self, Messages};
 struct Tell {
     go_on: Notify,
     is_there: Notify,
+    /// Cancelled when the server has dropped all bytes of `/endless` or `/one-event`, which have a deadline of 300 s.
+    released: std::sync::Mutex<CancellationToken>,
+}
+
+struct Guarded {
+    bytes: Vec<u8>,
+    _dropped: tokio_util::sync::DropGuard,
+}
+
+impl AsRef<[u8]> for Guarded {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 #[async_trait]
@@ -44,6 +57,23 @@ impl Handler for Tell {
             "/messages" => {
                 let head = websocket::accept(request.headers(), Messages::Text).unwrap();
                 return head.unwrap().map(|()| Body::from("hello"));
+            }
+            path @ ("/endless" | "/one-event") => {
+                let guard = Guarded {
+                    bytes: vec![b'x'; 100_000],
+                    _dropped: self.released.lock().unwrap().clone().drop_guard(),
+                };
+                let events =
+                    futures::stream::repeat(Ok::<_, std::convert::Infallible>(bytes::Bytes::from_owner(guard)));
+                let body = Body::from_stream(futures::StreamExt::take(
+                    events,
+                    if path == "/endless" { usize::MAX } else { 1 },
+                ));
+                let socket = websocket::accept(request.headers(), Messages::Text).unwrap();
+                response = socket.unwrap_or_default().map(|()| body);
+                response
+                    .extensions_mut()
+                    .insert(SendLimit::Until(tokio::time::Instant::now() + Duration::from_secs(300)));
             }
             "/leave" => {
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -198,4 +228,133 @@ async fn draining_answers_what_is_under_way_and_takes_nothing_new() {
     world.handler.go_on.notify_one();
     assert_eq!(slow.await.unwrap().unwrap().into_body().collect().await.unwrap().to_bytes(), "1");
     world.task.await.unwrap();
+}
+
+/// Lets so many seconds pass for the server's timers. In steps, so that pings on the real sockets are answered meanwhile.
+async fn skip(seconds: u64) {
+    for _ in 0..seconds {
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(1)).await;
+        tokio::time::resume();
+        for _ in 0..10 {
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+impl World {
+    /// A connection that has sent these bytes, and whose handshake the server has finished.
+    async fn sending(&self, bytes: &str) -> TlsStream<TcpStream> {
+        let mut stream = self.connect(&self.folder.path().join("ca.crt"), "localhost", b"http/1.1").await.unwrap();
+        stream.write_all(bytes.as_bytes()).await.unwrap();
+        self.http2().await.0.send_request(get("/")).await.unwrap();
+        stream
+    }
+
+    /// Replaces the token that tells when the next response's bytes are dropped.
+    fn next_release(&self) -> CancellationToken {
+        let mut released = self.handler.released.lock().unwrap();
+        *released = CancellationToken::new();
+        released.clone()
+    }
+}
+
+/// Reads what has arrived; returns whether the server has closed the connection.
+async fn is_closed(stream: &mut TlsStream<TcpStream>) -> bool {
+    tokio::time::timeout(Duration::from_millis(100), stream.read_to_end(&mut Vec::new())).await.is_ok()
+}
+
+#[tokio::test]
+async fn connection_without_a_first_request_is_closed() {
+    let (world, mut streams) = (World::new().await, Vec::new());
+    for bytes in ["", "PRI * HT", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "GET / HTTP/1.1\r\nhost"] {
+        streams.push((bytes, world.sending(bytes).await));
+    }
+    skip(45).await;
+    for (bytes, stream) in &mut streams {
+        assert!(is_closed(stream).await, "{bytes:?}");
+    }
+}
+
+#[tokio::test]
+async fn idle_connection_is_closed_after_90_seconds_and_a_busy_one_is_not() {
+    let world = World::new().await;
+    let mut http1 = world.sending("GET / HTTP/1.1\r\nhost: localhost\r\n\r\n").await;
+    let ((mut idle, idle_connection), (mut busy, _)) = (world.http2().await, world.http2().await);
+    idle.send_request(get("/")).await.unwrap();
+    let slow = tokio::spawn(busy.send_request(get("/slow")));
+    world.handler.is_there.notified().await;
+    skip(60).await;
+    assert!(!is_closed(&mut http1).await && !idle_connection.is_finished());
+    skip(45).await;
+    assert!(is_closed(&mut http1).await && idle_connection.is_finished());
+    world.handler.go_on.notify_one();
+    slow.await.unwrap().unwrap();
+    busy.send_request(get("/")).await.unwrap();
+}
+
+#[tokio::test]
+async fn unread_stream_is_aborted_at_its_deadline_over_http1_and_websocket() {
+    const UPGRADE: &str =
+        "connection: Upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\nsec-websocket-key: a\r\n";
+    let world = World::new().await;
+    for headers in ["", UPGRADE] {
+        let released = world.next_release();
+        let _unread = world.sending(&format!("GET /endless HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n")).await;
+        skip(200).await;
+        assert!(!released.is_cancelled(), "{headers}");
+        skip(110).await;
+        assert!(released.is_cancelled(), "{headers}");
+    }
+}
+
+#[tokio::test]
+async fn unread_http2_stream_is_reset_at_its_deadline_and_its_connection_goes_on() {
+    let world = World::new().await;
+    for path in ["/endless", "/one-event"] {
+        let stream = world.connect(&world.folder.path().join("ca.crt"), "localhost", b"h2").await.unwrap();
+        let mut http = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
+        let (mut send, connection) =
+            http.initial_stream_window_size(1_000).handshake(TokioIo::new(stream)).await.unwrap();
+        tokio::spawn(connection);
+        let released = world.next_release();
+        let unread = send.send_request(get(path)).await.unwrap();
+        skip(200).await;
+        assert!(!released.is_cancelled(), "{path}");
+        skip(110).await;
+        assert!(released.is_cancelled(), "{path}");
+        assert!(unread.into_body().collect().await.is_err());
+        assert_eq!(send.send_request(get("/")).await.unwrap().status(), 200);
+    }
+}
+
+#[tokio::test]
+async fn stream_that_was_read_in_time_ends_cleanly_and_its_deadline_with_it() {
+    let world = World::new().await;
+    let (mut http2, _) = world.http2().await;
+    let body = http2.send_request(get("/one-event")).await.unwrap().into_body();
+    assert_eq!(body.collect().await.unwrap().to_bytes().len(), 100_000);
+    let (mut http1, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(world.sending("").await)).await.unwrap();
+    tokio::spawn(connection);
+    let body = http1.send_request(get("/one-event")).await.unwrap().into_body();
+    assert_eq!(body.collect().await.unwrap().to_bytes().len(), 100_000);
+    http1.ready().await.unwrap();
+    let slow = tokio::spawn(http1.send_request(get("/slow")));
+    world.handler.is_there.notified().await;
+    skip(310).await;
+    world.handler.go_on.notify_one();
+    assert_eq!(slow.await.unwrap().unwrap().status(), 200);
+}
+
+#[tokio::test]
+async fn http1_takes_1000_header_fields_and_a_url_of_65534_bytes() {
+    let world = World::new().await;
+    for (url, fields, code) in [(1, 1_000, 200), (1, 1_001, 431), (65_534, 1, 200), (65_535, 1, 414)] {
+        let (url, fields) = ("a".repeat(url - 1), "impersonate-group: a\r\n".repeat(fields - 1));
+        let mut stream = world.sending(&format!("GET /{url} HTTP/1.1\r\nhost: localhost\r\n{fields}\r\n")).await;
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).await.unwrap();
+        assert_eq!(String::from_utf8_lossy(&status), format!("HTTP/1.1 {code}"));
+    }
 }
