@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "the helpers below are part of tests")]
 
 mod etcd;
+mod faults;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;

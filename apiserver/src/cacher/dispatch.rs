@@ -10,17 +10,30 @@
 //! Source: apiserver `storage/cacher/cacher.go` (`dispatchEvent`).
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::time::{Instant, timeout_at};
 
 use super::budget::Budget;
-use crate::storage::{Change, Error, Scope};
+use crate::storage::{Change, Error, Revision, Scope};
 
 /// Why a watcher's changes have ended.
 pub(crate) type End = Arc<OnceLock<Error>>;
+
+/// A change that waits for a watcher. Only the [history](super::history) keeps it in memory.
+#[derive(Debug)]
+pub(crate) struct Queued {
+    pub(crate) revision: Revision,
+    pub(crate) change: Weak<Change>,
+}
+
+impl Queued {
+    pub(crate) fn of(change: &Arc<Change>) -> Self {
+        Queued { revision: change.revision, change: Arc::downgrade(change) }
+    }
+}
 
 /// All watchers of a resource, by what they watch: those of one object cost nothing when another one changes.
 #[derive(Debug)]
@@ -37,7 +50,7 @@ pub(crate) struct Outlets {
 #[derive(Clone, Debug)]
 struct Outlet {
     id: u64,
-    changes: mpsc::Sender<Arc<Change>>,
+    changes: mpsc::Sender<Queued>,
     end: End,
 }
 
@@ -45,7 +58,7 @@ struct Outlet {
 struct Blocked {
     scope: Box<str>,
     outlet: Outlet,
-    pending: VecDeque<Arc<Change>>,
+    pending: VecDeque<Queued>,
 }
 
 impl Outlets {
@@ -54,7 +67,7 @@ impl Outlets {
     }
 
     /// A new watcher; returns its id.
-    pub(crate) fn add(&mut self, scope: &Scope, changes: mpsc::Sender<Arc<Change>>, end: End) -> u64 {
+    pub(crate) fn add(&mut self, scope: &Scope, changes: mpsc::Sender<Queued>, end: End) -> u64 {
         self.next_id += 1;
         let outlet = Outlet { id: self.next_id, changes, end };
         self.by_scope.entry(scope.as_str().into()).or_default().push(outlet);
@@ -112,10 +125,10 @@ impl Outlets {
 /// One change for one watcher; returns whether the watcher is still there.
 fn offer(scope: &str, outlet: &Outlet, change: &Arc<Change>, blocked: &mut Vec<Blocked>) -> bool {
     if let Some(waiting) = blocked.iter_mut().find(|blocked| blocked.outlet.id == outlet.id) {
-        waiting.pending.push_back(Arc::clone(change));
+        waiting.pending.push_back(Queued::of(change));
         return true;
     }
-    match outlet.changes.try_send(Arc::clone(change)) {
+    match outlet.changes.try_send(Queued::of(change)) {
         Ok(()) => true,
         Err(TrySendError::Closed(_)) => false,
         Err(TrySendError::Full(change)) => {
@@ -163,7 +176,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::storage::{Collection, Key, Revision};
+    use crate::storage::{Collection, Key};
 
     fn collection() -> Collection {
         Collection::new("/registry", "things")
@@ -174,7 +187,7 @@ mod tests {
     }
 
     struct Watcher {
-        changes: mpsc::Receiver<Arc<Change>>,
+        changes: mpsc::Receiver<Queued>,
         end: End,
     }
 

@@ -4,7 +4,7 @@
 //! list at R ─▶ watch from R − window ─▶ changes ≤ R: history only │ changes > R: state, history, watchers
 //!    ▲                  │ connection lost: resumes by itself
 //!    │                  │ compacted, nothing lost: watch from where it goes on
-//!    └── compacted, changes lost: watchers end, list again
+//!    └── compacted, changes lost, or the store restored: watchers end, list again
 //! ```
 //!
 //! Promises: one list per start, and one more each time that changes are really lost; one watch of the store, however many
@@ -21,8 +21,9 @@ use super::budget::Budget;
 use super::dispatch::dispatch;
 use super::freshness::ProgressSchedule;
 use super::shared::Shared;
-use super::watch_cache::{Incoming, Recovery};
+use super::watch_cache::{Incoming, Recovery, size};
 use crate::storage::backend::{BackendWatch, Range, RawChange, Update};
+use crate::storage::restore::Restore;
 use crate::storage::{Codec, Decoded, Error, Key, Revision, current, decode};
 
 /// Records of a list that are read at a time.
@@ -67,11 +68,18 @@ impl Feed {
         loop {
             // From before the list, so that no change of keys is missed.
             let keys = self.shared.codec().seal().map(|seal| seal.changes());
+            let restore = self.shared.restores().latest();
             match self.list().await {
+                // The pages may be from two histories, or the list itself has shown the restore.
+                Ok(_) if self.shared.restores().latest() != restore => {}
                 Ok(listed) => {
                     pause = Pause::default();
-                    let from = self.begin(listed);
-                    self.watch(from, keys).await;
+                    let from = self.begin(listed, restore);
+                    tokio::select! {
+                        biased;
+                        () = self.shared.restores().after(restore) => {}
+                        () = self.watch(from, keys) => {}
+                    }
                 }
                 Err(error) => {
                     tracing::warn!(collection = %self.shared.collection().prefix(), %error, "cannot list, trying again");
@@ -110,22 +118,29 @@ impl Feed {
     }
 
     /// Takes what was listed as the new state; returns from where to watch.
-    fn begin(&self, listed: Listed) -> Revision {
+    fn begin(&self, listed: Listed, restore: Restore) -> Revision {
         let Listed { objects, revision } = listed;
         let from = revision.back(self.shared.config().history_revisions_max).min(revision.next());
         {
             let mut cache = self.shared.cache_mut();
-            if revision < cache.revision() {
-                // A store that was put back to a backup: what clients know is from another history.
-                let cached = cache.revision();
-                tracing::error!(%revision, %cached, "the store has gone back in time: restart all that watches it");
+            let (cached, is_reported) = (cache.revision(), *self.shared.listed_after().borrow() != restore);
+            if revision < cached && !is_reported {
+                tracing::error!(%revision, %cached, "the store has gone back in time: ending all watches with 410");
             }
+            let is_restored = is_reported || revision < cached;
+            if is_restored {
+                cache.forget_compaction();
+                self.shared.written().clear();
+            }
+            self.shared.snapshots().replaced(cache.bytes());
             cache.replace(objects, revision, from);
-            // Those who watched have a gap now, which only their next watch can tell.
-            self.shared.outlets().end_all(&Error::Ended);
+            // Those who watched have a gap now, which only their next watch can tell. After a restore they must not resume at all.
+            let end = if is_restored { self.shared.restores().expired(cached) } else { Error::Ended };
+            self.shared.outlets().end_all(&end);
         }
         self.shared.freshness().reached(revision);
         self.shared.dispatched(revision);
+        self.shared.listed_after().send_replace(restore);
         self.shared.ready().set();
         from
     }
@@ -151,6 +166,7 @@ impl Feed {
                         progress.answered(Instant::now(), self.wants_progress());
                     }
                 }
+                Err(_) if self.shared.is_stale() => return,
                 Err(Error::Expired { compacted, .. }) => {
                     let recovery = self.shared.cache_mut().recover(compacted);
                     let Recovery::Watch(from) = recovery else {
@@ -214,6 +230,7 @@ impl Feed {
                 Vec::new()
             }
         };
+        self.shared.snapshots().replaced(changes.iter().filter_map(|change| change.previous.as_ref()).map(size).sum());
         let revision = self.shared.cache().revision();
         self.shared.freshness().reached(revision);
         dispatch(self.shared.outlets_lock(), &changes, budget).await;

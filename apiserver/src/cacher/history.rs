@@ -7,6 +7,8 @@
 //!
 //! Bounded by events and by bytes; what is pushed out moves `low` up. At the start it is filled backwards in time: the changes
 //! before the list count only once it is certain that all of them have come.
+//! Watchers refer to changes weakly, so one that stalls keeps none in memory: what is pushed out while a watcher still needs it is
+//! retained, up to [`RETAINED_BYTES_MAX`] for all watchers together.
 //! Pure. Source: apiserver `storage/cacher/watch_cache.go` (the cyclic buffer).
 
 use std::collections::VecDeque;
@@ -14,8 +16,14 @@ use std::sync::Arc;
 
 use crate::storage::{Change, Revision};
 
+/// Bytes of changes that are kept beyond the history for watchers that have yet to read them.
+pub(super) const RETAINED_BYTES_MAX: usize = 16 << 20;
+
 #[derive(Debug)]
 pub(crate) struct History {
+    /// Changes that were pushed out while a watcher needed them, oldest first.
+    retained: VecDeque<Arc<Change>>,
+    retained_bytes: usize,
     changes: VecDeque<Arc<Change>>,
     bytes: usize,
     events_max: usize,
@@ -29,7 +37,29 @@ pub(crate) struct History {
 impl History {
     /// Empty, and complete from `low` on.
     pub(crate) fn new(low: Revision, events_max: usize, bytes_max: usize) -> Self {
-        History { changes: VecDeque::new(), bytes: 0, events_max, bytes_max, low, filling: None }
+        let (changes, retained) = (VecDeque::new(), VecDeque::new());
+        History { retained, retained_bytes: 0, changes, bytes: 0, events_max, bytes_max, low, filling: None }
+    }
+
+    /// Empties it; it is complete from `low` on.
+    pub(crate) fn restart(&mut self, low: Revision) {
+        std::mem::take(&mut self.changes).into_iter().for_each(|change| self.retain(change));
+        (self.bytes, self.low, self.filling) = (0, low, None);
+    }
+
+    /// Keeps a change that leaves the history if it is queued for a watcher, or is about to be dispatched.
+    fn retain(&mut self, change: Arc<Change>) {
+        let is_needed = |change: &Arc<Change>| Arc::weak_count(change) > 0 || Arc::strong_count(change) > 1;
+        if is_needed(&change) {
+            self.retained_bytes += change.bytes();
+            self.retained.push_back(change);
+        }
+        while let Some(oldest) = self.retained.front()
+            && (self.retained_bytes > RETAINED_BYTES_MAX || !is_needed(oldest))
+        {
+            self.retained_bytes -= oldest.bytes();
+            self.retained.pop_front();
+        }
     }
 
     /// Changes from this revision on are about to come, in order.
@@ -67,6 +97,7 @@ impl History {
             let Some(oldest) = self.changes.pop_front() else { return };
             self.bytes -= oldest.bytes();
             self.forget_before(oldest.revision.next());
+            self.retain(oldest);
         }
     }
 

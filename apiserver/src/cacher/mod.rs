@@ -25,6 +25,7 @@ mod history;
 mod pages;
 mod ready;
 mod shared;
+mod snapshots;
 mod watch_cache;
 mod watcher;
 mod written;
@@ -45,6 +46,7 @@ use ready::State;
 use shared::Shared;
 
 use crate::storage::backend::Latest;
+use crate::storage::restore::expire_in_stream;
 use crate::storage::{
     At, Backend, Codec, Collection, ContinueToken, Decoded, Direct, Error, Key, Known, List, ListOptions, Object, Read,
     Revision, Scope, Storage, Swapped, Telling, Unchanged, Watch, WatchFrom, WatchOptions, Write,
@@ -125,14 +127,19 @@ impl Cacher {
         collection: Collection,
         config: Config,
     ) -> (Self, Feed) {
-        let shared = Arc::new(Shared::new(Direct::new(backend, codec), collection, config));
+        Cacher::over(Direct::new(backend, codec), collection, config)
+    }
+
+    /// Like [`Cacher::new`], on top of uncached storage.
+    pub(crate) fn over(direct: Direct, collection: Collection, config: Config) -> (Self, Feed) {
+        let shared = Arc::new(Shared::new(direct, collection, config));
         (Cacher { shared: Arc::clone(&shared) }, Feed::new(shared))
     }
 
     /// Whether the first list is there: what readiness checks ask.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        self.shared.ready().is_ready()
+        self.shared.ready().is_ready() && !self.shared.is_stale()
     }
 
     /// What it holds.
@@ -167,10 +174,31 @@ impl Cacher {
     /// Returns when the cache can answer.
     async fn ready(&self) -> Result<(), Error> {
         match self.shared.ready().within(self.shared.config().ready_within).await {
-            State::Ready => Ok(()),
-            State::Pending => Err(Error::NotReady { prefix: Arc::clone(self.shared.collection().prefix()) }),
+            State::Ready if !self.shared.is_stale() || self.reloads_in_time().await => Ok(()),
+            State::Ready | State::Pending => {
+                Err(Error::NotReady { prefix: Arc::clone(self.shared.collection().prefix()) })
+            }
             State::Stopped => Err(Error::Ended),
         }
+    }
+
+    /// Waits for the list that follows a restore of the store; returns whether it has come.
+    async fn reloads_in_time(&self) -> bool {
+        let mut listed_after = self.shared.listed_after().subscribe();
+        let reloaded = listed_after.wait_for(|restore| *restore == self.shared.restores().latest());
+        tokio::time::timeout(self.shared.config().ready_within, reloaded).await.is_ok()
+    }
+
+    /// The store's revision, for a consistent read from the cache. Reading it may show that the cache has to reload first.
+    async fn store_revision(&self) -> Result<Revision, Error> {
+        let revision = self.shared.direct().revision().await?;
+        self.ready().await?;
+        Ok(revision)
+    }
+
+    /// Rejects a client's revision that a restored store has not reached; otherwise the client would wait for it.
+    async fn check_reached(&self, revision: Revision) -> Result<(), Error> {
+        self.shared.restores().check_reached(self.shared.backend(), revision, self.shared.freshness().cached()).await
     }
 
     /// Returns when the cache is as new as this.
@@ -186,30 +214,49 @@ impl Cacher {
     async fn get_live(&self, key: &Key) -> Result<Read, Error> {
         let Latest { changed, revision } = self.shared.direct().backend().latest(key).await?;
         let Some(changed) = changed else { return Ok(Read { object: None, revision, is_live: true }) };
+        let is_stale = self.shared.is_stale();
         let (object, cached) = {
             let cache = self.shared.cache();
             (cache.get(key).cloned(), cache.revision())
         };
-        match object.transpose() {
-            Ok(object) if cached >= changed => Ok(Read { object, revision: cached.max(revision), is_live: true }),
+        match object {
+            Some(Ok(object)) if object.revision == changed && !is_stale => {
+                Ok(Read { object: Some(object), revision: cached.max(revision), is_live: true })
+            }
             _ => self.shared.direct().get(key, At::MostRecent).await,
         }
     }
 
     /// A later page of a list, if the cache still knows what there was.
     fn later_page(&self, options: &ListOptions) -> Result<Option<List>, Error> {
-        let Some(token) = &options.continue_token else { return Ok(None) };
+        let Some(token) = options.continue_token.as_ref().filter(|_| !self.shared.is_stale()) else { return Ok(None) };
         let token = ContinueToken::decode(token, &options.scope)?;
         let range = self.shared.cache().later_page(options, &token);
         range.map(|range| range.into_list(options, self.shared.counts())).transpose()
+    }
+
+    async fn open_watch(&self, options: WatchOptions) -> Result<Box<dyn Watch>, Error> {
+        let restore = self.shared.restores().latest();
+        self.ready().await?;
+        match options.from {
+            WatchFrom::After(after) if !options.initial_events => {
+                let cached = self.shared.freshness().cached();
+                self.shared.restores().check_resumable(self.shared.backend(), after, cached).await?;
+                match self.shared.join(after, &options, restore)? {
+                    Some(watch) => Ok(Box::new(watch)),
+                    None => Ok(Box::new(CatchUp::new(Arc::clone(&self.shared), options, after, restore))),
+                }
+            }
+            WatchFrom::After(_) | WatchFrom::Any | WatchFrom::MostRecent => self.watch_state(options).await,
+        }
     }
 
     /// A watch that begins with the state.
     async fn watch_state(&self, options: WatchOptions) -> Result<Box<dyn Watch>, Error> {
         let required = match options.from {
             WatchFrom::Any => Revision::ZERO,
-            WatchFrom::After(revision) => revision,
-            WatchFrom::MostRecent => self.shared.direct().revision().await?,
+            WatchFrom::After(revision) => self.check_reached(revision).await.map(|()| revision)?,
+            WatchFrom::MostRecent => self.store_revision().await?,
         };
         if !self.shared.is_progress_trusted() && self.shared.freshness().cached() < required {
             // The cache might learn only much later that it is new enough.
@@ -236,7 +283,7 @@ impl Storage for Cacher {
             Source::Store => return direct.get(key, at).await,
             Source::Cache => {}
             Source::CacheFrom(revision) => self.reaches(revision).await?,
-            Source::CacheUpToDate => self.reaches(direct.revision().await?).await?,
+            Source::CacheUpToDate => self.reaches(self.store_revision().await?).await?,
         }
         let cache = self.shared.cache();
         let object = cache.get(key).cloned().transpose().map_err(Error::Undecodable)?;
@@ -255,9 +302,12 @@ impl Storage for Cacher {
         match consistency::for_list(options.at, self.shared.freshness().cached(), self.shared.is_progress_trusted()) {
             Source::Store => return direct.list(options).await,
             Source::Cache => {}
-            Source::CacheFrom(revision) => self.reaches(revision).await?,
+            Source::CacheFrom(revision) => {
+                self.check_reached(revision).await?;
+                self.reaches(revision).await?;
+            }
             Source::CacheUpToDate => {
-                let now = direct.revision().await?;
+                let now = self.store_revision().await?;
                 if self.reaches(now).await.is_err() {
                     self.shared.counts().behind.add(1);
                     tracing::warn!(%now, "cache is behind the store, which is asked instead");
@@ -289,14 +339,7 @@ impl Storage for Cacher {
     }
 
     async fn watch(&self, options: WatchOptions) -> Result<Box<dyn Watch>, Error> {
-        self.ready().await?;
-        match options.from {
-            WatchFrom::After(after) if !options.initial_events => match self.shared.join(after, &options) {
-                Some(watch) => Ok(Box::new(watch)),
-                None => Ok(Box::new(CatchUp::new(Arc::clone(&self.shared), options, after))),
-            },
-            WatchFrom::After(_) | WatchFrom::Any | WatchFrom::MostRecent => self.watch_state(options).await,
-        }
+        expire_in_stream(self.open_watch(options).await)
     }
 
     async fn revision(&self) -> Result<Revision, Error> {
@@ -319,6 +362,9 @@ impl Storage for Cacher {
     }
 
     fn written(&self, key: &Key, value: Bytes, revision: Revision) -> Result<Arc<Object>, Error> {
+        if self.shared.is_stale() {
+            return self.shared.direct().written(key, value, revision);
+        }
         let (come, has_come) = {
             let cache = self.shared.cache();
             (cache.get(key).and_then(|object| object.as_ref().ok()).cloned(), cache.revision() >= revision)
@@ -338,3 +384,5 @@ impl Storage for Cacher {
 
 #[cfg(test)]
 mod cacher_test;
+#[cfg(test)]
+mod stall_test;

@@ -10,13 +10,15 @@ use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::Config;
 use super::counts::Counts;
-use super::dispatch::{End, Outlets};
+use super::dispatch::{End, Outlets, Queued};
 use super::freshness::Freshness;
 use super::ready::Ready;
+use super::snapshots::Snapshots;
 use super::watch_cache::{Bounds, WatchCache};
 use super::watcher::{Beginning, CacheWatch, Registration};
 use super::written::Written;
-use crate::storage::{Backend, Codec, Collection, Direct, Foretold, Revision, WatchOptions};
+use crate::storage::restore::Restore;
+use crate::storage::{Backend, Codec, Collection, Direct, Error, Foretold, Restores, Revision, WatchOptions};
 
 #[derive(Debug)]
 pub(crate) struct Shared {
@@ -35,6 +37,8 @@ pub(crate) struct Shared {
     counts: Counts,
     written: Written,
     foretold: Arc<Foretold>,
+    snapshots: Snapshots,
+    listed_after: watch::Sender<Restore>,
 }
 
 impl Shared {
@@ -52,6 +56,8 @@ impl Shared {
             counts: Counts::default(),
             written: Written::default(),
             foretold: Arc::default(),
+            snapshots: Snapshots::default(),
+            listed_after: watch::Sender::default(),
             direct,
             collection,
             config,
@@ -154,22 +160,53 @@ impl Shared {
         reached.expect("the sender is ours");
     }
 
+    pub(super) fn snapshots(&self) -> &Snapshots {
+        &self.snapshots
+    }
+
+    pub(super) fn restores(&self) -> &Restores {
+        self.direct.restores()
+    }
+
+    /// Whether the store has been restored since the cache was listed.
+    pub(super) fn is_stale(&self) -> bool {
+        *self.listed_after.borrow() != self.restores().latest()
+    }
+
+    /// The latest restore of the store when the cache was listed.
+    pub(super) fn listed_after(&self) -> &watch::Sender<Restore> {
+        &self.listed_after
+    }
+
     /// A watcher from just after this revision; `None` when history does not reach so far back.
-    pub(crate) fn join(self: &Arc<Self>, after: Revision, options: &WatchOptions) -> Option<CacheWatch> {
+    ///
+    /// # Errors
+    /// [`Error::Expired`] when `restore`, the latest when the watch began, is not the latest any more.
+    pub(crate) fn join(
+        self: &Arc<Self>,
+        after: Revision,
+        options: &WatchOptions,
+        restore: Restore,
+    ) -> Result<Option<CacheWatch>, Error> {
         let cache = self.cache();
-        let changes = cache.after(after, &options.scope)?;
+        if self.restores().latest() != restore {
+            return Err(self.restores().expired(after));
+        }
+        let Some(changes) = cache.after(after, &options.scope) else { return Ok(None) };
         let upto = cache.revision().max(after);
         self.counts.initial.add(changes.len());
-        let beginning = Beginning { state: Vec::new(), changes, upto, end_from: None };
-        Some(CacheWatch::new(self.register(options), beginning, options.clone()))
+        let changes = changes.iter().map(Queued::of).collect();
+        let beginning = Beginning { state: None, changes, upto, end_from: None };
+        Ok(Some(CacheWatch::new(self.register(options), beginning, options.clone())))
     }
 
     /// A watcher that begins with the state.
     pub(crate) fn join_with_state(self: &Arc<Self>, options: &WatchOptions, end_from: Option<Revision>) -> CacheWatch {
         let cache = self.cache();
-        let beginning =
-            Beginning { state: cache.list(&options.scope), changes: Vec::new(), upto: cache.revision(), end_from };
-        self.counts.initial.add(beginning.state.len());
+        let objects = cache.list(&options.scope);
+        self.counts.initial.add(objects.len());
+        let state = Some(self.snapshots.take(objects, cache.revision(), cache.bytes()));
+        let beginning = Beginning { state, changes: Vec::new(), upto: cache.revision(), end_from };
         CacheWatch::new(self.register(options), beginning, options.clone())
     }
 

@@ -34,7 +34,6 @@ pub(crate) struct WatchCache {
     objects: BTreeMap<Key, Decoded>,
     bytes: usize,
     history: History,
-    bounds: Bounds,
     /// The list's revision: earlier changes are history only.
     listed: Revision,
     revision: Revision,
@@ -57,7 +56,6 @@ impl WatchCache {
             objects: BTreeMap::new(),
             bytes: 0,
             history: History::new(Revision::ZERO, bounds.events_max, bounds.bytes_max),
-            bounds,
             listed: Revision::ZERO,
             revision: Revision::ZERO,
             given_up: Revision::ZERO,
@@ -68,7 +66,7 @@ impl WatchCache {
     pub(crate) fn replace(&mut self, objects: Vec<(Key, Decoded)>, revision: Revision, from: Revision) {
         self.bytes = objects.iter().map(|(_, object)| size(object)).sum();
         self.objects = objects.into_iter().collect();
-        self.history = History::new(revision.next(), self.bounds.events_max, self.bounds.bytes_max);
+        self.history.restart(revision.next());
         self.history.fill_from(from);
         (self.listed, self.revision) = (revision, revision);
     }
@@ -174,6 +172,11 @@ impl WatchCache {
         self.given_up = self.given_up.max(revision);
     }
 
+    /// Forgets what [`WatchCache::give_up_before`] was told, which does not hold for a restored store.
+    pub(crate) fn forget_compaction(&mut self) {
+        self.given_up = Revision::ZERO;
+    }
+
     /// Every key with its revision, in key order.
     pub(crate) fn keys(&self) -> impl Iterator<Item = (&Key, Revision)> {
         self.objects.iter().map(|(key, object)| match object {
@@ -199,7 +202,7 @@ impl WatchCache {
     }
 }
 
-fn size(object: &Decoded) -> usize {
+pub(super) fn size(object: &Decoded) -> usize {
     match object {
         Ok(object) => object.bytes(),
         Err(undecodable) => undecodable.key.as_str().len(),

@@ -15,18 +15,19 @@ use async_trait::async_trait;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TryRecvError;
 
-use super::dispatch::End;
+use super::dispatch::{End, Queued};
 use super::freshness::{Freshness, Waiting};
 use super::shared::Shared;
+use super::snapshots::Snapshot;
 use crate::storage::bookmark::{self, Bookmarks};
-use crate::storage::{Change, Codec, Decoded, Error, Event, Predicate, Revision, Scope, Watch, WatchOptions};
+use crate::storage::{Codec, Error, Event, Predicate, Revision, Scope, Watch, WatchOptions};
 
 /// What a watcher begins with.
 pub(crate) struct Beginning {
     /// Objects to deliver as added.
-    pub(crate) state: Vec<Decoded>,
+    pub(crate) state: Option<Snapshot>,
     /// Changes to deliver after that.
-    pub(crate) changes: Vec<Arc<Change>>,
+    pub(crate) changes: Vec<Queued>,
     /// What is dispatched up to this revision is in the above, or not wanted.
     pub(crate) upto: Revision,
     /// The revision that the bookmark after the initial state has to have, if there is to be one.
@@ -34,8 +35,8 @@ pub(crate) struct Beginning {
 }
 
 pub(crate) struct CacheWatch {
-    state: std::vec::IntoIter<Decoded>,
-    changes: std::vec::IntoIter<Arc<Change>>,
+    state: Option<Snapshot>,
+    changes: std::vec::IntoIter<Queued>,
     upto: Revision,
     registration: Registration,
     scope: Scope,
@@ -44,7 +45,7 @@ pub(crate) struct CacheWatch {
     bookmarks: Option<Bookmarks>,
     wanted: Option<Wanted>,
     /// The next change, taken from the buffer already.
-    held: Option<Arc<Change>>,
+    held: Option<Queued>,
     /// The last change that was seen, delivered or not.
     position: Revision,
 }
@@ -64,7 +65,7 @@ pub(crate) struct Registration {
     pub(crate) shared: Arc<Shared>,
     pub(crate) scope: Box<str>,
     pub(crate) id: u64,
-    pub(crate) buffer: mpsc::Receiver<Arc<Change>>,
+    pub(crate) buffer: mpsc::Receiver<Queued>,
     pub(crate) end: End,
 }
 
@@ -90,7 +91,7 @@ impl CacheWatch {
             Wanted { from, is_end: true, dispatched: None, _waiting: waiting }
         });
         CacheWatch {
-            state: beginning.state.into_iter(),
+            state: beginning.state,
             changes: beginning.changes.into_iter(),
             upto: beginning.upto,
             scope: options.scope,
@@ -107,7 +108,11 @@ impl CacheWatch {
 
     /// What there is without waiting.
     fn at_hand(&mut self) -> Result<Option<Event>, Error> {
-        for object in self.state.by_ref() {
+        while let Some(state) = &self.state {
+            let Some(object) = state.next()? else {
+                self.state = None;
+                break;
+            };
             let object = object.map_err(Error::Undecodable)?;
             if self.predicate.matches(&object.attributes) {
                 return Ok(Some(Event::Added(object)));
@@ -138,7 +143,9 @@ impl CacheWatch {
         }
     }
 
-    fn see(&mut self, change: &Change) -> Result<Option<Event>, Error> {
+    fn see(&mut self, queued: &Queued) -> Result<Option<Event>, Error> {
+        let dropped = || self.registration.end.get().cloned().unwrap_or(Error::TooSlow);
+        let change = queued.change.upgrade().ok_or_else(dropped)?;
         if !self.scope.contains(change.key.as_str()) {
             return Ok(None);
         }

@@ -29,6 +29,11 @@ impl Written {
         waiting.insert(object.key.clone(), Arc::clone(object));
     }
 
+    /// Forgets all objects: after a restore their revisions belong to other changes.
+    pub(super) fn clear(&self) {
+        self.waiting().clear();
+    }
+
     /// The object that a key has become at this revision, if it is here. Older ones will not come any more.
     pub(super) fn take(&self, key: &Key, revision: Revision) -> Option<Arc<Object>> {
         let mut waiting = self.waiting();

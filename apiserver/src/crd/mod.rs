@@ -126,7 +126,13 @@ impl Definitions {
                 let gone: Vec<_> = self.known.keys().filter(|name| !there.contains(*name)).cloned().collect();
                 gone.iter().for_each(|name| self.forget(name));
                 names = there;
-                all.into_iter().for_each(|object| self.know(object));
+                for object in all {
+                    // A consistent list is current even where its resource versions are lower, as after a restore.
+                    if let Some(known) = self.known.get_mut(object.name()) {
+                        known.object = Arc::clone(&object);
+                    }
+                    self.know(object);
+                }
             }
             Change::Set(object) => {
                 names.insert(object.name().to_owned());

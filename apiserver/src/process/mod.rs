@@ -144,7 +144,7 @@ impl Process {
         let stores = stores(&config, &client, &metrics, encryption.clone());
         registry.register(Box::new(Gauges::new(Arc::clone(&stores))))?;
         let objects = Arc::clone(&stores) as Arc<dyn Objects>;
-        let allocation = allocation(&config, &stores, &client);
+        let allocation = allocation(&config, &stores);
         tasks.add(Until::Drained, |end| Repair::new(allocation).run(end));
         let (mut checks, roles, hooks) = checks(&config, &client);
         let reloads = config.etcd.encryption.as_ref().is_some_and(|(_, reloads)| *reloads);
@@ -284,13 +284,13 @@ fn encryption(config: &Etcd, metrics: &Metrics, tasks: &mut Tasks) -> Result<Opt
 }
 
 /// What gives Services addresses and ports; the stores know it from now on.
-fn allocation(config: &Config, stores: &Arc<Stores>, client: &Client) -> Arc<Allocation> {
+fn allocation(config: &Config, stores: &Arc<Stores>) -> Arc<Allocation> {
     let settings = allocation::Config {
         ranges: config.services.ranges.clone(),
         node_ports: config.services.node_ports,
         root: config.etcd.prefix.clone(),
     };
-    let backend = Arc::new(etcd::Etcd::new(client.clone()));
+    let backend = stores.backend();
     let objects = Arc::clone(stores) as Arc<dyn Objects>;
     let allocation = Arc::new(Allocation::new(&settings, objects, backend, Arc::new(Real)));
     stores.allocate_with(Arc::clone(&allocation));

@@ -54,10 +54,10 @@ use views::Budget;
 use world::{Real, World};
 
 use crate::allocation::Allocation;
-use crate::cacher::{self, Cacher, Feed};
+use crate::cacher::{self, Cacher};
 use crate::metrics;
 use crate::storage::encryption::{AtHand, Encryption};
-use crate::storage::{self, Backend, Collection, Counted, Direct, Storage};
+use crate::storage::{self, Backend, Backlogs, Collection, Counted, Direct, Storage};
 
 /// How stores work.
 #[derive(Clone, Debug)]
@@ -122,6 +122,8 @@ pub struct Stores {
     config: Config,
     world: Arc<dyn World>,
     views: Arc<Budget>,
+    /// Bounds what is read from the store for single watchers, across all resources.
+    backlogs: Arc<Backlogs>,
     open: RwLock<HashMap<GroupResource, Open>>,
     /// What gives Services their addresses and ports.
     allocation: Allocating,
@@ -147,6 +149,7 @@ impl Stores {
             views: Arc::new(Budget::new(config.trees_bytes_max, config.views_bytes_max)),
             config,
             world,
+            backlogs: Arc::default(),
             open: RwLock::default(),
             allocation: Allocating::default(),
             models: RwLock::default(),
@@ -154,6 +157,11 @@ impl Stores {
             shutdown: CancellationToken::new(),
             feeds: TaskTracker::new(),
         })
+    }
+
+    /// The store below all resources.
+    pub(crate) fn backend(&self) -> Arc<dyn Backend> {
+        Arc::clone(&self.backend)
     }
 
     /// Which resources there are.
@@ -292,8 +300,9 @@ impl Stores {
         };
         let is_event = kind.group.is_empty() && kind.kind == "Event";
         let is_service = kind.group.is_empty() && kind.kind == "Service";
-        let (end, cacher) =
-            (self.shutdown.child_token(), (!is_event).then(|| self.cacher(&backend, &codec, &collection)));
+        let direct = Direct::sharing(backend, Arc::new(codec.clone()), Arc::clone(&self.backlogs));
+        let end = self.shutdown.child_token();
+        let cacher = (!is_event).then(|| Cacher::over(direct.clone(), collection.clone(), self.config.cacher.clone()));
         let cacher = cacher.map(|(cacher, feed)| {
             self.feeds.spawn(feed.run(end.clone()));
             cacher
@@ -301,7 +310,7 @@ impl Stores {
         let storage: Arc<dyn Storage> = match &cacher {
             Some(cacher) => Arc::new(cacher.clone()),
             // Events are many and read seldom: they are not cached.
-            None => Arc::new(Direct::new(backend, Arc::new(codec.clone()))),
+            None => Arc::new(direct),
         };
         let store = Arc::new(Store(Parts {
             model,
@@ -316,9 +325,5 @@ impl Stores {
             allocation: is_service.then(|| Arc::clone(&self.allocation)),
         }));
         Open { store, collection, cacher, end }
-    }
-
-    fn cacher(&self, backend: &Arc<dyn Backend>, codec: &Codec, collection: &Collection) -> (Cacher, Feed) {
-        Cacher::new(Arc::clone(backend), Arc::new(codec.clone()), collection.clone(), self.config.cacher.clone())
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::{Error, Key, Record, Revision, Scope};
+use super::{Error, Key, Record, Restores, Revision, Scope};
 
 /// A range of keys.
 #[derive(Clone, Debug)]
@@ -161,6 +161,11 @@ pub trait Backend: fmt::Debug + Send + Sync {
 
     /// Whether a watch's progress can be believed; some releases of etcd report it before the events that it covers.
     async fn is_progress_trusted(&self) -> bool;
+
+    /// The restores from a backup that this backend notices; by default none. A backend that wraps another passes them on.
+    fn restores(&self) -> Restores {
+        Restores::default()
+    }
 }
 
 /// A store's watch. It survives lost connections without a gap or a repeat.

@@ -10,7 +10,7 @@ use prometheus::{Histogram, IntCounter, IntGauge};
 use tokio::time::Instant;
 
 use super::backend::{Backend, BackendWatch, Latest, Range, Ranged, Swapped, Unchanged, Update, Write};
-use super::{Error, Key, Record, Revision, Scope};
+use super::{Error, Key, Record, Restores, Revision, Scope};
 use crate::metrics;
 
 /// One kind of request.
@@ -129,6 +129,10 @@ impl Backend for Counted {
 
     async fn is_progress_trusted(&self) -> bool {
         self.backend.is_progress_trusted().await
+    }
+
+    fn restores(&self) -> Restores {
+        self.backend.restores()
     }
 }
 

@@ -9,11 +9,13 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use super::backend::{BackendWatch, Update};
+use super::backend::Update;
 use super::bookmark::{self, Bookmarks};
+use super::read_ahead::{Next, ReadAhead, Source};
+use super::restore::expire_in_stream;
 use super::{
-    At, Backend, Change, Codec, Decoded, Error, Event, Key, List, ListOptions, Predicate, Read, Record, Revision,
-    Scope, Storage, Swapped, Unchanged, Watch, WatchFrom, WatchOptions, Write, decode, paging,
+    At, Backend, Backlogs, Change, Codec, Decoded, Error, Event, Key, List, ListOptions, Predicate, Read, Record,
+    Restores, Revision, Scope, Storage, Swapped, Unchanged, Watch, WatchFrom, WatchOptions, Write, decode, paging,
 };
 
 /// Storage of one resource, straight from the store.
@@ -21,13 +23,32 @@ use super::{
 pub struct Direct {
     backend: Arc<dyn Backend>,
     codec: Arc<dyn Codec>,
+    restores: Restores,
+    backlogs: Arc<Backlogs>,
 }
 
 impl Direct {
     /// Storage in this store, of objects of this kind.
     #[must_use]
     pub fn new(backend: Arc<dyn Backend>, codec: Arc<dyn Codec>) -> Self {
-        Direct { backend, codec }
+        Direct::sharing(backend, codec, Arc::default())
+    }
+
+    /// Like [`Direct::new`], with one bound on memory for its watchers and all others that use `backlogs`.
+    pub(crate) fn sharing(backend: Arc<dyn Backend>, codec: Arc<dyn Codec>, backlogs: Arc<Backlogs>) -> Self {
+        Direct { restores: backend.restores(), backend, codec, backlogs }
+    }
+
+    pub(crate) fn shared_backend(&self) -> Arc<dyn Backend> {
+        Arc::clone(&self.backend)
+    }
+
+    pub(crate) fn restores(&self) -> &Restores {
+        &self.restores
+    }
+
+    pub(crate) fn backlogs(&self) -> &Arc<Backlogs> {
+        &self.backlogs
     }
 
     /// The store.
@@ -49,7 +70,11 @@ impl Storage for Direct {
     }
 
     async fn list(&self, options: &ListOptions) -> Result<List, Error> {
-        paging::list(&*self.backend, &*self.codec, options).await
+        let list = paging::list(&*self.backend, &*self.codec, options).await;
+        if let Err(Error::TooLargeRevision { requested, current }) = &list {
+            self.restores.check_reached(&*self.backend, *requested, *current).await?;
+        }
+        list
     }
 
     async fn count(&self, scope: &Scope) -> Result<usize, Error> {
@@ -72,17 +97,7 @@ impl Storage for Direct {
     }
 
     async fn watch(&self, options: WatchOptions) -> Result<Box<dyn Watch>, Error> {
-        let mut ready = VecDeque::new();
-        let begins_with_state = options.initial_events || !matches!(options.from, WatchFrom::After(_));
-        let after = if begins_with_state { self.initial(&options, &mut ready).await? } else { after(options.from) };
-        let is_marked = options.bookmarks && self.backend.is_progress_trusted().await;
-        Ok(Box::new(DirectWatch {
-            changes: self.backend.watch(&options.scope, after.next()),
-            bookmarks: is_marked.then(|| Bookmarks::new(options.deadline)),
-            predicate: options.predicate,
-            codec: Arc::clone(&self.codec),
-            ready,
-        }))
+        expire_in_stream(self.open_watch(options).await)
     }
 
     async fn revision(&self) -> Result<Revision, Error> {
@@ -116,8 +131,29 @@ impl Direct {
         }
     }
 
+    async fn open_watch(&self, options: WatchOptions) -> Result<Box<dyn Watch>, Error> {
+        let (restore, mut initial) = (self.restores.latest(), Vec::new());
+        let after = match options.from {
+            WatchFrom::After(after) if !options.initial_events => {
+                self.restores.check_resumable(&*self.backend, after, Revision::ZERO).await?;
+                after
+            }
+            _ => self.initial(&options, &mut initial).await?,
+        };
+        let is_marked = options.bookmarks && self.backend.is_progress_trusted().await;
+        let (backend, scope) = (self.shared_backend(), options.scope);
+        let source = Source { backend, scope, restore, is_progress_trusted: is_marked, handover: None };
+        Ok(Box::new(DirectWatch {
+            changes: ReadAhead::new(source, &self.backlogs, initial, after),
+            bookmarks: is_marked.then(|| Bookmarks::new(options.deadline)),
+            predicate: options.predicate,
+            codec: Arc::clone(&self.codec),
+            ready: VecDeque::new(),
+        }))
+    }
+
     /// Queues the current state; returns its revision.
-    async fn initial(&self, options: &WatchOptions, ready: &mut VecDeque<Event>) -> Result<Revision, Error> {
+    async fn initial(&self, options: &WatchOptions, ready: &mut Vec<Event>) -> Result<Revision, Error> {
         let at = match options.from {
             WatchFrom::After(revision) => At::NotOlderThan(revision),
             WatchFrom::Any | WatchFrom::MostRecent => At::MostRecent,
@@ -127,22 +163,15 @@ impl Direct {
         let list = self.list(&list).await?;
         ready.extend(list.objects.into_iter().map(Event::Added));
         if options.initial_events {
-            ready.push_back(Event::Bookmark { revision: list.revision, initial_events_end: true });
+            ready.push(Event::Bookmark { revision: list.revision, initial_events_end: true });
         }
         Ok(list.revision)
     }
 }
 
-fn after(from: WatchFrom) -> Revision {
-    match from {
-        WatchFrom::After(revision) => revision,
-        WatchFrom::Any | WatchFrom::MostRecent => Revision::ZERO,
-    }
-}
-
 /// A watch of the store's, with a selector.
 struct DirectWatch {
-    changes: Box<dyn BackendWatch>,
+    changes: ReadAhead,
     predicate: Arc<dyn Predicate>,
     codec: Arc<dyn Codec>,
     /// `None` when none are wanted, or none can be had.
@@ -160,10 +189,13 @@ impl Watch for DirectWatch {
             }
             tokio::select! {
                 biased;
-                update = self.changes.next() => self.take(update?)?,
+                next = self.changes.next() => match next? {
+                    Next::Initial(event) => return Ok(event),
+                    Next::Update(update) => self.take(update)?,
+                },
                 () = bookmark::due(self.bookmarks.as_mut()) => {
                     // The answer is the bookmark.
-                    self.changes.request_progress().await?;
+                    self.changes.request_progress();
                     self.bookmarks.iter_mut().for_each(Bookmarks::sent);
                 }
             }

@@ -5,7 +5,10 @@
 //! Does not: retry a write; start compactions by itself ([`super::compactor`]).
 //! Source: apiserver `storage/etcd3/store.go`, `storage/feature/feature_support_checker.go`.
 
-use std::sync::{Mutex, OnceLock};
+mod timeline;
+mod watch;
+
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,13 +17,15 @@ use fairlead_client::etcd::mvccpb::event::EventType;
 use fairlead_client::etcd::pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use fairlead_client::etcd::pb::request_op::Request;
 use fairlead_client::etcd::pb::response_op::Response;
-use fairlead_client::etcd::{self, Client, WatchOptions, mvccpb, pb};
+use fairlead_client::etcd::{self, Client, mvccpb, pb};
 use tokio::time::Instant;
 
-use super::backend::{Backend, BackendWatch, Latest, Range, Ranged, RawChange, Swapped, Unchanged, Update, Write};
+use super::backend::{Backend, BackendWatch, Latest, Range, Ranged, RawChange, Swapped, Unchanged, Write};
 use super::lease::{Lease, LeasePool};
 use super::rounds::Rounds;
-use super::{Error, Key, Record, Revision, Scope};
+use super::{Error, Key, Record, Restores, Revision, Scope};
+use timeline::Timeline;
+use watch::EtcdWatch;
 
 /// etcd's words, which are part of its contract.
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
@@ -38,13 +43,20 @@ pub struct Etcd {
     rounds: Rounds<Bytes, Latest>,
     /// What the members' versions say of progress, once all have been asked.
     is_progress_trusted: OnceLock<bool>,
+    timeline: Arc<Timeline>,
 }
 
 impl Etcd {
     /// The store behind this client.
     #[must_use]
     pub fn new(client: Client) -> Self {
-        Etcd { client, leases: Mutex::default(), rounds: Rounds::default(), is_progress_trusted: OnceLock::new() }
+        Etcd {
+            client,
+            leases: Mutex::default(),
+            rounds: Rounds::default(),
+            is_progress_trusted: OnceLock::new(),
+            timeline: Arc::default(),
+        }
     }
 
     /// Reads after a refusal, so that the caller learns how far the store is.
@@ -89,17 +101,20 @@ impl Etcd {
         let read = |(key, _): (&Key, Option<Revision>)| {
             op(Request::RequestRange(pb::RangeRequest { key: key.as_str().to_owned().into(), ..Default::default() }))
         };
+        let is_put = matches!(write, Request::RequestPut(_));
         let txn = pb::TxnRequest {
             compare: expected.map(compare).to_vec(),
             success: vec![op(write)],
             failure: expected.map(read).to_vec(),
         };
+        let sent = self.timeline.sent();
         let response = self.client.txn(txn).await.map_err(|error| {
             if error.message() == LEASE_NOT_FOUND {
                 *self.pool() = LeasePool::default();
             }
             write_error(error)
         })?;
+        self.timeline.check(if is_put && response.succeeded { sent.of_put() } else { sent }, response.header.as_ref());
         if response.succeeded {
             return Ok(Ok(header_revision(response.header)));
         }
@@ -138,11 +153,16 @@ impl Backend for Etcd {
             ..Default::default()
         };
         let requested = range.revision.unwrap_or_default();
+        let sent = self.timeline.sent();
         let response = match self.client.range(request).await {
             Ok(response) => response,
             Err(error) if error.message() == FUTURE => return Err(self.too_large(requested).await),
             Err(error) => return Err(read_error(error, requested)),
         };
+        if range.revision.is_none() {
+            self.timeline.check(sent, response.header.as_ref());
+        }
+        self.timeline.record(sent.restore, Revision::ZERO, response.kvs.iter().max_by_key(|kv| kv.mod_revision));
         let records: Result<_, _> = response.kvs.into_iter().map(record).collect();
         Ok(Ranged {
             records: records?,
@@ -152,7 +172,7 @@ impl Backend for Etcd {
     }
 
     async fn latest(&self, key: &Key) -> Result<Latest, Error> {
-        self.rounds.ask(key.as_str().to_owned().into(), |keys| latest(&self.client, keys)).await
+        self.rounds.ask(key.as_str().to_owned().into(), |keys| latest(&self.client, &self.timeline, keys)).await
     }
 
     async fn count(&self, scope: &Scope) -> Result<usize, Error> {
@@ -192,9 +212,7 @@ impl Backend for Etcd {
     }
 
     fn watch(&self, scope: &Scope, from: Revision) -> Box<dyn BackendWatch> {
-        let (key, range_end) = (scope.as_str().to_owned().into(), scope.end().into());
-        let options = WatchOptions::new(pb::WatchCreateRequest { key, range_end, ..Default::default() });
-        Box::new(EtcdWatch(self.client.watch(options.from(from.to_wire()).with_previous())))
+        Box::new(EtcdWatch::new(&self.client, &self.timeline, scope, from))
     }
 
     async fn revision(&self) -> Result<Revision, Error> {
@@ -240,10 +258,15 @@ impl Backend for Etcd {
         }
         *self.is_progress_trusted.get_or_init(|| true)
     }
+
+    fn restores(&self) -> Restores {
+        self.timeline.restores()
+    }
 }
 
 /// What the store says of these keys, in one request.
-async fn latest(client: &Client, keys: Vec<Bytes>) -> Result<Vec<Latest>, Error> {
+async fn latest(client: &Client, timeline: &Timeline, keys: Vec<Bytes>) -> Result<Vec<Latest>, Error> {
+    let sent = timeline.sent();
     let range = |key: &Bytes| pb::RangeRequest { key: key.clone(), keys_only: true, ..Default::default() };
     let found = match keys.as_slice() {
         [one] => client.range(range(one)).await.map(|found| (found.header, vec![found.kvs])),
@@ -260,30 +283,10 @@ async fn latest(client: &Client, keys: Vec<Bytes>) -> Result<Vec<Latest>, Error>
         }
     };
     let (header, found) = found.map_err(|error| read_error(error, Revision::ZERO))?;
+    timeline.check(sent, header.as_ref());
     let revision = header_revision(header);
     let changed = |kvs: Vec<mvccpb::KeyValue>| kvs.first().map(|kv| Revision::from_wire(kv.mod_revision));
     Ok(found.into_iter().map(|kvs| Latest { changed: changed(kvs), revision }).collect())
-}
-
-/// A watch of an etcd v3 store.
-struct EtcdWatch(etcd::Watch);
-
-#[async_trait]
-impl BackendWatch for EtcdWatch {
-    async fn next(&mut self) -> Result<Update, Error> {
-        let from = Revision::from_wire(self.0.next_revision());
-        match self.0.next().await.map_err(|error| read_error(error, from))? {
-            etcd::Update::Progress { revision } => Ok(Update::Progress(Revision::from_wire(revision))),
-            etcd::Update::Events { events, .. } => {
-                Ok(Update::Changes(events.into_iter().map(change).collect::<Result<_, _>>()?))
-            }
-        }
-    }
-
-    async fn request_progress(&mut self) -> Result<(), Error> {
-        let from = Revision::from_wire(self.0.next_revision());
-        self.0.request_progress().await.map_err(|error| read_error(error, from))
-    }
 }
 
 /// Below these, etcd may report progress ahead of events (etcd issues 15220, 17507).
@@ -330,7 +333,7 @@ fn read_error(error: etcd::Error, requested: Revision) -> Error {
 fn write_error(error: etcd::Error) -> Error {
     match &error {
         _ if error.message() == TOO_LARGE => Error::RequestTooLarge,
-        _ if error.is_outcome_unknown() => Error::OutcomeUnknown { source: std::sync::Arc::new(error.into()) },
+        _ if error.is_outcome_unknown() => Error::OutcomeUnknown { source: Arc::new(error.into()) },
         _ => Error::unavailable(error),
     }
 }

@@ -13,6 +13,7 @@
 //! Source: apiserver `storage/interfaces.go`, `storage/etcd3/store.go`.
 
 pub mod backend;
+mod backlog;
 pub(crate) mod bookmark;
 pub mod compactor;
 #[cfg(any(test, feature = "conformance"))]
@@ -32,6 +33,8 @@ pub mod memory;
 mod object;
 mod options;
 mod paging;
+pub(crate) mod read_ahead;
+pub(crate) mod restore;
 mod revision;
 mod rounds;
 pub mod update;
@@ -43,6 +46,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 pub use backend::{Backend, Swapped, Unchanged, Write};
+pub(crate) use backlog::Backlogs;
 pub use continue_token::ContinueToken;
 pub(crate) use counted::Counted;
 pub use direct::Direct;
@@ -53,6 +57,7 @@ pub use foretold::{Foretold, Known, Telling};
 pub use key::{Collection, Key, Scope};
 pub use object::{Attributes, Codec, Everything, Memo, Object, Predicate, Record, Seal, SealId};
 pub use options::{At, ListOptions, Match, Meaningless, WatchFrom, WatchOptions};
+pub use restore::Restores;
 pub use revision::Revision;
 
 /// What a get has found.

@@ -2,9 +2,11 @@
 
 use std::ffi::OsString;
 use std::net::TcpListener;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::net::TcpStream;
 
 /// An etcd of its own, gone with the test.
@@ -12,30 +14,99 @@ pub(crate) struct Etcd {
     process: Child,
     /// Where it listens.
     pub(crate) url: String,
-    _folder: tempfile::TempDir,
+    peer: String,
+    folder: tempfile::TempDir,
 }
 
 fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
+fn free_url() -> String {
+    format!("http://127.0.0.1:{}", free_port())
+}
+
+fn spawn(folder: &Path, url: &str, peer: &str, flags: &[&str]) -> Child {
+    let binary = std::env::var_os("FAIRLEAD_ETCD_BIN").unwrap_or_else(|| OsString::from("etcd"));
+    Command::new(binary)
+        .arg("--data-dir")
+        .arg(folder.join("data"))
+        .args(["--listen-client-urls", url, "--advertise-client-urls", url])
+        .args(["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer])
+        .args(["--initial-cluster", &format!("default={peer}")])
+        .args(flags)
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()
+        .expect("etcd is installed (apt-get install etcd-server)")
+}
+
 impl Etcd {
     /// Starts one on free ports, with an empty folder.
     pub(crate) fn start() -> Etcd {
-        let (folder, url, peer) = (tempfile::tempdir().unwrap(), free_port(), free_port());
-        let [url, peer] = [url, peer].map(|port| format!("http://127.0.0.1:{port}"));
-        let binary = std::env::var_os("FAIRLEAD_ETCD_BIN").unwrap_or_else(|| OsString::from("etcd"));
-        let process = Command::new(binary)
-            .arg("--data-dir")
-            .arg(folder.path().join("data"))
-            .args(["--listen-client-urls", &url, "--advertise-client-urls", &url])
-            .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
-            .args(["--initial-cluster", &format!("default={peer}"), "--unsafe-no-fsync"])
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("etcd is installed (apt-get install etcd-server)");
-        Etcd { process, url, _folder: folder }
+        Etcd::start_with(&["--unsafe-no-fsync"])
+    }
+
+    /// Starts one that loses nothing when it is stopped.
+    pub(crate) fn start_durable() -> Etcd {
+        Etcd::start_with(&[])
+    }
+
+    fn start_with(flags: &[&str]) -> Etcd {
+        let (folder, url, peer) = (tempfile::tempdir().unwrap(), free_url(), free_url());
+        Etcd { process: spawn(folder.path(), &url, &peer, flags), url, peer, folder }
+    }
+
+    /// Starts the three members of one cluster.
+    pub(crate) fn start_three() -> [Etcd; 3] {
+        let peers = [free_url(), free_url(), free_url()];
+        let cluster = format!("0={},1={},2={}", peers[0], peers[1], peers[2]);
+        [0, 1, 2].map(|at| {
+            let (folder, url, peer) = (tempfile::tempdir().unwrap(), free_url(), peers[at].clone());
+            let flags = ["--name", &at.to_string(), "--initial-cluster", &cluster, "--pre-vote", "--unsafe-no-fsync"];
+            Etcd { process: spawn(folder.path(), &url, &peer, &flags), url, peer, folder }
+        })
+    }
+
+    pub(crate) fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.process), signal).unwrap();
+    }
+
+    fn stop(&mut self) {
+        self.process.kill().unwrap();
+        self.process.wait().unwrap();
+    }
+
+    /// Stops it, and starts it at its URL.
+    pub(crate) fn restart(&mut self) {
+        self.stop();
+        self.process = spawn(self.folder.path(), &self.url, &self.peer, &[]);
+    }
+
+    /// Stops it, copies its data directory, and starts it again.
+    pub(crate) fn backup(&mut self) -> tempfile::TempDir {
+        self.stop();
+        let backup = tempfile::tempdir().unwrap();
+        assert!(
+            Command::new("cp")
+                .arg("-a")
+                .arg(self.folder.path().join("data"))
+                .arg(backup.path())
+                .status()
+                .unwrap()
+                .success()
+        );
+        self.process = spawn(self.folder.path(), &self.url, &self.peer, &[]);
+        backup
+    }
+
+    /// Starts it from a backup at a URL that no client knows, which is returned, until the next [`Etcd::restart`].
+    pub(crate) fn restore_elsewhere(&mut self, backup: tempfile::TempDir) -> String {
+        self.stop();
+        let url = free_url();
+        self.folder = backup;
+        self.process = spawn(self.folder.path(), &url, &self.peer, &[]);
+        url
     }
 
     /// Waits until it takes connections, so that nobody measures its start.

@@ -97,6 +97,12 @@ impl Error {
         matches!(self, Error::OutcomeUnknown { .. })
     }
 
+    /// True when the cluster could not be reached or could not serve, so that the same read may succeed later.
+    #[must_use]
+    pub fn is_transient(&self) -> bool {
+        matches!(self, Error::Unanswered { .. }) || self.code() == Some(Code::Unavailable)
+    }
+
     /// gRPC's code, where there is one.
     #[must_use]
     pub fn code(&self) -> Option<Code> {

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use tokio::time::{Instant, sleep_until};
 
 use super::super::backend::{Backend, BackendWatch, Range, Ranged, Swapped, Unchanged, Update, Write};
-use super::super::{Error, Key, Record, Revision, Scope};
+use super::super::{Error, Key, Record, Restores, Revision, Scope};
 
 /// What is wrong with a store's watches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +70,10 @@ impl<B: Backend> Backend for Faulty<B> {
 
     async fn is_progress_trusted(&self) -> bool {
         self.store.is_progress_trusted().await
+    }
+
+    fn restores(&self) -> Restores {
+        self.store.restores()
     }
 }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::super::backend::{Backend, BackendWatch, Latest, Range, Ranged, Swapped, Unchanged, Update, Write};
 use super::super::object::Seal;
-use super::super::{Error, Key, Record, Revision, Scope};
+use super::super::{Error, Key, Record, Restores, Revision, Scope};
 
 /// See above.
 #[derive(Debug)]
@@ -92,6 +92,10 @@ impl Backend for AtHand {
 
     async fn is_progress_trusted(&self) -> bool {
         self.backend.is_progress_trusted().await
+    }
+
+    fn restores(&self) -> Restores {
+        self.backend.restores()
     }
 }
 

@@ -1,0 +1,79 @@
+//! Initial states that watchers have not finished reading, and a bound on the replaced objects that they keep in memory.
+//!
+//! A snapshot shares its objects with the cache until they are replaced. It is dropped once twice the cache's size and
+//! [`SLACK_BYTES`] have been replaced since it was taken, so all snapshots together keep no more than that alive.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::storage::{Decoded, Error, Revision};
+
+/// Replaced bytes that a snapshot outlives even if the cache is small.
+pub(super) const SLACK_BYTES: usize = 16 << 20;
+
+/// What is left of a snapshot; `None` once it has been dropped.
+type Objects = Mutex<Option<std::vec::IntoIter<Decoded>>>;
+/// The value of [`Open::replaced`] beyond which a snapshot is dropped, and a serial number.
+type Expiry = (u64, u64);
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Snapshots(Arc<Mutex<Open>>);
+
+#[derive(Debug, Default)]
+struct Open {
+    /// Bytes of all objects that have been replaced or deleted so far.
+    replaced: u64,
+    taken: u64,
+    by_expiry: BTreeMap<Expiry, Arc<Objects>>,
+}
+
+/// One watcher's initial state.
+pub(crate) struct Snapshot {
+    all: Snapshots,
+    expiry: Expiry,
+    objects: Arc<Objects>,
+    revision: Revision,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Snapshots {
+    /// Registers objects of a cache that is at `revision` and holds `cache_bytes`.
+    pub(super) fn take(&self, objects: Vec<Decoded>, revision: Revision, cache_bytes: usize) -> Snapshot {
+        let objects = Arc::new(Mutex::new(Some(objects.into_iter())));
+        let mut open = lock(&self.0);
+        open.taken += 1;
+        let expiry = (open.replaced + (2 * cache_bytes + SLACK_BYTES) as u64, open.taken);
+        open.by_expiry.insert(expiry, Arc::clone(&objects));
+        Snapshot { all: self.clone(), expiry, objects, revision }
+    }
+
+    /// Records that the cache has replaced or deleted objects of this size.
+    pub(super) fn replaced(&self, bytes: usize) {
+        let mut open = lock(&self.0);
+        open.replaced += bytes as u64;
+        let replaced = open.replaced;
+        while let Some(expired) = open.by_expiry.first_entry().filter(|first| first.key().0 < replaced) {
+            *lock(&expired.remove()) = None;
+        }
+    }
+}
+
+impl Snapshot {
+    /// The next object; `None` after the last.
+    ///
+    /// # Errors
+    /// [`Error::Expired`] when the rest has been dropped: resuming from the last event would skip it.
+    pub(super) fn next(&self) -> Result<Option<Decoded>, Error> {
+        let expired = || Error::Expired { requested: self.revision, compacted: None, continue_token: None };
+        lock(&self.objects).as_mut().map(Iterator::next).ok_or_else(expired)
+    }
+}
+
+impl Drop for Snapshot {
+    fn drop(&mut self) {
+        lock(&self.all.0).by_expiry.remove(&self.expiry);
+    }
+}

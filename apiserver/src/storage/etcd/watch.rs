@@ -1,0 +1,180 @@
+//! A watch of an etcd store that resumes only in the history it began in.
+//!
+//! Before a new stream is read, the latest put and deletion that were seen are read back at their revisions. Revisions that were
+//! passed by progress alone have no such witness: the stream starts before them, and any event among them shows another history.
+//! Promises: after a restore it returns [`Error::Expired`] and nothing else.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use fairlead_client::etcd::mvccpb::event::EventType;
+use fairlead_client::etcd::{self, Client, WatchOptions, kv, mvccpb, pb};
+
+use super::timeline::{Timeline, Witness};
+use super::{COMPACTED, change, header_revision, read_error};
+use crate::storage::backend::{BackendWatch, Update};
+use crate::storage::restore::{Restore, Restores};
+use crate::storage::{Error, Revision, Scope};
+
+/// Pause before the witnesses are read again when the store is unavailable.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+pub(super) struct EtcdWatch {
+    watch: etcd::Watch,
+    client: Client,
+    /// The first key of the scope.
+    key: Bytes,
+    timeline: Arc<Timeline>,
+    restores: Restores,
+    /// The latest restore when the watch began.
+    restore: Restore,
+    /// Everything up to this revision has been delivered.
+    position: Revision,
+    /// A new stream starts after this revision. No event lies between it and `position`.
+    witnessed: Revision,
+    /// The latest put that any request or watch had seen when this one last delivered something.
+    put: Option<Witness>,
+    /// The latest deletion that this watch has delivered.
+    deletion: Option<Witness>,
+    /// Whether the witnesses have been checked since the current stream was opened.
+    is_verified: bool,
+}
+
+impl EtcdWatch {
+    pub(super) fn new(client: &Client, timeline: &Arc<Timeline>, scope: &Scope, from: Revision) -> Self {
+        let (key, range_end) = (Bytes::from(scope.as_str().to_owned()), scope.end().into());
+        let options = WatchOptions::new(pb::WatchCreateRequest { key: key.clone(), range_end, ..Default::default() });
+        let (restores, position) = (timeline.restores(), Revision::new(from.get().saturating_sub(1)));
+        let restore = restores.latest();
+        EtcdWatch {
+            watch: client.watch(options.with_previous()),
+            client: client.clone(),
+            key,
+            timeline: Arc::clone(timeline),
+            restores,
+            restore,
+            position,
+            witnessed: position,
+            put: timeline.record(restore, Revision::ZERO, None),
+            deletion: None,
+            is_verified: false,
+        }
+    }
+
+    /// Returns when a stream is open and the store is known to continue our history.
+    async fn connect(&mut self) -> Result<(), Error> {
+        loop {
+            if self.restores.latest() != self.restore {
+                return Err(self.restores.expired(self.position));
+            }
+            if !self.watch.is_open() {
+                self.is_verified = false;
+                self.watch.restart_from(self.witnessed.next().to_wire());
+                let opened = self.watch.open().await;
+                opened.or_else(|error| self.failed(error))?;
+            } else if self.is_verified {
+                return Ok(());
+            } else {
+                let witnesses = [self.put.as_ref(), self.deletion.as_ref()];
+                match verify(&self.client, &self.timeline, self.restore, self.key.clone(), witnesses).await {
+                    Ok(()) => self.is_verified = true,
+                    Err(error) if error.is_transient() => tokio::time::sleep(RETRY_PAUSE).await,
+                    Err(error) => return Err(Error::unavailable(error)),
+                }
+            }
+        }
+    }
+
+    /// What an ended stream means: nothing, if it is compacted only where it was started early.
+    fn failed(&mut self, error: etcd::Error) -> Result<(), Error> {
+        if matches!(error, etcd::Error::Compacted { .. }) && self.witnessed < self.position {
+            self.witnessed = self.position;
+            return Ok(());
+        }
+        Err(read_error(error, self.position.next()))
+    }
+
+    fn progress(&mut self, revision: Revision) -> Option<Update> {
+        // From a stream that was started early, at a member that lags.
+        if self.witnessed < self.position && revision < self.position {
+            return None;
+        }
+        self.position = self.position.max(revision);
+        self.put = self.timeline.record(self.restore, revision, None);
+        let latest_put = self.put.as_ref().map_or(Revision::ZERO, |put| put.revision);
+        self.witnessed = self.witnessed.max(latest_put.min(self.position));
+        Some(Update::Progress(revision))
+    }
+
+    /// `current` is the store's revision.
+    fn events(&mut self, current: Revision, events: Vec<mvccpb::Event>) -> Result<Option<Update>, Error> {
+        let revision = |event: &mvccpb::Event| Revision::from_wire(event.kv.as_ref().map_or(0, |kv| kv.mod_revision));
+        let (Some(first), Some(last)) = (events.first(), events.last()) else { return Ok(None) };
+        if revision(first) <= self.position {
+            self.timeline.diverged(self.restore, current, "it has a change at a revision that had none before");
+            return Ok(None);
+        }
+        (self.position, self.witnessed) = (revision(last), revision(last));
+        let latest = |kind: EventType| events.iter().rfind(|event| event.r#type == kind as i32)?.kv.as_ref();
+        self.put = self.timeline.record(self.restore, self.position, latest(EventType::Put));
+        if let Some(deleted) = latest(EventType::Delete) {
+            self.deletion = Some(Witness::deletion(deleted));
+        }
+        Ok(Some(Update::Changes(events.into_iter().map(change).collect::<Result<_, _>>()?)))
+    }
+}
+
+/// Compares the store with what was seen of it, and reports any difference to the timeline.
+async fn verify(
+    client: &Client,
+    timeline: &Timeline,
+    restore: Restore,
+    any_key: Bytes,
+    witnesses: [Option<&Witness>; 2],
+) -> Result<(), etcd::Error> {
+    let sent = timeline.sent();
+    let header = client.range(pb::RangeRequest { count_only: true, ..kv::key(any_key) }).await?.header;
+    timeline.check(sent, header.as_ref());
+    let current = header_revision(header);
+    for witness in witnesses.into_iter().flatten() {
+        let request = pb::RangeRequest { revision: witness.revision.to_wire(), ..kv::key(witness.key.clone()) };
+        let holds = witness.revision <= current
+            && match client.range(request).await {
+                Ok(found) => witness.holds(found.kvs.first()),
+                Err(error) if error.message() == COMPACTED => true,
+                Err(error) => return Err(error),
+            };
+        if !holds {
+            timeline.diverged(restore, current, "a change that was seen before is not in its history");
+        }
+    }
+    Ok(())
+}
+
+#[async_trait]
+impl BackendWatch for EtcdWatch {
+    async fn next(&mut self) -> Result<Update, Error> {
+        loop {
+            self.connect().await?;
+            let update = match self.watch.receive().await {
+                Ok(Some(etcd::Update::Progress { revision })) => self.progress(Revision::from_wire(revision)),
+                Ok(Some(etcd::Update::Events { revision, events })) => {
+                    self.events(Revision::from_wire(revision), events)?
+                }
+                Ok(None) => None,
+                Err(error) => self.failed(error).map(|()| None)?,
+            };
+            if let Some(update) = update {
+                return Ok(update);
+            }
+        }
+    }
+
+    async fn request_progress(&mut self) -> Result<(), Error> {
+        self.connect().await?;
+        let requested = self.watch.request_progress().await;
+        requested.or_else(|error| self.failed(error))
+    }
+}

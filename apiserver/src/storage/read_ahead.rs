@@ -1,0 +1,183 @@
+//! A watch of the store for a single watcher, read by a task of its own and never at the watcher's pace.
+//!
+//! ```text
+//! store ─▶ reader task ─▶ backlog ─▶ watcher
+//!              │ backlog full: close the stream; open another from the next revision when the backlog is empty
+//! ```
+//! Promises: no stream to the store is left unread; no gap, no repeat; one revision per update; a watcher holds
+//! [`BYTES_MAX`] of changes and one more response of the store at most.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::backend::{Backend, RawChange, Update};
+use super::backlog::{Backlog, Backlogs, Item};
+use super::restore::{Restore, Restores};
+use super::{Error, Event, Revision, Scope};
+use crate::recover;
+
+/// Queued bytes at which the store's stream is closed.
+pub(crate) const BYTES_MAX: usize = 4 << 20;
+/// How often a silent catch-up asks for progress: etcd drops the request while it is still sending past events.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A cache that takes over from the store once its history reaches back far enough.
+#[async_trait]
+pub(crate) trait Handover: Send + Sync {
+    /// Waits for the right to open a stream, which lasts until that is closed.
+    async fn permit(&self) -> Result<Option<OwnedSemaphorePermit>, Error>;
+
+    /// Whether the cache has all changes after this revision.
+    fn covers(&self, after: Revision) -> bool;
+}
+
+/// Which changes to read.
+pub(crate) struct Source {
+    pub(crate) backend: Arc<dyn Backend>,
+    pub(crate) scope: Scope,
+    /// The latest restore when the watch began; a later one ends it.
+    pub(crate) restore: Restore,
+    /// Progress is passed on only if it can be trusted.
+    pub(crate) is_progress_trusted: bool,
+    pub(crate) handover: Option<Arc<dyn Handover>>,
+}
+
+/// What a [`ReadAhead`] delivers.
+pub(crate) enum Next {
+    /// Part of the initial state.
+    Initial(Event),
+    Update(Update),
+}
+
+pub(crate) struct ReadAhead {
+    reader: Arc<Reader>,
+    task: Option<AbortOnDropHandle<()>>,
+    /// Everything up to this revision has been delivered.
+    position: Revision,
+}
+
+struct Reader {
+    source: Source,
+    restores: Restores,
+    backlog: Backlog,
+    progress_wanted: Notify,
+}
+
+impl ReadAhead {
+    /// Delivers `initial`, then the changes after the revision `after`.
+    pub(crate) fn new(source: Source, backlogs: &Arc<Backlogs>, initial: Vec<Event>, after: Revision) -> Self {
+        let (restores, backlog) = (source.backend.restores(), backlogs.open());
+        backlog.push(initial.into_iter().map(Item::Initial));
+        let reader = Arc::new(Reader { source, restores, backlog, progress_wanted: Notify::new() });
+        ReadAhead { reader, task: None, position: after }
+    }
+
+    /// Everything up to this revision has been delivered.
+    pub(crate) fn position(&self) -> Revision {
+        self.position
+    }
+
+    /// Asks for an [`Update::Progress`].
+    pub(crate) fn request_progress(&self) {
+        self.reader.progress_wanted.notify_one();
+    }
+
+    /// What comes next.
+    ///
+    /// # Errors
+    /// Those of the store's watch; [`Error::Expired`] after a restore; [`Error::TooSlow`] when the backlog was evicted.
+    ///
+    /// # Cancel safety
+    /// Nothing is lost.
+    pub(crate) async fn next(&mut self) -> Result<Next, Error> {
+        loop {
+            match self.reader.backlog.pop() {
+                Some(Item::Initial(event)) => return Ok(Next::Initial(event)),
+                Some(Item::Update(update)) => {
+                    self.position = self.position.max(last_revision(&update));
+                    return Ok(Next::Update(update));
+                }
+                Some(Item::Paused) => self.task = None,
+                Some(Item::Failed(error)) => {
+                    self.task = None;
+                    return Err(error);
+                }
+                None => {
+                    let start = || AbortOnDropHandle::new(tokio::spawn(Arc::clone(&self.reader).run(self.position)));
+                    self.task.get_or_insert_with(start);
+                    self.reader.backlog.pushed().await;
+                }
+            }
+        }
+    }
+}
+
+impl Reader {
+    async fn run(self: Arc<Self>, after: Revision) {
+        let read = tokio::select! {
+            biased;
+            () = self.restores.after(self.source.restore) => Some(Err(self.restores.expired(after))),
+            read = recover::catching(self.read(after)) => read,
+        };
+        let read = read.unwrap_or_else(|| Err(Error::unavailable("reading the store's watch panicked")));
+        self.backlog.push([read.map_or_else(Item::Failed, |()| Item::Paused)]);
+    }
+
+    /// Reads one stream until the backlog is full or the cache can take over.
+    async fn read(&self, mut position: Revision) -> Result<(), Error> {
+        let Source { backend, scope, restore, is_progress_trusted, handover } = &self.source;
+        let _permit = match handover {
+            Some(handover) => handover.permit().await?,
+            None => None,
+        };
+        let mut watch = backend.watch(scope, position.next());
+        // Progress shows where a quiet past ends.
+        let polls_progress = handover.is_some() && *is_progress_trusted;
+        if polls_progress {
+            watch.request_progress().await?;
+        }
+        loop {
+            let update = tokio::select! {
+                biased;
+                update = watch.next() => Some(update?),
+                () = self.progress_wanted.notified() => None,
+                () = async { sleep(PROGRESS_INTERVAL).await }, if polls_progress => None,
+            };
+            if self.restores.latest() != *restore {
+                return Err(self.restores.expired(position));
+            }
+            let update = match update {
+                Some(Update::Progress(_)) if !is_progress_trusted => continue,
+                Some(update) => update,
+                None => {
+                    watch.request_progress().await?;
+                    continue;
+                }
+            };
+            position = position.max(last_revision(&update));
+            let has_space = self.backlog.push(by_revision(update)).is_some_and(|bytes| bytes < BYTES_MAX);
+            if !has_space || handover.as_ref().is_some_and(|handover| handover.covers(position)) {
+                return Ok(());
+            }
+        }
+    }
+}
+
+fn last_revision(update: &Update) -> Revision {
+    match update {
+        Update::Changes(changes) => changes.last().map_or(Revision::ZERO, |change| change.revision),
+        Update::Progress(revision) => *revision,
+    }
+}
+
+/// One item per revision, so that a watcher takes no more out of the bounded backlog than it is about to send.
+fn by_revision(update: Update) -> Vec<Item> {
+    let Update::Changes(changes) = &update else { return vec![Item::Update(update)] };
+    let item = |changes: &[RawChange]| Item::Update(Update::Changes(changes.to_vec()));
+    changes.chunk_by(|one, other| one.revision == other.revision).map(item).collect()
+}
