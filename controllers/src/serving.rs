@@ -25,7 +25,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::version::{TLS12, TLS13};
 use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
@@ -39,6 +39,9 @@ const CONNECTIONS_MAX: usize = 100;
 
 /// How long a client may take for its handshake, and for the head of a request.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Time without a new request after which a connection is asked to close, and after as long again it is dropped.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(10);
 
 const TOKEN_REVIEWS: Resource = Resource::cluster("authentication.k8s.io", "v1", "tokenreviews", "TokenReview");
 const ACCESS_REVIEWS: Resource =
@@ -133,11 +136,23 @@ impl Door {
         let mut builder = auto::Builder::new(TokioExecutor::new());
         builder.http1().timer(TokioTimer::new()).header_read_timeout(HANDSHAKE_TIME_MAX);
         builder.http2().timer(TokioTimer::new()).keep_alive_interval(HANDSHAKE_TIME_MAX);
+        let requested = Notify::new();
         let answer = service_fn(|request| {
+            requested.notify_one();
             let door = Arc::clone(&self);
             async move { Ok::<_, std::convert::Infallible>(door.answer(&request).await) }
         });
-        if let Err(error) = builder.serve_connection(TokioIo::new(stream), answer).await {
+        // hyper's own timers start only once the first bytes have shown the protocol, and HTTP/2 has none for idle connections.
+        let idle = async { while tokio::time::timeout(IDLE_TIME_MAX, requested.notified()).await.is_ok() {} };
+        let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), answer));
+        let ended = tokio::select! {
+            ended = connection.as_mut() => ended,
+            () = idle => {
+                connection.as_mut().graceful_shutdown();
+                tokio::time::timeout(IDLE_TIME_MAX, connection).await.unwrap_or(Ok(()))
+            }
+        };
+        if let Err(error) = ended {
             tracing::debug!(%error, "a connection has failed");
         }
     }
@@ -270,7 +285,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn health_is_open_to_all_and_metrics_are_not() {
+    async fn health_is_open_metrics_are_not_and_silent_connections_are_closed() {
         let folder = tempfile::tempdir().unwrap();
         let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
         let (certificate, key) = (folder.path().join("crt"), folder.path().join("key"));
@@ -294,6 +309,21 @@ mod tests {
         assert!(healthy.starts_with("HTTP/1.1 200 ") && healthy.ends_with("\r\n\r\nok"), "{healthy}");
         let refused = ask(server, &trust, "/metrics").await;
         assert!(refused.starts_with("HTTP/1.1 401 ") && refused.contains(r#""reason":"Unauthorized""#), "{refused}");
+
+        for first_bytes in ["", "PRI * HT", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"] {
+            let connector = TlsConnector::from(Arc::new(trust.clone()));
+            let socket = TcpStream::connect(server).await.unwrap();
+            let mut silent = connector.connect("localhost".try_into().unwrap(), socket).await.unwrap();
+            silent.write_all(first_bytes.as_bytes()).await.unwrap();
+            // Once a later connection has been served, the server has finished this handshake too.
+            ask(server, &trust, "/healthz").await;
+            tokio::time::pause();
+            tokio::time::sleep(3 * IDLE_TIME_MAX).await;
+            tokio::time::resume();
+            let mut received = Vec::new();
+            let closed = tokio::time::timeout(IDLE_TIME_MAX / 2, silent.read_to_end(&mut received)).await;
+            assert!(closed.is_ok(), "a connection that sent only {first_bytes:?} is still open");
+        }
         shutdown.cancel();
         running.await.unwrap();
     }
