@@ -7,6 +7,7 @@
 //! Does not: read files, resolve names (but for `validate_bootstrap`), know flags.
 //! Source of names, defaults and rules: etcd `server/embed/config.go`, `server/config/config.go`.
 
+mod client_policy;
 pub mod duration;
 mod error;
 mod initial_cluster;
@@ -22,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::log;
 
+pub use client_policy::ClientPolicy;
 pub use error::Invalid;
 pub use initial_cluster::InitialCluster;
 pub use limits::Limits;
@@ -48,7 +50,7 @@ pub struct Config {
     pub listen_client_urls: Vec<Url>,
     /// When not empty, plain HTTP (health, gateway) is served here and `listen_client_urls` serve gRPC only. Default empty (etcd).
     pub listen_client_http_urls: Vec<Url>,
-    /// Further addresses for `/metrics`, `/health`, `/livez`, `/readyz`, without client certificates. Default empty (etcd).
+    /// Further addresses for `/metrics`, `/health`, `/livez`, `/readyz`; those with TLS use `client_tls`. Default empty (etcd).
     pub listen_metrics_urls: Vec<Url>,
     /// The peer URLs told to the other members. Default `http://localhost:2380` (etcd).
     pub initial_advertise_peer_urls: Vec<Url>,
@@ -101,7 +103,7 @@ pub struct Config {
     /// An HTTP/2 ping is sent to a client idle for this long; 0 never. Default 2 h (etcd `--grpc-keepalive-interval`).
     #[serde(with = "duration")]
     pub grpc_keepalive_interval: Duration,
-    /// A client that does not answer the ping within this is dropped. Default 20 s (etcd `--grpc-keepalive-timeout`).
+    /// A client that does not answer the ping within this is dropped; 0 turns pings off. Default 20 s (etcd `--grpc-keepalive-timeout`).
     #[serde(with = "duration")]
     pub grpc_keepalive_timeout: Duration,
     /// Let several processes bind one port (`SO_REUSEPORT`). Default false (etcd).

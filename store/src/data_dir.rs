@@ -84,6 +84,12 @@ pub struct DataDir {
     _lock: File,
 }
 
+/// Whether `data_dir` already belongs to a member, so that a start on it founds no cluster.
+#[must_use]
+pub fn has_member(data_dir: &Path) -> bool {
+    data_dir.join("member").join("IDENTITY").exists()
+}
+
 /// Ids of the initial cluster's members, by name.
 #[must_use]
 pub fn initial_ids(config: &Config) -> Vec<(String, u64, Vec<String>)> {

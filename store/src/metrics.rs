@@ -13,6 +13,7 @@ mod mvcc;
 mod network;
 mod process;
 mod server;
+mod watch;
 
 pub use disk::Disk;
 pub use grpc::{Grpc, METHODS, Method, MethodMetrics, Shape};
@@ -21,8 +22,11 @@ pub use mvcc::Mvcc;
 pub use network::Network;
 pub use process::Process;
 pub use server::Server;
+pub use watch::Watch;
 
 use prometheus::Registry;
+
+use crate::config::MetricsLevel;
 
 /// All families. Cheap to clone: every handle is shared.
 #[derive(Clone, Debug)]
@@ -37,6 +41,8 @@ pub struct Metrics {
     pub network: Network,
     /// `etcd_debugging_lease_*`, `etcd_debugging_auth_*`.
     pub lease: Lease,
+    /// `etcd_debugging_server_watch_send_loop_*`.
+    pub watch: Watch,
     /// `grpc_server_*`.
     pub grpc: Grpc,
     /// `process_*`, `os_fd_*`.
@@ -50,13 +56,19 @@ impl Metrics {
     /// # Errors
     /// Where `registry` already has a family of the same name.
     pub fn new(registry: Registry) -> Result<Metrics, prometheus::Error> {
+        Metrics::at_level(registry, MetricsLevel::Extensive)
+    }
+
+    /// Like [`Metrics::new`], but `grpc_server_handling_seconds` is exported only at the extensive level.
+    pub(crate) fn at_level(registry: Registry, level: MetricsLevel) -> Result<Metrics, prometheus::Error> {
         Ok(Metrics {
             server: Server::register(&registry)?,
             mvcc: Mvcc::register(&registry)?,
             disk: Disk::register(&registry)?,
             network: Network::register(&registry)?,
             lease: Lease::register(&registry)?,
-            grpc: Grpc::register(&registry)?,
+            watch: Watch::register(&registry)?,
+            grpc: Grpc::register(&registry, level)?,
             process: Process::register(&registry)?,
             registry,
         })

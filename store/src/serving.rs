@@ -2,16 +2,19 @@
 //!
 //! In a simulation an address is a name in a [`Fabric`], which carries requests to what serves there.
 
-use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{Config, Tls, Url};
+use crate::config::{ClientPolicy, Config, Url};
 use crate::net::tls::{Server, Side};
-use crate::net::{self, Fabric, Listener, Network, Options};
+use crate::net::{self, Extras, Fabric, Listener, Network, Options, Shortcut};
+
+/// Silence on a peer's connection before it is pinged, and the time that it has to respond.
+const PEER_KEEPALIVE: Duration = Duration::from_secs(15);
 
 /// An address that something may be served at.
 enum Bound {
@@ -26,12 +29,15 @@ pub(crate) struct Listeners {
     clients: Bound,
     http: Bound,
     metrics: Bound,
+    pub(crate) client_policy: ClientPolicy,
 }
 
 /// What the listeners serve.
 pub(crate) struct Routes {
     /// To members.
     pub(crate) peers: Router,
+    /// The KV service of `grpc` and `both`, without the cost of routing.
+    pub(crate) kv: Shortcut,
     /// gRPC to clients.
     pub(crate) grpc: Router,
     /// gRPC and plain HTTP to clients, on one port.
@@ -48,21 +54,31 @@ impl Listeners {
     /// # Errors
     /// The first address that cannot be bound, or the first certificate that cannot be used.
     pub(crate) fn bind(config: &Config, network: &Network, metrics: &net::Metrics) -> Result<Listeners, net::Error> {
-        let bind = |flag, urls: &[Url], tls: &Tls, side, name| -> Result<Bound, net::Error> {
+        let tls = |side| match network {
+            Network::Sockets => Server::of(config, side),
+            Network::InProcess(_) => Ok(None),
+        };
+        let bind = |flag, urls: &[Url], options| -> Result<Bound, net::Error> {
             let Some(first) = urls.first() else { return Ok(Bound::Nothing) };
             if let Network::InProcess(fabric) = network {
                 return Ok(Bound::Name(Arc::clone(fabric), first.to_string()));
             }
             let listener = Listener::bind(flag, urls, config.socket_reuse_port)?;
-            let tls = server_tls(urls, tls, side, &config.data_dir)?;
-            Ok(Bound::Socket(Box::new((listener, Options::new(name, config, tls, metrics.clone())))))
+            Ok(Bound::Socket(Box::new((listener, options))))
         };
-        let (client, peer) = (&config.client_tls, &config.peer_tls);
+        warn_of_plaintext(config);
+        let options = |name, tls| Options::new(name, config, tls, metrics.clone());
+        let (peer, client) = (for_peers(options("peer", tls(Side::Peer)?)), tls(Side::Client)?);
         Ok(Listeners {
-            peers: bind("--listen-peer-urls", &config.listen_peer_urls, peer, Side::Peer, "peer")?,
-            clients: bind("--listen-client-urls", &config.listen_client_urls, client, Side::Client, "client")?,
-            http: bind("--listen-client-http-urls", &config.listen_client_http_urls, client, Side::Client, "http")?,
-            metrics: bind("--listen-metrics-urls", &config.listen_metrics_urls, client, Side::Metrics, "metrics")?,
+            peers: bind("--listen-peer-urls", &config.listen_peer_urls, peer)?,
+            clients: bind("--listen-client-urls", &config.listen_client_urls, options("client", client.clone()))?,
+            http: bind("--listen-client-http-urls", &config.listen_client_http_urls, options("http", client))?,
+            metrics: bind(
+                "--listen-metrics-urls",
+                &config.listen_metrics_urls,
+                options("metrics", tls(Side::Metrics)?),
+            )?,
+            client_policy: ClientPolicy::default(),
         })
     }
 
@@ -73,7 +89,7 @@ impl Listeners {
         tasks: &mut JoinSet<Result<(), E>>,
         stop: &CancellationToken,
     ) {
-        serve(std::mem::replace(&mut self.peers, Bound::Nothing), &routes.peers, tasks, stop);
+        serve(std::mem::replace(&mut self.peers, Bound::Nothing), &routes.peers, Extras::default(), tasks, stop);
     }
 
     /// Serves clients and whoever scrapes.
@@ -84,15 +100,17 @@ impl Listeners {
         stop: &CancellationToken,
     ) {
         let clients = if matches!(self.http, Bound::Nothing) { &routes.both } else { &routes.grpc };
-        serve(self.clients, clients, tasks, stop);
-        serve(self.http, &routes.http, tasks, stop);
-        serve(self.metrics, &routes.metrics, tasks, stop);
+        let extras = |shortcut| Extras { policy: self.client_policy.clone(), shortcut };
+        serve(self.clients, clients, extras(Some(routes.kv.clone())), tasks, stop);
+        serve(self.http, &routes.http, extras(None), tasks, stop);
+        serve(self.metrics, &routes.metrics, Extras::default(), tasks, stop);
     }
 }
 
 fn serve<E: Send + 'static>(
     bound: Bound,
     router: &Router,
+    extras: Extras,
     tasks: &mut JoinSet<Result<(), E>>,
     stop: &CancellationToken,
 ) {
@@ -102,7 +120,7 @@ fn serve<E: Send + 'static>(
         Bound::Socket(bound) => {
             let (listener, options) = *bound;
             tasks.spawn(async move {
-                net::serve(listener, router, options, stop).await;
+                net::serve_with(listener, router, options, extras, stop).await;
                 Ok(())
             });
         }
@@ -116,10 +134,36 @@ fn serve<E: Send + 'static>(
     }
 }
 
-fn server_tls(urls: &[Url], tls: &Tls, side: Side, data_dir: &Path) -> Result<Option<Server>, net::Error> {
-    if !urls.iter().any(Url::is_tls) {
-        return Ok(None);
+/// `--max-concurrent-streams` and `--grpc-keepalive-*` are for clients: they must not throttle or cut replication.
+fn for_peers(mut options: Options) -> Options {
+    options.limits.concurrent_streams_max = u32::MAX;
+    Options { keepalive_interval: Some(PEER_KEEPALIVE), keepalive_timeout: PEER_KEEPALIVE, ..options }
+}
+
+/// Warns of each URL without TLS that leaves client certificate authentication or peer TLS without effect.
+fn warn_of_plaintext(config: &Config) {
+    let is_plain = |url: &&Url| !url.is_tls();
+    if config.client_tls.demands_client_certificate() {
+        for url in config.listen_client_urls.iter().chain(&config.listen_client_http_urls).filter(is_plain) {
+            tracing::warn!(
+                "client-url" = %url,
+                "scheme is http or unix while --client-cert-auth is enabled; ignoring client cert auth for this URL"
+            );
+        }
     }
-    let hosts: Vec<String> = urls.iter().map(|url| url.host().to_owned()).collect();
-    Ok(Some(Server::new(tls, side, data_dir, &hosts)?))
+    if config.peer_tls.demands_client_certificate() {
+        for url in config.listen_peer_urls.iter().filter(is_plain) {
+            tracing::warn!(
+                "peer-url" = %url,
+                "scheme is HTTP while --peer-client-cert-auth is enabled; ignoring client cert auth for this URL"
+            );
+        }
+    }
+    if config.peer_tls.has_certificate() || config.peer_tls.demands_client_certificate() {
+        for (member, urls) in config.initial_cluster.members().filter(|(name, _)| *name != config.name) {
+            for url in urls.iter().filter(is_plain) {
+                tracing::warn!(member, "peer-url" = %url, "peer TLS is configured, but this peer is dialled without TLS");
+            }
+        }
+    }
 }

@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::apply::{Command, Tables};
-use crate::config::{ClusterState, Config, Url};
+use crate::config::{ClientPolicy, ClusterState, Config, Url};
 use crate::data_dir::{self, DataDir};
 use crate::disk::{self, RESERVE_BYTES_DEFAULT, Reserve};
 use crate::engine::Engine;
@@ -152,7 +152,7 @@ impl Store {
         let dir = DataDir::open(&config, rng.random())?;
         let registry = prometheus::Registry::new();
         let listeners = Listeners::bind(&config, &network, &net::Metrics::new(&registry)?)?;
-        let metrics = Metrics::new(registry)?;
+        let metrics = Metrics::at_level(registry, config.metrics)?;
         let stop = CancellationToken::new();
         let reserve = Reserve::new(&config.data_dir, RESERVE_BYTES_DEFAULT);
 
@@ -176,6 +176,18 @@ impl Store {
         Ok(Store { config, membership, running, context, rooms, listeners, stop, _dir: dir })
     }
 
+    /// Applies `policy` to the client listeners.
+    #[must_use]
+    pub fn with_client_policy(mut self, policy: ClientPolicy) -> Store {
+        self.listeners.client_policy = policy;
+        self
+    }
+
+    /// Resolves once [`Store::run`] serves clients and the member has published itself to its cluster.
+    pub fn ready(&self) -> impl Future<Output = ()> + use<> {
+        self.context.ready()
+    }
+
     /// Serves until `shutdown`, or until the member has to end.
     ///
     /// # Errors
@@ -185,6 +197,7 @@ impl Store {
         let mut tasks: JoinSet<Result<(), Error>> = JoinSet::new();
         let routes = Routes {
             peers: running.peer_routes(&config).into_axum_router().merge(http::router(&context)),
+            kv: rpc::kv_shortcut(&context),
             grpc: rpc::services(&context),
             both: rpc::routes(&context),
             http: http::router(&context),

@@ -20,7 +20,8 @@ pub struct Limits {
     pub tls_handshakes_max: usize,
     /// A connection that has not finished its TLS handshake within this many seconds is closed. Default 10.
     pub tls_handshake_seconds_max: u64,
-    /// A connection that has sent nothing within this many seconds is closed. Default 60.
+    /// A connection that has sent nothing within this many seconds is closed, and so is one that then takes as long to
+    /// start HTTP. Default 60.
     pub first_byte_seconds_max: u64,
 }
 

@@ -37,7 +37,15 @@ impl Config {
         self.validate_timing()?;
         self.validate_sizes()?;
         self.client_tls.validate("", &[self.listen_client_urls.as_slice(), &self.listen_client_http_urls].concat())?;
-        self.client_tls.validate("", &self.listen_metrics_urls)?;
+        if let Some(url) =
+            self.listen_metrics_urls.iter().find(|url| url.is_tls() && !self.client_tls.has_certificate())
+        {
+            return Err(Invalid::new(
+                "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url",
+                format!("--listen-metrics-urls has {url}, which is served with the client listeners' certificate"),
+                "--cert-file and --key-file, or an http:// URL",
+            ));
+        }
         self.peer_tls.validate("peer-", &self.listen_peer_urls)
     }
 

@@ -21,7 +21,7 @@ pub fn router(ctx: &Context) -> Router {
     metrics_router(ctx).merge(Router::new().route("/version", any(version::show)))
 }
 
-/// The pages of `--listen-metrics-urls`: those that need no client certificate.
+/// The pages of `--listen-metrics-urls`.
 pub fn metrics_router(ctx: &Context) -> Router {
     Router::new()
         .route("/health", any(health::show))

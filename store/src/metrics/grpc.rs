@@ -11,6 +11,7 @@ use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, Registry};
 use tonic::Code;
 
 use super::family::registered;
+use crate::config::MetricsLevel;
 
 /// How many messages go which way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -164,7 +165,7 @@ impl Grpc {
         self.methods.get(path)
     }
 
-    pub(super) fn register(registry: &Registry) -> Result<Grpc, prometheus::Error> {
+    pub(super) fn register(registry: &Registry, level: MetricsLevel) -> Result<Grpc, prometheus::Error> {
         let labels = ["grpc_method", "grpc_service", "grpc_type"];
         let counter = |name: &str, help: &str| registered::<IntCounterVec>(registry, name, help, &labels, Vec::new());
         let started = counter("grpc_server_started_total", "Total number of RPCs started on the server.")?;
@@ -178,8 +179,9 @@ impl Grpc {
             &["grpc_code", "grpc_method", "grpc_service", "grpc_type"],
             Vec::new(),
         )?;
+        let unexported = Registry::new();
         let handling: HistogramVec = registered(
-            registry,
+            if level == MetricsLevel::Extensive { registry } else { &unexported },
             "grpc_server_handling_seconds",
             "Histogram of response latency (seconds) of gRPC that had been application-level handled by the server.",
             &labels,

@@ -8,20 +8,23 @@
 //! Safe for HPACK: the entry that the decoder adds to its dynamic table is shorter than the one that the encoder added,
 //! so it evicts no earlier, and indexes count from the newest (RFC 7541 §2.3.3, §4.4). A block that is cut into
 //! CONTINUATION frames, or is malformed, is left alone.
+//!
+//! The same walk passes runs of small DATA frames to `small_frames`, and times out a client that does not finish the
+//! HTTP/2 preface, for which the HTTP library has no timer.
 
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::Sleep;
 use tokio_util::io::poll_read_buf;
 
-/// What every HTTP/2 connection starts with (RFC 9113 §3.4).
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+use super::frame::{HEADER_BYTES as FRAME_HEADER_BYTES, HEADERS, Header, PREFACE};
+use super::small_frames;
 
-const FRAME_HEADER_BYTES: usize = 9;
-const HEADERS: u8 = 1;
 const END_HEADERS: u8 = 0x4;
 const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
@@ -31,6 +34,9 @@ const READ_BYTES: usize = 16 * 1024;
 
 /// A header block larger than this is passed on unread; the HTTP library refuses it.
 const HEADERS_BYTES_MAX: usize = 64 * 1024;
+
+/// Small DATA frames passed on before the streams' tasks get a turn to take them.
+const SMALL_FRAMES_PER_TURN: usize = 512;
 
 /// Index of `:authority` in HPACK's static table.
 const AUTHORITY: u64 = 1;
@@ -45,6 +51,10 @@ pub(super) struct Repaired<S> {
     input: BytesMut,
     /// A frame that was looked at, on its way out.
     output: BytesMut,
+    /// Runs until the first frame is complete, or the connection is known to be HTTP/1.
+    opening: Option<Pin<Box<Sleep>>>,
+    /// Small DATA frames passed on since the last yield.
+    small_frames: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +71,19 @@ enum State {
 
 impl<S> Repaired<S> {
     pub(super) fn new(inner: S) -> Self {
-        Self { inner, state: State::Preface, input: BytesMut::new(), output: BytesMut::new() }
+        Self {
+            inner,
+            state: State::Preface,
+            input: BytesMut::new(),
+            output: BytesMut::new(),
+            opening: None,
+            small_frames: 0,
+        }
+    }
+
+    /// Fails reads unless the client starts HTTP/1 or completes its first HTTP/2 frame within `limit`.
+    pub(super) fn opening_within(self, limit: Duration) -> Self {
+        Self { opening: Some(Box::pin(tokio::time::sleep(limit))), ..self }
     }
 
     /// Moves what can be moved to `buf`. Whether anything was.
@@ -79,20 +101,27 @@ impl<S> Repaired<S> {
                 }
                 State::Preface => match starts_with_preface(&self.input) {
                     None => break,
-                    Some(false) => self.state = State::Through,
+                    Some(false) => (self.state, self.opening) = (State::Through, None),
                     Some(true) => {
                         self.output = self.input.split_to(PREFACE.len());
                         self.state = State::FrameHeader;
                     }
                 },
                 State::FrameHeader => {
-                    let Some(header) = self.input.get(..FRAME_HEADER_BYTES) else { break };
-                    let length = usize::from(header[0]) << 16 | usize::from(header[1]) << 8 | usize::from(header[2]);
-                    let looked_at = header[3] == HEADERS && header[4] & END_HEADERS != 0 && length <= HEADERS_BYTES_MAX;
+                    let Some(header) = Header::parse(&self.input) else { break };
+                    if small_frames::is_small(header) {
+                        self.small_frames += 1;
+                        if let Some(merged) = small_frames::merge(&mut self.input) {
+                            self.output = merged;
+                            continue;
+                        }
+                    }
+                    let Header { length, kind, flags, .. } = header;
+                    let looked_at = kind == HEADERS && flags & END_HEADERS != 0 && length <= HEADERS_BYTES_MAX;
                     let whole = FRAME_HEADER_BYTES + length;
                     self.state = if looked_at { State::Headers(whole) } else { State::Payload(whole) };
                 }
-                State::Payload(0) => self.state = State::FrameHeader,
+                State::Payload(0) => (self.state, self.opening) = (State::FrameHeader, None),
                 State::Payload(_) if self.input.is_empty() => break,
                 State::Payload(left) => self.state = State::Payload(left - pass(&mut self.input, left, buf)),
                 State::Headers(whole) if self.input.len() < whole => break,
@@ -126,9 +155,20 @@ fn starts_with_preface(input: &[u8]) -> Option<bool> {
 impl<S: AsyncRead + Unpin> AsyncRead for Repaired<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
+        if this.small_frames >= SMALL_FRAMES_PER_TURN {
+            this.small_frames = 0;
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         while !this.advance(buf) {
             if buf.remaining() == 0 {
                 break;
+            }
+            if this.opening.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready()) {
+                return Poll::Ready(Err(io::Error::new(
+                    io::ErrorKind::TimedOut,
+                    "the client did not start HTTP in time",
+                )));
             }
             this.input.reserve(READ_BYTES);
             let came = ready!(poll_read_buf(Pin::new(&mut this.inner), cx, &mut this.input))?;

@@ -7,8 +7,9 @@
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use http::Uri;
 use hyper_util::rt::TokioIo;
@@ -19,7 +20,7 @@ use tower::Service;
 use crate::config::{Tls, Url};
 
 use super::connection::Stream;
-use super::{Error, tls};
+use super::{Error, handshake_error, tls};
 
 /// Name resolution, TCP and TLS together may take this long.
 const CONNECT_SECONDS_MAX: u64 = 5;
@@ -33,6 +34,9 @@ const PING_TIMEOUT: Duration = Duration::from_secs(3);
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 /// Flow-control window of a connection.
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
+
+/// Minimum time between two log lines about failed TLS handshakes with one URL.
+const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Dials members. Cheap to clone.
 #[derive(Clone)]
@@ -65,7 +69,7 @@ impl Connector {
     /// What dials `url`, for `Endpoint::connect_with_connector`.
     #[must_use]
     pub fn dial(&self, url: &Url) -> Dial {
-        Dial { url: url.clone(), tls: self.tls.clone() }
+        Dial { url: url.clone(), tls: self.tls.clone(), warned: Arc::default() }
     }
 
     /// An endpoint for `url` with pings, windows and no delay set. The scheme in it is always `http`, since TLS is the
@@ -96,6 +100,8 @@ impl Connector {
 pub struct Dial {
     url: Url,
     tls: Option<tls::Client>,
+    /// When a failed handshake was last logged.
+    warned: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Dial {
@@ -107,7 +113,7 @@ impl Dial {
     }
 
     async fn connect_unbounded(self) -> Result<Stream, Error> {
-        let Dial { url, tls } = self;
+        let Dial { url, tls, warned } = self;
         let stream: Stream = if url.is_unix() {
             let stream = UnixStream::connect(url.address()).await;
             Box::new(stream.map_err(|source| Error::Connect { url: url.clone(), source })?)
@@ -123,7 +129,14 @@ impl Dial {
             );
             return Err(Error::Handshake { url, source });
         };
-        let stream = tls.connect(url.host(), stream).await.map_err(|source| Error::Handshake { url, source })?;
+        let stream = tls.connect(url.host(), stream).await.map_err(|source| {
+            let mut warned = warned.lock().expect("no holder of the lock panics");
+            if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+                *warned = Some(Instant::now());
+                tracing::warn!(%url, error = handshake_error::describe(&source), "TLS handshake with peer failed");
+            }
+            Error::Handshake { url, source }
+        })?;
         Ok(Box::new(stream))
     }
 }

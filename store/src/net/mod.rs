@@ -14,9 +14,14 @@ mod connection;
 mod connector;
 mod error;
 mod fabric;
+mod frame;
+mod handshake_error;
+mod host_whitelist;
 mod listener;
 mod metrics;
+mod ping_limit;
 mod serve;
+mod small_frames;
 pub mod tls;
 
 pub use connection::{Connection, Io, Remote, Stream};
@@ -26,6 +31,7 @@ pub(crate) use fabric::served;
 pub use fabric::{Fabric, Network, Served};
 pub use listener::Listener;
 pub use metrics::Metrics;
+pub(crate) use serve::{Extras, Shortcut, serve_with};
 pub use serve::{Options, serve};
 
 #[cfg(test)]

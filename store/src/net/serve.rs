@@ -5,15 +5,19 @@
 //! ```
 //! A full listener leaves further connections in the kernel's backlog. What a connection does wrong ends that connection.
 //! At shutdown nothing more is accepted, requests under way may end within `Options::drain`, then everything is cut.
-//! Does not: bound the requests of a connection beyond `concurrent_streams_max`, check pings that come too often.
+//! Does not: bound the requests of a connection beyond `concurrent_streams_max`.
 
+use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::response::Response;
 use fairlead_proto::gather::Gather;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use http::Request;
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -24,12 +28,13 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::Service as _;
 
-use crate::config::{Config, Limits};
+use crate::config::{ClientPolicy, Config, Limits};
 
 use super::authority::Repaired;
 use super::connection::{Connection, Remote, Stream};
 use super::listener::{Bound, BoundSocket, Speaks};
-use super::{Listener, Metrics, tls};
+use super::ping_limit::PingLimit;
+use super::{Listener, Metrics, handshake_error, host_whitelist, tls};
 
 /// Pause after an accept that failed for want of something (open files), so as not to spin.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
@@ -68,7 +73,8 @@ impl Options {
         Options {
             name,
             limits: config.limits,
-            keepalive_interval: Some(config.grpc_keepalive_interval).filter(|interval| !interval.is_zero()),
+            keepalive_interval: Some(config.grpc_keepalive_interval)
+                .filter(|interval| !interval.is_zero() && !config.grpc_keepalive_timeout.is_zero()),
             keepalive_timeout: config.grpc_keepalive_timeout,
             drain: Duration::from_millis(250),
             tls,
@@ -77,12 +83,39 @@ impl Options {
     }
 }
 
+/// What only client listeners have.
+#[derive(Default)]
+pub(crate) struct Extras {
+    pub(crate) policy: ClientPolicy,
+    pub(crate) shortcut: Option<Shortcut>,
+}
+
+/// A handler for the most frequent requests. It gets them before the router, without request extensions.
+#[derive(Clone)]
+pub(crate) struct Shortcut {
+    pub(crate) path_prefix: &'static str,
+    pub(crate) handler: Arc<Handler>,
+}
+
+type Handler = dyn Fn(Request<Incoming>, Remote) -> BoxFuture<'static, Result<Response, Infallible>> + Send + Sync;
+
 /// Serves `router` on all sockets of `listener` until `shutdown`, then drains. Every request carries a [`Connection`]
 /// extension, and tonic's `TcpConnectInfo` where it came over TCP.
 ///
 /// # Cancel safety
 /// Dropped, it cuts all its connections.
 pub async fn serve(listener: Listener, router: Router, options: Options, shutdown: CancellationToken) {
+    serve_with(listener, router, options, Extras::default(), shutdown).await;
+}
+
+/// Like [`serve`], with a client policy and a shortcut.
+pub(crate) async fn serve_with(
+    listener: Listener,
+    router: Router,
+    options: Options,
+    extras: Extras,
+    shutdown: CancellationToken,
+) {
     let drain = options.drain;
     let cut = CancellationToken::new();
     let _cut_when_dropped = cut.clone().drop_guard();
@@ -91,6 +124,7 @@ pub async fn serve(listener: Listener, router: Router, options: Options, shutdow
         handshakes: Semaphore::new(options.limits.tls_handshakes_max),
         http: http_builder(&options),
         options,
+        extras,
         router,
         shutdown,
         cut: cut.clone(),
@@ -107,6 +141,7 @@ pub async fn serve(listener: Listener, router: Router, options: Options, shutdow
 /// What all connections of a listener share.
 struct Shared {
     options: Options,
+    extras: Extras,
     router: Router,
     http: Builder<TokioExecutor>,
     slots: Arc<Semaphore>,
@@ -124,7 +159,7 @@ enum Rejected {
     Closed,
     #[error("its TLS handshake took too long")]
     Slow,
-    #[error("{0}")]
+    #[error("{}", handshake_error::describe(.0))]
     Handshake(io::Error),
     #[error("TLS is not set up for this listener")]
     NoTls,
@@ -136,6 +171,7 @@ fn http_builder(options: &Options) -> Builder<TokioExecutor> {
     builder
         .http2()
         .timer(TokioTimer::new())
+        .auto_date_header(false)
         .keep_alive_interval(options.keepalive_interval)
         .keep_alive_timeout(options.keepalive_timeout)
         .max_concurrent_streams(options.limits.concurrent_streams_max)
@@ -210,7 +246,8 @@ async fn connection(shared: &Arc<Shared>, socket: Socket, remote: Remote, speaks
         Err(Rejected::Closed) => {} // probes of load balancers do this all day
         Err(rejected) => {
             shared.options.metrics.handshake_failures.with_label_values(&[name]).inc();
-            tracing::warn!(listener = name, "remote-addr" = %remote, error = %rejected, "rejected connection");
+            let endpoint = if name == "peer" { "peer" } else { "client" };
+            tracing::warn!(listener = name, "remote-addr" = %remote, error = %rejected, "rejected connection on {endpoint} endpoint");
         }
     }
 }
@@ -292,7 +329,7 @@ async fn first_byte(socket: &Socket) -> io::Result<Option<u8>> {
 
 /// Speaks HTTP/1.1 or HTTP/2, whichever comes, until the client leaves or shutdown has drained it.
 async fn serve_http(shared: &Arc<Shared>, stream: Stream, connection: Connection) {
-    let router = shared.router.clone();
+    let (router, extras) = (&shared.router, &shared.extras);
     let tcp = match connection.remote {
         Remote::Tcp(remote) => {
             Some(tonic::transport::server::TcpConnectInfo { local_addr: None, remote_addr: Some(remote) })
@@ -300,14 +337,28 @@ async fn serve_http(shared: &Arc<Shared>, stream: Stream, connection: Connection
         Remote::Unix => None,
     };
     let remote = connection.remote;
+    let whitelist = if connection.is_tls { &[] } else { extras.policy.host_whitelist.as_slice() };
     let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
+        if let Some(rejection) = host_whitelist::rejection(whitelist, &request) {
+            return std::future::ready(Ok(rejection)).boxed();
+        }
+        if let Some(shortcut) = &extras.shortcut
+            && request.uri().path().starts_with(shortcut.path_prefix)
+        {
+            return (shortcut.handler)(request, remote);
+        }
         request.extensions_mut().insert(connection.clone());
         if let Some(tcp) = &tcp {
             request.extensions_mut().insert(tcp.clone());
         }
-        router.clone().call(request)
+        router.clone().call(request).boxed()
     });
-    let stream = TokioIo::new(Repaired::new(Gather::accepted(stream)));
+    let stream: Stream = match extras.policy.keepalive_min_time {
+        Duration::ZERO => stream,
+        min_time => Box::new(PingLimit::new(stream, remote, min_time)),
+    };
+    let opening_max = Duration::from_secs(shared.options.limits.first_byte_seconds_max);
+    let stream = TokioIo::new(Repaired::new(Gather::accepted(stream)).opening_within(opening_max));
     let serving = shared.http.serve_connection(stream, service);
     let mut serving = std::pin::pin!(serving);
     let ended = tokio::select! {

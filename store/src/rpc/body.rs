@@ -32,6 +32,10 @@ struct Frames {
 }
 
 impl Frames {
+    fn is_between_messages(&self) -> bool {
+        self.head_filled == 0 && self.message_left == 0
+    }
+
     /// Messages that begin in `bytes`.
     ///
     /// # Errors
@@ -87,11 +91,11 @@ impl http_body::Body for Asked {
             Some(Ok(frame)) => frame,
         };
         if let Some(data) = frame.data_ref() {
-            self.counters.received_bytes.inc_by(data.len() as u64);
             let bytes_max = self.bytes_max;
-            match self.frames.feed(data, bytes_max) {
-                Ok(begun) => self.counters.received.inc_by(begun),
-                Err(length) => return Poll::Ready(Some(Err(message_too_large(length, bytes_max).into()))),
+            let begun = self.frames.feed(data, bytes_max);
+            self.counters.received(begun.unwrap_or(0), data.len());
+            if let Err(length) = begun {
+                return Poll::Ready(Some(Err(message_too_large(length, bytes_max).into())));
             }
         }
         Poll::Ready(Some(Ok(frame)))
@@ -106,19 +110,18 @@ impl http_body::Body for Asked {
     }
 }
 
-/// What a client is sent. The call ends with the code in the trailers, or at the client's deadline.
+/// What a client is sent. The call ends with the code in the trailers, or at the client's deadline; a message that has
+/// been started is sent whole, since clients report a truncated one as an internal error.
 pub(super) struct Answered {
     body: Body,
     frames: Frames,
     call: Call,
-    counters: Counters,
     deadline: Option<Deadline>,
 }
 
 impl Answered {
     pub(super) fn new(body: Body, call: Call, deadline: Option<Instant>) -> Answered {
-        let counters = call.counters();
-        Answered { body, frames: Frames::default(), call, counters, deadline: deadline.map(Deadline::new) }
+        Answered { body, frames: Frames::default(), call, deadline: deadline.map(Deadline::new) }
     }
 
     /// Whether the client's time is over; asked again when it is.
@@ -148,7 +151,7 @@ impl http_body::Body for Answered {
         // An answer that is whole is given, however late.
         let is_whole =
             self.body.is_end_stream() || matches!(&polled, Poll::Ready(Some(Ok(frame))) if frame.is_trailers());
-        if !is_whole && self.is_late(polled.is_pending(), cx) {
+        if !is_whole && self.frames.is_between_messages() && self.is_late(polled.is_pending(), cx) {
             return Poll::Ready(Some(Ok(self.end_late())));
         }
         let frame = ready!(polled);
@@ -157,10 +160,9 @@ impl http_body::Body for Answered {
             Some(Err(_)) => self.call.end(Code::Internal),
             Some(Ok(frame)) => {
                 if let Some(data) = frame.data_ref() {
-                    self.counters.sent_bytes.inc_by(data.len() as u64);
                     // Nothing is too large to send: etcd has no limit there.
                     let begun = self.frames.feed(data, usize::MAX).unwrap_or(0);
-                    self.counters.sent.inc_by(begun);
+                    self.call.counters.sent(begun, data.len());
                 }
                 if let Some(code) = frame.trailers_ref().and_then(code_in) {
                     self.call.end(code);

@@ -8,10 +8,11 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::sync::{Mutex, Semaphore, watch};
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tokio_util::task::TaskTracker;
 use tonic::{Code, Status};
 
+use super::durations::Durations;
 use super::snapshot_stream::Snapshots;
 use super::status::STOPPED;
 use crate::alarm::Alarms;
@@ -121,6 +122,9 @@ struct Shared {
     tasks: TaskTracker,
     /// Until when serializable reads are held; `None`: they are not.
     held_until: watch::Sender<Option<Instant>>,
+    /// Cancelled once the member has recovered.
+    ready: CancellationToken,
+    durations: Durations,
 }
 
 /// The parts, shared. Cheap to clone.
@@ -135,7 +139,19 @@ impl Context {
     pub fn new(parts: Parts) -> Context {
         let reads_large = Semaphore::new(parts.limits.reads_large_inflight_max);
         let (raising_no_space, tasks, held_until) = (Mutex::new(()), TaskTracker::new(), watch::Sender::new(None));
-        Context { shared: Arc::new(Shared { parts, reads_large, raising_no_space, tasks, held_until }) }
+        let (ready, durations) = (CancellationToken::new(), Durations::new(&parts.metrics));
+        Context {
+            shared: Arc::new(Shared { parts, reads_large, raising_no_space, tasks, held_until, ready, durations }),
+        }
+    }
+
+    /// Resolves once the member has [`recovered`](Context::recovered).
+    pub(crate) fn ready(&self) -> WaitForCancellationFutureOwned {
+        self.shared.ready.clone().cancelled_owned()
+    }
+
+    pub(super) fn durations(&self) -> &Durations {
+        &self.shared.durations
     }
 
     /// Holds serializable reads from now on, until this member has [`recovered`](Context::recovered) or five seconds have passed.
@@ -146,6 +162,7 @@ impl Context {
     /// This member has applied all that was committed before it started.
     pub fn recovered(&self) {
         self.shared.held_until.send_replace(None);
+        self.shared.ready.cancel();
     }
 
     /// Waits until a serializable read shows no less than this member has shown before it was started: what is applied is

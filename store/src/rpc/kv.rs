@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use super::phases::{Phase, Phases};
-use super::range_stream::Chunks;
+use super::range_stream::{self, Chunks};
 use super::status::{NOT_SUPPORTED_FOR_LEARNER, STOPPED};
 use super::{Context, admission, spliced, validate};
 use crate::apply::{Applied, Command, Outcome};
@@ -59,9 +59,7 @@ impl KvService {
             };
             ranged.map(answer).map(Response::new).map_err(Status::from)
         };
-        let success = if ranged.is_ok() { "true" } else { "false" };
-        let durations = &self.ctx.metrics.server.range_duration_seconds;
-        durations.with_label_values(&[success]).observe(begun.elapsed().as_secs_f64());
+        self.ctx.durations().read(ranged.is_ok(), begun.elapsed());
         ranged
     }
 
@@ -172,6 +170,9 @@ impl Kv for KvService {
             self.ctx.consensus.read_barrier().await?;
         }
         self.ctx.metrics.mvcc.range_total.inc();
+        if !is_natural(&r) {
+            return Ok(Response::new(range_stream::sorted(&self.ctx, r).await?.boxed()));
+        }
         Ok(Response::new(Chunks::new(self.ctx.clone(), r).into_stream().boxed()))
     }
 
@@ -270,7 +271,7 @@ fn is_large(r: &pb::RangeRequest, keys_max: i64) -> bool {
 }
 
 /// Whether the keys' own order is asked for.
-pub(super) fn is_natural(r: &pb::RangeRequest) -> bool {
+fn is_natural(r: &pb::RangeRequest) -> bool {
     let descending = r.sort_order == SortOrder::Descend as i32;
     r.sort_target == SortTarget::Key as i32 && !descending
 }

@@ -281,7 +281,29 @@ async fn a_stream_refuses_what_would_need_the_whole_range() {
     let sorts = (Code::Unimplemented, "RangeStream does not support custom sort orders".to_owned());
     let filters = (Code::Unimplemented, "RangeStream does not support revision filters".to_owned());
     assert_eq!(refused(pb::RangeRequest { sort_order: 2, ..all() }).await, sorts);
-    assert_eq!(refused(pb::RangeRequest { sort_target: 3, ..all() }).await, sorts);
+    assert_eq!(refused(pb::RangeRequest { sort_target: 3, sort_order: 1, ..all() }).await, sorts);
     assert_eq!(refused(pb::RangeRequest { min_mod_revision: 3, ..all() }).await, filters);
     kv.range_stream(Request::new(pb::RangeRequest { sort_order: 1, ..all() })).await.map(|_| ()).unwrap();
+}
+
+#[tokio::test]
+async fn range_stream_without_a_sort_order_sorts_by_its_target_across_chunks() {
+    let (ctx, _) = context_with(|parts| parts.limits.request_bytes_max = 100);
+    let kv = KvService::new(ctx);
+    let descending: Vec<String> = (0..30).rev().map(|at| format!("k{at:02}")).collect();
+    for (at, key) in descending.iter().enumerate() {
+        kv.put(Request::new(put(key, &format!("v{at:02}")))).await.unwrap();
+    }
+    for target in [SortTarget::Create, SortTarget::Mod, SortTarget::Value] {
+        for limit in [0, 12] {
+            let request = pb::RangeRequest { sort_target: target as i32, limit, ..all() };
+            let unary = spliced::gathered(kv.range(Request::new(request.clone())).await.unwrap());
+            let stream = kv.range_stream(Request::new(request)).await.unwrap().into_inner();
+            let chunks: Vec<_> = stream.map_ok(|chunk| chunk.range_response.unwrap()).try_collect().await.unwrap();
+            assert!(chunks.len() > 1, "{target:?}");
+            let kvs: Vec<_> = chunks.iter().flat_map(|chunk| chunk.kvs.clone()).collect();
+            assert!(limit != 0 || keys(&kvs) == descending, "{target:?}: {:?}", keys(&kvs));
+            assert_eq!(pb::RangeResponse { kvs, ..chunks.last().unwrap().clone() }, unary, "{target:?}");
+        }
+    }
 }

@@ -4,7 +4,6 @@
 //! it is refused here; the refusals come before any service sees the call.
 //! Source: etcd `server/etcdserver/api/v3rpc/interceptor.go`; go-grpc-prometheus.
 
-use std::collections::HashMap;
 use std::convert::Infallible;
 use std::future::Future;
 use std::pin::Pin;
@@ -13,6 +12,7 @@ use std::task::{Poll, ready};
 
 use axum::body::Body;
 use axum::response::IntoResponse;
+use futures::future::BoxFuture;
 use http::{HeaderMap, Request, Response, StatusCode, header};
 use prometheus::IntCounter;
 use tokio::time::Instant;
@@ -21,9 +21,11 @@ use tower::{Layer, Service};
 
 use super::Context;
 use super::body::{Answered, Asked, code_in};
+use super::read_ahead::ReadAhead;
 use super::status::{DEADLINE_EXCEEDED, INVALID_CLIENT_API_VERSION, NO_LEADER, NOT_SUPPORTED_FOR_LEARNER};
-use super::{deadline, spliced};
-use crate::metrics::{MethodMetrics, Shape};
+use super::{deadline, gzip, spliced};
+use crate::metrics::{Method, MethodMetrics, Shape};
+use crate::net::{Connection, Remote};
 
 /// Client versions that are counted by name; those of more clients are counted together.
 const CLIENT_VERSIONS_MAX: usize = 64;
@@ -82,7 +84,25 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let ctx = &self.layer.ctx;
+        let remote = request.extensions().get::<Connection>().map(|connection| connection.remote);
+        self.layer.serve(&mut self.inner, request, remote)
+    }
+}
+
+impl CallLayer {
+    /// Serves one call with `inner`. `remote` is `None` for a call that did not come over a socket.
+    pub(super) fn serve<S>(
+        &self,
+        inner: &mut S,
+        mut request: Request<Body>,
+        remote: Option<Remote>,
+    ) -> BoxFuture<'static, Result<Response<Body>, Infallible>>
+    where
+        S: Service<Request<Body>, Error = Infallible>,
+        S::Response: IntoResponse,
+        S::Future: Send + 'static,
+    {
+        let ctx = &self.ctx;
         if !is_grpc(request.headers()) {
             return Box::pin(async { Ok((StatusCode::NOT_FOUND, "404 page not found\n").into_response()) });
         }
@@ -90,15 +110,21 @@ where
             let refused = unknown_method(request.uri().path());
             return Box::pin(async move { Ok(refused) });
         };
-        let mut call = Call::begin(ctx, method);
-        if let Err(status) = self.layer.check(method, &request) {
+        let mut call = Call::begin(ctx, method, remote);
+        if let Err(status) = self.check(method, &request) {
             call.end(status.code());
             return Box::pin(async move { Ok(status.into_http()) });
         }
         let deadline = deadline::given(request.headers()).map(|time| Instant::now() + time);
         let receive_bytes_max = ctx.limits.receive_bytes_max();
-        let asked = request.map(|body| Body::new(Asked::new(body, call.counters(), receive_bytes_max)));
-        let answer = self.inner.call(asked);
+        if method.method.shape == Shape::BidiStream && remote.is_some() {
+            request = request.map(|body| Body::new(ReadAhead::new(body)));
+        }
+        let mut asked = request.map(|body| Body::new(Asked::new(body, call.counters.clone(), receive_bytes_max)));
+        if gzip::take_encoding(asked.headers_mut()) {
+            asked = asked.map(|body| Body::new(gzip::Decompressed::new(body, receive_bytes_max)));
+        }
+        let answer = inner.call(asked);
         Box::pin(async move {
             let answer = match deadline {
                 None => answer.await,
@@ -116,13 +142,14 @@ where
                     call.end(code);
                     Ok(response)
                 }
-                None => Ok(response.map(|body| Body::new(Answered::new(body, call, deadline)))),
+                None => {
+                    call.handler_returned(Code::Ok);
+                    Ok(response.map(|body| Body::new(Answered::new(body, call, deadline))))
+                }
             }
         })
     }
-}
 
-impl CallLayer {
     fn check(&self, method: &MethodMetrics, request: &Request<Body>) -> Result<(), Status> {
         let status = self.ctx.consensus.status();
         if status.learner && !SERVED_BY_LEARNERS.contains(&request.uri().path()) {
@@ -145,21 +172,23 @@ impl CallLayer {
 /// Counters by client version, so that a client cannot make series without bound.
 #[derive(Default)]
 struct Versions {
-    counters: RwLock<HashMap<(&'static str, String), IntCounter>>,
+    counters: RwLock<Vec<(&'static str, String, IntCounter)>>,
 }
 
 impl Versions {
     fn count(&self, ctx: &Context, kind: &'static str, version: &str) {
-        let key = (kind, version.to_owned());
-        if let Some(counter) = self.counters.read().expect("no holder of the lock panics").get(&key) {
+        let is_wanted =
+            |(of_kind, of_version, _): &&(&str, String, IntCounter)| *of_kind == kind && of_version == version;
+        if let Some((.., counter)) = self.counters.read().expect("no holder of the lock panics").iter().find(is_wanted)
+        {
             return counter.inc();
         }
         let mut counters = self.counters.write().expect("no holder of the lock panics");
         let label = if counters.len() < CLIENT_VERSIONS_MAX { version } else { "other" };
         let counter = ctx.metrics.server.client_requests_total.with_label_values(&[kind, label]);
         counter.inc();
-        if label == version {
-            counters.insert(key, counter);
+        if counters.len() < CLIENT_VERSIONS_MAX {
+            counters.push((kind, version.to_owned(), counter));
         }
     }
 }
@@ -167,41 +196,62 @@ impl Versions {
 /// The handles that a call's bodies count in.
 #[derive(Clone)]
 pub(super) struct Counters {
-    pub(super) received: IntCounter,
-    pub(super) sent: IntCounter,
-    pub(super) received_bytes: IntCounter,
-    pub(super) sent_bytes: IntCounter,
+    method: Arc<MethodMetrics>,
+    ctx: Context,
+}
+
+impl Counters {
+    pub(super) fn received(&self, messages: u64, bytes: usize) {
+        self.method.received.inc_by(messages);
+        self.ctx.metrics.network.client_grpc_received_bytes_total.inc_by(bytes as u64);
+    }
+
+    pub(super) fn sent(&self, messages: u64, bytes: usize) {
+        self.method.sent.inc_by(messages);
+        self.ctx.metrics.network.client_grpc_sent_bytes_total.inc_by(bytes as u64);
+    }
 }
 
 /// A call in progress. Dropped without an end, its client gave it up.
 pub(super) struct Call {
-    method: Arc<MethodMetrics>,
-    counters: Counters,
+    pub(super) counters: Counters,
+    remote: Option<Remote>,
     begun: std::time::Instant,
+    in_handler: bool,
     ended: bool,
 }
 
 impl Call {
-    fn begin(ctx: &Context, method: &Arc<MethodMetrics>) -> Call {
+    fn begin(ctx: &Context, method: &Arc<MethodMetrics>, remote: Option<Remote>) -> Call {
         method.started.inc();
-        let counters = Counters {
-            received: method.received.clone(),
-            sent: method.sent.clone(),
-            received_bytes: ctx.metrics.network.client_grpc_received_bytes_total.clone(),
-            sent_bytes: ctx.metrics.network.client_grpc_sent_bytes_total.clone(),
-        };
-        Call { method: method.clone(), counters, begun: std::time::Instant::now(), ended: false }
+        let counters = Counters { method: method.clone(), ctx: ctx.clone() };
+        Call { counters, remote, begun: std::time::Instant::now(), in_handler: true, ended: false }
     }
 
-    pub(super) fn counters(&self) -> Counters {
-        self.counters.clone()
+    /// Logs a unary call whose handler was slow, once. The time that the client takes to read the response is left out.
+    fn handler_returned(&mut self, code: Code) {
+        let Method { service, name, shape } = self.counters.method.method;
+        if !std::mem::take(&mut self.in_handler) || shape != Shape::Unary {
+            return;
+        }
+        let spent = self.begun.elapsed();
+        if spent > self.counters.ctx.limits.slow_request {
+            tracing::warn!(
+                "time spent" = ?spent,
+                remote = self.remote.map(tracing::field::display),
+                "response type" = %format_args!("/{service}/{name}"),
+                ?code,
+                "request stats"
+            );
+        }
     }
 
     /// Counts the end; a second one is none.
     pub(super) fn end(&mut self, code: Code) {
         if !std::mem::replace(&mut self.ended, true) {
-            self.method.handled(code).inc();
-            self.method.handling.observe(self.begun.elapsed().as_secs_f64());
+            self.handler_returned(code);
+            self.counters.method.handled(code).inc();
+            self.counters.method.handling.observe(self.begun.elapsed().as_secs_f64());
         }
     }
 }

@@ -5,9 +5,9 @@
 //! Source: etcd `server/etcdserver/api/v3rpc/lease.go`, `server/etcdserver/v3_server.go`.
 
 use fairlead_proto::served::etcdserverpb as pb;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use futures::stream::BoxStream;
-use futures::{Stream as Items, StreamExt, stream};
+use futures::{FutureExt, Stream as Items, StreamExt, TryStreamExt, stream};
 use pb::lease_server::Lease;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -19,6 +19,9 @@ use super::{Context, admission};
 use crate::apply::{Command, Outcome, Refusal};
 use crate::lease::TTL_MAX;
 use crate::quota;
+
+/// Renewals of one stream in flight at once.
+const RENEWALS_AT_ONCE_MAX: usize = 128;
 
 /// The service.
 #[derive(Clone)]
@@ -130,7 +133,8 @@ impl Lease for LeaseService {
     }
 }
 
-/// One client's stream of renewals: one at a time, so that what it can make the member hold is one request.
+/// One client's stream of renewals. Requests that have arrived are renewed together, so that they share a proof of
+/// leadership; the next ones are read once their responses have been taken.
 struct KeepAlive {
     ctx: Context,
     requests: BoxStream<'static, Result<pb::LeaseKeepAliveRequest, Status>>,
@@ -139,34 +143,48 @@ struct KeepAlive {
 
 impl KeepAlive {
     fn into_stream(self) -> impl Items<Item = Result<pb::LeaseKeepAliveResponse, Status>> {
-        stream::try_unfold(self, |mut keeping| async move {
-            let response = keeping.next().await?;
-            Ok(response.map(|response| (response, keeping)))
-        })
+        let keeping = KeepAlive { requests: self.requests.fuse().boxed(), ..self };
+        let batches = stream::try_unfold(keeping, |mut keeping| async move {
+            let responses = keeping.next().await?;
+            Ok::<_, Status>((!responses.is_empty()).then_some((stream::iter(responses), keeping)))
+        });
+        batches.try_flatten()
     }
 
-    /// `None`: the client has no more requests.
-    async fn next(&mut self) -> Result<Option<pb::LeaseKeepAliveResponse>, Status> {
+    /// The results of the next requests, in order; empty when the client has no more requests.
+    async fn next(&mut self) -> Result<Vec<Result<pb::LeaseKeepAliveResponse, Status>>, Status> {
         let KeepAlive { ctx, requests, leaderless } = self;
-        let renewal = async {
-            let request = requests.next().await.transpose();
-            let request = request.inspect_err(|status| ctx.stream_failed("lease-keepalive", status))?;
-            let Some(request) = request else { return Ok(None) };
-            // The revision before the renewal: what the client reads at it was not deleted by this lease's end.
-            let header = Some(ctx.header(ctx.mvcc.revision()));
-            let renewed = ctx.consensus.renew_lease(request.id).await?;
-            if renewed.is_some() {
-                ctx.metrics.lease.renewed_total.inc();
+        let renewals = async {
+            let Some(first) = requests.next().await else { return Vec::new() };
+            let mut batch = vec![first];
+            batch.extend(std::iter::from_fn(|| requests.next().now_or_never()?).take(RENEWALS_AT_ONCE_MAX - 1));
+            if batch.len() > 1 {
+                // Earlier responses go out first: a client that stops reading must not leave a batch suspended halfway.
+                tokio::task::yield_now().await;
             }
-            Ok(Some(pb::LeaseKeepAliveResponse { header, id: request.id, ttl: renewed.unwrap_or(0) }))
+            join_all(batch.into_iter().map(|request| renew(ctx, request))).await
         };
         tokio::select! {
             biased;
             () = ctx.shutdown.cancelled() => Err(STOPPED.into()),
             () = leaderless => Err(NO_LEADER.into()),
-            result = renewal => result,
+            results = renewals => Ok(results),
         }
     }
+}
+
+async fn renew(
+    ctx: &Context,
+    request: Result<pb::LeaseKeepAliveRequest, Status>,
+) -> Result<pb::LeaseKeepAliveResponse, Status> {
+    let request = request.inspect_err(|status| ctx.stream_failed("lease-keepalive", status))?;
+    // The revision before the renewal: what the client reads at it was not deleted by this lease's end.
+    let header = Some(ctx.header(ctx.mvcc.revision()));
+    let renewed = ctx.consensus.renew_lease(request.id).await?;
+    if renewed.is_some() {
+        ctx.metrics.lease.renewed_total.inc();
+    }
+    Ok(pb::LeaseKeepAliveResponse { header, id: request.id, ttl: renewed.unwrap_or(0) })
 }
 
 #[cfg(test)]

@@ -101,3 +101,17 @@ async fn a_renewal_without_a_leader_or_on_a_stopping_member_ends_the_stream() {
     lease.ctx.shutdown.cancel();
     assert_refused(second.responses.next().await.unwrap(), Code::Unavailable, "etcdserver: server stopped");
 }
+
+#[tokio::test(start_paused = true)]
+async fn keep_alives_that_arrive_together_are_renewed_in_bounded_batches() {
+    let (lease, single) = service();
+    let round_trip = std::time::Duration::from_secs(1);
+    *single.renewal_time.lock().unwrap() = round_trip;
+    let ids = 0..3 * RENEWALS_AT_ONCE_MAX as i64;
+    let requests = stream::iter(ids.clone().map(|id| Ok(pb::LeaseKeepAliveRequest { id }))).boxed();
+    let keeping = KeepAlive { ctx: lease.ctx.clone(), requests, leaderless: Box::pin(std::future::pending()) };
+    let begun = tokio::time::Instant::now();
+    let renewed: Vec<i64> = keeping.into_stream().map_ok(|response| response.id).try_collect().await.unwrap();
+    assert_eq!(renewed, ids.collect::<Vec<_>>());
+    assert_eq!(begun.elapsed(), 3 * round_trip);
+}

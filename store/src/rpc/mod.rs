@@ -10,7 +10,9 @@ mod cluster;
 mod context;
 mod deadline;
 pub mod disk_alarm;
+mod durations;
 mod election;
+mod gzip;
 mod header;
 mod health;
 mod kv;
@@ -23,6 +25,7 @@ mod observe;
 mod phases;
 mod queue;
 mod range_stream;
+mod read_ahead;
 mod server;
 mod snapshot_stream;
 mod spliced;
@@ -30,6 +33,8 @@ pub mod status;
 pub mod validate;
 mod watch;
 
+#[cfg(test)]
+mod socket_test;
 #[cfg(test)]
 pub(crate) mod testing;
 
@@ -45,6 +50,7 @@ pub use lock::LockService;
 pub use maintenance::MaintenanceService;
 pub(crate) use maintenance::cluster_minor;
 pub use phases::{Phase, Phases};
+pub(crate) use server::kv_shortcut;
 pub use server::{routes, services};
 pub use snapshot_stream::Snapshots;
 pub use watch::WatchService;

@@ -88,9 +88,7 @@ impl Phases {
         self.finished = true;
         self.enter(Phase::Queue);
         let took = self.entered - self.begun;
-        let success = if result.is_ok() { "true" } else { "false" };
-        let histogram = &self.ctx.metrics.server.request_duration_seconds;
-        histogram.with_label_values(&[self.method, success]).observe(took.as_secs_f64());
+        self.ctx.durations().request(self.method, result.is_ok(), took);
         if took > self.ctx.limits.slow_request {
             self.log(took, if result.is_ok() { "ok" } else { "refused" });
         }

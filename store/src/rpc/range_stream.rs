@@ -2,7 +2,8 @@
 //!
 //! Promises: merged, the chunks are the answer to the same Range; header, `more` and `count` come with the last one; the
 //! next chunk is read when the client has taken the one before, on a view of its own, so that a slow client pins no
-//! snapshot. A compaction that overtakes the stream ends it with Compacted.
+//! snapshot. A compaction that overtakes the stream ends it with Compacted. A range that is sorted by another target than
+//! the key is read whole, like a unary Range, and only sent in chunks.
 //! Source: etcd `server/etcdserver/v3_server.go` (`rangeStream`).
 
 use bytes::Bytes;
@@ -82,6 +83,27 @@ impl Chunks {
             self.chunk_keys = (self.chunk_keys / 2).max(1);
         }
     }
+}
+
+/// Reads a range that is not in key order and returns it in chunks of about a largest request's size.
+pub(super) async fn sorted(
+    ctx: &Context,
+    request: pb::RangeRequest,
+) -> Result<impl Stream<Item = Result<pb::RangeStreamResponse, Status>> + use<>, Status> {
+    let (revision, ranged) = ctx.read(true, move |view| (view.revision(), view.range(&request))).await?;
+    let ranged = ranged?;
+    let (mut chunks, mut kvs, mut bytes) = (Vec::new(), Vec::new(), 0);
+    for kv in ranged.kvs {
+        if !kvs.is_empty() && bytes + kv.0.len() > ctx.limits.request_bytes_max {
+            chunks.push(pb::RangeResponse { kvs: std::mem::take(&mut kvs), ..Default::default() });
+            bytes = 0;
+        }
+        bytes += kv.0.len();
+        kvs.push(kv);
+    }
+    chunks.push(pb::RangeResponse { header: Some(ctx.header(revision)), kvs, more: ranged.more, count: ranged.count });
+    let responses = chunks.into_iter().map(|chunk| Ok(pb::RangeStreamResponse { range_response: Some(chunk) }));
+    Ok(futures::stream::iter(responses))
 }
 
 /// The first key behind those of `response`.

@@ -1,6 +1,7 @@
 //! All services on one router: the client port's gRPC half.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
@@ -24,6 +25,7 @@ use super::{
     MaintenanceService, WatchService,
 };
 use crate::http as pages;
+use crate::net::Shortcut;
 
 /// The client port: gRPC and HTTP on one router. What is neither is answered by a gRPC status or a 404, as it was asked.
 pub fn routes(ctx: &Context) -> Router {
@@ -46,6 +48,16 @@ pub fn services(ctx: &Context) -> Router {
     router = add(router, ElectionServer::new(ElectionService::new(ctx.clone())).max_decoding_message_size(unlimited));
     router = add(router, HealthServer::new(HealthService::new(ctx.clone())).max_decoding_message_size(unlimited));
     router.layer(CallLayer::new(ctx.clone()))
+}
+
+/// The KV service as [`services`] serves it, for a listener to call without routing.
+pub(crate) fn kv_shortcut(ctx: &Context) -> Shortcut {
+    let kv = KvServer::new(KvService::new(ctx.clone())).max_decoding_message_size(usize::MAX);
+    let layer = CallLayer::new(ctx.clone());
+    Shortcut {
+        path_prefix: "/etcdserverpb.KV/",
+        handler: Arc::new(move |request, remote| layer.serve(&mut kv.clone(), request.map(Body::new), Some(remote))),
+    }
 }
 
 fn add<S>(router: Router, service: S) -> Router

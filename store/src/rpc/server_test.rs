@@ -9,6 +9,7 @@ use http_body_util::BodyExt;
 use pb::kv_client::KvClient;
 use pb::maintenance_client::MaintenanceClient;
 use pb::watch_client::WatchClient;
+use prost::Message;
 use tokio::time::Instant;
 use tokio_stream::StreamExt;
 use tonic::{Code, Status};
@@ -192,4 +193,80 @@ async fn a_stream_ends_at_its_clients_deadline() {
     assert_eq!((refused(&late), begun.elapsed()), ((Code::DeadlineExceeded, "context deadline exceeded"), SECOND));
     assert_eq!(ctx.hub.stats().watchers, 0, "its watchers are gone");
     assert_eq!(ctx.metrics.grpc.at("/etcdserverpb.Watch/Watch").unwrap().handled(Code::DeadlineExceeded).get(), 1);
+}
+
+/// A gRPC message with its prefix.
+fn framed(flag: u8, message: &[u8]) -> Vec<u8> {
+    [&[flag][..], &u32::try_from(message.len()).unwrap().to_be_bytes(), message].concat()
+}
+
+fn gzipped(message: &impl Message) -> Vec<u8> {
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    std::io::Write::write_all(&mut encoder, &message.encode_to_vec()).unwrap();
+    framed(1, &encoder.finish().unwrap())
+}
+
+/// Sends `body` in pieces of three bytes with `grpc-encoding: gzip`; returns the response's status and messages.
+async fn call_gzip(ctx: &Context, path: &str, body: &[u8]) -> (Status, bytes::Bytes) {
+    let pieces: Vec<_> = body.chunks(3).map(|piece| Ok::<_, Infallible>(piece.to_vec())).collect();
+    let request = Request::post(path).header(header::CONTENT_TYPE, "application/grpc").header("grpc-encoding", "gzip");
+    let request = request.body(Body::from_stream(tokio_stream::iter(pieces))).unwrap();
+    let (head, body) = routes(ctx).oneshot(request).await.unwrap().into_parts();
+    let body = body.collect().await.unwrap();
+    (Status::from_header_map(body.trailers().unwrap_or(&head.headers)).unwrap(), body.to_bytes())
+}
+
+#[tokio::test]
+async fn gzip_requests_are_served() {
+    let (ctx, _) = context();
+    let (status, _) = call_gzip(&ctx, "/etcdserverpb.KV/Put", &gzipped(&put(vec![b'v'; 5000]))).await;
+    assert_eq!(status.code(), Code::Ok, "{status}");
+    let range = pb::RangeRequest { key: "k".into(), ..Default::default() };
+    assert_eq!(KvClient::new(routes(&ctx)).range(range).await.unwrap().into_inner().kvs[0].value, vec![b'v'; 5000]);
+
+    // A stream may mix compressed and plain messages.
+    let keep_alive = pb::LeaseKeepAliveRequest { id: 7 };
+    let body = [gzipped(&keep_alive), framed(0, &keep_alive.encode_to_vec()), gzipped(&keep_alive)];
+    let (status, responses) = call_gzip(&ctx, "/etcdserverpb.Lease/LeaseKeepAlive", &body.concat()).await;
+    assert_eq!(status.code(), Code::Ok, "{status}");
+    let response = pb::LeaseKeepAliveResponse::decode(&responses[5..responses.len() / 3]).unwrap();
+    assert_eq!((response.id, responses.to_vec()), (7, framed(0, &response.encode_to_vec()).repeat(3)));
+}
+
+#[tokio::test]
+async fn gzip_request_that_is_too_large_or_damaged_is_rejected() {
+    let (ctx, single) = context_with(|parts| parts.limits.request_bytes_max = 100);
+    let limit = ctx.limits.receive_bytes_max();
+    let whole = gzipped(&put(b"v".to_vec()));
+    for (body, code, text) in [
+        (gzipped(&put(vec![0; limit])), Code::ResourceExhausted, "after decompression larger than max"),
+        (gzipped(&put(vec![0; 1000])), Code::InvalidArgument, "request is too large"),
+        (vec![1, 0xff, 0xff, 0xff, 0xff], Code::ResourceExhausted, "received message larger than max"),
+        (framed(1, b"this is not gzip"), Code::Internal, "failed to decompress"),
+        (framed(1, &whole[5..whole.len() - 4]), Code::Internal, "failed to decompress"),
+        (whole[..whole.len() - 1].to_vec(), Code::Internal, "unexpected EOF"),
+    ] {
+        let (status, _) = call_gzip(&ctx, "/etcdserverpb.KV/Put", &body).await;
+        assert!(status.code() == code && status.message().contains(text), "{text}: {status}");
+    }
+    assert_eq!(single.proposed(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn deadline_does_not_truncate_a_message() {
+    let (ctx, _) = context();
+    for at in 0..10 {
+        let large = pb::PutRequest { key: vec![b'k', at].into(), ..put(vec![b'v'; 100_000]) };
+        KvClient::new(routes(&ctx)).put(large).await.unwrap();
+    }
+    let all = pb::RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
+    let request = Request::post("/etcdserverpb.KV/Range").header(header::CONTENT_TYPE, "application/grpc");
+    let request = request.header("grpc-timeout", "1S").body(Body::from(framed(0, &all.encode_to_vec()))).unwrap();
+    let mut body = routes(&ctx).oneshot(request).await.unwrap().into_body();
+    let first = body.frame().await.unwrap().unwrap().into_data().unwrap();
+    assert!(first.len() < 1_000_000, "the message comes in several pieces");
+    tokio::time::advance(2 * SECOND).await;
+    let message = [first, body.collect().await.unwrap().to_bytes()].concat();
+    assert_eq!(message, framed(0, &message[5..]));
+    assert_eq!(pb::RangeResponse::decode(&message[5..]).unwrap().kvs.len(), 10);
 }

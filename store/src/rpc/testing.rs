@@ -48,6 +48,8 @@ pub(crate) struct Single {
     pub(crate) damage_snapshots: AtomicBool,
     /// Proposals and barriers then wait for ever, as without a quorum.
     pub(crate) stalled: AtomicBool,
+    /// How long a lease renewal takes.
+    pub(crate) renewal_time: Mutex<std::time::Duration>,
 }
 
 impl Single {
@@ -143,6 +145,10 @@ impl Consensus for Single {
 
     async fn renew_lease(&self, id: i64) -> Result<Option<i64>, Unserved> {
         self.served()?;
+        let time = *lock(&self.renewal_time);
+        if !time.is_zero() {
+            tokio::time::sleep(time).await;
+        }
         Ok(lock(&self.leases).get(&id).copied())
     }
 
@@ -242,6 +248,7 @@ pub(crate) fn context_with(change: impl FnOnce(&mut Parts)) -> (Context, Arc<Sin
         barriers: AtomicUsize::new(0),
         damage_snapshots: AtomicBool::new(false),
         stalled: AtomicBool::new(false),
+        renewal_time: Mutex::default(),
     });
     let mut parts = Parts {
         consensus: single.clone(),

@@ -16,7 +16,6 @@ use pb::request_op::Request;
 
 use tonic::Status;
 
-use super::kv::is_natural;
 use super::status::{
     DUPLICATE_KEY, EMPTY_KEY, INVALID_SORT_OPTION, KEY_NOT_FOUND, Known, LEASE_PROVIDED, TOO_MANY_OPS, VALUE_PROVIDED,
 };
@@ -36,10 +35,11 @@ pub fn range(r: &pb::RangeRequest) -> Result<(), Known> {
 /// A streamed range.
 ///
 /// # Errors
-/// As [`range`]; an order or a filter that would need the whole range at once.
+/// As [`range`]; an explicit sort order other than by key, ascending; a revision filter.
 pub fn range_stream(r: &pb::RangeRequest) -> Result<(), Status> {
     range(r)?;
-    if !is_natural(r) {
+    let by_key_ascending = r.sort_target == SortTarget::Key as i32 && r.sort_order == SortOrder::Ascend as i32;
+    if r.sort_order != SortOrder::None as i32 && !by_key_ascending {
         return Err(Status::unimplemented("RangeStream does not support custom sort orders"));
     }
     if [r.min_mod_revision, r.max_mod_revision, r.min_create_revision, r.max_create_revision] != [0; 4] {

@@ -5,8 +5,8 @@
 //! hub ───────▶ watch::Stream: events, progress, compacted ──▶ headers, prev_kv, fragments ──▶ responses
 //! ```
 //! Promises: "created" comes before that watcher's events, nothing comes after "canceled"; a response's revision covers its
-//! events. The stream is driven by its client's reading: requests wait in HTTP/2's window while responses are not taken,
-//! so that what one client can make the member hold is the hub's bound.
+//! events. The stream is driven by its client's reading: requests wait in `read_ahead` while responses are not taken,
+//! so that what one client can make the member hold is that buffer and the hub's bound.
 //! Does not: match, order or queue events (the hub does). A client that half-closes goes on receiving, as with etcd.
 //! Source: etcd `server/etcdserver/api/v3rpc/watch.go`.
 
@@ -80,6 +80,14 @@ struct Session {
     leaderless: BoxFuture<'static, ()>,
     /// Made and not yet taken.
     ready: VecDeque<pb::WatchResponse>,
+    /// What `ready` was last filled with, and when that work began.
+    sending: Option<(Sending, Instant)>,
+}
+
+/// The kinds of responses that are timed apart.
+enum Sending {
+    Control,
+    Watcher { events: usize },
 }
 
 /// What happened on a stream.
@@ -99,7 +107,16 @@ impl Session {
         let mut ticks = interval_at(Instant::now() + period, period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let watchers = ctx.hub.open();
-        Session { ctx, requests, half_closed: false, watchers, ticks, leaderless, ready: VecDeque::new() }
+        Session {
+            ctx,
+            requests,
+            half_closed: false,
+            watchers,
+            ticks,
+            leaderless,
+            ready: VecDeque::new(),
+            sending: None,
+        }
     }
 
     /// The responses; dropping them ends the watchers.
@@ -116,6 +133,7 @@ impl Session {
                 fail::fail_point!("beforeSendWatchResponse");
                 return Ok(response);
             }
+            self.observe_sent();
             let happened = tokio::select! {
                 biased;
                 () = self.ctx.shutdown.cancelled() => return Err(STOPPED.into()),
@@ -131,14 +149,37 @@ impl Session {
                         self.ctx.stream_failed("watch", &status);
                         ended(status)
                     })?);
+                    self.sending = (!self.ready.is_empty()).then(|| (Sending::Control, Instant::now()));
                 }
                 Happened::Came(output) => {
                     for _ in 0..TURNS_GIVEN {
                         tokio::task::yield_now().await;
                     }
+                    let begun = Instant::now();
                     self.came(output).await?;
+                    let events = self.ready.iter().map(|response| response.events.len()).sum();
+                    self.sending = Some((Sending::Watcher { events }, begun));
                 }
-                Happened::Ticked => self.watchers.tick(),
+                Happened::Ticked => {
+                    let begun = Instant::now();
+                    self.watchers.tick();
+                    self.ctx.metrics.watch.progress_duration_seconds.observe(begun.elapsed().as_secs_f64());
+                }
+            }
+        }
+    }
+
+    /// Records how long the last responses took, now that the transport has taken them and polls for more.
+    fn observe_sent(&mut self) {
+        let Some((sent, begun)) = self.sending.take() else { return };
+        let (metrics, seconds) = (&self.ctx.metrics.watch, begun.elapsed().as_secs_f64());
+        match sent {
+            Sending::Control => metrics.control_stream_duration_seconds.observe(seconds),
+            Sending::Watcher { events } => {
+                metrics.watch_stream_duration_seconds.observe(seconds);
+                if events > 0 {
+                    metrics.watch_stream_duration_per_event_seconds.observe(seconds / events as f64);
+                }
             }
         }
     }

@@ -271,3 +271,26 @@ fn a_response_is_cut_only_where_it_is_large_and_never_within_an_event() {
         assert!(piece.encoded_len() < 1000);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn send_loop_metrics_include_the_wait_for_a_slow_client() {
+    let mut client = Client::new(context().0);
+    let metrics = client.ctx.metrics.watch.clone();
+    let observed = |histogram: &prometheus::Histogram| (histogram.get_sample_count(), histogram.get_sample_sum());
+    client.put("a", "1").await;
+    client.put("b", "1").await;
+    client.create(everything()).await;
+    tokio::time::advance(Duration::from_secs(1)).await;
+    let all = pb::DeleteRangeRequest { key: "a".into(), range_end: "c".into(), ..Default::default() };
+    client.write(Command::DeleteRange(all)).await;
+    assert_eq!(client.next().await.events.len(), 2);
+    tokio::time::advance(Duration::from_secs(4)).await;
+    assert!(client.nothing_comes());
+    assert_eq!(observed(&metrics.control_stream_duration_seconds), (1, 1.0));
+    assert_eq!(observed(&metrics.watch_stream_duration_seconds), (1, 4.0));
+    assert_eq!(observed(&metrics.watch_stream_duration_per_event_seconds), (1, 2.0));
+    assert_eq!(metrics.progress_duration_seconds.get_sample_count(), 0);
+    tokio::time::advance(Duration::from_secs(700)).await;
+    assert!(client.nothing_comes());
+    assert_eq!(metrics.progress_duration_seconds.get_sample_count(), 1);
+}

@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UnixStream};
 
-use crate::config::{Tls, Url};
+use crate::config::{Config, Tls, Url};
 use crate::net::fixture::{Authority, Leaf, Served, get_path};
-use crate::net::{Connector, Listener, tls};
+use crate::net::{Connector, Listener, Metrics, Options, frame, tls};
 
 async fn dial(served: &Served) -> TcpStream {
     TcpStream::connect(served.address).await.unwrap()
@@ -161,4 +161,71 @@ async fn a_dialled_member_that_is_not_there_is_named_in_the_error() {
     let mut dial = Connector::new(&Tls::default(), &[]).unwrap().dial(&url);
     let error = tower::Service::call(&mut dial, http::Uri::from_static("http://x")).await.err().unwrap();
     assert_eq!(error.to_string(), format!("cannot connect to {url}"));
+}
+
+/// Whether the server closes `stream`; what it sends before is discarded.
+async fn is_closed(mut stream: impl tokio::io::AsyncRead + Unpin) -> bool {
+    tokio::time::timeout(Duration::from_secs(20), stream.read_to_end(&mut Vec::new())).await.is_ok()
+}
+
+/// Sends a ping and reads frames up to its acknowledgement.
+async fn ping(stream: &mut TcpStream) -> std::io::Result<()> {
+    stream.write_all(&frame::encode(frame::PING, 0, 0, &[0; 8])).await?;
+    loop {
+        let mut header = [0; frame::HEADER_BYTES];
+        stream.read_exact(&mut header).await?;
+        let header = frame::Header::parse(&header).unwrap();
+        stream.read_exact(&mut vec![0; header.length]).await?;
+        if (header.kind, header.flags) == (frame::PING, 1) {
+            return Ok(());
+        }
+    }
+}
+
+/// Connects with HTTP/2 and completes the preface.
+async fn dial_http2(served: &Served) -> TcpStream {
+    const SETTINGS: u8 = 4;
+    let mut stream = dial(served).await;
+    stream.write_all(&[frame::PREFACE, &frame::encode(SETTINGS, 0, 0, &[])].concat()).await.unwrap();
+    ping(&mut stream).await.unwrap();
+    stream
+}
+
+#[tokio::test]
+async fn connection_that_stalls_before_http_is_closed_and_an_idle_one_is_not() {
+    let directory = tempfile::tempdir().unwrap();
+    let authority = Authority::new("ca");
+    let (cert_file, key_file) = authority.issue(directory.path(), "server", &Leaf::local("server", 1));
+    let settings = Tls { cert_file: Some(cert_file), key_file: Some(key_file), ..Tls::default() };
+    let server = tls::Server::new(&settings, tls::Side::Client, directory.path(), &[]).unwrap();
+    let served = Served::start_on("http://127.0.0.1:0,https://127.0.0.1:0", Some(server), |options| {
+        options.limits.first_byte_seconds_max = 2;
+    });
+    let mut idle = dial_http2(&served).await;
+
+    let ca = authority.write(&directory.path().join("ca.pem"));
+    let client = tls::Client::new(&Tls { trusted_ca_file: Some(ca), ..Tls::default() }).unwrap();
+    let after_handshake = client.connect("127.0.0.1", dial(&served).await).await.unwrap();
+    let mut stalled = Vec::new();
+    for start in [&frame::PREFACE[..3], frame::PREFACE, &[frame::PREFACE, &[0, 0, 6, 4, 0, 0, 0, 0, 0]].concat()] {
+        let mut stream = dial(&served).await;
+        stream.write_all(start).await.unwrap();
+        stalled.push(stream);
+    }
+    assert!(is_closed(after_handshake).await, "silent after the TLS handshake");
+    for (case, stream) in stalled.into_iter().enumerate() {
+        assert!(is_closed(stream).await, "incomplete preface {case}");
+    }
+    ping(&mut idle).await.expect("the idle connection is open");
+    served.stop().await;
+}
+
+#[test]
+fn keepalive_timeout_of_zero_turns_pings_off() {
+    let interval = |interval, timeout| {
+        let [grpc_keepalive_interval, grpc_keepalive_timeout] = [interval, timeout].map(Duration::from_secs);
+        let config = Config { grpc_keepalive_interval, grpc_keepalive_timeout, ..Config::default() };
+        Options::new("client", &config, None, Metrics::new(&prometheus::Registry::new()).unwrap()).keepalive_interval
+    };
+    assert_eq!([interval(1, 0), interval(0, 1), interval(1, 1)], [None, None, Some(Duration::from_secs(1))]);
 }

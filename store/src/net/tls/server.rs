@@ -24,7 +24,7 @@ pub enum Side {
     Client,
     /// Other members: their address must fit their certificate.
     Peer,
-    /// Whoever scrapes: nobody is asked for a certificate.
+    /// Scrapers and probes: their certificates are checked like those of clients.
     Metrics,
 }
 
@@ -69,17 +69,7 @@ impl Server {
     /// # Errors
     /// When a file cannot be read or used, or a certificate cannot be made.
     pub fn new(tls: &Tls, side: Side, data_dir: &Path, hosts: &[String]) -> Result<Server, Error> {
-        let mut tls = tls.clone();
-        if side == Side::Metrics {
-            tls = Tls {
-                client_cert_auth: false,
-                trusted_ca_file: None,
-                crl_file: None,
-                allowed_cns: Vec::new(),
-                allowed_hostnames: Vec::new(),
-                ..tls
-            };
-        }
+        let tls = tls.clone();
         let checks_address =
             side == Side::Peer && tls.demands_client_certificate() && !tls.skip_client_san_verification;
         let folder = data_dir.join("fixtures").join(if side == Side::Peer { "peer" } else { "client" });

@@ -119,9 +119,8 @@ async fn a_trusted_ca_alone_demands_a_certificate_as_in_etcd() {
     let served = world.serve(&settings, Side::Client);
     assert!(ask(&served, &dialling(Some(world.ca.clone()), None)).await.is_err());
     served.stop().await;
-    // Scraping needs none.
     let served = world.serve(&settings, Side::Metrics);
-    assert_eq!(ask(&served, &dialling(Some(world.ca.clone()), None)).await.unwrap(), "nobody");
+    assert!(ask(&served, &dialling(Some(world.ca.clone()), None)).await.is_err());
     served.stop().await;
 }
 
