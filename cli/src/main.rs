@@ -6,6 +6,7 @@
 mod etcd_flags;
 mod role;
 mod shutdown;
+mod systemd;
 mod telemetry;
 
 use std::ffi::OsString;

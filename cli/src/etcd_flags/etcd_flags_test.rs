@@ -135,16 +135,19 @@ fn every_flag_parses_in_every_form_and_all_forms_mean_the_same() {
         for (form, serve) in &configs {
             assert_eq!(serve.config, first.config, "{form}");
             assert_eq!(serve.logging, first.logging, "{form}");
+            assert_eq!(serve.client_policy, first.client_policy, "{form}");
         }
         let nothing = serve(&[], &[], "");
-        let changed = first.config != nothing.config || first.logging != nothing.logging;
+        let changed = first.config != nothing.config
+            || first.logging != nothing.logging
+            || first.client_policy != nothing.client_policy;
         let noted = first
             .notices
             .iter()
             .any(|n| matches!(n, Notice::WithoutEffect { spelt, .. } if spelt == &format!("--{}", flag.name)));
         // Each flag either does something or says that it does not.
         let always_on = matches!(flag.name, "logger" | "socket-reuse-address" | "auto-compaction-mode");
-        let kept_for_later = matches!(flag.name, "client-cert-file" | "client-key-file");
+        let kept_for_later = matches!(flag.name, "client-cert-file" | "client-key-file" | "strict-reconfig-check");
         assert_eq!((changed || always_on) && !kept_for_later, flag.effect == Effect::Full, "{}", flag.name);
         assert_eq!(noted, flag.effect != Effect::Full, "{}", flag.name);
     }
@@ -270,6 +273,20 @@ fn of_a_flag_given_twice_the_last_counts() {
 }
 
 #[test]
+fn discovery_without_initial_cluster_cannot_found_a_cluster() {
+    let error = |args: &[&str], environment, file| serve(args, environment, file).first_start_error.map(|e| e.what);
+    for name in ["discovery", "discovery-srv", "discovery-srv-name", "discovery-token", "discovery-endpoints"] {
+        let flag = format!("--{name}=x");
+        assert_eq!(error(&[&flag], &[], ""), Some(format!("--{name} without --initial-cluster")));
+        assert_eq!(error(&[&flag, "--initial-cluster=default=http://localhost:2380"], &[], ""), None);
+    }
+    assert!(error(&["--initial-cluster="], &[("ETCD_DISCOVERY_SRV", "x")], "").is_some());
+    assert!(error(&[], &[], "discovery-srv: x\n").is_some());
+    // As in etcd's sample config file.
+    assert_eq!(error(&[], &[], "discovery:\ndiscovery-fallback: proxy\ndiscovery-srv:\ninitial-cluster:\n"), None);
+}
+
+#[test]
 fn secrets_are_not_shown_in_notices() {
     let serve = serve(&["--discovery-password=hunter2"], &[("ETCD_DISCOVERY_PASSWORD", "hunter3")], "");
     assert!(!format!("{:?}", serve.notices).contains("hunter"));
@@ -386,6 +403,10 @@ fn rules_across_settings_are_refused_with_status_one() {
         (&["--listen-client-urls=http://127.0.0.1:1"][..], "--advertise-client-urls is required"),
         (&["--listen-peer-urls=http://example.com:1"], "expected IP in URL for binding"),
         (&["--listen-peer-urls=https://127.0.0.1:1"], "TLS key/cert must be provided"),
+        (
+            &["--listen-metrics-urls=https://127.0.0.1:1"],
+            "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url",
+        ),
         (&["--election-timeout=400"], "5 times"),
         (&["--client-cert-auth"], "without --trusted-ca-file"),
         (&["--feature-gates=Nope=true"], "unrecognized feature gate"),

@@ -11,6 +11,7 @@
 //! Source: etcd `server/etcdmain/{config,help}.go`, `pkg/flags`; Go `flag`.
 
 mod args;
+mod discovery;
 mod environment;
 mod file;
 mod help;
@@ -24,7 +25,7 @@ mod value;
 use std::ffi::OsString;
 use std::path::Path;
 
-use fairlead_store::config::{Config, Invalid};
+use fairlead_store::config::{ClientPolicy, Config, Invalid};
 
 pub(crate) use help::{usage, version};
 pub(crate) use logging::{LogFormat, LogLevel, LogOutput, Logging};
@@ -48,6 +49,10 @@ pub(crate) enum Request {
 pub(crate) struct Serve {
     /// The store's settings, valid.
     pub(crate) config: Config,
+    /// What the client listeners require of clients.
+    pub(crate) client_policy: ClientPolicy,
+    /// Why these settings cannot found a cluster; they can still restart a member that has its data directory.
+    pub(crate) first_start_error: Option<Invalid>,
     /// Where logs go.
     pub(crate) logging: Logging,
     /// What must be logged once logging works.
@@ -97,8 +102,10 @@ pub(crate) fn parse(
         file::parse(&path, read_file, &mut settings).map_err(Error::Setting)?;
     }
     let (config, logging) = settings.to_config().map_err(Error::Setting)?;
+    let client_policy = settings.client_policy().map_err(Error::Setting)?;
+    let first_start_error = discovery::first_start_error(&settings);
     let notices = settings.into_notices();
-    Ok(Request::Serve(Box::new(Serve { config, logging, notices })))
+    Ok(Request::Serve(Box::new(Serve { config, client_policy, first_start_error, logging, notices })))
 }
 
 #[cfg(test)]

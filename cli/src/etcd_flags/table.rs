@@ -137,7 +137,7 @@ pub(crate) const SECTIONS: &[Section] = &[
     Section { title: "Auth", flags: AUTH },
     Section { title: "Logging and monitoring", flags: MONITORING },
     Section { title: "Checks and features", flags: FEATURES },
-    Section { title: "Discovery", flags: DISCOVERY },
+    Section { title: "Discovery (a first start needs --initial-cluster)", flags: DISCOVERY },
     Section { title: "Accepted for the sake of old command lines", flags: OLD },
 ];
 
@@ -183,7 +183,7 @@ const CLUSTERING: &[Flag] = &[
     f("initial-cluster", Cluster, "", Full, "all members at first start, name=url,… (default: this one)"),
     f("initial-cluster-state", Text, "new", Full, "new, or existing when joining a cluster that runs"),
     f("initial-cluster-token", Text, "etcd-cluster", Full, "sets two clusters of one form apart"),
-    f("strict-reconfig-check", Bool, "true", Full, "refuse membership changes that lose the quorum"),
+    f("strict-reconfig-check", Bool, "true", Later, "refuse membership changes that lose the quorum"),
     f("max-learners", Int, "1", Later, "learners a cluster may have"),
 ];
 
@@ -192,9 +192,9 @@ const LIMITS: &[Flag] = &[
     f("max-txn-ops", Uint, "128", Full, "operations in one transaction"),
     f("max-request-bytes", Bytes, "1572864", Full, "size of one request"),
     f("max-concurrent-streams", Uint, "4294967295", Full, "streams on one client connection"),
-    f("grpc-keepalive-min-time", Duration, "5s", Later, "shortest time between pings that a client may send"),
+    f("grpc-keepalive-min-time", Duration, "0s", Full, "shortest time between a client's pings; 0 is any (etcd: 5s)"),
     f("grpc-keepalive-interval", Duration, "2h", Full, "idle time before the server pings a client"),
-    f("grpc-keepalive-timeout", Duration, "20s", Full, "time a client has to answer the ping"),
+    f("grpc-keepalive-timeout", Duration, "20s", Full, "time a client has to answer the ping; 0 turns pings off"),
     f("auto-compaction-mode", Text, "periodic", Full, "periodic or revision"),
     f("auto-compaction-retention", Text, "0", Full, "history kept: hours, a duration, or revisions; 0 is off"),
     f("compaction-batch-limit", Uint, "1000", Full, "revisions removed in one step of a compaction"),
@@ -247,7 +247,7 @@ const SECURITY: &[Flag] = &[
     f("tls-min-version", Text, "TLS1.2", Full, "TLS1.2 or TLS1.3"),
     f("tls-max-version", Text, "", Full, "TLS1.2 or TLS1.3 (default: the newest)"),
     f("cors", List, "*", Later, "origins that browsers may call from"),
-    f("host-whitelist", List, "*", Later, "host names that HTTP requests may name"),
+    f("host-whitelist", List, "*", Full, "hosts that HTTP requests without TLS may name"),
 ];
 
 const AUTH: &[Flag] = &[
@@ -263,7 +263,13 @@ const MONITORING: &[Flag] = &[
     f("log-format", Text, "json", Full, "json or console"),
     f("enable-log-rotation", Bool, "false", Later, "rotate log files"),
     f("log-rotation-config-json", Text, "", Later, "how log files are rotated"),
-    f("listen-metrics-urls", Urls, "", Full, "further addresses for /metrics and /health"),
+    f(
+        "listen-metrics-urls",
+        Urls,
+        "",
+        Full,
+        "further addresses for /metrics and /health; https uses the client TLS flags",
+    ),
     f("metrics", Text, "basic", Full, "basic, or extensive with latency histograms"),
     f("enable-pprof", Bool, "false", Later, "profiles under /debug/pprof"),
     f("warning-apply-duration", Duration, "100ms", Full, "applying one request for longer is logged"),

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use fairlead_api::text::nearest;
 use fairlead_store::config::{
-    AutoCompaction, ClusterState, Config, InitialCluster, Invalid, Limits, MetricsLevel, Tls, TlsVersion, duration,
+    AutoCompaction, ClientPolicy, ClusterState, Config, InitialCluster, Invalid, Limits, MetricsLevel, Tls, TlsVersion,
+    duration,
 };
 
 use super::logging::Logging;
@@ -79,6 +80,16 @@ impl Settings {
         };
         config.validate()?;
         Ok((config, logging))
+    }
+
+    pub(super) fn client_policy(&self) -> Result<ClientPolicy, Invalid> {
+        let mut policy = ClientPolicy::default();
+        policy.host_whitelist = self.list("host-whitelist");
+        if policy.host_whitelist.iter().any(|host| host == "*") {
+            policy.host_whitelist.clear();
+        }
+        policy.keepalive_min_time = self.time("grpc-keepalive-min-time")?;
+        Ok(policy)
     }
 
     fn client_tls(&self) -> Result<Tls, Invalid> {

@@ -3,8 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "the helpers below are part of tests")]
 
 mod data;
+mod flags;
+mod guards;
 mod member;
+mod node;
+mod pki;
 mod tls;
+mod wire;
 
 use std::net::TcpListener;
 use std::process::{Command, Output};
