@@ -103,6 +103,12 @@ pub fn txn(data: &[u8]) {
     assert_eq!(validate::txn(&again, TXN_OPS_MAX).is_ok(), checked.is_ok(), "checks do not depend on the encoding");
 }
 
+/// A client's bytes, as HTTP/2 frames and as a request body with gzip messages.
+pub fn connection(data: &[u8]) {
+    crate::net::fuzz::http2(data);
+    crate::rpc::fuzz_gzip(data);
+}
+
 /// A snapshot file, as a peer or a backup holds it.
 pub fn snapshot_file(data: &[u8]) {
     snapshot_file::fuzz(data);
@@ -116,7 +122,7 @@ mod tests {
     proptest! {
         #[test]
         fn no_target_panics_on_any_bytes(data in proptest::collection::vec(any::<u8>(), 0..300)) {
-            for target in [entry, peer, log_record, log_open, state, txn, snapshot_file] {
+            for target in [entry, peer, log_record, log_open, state, txn, connection, snapshot_file] {
                 target(&data);
             }
         }

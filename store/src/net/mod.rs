@@ -15,6 +15,8 @@ mod connector;
 mod error;
 mod fabric;
 mod frame;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzz;
 mod handshake_error;
 mod host_whitelist;
 mod listener;

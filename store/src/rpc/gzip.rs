@@ -83,3 +83,19 @@ impl http_body::Body for Decompressed {
         }
     }
 }
+
+/// Decompresses any bytes as a request body: what comes out is whole messages, none inflated beyond the limit.
+#[cfg(any(test, fuzzing))]
+pub(crate) fn fuzz(data: &[u8]) {
+    use futures::FutureExt as _;
+    use http_body_util::BodyExt as _;
+
+    const BYTES_MAX: usize = 1_000;
+    let mut body = Decompressed::new(Body::from(data.to_vec()), BYTES_MAX);
+    while let Some(Some(Ok(frame))) = body.frame().now_or_never() {
+        let message = frame.into_data().expect("only data comes out");
+        let length = message.len() - PREFIX_BYTES;
+        assert!(message[0] != COMPRESSED && length <= BYTES_MAX.max(data.len()));
+        assert_eq!(message[1..PREFIX_BYTES], (length as u32).to_be_bytes());
+    }
+}

@@ -43,6 +43,8 @@ pub use auth::AuthService;
 pub use cluster::ClusterService;
 pub use context::{Context, Leases, Limits, Parts};
 pub use election::ElectionService;
+#[cfg(any(test, fuzzing))]
+pub(crate) use gzip::fuzz as fuzz_gzip;
 pub use health::HealthService;
 pub use kv::KvService;
 pub use lease::LeaseService;
