@@ -14,9 +14,16 @@ mod connection;
 mod connector;
 mod error;
 mod fabric;
+mod frame;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzz;
+mod handshake_error;
+mod host_whitelist;
 mod listener;
 mod metrics;
+mod ping_limit;
 mod serve;
+mod small_frames;
 pub mod tls;
 
 pub use connection::{Connection, Io, Remote, Stream};
@@ -26,6 +33,7 @@ pub(crate) use fabric::served;
 pub use fabric::{Fabric, Network, Served};
 pub use listener::Listener;
 pub use metrics::Metrics;
+pub(crate) use serve::{Extras, Shortcut, serve_with};
 pub use serve::{Options, serve};
 
 #[cfg(test)]
