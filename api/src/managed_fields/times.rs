@@ -18,13 +18,22 @@ pub fn keep_times(old: &Object, new: &mut Object) {
         (Some(old), Some(new)) => is_same_without(old, new, "managedFields"),
         _ => false,
     };
-    if before.iter().zip(after).all(same_but_time)
-        && same_metadata
+    if same_metadata
         && is_same_without(&old.fields, &new.fields, "metadata")
+        && by_manager(before).into_iter().zip(by_manager(after)).all(same_but_time)
     {
         let before = Value::List(before.to_vec());
         new.metadata_mut().insert("managedFields", before);
     }
+}
+
+/// The entries in an order that does not depend on their times, as the stored order does.
+fn by_manager(entries: &[Value]) -> Vec<&Value> {
+    let mut sorted: Vec<&Value> = entries.iter().collect();
+    sorted.sort_by_key(|&entry| {
+        ["manager", "operation", "subresource", "apiVersion"].map(|name| entry.as_map().and_then(|map| map.text(name)))
+    });
+    sorted
 }
 
 fn is_same_without(old: &Map, new: &Map, name: &str) -> bool {

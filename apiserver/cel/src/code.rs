@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use fairlead_kinds::check::pattern::Matcher;
+
 use crate::ast::{Expr, Fold as Folding, Literal, Node};
 use crate::check::{Checked, Meaning};
 use crate::library::{Function, regex};
@@ -28,6 +30,13 @@ pub(crate) enum Code {
     Call {
         function: &'static Function,
         id: &'static str,
+        args: Vec<Code>,
+    },
+    /// A call of `matches`, `find` or `findAll` whose regular expression is a literal.
+    Match {
+        function: &'static str,
+        id: &'static str,
+        matcher: Box<Matcher>,
         args: Vec<Code>,
     },
     List(Vec<(Code, bool)>),
@@ -139,13 +148,13 @@ impl<'c> Planner<'c> {
                 _ => Code::Constant(Value::Null),
             };
         };
-        let mut codes: Vec<Code> =
+        let codes: Vec<Code> =
             target.filter(|_| *has_target).into_iter().chain(args).map(|arg| self.code(arg)).collect();
         if let Some(at) = regex::argument(function.name, *has_target).map(|at| at + usize::from(*has_target))
             && let Some(Code::Constant(Value::String(text))) = codes.get(at)
-            && let Ok(pattern) = regex::read(text)
+            && let Ok(matcher) = Matcher::new(text)
         {
-            codes[at] = Code::Constant(pattern);
+            return Code::Match { function: function.name, id: overloads[0], matcher: matcher.into(), args: codes };
         }
         let codes = match (function.name, <[Code; 2]>::try_from(codes)) {
             ("_&&_", Ok(both)) => return Code::And(both.into()),

@@ -11,6 +11,7 @@ const NAME_BYTES_MAX: u64 = 32;
 const DOMAIN_BYTES_MAX: u64 = 63;
 const VALUE_BYTES_MAX: u64 = 64;
 
+const DEVICE: &str = "kubernetes.DRADevice";
 const QUANTITY: &str = "kubernetes.Quantity";
 
 /// A map of as many values as a device has names.
@@ -32,9 +33,13 @@ impl Shape {
             ("driver", simple(Kind::String, Type::String, DOMAIN_BYTES_MAX, 2)),
         ];
         let types = fields.iter().filter_map(|(name, field)| Some(((*name).to_owned(), field.ty()?.clone())));
-        let ty = Type::Struct(Struct::new("kubernetes.DRADevice", types.collect()).into());
+        let ty = Type::Struct(Struct::new(DEVICE, types.collect()).into());
         let fields = fields.map(|(name, field)| (name.to_owned(), field));
         simple(Kind::Object(fields.into()), ty, 0, 2)
+    }
+
+    pub(crate) fn is_device(&self) -> bool {
+        matches!(self.ty(), Some(Type::Struct(of)) if of.name == DEVICE)
     }
 }
 

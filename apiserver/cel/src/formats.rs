@@ -82,7 +82,7 @@ pub fn has(format: &str, text: &str) -> bool {
         COMPILED.iter().find(|(each, _)| *each == name).is_none_or(|(_, pattern)| pattern.is_match(text))
     };
     match format.as_str() {
-        "uri" => url::Url::parse(text).is_some(),
+        "uri" => url::Url::request(text).is_ok(),
         "email" => is_email(text),
         "hostname" => {
             let is_short =

@@ -60,6 +60,8 @@ fn expressions_come_to_what_they_come_to() {
             "12121",
         ),
         ("'abc'.matches('^[a-c]+$') && 'abc'.contains('b') && 'abc'.startsWith('a') && 'abc'.endsWith('c')", "true"),
+        ("'%s has %d'.format(['x', 3])", "x has 3"),
+        ("'aé世1'.findAll(r'\\pL{2,900}')[0] + 'aé世1'.find(r'\\pL{1,' + '900}1')", "aé世aé世1"),
         ("url('https://user@a.b:80/p q?x=1&x=2#f').getEscapedPath()", "/p%20q"),
         ("url('https://[::1]:80/').getHostname() + url('https://a.b:80/').getPort() + url('/a').getHost()", "::180"),
         ("url('https://a/?x=1&x=2').getQuery()['x'].join(',') == '1,2' && !isURL('a b')", "true"),

@@ -84,6 +84,9 @@ impl<'a> Run<'_, 'a> {
                 _ => Err(Error::overload()),
             },
             Code::Call { function, id, args } => self.call(function.name, function.native, id, args),
+            Code::Match { function, id, matcher, args } => {
+                self.call(function, |values| crate::library::regex::call(function, matcher, values), id, args)
+            }
             Code::List(elements) => self.list(elements),
             Code::Map(entries) => self.map(entries),
             Code::Struct(of, fields) => {
@@ -137,7 +140,13 @@ impl<'a> Run<'_, 'a> {
         }
     }
 
-    fn call(&mut self, name: &str, native: crate::library::Native, id: &str, args: &[Code]) -> Outcome<'a> {
+    fn call(
+        &mut self,
+        name: &str,
+        native: impl FnOnce(&mut [Value<'a>]) -> Outcome<'a>,
+        id: &str,
+        args: &[Code],
+    ) -> Outcome<'a> {
         if let ([Code::Local(at), more], "_+_") = (args, name)
             && let Ok(Value::List(_)) = &self.locals[*at]
             && let Code::List(more) = more

@@ -130,17 +130,19 @@ impl Shape {
         }
     }
 
-    /// What lies at a path as the estimate of costs has it: escaped names of fields, and `@items`, `@values`, `@keys`.
-    pub(crate) fn at(&self, path: &[String]) -> Option<u64> {
+    /// What lies at a path as the estimate of costs has it: escaped names of fields, and `@items` (of a list or map), `@keys`.
+    pub(crate) fn at(&self, path: &[&str]) -> Option<u64> {
         let mut shape = self;
         for (at, step) in path.iter().enumerate() {
-            shape = match (&shape.kind, step.as_str()) {
+            shape = match (&shape.kind, *step) {
                 (Kind::Map(_), "@keys") => return (at + 1 == path.len()).then_some(shape.keys_max),
-                (Kind::Map(of) | Kind::List(of, _), "@items" | "@values") => of,
+                (Kind::Map(of) | Kind::List(of, _), "@items") => of,
                 // The attributes of devices are as large as each other, whatever they are called.
                 (Kind::Map(of), _) if of.ty == Some(Type::Any) => of,
                 (Kind::Object(fields), name) => {
-                    fields.get(&*crate::escape::unescape(name)?).filter(|field| field.ty.is_some())?
+                    // A reserved word can be selected unescaped, but has a size only under its escaped name.
+                    let raw = crate::escape::unescape(name).filter(|raw| escape(raw).as_deref() == Some(name))?;
+                    fields.get(&*raw).filter(|field| field.ty.is_some())?
                 }
                 _ => return None,
             };
@@ -236,13 +238,14 @@ fn object(schema: &Map, name: &str, is_resource: bool) -> Shape {
         };
     }
     let required = schema.get("required").and_then(Value::as_list).unwrap_or_default();
+    let is_required = |field: &str| required.iter().any(|each| each.as_str() == Some(field));
+    let is_resource = is_resource && !declares_own_fields(schema);
     let (mut fields, mut types, mut bytes_min) = (BTreeMap::new(), Vec::new(), 2);
     for (field, property) in properties.into_iter().flat_map(Map::iter) {
         let (Some(property), false) = (property.as_map(), is_resource && is_of_every_resource(field)) else { continue };
         let escaped = escape(field);
         let shape = Shape::new(property, &format!("{name}.{}", escaped.as_deref().unwrap_or(field)), false);
-        let is_required = required.iter().any(|each| each.as_str() == Some(field)) && property.get("default").is_none();
-        if shape.ty.is_some() && is_required {
+        if shape.ty.is_some() && is_required(field) && property.get("default").is_none() {
             bytes_min += field.len() as u64 + shape.bytes_min + 4;
         }
         types.extend(escaped.and_then(|escaped| Some((escaped.into_owned(), shape.ty.clone()?))));
@@ -250,6 +253,9 @@ fn object(schema: &Map, name: &str, is_resource: bool) -> Shape {
     }
     if is_resource {
         for (field, shape) in own_fields(name) {
+            if is_required(field) {
+                bytes_min += field.len() as u64 + shape.bytes_min + 4;
+            }
             types.extend(shape.ty.clone().map(|ty| (field.to_owned(), ty)));
             fields.insert(field.to_owned(), shape);
         }
@@ -263,6 +269,17 @@ fn object(schema: &Map, name: &str, is_resource: bool) -> Shape {
         kind: Kind::Object(fields),
         ty: Some(Type::Struct(Struct::new(name, types).into())),
     }
+}
+
+/// Whether a resource's schema declares all of [`own_fields`]. Then its own declarations apply, with their bounds.
+fn declares_own_fields(schema: &Map) -> bool {
+    fn property<'s>(of: &'s Map, name: &str, ty: &str) -> Option<&'s Map> {
+        of.map("properties")?.map(name).filter(|property| property.text("type") == Some(ty))
+    }
+    let has_strings = |of: &Map, names: [&str; 2]| names.iter().all(|name| property(of, name, "string").is_some());
+    has_strings(schema, ["apiVersion", "kind"])
+        && property(schema, "metadata", "object")
+            .is_some_and(|metadata| has_strings(metadata, ["name", "generateName"]))
 }
 
 fn is_of_every_resource(field: &str) -> bool {

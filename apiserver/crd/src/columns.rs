@@ -62,7 +62,7 @@ impl Columns {
         // Paths begin at the object, whose fields are no value of their own.
         let cell = |(column, path): (&Column, &Option<JsonPath>)| {
             let found = path.as_ref().and_then(|path| path.first_in(object));
-            found.map_or(Cell::Value(Value::Null), |value| cell(column.kind, value))
+            found.map_or(Cell::Value(Value::Null), |value| cell(column.kind, &value))
         };
         let others = self.columns.iter().skip(1).zip(&self.paths).map(cell);
         std::iter::once(object.name().into()).chain(others).collect()
@@ -89,7 +89,8 @@ fn cell(kind: &str, value: &Value) -> Cell {
         ("number", Value::Int(number)) => Value::Float(*number as f64),
         ("string", Value::String(_)) => value.clone(),
         ("string", Value::Map(_) | Value::List(_) | Value::Raw(_)) => as_json(value).into(),
-        ("string", value) if *value != Value::Null => go(value).into(),
+        ("string", Value::Null) => "<no value>".into(),
+        ("string", value) => go(value).into(),
         ("date", Value::String(text)) => {
             return match Instant::parse(text, Precision::Seconds) {
                 Ok(instant) => Cell::Age(Some(instant)),

@@ -2,6 +2,8 @@
 //!
 //! Source: client-go `util/jsonpath`. Does not: print templates with several expressions.
 
+use std::borrow::Cow;
+use std::cell::Cell;
 use std::cmp::Ordering;
 
 use fairlead_api::object::{Object, Value};
@@ -20,6 +22,8 @@ enum Step {
     /// Elements from, to, and in which steps; the second one is missing for one element alone.
     Elements(i64, Option<i64>, i64),
     Filter(Operand, Option<(&'static str, Operand)>),
+    /// What each of these leads to, in their order.
+    Union(Vec<JsonPath>),
 }
 
 #[derive(Debug)]
@@ -30,11 +34,19 @@ enum Operand {
 }
 
 const OPERATORS: [&str; 6] = ["==", "!=", "<=", ">=", "<", ">"];
+/// The most steps in a path; evaluation recurses over them.
+const STEPS_MAX: usize = 200;
+/// The most values visited for one result. Unions and `..` can multiply the work with every step.
+const VISITS_MAX: usize = 1_000_000;
 
 impl JsonPath {
     /// Reads a path; `None` if it is none.
     pub(crate) fn new(text: &str) -> Option<JsonPath> {
-        let mut reader = Reader { rest: text.trim() };
+        JsonPath::read(text.trim(), &Cell::new(0))
+    }
+
+    fn read(text: &str, steps: &Cell<usize>) -> Option<JsonPath> {
+        let mut reader = Reader { rest: text, steps };
         let path = reader.path(|_| false)?;
         reader.rest.is_empty().then_some(path)
     }
@@ -49,66 +61,66 @@ impl JsonPath {
     }
 
     /// The first value that it leads to from a whole object, by one of its fields.
-    pub(crate) fn first_in<'v>(&self, object: &'v Object) -> Option<&'v Value> {
-        let mut found = None;
-        let (Step::Field(name), rest) = self.0.split_first()? else { return None };
-        walk(rest, object.fields.get(name)?, &mut |value| {
-            found = Some(value);
-            true
-        });
-        found
-    }
-
-    /// The first value that it leads to.
-    pub(crate) fn first<'v>(&self, value: &'v Value) -> Option<&'v Value> {
-        let mut found = None;
-        walk(&self.0, value, &mut |value| {
-            found = Some(value);
-            true
-        });
-        found
+    pub(crate) fn first_in<'v>(&self, object: &'v Object) -> Option<Cow<'v, Value>> {
+        let search = Search(Cell::new(VISITS_MAX));
+        if let Some((Step::Field(name), rest)) = self.0.split_first()
+            && !matches!(name.as_str(), "apiVersion" | "kind")
+        {
+            return search.first(rest, object.fields.get(name)?).map(Cow::Borrowed);
+        }
+        let mut whole = object.fields.clone();
+        whole.insert("apiVersion", object.kind.group_version().to_string());
+        whole.insert("kind", &*object.kind.kind);
+        search.first(&self.0, &Value::Map(whole)).cloned().map(Cow::Owned)
     }
 }
 
-/// Follows steps until `is_enough`.
-fn walk<'v>(steps: &[Step], value: &'v Value, is_enough: &mut dyn FnMut(&'v Value) -> bool) -> bool {
-    let Some((step, rest)) = steps.split_first() else { return is_enough(value) };
-    match (step, value) {
-        (Step::Field(name), Value::Map(fields)) => fields.get(name).is_some_and(|value| walk(rest, value, is_enough)),
-        (Step::All, Value::Map(fields)) => fields.iter().any(|(_, value)| walk(rest, value, is_enough)),
-        (Step::All, Value::List(elements)) => elements.iter().any(|value| walk(rest, value, is_enough)),
-        (Step::Deep, value) => {
-            walk(rest, value, is_enough)
-                || match value {
-                    Value::Map(fields) => fields.iter().any(|(_, value)| walk(steps, value, is_enough)),
-                    Value::List(elements) => elements.iter().any(|value| walk(steps, value, is_enough)),
-                    _ => false,
-                }
-        }
-        (Step::Elements(from, to, by), Value::List(elements)) => {
-            let len = i64::try_from(elements.len()).unwrap_or(i64::MAX);
-            let place = |at: i64| if at < 0 { at + len } else { at };
-            let (from, to) = (place(*from), to.map_or(place(*from) + 1, place).min(len));
-            let mut at = from;
-            while at < to {
-                let element = usize::try_from(at).ok().and_then(|at| elements.get(at));
-                if element.is_some_and(|element| walk(rest, element, is_enough)) {
-                    return true;
-                }
-                at += (*by).max(1);
+/// One evaluation of a path, with the number of values that it may still visit.
+struct Search(Cell<usize>);
+
+impl Search {
+    fn first<'v>(&self, steps: &[Step], value: &'v Value) -> Option<&'v Value> {
+        self.walk(steps, value, &Some)
+    }
+
+    /// Follows `steps`, and returns the first result of `then` for a value that they lead to.
+    fn walk<'v>(
+        &self,
+        steps: &[Step],
+        value: &'v Value,
+        then: &dyn Fn(&'v Value) -> Option<&'v Value>,
+    ) -> Option<&'v Value> {
+        self.0.set(self.0.get().checked_sub(1)?);
+        let Some((step, rest)) = steps.split_first() else { return then(value) };
+        let next = |value: &'v Value| self.walk(rest, value, then);
+        match (step, value) {
+            (Step::Field(name), Value::Map(fields)) => next(fields.get(name)?),
+            (Step::All, Value::Map(fields)) => fields.iter().find_map(|(_, value)| next(value)),
+            (Step::All, Value::List(elements)) => elements.iter().find_map(next),
+            (Step::Deep, value) => next(value).or_else(|| match value {
+                Value::Map(fields) => fields.iter().find_map(|(_, value)| self.walk(steps, value, then)),
+                Value::List(elements) => elements.iter().find_map(|value| self.walk(steps, value, then)),
+                _ => None,
+            }),
+            (Step::Elements(from, to, by), Value::List(elements)) => {
+                let len = i64::try_from(elements.len()).unwrap_or(i64::MAX);
+                let index = |at: i64| usize::try_from(if at < 0 { at + len } else { at.min(len) }).ok();
+                let from = index(*from)?;
+                let chosen = elements.get(from..to.map_or(Some(from + 1), index)?)?;
+                chosen.iter().step_by(usize::try_from(*by).ok().filter(|by| *by > 0)?).find_map(next)
             }
-            false
+            (Step::Filter(left, right), Value::List(elements)) => {
+                elements.iter().filter(|element| holds(self, left, right.as_ref(), element)).find_map(next)
+            }
+            (Step::Union(paths), value) => paths.iter().find_map(|path| self.walk(&path.0, value, &next)),
+            _ => None,
         }
-        (Step::Filter(left, right), Value::List(elements)) => {
-            elements.iter().any(|element| holds(left, right.as_ref(), element) && walk(rest, element, is_enough))
-        }
-        _ => false,
     }
 }
 
-fn holds(left: &Operand, right: Option<&(&str, Operand)>, element: &Value) -> bool {
+fn holds(search: &Search, left: &Operand, right: Option<&(&str, Operand)>, element: &Value) -> bool {
     let value = |operand: &Operand| match operand {
-        Operand::Path(path) => path.first(element).cloned(),
+        Operand::Path(path) => search.first(&path.0, element).cloned(),
         Operand::Literal(value) => Some(value.clone()),
     };
     let (Some(left), Some((operator, right))) = (value(left), right) else {
@@ -141,6 +153,8 @@ fn order(a: &Value, b: &Value) -> Option<Ordering> {
 
 struct Reader<'t> {
     rest: &'t str,
+    /// The steps read so far, in the whole path.
+    steps: &'t Cell<usize>,
 }
 
 impl Reader<'_> {
@@ -153,6 +167,10 @@ impl Reader<'_> {
     fn path(&mut self, ends: fn(char) -> bool) -> Option<JsonPath> {
         let mut steps = Vec::new();
         while let Some(first) = self.rest.chars().next().filter(|letter| !ends(*letter)) {
+            self.steps.set(self.steps.get() + 1);
+            if self.steps.get() > STEPS_MAX {
+                return None;
+            }
             if self.takes("..") {
                 steps.push(Step::Deep);
                 if !self.rest.starts_with('[') {
@@ -166,7 +184,7 @@ impl Reader<'_> {
                 if self.rest.chars().next().is_some_and(|next| next != '[' && !ends(next)) {
                     steps.push(self.field(ends));
                 }
-            } else if first == '@' || first == '$' {
+            } else if matches!(first, '@' | '$' | ' ') {
                 self.rest = &self.rest[1..];
             } else {
                 steps.push(self.field(ends));
@@ -206,13 +224,21 @@ impl Reader<'_> {
             };
             return self.takes(")]").then_some(Step::Filter(left, right));
         }
-        if self.takes("'") {
-            let (name, rest) = self.rest.split_once("']")?;
-            self.rest = rest;
-            return Some(Step::Field(name.to_owned()));
-        }
         let (inside, rest) = self.rest.split_once(']')?;
         self.rest = rest;
+        let members = inside.split(',').map(|member| self.member(member.trim()).map(|step| JsonPath(vec![step])));
+        let mut members: Vec<JsonPath> = members.collect::<Option<_>>()?;
+        if members.len() == 1 { members.pop()?.0.pop() } else { Some(Step::Union(members)) }
+    }
+
+    /// One of the comma-separated members in brackets.
+    fn member(&self, inside: &str) -> Option<Step> {
+        if let Some(name) = inside.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\'')) {
+            // Upstream reads the name as a path, in which a dot must be escaped. The name as it stands is the second choice.
+            let literal = JsonPath(vec![Step::Field(name.to_owned())]);
+            let path = JsonPath::read(&format!(".{name}"), self.steps);
+            return Some(Step::Union(path.into_iter().chain([literal]).collect()));
+        }
         if inside == "*" {
             return Some(Step::All);
         }
@@ -222,20 +248,33 @@ impl Reader<'_> {
             Some(text) => text.parse().ok(),
         };
         let to = if parts.len() > 1 { Some(number(1, i64::MAX)?) } else { None };
-        if parts.len() == 1 && parts[0].is_empty() {
-            return None;
-        }
         Some(Step::Elements(number(0, 0)?, to, number(2, 1)?))
+    }
+
+    /// A string in quotes, with backslash escapes.
+    fn quoted(&mut self, quote: char) -> Option<String> {
+        let (mut text, mut letters) = (String::new(), self.rest[1..].chars());
+        loop {
+            text.push(match letters.next()? {
+                '\\' => match letters.next()? {
+                    'n' => '\n',
+                    'r' => '\r',
+                    't' => '\t',
+                    other => other,
+                },
+                letter if letter == quote => break,
+                letter => letter,
+            });
+        }
+        self.rest = letters.as_str();
+        Some(text)
     }
 
     fn operand(&mut self) -> Option<Operand> {
         self.rest = self.rest.trim_start();
         let operand = if let Some(quote) = self.rest.chars().next().filter(|letter| matches!(letter, '"' | '\'')) {
-            let end = self.rest[1..].find(quote)? + 1;
-            let text = &self.rest[1..end];
-            self.rest = &self.rest[end + 1..];
-            Operand::Literal(text.into())
-        } else if self.rest.starts_with('@') {
+            Operand::Literal(self.quoted(quote)?.into())
+        } else if self.rest.starts_with(['@', '$', '.', '[']) {
             Operand::Path(self.path(|letter| " )=!<>".contains(letter))?)
         } else {
             let end = self.rest.find([' ', ')', '=', '!', '<', '>'])?;
@@ -265,7 +304,18 @@ mod tests {
                 {"type":"Synced","status":"False"},{"type":"Ready","status":"True"}]}}"#,
         )
         .unwrap();
+        let kind = fairlead_api::gvk::GroupVersionKind::of("a.b", "v1", "Foo");
+        let object = Object { kind, fields: value.as_map().unwrap().clone() };
         for (path, found) in [
+            (".kind", Some("\"Foo\"")),
+            (".apiVersion", Some("\"a.b/v1\"")),
+            (".list[].t", Some("\"A\"")),
+            (".list[1, 0].t", Some("\"B\"")),
+            (".list[9223372036854775807]", None),
+            (".spec['x','n']", Some("3")),
+            (".spec['a\\.b']", Some("\"dotted\"")),
+            (".list[?(.t=='B')].s", Some("2")),
+            (".list[?(@.t!=\"\\\"\")].s", Some("1")),
             (".spec.n", Some("3")),
             (".spec['a.b']", Some("\"dotted\"")),
             (".spec.a\\.b", Some("\"dotted\"")),
@@ -285,9 +335,18 @@ mod tests {
             (".nothing.at.all", None),
         ] {
             let path_read = JsonPath::new(path).unwrap_or_else(|| panic!("{path}"));
-            let shown = path_read.first(&value).map(|value| String::from_utf8(crate::correlate::text(value)).unwrap());
+            let shown =
+                path_read.first_in(&object).map(|value| String::from_utf8(crate::correlate::text(&value)).unwrap());
             assert_eq!(shown.as_deref(), found, "{path}");
         }
         assert!(JsonPath::new(".a[").is_none() && JsonPath::new(".a[x]").is_none());
+    }
+
+    #[test]
+    fn parsing_and_evaluation_are_bounded() {
+        assert!(JsonPath::new(&format!(".a{}", "[?(@".repeat(100_000))).is_none());
+        let deep = json::decode_value(format!("{}{}", "[".repeat(90), "]".repeat(90)).as_bytes()).unwrap();
+        let path = JsonPath::new(&format!("{}.missing", "[0,0]".repeat(80))).unwrap();
+        assert_eq!(Search(Cell::new(VISITS_MAX)).first(&path.0, &deep), None);
     }
 }

@@ -76,7 +76,7 @@ fn judge(definition: &Object, old: Option<&Object>) -> Errors {
 struct Scope {
     /// How often a value can be there; `None` where only the size of a request bounds it.
     count: Option<u64>,
-    /// The list or map whose elements have no past.
+    /// The list whose elements have no past.
     is_correlated: Option<Path>,
 }
 
@@ -132,8 +132,7 @@ fn rules(at: &Cursor<'_>, schema: &Map, is_root: bool, scope: &Scope, costs: &mu
         _ => Some(1),
     };
     let count = scope.count.zip(most).map(|(count, most)| count.saturating_mul(most));
-    let is_atomic = kind == "object" && schema.text("x-kubernetes-map-type") == Some("atomic");
-    let has_no_past = kind == "array" && schema.text("x-kubernetes-list-type") != Some("map") || is_atomic;
+    let has_no_past = kind == "array" && schema.text("x-kubernetes-list-type") != Some("map");
     let is_correlated = scope.is_correlated.clone().or_else(|| has_no_past.then(|| at.path().clone()));
     let scope = Scope { count, is_correlated };
     for name in ["items", "additionalProperties"] {

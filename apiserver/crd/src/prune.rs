@@ -135,6 +135,20 @@ fn within(
     }
 }
 
+/// Parses what the typed decoder leaves as raw JSON (`fieldsV1`), so that metadata equals the same metadata read from storage.
+fn parse_raw(value: &mut Value) {
+    match value {
+        Value::Raw(text) => {
+            if let Ok(parsed) = json::decode_value(text.as_bytes()) {
+                *value = parsed;
+            }
+        }
+        Value::Map(fields) => fields.iter_mut().for_each(|(_, value)| parse_raw(value)),
+        Value::List(elements) => elements.iter_mut().for_each(parse_raw),
+        _ => {}
+    }
+}
+
 fn metadata(path: &str, value: &mut Value, ty: TypeId, drops: bool, unknown: &mut Vec<String>) -> Result<(), String> {
     let mut text = Vec::new();
     json::encode_value(&mut text, value);
@@ -143,6 +157,7 @@ fn metadata(path: &str, value: &mut Value, ty: TypeId, drops: bool, unknown: &mu
             let field = |problem: &String| Some(format!("{path}.{}", problem.split('"').nth(1)?));
             unknown.extend(decoded.problems.iter().filter_map(field));
             *value = Value::Map(decoded.fields);
+            parse_raw(value);
             Ok(())
         }
         Err(_) if drops => {

@@ -127,7 +127,7 @@ impl Judge {
                 }
             }
             Json::Map(fields) => {
-                let old = seen.old.and_then(Json::as_map).filter(|_| !schema.is_atomic);
+                let old = seen.old.and_then(Json::as_map);
                 for (name, value) in fields.iter() {
                     let (within, path, schema) = match (rules.properties.get(name), &rules.others, &schema.others) {
                         (Some(within), ..) => (within, path.child(name), schema.properties.get(name)),

@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 
 use fairlead_api::json;
 use fairlead_api::object::{Map, Value};
-use fairlead_kinds::check::pattern;
-use regex::Regex;
+use fairlead_kinds::check::pattern::Matcher;
 
 /// The schema of a value, and of all within it.
 #[derive(Debug, Default)]
@@ -24,8 +23,6 @@ pub(crate) struct Schema {
     pub(crate) others: Others,
     pub(crate) items: Option<Box<Schema>>,
     pub(crate) list: List,
-    /// Whether a change of one entry is a change of all.
-    pub(crate) is_atomic: bool,
     /// What it asks of values; none for most.
     pub(crate) bounds: Option<Box<Bounds>>,
 }
@@ -54,7 +51,7 @@ pub(crate) enum List {
 #[derive(Debug, Default)]
 pub(crate) struct Bounds {
     pub(crate) format: String,
-    pub(crate) pattern: Option<(String, Result<Regex, String>)>,
+    pub(crate) pattern: Option<(String, Result<Matcher, String>)>,
     pub(crate) length: [Option<i64>; 2],
     pub(crate) items: [Option<i64>; 2],
     pub(crate) properties: [Option<i64>; 2],
@@ -116,7 +113,6 @@ impl Schema {
                 Some("map") => List::Map(texts(schema, "x-kubernetes-list-map-keys")),
                 _ => List::Atomic,
             },
-            is_atomic: schema.text("x-kubernetes-map-type") == Some("atomic"),
             bounds: Bounds::new(schema),
         }
     }
@@ -176,7 +172,7 @@ impl Bounds {
         let pattern = schema.text("pattern").filter(|pattern| !pattern.is_empty());
         Some(Box::new(Bounds {
             format: known_format(schema),
-            pattern: pattern.map(|pattern| (pattern.to_owned(), pattern::compile(pattern))),
+            pattern: pattern.map(|pattern| (pattern.to_owned(), Matcher::new(pattern))),
             length: pair("minLength", "maxLength"),
             items: pair("minItems", "maxItems"),
             properties: pair("minProperties", "maxProperties"),

@@ -9,6 +9,7 @@ use fairlead_kinds::Cell;
 
 use crate::columns::Columns;
 use crate::correlate::Pair;
+use crate::default::Nulls;
 use crate::json_path::JsonPath;
 use crate::rules::{Rules, Seen, Whole};
 use crate::schema::Schema;
@@ -127,15 +128,30 @@ impl Version {
     /// # Errors
     /// That a field of the metadata is of another type.
     pub fn conform(&self, object: &mut Object) -> Result<Vec<String>, String> {
+        self.conform_with(object, Nulls::Drop)
+    }
+
+    /// Like [`Self::conform`], for the result of a server-side apply of `configuration`. A null that the configuration sets in
+    /// a field that is not nullable stays, and validation rejects it.
+    ///
+    /// # Errors
+    /// A field of the metadata has the wrong type.
+    pub fn conform_applied(&self, object: &mut Object, configuration: &Object) -> Result<(), String> {
+        // Merging also leaves a null where it removes the last field of an object. That is not the client's mistake.
+        let is_invalid = default::has_invalid_null(&configuration.fields, &self.schema);
+        self.conform_with(object, if is_invalid { Nulls::Keep } else { Nulls::Drop }).map(drop)
+    }
+
+    fn conform_with(&self, object: &mut Object, nulls: Nulls) -> Result<Vec<String>, String> {
         let mut unknown = self.prune(object);
         prune::coerce_resource(&mut object.fields, &self.schema, &mut unknown)?;
-        self.fill(object);
+        default::fill(&mut object.fields, &self.schema, nulls);
         Ok(unknown)
     }
 
     /// Fills in what is absent; whether anything was.
     pub fn fill(&self, object: &mut Object) -> bool {
-        default::fill(&mut object.fields, &self.schema)
+        default::fill(&mut object.fields, &self.schema, Nulls::Drop)
     }
 
     /// What is wrong with an object, or with a change of `old`; with `status` alone if only that is written.

@@ -93,6 +93,21 @@ fn shown(value: &Value) -> String {
 }
 
 #[test]
+fn resource_schema_that_declares_name_and_generate_name_keeps_their_bounds() {
+    let cost = |generate_name: &str| {
+        let schema = format!(
+            r#"{{"type":"object","properties":{{"apiVersion":{{"type":"string"}},"kind":{{"type":"string"}},
+            "metadata":{{"type":"object","properties":{{{generate_name}"name":{{"type":"string","maxLength":10}}}}}}}}}}"#
+        );
+        let schema = fairlead_api::json::decode_value(schema.as_bytes()).unwrap();
+        let shape = fairlead_cel::Shape::new(schema.as_map().unwrap(), "self", true);
+        let env = fairlead_cel::Env::new().with("self", shape.ty().unwrap().clone());
+        env.compile("self.metadata.name.contains('a')").unwrap().cost_max(&shape)
+    };
+    assert_eq!((cost(r#""generateName":{"type":"string"},"#), cost("")), (3 + 4, 3 + 314_573));
+}
+
+#[test]
 fn objects_are_judged_in_upstreams_words() {
     let version = version();
     let unchecked = "<nil>: Invalid value: null: some validation rules were not checked because the object was invalid; correct the \

@@ -249,3 +249,5 @@ impl Definitions {
 mod conversion_test;
 #[cfg(test)]
 mod crd_test;
+#[cfg(test)]
+mod upstream_cases_test;

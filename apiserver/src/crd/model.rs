@@ -167,6 +167,10 @@ impl Model for Resources {
         Ok(unknown.iter().map(|path| format!("unknown field {}", quote(path))).collect())
     }
 
+    fn conform_applied(&self, object: &mut Object, configuration: &Object) -> Result<(), String> {
+        self.version(&object.kind.version).map_or(Ok(()), |version| version.conform_applied(object, configuration))
+    }
+
     fn revise(&self, object: &mut Object) -> bool {
         let Some(version) = self.version(&object.kind.version) else { return false };
         let unknown = version.prune(object);

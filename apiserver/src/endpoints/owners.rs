@@ -82,8 +82,10 @@ impl Owner<'_> {
         let rules = self.rules(&others).ok_or_else(|| Status::internal("this kind cannot be applied"))?;
         let shown = live.map(|live| self.shown(live)).transpose()?.flatten();
         let live = shown.as_ref().or(live);
-        let applied = managed_fields::apply(&rules, self.kind, live, configuration, &self.manager(), force);
-        self.store.take(applied?)
+        let mut applied = managed_fields::apply(&rules, self.kind, live, configuration, &self.manager(), force)?;
+        let conformed = self.store.model().conform_applied(&mut applied, configuration);
+        conformed.map_err(|why| Status::undecodable(&applied.kind, &why))?;
+        self.store.adopt(applied)
     }
 }
 

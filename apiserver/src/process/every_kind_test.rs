@@ -26,6 +26,8 @@ const OBJECTS: &str = "
 {apiVersion: v1, kind: Pod, metadata: {name: bound, namespace: a}, spec: {containers: [{name: c, image: i}]}}
 ";
 
+const PAST: &str = "2001-01-01T00:00:00Z";
+
 const JSON: &str = "application/json";
 const YAML: &str = "application/yaml";
 const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
@@ -203,6 +205,19 @@ impl Round<'_> {
         let applied = format!("{{apiVersion: {version}, kind: {kind}, metadata: {{labels: {{applied: '1'}}}}}}");
         let apply = format!("{request}?fieldManager=m");
         self.tries(&apply, (JSON, "application/apply-patch+yaml"), &applied, 200, "\"operation\":\"Apply\"").await;
+        self.reapply(one).await;
+    }
+
+    /// Applying the whole object a second time, at a later time, writes nothing.
+    async fn reapply(&mut self, one: &str) {
+        let (request, form) = (format!("PATCH {one}?fieldManager=whole&force=true"), "application/apply-patch+yaml");
+        let mut object = ask(self.whole, &request, JSON, form, self.body.clone()).await.json();
+        let entries = object["metadata"]["managedFields"].as_array_mut();
+        entries.unwrap_or_else(|| panic!("{request}")).iter_mut().for_each(|entry| entry["time"] = PAST.into());
+        object["metadata"]["labels"]["backdated"] = "1".into();
+        let stored = ask(self.whole, &format!("PUT {one}"), JSON, JSON, object.to_string()).await;
+        assert!(stored.text.contains(PAST), "{}", stored.text);
+        self.tries(&request, (JSON, form), &self.body.clone(), 200, stored.text.trim_end()).await;
     }
 
     /// What is below the object: read, written as it is, or asked for.

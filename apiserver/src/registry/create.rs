@@ -52,14 +52,17 @@ impl Store {
     }
 
     async fn write_new(&self, place: &Place, terms: &Terms, object: Object) -> Result<Output, Fault> {
-        let is_versioned = !matches!(object.resource_version(), "" | "0");
+        let version = object.resource_version().to_owned();
         let is_named = object.generate_name().is_empty();
-        let (value, object) = self.prepare_new(place, terms, object).await?;
-        if is_versioned {
+        let (value, mut object) = self.prepare_new(place, terms, object).await?;
+        if !terms.dry_run && version.parse::<u64>().is_ok_and(|version| version != 0) {
             return Err(errors::plain("resourceVersion should not be set on objects to be created").into());
         }
         let key = self.key(place)?;
         if terms.dry_run {
+            if !version.is_empty() {
+                object.set_resource_version(&version);
+            }
             return match self.0.storage.get(&key, storage::At::MostRecent).await?.object {
                 Some(taken) => Err(self.taken(place, is_named, Some(&Ok(taken))).into()),
                 None => Ok(Output::Made(object)),

@@ -70,6 +70,15 @@ pub trait Model: fmt::Debug + Send + Sync {
         Ok(Vec::new())
     }
 
+    /// Like [`Self::conform`], for the result of a server-side apply of `configuration`.
+    ///
+    /// # Errors
+    /// Why the result is not an object of this kind.
+    fn conform_applied(&self, object: &mut Object, configuration: &Object) -> Result<(), String> {
+        let _ = configuration;
+        self.conform(object).map(drop)
+    }
+
     /// The same for a stored object, which the schema may not have known; whether anything has changed.
     fn revise(&self, object: &mut Object) -> bool {
         let _ = object;

@@ -4,6 +4,7 @@
 //! Source: cel-go `cel/validator.go`.
 
 use fairlead_api::time::{Duration, Instant, Precision};
+use fairlead_kinds::check::pattern::Matcher;
 
 use crate::ast::{Expr, Literal, Node};
 use crate::issue::Issues;
@@ -11,37 +12,34 @@ use crate::library::regex;
 use crate::types::Type;
 
 pub(super) fn judge(expr: &Expr, types: &[Type], issues: &mut Issues) {
+    walk(expr, false, types, issues);
+}
+
+/// Within a call of `format`, lists and maps may mix types.
+fn walk(expr: &Expr, mut may_mix: bool, types: &[Type], issues: &mut Issues) {
     match &expr.node {
-        Node::Literal(_) | Node::Ident(_) => {}
-        Node::Select { operand, .. } => judge(operand, types, issues),
         Node::Call { function, target, args } => {
             argument(function, target.is_some(), args, issues);
-            target.iter().for_each(|target| judge(target, types, issues));
-            args.iter().for_each(|arg| judge(arg, types, issues));
+            may_mix |= function == "format";
+            return target.as_deref().into_iter().chain(args).for_each(|each| walk(each, may_mix, types, issues));
         }
-        Node::List(elements) => {
+        Node::List(elements) if !may_mix => {
             same(elements.iter().map(|(each, is_optional)| (each, *is_optional)), types, issues);
-            elements.iter().for_each(|(each, _)| judge(each, types, issues));
         }
-        Node::Map(entries) => {
+        Node::Map(entries) if !may_mix => {
             same(entries.iter().map(|(key, ..)| (key, false)), types, issues);
             same(entries.iter().map(|(_, value, is_optional)| (value, *is_optional)), types, issues);
-            entries.iter().flat_map(|(key, value, _)| [key, value]).for_each(|each| judge(each, types, issues));
         }
-        Node::Struct { fields, .. } => fields.iter().for_each(|field| judge(&field.value, types, issues)),
-        Node::Fold(fold) => {
-            for each in [&fold.range, &fold.init, &fold.condition, &fold.step, &fold.result] {
-                judge(each, types, issues);
-            }
-        }
+        _ => {}
     }
+    expr.node.parts().into_iter().for_each(|each| walk(each, may_mix, types, issues));
 }
 
 fn argument(function: &str, has_target: bool, args: &[Expr], issues: &mut Issues) {
     let at = regex::argument(function, has_target).unwrap_or_default();
     let Some(Expr { at, node: Node::Literal(Literal::String(text)), .. }) = args.get(at) else { return };
     let is_good = match function {
-        "matches" => regex::read(text).is_ok(),
+        "matches" => Matcher::new(text).is_ok(),
         "duration" => Duration::parse(text).is_ok(),
         "timestamp" => Instant::parse(text, Precision::Seconds).is_ok(),
         _ => true,

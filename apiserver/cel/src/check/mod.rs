@@ -106,7 +106,7 @@ impl Checker<'_> {
                 let mut of = None;
                 for (element, is_optional) in elements {
                     let ty = self.element(element, *is_optional);
-                    of = Some(self.joined(element.at, of, ty));
+                    of = Some(self.joined(of, ty));
                 }
                 Type::list(of.unwrap_or_else(|| self.bindings.fresh()))
             }
@@ -193,22 +193,22 @@ impl Checker<'_> {
         ty.unwrapped().cloned().unwrap_or(ty)
     }
 
-    fn joined(&mut self, at: usize, before: Option<Type>, ty: Type) -> Type {
+    fn joined(&mut self, before: Option<Type>, ty: Type) -> Type {
         let Some(before) = before else { return ty };
         if self.bindings.assign(&before, &ty) {
             return if is_as_general(&before, &ty) { before } else { ty };
         }
-        self.mismatch(at, &before, &ty);
-        Type::Error
+        // Where types may not be mixed, the check of literals reports it.
+        Type::Dyn
     }
 
     fn map(&mut self, entries: &[(Expr, Expr, bool)]) -> Type {
         let (mut keys, mut values) = (None, None);
         for (key, value, is_optional) in entries {
             let ty = self.expr(key);
-            keys = Some(self.joined(key.at, keys, ty));
+            keys = Some(self.joined(keys, ty));
             let ty = self.element(value, *is_optional);
-            values = Some(self.joined(value.at, values, ty));
+            values = Some(self.joined(values, ty));
         }
         let keys = keys.unwrap_or_else(|| self.bindings.fresh());
         Type::map(keys, values.unwrap_or_else(|| self.bindings.fresh()))

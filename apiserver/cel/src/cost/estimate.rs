@@ -1,8 +1,9 @@
 //! What an expression costs at most, by the bounds that a schema sets to lists, maps and texts.
-
-use std::collections::HashMap;
+//!
+//! The result equals kube-apiserver's, also where that is no true upper bound (see [`super::path`]). The meter bounds every run.
 
 use super::functions::{Arg, call};
+use super::path::{Path, Paths, VARIABLE};
 use super::range::Range;
 use super::{LIST_COST, MAP_COST, STRUCT_COST};
 use crate::ast::{Expr, Fold, Literal, Node};
@@ -19,17 +20,22 @@ struct Entry {
 }
 
 impl Entry {
-    fn or(self, other: Entry) -> Entry {
-        Entry { is_list: self.is_list, key: self.key.or(other.key), value: self.value.or(other.value) }
+    /// Covers the entries of both containers, if both are known.
+    fn either(a: Option<Entry>, b: Option<Entry>) -> Option<Entry> {
+        let (a, b) = a.zip(b)?;
+        Some(Entry { is_list: a.is_list, key: a.key.or(b.key), value: a.value.or(b.value) })
     }
 }
 
-/// A variable of a fold.
-#[derive(Clone, Debug)]
-struct Local {
-    name: String,
-    path: Option<Vec<String>>,
+/// The cost of an expression and the sources of its size, in their order of precedence.
+#[derive(Clone, Copy, Debug, Default)]
+struct Estimated {
+    cost: u64,
+    /// The size that follows from the expression itself.
     size: Option<Range>,
+    path: Path,
+    /// The size if the schema has none at `path`.
+    fallback: Option<Range>,
     entry: Option<Entry>,
 }
 
@@ -37,10 +43,9 @@ struct Local {
 pub(crate) struct Estimate<'c> {
     checked: &'c Checked,
     shape: &'c Shape,
-    locals: Vec<Local>,
-    paths: HashMap<usize, Vec<String>>,
-    sizes: HashMap<usize, Range>,
-    entries: HashMap<usize, Entry>,
+    /// Variables of folds, the innermost last.
+    locals: Vec<(&'c str, Estimated)>,
+    paths: Paths<'c>,
 }
 
 /// A cost at most.
@@ -52,227 +57,186 @@ pub(crate) struct Cost {
 impl<'c> Estimate<'c> {
     /// Where all variables are of this schema.
     pub(crate) fn new(checked: &'c Checked, shape: &'c Shape) -> Estimate<'c> {
-        let (paths, sizes, entries) = (HashMap::new(), HashMap::new(), HashMap::new());
-        Estimate { checked, shape, locals: Vec::new(), paths, sizes, entries }
+        Estimate { checked, shape, locals: Vec::new(), paths: Paths::default() }
     }
 
-    pub(crate) fn cost(&mut self, expr: &Expr) -> Cost {
-        Cost { max: self.expr(expr) }
+    pub(crate) fn cost(&mut self, expr: &'c Expr) -> Cost {
+        Cost { max: self.expr(expr).cost }
     }
 
-    fn expr(&mut self, expr: &Expr) -> u64 {
-        if let Meaning::Variable(_) = self.checked.meanings[expr.id] {
-            self.paths.insert(expr.id, vec!["self".to_owned()]);
-            return 1;
+    fn expr(&mut self, expr: &'c Expr) -> Estimated {
+        let mut found = match (&self.checked.meanings[expr.id], &expr.node) {
+            (Meaning::Variable(_), _) => self.global(VARIABLE),
+            (Meaning::Type(_), _) => self.global("@type"),
+            (_, Node::Literal(literal)) => Estimated { size: Some(literal_size(literal)), ..Estimated::default() },
+            (_, Node::Ident(name)) => {
+                let local = self.locals.iter().rev().find(|(local, _)| local == name);
+                Estimated { cost: 1, ..local.map(|(_, local)| *local).unwrap_or_default() }
+            }
+            (_, Node::Select { operand, field, is_test }) => self.select(operand, field, *is_test),
+            (_, Node::Call { target, args, .. }) => self.call(expr, target.as_deref(), args),
+            (_, Node::List(elements)) => {
+                let (cost, [value]) = self.members(elements.iter().map(|(element, _)| [element]));
+                container(cost.saturating_add(LIST_COST), elements.len(), true, [Range::of(1), value])
+            }
+            (_, Node::Map(entries)) => {
+                let (cost, sizes) = self.members(entries.iter().map(|(key, value, _)| [key, value]));
+                container(cost.saturating_add(MAP_COST), entries.len(), false, sizes)
+            }
+            (_, Node::Struct { fields, .. }) => {
+                let (cost, _) = self.members(fields.iter().map(|field| [&field.value]));
+                Estimated { cost: cost.saturating_add(STRUCT_COST), ..Estimated::default() }
+            }
+            (_, Node::Fold(fold)) => self.fold(fold),
+        };
+        if is_scalar(&self.checked.types[expr.id]) {
+            found.fallback = Some(Range::of(1));
         }
-        match &expr.node {
-            Node::Literal(_) => 0,
-            Node::Ident(name) => {
-                let path = self.local(name).and_then(|local| local.path.clone());
-                self.paths.extend(path.map(|path| (expr.id, path)));
-                1
-            }
-            Node::Select { operand, field, is_test } => {
-                let cost = self.expr(operand);
-                if *is_test {
-                    return cost;
-                }
-                let path = self.path(operand).cloned().map(|path| with(path, field));
-                self.paths.extend(path.map(|path| (expr.id, path)));
-                // Nothing else has fields that are known.
-                let is_known = matches!(self.checked.types[operand.id], Type::Map(_) | Type::Struct(_));
-                cost.saturating_add(u64::from(is_known))
-            }
-            Node::Call { target, args, .. } => self.call(expr, target.as_deref(), args),
-            Node::List(elements) => {
-                let (mut cost, mut value) = (LIST_COST, Range::NONE);
-                for (element, _) in elements {
-                    cost = cost.saturating_add(self.expr(element));
-                    value = value.or(self.size(element).unwrap_or(Range::UNKNOWN));
-                }
-                value.min = if elements.is_empty() { 0 } else { value.min };
-                self.entries.insert(expr.id, Entry { is_list: true, key: Range::of(1), value });
-                cost
-            }
-            Node::Map(entries) => self.map(expr, entries),
-            Node::Struct { fields, .. } => {
-                fields.iter().fold(STRUCT_COST, |cost, field| cost.saturating_add(self.expr(&field.value)))
-            }
-            Node::Fold(fold) => self.fold(expr, fold),
-        }
+        found
     }
 
-    fn map(&mut self, expr: &Expr, entries: &[(Expr, Expr, bool)]) -> u64 {
-        let (mut cost, mut sizes) = (MAP_COST, [Range::NONE; 2]);
-        for (key, value, _) in entries {
-            for (each, size) in [key, value].into_iter().zip(&mut sizes) {
-                cost = cost.saturating_add(self.expr(each));
-                *size = size.or(self.size(each).unwrap_or(Range::UNKNOWN));
+    fn global(&mut self, step: &'c str) -> Estimated {
+        Estimated { cost: 1, path: self.paths.child(Path::default(), step), ..Estimated::default() }
+    }
+
+    fn select(&mut self, operand: &'c Expr, field: &'c str, is_test: bool) -> Estimated {
+        let of = self.expr(operand);
+        if is_test {
+            return Estimated { cost: of.cost, ..Estimated::default() };
+        }
+        // Nothing else has fields that are known.
+        let is_known = matches!(self.checked.types[operand.id], Type::Map(_) | Type::Struct(_));
+        let cost = of.cost.saturating_add(u64::from(is_known));
+        Estimated { cost, path: self.paths.child(of.path, field), ..Estimated::default() }
+    }
+
+    /// The total cost of a literal's members, and the range of sizes in each position.
+    fn members<const N: usize>(&mut self, members: impl Iterator<Item = [&'c Expr; N]>) -> (u64, [Range; N]) {
+        let (mut cost, mut sizes) = (0u64, [None::<Range>; N]);
+        for member in members {
+            for (expr, all) in member.into_iter().zip(&mut sizes) {
+                let found = self.expr(expr);
+                let size = self.size(&found).unwrap_or(Range::UNKNOWN);
+                cost = cost.saturating_add(found.cost);
+                *all = Some(all.map_or(size, |all| all.or(size)));
             }
         }
-        let [key, value] = sizes.map(|size| if entries.is_empty() { Range::of(0) } else { size });
-        self.entries.insert(expr.id, Entry { is_list: false, key, value });
-        cost
+        (cost, sizes.map(|size| size.unwrap_or(Range::of(0))))
     }
 
-    fn local(&self, name: &str) -> Option<&Local> {
-        self.locals.iter().rev().find(|local| local.name == name)
+    fn by_schema(&self, path: Path, more: &[&str]) -> Option<Range> {
+        Some(Range { min: 0, max: self.paths.size_max(self.shape, path, more)? })
     }
 
-    fn path(&self, expr: &Expr) -> Option<&Vec<String>> {
-        self.paths.get(&expr.id)
+    fn size(&self, of: &Estimated) -> Option<Range> {
+        of.size.or_else(|| self.by_schema(of.path, &[])).or(of.fallback)
     }
 
-    fn size(&self, expr: &Expr) -> Option<Range> {
-        if let Some(size) = self.sizes.get(&expr.id) {
-            return Some(*size);
-        }
-        let fixed = match &expr.node {
-            Node::Literal(Literal::String(text)) => Some(text.chars().count()),
-            Node::Literal(Literal::Bytes(bytes)) => Some(bytes.len()),
-            Node::Literal(_) => Some(1),
-            Node::List(elements) => Some(elements.len()),
-            Node::Map(entries) => Some(entries.len()),
-            _ => None,
-        };
-        let by_schema = || Some(Range { min: 0, max: self.shape.at(&self.path(expr)?[1..])? });
-        let by_type = || is_scalar(&self.checked.types[expr.id]).then(|| Range::of(1));
-        let by_name = || match &expr.node {
-            Node::Ident(name) => self.local(name)?.size,
-            _ => None,
-        };
-        fixed.map(|size| Range::of(size as u64)).or_else(by_schema).or_else(by_type).or_else(by_name)
+    /// Estimates an expression and looks up its size before a later expression can overwrite its path.
+    fn sized(&mut self, expr: &'c Expr) -> Estimated {
+        let found = self.expr(expr);
+        Estimated { size: self.size(&found), ..found }
     }
 
-    fn entry(&self, expr: &Expr) -> Option<Entry> {
-        let by_name = || match &expr.node {
-            Node::Ident(name) => self.local(name)?.entry,
-            _ => None,
-        };
-        self.entries.get(&expr.id).copied().or_else(by_name)
-    }
-
-    fn arg(&self, expr: &Expr) -> Arg {
-        let element = match &self.checked.types[expr.id] {
-            Type::List(element) => {
-                let path = self.path(expr).map(|path| with(path.clone(), "@items"));
-                let size = path.and_then(|path| self.shape.at(&path[1..])).map(|max| Range { min: 0, max });
-                Some((Type::clone(element), size.unwrap_or(Range::UNKNOWN)))
-            }
-            _ => None,
-        };
-        let number = match &expr.node {
-            Node::Literal(Literal::Int(number)) => Some(u64::try_from(*number).unwrap_or_default()),
-            _ => None,
-        };
+    fn arg(&self, expr: &Expr, found: &Estimated) -> Arg<'c> {
         Arg {
-            size: self.size(expr).unwrap_or(Range::UNKNOWN),
-            is_special: is_special(&self.checked.types[expr.id]),
-            element,
-            number,
+            ty: &self.checked.types[expr.id],
+            size: found.size,
+            element: self.by_schema(found.path, &["@items"]).unwrap_or(Range::UNKNOWN),
+            number: match &expr.node {
+                Node::Literal(Literal::Int(number)) => Some(*number),
+                _ => None,
+            },
         }
     }
 
-    fn call(&mut self, expr: &Expr, target: Option<&Expr>, args: &[Expr]) -> u64 {
-        let Meaning::Call { function, overloads, has_target } = &self.checked.meanings[expr.id] else {
-            // An optional field.
-            let cost = args.first().map_or(0, |operand| self.expr(operand));
-            if let [operand, Expr { node: Node::Literal(Literal::String(field)), .. }] = args {
-                let path = self.path(operand).cloned().map(|path| with(path, field));
-                self.paths.extend(path.map(|path| (expr.id, path)));
-            }
-            return cost.saturating_add(1);
+    fn call(&mut self, expr: &Expr, target: Option<&'c Expr>, args: &'c [Expr]) -> Estimated {
+        let mut all: Vec<(&Expr, Estimated)> = args.iter().map(|arg| (arg, self.sized(arg))).collect();
+        let (name, overloads, is_method) = match &self.checked.meanings[expr.id] {
+            Meaning::Call { function, overloads, has_target } => (function.name, &overloads[..], *has_target),
+            _ => ("_?._", &["select_optional"][..], false),
         };
-        let all: Vec<&Expr> = target.filter(|_| *has_target).into_iter().chain(args).collect();
-        let costs: Vec<u64> = all.iter().map(|arg| self.expr(arg)).collect();
-        let sum = costs.iter().copied().fold(0, u64::saturating_add);
-        match (function.name, &all[..]) {
-            ("dyn", [arg]) => {
-                self.copy(expr, arg);
-                return sum.saturating_add(1);
-            }
-            ("_?_:_", [_, yes, no]) => {
-                let size = self.size(yes).unwrap_or(Range::UNKNOWN).or(self.size(no).unwrap_or(Range::UNKNOWN));
-                self.sizes.insert(expr.id, size);
-                let entry = self.entry(yes).zip(self.entry(no)).map(|(yes, no)| yes.or(no));
-                self.entries.extend(entry.map(|entry| (expr.id, entry)));
-                return costs[0].saturating_add(costs[1].max(costs[2]));
-            }
-            ("_&&_" | "_||_", _) => return sum,
-            ("_[_]" | "_[?_]", [of, _]) => {
-                self.sizes.extend(self.entry(of).map(|entry| (expr.id, entry.value)));
-                let step = if overloads.contains(&"index_list") { "@items" } else { "@values" };
-                let path = self.path(of).cloned().map(|path| with(path, step));
-                self.paths.extend(path.map(|path| (expr.id, path)));
-                return sum.saturating_add(1);
-            }
-            ("_+_", [a, b]) => {
-                let entry = self.entry(a).zip(self.entry(b)).map(|(a, b)| a.or(b));
-                self.entries.extend(entry.map(|entry| (expr.id, entry)));
-            }
-            _ => {}
+        // The target comes last: the order decides which of two paths overwrites the other.
+        if let Some(target) = target.filter(|_| is_method) {
+            all.insert(0, (target, self.sized(target)));
         }
-        let args: Vec<Arg> = all.iter().map(|arg| self.arg(arg)).collect();
-        let (mut most, mut result) = (0, None);
-        for overload in overloads {
-            let (cost, size) = call(function.name, overload, &args);
-            most = most.max(cost);
-            result = size.map(|size| result.map_or(size, |result: Range| result.or(size))).or(result);
-        }
-        self.sizes.extend(result.map(|size| (expr.id, size)));
-        sum.saturating_add(most)
-    }
-
-    fn copy(&mut self, to: &Expr, from: &Expr) {
-        self.sizes.extend(self.size(from).map(|size| (to.id, size)));
-        self.entries.extend(self.entry(from).map(|entry| (to.id, entry)));
-    }
-
-    fn fold(&mut self, expr: &Expr, fold: &Fold) -> u64 {
-        let before = self.expr(&fold.range).saturating_add(self.expr(&fold.init));
-        let outer = self.locals.len();
-        let (size, entry) = (self.size(&fold.init), self.entry(&fold.init));
-        self.locals.push(Local { name: fold.accu.clone(), path: self.path(&fold.init).cloned(), size, entry });
-        let is_bound = matches!(&fold.range.node, Node::List(elements) if elements.is_empty());
-        if is_bound {
-            let cost = self.expr(&fold.result);
-            self.copy(expr, &fold.result);
-            self.locals.truncate(outer);
-            return before.saturating_add(cost);
-        }
-        self.vars(fold);
-        let step = self.expr(&fold.condition).saturating_add(self.expr(&fold.step));
-        self.locals.truncate(outer + 1);
-        let after = self.expr(&fold.result);
-        let count = self.size(&fold.range).unwrap_or(Range::UNKNOWN);
-        match &fold.init.node {
-            Node::Literal(_) => self.sizes.extend(self.size(&fold.init).map(|size| (expr.id, size))),
+        let sum = all.iter().fold(0u64, |sum, (_, arg)| sum.saturating_add(arg.cost));
+        let mut found = Estimated { cost: sum.saturating_add(1), ..Estimated::default() };
+        match (name, &all[..]) {
+            ("dyn", [(_, arg)]) => (found.size, found.entry) = (arg.size, arg.entry),
+            ("_&&_" | "_||_", _) => found.cost = sum,
+            ("_?_:_", [(_, condition), (_, yes), (_, no)]) => {
+                found.cost = condition.cost.saturating_add(yes.cost.max(no.cost));
+                found.size = Some(yes.size.unwrap_or(Range::UNKNOWN).or(no.size.unwrap_or(Range::UNKNOWN)));
+                found.entry = Entry::either(yes.entry, no.entry);
+            }
+            ("_[_]", [(_, of), _]) if overloads.iter().any(|id| matches!(*id, "index_list" | "index_map")) => {
+                found.path = self.paths.child(of.path, "@items");
+                found.size = of.entry.map(|entry| entry.value).or_else(|| self.by_schema(found.path, &[]));
+            }
             _ => {
-                self.sizes.insert(expr.id, count);
-                self.entries.extend(self.entry(&fold.step).map(|entry| (expr.id, entry)));
+                let args: Vec<Arg<'_>> = all.iter().map(|(expr, found)| self.arg(expr, found)).collect();
+                let each = overloads.iter().map(|overload| call(name, overload, is_method, &args));
+                let (costs, sizes): (Vec<u64>, Vec<Option<Range>>) = each.unzip();
+                found.cost = sum.saturating_add(costs.into_iter().max().unwrap_or_default());
+                found.size = sizes.into_iter().flatten().reduce(Range::or);
+                if let ("_+_", [(_, a), (_, b)]) = (name, &all[..]) {
+                    found.entry = Entry::either(a.entry, b.entry);
+                }
             }
         }
-        self.locals.truncate(outer);
-        before.saturating_add(after).saturating_add(count.max.saturating_mul(step))
+        found
     }
 
-    /// The variables that go over a range.
-    fn vars(&mut self, fold: &Fold) {
-        let (entry, path) = (self.entry(&fold.range), self.path(&fold.range).cloned());
-        let is_list = entry.map_or(matches!(self.checked.types[fold.range.id], Type::List(_)), |entry| entry.is_list);
-        let names = if is_list { ["@indices", "@items"] } else { ["@keys", "@values"] };
+    fn fold(&mut self, fold: &'c Fold) -> Estimated {
+        let (range, init, outer) = (self.expr(&fold.range), self.sized(&fold.init), self.locals.len());
+        let before = range.cost.saturating_add(init.cost);
+        self.locals.push((&fold.accu, Estimated { size: None, fallback: init.size, ..init }));
+        // A fold that never loops only binds a name.
+        if matches!(fold.condition.node, Node::Literal(Literal::Bool(false))) {
+            let Estimated { cost, size, entry, .. } = self.sized(&fold.result);
+            self.locals.truncate(outer);
+            return Estimated { cost: before.saturating_add(cost), size, entry, ..Estimated::default() };
+        }
+        self.declare(fold, &range);
+        let (condition, step) = (self.expr(&fold.condition), self.expr(&fold.step));
+        self.locals.truncate(outer + 1);
+        let after = self.expr(&fold.result).cost;
+        self.locals.truncate(outer);
+        let count = self.size(&range).unwrap_or(Range::UNKNOWN);
+        let looped = count.max.saturating_mul(condition.cost.saturating_add(step.cost));
+        let (size, entry) = match fold.init.node {
+            Node::Literal(_) => (init.size, None),
+            _ => (Some(count), step.entry),
+        };
+        Estimated { cost: before.saturating_add(after).saturating_add(looped), size, entry, ..Estimated::default() }
+    }
+
+    /// Declares the variables that iterate over `range`.
+    fn declare(&mut self, fold: &'c Fold, range: &Estimated) {
+        let by_type = matches!(self.checked.types[fold.range.id], Type::List(_));
+        let is_list = range.entry.map_or(by_type, |entry| entry.is_list);
+        let key = (if is_list { "@indices" } else { "@keys" }, range.entry.map(|entry| entry.key));
+        let value = ("@items", range.entry.map(|entry| entry.value));
         let skipped = usize::from(is_list && fold.vars.len() == 1);
-        for (name, step) in fold.vars.iter().zip(&names[skipped..]) {
-            let size = entry.map(|entry| if matches!(*step, "@items" | "@values") { entry.value } else { entry.key });
-            let path = path.clone().map(|path| with(path, step));
-            self.locals.push(Local { name: name.clone(), path, size, entry: None });
+        for (name, (step, fallback)) in fold.vars.iter().zip([key, value].into_iter().skip(skipped)) {
+            let path = self.paths.child(range.path, step);
+            self.locals.push((name, Estimated { path, fallback, ..Estimated::default() }));
         }
     }
 }
 
-fn with(mut path: Vec<String>, step: &str) -> Vec<String> {
-    path.push(step.to_owned());
-    path
+fn container(cost: u64, len: usize, is_list: bool, [key, value]: [Range; 2]) -> Estimated {
+    let entry = Some(Entry { is_list, key, value });
+    Estimated { cost, size: Some(Range::of(len as u64)), entry, ..Estimated::default() }
+}
+
+fn literal_size(literal: &Literal) -> Range {
+    Range::of(match literal {
+        Literal::String(text) => text.chars().count() as u64,
+        Literal::Bytes(bytes) => bytes.len() as u64,
+        _ => 1,
+    })
 }
 
 fn is_scalar(ty: &Type) -> bool {
@@ -280,8 +244,4 @@ fn is_scalar(ty: &Type) -> bool {
         Type::Bool | Type::Double | Type::Duration | Type::Int | Type::Timestamp | Type::Uint => true,
         ty => ty.unwrapped().is_some_and(is_scalar),
     }
-}
-
-fn is_special(ty: &Type) -> bool {
-    matches!(ty, Type::Special(_, None))
 }

@@ -6,6 +6,7 @@
 pub(crate) mod actual;
 pub(crate) mod estimate;
 mod functions;
+mod path;
 mod range;
 
 pub(crate) const LIST_COST: u64 = 10;

@@ -11,8 +11,6 @@ pub(super) struct Range {
 
 impl Range {
     pub(super) const UNKNOWN: Range = Range { min: 0, max: u64::MAX };
-    /// Smaller than every other one, for unions.
-    pub(super) const NONE: Range = Range { min: u64::MAX, max: 0 };
 
     pub(super) fn of(size: u64) -> Range {
         Range { min: size, max: size }

@@ -52,7 +52,7 @@ static FORMATS: [NamedFormat; 13] = [
     format("dns1123SubdomainPrefix", 60, |text| names::dns_subdomain(text, true)),
     format("dns1035LabelPrefix", 30, |text| names::dns_1035_label(text, true)),
     format("labelValue", 40, label_words::value_problems),
-    format("uri", 1_103, |text| unless(Url::parse(text).is_some(), "invalid URI for request")),
+    format("uri", 1_103, |text| Url::request(text).err().into_iter().collect()),
     format("uuid", 77, |text| unless(formats::has("uuid", text), "does not match the UUID format")),
     format("byte", 84, |text| unless(formats::has("byte", text), "invalid base64")),
     format("date", 75, |text| unless(formats::has("date", text), "invalid date")),

@@ -2,10 +2,7 @@
 //!
 //! Source: apiserver `pkg/cel/library/regex.go`, cel-go `common/types/string.go`.
 
-use std::sync::Arc;
-
-use ::regex::Regex;
-use fairlead_kinds::check::pattern;
+use fairlead_kinds::check::pattern::Matcher;
 
 use super::Native;
 use super::special::Special;
@@ -20,30 +17,33 @@ pub(super) const TABLE: &str = "
 
 pub(super) fn native(name: &str) -> Option<Native> {
     Some(match name {
-        "find" => |args| {
-            let found = compiled(&args[1])?.find(text(args, 0)?).map(|found| found.as_str().to_owned());
-            Ok(Value::text(found.unwrap_or_default()))
-        },
-        "findAll" => |args| {
-            let most = number(args, 2)?.map_or(usize::MAX, |most| usize::try_from(most).unwrap_or(usize::MAX));
-            let pattern = compiled(&args[1])?;
-            Ok(Value::list(
-                pattern.find_iter(text(args, 0)?).take(most).map(|found| Value::text(found.as_str())).collect(),
-            ))
-        },
+        "find" => |args| call("find", &compiled(&args[1])?, args),
+        "findAll" => |args| call("findAll", &compiled(&args[1])?, args),
         _ => return None,
     })
 }
 
-pub(super) fn matches<'a>(text: &Value<'a>, pattern: &Value<'a>) -> Outcome<'a> {
-    let text = text.as_str().ok_or_else(Error::overload)?;
-    Ok(Value::Bool(compiled(pattern)?.is_match(text)))
+pub(super) fn matches<'a>(args: &[Value<'a>]) -> Outcome<'a> {
+    call("matches", &compiled(&args[1])?, args)
 }
 
-fn compiled(value: &Value<'_>) -> Result<Arc<Regex>, Error> {
+/// Evaluates `matches`, `find` or `findAll`; `matcher` is the second argument, compiled.
+pub(crate) fn call<'a>(function: &str, matcher: &Matcher, args: &[Value<'a>]) -> Outcome<'a> {
+    let text = text(args, 0)?;
+    Ok(match function {
+        "matches" => Value::Bool(matcher.is_match(text)),
+        "find" => Value::text(matcher.find_all(text, 1).pop().unwrap_or_default()),
+        _ => {
+            let most = number(args, 2)?.map_or(usize::MAX, |most| usize::try_from(most).unwrap_or(usize::MAX));
+            Value::list(matcher.find_all(text, most).into_iter().map(Value::text).collect())
+        }
+    })
+}
+
+fn compiled(value: &Value<'_>) -> Result<Matcher, Error> {
     match value {
-        Value::Special(Special::Pattern(pattern, _)) => Ok(Arc::clone(pattern)),
-        Value::String(text) => pattern::compile(text).map(Arc::new).map_err(Error::new),
+        Value::Special(Special::Pattern(pattern, _)) => Ok(::regex::Regex::clone(pattern).into()),
+        Value::String(text) => Matcher::computed(text).map_err(Error::new),
         _ => Err(Error::overload()),
     }
 }
@@ -51,10 +51,4 @@ fn compiled(value: &Value<'_>) -> Result<Arc<Regex>, Error> {
 /// Which argument of a function is a regular expression.
 pub(crate) fn argument(function: &str, has_target: bool) -> Option<usize> {
     matches!(function, "matches" | "find" | "findAll").then_some(if has_target { 0 } else { 1 })
-}
-
-/// A regular expression that stands in a program.
-pub(crate) fn read(text: &str) -> Result<Value<'static>, String> {
-    let compiled = pattern::compile(text)?;
-    Ok(Value::Special(Special::Pattern(Arc::new(compiled), text.chars().count())))
 }

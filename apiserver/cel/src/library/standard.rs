@@ -62,7 +62,7 @@ pub(super) fn native(name: &str) -> Option<Native> {
         "contains" => |args| texts(args, |text, part| text.contains(part)),
         "endsWith" => |args| texts(args, |text, end| text.ends_with(end)),
         "startsWith" => |args| texts(args, |text, start| text.starts_with(start)),
-        "matches" => |args| regex::matches(&args[0], &args[1]),
+        "matches" => |args| regex::matches(args),
         _ => return None,
     })
 }

@@ -7,6 +7,8 @@ use std::fmt::{self, Write as _};
 use std::net::Ipv6Addr;
 use std::sync::Arc;
 
+use fairlead_api::text::quote;
+
 use super::Native;
 use super::special::Special;
 use super::strings::text;
@@ -27,16 +29,11 @@ pub(super) fn native(name: &str) -> Option<Native> {
     Some(match name {
         "url" => |args| {
             let text = text(args, 0)?;
-            let said = || {
-                format!(
-                    "URL parse error during conversion from string: parse {}: invalid URI for request",
-                    fairlead_api::text::quote(text)
-                )
-            };
-            let url = Url::parse(text).ok_or_else(|| Error::new(said()))?;
+            let url = Url::request(text).and_then(|_| Url::reference(text));
+            let url = url.map_err(|why| Error::new(format!("URL parse error during conversion from string: {why}")))?;
             Ok(Value::Special(Special::Url(Arc::new(url))))
         },
-        "isURL" => |args| Ok(Value::Bool(Url::parse(text(args, 0)?).is_some())),
+        "isURL" => |args| Ok(Value::Bool(Url::request(text(args, 0)?).is_ok())),
         "getScheme" => |args| part(args, |url| url.scheme.clone()),
         "getHost" => |args| part(args, |url| url.host.clone()),
         "getHostname" => |args| part(args, |url| url.host_and_port().0.to_owned()),
@@ -48,9 +45,12 @@ pub(super) fn native(name: &str) -> Option<Native> {
 }
 
 /// A URL, or an absolute path.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Url {
     scheme: String,
+    /// What follows the scheme in a URL without a path, such as `mailto:a`.
+    opaque: String,
+    user: Option<String>,
     host: String,
     /// Escaped.
     path: String,
@@ -59,37 +59,49 @@ pub struct Url {
 }
 
 impl Url {
-    /// The URL that a text is; `None` if it is none.
-    pub(crate) fn parse(text: &str) -> Option<Url> {
-        if text.is_empty() || text.chars().any(|letter| letter.is_ascii_control()) {
-            return None;
-        }
-        let (text, fragment) = text.split_once('#').unwrap_or((text, ""));
-        let (scheme, rest) = scheme(text)?;
-        let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
-        let (host, path) = match rest.strip_prefix("//") {
-            Some(rest) if !scheme.is_empty() || !rest.starts_with('/') => {
-                rest.find('/').map_or((rest, ""), |at| rest.split_at(at))
+    /// Parses the target of an HTTP request, in which `#` is an ordinary character. This decides what is a URL.
+    pub(crate) fn request(text: &str) -> Result<Url, String> {
+        Url::parse(text, true).map_err(|why| failure(text, &why))
+    }
+
+    /// Parses a URL that may have a fragment. This decides what its parts are.
+    fn reference(text: &str) -> Result<Url, String> {
+        let (rest, fragment) = text.split_once('#').unwrap_or((text, ""));
+        let url = Url::parse(rest, false).map_err(|why| failure(rest, &why))?;
+        unescape(fragment, Part::Other).map_err(|why| failure(text, &why))?;
+        Ok(Url { fragment: fragment.to_owned(), ..url })
+    }
+
+    fn parse(text: &str, is_request: bool) -> Result<Url, String> {
+        match text {
+            "" => return Err("empty url".to_owned()),
+            "*" => return Ok(Url { path: text.to_owned(), ..Url::default() }),
+            _ if text.contains(|each: char| each.is_ascii_control()) => {
+                return Err("net/url: invalid control character in URL".to_owned());
             }
-            // Such as `mailto:a`: nothing in it has a meaning.
-            _ if !rest.starts_with('/') && scheme.is_empty() && rest != "*" => return None,
-            _ => ("", rest),
-        };
-        let host = host.rsplit_once('@').map_or(host, |(_, host)| host);
-        let is_good = is_host(host) && unescape(path, false).is_some();
-        let owned = |text: &str| text.to_owned();
-        is_good.then(|| Url {
-            scheme: scheme.to_lowercase(),
-            host: owned(host),
-            path: escape(path),
-            query: owned(query),
-            fragment: owned(fragment),
-        })
+            _ => {}
+        }
+        let (scheme, rest) = scheme(text).ok_or("missing protocol scheme")?;
+        let (mut rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+        let mut url = Url { scheme: scheme.to_lowercase(), query: query.to_owned(), ..Url::default() };
+        if !rest.starts_with('/') {
+            url.opaque = rest.to_owned();
+            return if scheme.is_empty() { Err("invalid URI for request".to_owned()) } else { Ok(url) };
+        }
+        let may_have_host = !scheme.is_empty() || !is_request && !rest.starts_with("///");
+        if let Some(behind) = rest.strip_prefix("//").filter(|_| may_have_host) {
+            let authority;
+            (authority, rest) = behind.split_at(behind.find('/').unwrap_or(behind.len()));
+            let (user, name) = authority.rsplit_once('@').map_or((None, authority), |(user, name)| (Some(user), name));
+            url.host = host(name)?;
+            url.user = user.map(user_info).transpose()?;
+        }
+        url.path = escaped_path(rest)?;
+        Ok(url)
     }
 
     fn host_and_port(&self) -> (&str, &str) {
-        let end = self.host.rfind(']').map_or(0, |at| at + 1);
-        let colon = self.host[end..].rfind(':').map(|at| at + end);
+        let colon = self.host.rfind(':').filter(|at| is_port(&self.host[*at..]));
         let (host, port) = colon.map_or((&*self.host, ""), |at| (&self.host[..at], &self.host[at + 1..]));
         (host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host), port)
     }
@@ -100,8 +112,11 @@ impl fmt::Display for Url {
         if !self.scheme.is_empty() {
             write!(to, "{}:", self.scheme)?;
         }
-        if !self.host.is_empty() {
-            write!(to, "//{}", self.host)?;
+        to.write_str(&self.opaque)?;
+        match &self.user {
+            Some(user) => write!(to, "//{user}@{}", self.host)?,
+            None if !self.host.is_empty() => write!(to, "//{}", self.host)?,
+            None => {}
         }
         to.write_str(&self.path)?;
         for (mark, part) in [("?", &self.query), ("#", &self.fragment)] {
@@ -125,54 +140,98 @@ fn scheme(text: &str) -> Option<(&str, &str)> {
     }
 }
 
-fn is_host(host: &str) -> bool {
-    let (name, port) = match host.strip_prefix('[') {
-        Some(rest) => match rest.split_once(']') {
-            Some((address, port))
-                if address.split('%').next().is_some_and(|address| address.parse::<Ipv6Addr>().is_ok()) =>
-            {
-                ("", port)
-            }
-            _ => return false,
-        },
-        None => host.rfind(':').map_or((host, ""), |at| host.split_at(at)),
-    };
-    let is_port =
-        port.is_empty() || port.strip_prefix(':').is_some_and(|port| port.bytes().all(|byte| byte.is_ascii_digit()));
-    let is_name = |letter: char| {
-        !letter.is_ascii() || letter.is_ascii_alphanumeric() || "-_.~!$&'()*+,;=:%[]<>\"".contains(letter)
-    };
-    is_port && name.chars().all(is_name)
+fn failure(text: &str, why: &str) -> String {
+    format!("parse {}: {why}", quote(text))
 }
 
-/// The bytes that a text with escapes stands for; `None` if an escape is none.
-fn unescape(text: &str, is_query: bool) -> Option<Vec<u8>> {
-    let (bytes, mut out, mut at) = (text.as_bytes(), Vec::new(), 0);
-    while let Some(byte) = bytes.get(at) {
-        match byte {
-            b'%' => {
-                let digits =
-                    text.get(at + 1..at + 3).filter(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()))?;
-                out.push(u8::from_str_radix(digits, 16).ok()?);
-                at += 2;
-            }
-            b'+' if is_query => out.push(b' '),
-            byte => out.push(*byte),
-        }
-        at += 1;
+fn is_among(byte: u8, punctuation: &str) -> bool {
+    byte.is_ascii_alphanumeric() || punctuation.as_bytes().contains(&byte)
+}
+
+fn is_host_byte(byte: u8) -> bool {
+    is_among(byte, "-_.~!$&'()*+,;=:[]<>\"")
+}
+
+/// Whether `text` is empty, or a colon and digits.
+fn is_port(text: &str) -> bool {
+    text.is_empty() || text.strip_prefix(':').is_some_and(|port| port.bytes().all(|byte| byte.is_ascii_digit()))
+}
+
+fn user_info(text: &str) -> Result<String, String> {
+    if !text.bytes().all(|byte| is_among(byte, "-._:~!$&'()*+,;=%@")) {
+        return Err("net/url: invalid userinfo".to_owned());
     }
-    Some(out)
+    Ok(String::from_utf8_lossy(&unescape(text, Part::Other)?).into_owned())
 }
 
-fn escape(path: &str) -> String {
+/// Validates and unescapes a host with its optional port.
+fn host(text: &str) -> Result<String, String> {
+    let unescaped = |text, part| unescape(text, part).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    let check_port =
+        |port| if is_port(port) { Ok(()) } else { Err(format!("invalid port {} after host", quote(port))) };
+    let Some((_, literal)) = text.rsplit_once('[') else {
+        check_port(text.rfind(':').map_or("", |at| &text[at..]))?;
+        return unescaped(text, Part::Host);
+    };
+    let (literal, port) = literal.rsplit_once(']').ok_or("missing ']' in host")?;
+    check_port(port)?;
+    let (address, zone) = literal.split_at(literal.find("%25").unwrap_or(literal.len()));
+    let (address, zone) = (unescaped(address, Part::Host)?, unescaped(zone, Part::Zone)?);
+    if address.parse::<Ipv6Addr>().is_err() || zone == "%" {
+        return Err("invalid IP-literal".to_owned());
+    }
+    Ok(format!("[{address}{zone}]{port}"))
+}
+
+/// The parts of a URL that differ in what may be escaped.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Part {
+    Host,
+    /// The zone of an IPv6 address.
+    Zone,
+    Query,
+    Other,
+}
+
+/// The bytes that a text with escapes stands for.
+fn unescape(text: &str, part: Part) -> Result<Vec<u8>, String> {
+    let (mut rest, mut out) = (text.as_bytes(), Vec::new());
+    while let Some((&byte, behind)) = rest.split_first() {
+        if byte == b'%' {
+            let escape = &rest[..rest.len().min(3)];
+            let digit = |at: usize| u8::try_from(char::from(*escape.get(at)?).to_digit(16)?).ok();
+            let value = digit(1).zip(digit(2)).map(|(high, low)| high * 16 + low).filter(|value| match part {
+                Part::Host => *value == b'%' || !value.is_ascii(),
+                Part::Zone => matches!(*value, b'%' | b' ') || is_host_byte(*value),
+                Part::Query | Part::Other => true,
+            });
+            out.push(value.ok_or_else(|| format!("invalid URL escape {}", quote(&String::from_utf8_lossy(escape))))?);
+            rest = &rest[3..];
+            continue;
+        }
+        if matches!(part, Part::Host | Part::Zone) && byte.is_ascii() && !is_host_byte(byte) {
+            return Err(format!("invalid character {} in host name", quote(&char::from(byte).to_string())));
+        }
+        out.push(if byte == b'+' && part == Part::Query { b' ' } else { byte });
+        rest = behind;
+    }
+    Ok(out)
+}
+
+/// The path as it is written if that is a valid encoding, and otherwise encoded anew.
+fn escaped_path(path: &str) -> Result<String, String> {
+    let bytes = unescape(path, Part::Other)?;
+    if path.bytes().all(|byte| is_among(byte, "-_.~!$&'()*+,;=:@/%[]")) {
+        return Ok(path.to_owned());
+    }
     let mut out = String::with_capacity(path.len());
-    for byte in path.bytes() {
-        match byte.is_ascii_alphanumeric() || b"-_.~!$&'()*+,;=:@/%[]".contains(&byte) {
+    for byte in bytes {
+        match is_among(byte, "-_.~$&+,/:;=@") {
             true => out.push(byte.into()),
             false => write!(out, "%{byte:02X}").expect("text takes all"),
         }
     }
-    out
+    Ok(out)
 }
 
 fn url<'v>(args: &'v [Value<'_>]) -> Result<&'v Url, Error> {
@@ -190,7 +249,7 @@ fn query<'a>(args: &[Value<'a>]) -> Outcome<'a> {
     let mut all: BTreeMap<String, Vec<Value<'a>>> = BTreeMap::new();
     for pair in url(args)?.query.split('&').filter(|pair| !pair.is_empty() && !pair.contains(';')) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        if let (Some(name), Some(value)) = (unescape(name, true), unescape(value, true)) {
+        if let (Ok(name), Ok(value)) = (unescape(name, Part::Query), unescape(value, Part::Query)) {
             let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
             all.entry(text(name)).or_default().push(Value::text(text(value)));
         }

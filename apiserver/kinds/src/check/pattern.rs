@@ -4,11 +4,21 @@
 //! The two dialects differ where it hurts: in Go `[[]`, `[\w-.]` and `{x}` are good, `\d` is ASCII, and nothing nests in classes.
 //! Groups capture nothing here. Source: Go `regexp/syntax/parse.go`.
 
+mod matcher;
+
 use std::fmt::Write as _;
 
 use regex::Regex;
 
+pub use matcher::Matcher;
+
 const REPEAT_MAX: u32 = 1000;
+const SMALL_BYTES_MAX: usize = 500;
+/// The most `\p` classes in an expression: parsing one takes several kilobytes.
+const UNICODE_CLASSES_MAX: usize = 10_000;
+/// Classes with no code point and with all of them. The empty one stands for surrogates, which no string contains.
+const NOTHING: &str = r"[^\x00-\x{10FFFF}]";
+const EVERYTHING: &str = r"[\x00-\x{10FFFF}]";
 
 /// Names of classes in brackets, as in `[:alpha:]`.
 const POSIX: [&str; 14] = [
@@ -16,23 +26,16 @@ const POSIX: [&str; 14] = [
     "xdigit",
 ];
 
-/// The expression, or what Go says of it.
+/// The expression, or what Go says of it. Rejects some large expressions that [`Matcher`] accepts.
 pub fn compile(pattern: &str) -> Result<Regex, String> {
-    let (translated, unicode) = translate(pattern)?;
-    Regex::new(&translated).map_err(|error| match (error, unicode) {
-        (regex::Error::CompiledTooBig(_), _) | (_, None) => said(("expression too large", pattern)),
-        (_, Some(class)) => said(("invalid character class range", class)),
-    })
+    Regex::new(&translate(pattern)?).map_err(|_| said(("expression too large", pattern)))
 }
 
 /// What is wrong with a `pattern`, in the words of upstream's schemas.
 pub fn problem(pattern: &str) -> Option<String> {
-    // Names of Unicode's classes are all that reading does not judge; the rest of the work is for who matches.
-    let error = match translate(pattern) {
-        Ok((_, None)) => return None,
-        Ok(_) => compile(pattern).err()?,
-        Err(error) => error,
-    };
+    // A short expression without counted repetitions cannot exceed a limit, so it need not be compiled.
+    let is_small = pattern.len() < SMALL_BYTES_MAX && !pattern.contains('{');
+    let error = if is_small { translate(pattern).err()? } else { Matcher::new(pattern).err()? };
     Some(format!("must be a valid regular expression, but isn't: {error}"))
 }
 
@@ -40,12 +43,12 @@ fn said((what, at): Fault<'_>) -> String {
     format!("error parsing regexp: {what}: `{at}`")
 }
 
-/// The same expression as this crate's dialect has it, and the first of Unicode's classes in it.
-fn translate(pattern: &str) -> Result<(String, Option<&str>), String> {
+/// The same expression as this crate's dialect has it.
+fn translate(pattern: &str) -> Result<String, String> {
     let out = String::with_capacity(2 * pattern.len());
-    let mut reader = Reader { whole: pattern, rest: pattern, out, open: 0, unicode: None };
+    let mut reader = Reader { whole: pattern, rest: pattern, out, open: 0, unicode_classes: 0, flags: String::new() };
     reader.all().map_err(said)?;
-    Ok((reader.out, reader.unicode))
+    Ok(reader.out)
 }
 
 /// What is wrong, and the text that shows it.
@@ -57,8 +60,9 @@ struct Reader<'p> {
     out: String,
     /// Groups that are open.
     open: usize,
-    /// The first class of Unicode, whose name this end judges.
-    unicode: Option<&'p str>,
+    unicode_classes: usize,
+    /// Flags such as `(?i)` that are not written yet: in Go a repetition behind them applies to what precedes them.
+    flags: String,
 }
 
 /// The part of a text that another one, its end, leaves.
@@ -71,6 +75,32 @@ fn literal(out: &mut String, letter: char) {
         true => out.push(letter),
         false => write!(out, "\\x{{{:X}}}", u32::from(letter)).expect("text takes all"),
     }
+}
+
+/// Writes a range of a class, without surrogates at its ends.
+fn range(out: &mut String, low: u32, high: u32) {
+    let (low, high) = (char::from_u32(low).unwrap_or('\u{e000}'), char::from_u32(high).unwrap_or('\u{d7ff}'));
+    if high < low {
+        return out.push_str(NOTHING);
+    }
+    literal(out, low);
+    if high > low {
+        out.push('-');
+        literal(out, high);
+    }
+}
+
+/// The value of a number that consists of digits only and is a code point.
+fn code_point(digits: &str, radix: u32) -> Option<u32> {
+    u32::from_str_radix(digits, radix).ok().filter(|code| !digits.starts_with('+') && *code <= u32::from(char::MAX))
+}
+
+/// Go's flags, as in `ii-is`, with each flag once; one that is both set and cleared is cleared.
+fn distinct_flags(flags: &str) -> String {
+    let (set, cleared) = flags.split_once('-').unwrap_or((flags, ""));
+    let on = "imsU".chars().filter(|flag| set.contains(*flag) && !cleared.contains(*flag));
+    let off = "imsU".chars().filter(|flag| cleared.contains(*flag));
+    on.chain((!cleared.is_empty()).then_some('-')).chain(off).collect()
 }
 
 impl<'p> Reader<'p> {
@@ -91,12 +121,14 @@ impl<'p> Reader<'p> {
         while let Some(letter) = self.rest.chars().next() {
             let before = self.rest;
             let mut repeat = None;
+            let (start, flags) = (self.out.len(), std::mem::take(&mut self.flags));
             match letter {
                 '(' => repeats = self.group()? && repeats,
                 ')' if self.open == 0 => return Err(("unexpected )", self.whole)),
                 '*' | '+' | '?' => {
                     self.next();
-                    repeat = Some(letter.to_string());
+                    // Behind flags and another repetition, `?` would be read as that one's non-greedy mark.
+                    repeat = Some(if letter == '?' { "{0,1}".to_owned() } else { letter.to_string() });
                 }
                 '{' => match self.counted()? {
                     Some(counted) => repeat = Some(counted),
@@ -112,7 +144,7 @@ impl<'p> Reader<'p> {
                 }
                 '\\' => {
                     self.escape()?;
-                    repeats = true;
+                    repeats |= self.out.len() > start;
                 }
                 '|' | ')' | '^' | '$' | '.' => {
                     self.next();
@@ -125,6 +157,10 @@ impl<'p> Reader<'p> {
                     literal(&mut self.out, letter);
                     repeats = true;
                 }
+            }
+            match self.out.len() > start {
+                true => self.out.insert_str(start, &flags),
+                false => self.flags = flags + &self.flags,
             }
             last_repeat = match repeat {
                 None => None,
@@ -196,7 +232,8 @@ impl<'p> Reader<'p> {
                 '-' if !is_negated => (is_negated, saw_flag) = (true, false),
                 ':' | ')' if !is_negated || saw_flag => {
                     if letter == ':' || !flags.is_empty() {
-                        write!(self.out, "(?{flags}{letter}").expect("text takes all");
+                        let out = if letter == ':' { &mut self.out } else { &mut self.flags };
+                        write!(out, "(?{}{letter}", distinct_flags(&flags)).expect("text takes all");
                     }
                     self.open += usize::from(letter == ':');
                     return Ok(letter == ')');
@@ -211,7 +248,7 @@ impl<'p> Reader<'p> {
     /// What begins with a backslash outside of brackets.
     fn escape(&mut self) -> Result<(), Fault<'p>> {
         let before = self.rest;
-        for (escape, translated) in [("\\A", "\\A"), ("\\b", "(?-u:\\b)"), ("\\B", "\\B"), ("\\z", "\\z")] {
+        for (escape, translated) in [("\\A", "\\A"), ("\\b", "(?-u:\\b)"), ("\\B", "(?-u:\\B)"), ("\\z", "\\z")] {
             if self.takes(escape) {
                 self.out.push_str(translated);
                 return Ok(());
@@ -227,8 +264,8 @@ impl<'p> Reader<'p> {
             return Ok(());
         }
         if !self.known_class()? {
-            let letter = self.escaped()?;
-            literal(&mut self.out, letter);
+            let code = self.escaped()?;
+            range(&mut self.out, code, code);
         }
         Ok(())
     }
@@ -265,45 +302,51 @@ impl<'p> Reader<'p> {
             None => return Err(("invalid escape sequence", before)),
         };
         is_negated ^= name.starts_with('^');
-        let (name, seen) = (name.trim_start_matches('^'), until(before, self.rest));
-        if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
-            return Err(("invalid character class range", seen));
+        self.unicode_classes += 1;
+        if self.unicode_classes > UNICODE_CLASSES_MAX {
+            return Err(("expression too large", self.whole));
         }
-        self.unicode.get_or_insert(seen);
-        write!(self.out, "\\{}{{{name}}}", if is_negated { 'P' } else { 'p' }).expect("text takes all");
+        let name = name.strip_prefix('^').unwrap_or(name).replace(['_', '-', ' '], "").to_ascii_lowercase();
+        let class = match name.as_str() {
+            "cs" | "surrogate" => if is_negated { EVERYTHING } else { NOTHING }.to_owned(),
+            _ => format!("\\{}{{{name}}}", if is_negated { 'P' } else { 'p' }),
+        };
+        if !name.bytes().all(|byte| byte.is_ascii_alphanumeric()) || regex_syntax::parse(&class).is_err() {
+            return Err(("invalid character class range", until(before, self.rest)));
+        }
+        self.out.push_str(&class);
         Ok(true)
     }
 
     /// The letter that an escape stands for.
-    fn escaped(&mut self) -> Result<char, Fault<'p>> {
+    fn escaped(&mut self) -> Result<u32, Fault<'p>> {
         let before = self.rest;
         self.next();
         let Some(letter) = self.next() else { return Err(("trailing backslash at end of expression", "")) };
-        let digits = |text: &str, radix: u32| u32::from_str_radix(text, radix).ok().and_then(char::from_u32);
         let found = match letter {
             '0'..='7' => {
                 let octal = self.rest.bytes().take(2).take_while(|byte| matches!(byte, b'0'..=b'7')).count();
                 // One digit alone would refer to a group.
                 let code = format!("{letter}{}", &self.rest[..octal]);
-                let found = if letter == '0' || octal > 0 { digits(&code, 8) } else { None };
+                let found = if letter == '0' || octal > 0 { code_point(&code, 8) } else { None };
                 self.rest = &self.rest[if found.is_some() { octal } else { 0 }..];
                 found
             }
             'x' if self.takes("{") => self.rest.split_once('}').and_then(|(code, rest)| {
                 self.rest = rest;
-                digits(code, 16)
+                code_point(code, 16)
             }),
             'x' => self.rest.get(..2).and_then(|code| {
                 self.rest = &self.rest[2..];
-                digits(code, 16)
+                code_point(code, 16)
             }),
-            'a' => Some('\u{7}'),
-            'f' => Some('\u{c}'),
-            'n' => Some('\n'),
-            'r' => Some('\r'),
-            't' => Some('\t'),
-            'v' => Some('\u{b}'),
-            letter if letter.is_ascii() && !letter.is_ascii_alphanumeric() => Some(letter),
+            'a' => Some(0x7),
+            'f' => Some(0xc),
+            'n' => Some(0xa),
+            'r' => Some(0xd),
+            't' => Some(0x9),
+            'v' => Some(0xb),
+            letter if letter.is_ascii() && !letter.is_ascii_alphanumeric() => Some(letter.into()),
             _ => None,
         };
         found.ok_or_else(|| ("invalid escape sequence", until(before, self.rest)))
@@ -323,19 +366,18 @@ impl<'p> Reader<'p> {
             if self.named_class()? || self.known_class()? {
                 continue;
             }
-            let range = self.rest;
+            let start = self.rest;
             let low = self.class_letter(before)?;
-            literal(&mut self.out, low);
+            let mut high = low;
             // A dash at the end is one.
             if self.rest.len() >= 2 && self.rest.starts_with('-') && !self.rest.starts_with("-]") {
                 self.next();
-                let high = self.class_letter(before)?;
+                high = self.class_letter(before)?;
                 if high < low {
-                    return Err(("invalid character class range", until(range, self.rest)));
+                    return Err(("invalid character class range", until(start, self.rest)));
                 }
-                self.out.push('-');
-                literal(&mut self.out, high);
             }
+            range(&mut self.out, low, high);
         }
         self.out.push(']');
         Ok(())
@@ -355,11 +397,11 @@ impl<'p> Reader<'p> {
         Ok(true)
     }
 
-    fn class_letter(&mut self, class: &'p str) -> Result<char, Fault<'p>> {
+    fn class_letter(&mut self, class: &'p str) -> Result<u32, Fault<'p>> {
         match self.rest.chars().next() {
             None => Err(("missing closing ]", class)),
             Some('\\') => self.escaped(),
-            Some(_) => Ok(self.next().unwrap_or_default()),
+            Some(_) => Ok(self.next().unwrap_or_default().into()),
         }
     }
 }
@@ -390,6 +432,12 @@ mod tests {
             ("^(|a)*$", "aa", "b"),
             ("^a{2,}?b{1,2}$", "aaabb", "ab"),
             (r"\bfoo\b", "a foo", "afoo"),
+            (r"a\B", "ab", "aé"),
+            (r"^[^\x{D800}-\x{DFFF}\p{Cs}a]\x{D800}?\P{Cs}$", "bé", "aé"),
+            (r"^[\x{20}-\x{D900}]$", "世", "\u{e000}"),
+            (r"^\p{Lowercase Letter}\p{upper-case_letter}$", "aB", "AB"),
+            ("^(?ii)a(?i-i)b$", "Ab", "AB"),
+            ("^a+(?i)?b$", "B", "Ab"),
         ] {
             let compiled = compile(pattern).unwrap_or_else(|error| panic!("{pattern}: {error}"));
             assert!(compiled.is_match(matching), "{pattern} must match {}", quote(matching));
@@ -415,7 +463,9 @@ mod tests {
             ("(?=a)", "invalid or unsupported Perl syntax: `(?=`"),
             ("(?<a-b>c)", "invalid named capture: `(?<a-b>`"),
             ("[[:alhpa:]]", "invalid character class range: `[:alhpa:]`"),
-            (r"\p{Klingon}", r"invalid character class range: `\p{Klingon}`"),
+            (r"\x+1", r"invalid escape sequence: `\x+1`"),
+            (r"\Q\E*", "missing argument to repetition operator: `*`"),
+            (r"\pL\p{Klingon}", r"invalid character class range: `\p{Klingon}`"),
         ] {
             assert_eq!(compile(pattern).unwrap_err(), format!("error parsing regexp: {said}"));
         }
