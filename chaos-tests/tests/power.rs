@@ -246,7 +246,7 @@ impl Trial {
         let leases = LeaseClient::new(lazily(url)?).lease_leases(pb::LeaseLeasesRequest {}).await?.into_inner();
         let leases: BTreeSet<i64> = leases.leases.iter().map(|lease| lease.id).collect();
         let mut wrong = self.ledger.violations(&keys, &leases, revision);
-        let compacted = hash(url, revision).await?.1.max(1);
+        let compacted = hash(url, 0).await?.1.max(1);
         for at in [revision, revision - (revision - compacted) / 2, compacted] {
             let hashes = try_join_all(urls.iter().map(|url| hash(url, at))).await?;
             if hashes.windows(2).any(|pair| pair[0] != pair[1]) {

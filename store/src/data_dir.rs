@@ -6,9 +6,10 @@
 //!                   log/       the raft log, unless --wal-dir moves it
 //!                   state/     the applied state
 //!                   snap/      a snapshot while it is received
+//! <data-dir>/proxy             a file whose name makes etcd refuse the directory
 //! ```
-//! Promises: another member's or cluster's directory, an etcd directory, and a log that has gone missing are refused with
-//! the reason. What is on disk wins over the bootstrap flags; a difference is logged.
+//! Promises: the directory of another member of this cluster, an etcd directory, and a log that has gone missing are refused
+//! with the reason. What is on disk wins over the bootstrap flags; a difference is logged.
 
 use std::fs::{self, File};
 use std::io;
@@ -21,6 +22,15 @@ use crate::member::{cluster_id, member_id};
 
 /// The form of IDENTITY that this binary writes.
 const FORMAT: u32 = 1;
+
+/// The start of the name of a snapshot file that is being received.
+pub(crate) const INCOMING_PREFIX: &str = "incoming-";
+
+/// etcd exits if its data directory has both `member` and an entry of this name (`server/etcdmain/etcd.go`). Otherwise it would
+/// find no log of its own here, and serve an empty store.
+const ETCD_GUARD: &str = "proxy";
+const ETCD_GUARD_TEXT: &str = "This is a Fairlead data directory, which etcd cannot read.\n\
+    The name of this file makes etcd exit instead of starting with an empty store.\n";
 
 /// Why a data directory is not used.
 #[derive(Debug, thiserror::Error)]
@@ -87,10 +97,14 @@ pub struct DataDir {
 /// Ids of the initial cluster's members, by name.
 #[must_use]
 pub fn initial_ids(config: &Config) -> Vec<(String, u64, Vec<String>)> {
+    ids_under(config, &config.initial_cluster_token)
+}
+
+fn ids_under(config: &Config, token: &str) -> Vec<(String, u64, Vec<String>)> {
     let members = config.initial_cluster.members();
     let ids = members.map(|(name, urls)| {
         let urls: Vec<String> = urls.iter().map(ToString::to_string).collect();
-        (name.to_owned(), member_id(&urls, &config.initial_cluster_token), urls)
+        (name.to_owned(), member_id(&urls, token), urls)
     });
     ids.collect()
 }
@@ -145,7 +159,49 @@ impl DataDir {
         };
         make(&log)?;
         make(&snap)?;
+        remove_incoming(&snap)?;
+        guard_against_etcd(root);
         Ok(DataDir { identity, fresh, log, state, snap, _lock: lock })
+    }
+
+    /// Like [`initial_ids`], with the token that this directory was created with.
+    pub(crate) fn initial_ids(&self, config: &Config) -> Vec<(String, u64, Vec<String>)> {
+        ids_under(config, &self.identity.token)
+    }
+}
+
+/// Creates `root` and its `member` directory. `false` if that exists: of two callers only one gets `true`.
+pub(crate) fn reserve(root: &Path) -> Result<bool, Error> {
+    use std::os::unix::fs::DirBuilderExt;
+    make(root)?;
+    let path = root.join("member");
+    match fs::DirBuilder::new().mode(0o700).create(&path) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
+        Err(source) => Err(Error::Io { operation: "create", path, source }),
+    }
+}
+
+/// Removes the snapshot files that a crash has interrupted. Call with the lock held.
+fn remove_incoming(snap: &Path) -> Result<(), Error> {
+    let unlisted = |source| Error::Io { operation: "list", path: snap.to_owned(), source };
+    for entry in fs::read_dir(snap).map_err(unlisted)? {
+        let entry = entry.map_err(unlisted)?;
+        if entry.file_name().to_string_lossy().starts_with(INCOMING_PREFIX) {
+            let path = entry.path();
+            fs::remove_file(&path).map_err(|source| Error::Io { operation: "remove", path, source })?;
+        }
+    }
+    Ok(())
+}
+
+/// Best effort: a member that may write only below `member` still starts.
+fn guard_against_etcd(root: &Path) {
+    let path = root.join(ETCD_GUARD);
+    if path.symlink_metadata().is_err()
+        && let Err(error) = fs::write(&path, ETCD_GUARD_TEXT)
+    {
+        tracing::warn!(target: "store", path = %path.display(), %error, "cannot write the file that keeps etcd out of the data directory");
     }
 }
 
@@ -205,28 +261,28 @@ fn new_identity(config: &Config, incarnation: u64) -> Identity {
     Identity { format: FORMAT, cluster, member, incarnation, name, token }
 }
 
-/// Whether flags and directory can mean the same member. `validate` has made sure that they agree among themselves.
+/// Name, token and initial cluster count only when a directory is created, as in etcd. The exception is a mix-up: flags that
+/// describe this directory's cluster, with the name and the peer URLs of another of its members.
 fn check(identity: &Identity, config: &Config, root: &Path) -> Result<(), Error> {
-    let default = Config::default();
-    let refused = |reason: String| {
-        let remedy =
-            "check --data-dir, --name and --initial-cluster-token; to found a new cluster use an empty directory";
-        Error::Refused { path: root.to_owned(), reason, remedy }
-    };
-    if config.name != identity.name && config.name != default.name {
-        return Err(refused(format!("it belongs to member {:?}, not to {:?}", identity.name, config.name)));
+    let cluster_of =
+        |ids: &[(String, u64, Vec<String>)]| cluster_id(&ids.iter().map(|(_, id, _)| *id).collect::<Vec<_>>());
+    let founders = ids_under(config, &identity.token);
+    let urls: Vec<String> = config.initial_advertise_peer_urls.iter().map(ToString::to_string).collect();
+    let advertised = member_id(&urls, &identity.token);
+    if advertised != identity.member
+        && cluster_of(&founders) == identity.cluster
+        && founders.iter().any(|(name, id, _)| *name == config.name && *id == advertised)
+    {
+        return Err(Error::Refused {
+            path: root.to_owned(),
+            reason: format!("it belongs to member {:?}, not to {:?}", identity.name, config.name),
+            remedy: "give each member its own --data-dir",
+        });
     }
-    if config.initial_cluster_token != identity.token && config.initial_cluster_token != default.initial_cluster_token {
-        let (disk, flag) = (&identity.token, &config.initial_cluster_token);
-        return Err(refused(format!("it belongs to a cluster with the token {disk:?}, not {flag:?}")));
+    if config.name != identity.name {
+        tracing::info!(target: "store", created_as = identity.name, name = config.name, "the member's name differs from the one that its data directory was created with");
     }
-    let ids = initial_ids(config);
-    let bootstrapped = config.initial_cluster.len() > 1;
-    if bootstrapped && !ids.iter().any(|(_, id, _)| *id == identity.member) {
-        let member = identity.member;
-        return Err(refused(format!("it belongs to member {member:x}, which is not in the initial cluster")));
-    }
-    let cluster = cluster_id(&ids.iter().map(|(_, id, _)| *id).collect::<Vec<_>>());
+    let cluster = cluster_of(&initial_ids(config));
     if cluster != identity.cluster {
         tracing::info!(
             target: "store",
@@ -262,6 +318,56 @@ mod tests {
         assert_eq!((&again.identity, again.identity.incarnation), (&identity, 7));
     }
 
+    fn member_of_three(folder: &Path, name: &str, port: u16, token: &str) -> Config {
+        let cluster = "a=http://localhost:1,b=http://localhost:2,c=http://localhost:3";
+        Config {
+            name: name.into(),
+            initial_cluster: crate::config::InitialCluster::parse(cluster).expect("valid"),
+            initial_advertise_peer_urls: vec![crate::config::Url::localhost(port)],
+            initial_cluster_token: token.into(),
+            ..config(folder)
+        }
+    }
+
+    #[test]
+    fn name_token_and_initial_cluster_count_only_at_founding() {
+        let (lone, three) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+        let restored = made(&config(lone.path()));
+        let founding = member_of_three(three.path(), "a", 1, "new");
+        let founded = made(&founding);
+        for (later, identity) in [
+            (Config { name: "m3".into(), ..config(lone.path()) }, &restored),
+            (member_of_three(lone.path(), "c", 3, "etcd-cluster"), &restored),
+            (member_of_three(three.path(), "a", 1, "old"), &founded),
+            (member_of_three(three.path(), "renamed", 1, "new"), &founded),
+        ] {
+            assert_eq!(DataDir::open(&later, 8).expect("accepted").identity, *identity);
+        }
+        let later = member_of_three(three.path(), "a", 1, "old");
+        assert_eq!(DataDir::open(&later, 8).expect("accepted").initial_ids(&later), initial_ids(&founding));
+    }
+
+    #[test]
+    fn directory_of_another_member_of_the_same_cluster_is_rejected() {
+        let folder = tempfile::tempdir().expect("a directory");
+        made(&member_of_three(folder.path(), "a", 1, "t"));
+        let error = DataDir::open(&member_of_three(folder.path(), "b", 2, "t"), 8).err().expect("rejected");
+        assert!(error.to_string().contains("belongs to member \"a\", not to \"b\""), "{error}");
+    }
+
+    #[test]
+    fn open_removes_snapshots_that_a_crash_interrupted() {
+        let folder = tempfile::tempdir().expect("a directory");
+        let config = config(folder.path());
+        let first = DataDir::open(&config, 7).expect("opens");
+        let (partial, other) = (first.snap.join("incoming-x7Gk2a"), first.snap.join("backup"));
+        [&partial, &other].into_iter().for_each(|path| fs::write(path, "x").expect("writable"));
+        assert!(DataDir::open(&config, 7).is_err() && partial.exists(), "a running member's file stays");
+        drop(first);
+        DataDir::open(&config, 7).expect("opens");
+        assert!(!partial.exists() && other.exists());
+    }
+
     #[test]
     fn what_is_not_this_members_is_refused_with_the_reason() {
         let folder = tempfile::tempdir().expect("a temporary folder");
@@ -271,9 +377,6 @@ mod tests {
             Ok(_) => panic!("accepted"),
             Err(error) => error.to_string(),
         };
-        assert!(refused(&Config { name: "n2".into(), ..own.clone() }).contains("belongs to member \"default\""));
-        let token = Config { initial_cluster_token: "other".into(), ..own.clone() };
-        assert!(refused(&token).contains("token \"etcd-cluster\""));
         let held = DataDir::open(&own, 9).expect("its own directory");
         assert!(refused(&own).contains("another process uses it"));
         fs::remove_file(held.log.join("segment")).expect("removable");

@@ -2,9 +2,11 @@
 //!
 //! Every member of the new cluster is restored from the same file with the same `--initial-cluster`, and so starts with
 //! the same state, at the same log position. Promises: keys, revisions, leases and compaction are as in the snapshot; old
-//! members, their alarms and the old raft position are gone; an existing directory is never touched, and one that could
-//! not be filled is removed. Source: etcd `etcdutl/snapshot/v3_snapshot.go`.
+//! members, their alarms and the old raft position are gone; a directory that holds anything is never touched, and a failed
+//! restore leaves nothing behind. Source: etcd `etcdutl/snapshot/v3_snapshot.go`.
 
+use std::fs;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -15,14 +17,15 @@ use crate::config::Config;
 use crate::data_dir::{self, DataDir};
 use crate::engine::{self, Batch, Family};
 use crate::log::{self, Log, LogId, RealDisk};
+use crate::mvcc;
 use crate::raft::{self, OpenEngine};
-use crate::snapshot_file::{self, Summary};
+use crate::snapshot_file::{self, Scope, Summary};
 
 /// Why nothing was restored.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The directory exists.
-    #[error("data directory {0} exists: restoring never changes one; give a new --data-dir")]
+    /// The directory exists and is not empty.
+    #[error("data directory {0} exists and is not empty: restoring never changes one; give a new or empty directory")]
     Exists(String),
     /// This member is not in the new cluster.
     #[error("--initial-cluster does not name member {0:?}; add it, or give the right --name")]
@@ -47,26 +50,74 @@ pub enum Error {
     Runtime(#[source] std::io::Error),
 }
 
+/// The optional flags of `snapshot restore`.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// Added to the snapshot's revision. Above 0, the new revision is also marked as compacted and no history is restored.
+    pub bump_revision: u64,
+    /// Accepts a file whose final SHA-256 is wrong or absent; its other checksums and its contents are still verified. Together
+    /// with a bump, also accepts an incomplete history, since none of it is restored.
+    pub skip_hash_check: bool,
+}
+
 /// Fills the data directory that `config` names (`data_dir`, `name`, `initial_cluster`, token) from the file at `snapshot`.
 /// Blocks.
 ///
 /// # Errors
 /// [`Error`]; no directory is left behind.
 pub fn restore(snapshot: &Path, config: &Config, engine: OpenEngine) -> Result<Summary, Error> {
-    if config.data_dir.exists() {
-        return Err(Error::Exists(config.data_dir.display().to_string()));
-    }
+    restore_with(snapshot, config, engine, Options::default())
+}
+
+/// Like [`restore`], with `options`. The summary describes the file, so its revision is the one before a bump.
+///
+/// # Errors
+/// As [`restore`].
+pub fn restore_with(snapshot: &Path, config: &Config, engine: OpenEngine, options: Options) -> Result<Summary, Error> {
     if config.initial_cluster.peer_urls(&config.name).is_none() {
         return Err(Error::NotNamed(config.name.clone()));
     }
-    let restored = fill(snapshot, config, engine);
-    if restored.is_err()
-        && let Err(error) = std::fs::remove_dir_all(&config.data_dir)
-        && error.kind() != std::io::ErrorKind::NotFound
-    {
-        tracing::warn!(target: "restore", path = %config.data_dir.display(), %error, "cannot remove a partial directory");
+    let targets = || std::iter::once(&config.data_dir).chain(&config.wal_dir);
+    targets().try_for_each(|directory| require_empty(directory))?;
+    let history = options.bump_revision == 0 || !options.skip_hash_check;
+    snapshot_file::verify_scope(snapshot, Scope { digest: !options.skip_hash_check, history })?;
+    // Again, because verifying takes long and what is in these directories is removed after a failure.
+    targets().try_for_each(|directory| require_empty(directory))?;
+    let existed: Vec<bool> = targets().map(|directory| directory.exists()).collect();
+    if !data_dir::reserve(&config.data_dir)? {
+        return Err(Error::Exists(config.data_dir.display().to_string()));
+    }
+    let restored = fill(snapshot, config, engine, options);
+    if restored.is_err() {
+        for (directory, existed) in targets().zip(existed) {
+            // An existing directory may be a mount point, or have an owner and a mode that the operator chose.
+            let removed = if existed { remove_contents(directory) } else { fs::remove_dir_all(directory) };
+            if let Err(error) = removed
+                && error.kind() != io::ErrorKind::NotFound
+            {
+                tracing::warn!(target: "restore", path = %directory.display(), %error, "cannot remove a partial directory");
+            }
+        }
     }
     restored
+}
+
+fn require_empty(directory: &Path) -> Result<(), Error> {
+    match fs::read_dir(directory).map(|mut entries| entries.next().is_none()) {
+        Ok(true) => Ok(()),
+        Ok(false) => Err(Error::Exists(directory.display().to_string())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(source) => Err(data_dir::Error::Io { operation: "list", path: directory.to_owned(), source }.into()),
+    }
+}
+
+fn remove_contents(directory: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() { fs::remove_dir_all(entry.path())? } else { fs::remove_file(entry.path())? }
+    }
+    Ok(())
 }
 
 /// An empty log that begins behind the restored state.
@@ -82,12 +133,11 @@ fn found_log(folder: &Path, index: u64) -> Result<(), Error> {
     })
 }
 
-fn fill(snapshot: &Path, config: &Config, engine: OpenEngine) -> Result<Summary, Error> {
-    // Before anything is made: a damaged file must leave nothing.
-    snapshot_file::verify(snapshot)?;
+fn fill(snapshot: &Path, config: &Config, engine: OpenEngine, options: Options) -> Result<Summary, Error> {
     let dir = DataDir::open(config, rand::random())?;
     let engine = raft::open_state(&dir.state, engine)?;
-    let summary = snapshot_file::load(snapshot, &*engine)?;
+    let scope = Scope { digest: !options.skip_hash_check, history: options.bump_revision == 0 };
+    let summary = snapshot_file::load_scope(snapshot, &*engine, scope)?;
     let members = data_dir::initial_ids(config).into_iter().map(|(_, id, urls)| (id, urls)).collect();
     let index = summary.header.applied.map_or(0, |applied| applied.index);
     let mut batch = Batch::default();
@@ -98,8 +148,15 @@ fn fill(snapshot: &Path, config: &Config, engine: OpenEngine) -> Result<Summary,
     // Term 0 is below every term that the new cluster will elect.
     batch.put(Family::Meta, Bytes::from_static(meta::APPLIED), meta::encode_applied(0, index));
     batch.put(Family::Meta, Bytes::from_static(meta::MEMBERSHIP), raft::restored_membership(index, members));
+    if options.bump_revision > 0 {
+        mvcc::bump_revision(&*engine, options.bump_revision, &mut batch)?;
+    }
     engine.write(batch)?;
     engine.flush()?;
     found_log(&dir.log, index)?;
     Ok(summary)
 }
+
+#[cfg(test)]
+#[path = "restore_test.rs"]
+mod tests;

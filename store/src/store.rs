@@ -305,7 +305,7 @@ fn watch_config(config: &Config) -> watch::Config {
 
 fn membership(config: &Config, dir: &DataDir) -> raft::Membership {
     let data_dir::Identity { cluster, member, incarnation, .. } = dir.identity;
-    let initial = data_dir::initial_ids(config).into_iter().map(|(_, id, urls)| (id, urls)).collect();
+    let initial = dir.initial_ids(config).into_iter().map(|(_, id, urls)| (id, urls)).collect();
     let founds = config.initial_cluster_state == ClusterState::New;
     raft::Membership { cluster, member, incarnation, initial: founds.then_some(initial) }
 }

@@ -145,7 +145,13 @@ fn dropping_files_takes_only_rows_of_the_range<B: Bench>() {
         engine.flush().expect("flushed");
     }
     engine.compact_soon(Family::History, &key(0), &key(400));
+    let before = engine.snapshot();
     engine.drop_files(Family::History, &key(0), &key(200)).expect("dropped");
+    for i in 0..200 {
+        assert!(before.get(Family::History, &key(i)).expect("read").is_some(), "{i} left an open snapshot");
+        assert!(engine.get(Family::History, &key(i)).expect("read").is_none(), "{i}");
+    }
+    drop(before);
     for i in 200..400 {
         assert!(engine.get(Family::History, &key(i)).expect("read").is_some(), "{i}");
     }

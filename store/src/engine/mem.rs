@@ -1,7 +1,7 @@
 //! The engine in memory, for tests and the simulated cluster: sorted maps, copied on write when a snapshot holds them.
 //!
 //! It is as unkind as the disk may be: [`MemEngine::crash`] goes back to the last flush, dropped files are durable at once and
-//! vanish from snapshots too, and every row of a dropped range goes, where RocksDB drops whole files only.
+//! would vanish from snapshots too but for their holds, and every row of a dropped range goes, where RocksDB drops whole files only.
 //! Does not: save memory or time. A write beside an open snapshot copies the family.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use super::{Batch, Direction, Engine, Error, Family, Op, Snapshot, Visit, schema};
+use super::holds::{Hold, Holds};
+use super::{Batch, Direction, Engine, Error, Family, Op, SharedSnapshot, Snapshot, Visit, schema};
 
 type Map = Arc<BTreeMap<Bytes, Bytes>>;
 type Families = [Map; Family::ALL.len()];
@@ -21,8 +22,12 @@ const CHECKPOINT_FILE: &str = "state.mem";
 
 /// Sorted maps in memory.
 pub struct MemEngine {
-    state: Mutex<State>,
+    state: Arc<Mutex<State>>,
     dropped: Arc<Mutex<Vec<Dropped>>>,
+    holds: Arc<Holds<Dropped>>,
+    /// Flushes that are still to fail with [`Error::NoSpace`].
+    #[cfg(test)]
+    pub(crate) flushes_without_space: Mutex<u32>,
 }
 
 struct State {
@@ -73,12 +78,31 @@ impl MemEngine {
     }
 
     fn holding(families: Families) -> MemEngine {
-        let state = State { now: families.clone(), flushed: families };
-        MemEngine { state: Mutex::new(state), dropped: Arc::default() }
+        let state = Arc::new(Mutex::new(State { now: families.clone(), flushed: families }));
+        let dropped = Arc::new(Mutex::new(Vec::new()));
+        let holds = Holds::new({
+            let (state, dropped) = (state.clone(), dropped.clone());
+            move |range| drop_range(&state, &dropped, range)
+        });
+        MemEngine {
+            state,
+            dropped,
+            holds,
+            #[cfg(test)]
+            flushes_without_space: Mutex::new(0),
+        }
+    }
+
+    fn freeze(&self) -> MemSnapshot {
+        let _hold = self.holds.take();
+        let families = self.lock().now.clone();
+        let dropped_before = self.dropped.lock().unwrap_or_else(PoisonError::into_inner).len();
+        MemSnapshot { families, dropped: self.dropped.clone(), dropped_before, _hold }
     }
 
     /// What a power cut does: everything since the last flush is gone, dropped files stay dropped.
     pub fn crash(&self) {
+        self.holds.discard_deferred();
         let mut state = self.lock();
         state.now = state.flushed.clone();
     }
@@ -90,9 +114,11 @@ impl MemEngine {
 
 impl Engine for MemEngine {
     fn snapshot(&self) -> Box<dyn Snapshot + '_> {
-        let families = self.lock().now.clone();
-        let dropped_before = self.dropped.lock().unwrap_or_else(PoisonError::into_inner).len();
-        Box::new(MemSnapshot { families, dropped: self.dropped.clone(), dropped_before })
+        Box::new(self.freeze())
+    }
+
+    fn shared_snapshot(self: Arc<Self>) -> Option<SharedSnapshot> {
+        Some(Arc::new(self.freeze()))
     }
 
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
@@ -123,6 +149,11 @@ impl Engine for MemEngine {
     }
 
     fn flush(&self) -> Result<(), Error> {
+        #[cfg(test)]
+        if let left @ 1.. = &mut *self.flushes_without_space.lock().unwrap_or_else(PoisonError::into_inner) {
+            *left -= 1;
+            return Err(Error::NoSpace { operation: "flush" });
+        }
         let mut state = self.lock();
         state.flushed = state.now.clone();
         Ok(())
@@ -133,11 +164,10 @@ impl Engine for MemEngine {
     }
 
     fn drop_files(&self, family: Family, from: &[u8], to: &[u8]) -> Result<(), Error> {
-        let mut state = self.lock();
-        remove_range(&mut state.now[family as usize], from, to);
-        remove_range(&mut state.flushed[family as usize], from, to);
-        let mut dropped = self.dropped.lock().unwrap_or_else(PoisonError::into_inner);
-        dropped.push(Dropped { family, from: from.to_vec(), to: to.to_vec() });
+        remove_range(&mut self.lock().now[family as usize], from, to);
+        if let Some(range) = self.holds.defer(Dropped { family, from: from.to_vec(), to: to.to_vec() }) {
+            drop_range(&self.state, &self.dropped, range);
+        }
         Ok(())
     }
 
@@ -171,6 +201,13 @@ impl Engine for MemEngine {
     }
 }
 
+/// Drops the files of `range`: durably, and for every snapshot that is open.
+fn drop_range(state: &Mutex<State>, dropped: &Mutex<Vec<Dropped>>, range: Dropped) {
+    let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
+    remove_range(&mut state.flushed[range.family as usize], &range.from, &range.to);
+    dropped.lock().unwrap_or_else(PoisonError::into_inner).push(range);
+}
+
 fn remove_range(map: &mut Map, from: &[u8], to: &[u8]) {
     if from < to {
         Arc::make_mut(map).retain(|key, _| !(from <= &key[..] && &key[..] < to));
@@ -181,6 +218,7 @@ struct MemSnapshot {
     families: Families,
     dropped: Arc<Mutex<Vec<Dropped>>>,
     dropped_before: usize,
+    _hold: Hold<Dropped>,
 }
 
 impl MemSnapshot {

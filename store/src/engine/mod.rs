@@ -5,6 +5,7 @@
 //! and the same batch. A [`Snapshot`] never changes. Two implementations, `rocks` and `mem`, and one conformance suite for both.
 //! Does not: know what the families hold (`schema` does), or log ahead (`store::log` does).
 
+mod holds;
 pub mod mem;
 pub mod rocks;
 pub mod schema;
@@ -14,6 +15,7 @@ mod conformance_test;
 
 use std::ops::ControlFlow;
 use std::path::Path;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -167,10 +169,18 @@ pub trait Snapshot {
     ) -> Result<(), Error>;
 }
 
+/// A [`Snapshot`] that does not borrow its engine and that several threads may read at once.
+pub type SharedSnapshot = Arc<dyn Snapshot + Send + Sync>;
+
 /// Sorted families of keys. All calls block; none is slow but `flush`, `checkpoint` and long scans.
 pub trait Engine: Send + Sync + 'static {
     /// A frozen view of now.
     fn snapshot(&self) -> Box<dyn Snapshot + '_>;
+
+    /// Like [`Engine::snapshot`], but it can be stored and shared. With `None`, each read takes a snapshot of its own.
+    fn shared_snapshot(self: Arc<Self>) -> Option<SharedSnapshot> {
+        None
+    }
 
     /// The value at `key`, now.
     ///
@@ -202,13 +212,15 @@ pub trait Engine: Send + Sync + 'static {
     /// [`Error::Io`] where the engine cannot read.
     fn get_durable(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error>;
 
-    /// Drops whole files that lie in [from, to). Durable at once, seen by snapshots: only for rows that no reader wants.
+    /// Deletes the rows in [from, to), and drops the files that hold only such rows once the snapshots that are open now
+    /// are closed. The range must never be written again, and a crash before the next flush may leave any part of it.
     ///
     /// # Errors
-    /// [`Error::Io`].
+    /// [`Error::NoSpace`] or [`Error::Io`].
     fn drop_files(&self, family: Family, from: &[u8], to: &[u8]) -> Result<(), Error>;
 
-    /// Asks for background removal of what is deleted in [from, to), and returns at once.
+    /// Asks for background removal of what is deleted in [from, to), and returns at once. The removal starts once the
+    /// snapshots that are open now are closed.
     fn compact_soon(&self, family: Family, from: &[u8], to: &[u8]);
 
     /// Bytes on disk.

@@ -22,7 +22,8 @@ use rocksdb::{
     properties,
 };
 
-use super::{Batch, Direction, Engine, Error, Family, Op, Snapshot, Visit, schema};
+use super::holds::{Hold, Holds};
+use super::{Batch, Direction, Engine, Error, Family, Op, SharedSnapshot, Snapshot, Visit, schema};
 
 /// Data blocks, bytes: larger than RocksDB's 4 KiB because lists are scans (−17 to −30 % CPU measured).
 const BLOCK_BYTES: usize = 16 << 10;
@@ -64,6 +65,7 @@ pub struct RocksEngine {
     db: Arc<DB>,
     no_log: WriteOptions,
     wishes: Option<SyncSender<Wish>>,
+    holds: Arc<Holds<Wish>>,
     compactor: Option<JoinHandle<()>>,
     /// Dropped after the database is closed, for fields go in this order.
     folder: Folder,
@@ -91,6 +93,8 @@ struct Wish {
     family: Family,
     from: Vec<u8>,
     to: Vec<u8>,
+    /// Drop the files within [from, to], both included, instead of compacting them.
+    drops_files: bool,
 }
 
 impl RocksEngine {
@@ -121,7 +125,9 @@ impl RocksEngine {
             .spawn(move || compact_on_wish(&for_wishes, &received))
             .map_err(|e| refused(format!("no thread for compaction: {e}")))?;
         let folder = Folder { path: folder.to_path_buf(), discarded: AtomicBool::new(false) };
-        let engine = RocksEngine { db, no_log, wishes: Some(wishes), compactor: Some(compactor), folder };
+        let deferred = wishes.clone();
+        let holds = Holds::new(move |wish| send_wish(&deferred, wish));
+        let engine = RocksEngine { db, no_log, wishes: Some(wishes), holds, compactor: Some(compactor), folder };
         match engine.get(Family::Meta, schema::META_FORMAT)? {
             None => {
                 let mut stamp = Batch::default();
@@ -143,11 +149,21 @@ impl RocksEngine {
     fn family(&self, family: Family) -> &ColumnFamily {
         handle(&self.db, family)
     }
+
+    fn freeze(&self) -> RocksSnapshot<'_> {
+        let _hold = self.holds.take();
+        let snapshot = self.db.snapshot();
+        let mut get_options = ReadOptions::default();
+        get_options.set_snapshot(&snapshot);
+        RocksSnapshot { db: &self.db, get_options, snapshot, _hold }
+    }
 }
 
 impl Drop for RocksEngine {
     fn drop(&mut self) {
+        // The thread ends when both senders are gone. No snapshot outlives the engine.
         self.wishes = None;
+        self.holds = Holds::new(drop);
         self.db.cancel_all_background_work(true);
         if let Some(compactor) = self.compactor.take()
             && compactor.join().is_err()
@@ -159,7 +175,11 @@ impl Drop for RocksEngine {
 
 impl Engine for RocksEngine {
     fn snapshot(&self) -> Box<dyn Snapshot + '_> {
-        Box::new(RocksSnapshot { db: &self.db, snapshot: self.db.snapshot() })
+        Box::new(self.freeze())
+    }
+
+    fn shared_snapshot(self: Arc<Self>) -> Option<SharedSnapshot> {
+        Some(Arc::new(OwnedSnapshot::new(self, |engine| engine.freeze())))
     }
 
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
@@ -206,15 +226,23 @@ impl Engine for RocksEngine {
         if last.as_slice() < from {
             return Ok(());
         }
-        self.db.delete_file_in_range_cf(self.family(family), from, &last).map_err(|e| error("drop of files", e))
+        // The rows go first, so that only the snapshots that are open now can still see them.
+        let mut batch = WriteBatch::default();
+        batch.delete_range_cf(self.family(family), from, to);
+        self.db.write_opt(batch, &self.no_log).map_err(|e| error("write", e))?;
+        match self.holds.defer(Wish { family, from: from.to_vec(), to: last, drops_files: true }) {
+            Some(wish) => drop_files(&self.db, &wish),
+            None => Ok(()),
+        }
     }
 
     fn compact_soon(&self, family: Family, from: &[u8], to: &[u8]) {
-        let wish = Wish { family, from: from.to_vec(), to: to.to_vec() };
-        if let Some(wishes) = &self.wishes
-            && wishes.try_send(wish).is_err()
+        // A compaction keeps the rows that an open snapshot sees, so it would free nothing yet.
+        let wish = Wish { family, from: from.to_vec(), to: to.to_vec(), drops_files: false };
+        if let Some(wish) = self.holds.defer(wish)
+            && let Some(wishes) = &self.wishes
         {
-            tracing::debug!(family = family.name(), "engine: too many compactions asked for, one is dropped");
+            send_wish(wishes, wish);
         }
     }
 
@@ -258,14 +286,42 @@ impl Engine for RocksEngine {
 
 struct RocksSnapshot<'a> {
     db: &'a DB,
+    /// Points to `snapshot`; created once for all gets.
+    get_options: ReadOptions,
     snapshot: SnapshotWithThreadMode<'a, DB>,
+    /// Dropped after `snapshot`.
+    _hold: Hold<Wish>,
+}
+
+self_cell::self_cell!(
+    /// A snapshot together with the engine that it borrows.
+    struct OwnedSnapshot {
+        owner: Arc<RocksEngine>,
+        #[covariant]
+        dependent: RocksSnapshot,
+    }
+);
+
+impl Snapshot for OwnedSnapshot {
+    fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.borrow_dependent().get(family, key)
+    }
+
+    fn scan(
+        &self,
+        family: Family,
+        from: &[u8],
+        to: Option<&[u8]>,
+        direction: Direction,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Error> {
+        self.borrow_dependent().scan(family, from, to, direction, visit)
+    }
 }
 
 impl Snapshot for RocksSnapshot<'_> {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        let mut options = ReadOptions::default();
-        options.set_snapshot(&self.snapshot);
-        let found = self.db.get_pinned_cf_opt(handle(self.db, family), key, &options);
+        let found = self.db.get_pinned_cf_opt(handle(self.db, family), key, &self.get_options);
         Ok(found.map_err(|e| error("get", e))?.map(|value| Bytes::copy_from_slice(&value)))
     }
 
@@ -346,8 +402,25 @@ fn family_options(family: Family, cache: &Cache, config: &Config) -> Options {
     options
 }
 
+fn send_wish(wishes: &SyncSender<Wish>, wish: Wish) {
+    let family = wish.family;
+    if wishes.try_send(wish).is_err() {
+        tracing::debug!(family = family.name(), "engine: too many compactions asked for, one is dropped");
+    }
+}
+
+fn drop_files(db: &DB, wish: &Wish) -> Result<(), Error> {
+    db.delete_file_in_range_cf(handle(db, wish.family), &wish.from, &wish.to).map_err(|e| error("drop of files", e))
+}
+
 fn compact_on_wish(db: &DB, wishes: &Receiver<Wish>) {
     while let Ok(wish) = wishes.recv() {
+        if wish.drops_files {
+            if let Err(error) = drop_files(db, &wish) {
+                tracing::warn!(family = wish.family.name(), %error, "engine: failed to drop the files of deleted rows");
+            }
+            continue;
+        }
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
         db.compact_range_cf_opt(handle(db, wish.family), Some(&wish.from), Some(&wish.to), &options);
@@ -436,6 +509,31 @@ mod tests {
         assert!(folder.exists() && reader.get(Family::Latest, b"k").expect("still read").is_none());
         drop(reader);
         assert!(!folder.exists());
+    }
+
+    #[test]
+    fn drop_files_spares_an_open_snapshot_and_frees_the_disk_when_it_closes() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let engine = Arc::new(RocksEngine::open(folder.path(), &Config::default()).expect("opens"));
+        let mut batch = Batch::default();
+        batch.put(Family::History, "b", rand::random_iter::<u8>().take(1 << 20).collect::<Bytes>());
+        engine.write(batch).expect("written");
+        // RocksDB drops no file of level 0.
+        engine.db.compact_range_cf(engine.family(Family::History), None::<&[u8]>, None::<&[u8]>);
+        let (borrowed, shared) = (engine.snapshot(), engine.clone().shared_snapshot().expect("supported"));
+        engine.drop_files(Family::History, b"a", b"z").expect("dropped");
+        let newer = engine.snapshot();
+        assert_eq!(newer.get(Family::History, b"b").expect("read"), None);
+        assert!(borrowed.get(Family::History, b"b").expect("read").is_some());
+        drop(borrowed);
+        assert!(shared.get(Family::History, b"b").expect("read").is_some());
+        assert!(engine.disk_bytes() > 1 << 20);
+        drop(shared);
+        let is_freed = (0..6_000).any(|_| {
+            std::thread::sleep(std::time::Duration::from_millis(10));
+            engine.disk_bytes() < 1 << 19
+        });
+        assert!(is_freed, "a newer snapshot must not keep the file");
     }
 
     #[test]

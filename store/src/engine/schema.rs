@@ -24,6 +24,10 @@ pub const META_FORMAT: &[u8] = b"format";
 pub const META_MVCC: &[u8] = b"mvcc";
 /// Meta: how far the removal of compacted rows has come, a record of `mvcc::compact`.
 pub const META_COMPACTION: &[u8] = b"compaction";
+/// Meta: the checksum of the history that the newest compaction removes, a record of `mvcc::compacted_hash`.
+pub(crate) const META_COMPACTED_HASH: &[u8] = b"compacted_hash";
+/// Meta: the revision that the last restore with a revision bump set, i64. That revision has no events.
+pub(crate) const META_BUMPED: &[u8] = b"bumped";
 /// Meta: the applied log id, a record of `apply`.
 pub const META_APPLIED: &[u8] = b"applied";
 /// Meta: the raft membership, a record of `apply`.

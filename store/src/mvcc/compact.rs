@@ -12,8 +12,8 @@
 //!   takes its grave with it.
 //! - A change in (C, N] whose previous version lies in (B, C] leaves that version needed at C: it is copied to Base. Changes
 //!   after N see C and copy for themselves.
-//! - Then B := C. That made durable by a flush, and readers that began before it gone, History below B is dropped: whole
-//!   files (which snapshots would see vanish), then the rest.
+//! - Then B := C. Once a flush has made that durable, History below B is deleted. Open snapshots keep their rows, and the
+//!   engine frees the disk when they close.
 //!
 //! Rows exactly at B stay, tombstones included, because a watch may begin there (etcd issues 18089 and 19179).
 //! Promises: any prefix of this, cut by a crash or not, leaves every revision from C on readable, and is taken up where it
@@ -21,19 +21,19 @@
 
 use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError, Weak};
+use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use super::compacted_hash::HistoryChecksum;
 use super::count::build_fences;
 use super::error::Error;
 use super::live::stop_at_error;
 use super::record::{KeyValue, kv_offset};
 use super::revision::{Compaction, NEVER_COMPACTED, Revision};
-use super::store::{Mvcc, Published, Shared};
+use super::store::{Mvcc, Shared};
 use super::view::View;
 use crate::engine::schema::{self, HistoryHeader};
 use crate::engine::{self, Batch, Direction, Engine, Family, Snapshot};
@@ -65,7 +65,7 @@ impl Progress {
         Progress::decode(record).ok_or_else(|| Error::undecodable(Family::Meta, schema::META_COMPACTION))
     }
 
-    fn save(&self, batch: &mut Batch) {
+    pub(super) fn save(&self, batch: &mut Batch) {
         let mut out = BytesMut::with_capacity(60);
         out.put_i64(self.base);
         out.put_i64(self.removed);
@@ -111,45 +111,14 @@ pub fn removal_of(snapshot: &dyn Snapshot) -> Result<Removal, Error> {
     Ok(Removal { scheduled, removed: progress.removed, is_under_way: progress.running.is_some() })
 }
 
-/// Readers of one span of time: dropped, and so heard of, when the last of them has ended.
-pub(crate) struct Generation {
-    ended: Arc<Notify>,
-}
-
-impl Generation {
-    pub(crate) fn new() -> Arc<Generation> {
-        Arc::new(Generation { ended: Arc::default() })
-    }
-}
-
-impl Drop for Generation {
-    fn drop(&mut self) {
-        self.ended.notify_one();
-    }
-}
-
 /// What a step has come to.
 pub(crate) enum Step {
     /// There is more to do.
     More,
-    /// Rows may go once the readers have ended.
-    Drain(Draining),
+    /// The base revision is durable in this engine, so the rows below it may go.
+    Flushed(Arc<dyn Engine>),
     /// Nothing to do until the next compaction.
     Idle,
-}
-
-/// Rows that may be dropped when readers that began before have ended.
-pub(crate) struct Draining {
-    engine: Arc<dyn Engine>,
-    readers: Weak<Generation>,
-    ended: Arc<Notify>,
-}
-
-impl Draining {
-    /// Whether a reader is left that may need the rows.
-    pub(crate) fn has_readers(&self) -> bool {
-        self.readers.strong_count() > 0
-    }
 }
 
 /// The background service: removes compacted rows, and builds fences where they are missed. One a store.
@@ -196,22 +165,15 @@ impl Compactor {
                     metrics.compaction_step.observe(millis(step_begun));
                     self.shared.config.compact_step_pause
                 }
-                Ok(Step::Drain(draining)) => {
-                    tokio::select! {
-                        biased;
-                        () = shutdown.cancelled() => return Ok(()),
-                        () = draining.ended.notified() => {}
+                Ok(Step::Flushed(engine)) => match self.blocking(move |shared| remove(shared, &engine)).await {
+                    Ok(()) => {
+                        metrics.compaction.observe(millis(begun.take().unwrap_or(step_begun)));
+                        metrics.compaction_last.set(unix_seconds());
+                        Duration::ZERO
                     }
-                    match self.blocking(move |shared| remove(shared, &draining)).await {
-                        Ok(()) => {
-                            metrics.compaction.observe(millis(begun.take().unwrap_or(step_begun)));
-                            metrics.compaction_last.set(unix_seconds());
-                            Duration::ZERO
-                        }
-                        Err(Error::Engine(engine::Error::NoSpace { .. })) => NO_SPACE_PAUSE,
-                        Err(error) => return Err(error),
-                    }
-                }
+                    Err(Error::Engine(engine::Error::NoSpace { .. })) => NO_SPACE_PAUSE,
+                    Err(error) => return Err(error),
+                },
                 Ok(Step::Idle) => {
                     tokio::select! {
                         biased;
@@ -273,7 +235,8 @@ pub(crate) fn step(shared: &Shared) -> Result<Step, Error> {
         Some(running) => running,
         None if progress.removed < progress.base => {
             drop(snapshot);
-            return begin_draining(shared, published).map(Step::Drain);
+            engine.flush()?;
+            return Ok(Step::Flushed(published.engine.clone()));
         }
         None if recorded.revision > progress.base => {
             progress.next = Revision { main: progress.base.max(0), sub: 0 };
@@ -281,8 +244,15 @@ pub(crate) fn step(shared: &Shared) -> Result<Step, Error> {
         }
         None => return Ok(Step::Idle),
     };
-    let sorted = Sorted::up_to(&view, &progress, &running, shared.config.compact_step_rows_max)?;
+    let checksum = match progress.running {
+        None => Some(HistoryChecksum::new(&running)),
+        Some(_) => HistoryChecksum::load(&*snapshot, running.revision, Some(progress.next))?,
+    };
+    let sorted = Sorted::up_to(&view, &progress, &running, checksum, shared.config.compact_step_rows_max)?;
     let mut batch = sorted.batch;
+    if let Some(checksum) = sorted.checksum {
+        checksum.save(sorted.next, &mut batch);
+    }
     let done = sorted.next.is_none();
     match sorted.next {
         Some(next) => progress = Progress { running: Some(running), next, ..progress },
@@ -304,6 +274,7 @@ pub(crate) fn step(shared: &Shared) -> Result<Step, Error> {
             }
         }
         engine.write(batch)?;
+        shared.reads.invalidate();
         shared.config.metrics.compaction_hold.observe(millis(held));
     }
     shared.config.metrics.compaction_versions.inc_by(sorted.removed);
@@ -323,11 +294,19 @@ struct Sorted {
     next: Option<Revision>,
     /// Versions that this compaction takes away, as etcd counts them: each that another has replaced, and tombstones.
     removed: u64,
+    /// Of the rows up to `next`; `None` where a binary that keeps none has done a part of this compaction.
+    checksum: Option<HistoryChecksum>,
 }
 
 impl Sorted {
-    fn up_to(view: &View<'_>, progress: &Progress, running: &Compaction, rows_max: usize) -> Result<Sorted, Error> {
-        let mut sorted = Sorted { batch: Batch::default(), graves: Vec::new(), next: None, removed: 0 };
+    fn up_to(
+        view: &View<'_>,
+        progress: &Progress,
+        running: &Compaction,
+        checksum: Option<HistoryChecksum>,
+        rows_max: usize,
+    ) -> Result<Sorted, Error> {
+        let mut sorted = Sorted { batch: Batch::default(), graves: Vec::new(), next: None, removed: 0, checksum };
         let from = schema::revision(progress.next.main, progress.next.sub);
         let to = schema::revision(running.ceiling + 1, 0);
         let (mut result, mut rows) = (Ok(()), 0);
@@ -358,6 +337,9 @@ impl Sorted {
         let row = schema::revision(at.main, at.sub);
         let damaged = || Error::undecodable(Family::History, &row);
         let (header, event) = HistoryHeader::decode(value).ok_or_else(damaged)?;
+        if let Some(checksum) = &mut self.checksum {
+            checksum.add(running, at, value)?;
+        }
         let previous = header.previous.map(Revision::from);
         if at.main > running.revision {
             let needed = previous.filter(|p| progress.base < p.main && p.main <= running.revision);
@@ -386,36 +368,22 @@ fn base_row(revision: Revision) -> Bytes {
     Bytes::copy_from_slice(&schema::revision(revision.main, revision.sub))
 }
 
-/// Makes the base revision durable, and sets a term to the readers that may know an older one.
-fn begin_draining(shared: &Shared, before: Arc<Published>) -> Result<Draining, Error> {
-    before.engine.flush()?;
-    let engine = before.engine.clone();
-    let readers = Arc::downgrade(&before.generation);
-    let ended = before.generation.ended.clone();
-    drop(before);
-    shared.update_published(|now| Published {
-        engine: now.engine.clone(),
-        generation: if Arc::ptr_eq(&now.engine, &engine) { Generation::new() } else { now.generation.clone() },
-        fenced: now.fenced.clone(),
-    });
-    Ok(Draining { engine, readers, ended })
-}
-
 /// Drops History below the base revision.
-pub(crate) fn remove(shared: &Shared, draining: &Draining) -> Result<(), Error> {
-    assert!(!draining.has_readers(), "rows are dropped when nobody can read them");
-    let engine = &*draining.engine;
+pub(crate) fn remove(shared: &Shared, engine: &Arc<dyn Engine>) -> Result<(), Error> {
     let mut progress = Progress::load(|key| engine.get(Family::Meta, key))?;
     let kept_from = progress.base.max(0) + i64::from(planted::is(Bug::CompactedTooFar));
     let (from, to) = (schema::revision(0, 0), schema::revision(kept_from, 0));
+    // The engine frees the disk when the open snapshots close. Closing the cached one first lets that happen at once; closing
+    // it again below covers a read in between, whose snapshot would stay open for as long as the store is idle.
+    shared.reads.invalidate();
     engine.drop_files(Family::History, &from, &to)?;
     let mut batch = Batch::default();
-    batch.delete_range(Family::History, Bytes::copy_from_slice(&from), Bytes::copy_from_slice(&to));
     progress.removed = progress.base;
     progress.save(&mut batch);
     engine.write(batch)?;
     engine.compact_soon(Family::History, &from, &to);
-    if Arc::ptr_eq(&shared.published().engine, &draining.engine) {
+    shared.reads.invalidate();
+    if Arc::ptr_eq(&shared.published().engine, engine) {
         shared.removed.send_replace(progress.removed);
     }
     Ok(())
@@ -430,7 +398,7 @@ pub(crate) fn run_to_end(shared: &Shared) -> Result<(), Error> {
     loop {
         match step(shared)? {
             Step::More => {}
-            Step::Drain(draining) => remove(shared, &draining)?,
+            Step::Flushed(engine) => remove(shared, &engine)?,
             Step::Idle => return Ok(()),
         }
     }

@@ -16,7 +16,7 @@ fn config() -> Config {
     Config { compact_step_rows_max: 4, ..Config::default() }
 }
 
-fn fill(writer: &mut Writer, rounds: i64) {
+pub(super) fn fill(writer: &mut Writer, rounds: i64) {
     for i in 0..rounds {
         let mut group = writer.begin();
         let key = format!("k{}", i % 7);
@@ -30,7 +30,7 @@ fn fill(writer: &mut Writer, rounds: i64) {
     }
 }
 
-fn record(writer: &mut Writer, revision: i64) {
+pub(super) fn record(writer: &mut Writer, revision: i64) {
     let mut group = writer.begin();
     group.compact(revision).expect("applied").expect("recorded");
     group.commit().expect("committed");
@@ -76,7 +76,7 @@ fn a_compaction_cut_at_any_step_is_taken_up_and_changes_nothing_that_is_readable
             for _ in 0..cut {
                 match compact::step(&mvcc.shared).expect("stepped") {
                     Step::More => {}
-                    Step::Drain(draining) => compact::remove(&mvcc.shared, &draining).expect("removed"),
+                    Step::Flushed(engine) => compact::remove(&mvcc.shared, &engine).expect("removed"),
                     Step::Idle => done = true,
                 }
                 assert_eq!(fingerprint(&mvcc), before, "half done, at {cut}");
@@ -129,7 +129,7 @@ fn removal_leaves_no_row_that_no_readable_revision_needs() {
 }
 
 #[tokio::test]
-async fn rows_stay_until_readers_that_began_before_have_ended() {
+async fn reader_keeps_its_rows_and_does_not_delay_a_physical_compaction() {
     let engine = Arc::new(MemEngine::new());
     let (mvcc, mut writer) = Mvcc::open(engine, Config::default()).expect("opens");
     fill(&mut writer, 20);
@@ -150,11 +150,9 @@ async fn rows_stay_until_readers_that_began_before_have_ended() {
     });
     is_open.recv().expect("opened");
     record(&mut writer, 15);
-    let early = tokio::time::timeout(Duration::from_millis(100), mvcc.physical_done(15)).await;
-    assert!(early.is_err(), "a reader is left");
+    tokio::time::timeout(Duration::from_secs(20), mvcc.physical_done(15)).await.expect("removed");
     go_on.send(()).expect("waits");
     assert_eq!(reader.join().expect("read"), (1, writer.revision() as usize - 1));
-    tokio::time::timeout(Duration::from_secs(20), mvcc.physical_done(15)).await.expect("removed");
     shutdown.cancel();
     service.await.expect("joined").expect("ended well");
 }
@@ -177,6 +175,8 @@ fn defragment_gives_the_disk_of_overwritten_values_back() {
         engine.flush().expect("flushed");
     }
     let before = engine.disk_bytes();
+    // Leaves a snapshot in the read cache.
+    assert_eq!(mvcc.read(|view| view.revision()), 5);
     mvcc.defragmented();
     // The engine tells nobody when a compaction is done.
     let has_shrunk = (0..3_000).any(|_| {

@@ -57,7 +57,7 @@ impl Remaining {
 #[derive(Clone)]
 pub(crate) struct Counting<'a> {
     pub shared: &'a Shared,
-    pub fenced: Option<(i64, Arc<Fenced>)>,
+    pub fenced: Option<&'a (i64, Arc<Fenced>)>,
 }
 
 /// Builds fences and puts them in place, caught up with apply. `false` where apply was too far ahead: try again.
@@ -81,7 +81,7 @@ pub(crate) fn build_fences(shared: &Shared) -> Result<bool, Error> {
     let fenced = Some(Arc::new(Fenced::new(fences, at)));
     shared.update_published(|now| {
         let fenced = if Arc::ptr_eq(&now.engine, &engine) { fenced } else { now.fenced.clone() };
-        Published { fenced, engine: now.engine.clone(), generation: now.generation.clone() }
+        Published { fenced, engine: now.engine.clone() }
     });
     Ok(true)
 }
@@ -119,7 +119,7 @@ impl View<'_> {
             return Ok(known);
         }
         let Some(counting) = self.counting() else { return self.walk(range, at) };
-        let Some((valid_through, fenced)) = &counting.fenced else {
+        let Some((valid_through, fenced)) = counting.fenced else {
             let count = self.walk(range, at)?;
             if count >= WORTH_FENCES_KEYS {
                 counting.shared.fences_wanted.store(true, Ordering::Release);

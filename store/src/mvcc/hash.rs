@@ -55,48 +55,41 @@ impl View<'_> {
             return Err(Error::FutureRevision);
         }
         let at = if revision <= 0 { self.revision() } else { revision };
-        let mut crc = crc32c::crc32c(b"key");
-        let mut after = Revision { main: -1, sub: 0 };
-        loop {
-            let pass = self.oldest_kept(after, at)?;
-            let Some(last) = pass.last() else { break };
-            after = last.revision;
-            for kept in &pass {
-                crc = append(crc, kept.revision, false, &kept.kv);
-            }
-        }
-        let hash = self.hash_history(crc, compact, at)?;
+        let hash = self.hash_history(self.hash_kept(compact, at)?, compact, at)?;
         Ok(Hashed { hash, compact_revision: compact, hash_revision: at })
     }
 
+    /// The bucket's name, and the versions up to `compact` that are live at `at`.
+    pub(super) fn hash_kept(&self, compact: i64, at: i64) -> Result<u32, Error> {
+        let mut crc = crc32c::crc32c(b"key");
+        let mut after = Revision { main: -1, sub: 0 };
+        loop {
+            let pass = self.oldest_kept(after, compact, at)?;
+            let Some(last) = pass.last() else { return Ok(crc) };
+            after = last.revision;
+            for kept in &pass {
+                (crc, _) = append(crc, kept.revision, false, &kept.kv);
+            }
+        }
+    }
+
     /// Changes in (compact, at].
-    fn hash_history(&self, mut crc: u32, compact: i64, at: i64) -> Result<u32, Error> {
+    pub(super) fn hash_history(&self, mut crc: u32, compact: i64, at: i64) -> Result<u32, Error> {
         let (from, to) = (schema::revision(compact.max(0) + 1, 0), schema::revision(at + 1, 0));
         let mut result = Ok(());
         self.snapshot().scan(Family::History, &from, Some(&to), Direction::Ascending, &mut |row, value| {
-            let damaged = || Error::undecodable(Family::History, row);
-            let mut add = || {
-                let revision = schema::read_revision(row).ok_or_else(damaged)?;
-                let (header, event) = HistoryHeader::decode(value).ok_or_else(damaged)?;
-                let kv = &event[kv_offset(event).ok_or_else(damaged)?..];
-                crc = if header.delete {
-                    // etcd's tombstone has the key alone, where the event has the revision too.
-                    let key = KeyValue::read(kv).ok_or_else(damaged)?.key;
-                    append(crc, revision.into(), true, &KeyValue { key, ..KeyValue::default() }.encode())
-                } else {
-                    append(crc, revision.into(), false, kv)
-                };
-                Ok(ControlFlow::Continue(()))
-            };
-            stop_at_error(&mut result, add())
+            let step = append_change(crc, row, value).map(|(appended, _)| {
+                crc = appended;
+                ControlFlow::Continue(())
+            });
+            stop_at_error(&mut result, step)
         })?;
         result.map(|()| crc)
     }
 
     /// Of the versions up to the compact revision that count, those above `after` with the smallest revisions, as many as
     /// the buffer holds, in order.
-    fn oldest_kept(&self, after: Revision, at: i64) -> Result<Vec<Kept>, Error> {
-        let compact = self.compact_revision();
+    fn oldest_kept(&self, after: Revision, compact: i64, at: i64) -> Result<Vec<Kept>, Error> {
         let mut oldest =
             Oldest { kept: BinaryHeap::new(), bytes: 0, bytes_max: self.hash_buffer_bytes_max(), ceiling: None };
         let mut result = Ok(());
@@ -139,14 +132,28 @@ impl View<'_> {
     }
 }
 
-fn append(crc: u32, revision: Revision, tombstone: bool, kv: &[u8]) -> u32 {
+/// Appends a row of History to `crc`. Returns the new checksum and the number of bytes appended.
+pub(super) fn append_change(crc: u32, row: &[u8], value: &[u8]) -> Result<(u32, usize), Error> {
+    let damaged = || Error::undecodable(Family::History, row);
+    let revision = schema::read_revision(row).ok_or_else(damaged)?;
+    let (header, event) = HistoryHeader::decode(value).ok_or_else(damaged)?;
+    let kv = &event[kv_offset(event).ok_or_else(damaged)?..];
+    if !header.delete {
+        return Ok(append(crc, revision.into(), false, kv));
+    }
+    // etcd's tombstone has the key alone, where the event has the revision too.
+    let key = KeyValue::read(kv).ok_or_else(damaged)?.key;
+    Ok(append(crc, revision.into(), true, &KeyValue { key, ..KeyValue::default() }.encode()))
+}
+
+fn append(crc: u32, revision: Revision, tombstone: bool, kv: &[u8]) -> (u32, usize) {
     let mut key = [0; 18];
     key[..8].copy_from_slice(&revision.main.to_be_bytes());
     key[8] = b'_';
     key[9..17].copy_from_slice(&revision.sub.to_be_bytes());
     key[17] = b't';
-    let crc = crc32c::crc32c_append(crc, &key[..if tombstone { 18 } else { 17 }]);
-    crc32c::crc32c_append(crc, kv)
+    let key = &key[..if tombstone { 18 } else { 17 }];
+    (crc32c::crc32c_append(crc32c::crc32c_append(crc, key), kv), key.len() + kv.len())
 }
 
 /// A version that counts, held for its turn.

@@ -10,8 +10,11 @@
 //! Does not: know who may do what, raft, or leases but for the keys that hang on them.
 //! Source: etcd `server/storage/mvcc`.
 
+mod bump;
 mod change;
 mod compact;
+mod compacted_hash;
+mod consistency;
 mod count;
 mod error;
 mod events;
@@ -24,6 +27,7 @@ mod live;
 mod metrics;
 mod overlay;
 mod range;
+mod read_cache;
 mod record;
 mod revision;
 mod rows;
@@ -37,15 +41,21 @@ mod writer;
 #[cfg(test)]
 mod compact_test;
 #[cfg(test)]
+mod consistency_test;
+#[cfg(test)]
 mod hash_test;
 #[cfg(test)]
 mod model;
 #[cfg(test)]
 mod model_test;
 #[cfg(test)]
+mod read_cache_test;
+#[cfg(test)]
 mod rules_test;
 
+pub(crate) use bump::bump_revision;
 pub use compact::{Compactor, Removal, removal_of};
+pub(crate) use consistency::Consistency;
 pub use error::Error;
 pub use hash::Hashed;
 pub use metrics::Metrics;

@@ -13,12 +13,13 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::compact::{self, Step};
+use super::consistency_test::{check, rows_of};
 use super::model::{self, LEASES, Model, in_range};
 use super::{Config, Error, Mvcc, View, Writer};
 use crate::apply::Refusal;
 use crate::engine::mem::MemEngine;
 use crate::engine::rocks::{self, RocksEngine};
-use crate::engine::{Engine, Family, schema};
+use crate::engine::{Batch, Engine, Family, schema};
 use crate::watch::Kind;
 
 /// Everything a command can come to.
@@ -110,6 +111,11 @@ fn config() -> Config {
 
 impl<C: Crashing> World<C> {
     fn new(seed: u64, under: C) -> World<C> {
+        let mut leases = Batch::default();
+        for (key, value) in LEASES.map(|id| crate::lease::record(id, 60, 0)) {
+            leases.put(Family::Leases, key, value);
+        }
+        under.engine().write(leases).and_then(|()| under.engine().flush()).expect("written");
         let (mvcc, writer) = Mvcc::open(under.engine(), config()).expect("opens");
         World { rng: StdRng::seed_from_u64(seed), under, mvcc, writer, log: Vec::new(), model: Model::new() }
     }
@@ -297,20 +303,39 @@ impl<C: Crashing> World<C> {
             self.apply(at..to);
             at = to;
             if self.rng.random_bool(0.2) {
-                self.compact_some();
+                self.compact_some(false);
             }
         }
     }
 
-    fn compact_some(&mut self) {
+    /// `is_replayed`: the store has caught up with the model.
+    fn compact_some(&mut self, is_replayed: bool) {
         for _ in 0..self.rng.random_range(1..6) {
             match compact::step(&self.mvcc.shared).expect("stepped") {
                 Step::More => {}
-                Step::Drain(draining) if self.rng.random_bool(0.7) => {
-                    compact::remove(&self.mvcc.shared, &draining).expect("removed");
+                Step::Flushed(engine) if self.rng.random_bool(0.7) => {
+                    compact::remove(&self.mvcc.shared, &engine).expect("removed");
                 }
-                Step::Drain(_) | Step::Idle => return,
+                Step::Flushed(_) | Step::Idle => return,
             }
+            self.check_backup(is_replayed);
+        }
+    }
+
+    /// A backup of this moment passes the consistency check, and HashKV at the compact revision is the one from before.
+    fn check_backup(&self, is_replayed: bool) {
+        assert_eq!(check(&rows_of(&*self.under.engine().snapshot())), Ok(()));
+        if is_replayed && self.model.compact > 0 {
+            let compactions = self.log.iter().flatten().filter_map(|done| match done {
+                (Do::Compact(revision), Came::Compact(Ok(()))) => Some(*revision),
+                _ => None,
+            });
+            let prior = compactions.filter(|revision| *revision < self.model.compact).max().unwrap_or(-1);
+            let mut before = self.model.clone();
+            before.compact = prior;
+            let expected = before.hash(self.model.compact);
+            let hashed = self.mvcc.read(|view| view.hash_for_client(self.model.compact)).expect("readable");
+            assert_eq!((hashed.hash, hashed.compact_revision), (expected, prior));
         }
     }
 
@@ -329,7 +354,7 @@ impl<C: Crashing> World<C> {
                 }
                 self.apply(from..self.log.len());
             }
-            70..85 => self.compact_some(),
+            70..85 => self.compact_some(true),
             85..90 => self.under.engine().flush().expect("flushed"),
             90..93 => self.crash_and_replay(),
             93..95 => assert!(super::count::build_fences(&self.mvcc.shared).expect("built")),
@@ -465,6 +490,7 @@ fn run<C: Crashing>(seed: u64, turns: usize, under: C) {
     let dying = Dying(seed);
     for _ in 0..turns {
         world.turn();
+        world.check_backup(true);
     }
     world.check();
     compact::run_to_end(&world.mvcc.shared).expect("compacted");

@@ -59,6 +59,11 @@ pub(crate) fn revision_in_txn(live: &dyn Live, asked: i64) -> Result<i64, Error>
 
 /// Answers `r` at revision `at`.
 pub(crate) fn range(live: &dyn Live, r: &pb::RangeRequest, at: i64) -> Result<Ranged, Error> {
+    if r.range_end.is_empty() && at >= live.revision() && !r.keys_only && !r.count_only && Filter::of(r).is_none() {
+        // A plain get: the engine's copy of the record goes into the response as it is.
+        let kvs: Vec<_> = live.current(&r.key)?.map(encoded::KeyValue).into_iter().collect();
+        return Ok(Ranged { count: i64::from(!kvs.is_empty()), kvs, more: false });
+    }
     let mut kvs = Vec::new();
     let (more, count) = collect(live, r, at, &mut kvs)?;
     Ok(Ranged { kvs, more, count })

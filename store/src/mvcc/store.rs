@@ -9,12 +9,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use tokio::sync::{Notify, watch};
 
-use super::compact::{Generation, Progress};
-use super::count::{Counting, Remaining};
+use super::compact::Progress;
+use super::count::Remaining;
 use super::error::Error;
 use super::fence::Fenced;
 use super::header_cache::HeaderCache;
 use super::metrics::Metrics;
+use super::read_cache::ReadCache;
 use super::revision::State;
 use super::size::Sizes;
 use super::view::{HASH_BUFFER_BYTES, View};
@@ -51,10 +52,9 @@ impl Default for Config {
     }
 }
 
-/// What readers take hold of: as long as one is held, no file is dropped that its snapshot needs.
+/// What readers take their snapshots from.
 pub(crate) struct Published {
     pub engine: Arc<dyn Engine>,
-    pub generation: Arc<Generation>,
     /// Where they have been built.
     pub fenced: Option<Arc<Fenced>>,
 }
@@ -63,6 +63,8 @@ pub(crate) struct Published {
 pub(crate) struct Shared {
     pub config: Config,
     published: RwLock<Arc<Published>>,
+    /// Invalidated after every write to the engine.
+    pub reads: ReadCache,
     revision: AtomicI64,
     compact_revision: AtomicI64,
     keys: AtomicI64,
@@ -96,6 +98,7 @@ impl Shared {
         let next = Arc::new(next(&current));
         let before = std::mem::replace(&mut *current, next);
         drop(current);
+        self.reads.invalidate();
         drop(before);
     }
 
@@ -138,11 +141,12 @@ impl Mvcc {
     pub fn open(engine: Arc<dyn Engine>, config: Config) -> Result<(Mvcc, Writer), Error> {
         let state = load_state(&*engine)?;
         let removed = Progress::load(|key| engine.get(Family::Meta, key))?.removed;
-        let published = Arc::new(Published { engine: engine.clone(), generation: Generation::new(), fenced: None });
+        let published = Arc::new(Published { engine: engine.clone(), fenced: None });
         let headers = HeaderCache::new(config.header_cache_bytes_max);
         let shared = Arc::new(Shared {
             config,
             published: RwLock::new(published),
+            reads: ReadCache::default(),
             revision: AtomicI64::new(state.revision),
             compact_revision: AtomicI64::new(state.compaction.revision),
             keys: AtomicI64::new(state.keys.unwrap_or(0)),
@@ -157,15 +161,9 @@ impl Mvcc {
         Ok((Mvcc { shared }, writer))
     }
 
-    /// Calls `f` with a view of now. Compacted rows are not removed from under it, so `f` should not tarry.
+    /// Calls `f` with a view of now. The disk space of rows that are compacted meanwhile is freed only after `f` returns.
     pub fn read<T>(&self, f: impl FnOnce(&View<'_>) -> T) -> T {
-        // The hold on the files comes before the snapshot (see `compact`), and so does the fences' revision (see `fence`).
-        let published = self.shared.published();
-        let fenced = published.fenced.clone().map(|fenced| (fenced.valid_through(), fenced));
-        let snapshot = published.engine.snapshot();
-        let counting = Counting { shared: &self.shared, fenced };
-        let view = View::at(&*snapshot).counting_with(counting);
-        f(&view)
+        self.shared.reads.read(&self.shared, f)
     }
 
     /// The newest revision that apply has committed.
@@ -196,6 +194,8 @@ impl Mvcc {
     /// disk in the background, where values that were overwritten wait for the engine's next compaction.
     pub fn defragmented(&self) {
         self.shared.published().engine.compact_soon(Family::Latest, &[], &[u8::MAX]);
+        // The engine waits for open snapshots, and on an idle store nothing else would close the cached one.
+        self.shared.reads.invalidate();
         let mut local = self.shared.lock_sizes();
         local.sizes.total = local.sizes.in_use;
         local.defragmented = true;
@@ -214,7 +214,7 @@ impl Mvcc {
         writer.state = state;
         writer.headers.clear();
         self.shared.remaining.clear();
-        self.shared.update_published(|_| Published { engine, generation: Generation::new(), fenced: None });
+        self.shared.update_published(|_| Published { engine, fenced: None });
         self.shared.publish(&state, true);
         self.shared.removed.send_replace(removed);
         Ok(())

@@ -32,6 +32,7 @@ use super::view::View;
 use crate::apply::Refusal;
 use crate::engine::{self, Batch, Engine, Family, Op, Snapshot, schema};
 use crate::planted::{self, Bug};
+use crate::simulated;
 use crate::watch::{Event, RevisionEvents};
 
 /// A command's answer, or why it changed nothing; the outer error ends the process.
@@ -51,7 +52,6 @@ impl Writer {
         Group {
             shared: &self.shared,
             engine: &*self.engine,
-            _hold: self.shared.published(),
             snapshot: OnceCell::new(),
             committed: &mut self.state,
             headers: &mut self.headers,
@@ -86,8 +86,6 @@ pub(crate) struct Changes {
 pub struct Group<'w> {
     pub(crate) shared: &'w Shared,
     pub(crate) engine: &'w dyn Engine,
-    /// Keeps the files that the snapshot may need; taken before the snapshot is.
-    pub(crate) _hold: Arc<Published>,
     pub(crate) snapshot: OnceCell<Box<dyn Snapshot + 'w>>,
     pub(crate) committed: &'w mut State,
     pub(crate) headers: &'w mut HeaderCache,
@@ -262,6 +260,10 @@ impl<'w> Group<'w> {
         // Against removal's look at a grave before it takes it, and against new fences; readers never touch this.
         let _gate = self.shared.gate.lock().unwrap_or_else(PoisonError::into_inner);
         let admitted = Instant::now();
+        if simulated::here() {
+            // The engine in memory copies each family that is written beside an open snapshot.
+            self.shared.reads.invalidate();
+        }
         if planted::is(Bug::AppliedApart) {
             write_in_two(self.engine, batch)?;
         } else {
@@ -269,6 +271,7 @@ impl<'w> Group<'w> {
         }
         let written = Instant::now();
         self.keep_fences(revision)?;
+        self.shared.reads.invalidate();
         let ended = Instant::now();
         metrics.commit_wait.observe((admitted - begun).as_secs_f64());
         metrics.commit_write.observe((written - admitted).as_secs_f64());
@@ -379,11 +382,7 @@ impl<'w> Group<'w> {
         let mut fences = fenced.fences.clone();
         fences.apply(events(), || self.engine.snapshot())?;
         let fenced = Some(Arc::new(Fenced::new(fences, revision)));
-        self.shared.update_published(|now| Published {
-            engine: now.engine.clone(),
-            generation: now.generation.clone(),
-            fenced,
-        });
+        self.shared.update_published(|now| Published { engine: now.engine.clone(), fenced });
         Ok(())
     }
 

@@ -117,6 +117,28 @@ async fn hashes_carry_the_current_revision_and_refuse_a_future_one() {
     assert_eq!(whole.header, header(2));
 }
 
+/// The numbers are those of etcd 3.7.1.
+#[tokio::test]
+async fn hash_kv_at_the_compact_revision_is_the_hash_from_before_the_compaction() {
+    let (ctx, _) = context();
+    let compactor = tokio::spawn(ctx.mvcc.compactor().run(ctx.shutdown.clone()));
+    let (kv, maintenance) = (KvService::new(ctx.clone()), MaintenanceService::new(ctx.clone()));
+    for (key, value) in [("a", "1"), ("a", "2"), ("b", "1")] {
+        let put = pb::PutRequest { key: key.into(), value: value.into(), ..Default::default() };
+        kv.put(Request::new(put)).await.unwrap();
+    }
+    let hash = async |revision| {
+        let response = maintenance.hash_kv(Request::new(pb::HashKvRequest { revision })).await.unwrap().into_inner();
+        (response.hash, response.compact_revision)
+    };
+    assert_eq!(hash(3).await, (535_221_974, -1));
+    kv.compact(Request::new(pb::CompactionRequest { revision: 3, physical: true })).await.unwrap();
+    assert_eq!(hash(3).await, (535_221_974, -1));
+    assert_eq!((hash(4).await.1, hash(0).await.1), (3, 3));
+    ctx.shutdown.cancel();
+    compactor.await.unwrap().unwrap();
+}
+
 #[tokio::test]
 async fn a_downgrade_can_be_asked_about_and_not_made() {
     let (ctx, _) = context();

@@ -1,26 +1,32 @@
 //! A snapshot file as a stream of blobs, and its digest as the last one.
 //!
 //! Promises: what has been sent is hashed, and a file that does not end with the digest of what comes before is an error
-//! at the client, not a backup. One blob is in memory at a time. The file is gone when the stream is.
+//! at the client, not a backup. One read of the file is in memory at a time. The file is gone when the stream is.
 //! Source: etcd `server/etcdserver/api/v3rpc/maintenance.go` (32 KiB blobs, `remaining_bytes` counting down to 0).
 
-use std::io;
+use std::fs::File;
+use std::io::{self, Read};
+use std::sync::Arc;
+use std::time::Duration;
 
+use bytes::Bytes;
 use fairlead_proto::served::etcdserverpb as pb;
 use futures::{Stream, stream};
 use sha2::{Digest, Sha256};
-use tokio::fs::File;
-use tokio::io::{AsyncReadExt, BufReader};
 use tokio::time::Instant;
 use tonic::Status;
 
 use super::{CLUSTER_VERSION, Context};
+use crate::simulated;
 
 /// Bytes of a blob.
 const BLOB_BYTES: u64 = 32 * 1024;
 
 /// Bytes read from the file at once.
-const READ_BYTES: usize = 1024 * 1024;
+const READ_BYTES: u64 = 1024 * 1024;
+
+/// The longest time that writing the file takes in a simulation, where blocking work takes none by itself.
+const SIMULATED_WRITE_MS_MAX: u64 = 500;
 
 /// Bytes of the digest at the file's end.
 const DIGEST_BYTES: u64 = 32;
@@ -32,12 +38,19 @@ pub trait Snapshots: Send + Sync + 'static {
     ///
     /// # Errors
     /// Where the state cannot be read or the file not be written.
-    fn create(&self) -> io::Result<std::fs::File>;
+    fn create(&self) -> io::Result<File>;
+
+    /// [`Snapshots::create`] in two steps: this one is quick and may fix the state to be saved; the returned one blocks.
+    fn begin(self: Arc<Self>) -> Box<dyn FnOnce() -> io::Result<File> + Send> {
+        Box::new(move || self.create())
+    }
 }
 
 struct Sending {
     ctx: Context,
-    file: BufReader<File>,
+    file: Arc<File>,
+    /// Read from the file and not yet sent.
+    buffer: Bytes,
     /// Bytes before the digest that are still to be sent.
     remaining: u64,
     digest: Sha256,
@@ -50,9 +63,12 @@ pub(super) async fn open(
     ctx: &Context,
 ) -> Result<impl Stream<Item = Result<pb::SnapshotResponse, Status>> + use<>, Status> {
     let begun = Instant::now();
-    let snapshots = ctx.snapshots.clone();
-    let created = tokio::task::spawn_blocking(move || {
-        let file = snapshots.create()?;
+    let write = ctx.snapshots.clone().begin();
+    if simulated::here() {
+        tokio::time::sleep(Duration::from_millis(simulated::number() % SIMULATED_WRITE_MS_MAX)).await;
+    }
+    let created = simulated::blocking(move || {
+        let file = write()?;
         let size = file.metadata()?.len();
         Ok((file, size))
     });
@@ -60,8 +76,8 @@ pub(super) async fn open(
     let (file, size) = created.map_err(|error| failed(&error))?;
     let remaining = size.checked_sub(DIGEST_BYTES).ok_or_else(|| Status::internal("the snapshot file is too short"))?;
     tracing::info!(bytes = size, "sending a snapshot to a client");
-    let file = BufReader::with_capacity(READ_BYTES, File::from_std(file));
-    let sending = Sending { ctx: ctx.clone(), file, remaining, digest: Sha256::new(), begun, done: false };
+    let (file, buffer) = (Arc::new(file), Bytes::new());
+    let sending = Sending { ctx: ctx.clone(), file, buffer, remaining, digest: Sha256::new(), begun, done: false };
     Ok(stream::try_unfold(sending, |mut sending| async move {
         if sending.done {
             return Ok(None);
@@ -91,19 +107,25 @@ impl Sending {
         Ok(self.response(stored))
     }
 
-    async fn read(&mut self, bytes: u64) -> Result<Vec<u8>, Status> {
-        let mut blob = vec![0; usize::try_from(bytes).expect("a blob is small")];
-        self.file.read_exact(&mut blob).await.map_err(|error| failed(&error))?;
-        Ok(blob)
+    async fn read(&mut self, bytes: u64) -> Result<Bytes, Status> {
+        let bytes = usize::try_from(bytes).expect("a blob is small");
+        if self.buffer.len() < bytes {
+            let (file, mut buffer) = (Arc::clone(&self.file), self.buffer.to_vec());
+            let read = simulated::blocking(move || {
+                buffer.reserve(READ_BYTES as usize);
+                (&*file).take(READ_BYTES).read_to_end(&mut buffer).map(|_| buffer)
+            });
+            let read = read.await.map_err(|_| Status::internal("reading the snapshot was aborted"))?;
+            self.buffer = read.map_err(|error| failed(&error))?.into();
+        }
+        if self.buffer.len() < bytes {
+            return Err(failed(&io::ErrorKind::UnexpectedEof.into()));
+        }
+        Ok(self.buffer.split_to(bytes))
     }
 
-    fn response(&self, blob: Vec<u8>) -> pb::SnapshotResponse {
-        pb::SnapshotResponse {
-            header: None,
-            remaining_bytes: self.remaining,
-            blob: blob.into(),
-            version: CLUSTER_VERSION.into(),
-        }
+    fn response(&self, blob: Bytes) -> pb::SnapshotResponse {
+        pb::SnapshotResponse { header: None, remaining_bytes: self.remaining, blob, version: CLUSTER_VERSION.into() }
     }
 }
 

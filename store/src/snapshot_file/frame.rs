@@ -171,6 +171,13 @@ impl<R: Read> FrameReader<R> {
         Ok((self.offset, sha256))
     }
 
+    /// The size and the digest that the file would have with an intact end, without reading that end.
+    pub(super) fn finish_unchecked(mut self) -> (u64, [u8; DIGEST_BYTES]) {
+        let padding = padding_bytes(self.offset);
+        self.digest.update(&[0; SECTOR_BYTES as usize][..padding]);
+        (self.offset + (padding + DIGEST_BYTES) as u64, self.digest.finalize().into())
+    }
+
     pub(super) fn damaged(&self, offset: u64, what: &'static str) -> Error {
         Error::Damaged { file: self.file.clone(), offset, what }
     }

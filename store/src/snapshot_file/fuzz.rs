@@ -9,8 +9,9 @@
 use bytes::Bytes;
 
 use super::frame::{FrameWriter, Kind};
-use super::{Error, Reader};
+use super::{Error, Reader, Scope, verify_input};
 use crate::engine::Family;
+use crate::mvcc::Consistency;
 
 /// Reads `data` as a file, and then the file that it describes.
 pub(crate) fn fuzz(data: &[u8]) {
@@ -27,11 +28,15 @@ pub(crate) fn fuzz(data: &[u8]) {
 }
 
 fn read(file: &[u8]) {
+    let contents = verify_input("fuzz".as_ref(), std::io::Cursor::new(file), Scope::ALL);
+    // Few scripts get as far as a footer, so the rows also go to the consistency check directly.
+    let mut check = Consistency::new(1, |_| None, true).expect("an empty state has revision 1");
     let Ok(reader) = Reader::new("fuzz".into(), file) else { return };
     let mut last: Option<(Family, Bytes)> = None;
     let mut records = 0;
     let read = reader.drain(|block| {
-        for (key, _) in block.records {
+        for (key, value) in block.records {
+            check.row(block.family, &key, &value);
             let here = (block.family, key);
             assert!(last.as_ref().is_none_or(|last| *last < here), "records ascend");
             last = Some(here);
@@ -39,6 +44,8 @@ fn read(file: &[u8]) {
         }
         Ok(())
     });
+    drop(check.finish());
+    assert!(read.is_ok() || contents.is_err(), "the contents of a damaged file are never accepted");
     if let Ok(summary) = read {
         assert_eq!((summary.records(), summary.file_bytes), (records, file.len() as u64), "a sound file counts right");
     }

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use super::{Block, Error, Reader, Summary};
+use super::{Block, Error, Reader, Scope, Summary};
 use crate::engine::schema::{FORMAT, META_FORMAT};
 use crate::engine::{Batch, Direction, Engine, Family};
 
@@ -16,10 +16,18 @@ use crate::engine::{Batch, Direction, Engine, Family};
 /// # Errors
 /// As [`Reader::drain`]; [`Error::NotEmpty`]; [`Error::StateForm`]; [`Error::Engine`].
 pub fn load(path: &Path, engine: &dyn Engine) -> Result<Summary, Error> {
-    let reader = Reader::open(path)?;
+    load_scope(path, engine, Scope::ALL)
+}
+
+/// Like [`load`], for the parts in `scope`.
+pub(crate) fn load_scope(path: &Path, engine: &dyn Engine, scope: Scope) -> Result<Summary, Error> {
+    let reader = Reader::open(path)?.checking_digest(scope.digest);
     refuse_keys(engine)?;
     let summary = reader.drain(|block| {
         refuse_other_form(path, &block)?;
+        if !scope.covers(block.family) {
+            return Ok(());
+        }
         let mut batch = Batch::default();
         for (key, value) in block.records {
             batch.put(block.family, key, value);
@@ -49,7 +57,7 @@ fn refuse_keys(engine: &dyn Engine) -> Result<(), Error> {
 }
 
 /// Rows of another form must not pass under this form's stamp.
-fn refuse_other_form(path: &Path, block: &Block) -> Result<(), Error> {
+pub(super) fn refuse_other_form(path: &Path, block: &Block) -> Result<(), Error> {
     if block.family != Family::Meta {
         return Ok(());
     }

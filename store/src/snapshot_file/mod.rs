@@ -11,9 +11,10 @@
 //! ```
 //! Promises: no byte is trusted before its checksum has been seen; memory is bounded by one block, whatever the size of the
 //! state; garbage gives an error that names file and offset, never a panic; families this binary does not know are refused.
-//! Does not: know what records mean, choose when to write one, or read etcd's form. All calls block.
+//! Does not: know what records mean (`contents` has `mvcc` check them), choose when to write one, or read etcd's form. All calls block.
 //! The size modulo 512 is 32, which `etcdctl snapshot save` demands (etcd: `client/v3/snapshot/v3_snapshot.go`).
 
+mod contents;
 mod create;
 mod error;
 mod frame;
@@ -24,12 +25,17 @@ mod load;
 mod read;
 mod write;
 
+pub use contents::verify_contents;
+#[cfg(any(test, fuzzing))]
+pub(crate) use contents::verify_input;
+pub(crate) use contents::{Scope, verify_scope};
 pub use create::create;
 pub use error::Error;
 #[cfg(any(test, fuzzing))]
 pub(crate) use fuzz::fuzz;
 pub use header::{AppliedId, FamilyCount, Header, Summary};
 pub use load::load;
+pub(crate) use load::load_scope;
 pub use read::{Block, Reader, read_header, verify};
 pub use write::write;
 

@@ -31,6 +31,7 @@ pub struct Reader<R> {
     counts: Vec<FamilyCount>,
     last_key: Option<Bytes>,
     hash: u32,
+    checks_digest: bool,
 }
 
 /// Reads the header of the snapshot at `path`: cheap, and all that is known to be sound then is the header.
@@ -41,7 +42,7 @@ pub fn read_header(path: &Path) -> Result<Header, Error> {
     Ok(Reader::open(path)?.header)
 }
 
-/// Reads the whole snapshot at `path` and checks it.
+/// Reads the whole snapshot at `path` and checks its form and checksums; [`super::verify_contents`] also checks the state in it.
 ///
 /// # Errors
 /// As [`Reader::drain`].
@@ -78,7 +79,12 @@ impl<R: Read> Reader<R> {
         let Some(header) = header else {
             return Err(frames.damaged(first.offset, "the first frame is no header"));
         };
-        Ok(Reader { frames, header, counts: Vec::new(), last_key: None, hash: 0 })
+        Ok(Reader { frames, header, counts: Vec::new(), last_key: None, hash: 0, checks_digest: true })
+    }
+
+    /// With `false`, what follows the footer is not read, so the digest may be wrong or absent.
+    pub(super) fn checking_digest(self, checks_digest: bool) -> Reader<R> {
+        Reader { checks_digest, ..self }
     }
 
     /// What the snapshot is of.
@@ -144,13 +150,13 @@ impl<R: Read> Reader<R> {
     }
 
     fn finish(self, frame: Frame) -> Result<Summary, Error> {
-        let Reader { frames, header, counts, hash, .. } = self;
+        let Reader { frames, header, counts, hash, checks_digest, .. } = self;
         match Footer::decode(frame.body) {
             Some(footer) if footer == (Footer { hash, families: counts.clone() }) => {}
             Some(_) => return Err(frames.damaged(frame.offset, "the footer counts other records than there are")),
             None => return Err(frames.damaged(frame.offset, "the footer is malformed")),
         }
-        let (file_bytes, sha256) = frames.finish()?;
+        let (file_bytes, sha256) = if checks_digest { frames.finish()? } else { frames.finish_unchecked() };
         Ok(Summary { header, families: counts, hash, file_bytes, sha256 })
     }
 }

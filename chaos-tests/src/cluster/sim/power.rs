@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
 use fairlead_store::engine::mem::MemEngine;
-use fairlead_store::engine::{Batch, Engine, Error, Family, Op, Snapshot, schema};
+use fairlead_store::engine::{Batch, Engine, Error, Family, Op, SharedSnapshot, Snapshot, schema};
 use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::sync::watch;
@@ -102,6 +102,10 @@ struct Powered {
 impl Engine for Powered {
     fn snapshot(&self) -> Box<dyn Snapshot + '_> {
         self.engine.snapshot()
+    }
+
+    fn shared_snapshot(self: Arc<Self>) -> Option<SharedSnapshot> {
+        Arc::clone(&self.engine).shared_snapshot()
     }
 
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {

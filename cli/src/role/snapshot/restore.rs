@@ -1,25 +1,25 @@
 //! `fairlead snapshot restore FILE --data-dir …`: a new member's data dir out of a snapshot, under a new cluster's membership.
 //!
 //! Run it once for each member of the new cluster, from the same file and with the same `--initial-cluster`. Flags and
-//! defaults are etcdutl's. Does not: touch a data dir that exists, or fetch the file.
+//! defaults are etcdutl's. Does not: touch a data dir that is not empty, or fetch the file.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use fairlead_store::config::{Config, InitialCluster, Invalid, Url};
 use fairlead_store::data_dir::initial_ids;
 use fairlead_store::engine::Engine;
 use fairlead_store::engine::rocks::{self, RocksEngine};
-use fairlead_store::restore::restore;
+use fairlead_store::restore::{Options, restore_with};
 
 /// Flags.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Restore {
     /// The snapshot file.
     file: PathBuf,
-    /// The data dir to make; must not exist. Default: NAME.etcd.
+    /// The data dir to make; must be empty or not exist. Default: NAME.etcd.
     #[arg(long)]
     data_dir: Option<PathBuf>,
     /// A folder of its own for the Raft log; give it to the member too.
@@ -37,6 +37,17 @@ pub(crate) struct Restore {
     /// This member's peer URLs, as the initial cluster has them.
     #[arg(long, default_value = "http://localhost:2380", value_parser = urls)]
     initial_advertise_peer_urls: Urls,
+    /// Add this to the revision, so that it is above any that clients have seen. Requires --mark-compacted.
+    #[arg(long, default_value_t = 0)]
+    bump_revision: u64,
+    /// Mark the bumped revision as compacted, so that watchers list again. Requires --bump-revision.
+    #[arg(long, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true)]
+    #[arg(default_value_t = false, default_missing_value = "true")]
+    mark_compacted: bool,
+    /// Ignore the SHA-256 at the end of the file. With --mark-compacted, also accept an incomplete history.
+    #[arg(long, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true)]
+    #[arg(default_value_t = false, default_missing_value = "true")]
+    skip_hash_check: bool,
 }
 
 /// A list of URLs as one flag; a `Vec` would make clap expect the flag several times.
@@ -50,12 +61,18 @@ fn urls(text: &str) -> Result<Urls, Invalid> {
 /// Restores, and prints what was restored and how to go on.
 ///
 /// # Errors
-/// Where the file is not a sound snapshot, the flags contradict each other, or the data dir exists or cannot be filled;
+/// Where the file is not a sound snapshot, the flags contradict each other, or the data dir is not empty or cannot be filled;
 /// nothing is left behind then.
 pub(crate) fn run(flags: &Restore, out: &mut impl Write) -> Result<()> {
+    ensure!(
+        flags.mark_compacted == (flags.bump_revision > 0),
+        "--mark-compacted is required if --bump-revision is above 0, and not allowed otherwise"
+    );
     let config = config(flags);
     config.validate_bootstrap()?;
-    let summary = restore(&flags.file, &config, Arc::new(open_engine))
+    let mut options = Options::default();
+    (options.bump_revision, options.skip_hash_check) = (flags.bump_revision, flags.skip_hash_check);
+    let summary = restore_with(&flags.file, &config, Arc::new(open_engine), options)
         .with_context(|| format!("cannot restore {}", flags.file.display()))?;
     let ids = initial_ids(&config);
     let member = ids.iter().find(|(name, ..)| *name == config.name).map_or(0, |(_, id, _)| *id);
@@ -67,6 +84,10 @@ pub(crate) fn run(flags: &Restore, out: &mut impl Write) -> Result<()> {
         config.data_dir.display(),
         config.name
     )?;
+    if flags.mark_compacted {
+        let bumped = summary.header.revision.saturating_add_unsigned(flags.bump_revision);
+        writeln!(out, "bumped the revision to {bumped} and marked it as compacted")?;
+    }
     let wal_dir = flags.wal_dir.as_ref().map(|dir| format!(" --wal-dir {}", dir.display())).unwrap_or_default();
     writeln!(
         out,

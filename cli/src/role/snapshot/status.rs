@@ -1,6 +1,6 @@
 //! `fairlead snapshot status FILE [-w simple|fields|json|table]`.
 //!
-//! Reads the whole file and prints nothing unless all of it is sound. Columns and field names are etcdutl's, so that scripts
+//! Reads the whole file and prints nothing unless its checksums match and the state in it is complete. Columns and field names are etcdutl's, so that scripts
 //! go on; json has ours beside them. The version is that of the file's form.
 
 use std::io::Write;
@@ -33,7 +33,7 @@ enum Form {
 /// # Errors
 /// Where the file is not a sound snapshot, or `out` fails.
 pub(crate) fn run(status: &Status, out: &mut impl Write) -> Result<()> {
-    let summary = snapshot_file::verify(&status.file)?;
+    let summary = snapshot_file::verify_contents(&status.file)?;
     print(&summary, status.write_out, out)
 }
 

@@ -1,0 +1,160 @@
+//! Exported snapshots are complete whatever runs beside them, incomplete ones are not installed, and a flush waits for space.
+
+use std::io::{Cursor, Read};
+use std::path::Path;
+
+use fairlead_proto::served::etcdserverpb as pb;
+use tokio_util::sync::CancellationToken;
+
+use super::*;
+use crate::engine::mem::MemEngine;
+use crate::engine::{Batch, Engine, Family, schema};
+use crate::mvcc::{self, Mvcc, Writer};
+use crate::raft::OpenEngine;
+use crate::snapshot_file::{BLOCK_BYTES_TARGET, Scope, Summary};
+
+struct Member {
+    exporter: Arc<Exporter>,
+    mvcc: Mvcc,
+    writer: Writer,
+    _directory: tempfile::TempDir,
+}
+
+fn in_memory() -> OpenEngine {
+    Arc::new(|_| Ok(Arc::new(MemEngine::new()) as Arc<dyn Engine>))
+}
+
+impl Member {
+    fn new(open: OpenEngine) -> Member {
+        let directory = tempfile::tempdir().unwrap();
+        let state = Arc::new(StateDir::open(&directory.path().join("state"), open).unwrap());
+        let (mvcc, writer) = Mvcc::open(state.engine(), mvcc::Config::default()).unwrap();
+        let metrics = Metrics::new(prometheus::Registry::new()).unwrap();
+        let exporter = Exporter { state, folder: directory.path().to_owned(), cluster: 7, member: 1, metrics };
+        Member { exporter: Arc::new(exporter), mvcc, writer, _directory: directory }
+    }
+
+    /// Puts values of a block each, with a flush after each one: RocksDB then moves files out of level 0, where it drops none.
+    fn put(&mut self, count: usize) {
+        for number in 0..count {
+            let value = vec![7; BLOCK_BYTES_TARGET].into();
+            let put = pb::PutRequest { key: format!("k{}", number % 2).into(), value, ..Default::default() };
+            let mut group = self.writer.begin();
+            group.put(&put, &|_| true).unwrap().unwrap();
+            group.commit().unwrap();
+            self.exporter.state.engine().flush().unwrap();
+        }
+    }
+
+    /// Compacts physically to the current revision.
+    fn compact(&mut self) {
+        let revision = self.writer.revision();
+        let mut group = self.writer.begin();
+        group.compact(revision).unwrap().unwrap();
+        group.commit().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        runtime.block_on(async {
+            tokio::select! {
+                ended = self.mvcc.compactor().run(CancellationToken::new()) => panic!("the compactor ended: {ended:?}"),
+                () = self.mvcc.physical_done(revision) => {}
+            }
+        });
+    }
+
+    /// Installs an empty state.
+    fn install(&mut self) {
+        let state = &self.exporter.state;
+        let engine = state.publish(state.stage().unwrap()).unwrap();
+        self.mvcc.replace_engine(&mut self.writer, engine).unwrap();
+    }
+}
+
+/// A sink that runs `beside` at its first write, when the export has taken its snapshot and read no row yet.
+struct Interrupted<F> {
+    bytes: Vec<u8>,
+    beside: Option<F>,
+}
+
+impl<F: FnOnce()> Write for Interrupted<F> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if let Some(beside) = self.beside.take() {
+            beside();
+        }
+        self.bytes.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn verify(file: impl Read + Seek) -> Result<Summary, snapshot_file::Error> {
+    snapshot_file::verify_input(Path::new("exported"), file, Scope::ALL)
+}
+
+#[test]
+fn export_is_complete_beside_a_compaction_a_defragmentation_and_an_install() {
+    for open in [in_memory(), crate::rocks_engine()] {
+        let mut member = Member::new(open);
+        member.put(10);
+        let exporter = Arc::clone(&member.exporter);
+        let backup = Arc::clone(&exporter).begin();
+        let beside = || {
+            member.put(1);
+            member.compact();
+            member.mvcc.defragmented();
+            member.install();
+        };
+        let mut for_peer = Interrupted { bytes: Vec::new(), beside: Some(beside) };
+        exporter.export(&mut for_peer).unwrap();
+        for summary in [verify(Cursor::new(for_peer.bytes)).unwrap(), verify(backup().unwrap()).unwrap()] {
+            assert_eq!((summary.header.revision, summary.records_of(Family::History)), (11, 10));
+        }
+    }
+}
+
+#[cfg(feature = "planted")]
+#[test]
+fn planted_backup_without_hold_loses_history() {
+    let simulation = std::thread::spawn(|| {
+        simulated::this_thread(1);
+        crate::planted::on_this_thread(Some(crate::planted::Bug::BackupWithoutHold));
+        let mut member = Member::new(in_memory());
+        member.put(3);
+        let backup = Arc::clone(&member.exporter).begin();
+        member.compact();
+        verify(backup().unwrap())
+    });
+    let error = simulation.join().unwrap().unwrap_err();
+    assert!(format!("{error:?}").contains("revisions 2 to 3 are missing"), "{error:?}");
+}
+
+#[tokio::test]
+async fn received_snapshot_with_missing_history_is_not_installed() {
+    let (mut leader, follower) = (Member::new(in_memory()), Member::new(in_memory()));
+    leader.put(3);
+    let mut damage = Batch::default();
+    damage.delete(Family::History, schema::revision(3, 0).to_vec());
+    leader.exporter.state.engine().write(damage).unwrap();
+    let mut file = Vec::new();
+    leader.exporter.export(&mut file).unwrap();
+    let mut staging = Staging::create(&follower.exporter.folder).unwrap();
+    staging.write(file.into()).await.unwrap();
+    let error = staging.fill(Arc::clone(&follower.exporter.state)).await.err().unwrap();
+    assert!(error.to_string().contains("revision 3 is missing from the history"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn build_snapshot_waits_for_disk_space() {
+    let engine = Arc::new(MemEngine::new());
+    let opened = engine.clone();
+    let mut member = Member::new(Arc::new(move |_| Ok(opened.clone() as Arc<dyn Engine>)));
+    let mut group = member.writer.begin();
+    group.batch().put(Family::Meta, "unflushed", "1");
+    group.commit().unwrap();
+    *engine.flushes_without_space.lock().unwrap() = 3;
+    let meta = SnapshotMeta { last_log_id: Some(log_id(1, 1)), last_membership: Default::default() };
+    let (state, disk) = (Arc::clone(&member.exporter.state), member.exporter.metrics.disk.clone());
+    Builder { state, meta, built: Arc::default(), disk }.build_snapshot().await.unwrap();
+    assert_eq!(engine.get_durable(Family::Meta, b"unflushed").unwrap(), Some("1".into()));
+}
