@@ -166,6 +166,19 @@ async fn a_data_directory_of_a_real_etcd_is_refused_and_left_as_it_was() {
 }
 
 #[tokio::test]
+async fn real_etcd_exits_on_our_data_directory_and_changes_nothing() {
+    let written = Written::new().await;
+    let mut etcd = tokio::process::Command::new("etcd");
+    etcd.args(written.flags()).arg(format!("--initial-cluster=default=http://127.0.0.1:{}", written.ports.1));
+    let ended = etcd.current_dir(written.folder.path()).kill_on_drop(true).output();
+    let ended = tokio::time::timeout(Duration::from_secs(60), ended).await.expect("etcd exits");
+    let output = ended.expect("Debian's etcd-server is installed by `make test`");
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && text.contains("invalid datadir"), "{text}");
+    written.assert_whole().await;
+}
+
+#[tokio::test]
 async fn garbage_on_both_ports_disturbs_nobody() {
     let written = Written { folder: tempfile::tempdir().unwrap(), ports: free_ports() };
     let mut member = written.start().await;

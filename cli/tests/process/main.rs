@@ -4,6 +4,8 @@
 
 mod data;
 mod member;
+mod released;
+mod restore;
 mod tls;
 
 use std::net::TcpListener;
