@@ -8,6 +8,8 @@ mod guards;
 mod member;
 mod node;
 mod pki;
+mod released;
+mod restore;
 mod tls;
 mod wire;
 
