@@ -3,6 +3,7 @@
 Usage, from the top of the tree: python3 fuzz/seeds.py TARGET FOLDER. A target without a function here starts from nothing.
 """
 
+import base64
 import gzip
 import json
 import re
@@ -47,6 +48,13 @@ def api_json():
 def api_yaml():
     yield from (text for _, _, _, text in fixtures() if len(text) < 1024)
     yield from literals("api/src/yaml/*.rs")
+
+
+def certificate():
+    rows = [line.split("|") for line in Path("tls/testdata/chains.txt").read_text().splitlines()]
+    der = {row[0]: base64.b64decode(row[1]) for row in rows if len(row) == 2}
+    yield from (b"NEXT".join(der[each] for each in f"{row[4]},{row[3]}".split(",")) for row in rows if len(row) == 7)
+    yield from (path.read_bytes() for path in sorted(Path("tls/testdata").glob("*.key")))
 
 
 def api_protobuf():
@@ -110,7 +118,7 @@ def request():
     yield from ("/api/v1/pods?" + text for text in literals("apiserver/src/endpoints/parameters.rs"))
 
 
-SEEDS = {each.__name__: each for each in (api_json, api_yaml, api_protobuf, api_words, patch, apply, kinds, cel, crd, request)}
+SEEDS = {each.__name__: each for each in (api_json, api_yaml, api_protobuf, api_words, patch, apply, kinds, certificate, cel, crd, request)}
 
 if __name__ == "__main__":
     target, folder = sys.argv[1:]

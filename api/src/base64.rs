@@ -7,7 +7,7 @@ const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwx
 /// Text that is no base64.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("illegal base64 data at input byte {0}")]
-pub(crate) struct Corrupt(pub(crate) usize);
+pub struct Corrupt(pub(crate) usize);
 
 /// The text of bytes.
 pub(crate) fn encode(bytes: &[u8]) -> String {
@@ -38,7 +38,7 @@ fn letter(byte: u8) -> Option<u32> {
 ///
 /// # Errors
 /// At the first byte that cannot be.
-pub(crate) fn decode(text: &str) -> Result<Vec<u8>, Corrupt> {
+pub fn decode(text: &str) -> Result<Vec<u8>, Corrupt> {
     let bytes = text.as_bytes();
     let mut out = Vec::with_capacity(bytes.len() / 4 * 3);
     let mut letters = bytes.iter().enumerate().filter(|(_, byte)| !matches!(byte, b'\r' | b'\n'));

@@ -26,7 +26,7 @@
 //! # Ok::<(), body::Error>(())
 //! ```
 
-mod base64;
+pub mod base64;
 pub mod body;
 pub mod field;
 pub mod gvk;

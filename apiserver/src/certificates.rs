@@ -2,12 +2,14 @@
 //!
 //! ```text
 //! ca.crt ca.key                the CA; one that is there is used (a file of kubeadm's, say)
+//! fairlead-ca.crt, ….key       the CA in their place, if only one of those two is there
 //! apiserver.crt apiserver.key  what we show, signed by it; made anew when it is due or our names have changed. Somebody else's
 //!                              stay as they are: envtest puts some there, and trusts no others
 //! sa.key sa.pub                what ServiceAccounts' tokens are signed with
 //! admin.kubeconfig             a client of the group system:masters
 //! ```
-//! Promises: what flags name instead is not made; a file is whole or not there, and keys are for their owner only.
+//! Promises: what flags name instead is not made; a file is whole or not there, and keys are for their owner only. No key
+//! is ever overwritten, and no certificate or kubeconfig that was not generated here.
 //! Does not: share itself. Apiservers of one cluster need one folder, or the same files by flags.
 
 mod authority;
@@ -20,9 +22,15 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use fairlead_tls::{Certificate, IssuingKey, PrivateKey, pem};
 use rcgen::KeyPair;
 
-use authority::{Authority, Use, has_signed, is_current};
+use authority::{Authority, Use, has_signed, is_current, is_generated};
+
+/// The certificate and key files of the CA.
+const CA: (&str, &str) = ("ca.crt", "ca.key");
+/// Used when one of [`CA`] is there without the other. Such a CA cannot sign, and no flag has asked to trust it.
+const SUBSTITUTE_CA: (&str, &str) = ("fairlead-ca.crt", "fairlead-ca.key");
 
 /// Where all this lies.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,11 +74,24 @@ impl Folder {
         self.path.join(name)
     }
 
+    /// Whether anything has that name, even a dangling link.
+    fn has(&self, name: &str) -> bool {
+        self.file(name).symlink_metadata().is_ok()
+    }
+
+    fn unusable(&self, name: &str, why: impl ToString) -> Error {
+        Error::File { path: self.file(name), source: io::Error::other(why.to_string()) }
+    }
+
+    fn cannot_sign(&self, source: rcgen::Error) -> Error {
+        Error::Authority { path: self.file(self.ca_files().0), source }
+    }
+
     fn read(&self, name: &str) -> Result<Option<String>, Error> {
         let path = self.file(name);
         match fs::read_to_string(&path) {
             Ok(text) => Ok(Some(text)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !self.has(name) => Ok(None),
             Err(source) => Err(Error::File { path, source }),
         }
     }
@@ -87,16 +108,45 @@ impl Folder {
         write().map_err(|source| Error::File { path: path.clone(), source })
     }
 
-    fn authority(&self) -> Result<Authority, Error> {
-        let failed = |source| Error::Authority { path: self.file("ca.crt"), source };
-        if let (Some(certificate), Some(key)) = (self.read("ca.crt")?, self.read("ca.key")?) {
-            return Authority::read(certificate, &key).map_err(failed);
+    fn ca_files(&self) -> (&'static str, &'static str) {
+        match (self.has(CA.0), self.has(CA.1)) {
+            (true, true) => CA,
+            (false, false) if !self.has(SUBSTITUTE_CA.0) => CA,
+            _ => SUBSTITUTE_CA,
         }
-        let (authority, key) = Authority::make().map_err(failed)?;
-        self.write("ca.key", &key, 0o600)?;
-        self.write("ca.crt", authority.pem(), 0o644)?;
-        tracing::info!(folder = %self.path.display(), "made a certificate authority");
-        Ok(authority)
+    }
+
+    fn authority(&self) -> Result<Authority, Error> {
+        let (certificate_file, key_file) = self.ca_files();
+        let (text, key) = match (self.read(certificate_file)?, self.read(key_file)?) {
+            (Some(text), Some(key)) => (text, key),
+            (Some(_), None) => return Err(self.unusable(certificate_file, format!("{key_file} is missing"))),
+            (None, Some(_)) => return Err(self.unusable(key_file, format!("{certificate_file} is missing"))),
+            (None, None) => {
+                let (text, key) = Authority::make().map_err(|source| self.cannot_sign(source))?;
+                self.write(key_file, &key, 0o600)?;
+                self.write(certificate_file, &text, 0o644)?;
+                tracing::info!(folder = %self.path.display(), "made a certificate authority");
+                (text, key)
+            }
+        };
+        let certificate = Certificate::from_pem(text.as_bytes())
+            .map_err(|_| self.cannot_sign(rcgen::Error::CouldNotParseCertificate))?;
+        let key = IssuingKey::from_pem(key.as_bytes()).map_err(|error| self.unusable(key_file, error))?;
+        if !key.belongs_to(&certificate) {
+            return Err(self.unusable(key_file, format!("it is not the key of {certificate_file}")));
+        }
+        Authority::new(text, key).map_err(|source| self.cannot_sign(source))
+    }
+
+    /// The private key in a file, generated if the file is missing.
+    fn key(&self, name: &str) -> Result<String, Error> {
+        if let Some(key) = self.read(name)? {
+            return Ok(key);
+        }
+        let key = KeyPair::generate().map_err(|error| self.unusable(name, error))?.serialize_pem();
+        self.write(name, &key, 0o600)?;
+        Ok(key)
     }
 
     /// The CA's certificate.
@@ -105,7 +155,14 @@ impl Folder {
     /// [`Error`]
     pub fn client_ca(&self) -> Result<PathBuf, Error> {
         self.authority()?;
-        Ok(self.file("ca.crt"))
+        let name = self.ca_files().0;
+        if name != CA.0 && self.has(CA.0) {
+            tracing::warn!(
+                directory = %self.path.display(),
+                "ca.crt has no ca.key beside it, so {name} is the client CA; to trust ca.crt, name it in --client-ca-file"
+            );
+        }
+        Ok(self.file(name))
     }
 
     /// A certificate for these hosts and its key.
@@ -114,18 +171,27 @@ impl Folder {
     /// [`Error`]
     pub fn serving(&self, names: &[String]) -> Result<(PathBuf, PathBuf), Error> {
         let files = (self.file("apiserver.crt"), self.file("apiserver.key"));
-        if let (Some(now), Some(_)) = (self.read("apiserver.crt")?, self.read("apiserver.key")?) {
-            if !self.read("ca.crt")?.is_some_and(|authority| has_signed(&authority, &now)) {
-                tracing::info!(file = %files.0.display(), "the serving certificate is not of our CA, and stays as it is");
-                return Ok(files);
-            }
-            if is_current(&now, names) {
-                return Ok(files);
+        if let Some(text) = self.read("apiserver.crt")? {
+            let authority = self.read(self.ca_files().0)?.unwrap_or_default();
+            let existing = Certificate::from_pem(text.as_bytes()).ok().filter(is_generated);
+            match (existing, self.has("apiserver.key")) {
+                (None, false) => return Err(self.unusable("apiserver.crt", "apiserver.key is missing")),
+                (Some(existing), true) if has_signed(&authority, &existing) => {
+                    if is_current(&existing, names) {
+                        return Ok(files);
+                    }
+                }
+                (_, true) => {
+                    tracing::info!(file = %files.0.display(), "the serving certificate was not generated here, and is used as it is");
+                    return Ok(files);
+                }
+                (Some(_), false) => {}
             }
         }
-        let signed = self.authority()?.sign(&Use::Server(names));
-        let (certificate, key) = signed.map_err(|source| Error::Authority { path: self.file("ca.crt"), source })?;
-        self.write("apiserver.key", &key, 0o600)?;
+        let authority = self.authority()?;
+        let key = IssuingKey::from_pem(self.key("apiserver.key")?.as_bytes());
+        let key = key.map_err(|error| self.unusable("apiserver.key", error))?;
+        let certificate = authority.sign(&Use::Server(names), &key).map_err(|source| self.cannot_sign(source))?;
         self.write("apiserver.crt", &certificate, 0o644)?;
         tracing::info!(folder = %self.path.display(), ?names, "made a serving certificate");
         Ok(files)
@@ -137,15 +203,17 @@ impl Folder {
     /// [`Error`]
     pub fn service_accounts(&self) -> Result<(PathBuf, PathBuf), Error> {
         let files = (self.file("sa.key"), self.file("sa.pub"));
-        let path = || files.0.clone();
-        let pair = match self.read("sa.key")? {
-            Some(_) if files.1.exists() => return Ok(files),
-            Some(key) => KeyPair::from_pem(&key),
-            None => KeyPair::generate(),
-        };
-        let pair = pair.map_err(|source| Error::Authority { path: path(), source })?;
-        self.write("sa.key", &pair.serialize_pem(), 0o600)?;
-        self.write("sa.pub", &pair.public_key_pem(), 0o644)?;
+        if self.has("sa.pub") && !self.has("sa.key") {
+            tracing::warn!(
+                directory = %self.path.display(),
+                "sa.pub has no sa.key beside it: generating a signing key whose tokens sa.pub does not verify"
+            );
+        }
+        let key = self.key("sa.key")?;
+        if !self.has("sa.pub") {
+            let key = PrivateKey::from_pem(key.as_bytes()).map_err(|error| self.unusable("sa.key", error))?;
+            self.write("sa.pub", &pem::encode("PUBLIC KEY", key.public_key_der()), 0o644)?;
+        }
         Ok(files)
     }
 
@@ -160,17 +228,32 @@ impl Folder {
             IpAddr::V6(address) => format!("https://[{address}]:{port}"),
         };
         let authority = self.authority()?;
-        let ca = STANDARD.encode(authority.pem());
+        let mut trusted = authority.pem().to_owned();
+        // An external CA may have signed the serving certificate.
+        if let (Ok(Some(external)), Ok(Some(serving))) = (self.read(CA.0), self.read("apiserver.crt"))
+            && external != trusted
+            && Certificate::from_pem(serving.as_bytes()).is_ok_and(|serving| has_signed(&external, &serving))
+        {
+            trusted += &external;
+        }
+        let ca = STANDARD.encode(trusted);
         if let Some(now) = self.read(NAME)? {
             let field = |name: &str| now.lines().find_map(|line| line.trim().strip_prefix(name)).map(str::trim);
             let certificate = field("client-certificate-data:").and_then(|data| STANDARD.decode(data).ok());
-            let is_valid = certificate.is_some_and(|pem| is_current(&String::from_utf8_lossy(&pem), &[]));
+            let certificate = certificate.and_then(|pem| Certificate::from_pem(&pem).ok()).filter(is_generated);
+            let has_one_user = now.matches("client-key").count() == 1;
+            let Some(certificate) = certificate.filter(|_| has_one_user) else {
+                tracing::warn!(file = %self.file(NAME).display(), "the kubeconfig has credentials that were not generated here, and is not updated");
+                return Ok(self.file(NAME));
+            };
+            let is_valid = is_current(&certificate, &[]);
             if is_valid && field("server:") == Some(&server) && field("certificate-authority-data:") == Some(&ca) {
                 return Ok(self.file(NAME));
             }
         }
-        let signed = authority.sign(&Use::Client { name: "kubernetes-admin", group: "system:masters" });
-        let (certificate, key) = signed.map_err(|source| Error::Authority { path: self.file("ca.crt"), source })?;
+        let key = KeyPair::generate().map_err(|source| self.cannot_sign(source))?;
+        let signed = authority.sign(&Use::Client { name: "kubernetes-admin", group: "system:masters" }, &key);
+        let (certificate, key) = (signed.map_err(|source| self.cannot_sign(source))?, key.serialize_pem());
         let text = format!(
             "apiVersion: v1\nkind: Config\n\
              clusters:\n- name: fairlead\n  cluster:\n    server: {server}\n    certificate-authority-data: {ca}\n\
@@ -244,5 +327,89 @@ mod tests {
         fs::write(place.path().join("ca.key"), "x").unwrap();
         let error = Folder::open(place.path()).unwrap().client_ca().unwrap_err().to_string();
         assert!(error.contains("ca.crt") && error.contains("try"), "{error}");
+    }
+
+    /// A directory with files of a user, given as pairs of a name and a file of the TLS crate's test data.
+    fn directory_with(files: &[(&str, &str)]) -> (tempfile::TempDir, Folder) {
+        let place = tempfile::tempdir().unwrap();
+        for (name, source) in files {
+            fs::copy(format!("../tls/testdata/{source}"), place.path().join(name)).unwrap();
+        }
+        let folder = Folder::open(place.path()).unwrap();
+        (place, folder)
+    }
+
+    /// Does what a start does, and checks that the kubeconfig and the server accept each other.
+    fn start(folder: &Folder, host: &str, port: u16) -> Result<(), Error> {
+        use fairlead_client::rest::{Config, Source};
+        use fairlead_tls::{Purpose, Roots, certified_key};
+        let (certificate, key) = folder.serving(&[host.to_owned()])?;
+        let admin = Config::of_component(Some(&folder.admin([127, 0, 0, 1].into(), port)?), None).unwrap();
+        let client_ca = fs::read(folder.client_ca()?).unwrap();
+        folder.service_accounts()?;
+        let serving = pem::certificates(&fs::read(certificate).unwrap());
+        certified_key(serving.clone(), &PrivateKey::from_pem(&fs::read(key).unwrap()).unwrap()).unwrap();
+        let (Some(Source::Inline(server_ca)), Some((Source::Inline(client), _))) = (admin.ca, admin.identity) else {
+            panic!("the kubeconfig has inline data")
+        };
+        let now = fairlead_client::clock::now().seconds;
+        Roots::from_pem(&server_ca).unwrap().verify(&serving, Purpose::Server, now).unwrap();
+        Roots::from_pem(&client_ca).unwrap().verify(&pem::certificates(&client), Purpose::Client, now).unwrap();
+        Ok(())
+    }
+
+    #[test]
+    fn start_never_overwrites_a_users_certificate_or_key() {
+        let (ca, ca_key) = (("ca.crt", "ca.crt"), ("ca.key", "ca.key"));
+        let (serving, serving_key) = (("apiserver.crt", "rsa.crt"), ("apiserver.key", "rsa.key"));
+        let cases: [(&[(&str, &str)], bool); 12] = [
+            (&[ca], true),
+            (&[ca_key], true),
+            (&[ca, ca_key], true),
+            (&[("ca.crt", "p256-ca.crt"), ("ca.key", "p256-ca.key")], true),
+            (&[ca, serving, serving_key], true),
+            (&[ca, ca_key, serving, serving_key], true),
+            (&[serving_key], true),
+            (&[("sa.key", "p521.key")], true),
+            (&[("sa.pub", "rsa.crt")], true),
+            (&[serving], false),
+            (&[("apiserver.key", "encrypted.key")], false),
+            (&[ca, ("ca.key", "rsa.key")], false),
+        ];
+        for (files, starts) in cases {
+            let (place, folder) = directory_with(files);
+            // The second start needs other names and another address.
+            for (host, port) in [("one.test", 1), ("two.test", 2)] {
+                let started = start(&folder, host, port);
+                assert_eq!(started.is_ok(), starts, "{files:?}: {started:?}");
+            }
+            for (name, source) in files {
+                let original = fs::read(format!("../tls/testdata/{source}")).unwrap();
+                assert_eq!(fs::read(place.path().join(name)).unwrap(), original, "{name} of {files:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn ca_without_its_key_is_not_trusted_for_clients() {
+        let (place, folder) = directory_with(&[("ca.crt", "ca.crt")]);
+        assert_eq!(folder.client_ca().unwrap(), place.path().join("fairlead-ca.crt"));
+        fs::remove_file(place.path().join("ca.crt")).unwrap();
+        assert_eq!(folder.client_ca().unwrap(), place.path().join("fairlead-ca.crt"), "the CA does not change again");
+    }
+
+    #[test]
+    fn admin_keeps_a_kubeconfig_with_a_users_credentials() {
+        let (_place, folder) = directory_with(&[]);
+        let path = folder.admin([127, 0, 0, 1].into(), 1).unwrap();
+        let theirs = STANDARD.encode(include_bytes!("../../tls/testdata/rsa.crt"));
+        let user =
+            format!("- name: other\n  user:\n    client-certificate-data: {theirs}\n    client-key-data: a2V5\n");
+        let merged = fs::read_to_string(&path).unwrap().replace("contexts:", &format!("{user}contexts:"));
+        for text in [merged, format!("users:\n{user}")] {
+            fs::write(&path, &text).unwrap();
+            folder.admin([127, 0, 0, 1].into(), 2).unwrap();
+            assert_eq!(fs::read_to_string(&path).unwrap(), text);
+        }
     }
 }

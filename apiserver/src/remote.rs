@@ -16,8 +16,7 @@ use http::{HeaderValue, Request, Response, Uri, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -66,11 +65,8 @@ impl Remote {
     /// # Errors
     /// [`Error::Certificates`].
     pub fn new(authorities: Option<&[u8]>, identity: Option<(&[u8], &[u8])>) -> Result<Remote, Error> {
-        let bad = |error: &dyn std::fmt::Display| Error::Certificates(error.to_string());
         let trusted = match authorities {
-            Some(pem) => {
-                CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().map_err(|error| bad(&error))?
-            }
+            Some(pem) => fairlead_tls::pem::certificates(pem),
             None => rustls_native_certs::load_native_certs().certs,
         };
         Remote::with(Trust::Certificates(trusted), identity)

@@ -5,6 +5,7 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers below are part of tests")]
 
+mod client_certificates;
 mod etcd;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -13,14 +13,15 @@ use std::process::Command;
 const ARROWS: &[(&str, &[&str])] = &[
     ("proto", &[]),
     ("api", &["proto"]),
-    ("store", &["proto"]),
-    ("client", &["proto", "api"]),
-    ("controllers", &["proto", "api", "client"]),
+    ("tls", &[]),
+    ("store", &["proto", "tls"]),
+    ("client", &["proto", "api", "tls"]),
+    ("controllers", &["proto", "api", "tls", "client"]),
     // It speaks etcd through the client, so that a real etcd can stand in for the store.
-    ("kinds", &["api"]),
+    ("kinds", &["api", "tls"]),
     ("cel", &["api", "kinds"]),
     ("crd", &["api", "kinds", "cel"]),
-    ("apiserver", &["proto", "api", "client", "kinds", "cel", "crd"]),
+    ("apiserver", &["proto", "api", "tls", "client", "kinds", "cel", "crd"]),
     ("chaos-tests", &["proto", "api", "client", "store", "apiserver"]),
     // Of the apiserver only the maker of certificates.
     ("bench", &["proto", "client", "store", "apiserver", "chaos-tests"]),

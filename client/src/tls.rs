@@ -2,17 +2,12 @@
 //!
 //! Promises: an error names the part that cannot be used. Does not: read files, or connect.
 
-mod trusted;
-
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
-
-use trusted::Trusted;
+use fairlead_tls::{PrivateKey, Roots, ServerVerifier, certified_key, pem};
+use rustls::ClientConfig;
+use rustls::pki_types::CertificateDer;
+use rustls::sign::SingleCertAndKey;
 
 /// A client certificate in PEM form.
 #[derive(Clone, PartialEq, Eq)]
@@ -64,74 +59,45 @@ pub fn client_config(
     identity: Option<&Identity>,
     protocols: &[&[u8]],
 ) -> Result<ClientConfig, BadMaterial> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
+    let builder = ClientConfig::builder_with_provider(Arc::new(fairlead_tls::provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| bad("protocol versions")(error.into()))?;
-    let verifier: Arc<dyn ServerCertVerifier> = match trust {
-        Trust::Authorities(pem) => Arc::new(Trusted::all(certificates("ca", pem)?, provider).map_err(bad("ca"))?),
-        Trust::Certificates(all) => Arc::new(Trusted::usable(all, provider).map_err(bad("ca"))?),
-        Trust::Everybody => Arc::new(Unverified(provider)),
+    let verifier = match trust {
+        Trust::Authorities(pem) => Roots::from_pem(pem).map(ServerVerifier::new),
+        Trust::Certificates(all) => Roots::from_parsable(&all).map(ServerVerifier::new),
+        Trust::Everybody => Ok(ServerVerifier::insecure()),
     };
-    let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
+    let verifier = verifier.map_err(|error| bad("ca")(error.into()))?;
+    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = match identity {
         None => builder.with_no_client_auth(),
         Some(identity) => {
-            let chain = certificates("client certificate", &identity.certificate)?;
-            let key = PrivateKeyDer::from_pem_slice(&identity.key);
-            let key = key.map_err(|error| bad("client key")(error.into()))?;
-            let config = builder.with_client_auth_cert(chain, key);
-            config.map_err(|error| bad("client certificate and key")(error.into()))?
+            let chain = pem::certificates(&identity.certificate);
+            if chain.is_empty() {
+                return Err(bad("client certificate")(fairlead_tls::Error::NoCertificate.into()));
+            }
+            let key = PrivateKey::from_pem(&identity.key).map_err(|error| bad("client key")(error.into()))?;
+            let pair = certified_key(chain, &key).map_err(|error| bad("client certificate and key")(error.into()))?;
+            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(pair)))
         }
     };
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
     Ok(config)
 }
 
-fn certificates(what: &'static str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, BadMaterial> {
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let all = all.map_err(|error| bad(what)(error.into()))?;
-    if all.is_empty() {
-        return Err(bad(what)("there is no certificate in it".into()));
-    }
-    Ok(all)
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Believes every certificate, but still wants its owner at the other end.
-#[derive(Debug)]
-struct Unverified(Arc<CryptoProvider>);
-
-impl ServerCertVerifier for Unverified {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signed, &self.0.signature_verification_algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signed, &self.0.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
+    #[test]
+    fn client_config_accepts_version_1_and_p521_identities_and_rejects_a_foreign_key() {
+        let file = |name: &str| std::fs::read(format!("../tls/testdata/{name}")).unwrap();
+        let config = |certificate, key| {
+            let identity = Identity { certificate: file(certificate), key: file(key) };
+            client_config(Trust::Authorities(&file("ca.crt")), Some(&identity), &[]).map(drop).map_err(|bad| bad.what)
+        };
+        assert_eq!(config("v1.crt", "v1.key"), Ok(()));
+        assert_eq!(config("p521.crt", "p521.key"), Ok(()));
+        assert_eq!(config("v1.crt", "rsa.key"), Err("client certificate and key"));
     }
 }

@@ -14,6 +14,7 @@ use fairlead_api::gvk::{GroupResource, GroupVersionKind};
 use fairlead_api::object::{Map, Object, Value};
 use fairlead_api::status::Status;
 use fairlead_client::rest::{self, Client, Options, Resource, chain};
+use fairlead_tls::{PrivateKey, certified_key, pem};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::Full;
@@ -21,8 +22,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+use rustls::sign::SingleCertAndKey;
 use rustls::version::{TLS12, TLS13};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -224,26 +224,24 @@ fn tls(serving: &Serving) -> Result<rustls::ServerConfig, Error> {
     let unusable = |setting| move |source: rest::BoxError| Error::File { setting, source };
     let (chain, key) = match &serving.certificate {
         Some((certificate, key)) => {
-            let chain: Result<Vec<_>, _> = CertificateDer::pem_file_iter(certificate)
-                .map_err(|error| unusable("tls-cert-file")(error.into()))?
-                .collect();
-            let chain = chain.map_err(|error| unusable("tls-cert-file")(error.into()))?;
-            let key = PrivateKeyDer::from_pem_file(key);
-            (chain, key.map_err(|error| unusable("tls-private-key-file")(error.into()))?)
+            let chain = std::fs::read(certificate).map_err(|error| unusable("tls-cert-file")(error.into()))?;
+            let key = std::fs::read(key).map_err(|error| unusable("tls-private-key-file")(error.into()))?;
+            (pem::certificates(&chain), key)
         }
         None => {
             let names = vec!["localhost".to_owned(), serving.address.to_string()];
             let made = rcgen::generate_simple_self_signed(names);
             let made = made.map_err(|error| unusable("a self-signed certificate")(error.into()))?;
-            let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
-            (vec![made.cert.der().clone()], PrivateKeyDer::Pkcs8(key))
+            (vec![made.cert.der().clone()], made.signing_key.serialize_pem().into_bytes())
         }
     };
+    let key = PrivateKey::from_pem(&key).map_err(|error| unusable("tls-private-key-file")(error.into()))?;
+    let pair = certified_key(chain, &key).map_err(|error| unusable("tls-cert-file")(error.into()))?;
     let versions = if serving.only_tls13 { &[&TLS13][..] } else { &[&TLS13, &TLS12] };
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(fairlead_tls::provider());
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(versions)
-        .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key));
+        .map(|builder| builder.with_no_client_auth().with_cert_resolver(Arc::new(SingleCertAndKey::from(pair))));
     let mut config = config.map_err(|error| unusable("tls-cert-file")(error.into()))?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(config)

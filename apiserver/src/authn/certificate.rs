@@ -2,20 +2,14 @@
 //!
 //! Source: apiserver `pkg/authentication/request/x509/x509.go`.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use fairlead_api::user::User;
+use fairlead_tls::{Certificate, Purpose, Roots};
 use prometheus::Histogram;
-use rustls::RootCertStore;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::WebPkiClientVerifier;
-use rustls::server::danger::ClientCertVerifier;
 use sha2::{Digest, Sha256};
-use x509_parser::der_parser::oid;
-use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::{Authenticated, Authenticator, CREDENTIAL_ID, Peer, Refused};
 use crate::expiring::{Expiring, Key};
@@ -31,11 +25,36 @@ const VERIFIED_MAX: usize = 8_192;
 #[error("the certificates of the authorities cannot be used: {0}")]
 pub struct BadAuthorities(String);
 
-/// Who signs clients' certificates.
+/// Who signs clients' certificates. Clones share the CAs, also after a replacement.
 #[derive(Clone, Debug)]
 pub struct Authorities {
-    verifier: Arc<dyn ClientCertVerifier>,
+    bundle: Arc<RwLock<Arc<Bundle>>>,
     world: Arc<dyn World>,
+}
+
+/// One content of a CA file.
+#[derive(Debug)]
+struct Bundle {
+    pem: String,
+    /// The SHA-256 of the file.
+    digest: [u8; 32],
+    roots: Roots,
+}
+
+impl Bundle {
+    fn read(pem: &[u8]) -> Result<Arc<Bundle>, BadAuthorities> {
+        let roots = Roots::from_pem(pem).map_err(|error| BadAuthorities(error.to_string()))?;
+        Ok(Arc::new(Bundle {
+            pem: String::from_utf8_lossy(pem).into_owned(),
+            digest: Sha256::digest(pem).into(),
+            roots,
+        }))
+    }
+
+    fn verify(&self, chain: &[Vec<u8>], now: i64) -> Result<Certificate, Refused> {
+        let verified = self.roots.verify(chain, Purpose::Client, now);
+        verified.map_err(|error| Refused::because(format!("verifying certificate failed: {error}")))
+    }
 }
 
 impl Authorities {
@@ -44,14 +63,23 @@ impl Authorities {
     /// # Errors
     /// When there is none in it, or one that is malformed.
     pub fn new(pem: &[u8], world: Arc<dyn World>) -> Result<Authorities, BadAuthorities> {
-        let bad = |error: &dyn std::fmt::Display| BadAuthorities(error.to_string());
-        let mut roots = RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(pem) {
-            roots.add(certificate.map_err(|error| bad(&error))?).map_err(|error| bad(&error))?;
-        }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
-        Ok(Authorities { verifier: verifier.map_err(|error| bad(&error))?, world })
+        Ok(Authorities { bundle: Arc::new(RwLock::new(Bundle::read(pem)?)), world })
+    }
+
+    /// Trusts only these CAs from the next request on. After an error the previous CAs stay.
+    pub(crate) fn replace(&self, pem: &[u8]) -> Result<(), BadAuthorities> {
+        let bundle = Bundle::read(pem)?;
+        *self.bundle.write().unwrap_or_else(PoisonError::into_inner) = bundle;
+        Ok(())
+    }
+
+    fn current(&self) -> Arc<Bundle> {
+        Arc::clone(&self.bundle.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// The CAs that are trusted now.
+    pub(crate) fn pem(&self) -> String {
+        self.current().pem.clone()
     }
 
     /// Whether a chain, a client's own certificate first, ends at one of them, and may be a client's at this time.
@@ -59,56 +87,34 @@ impl Authorities {
     /// # Errors
     /// [`Refused`] if not, and for no certificate at all.
     pub fn verify(&self, chain: &[Vec<u8>]) -> Result<(), Refused> {
-        let chain: Vec<_> = chain.iter().map(|der| CertificateDer::from(der.as_slice())).collect();
-        let (own, others) = chain.split_first().ok_or_else(|| Refused::because("no certificate"))?;
-        let now = u64::try_from(self.world.now().seconds).unwrap_or_default();
-        let now = UnixTime::since_unix_epoch(Duration::from_secs(now));
-        let verified = self.verifier.verify_client_cert(own, others, now);
-        verified.map(drop).map_err(|error| Refused::because(format!("verifying certificate failed: {error}")))
+        self.verified_leaf(chain).map(drop)
     }
-}
 
-/// What a certificate says about its holder.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Holder {
-    pub(super) common_name: String,
-    organisations: Vec<String>,
-    uids: Vec<String>,
-}
-
-impl Holder {
-    pub(super) fn read(der: &[u8]) -> Result<Holder, Refused> {
-        let malformed = |_| Refused::because("malformed certificate");
-        let (_, certificate) = X509Certificate::from_der(der).map_err(malformed)?;
-        let (subject, uid) = (certificate.subject(), oid!(1.3.6.1.4.1.57683.2));
-        let texts = |attributes: &mut dyn Iterator<Item = &x509_parser::x509::AttributeTypeAndValue<'_>>| {
-            attributes.map(|each| each.as_str().map(str::to_owned)).collect::<Result<Vec<_>, _>>()
-        };
-        let malformed = |_| Refused::because("a name in the certificate is no text");
-        Ok(Holder {
-            // Of several the last counts, as in Go.
-            common_name: texts(&mut subject.iter_common_name()).map_err(malformed)?.pop().unwrap_or_default(),
-            organisations: texts(&mut subject.iter_organization()).map_err(malformed)?,
-            uids: texts(&mut subject.iter_by_oid(&uid)).map_err(malformed)?,
-        })
+    /// Like [`Authorities::verify`], and returns the client's own certificate.
+    pub(super) fn verified_leaf(&self, chain: &[Vec<u8>]) -> Result<Certificate, Refused> {
+        self.current().verify(chain, self.world.now().seconds)
     }
 }
 
 /// The user of a certificate that has been verified; `None` for one without a common name.
-fn user(der: &[u8]) -> Result<Option<User>, Refused> {
-    let Holder { common_name, organisations, uids } = Holder::read(der)?;
-    if common_name.is_empty() {
+fn user(certificate: &Certificate) -> Result<Option<User>, Refused> {
+    if certificate.common_name().is_empty() {
         return Ok(None);
     }
-    let uid = match uids.as_slice() {
+    let uid = match certificate.uids() {
         [] => String::new(),
         [uid] if uid.is_empty() => return Err(Refused::because("UID cannot be an empty string")),
         [uid] => uid.clone(),
         several => return Err(Refused::because(format!("expected 1 UID, but found multiple: {several:?}"))),
     };
-    let print: String = Sha256::digest(der).iter().map(|byte| format!("{byte:02x}")).collect();
+    let print: String = Sha256::digest(certificate.der()).iter().map(|byte| format!("{byte:02x}")).collect();
     let extra = [(CREDENTIAL_ID.to_owned(), vec![format!("X509SHA256={print}")])].into();
-    Ok(Some(User { name: common_name, uid, groups: organisations, extra }))
+    Ok(Some(User {
+        name: certificate.common_name().to_owned(),
+        uid,
+        groups: certificate.organizations().to_vec(),
+        extra,
+    }))
 }
 
 /// Knows users by the certificates of their connections.
@@ -131,26 +137,24 @@ impl Certificates {
     pub fn counted(self, metrics: &Access) -> Certificates {
         Certificates { seconds_left: metrics.certificate_seconds.clone(), ..self }
     }
-
-    fn count(&self, der: &[u8]) {
-        if let Ok((_, certificate)) = X509Certificate::from_der(der) {
-            let left = certificate.validity().not_after.timestamp() - self.authorities.world.now().seconds;
-            self.seconds_left.observe(left as f64);
-        }
-    }
 }
 
 #[async_trait]
 impl Authenticator for Certificates {
     async fn authenticate(&self, _: &http::request::Parts, peer: &Peer) -> Result<Option<Authenticated>, Refused> {
-        let Some(own) = peer.certificates.first() else { return Ok(None) };
-        let key = Key::of(peer.certificates.iter());
+        if peer.certificates.is_empty() {
+            return Ok(None);
+        }
+        // The CAs are part of the key, so that no result outlives their replacement.
+        let bundle = self.authorities.current();
+        let key = Key::of(peer.certificates.iter().map(Vec::as_slice).chain([bundle.digest.as_slice()]));
         let user = match self.known.get(&key) {
             Some(user) => user,
             None => {
-                self.authorities.verify(&peer.certificates)?;
-                let user = user(own)?;
-                self.count(own);
+                let now = self.authorities.world.now().seconds;
+                let leaf = bundle.verify(&peer.certificates, now)?;
+                let user = user(&leaf)?;
+                self.seconds_left.observe((leaf.not_after() - now) as f64);
                 self.known.put(key, user.clone(), VERIFIED_FOR);
                 user
             }
@@ -250,5 +254,20 @@ mod tests {
             assert!(asked(&certificates, &peer).await.is_err(), "{case}");
         }
         assert!(Authorities::new(b"", Arc::new(crate::registry::world::Real)).is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn replaced_cas_apply_at_once_also_to_cached_certificates() {
+        let (old, new) = (Authority::new(), Authority::new());
+        let authorities = old.trusted();
+        let certificates = Certificates::new(authorities.clone());
+        let peers = [&old, &new].map(|authority| authority.client("joe", "devs", 2040, ClientAuth));
+        let accepted =
+            async || (asked(&certificates, &peers[0]).await.is_ok(), asked(&certificates, &peers[1]).await.is_ok());
+        assert_eq!(accepted().await, (true, false));
+        assert!(authorities.replace(b"torn").is_err());
+        assert_eq!(accepted().await, (true, false));
+        authorities.replace(new.pem.as_bytes()).unwrap();
+        assert_eq!((accepted().await, authorities.pem()), ((false, true), new.pem));
     }
 }

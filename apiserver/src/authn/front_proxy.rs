@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use fairlead_api::user::User;
 
-use super::certificate::{Authorities, Holder};
+use super::certificate::Authorities;
 use super::{Authenticated, Authenticator, Peer, Refused, headers};
 
 /// Knows users by what a proxy says.
@@ -31,11 +31,12 @@ pub struct FrontProxy {
 #[async_trait]
 impl Authenticator for FrontProxy {
     async fn authenticate(&self, head: &http::request::Parts, peer: &Peer) -> Result<Option<Authenticated>, Refused> {
-        let Some(own) = peer.certificates.first() else { return Ok(None) };
+        if peer.certificates.is_empty() {
+            return Ok(None);
+        }
         // Others than the proxy do not send these headers, and need not be verified twice.
         let Some(name) = headers::first(&head.headers, &self.user_headers) else { return Ok(None) };
-        self.authorities.verify(&peer.certificates)?;
-        let proxy = Holder::read(own)?.common_name;
+        let proxy = self.authorities.verified_leaf(&peer.certificates)?.common_name().to_owned();
         if !self.allowed_names.is_empty() && !self.allowed_names.contains(&proxy) {
             return Err(Refused::because(format!("x509: subject with cn={proxy} is not in the allowed list")));
         }

@@ -5,22 +5,13 @@
 //! Source: k8s.io/kubernetes `pkg/serviceaccount/jwt.go` (key ids), RFC 7517 and 7518 (keys).
 
 use std::fmt;
-use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use jsonwebtoken::{Algorithm, DecodingKey, Validation};
-use rustls::SignatureScheme;
-use rustls::crypto::ring::sign::any_supported_type;
-use rustls::pki_types::PrivateKeyDer;
-use rustls::pki_types::pem::{PemObject, SectionKind};
-use rustls::sign::SigningKey;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use fairlead_tls::{Certificate, JwsAlgorithm, pem};
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use x509_parser::prelude::{FromDer, X509Certificate};
-use x509_parser::public_key::PublicKey as Parsed;
-use x509_parser::x509::SubjectPublicKeyInfo;
 
 use super::Refused;
 
@@ -34,7 +25,7 @@ pub enum BadKey {
     #[error("there is no key")]
     None,
     /// It is malformed, or of a kind that is not taken.
-    #[error("a key cannot be used: {0}; take RSA of 2048 bits and more, or a curve of P-256 or P-384")]
+    #[error("a key cannot be used: {0}; take RSA of 2048 bits and more, or a curve of P-256, P-384 or P-521")]
     Unusable(String),
 }
 
@@ -63,8 +54,8 @@ pub(super) struct Jwk {
 pub struct PublicKey {
     pub(super) id: String,
     /// What it may be used with; all of one family.
-    pub(super) algorithms: Vec<Algorithm>,
-    pub(super) key: DecodingKey,
+    pub(super) algorithms: Vec<JwsAlgorithm>,
+    pub(super) key: fairlead_tls::PublicKey,
     /// None for the keys of others, which are not published here.
     pub(super) jwk: Option<Jwk>,
 }
@@ -87,29 +78,16 @@ impl PublicKey {
     /// Out of a SubjectPublicKeyInfo in DER, whose digest is its id.
     fn read(der: &[u8]) -> Result<PublicKey, BadKey> {
         let id = encoded(&Sha256::digest(der));
-        let (_, info) = SubjectPublicKeyInfo::from_der(der).map_err(unusable)?;
-        let bits = &info.subject_public_key.data;
-        let common =
-            |kty, alg| Jwk { usage: "sig", kty, kid: id.clone(), crv: None, alg, x: None, y: None, n: None, e: None };
-        let (algorithm, key, jwk) = match info.parsed().map_err(unusable)? {
-            Parsed::RSA(rsa) => {
-                let number =
-                    |bytes: &[u8]| Some(encoded(&bytes[bytes.iter().take_while(|byte| **byte == 0).count()..]));
-                let jwk = Jwk { n: number(rsa.modulus), e: number(rsa.exponent), ..common("RSA", "RS256") };
-                (Algorithm::RS256, DecodingKey::from_rsa_der(bits), jwk)
+        let key = fairlead_tls::PublicKey::from_der(der).map_err(unusable)?;
+        let algorithm = key.jws_algorithm().ok_or_else(|| unusable("neither RSA nor a curve"))?;
+        let (alg, kid) = (algorithm.name(), id.clone());
+        let common = |kty| Jwk { usage: "sig", kty, kid, crv: None, alg, x: None, y: None, n: None, e: None };
+        let jwk = match &key {
+            fairlead_tls::PublicKey::Rsa { modulus, exponent, .. } => {
+                Jwk { n: Some(encoded(modulus)), e: Some(encoded(exponent)), ..common("RSA") }
             }
-            Parsed::EC(point) => {
-                let (algorithm, curve, alg, half) = match point.key_size() {
-                    256 => (Algorithm::ES256, "P-256", "ES256", 32),
-                    384 => (Algorithm::ES384, "P-384", "ES384", 48),
-                    bits => return Err(unusable(format!("a curve of {bits} bits"))),
-                };
-                let (x, y) = match point.data() {
-                    [4, coordinates @ ..] if coordinates.len() == 2 * half => coordinates.split_at(half),
-                    _ => return Err(unusable("a compressed point")),
-                };
-                let jwk = Jwk { crv: Some(curve), x: Some(encoded(x)), y: Some(encoded(y)), ..common("EC", alg) };
-                (algorithm, DecodingKey::from_ec_der(bits), jwk)
+            fairlead_tls::PublicKey::Ecdsa { curve, x, y, .. } => {
+                Jwk { crv: Some(curve.name()), x: Some(encoded(x)), y: Some(encoded(y)), ..common("EC") }
             }
             _ => return Err(unusable("neither RSA nor a curve")),
         };
@@ -122,16 +100,19 @@ impl PublicKey {
     /// [`BadKey`], when one of them cannot be used or there is none.
     pub fn read_all(text: &[u8]) -> Result<Vec<PublicKey>, BadKey> {
         let mut keys = Vec::new();
-        for (kind, der) in sections(text)? {
-            keys.push(match kind {
-                SectionKind::PublicKey => PublicKey::read(&der)?,
-                SectionKind::Certificate => {
-                    let (_, certificate) = X509Certificate::from_der(&der).map_err(unusable)?;
-                    PublicKey::read(certificate.tbs_certificate.subject_pki.raw)?
+        for block in pem::file_blocks(text) {
+            keys.push(match block.label.as_str() {
+                "CERTIFICATE" => {
+                    PublicKey::read(Certificate::from_der(&block.bytes).map_err(unusable)?.public_key_der())?
                 }
-                kind => match private(kind, der) {
-                    None => continue,
-                    Some(key) => PrivateKey::new(&key)?.public,
+                "PUBLIC KEY" => PublicKey::read(&block.bytes)?,
+                "PRIVATE KEY" | "RSA PRIVATE KEY" | "EC PRIVATE KEY" => PublicKey::read(
+                    fairlead_tls::PrivateKey::from_der(&block.bytes).map_err(unusable)?.public_key_der(),
+                )?,
+                // Some tools put a SubjectPublicKeyInfo under another label. Kubernetes skips any other block.
+                _ => match PublicKey::read(&block.bytes) {
+                    Ok(key) => key,
+                    Err(_) => continue,
                 },
             });
         }
@@ -139,43 +120,25 @@ impl PublicKey {
     }
 }
 
-fn sections(text: &[u8]) -> Result<Vec<(SectionKind, Vec<u8>)>, BadKey> {
-    <(SectionKind, Vec<u8>)>::pem_slice_iter(text)
-        .collect::<Result<_, _>>()
-        .map_err(|error| BadKey::Pem(error.to_string()))
-}
-
-fn private(kind: SectionKind, der: Vec<u8>) -> Option<PrivateKeyDer<'static>> {
-    match kind {
-        SectionKind::RsaPrivateKey => Some(PrivateKeyDer::Pkcs1(der.into())),
-        SectionKind::EcPrivateKey => Some(PrivateKeyDer::Sec1(der.into())),
-        SectionKind::PrivateKey => Some(PrivateKeyDer::Pkcs8(der.into())),
-        _ => None,
-    }
-}
-
 /// A key that signs.
 #[derive(Clone, Debug)]
 pub struct PrivateKey {
-    signer: Arc<dyn SigningKey>,
+    signer: fairlead_tls::PrivateKey,
     /// The key that verifies what this one signs.
     pub public: PublicKey,
 }
 
 impl PrivateKey {
-    fn new(der: &PrivateKeyDer<'_>) -> Result<PrivateKey, BadKey> {
-        let signer = any_supported_type(der).map_err(unusable)?;
-        let public = signer.public_key().ok_or_else(|| unusable("it has no public half"))?;
-        Ok(PrivateKey { public: PublicKey::read(&public)?, signer })
-    }
-
     /// The first private key of a PEM text.
     ///
     /// # Errors
     /// [`BadKey`].
     pub fn read(text: &[u8]) -> Result<PrivateKey, BadKey> {
-        let key = sections(text)?.into_iter().find_map(|(kind, der)| private(kind, der)).ok_or(BadKey::None)?;
-        PrivateKey::new(&key)
+        let signer = fairlead_tls::PrivateKey::from_pem(text).map_err(|error| match error {
+            fairlead_tls::Error::NoKey => BadKey::None,
+            other => unusable(other),
+        })?;
+        Ok(PrivateKey { public: PublicKey::read(signer.public_key_der())?, signer })
     }
 
     /// A token with this payload.
@@ -183,36 +146,27 @@ impl PrivateKey {
     /// # Errors
     /// [`BadKey::Unusable`] when the key does not sign.
     pub(crate) fn sign(&self, payload: &impl Serialize) -> Result<String, BadKey> {
-        let (scheme, half) = match self.public.algorithms[0] {
-            Algorithm::ES256 => (SignatureScheme::ECDSA_NISTP256_SHA256, 32),
-            Algorithm::ES384 => (SignatureScheme::ECDSA_NISTP384_SHA384, 48),
-            _ => (SignatureScheme::RSA_PKCS1_SHA256, 0),
-        };
         let (alg, kid) = (self.public.jwk.as_ref().map_or("", |jwk| jwk.alg), &self.public.id);
         let payload = serde_json::to_vec(payload).map_err(unusable)?;
         let message =
             format!("{}.{}", encoded(format!(r#"{{"alg":"{alg}","kid":"{kid}"}}"#).as_bytes()), encoded(&payload));
-        let signer = self.signer.choose_scheme(&[scheme]).ok_or_else(|| unusable("it does not sign so"))?;
-        let signature = signer.sign(message.as_bytes()).map_err(unusable)?;
-        let signature = if half == 0 { Some(signature) } else { halves(&signature, half) };
-        let signature = signature.ok_or_else(|| unusable("its signature is malformed"))?;
+        let signature = self.signer.sign_jws(message.as_bytes()).map_err(unusable)?;
         Ok(format!("{message}.{}", encoded(&signature)))
     }
 }
 
-/// The two numbers of an ECDSA signature in DER, each padded to so many bytes, as tokens have them.
-fn halves(der: &[u8], half: usize) -> Option<Vec<u8>> {
-    let [0x30, _, numbers @ ..] = der else { return None };
-    let (mut rest, mut halves) = (numbers, Vec::with_capacity(2 * half));
-    for end in [half, 2 * half] {
-        let [0x02, len, more @ ..] = rest else { return None };
-        let (number, after) = more.split_at_checked(usize::from(*len))?;
-        let number = &number[number.iter().take_while(|byte| **byte == 0).count()..];
-        halves.resize(end.checked_sub(number.len())?, 0);
-        halves.extend(number);
-        rest = after;
-    }
-    Some(halves)
+/// The protected header of a token.
+#[derive(Deserialize)]
+struct Header {
+    alg: String,
+    kid: Option<String>,
+    /// Extensions that a reader must understand. None is supported.
+    crit: Option<IgnoredAny>,
+}
+
+/// Decodes one part of a token.
+fn decoded<T: DeserializeOwned>(part: &str) -> Result<T, Refused> {
+    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).map_err(Refused::because)?).map_err(Refused::because)
 }
 
 /// A field of the payload of something that may be a token. Nothing proves it.
@@ -225,7 +179,7 @@ pub(super) fn unproved(token: &str, field: &str) -> Option<String> {
 
 /// The id of the key that a token says it is signed with; `None` for what is no token.
 pub(super) fn key_id(token: &str) -> Option<String> {
-    jsonwebtoken::decode_header(token).ok().map(|header| header.kid.unwrap_or_default())
+    decoded::<Header>(token.split_once('.')?.0).ok().map(|header| header.kid.unwrap_or_default())
 }
 
 /// The payload of a token that one of these keys has signed.
@@ -236,19 +190,23 @@ pub(super) fn proved<'k, P: DeserializeOwned>(
     token: &str,
     keys: impl IntoIterator<Item = &'k PublicKey>,
 ) -> Result<P, Refused> {
-    let mut refused = Refused::because("invalid signature, no keys found");
-    for key in keys {
-        let mut validation = Validation::new(key.algorithms[0]);
-        validation.algorithms.clone_from(&key.algorithms);
-        // Times and audiences are looked at by whoever knows what they must be.
-        (validation.validate_exp, validation.validate_aud) = (false, false);
-        validation.required_spec_claims.clear();
-        match jsonwebtoken::decode::<P>(token, &key.key, &validation) {
-            Ok(token) => return Ok(token.claims),
-            Err(error) => refused = Refused::because(error),
-        }
+    let not_a_token = || Refused::because("a token has three parts");
+    let (signed, signature) = token.rsplit_once('.').ok_or_else(not_a_token)?;
+    let (header, payload) = signed.split_once('.').ok_or_else(not_a_token)?;
+    let (header, signature) =
+        (decoded::<Header>(header)?, URL_SAFE_NO_PAD.decode(signature).map_err(Refused::because)?);
+    if header.crit.is_some() {
+        return Err(Refused::because("the token has a critical header extension"));
     }
-    Err(refused)
+    let mut keys = keys.into_iter().peekable();
+    if keys.peek().is_none() {
+        return Err(Refused::because("invalid signature, no keys found"));
+    }
+    let is_signed = keys.any(|key| {
+        let algorithm = key.algorithms.iter().find(|algorithm| algorithm.name() == header.alg);
+        algorithm.is_some_and(|algorithm| key.key.verifies_jws(*algorithm, signed.as_bytes(), &signature))
+    });
+    if is_signed { decoded(payload) } else { Err(Refused::because("invalid signature")) }
 }
 
 #[cfg(test)]
@@ -289,6 +247,7 @@ mod tests {
             (SEC1, Some(SEC1_ID), "ES256"),
             (&testing::pem(256), None, "ES256"),
             (&testing::pem(384), None, "ES384"),
+            (include_str!("../../../tls/testdata/p521.key"), None, "ES512"),
         ] {
             let private = PrivateKey::read(pem.as_bytes()).unwrap();
             let public = PublicKey::read_all(pem.as_bytes()).unwrap();
@@ -328,6 +287,37 @@ mod tests {
         }
         assert!(proved::<Value>(&token, []).is_err());
         assert!(proved::<Value>(&token, [&other.public, &private.public]).is_ok());
+    }
+
+    #[test]
+    fn tokens_of_another_library_verify_only_with_an_allowed_algorithm() {
+        use jsonwebtoken::{Algorithm, EncodingKey, Header};
+        let rsa = EncodingKey::from_rsa_der(&pem::blocks(RSA.as_bytes())[0].bytes);
+        let ec = |text: &str| EncodingKey::from_ec_der(&pem::blocks(text.as_bytes())[0].bytes);
+        let (p256, p384) = (testing::pem(256), testing::pem(384));
+        let mut cases = vec![("ES256", p256.as_str(), ec(&p256)), ("ES384", p384.as_str(), ec(&p384))];
+        cases.extend(["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"].map(|name| (name, RSA, rsa.clone())));
+        for (name, text, signer) in cases {
+            let token =
+                jsonwebtoken::encode(&Header::new(name.parse::<Algorithm>().unwrap()), &json!({}), &signer).unwrap();
+            let key = PublicKey::read_all(text.as_bytes()).unwrap().remove(0);
+            for allowed in JwsAlgorithm::ALL {
+                let key = PublicKey { algorithms: vec![allowed], ..key.clone() };
+                assert_eq!(proved::<Value>(&token, [&key]).is_ok(), allowed.name() == name, "{name} as {allowed:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn token_with_a_critical_extension_is_rejected() {
+        let private = testing::key();
+        let is_accepted = |header: &str| {
+            let signed = format!("{}.{}", encoded(header.as_bytes()), encoded(b"{}"));
+            let token = format!("{signed}.{}", encoded(&private.signer.sign_jws(signed.as_bytes()).unwrap()));
+            proved::<Value>(&token, [&private.public]).is_ok()
+        };
+        assert!(is_accepted(r#"{"alg":"ES256","x":1}"#));
+        assert!(!is_accepted(r#"{"alg":"ES256","x":1,"crit":["x"]}"#));
     }
 
     #[test]

@@ -35,6 +35,7 @@ use ensure::{Place, ensure, object, present};
 pub use flow::{defaults, mandatory};
 pub use identity::identity;
 pub use service::{FirstAddress, first_address};
+pub(crate) use trust::ReloadedCas;
 pub use trust::{RequestHeader, Trust};
 
 /// How often what expires is renewed.
@@ -77,6 +78,7 @@ pub struct Bootstrap {
     objects: Arc<dyn Objects>,
     client: Client,
     hooks: Hooks,
+    cas: ReloadedCas,
 }
 
 static NAMESPACES: GroupResource = GroupResource::of("", "namespaces");
@@ -88,7 +90,12 @@ const NAMES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-le
 impl Bootstrap {
     /// Makes all this through `objects`; `client` is for what is no object.
     pub fn new(config: Config, objects: Arc<dyn Objects>, client: Client, hooks: Hooks) -> Bootstrap {
-        Bootstrap { config, objects, client, hooks }
+        Bootstrap { config, objects, client, hooks, cas: ReloadedCas::default() }
+    }
+
+    /// Publishes the current content of these CAs in place of those in the config.
+    pub(crate) fn publishing(self, cas: ReloadedCas) -> Bootstrap {
+        Bootstrap { cas, ..self }
     }
 
     /// Runs until `shutdown`, and then takes this apiserver off the list of endpoints.
@@ -114,11 +121,12 @@ impl Bootstrap {
 
     async fn once(&self, presence: &mut presence::Presence, identity: &mut identity::Identity) {
         let objects = &*self.objects;
+        let current = self.cas.applied_to(&self.config.trust);
         let first = async {
             if told("namespaces", namespaces(objects).await) {
                 let (service, trust, tracking, identity, range) = tokio::join!(
                     service::ensure_service(objects, &self.config),
-                    trust::ensure_trust(objects, &self.config.trust),
+                    trust::ensure_trust(objects, &current),
                     tracking::ensure_tracking(objects, clock::now()),
                     identity.renew(objects),
                     service::ensure_range(objects, &self.config),

@@ -8,10 +8,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use fairlead_api::gvk::GroupResource;
 use fairlead_api::object::{Map, Object};
 use fairlead_api::status::Status;
+use fairlead_tls::{Certificate, pem};
 use serde_json::json;
-use x509_parser::pem::Pem;
 
 use super::ensure::{Place, ensure, object};
+use crate::authn::certificate::Authorities;
 use crate::objects::Objects;
 
 static CONFIG_MAPS: GroupResource = GroupResource::of("", "configmaps");
@@ -43,6 +44,27 @@ pub struct RequestHeader {
     pub group_headers: Vec<String>,
     /// How headers with the rest begin.
     pub extra_prefixes: Vec<String>,
+}
+
+/// The CAs that authentication uses, whose files may change while the apiserver runs.
+#[derive(Debug, Default)]
+pub(crate) struct ReloadedCas {
+    pub(crate) client: Option<Authorities>,
+    pub(crate) request_header: Option<Authorities>,
+}
+
+impl ReloadedCas {
+    /// `configured`, with the CAs that are trusted now.
+    pub(super) fn applied_to(&self, configured: &Trust) -> Trust {
+        let mut trust = configured.clone();
+        if let Some(authorities) = &self.client {
+            trust.client_ca = authorities.pem();
+        }
+        if let (Some(header), Some(authorities)) = (&mut trust.request_header, &self.request_header) {
+            header.ca = authorities.pem();
+        }
+        trust
+    }
 }
 
 pub(super) async fn ensure_trust(objects: &dyn Objects, trust: &Trust) -> Result<(), Status> {
@@ -98,22 +120,14 @@ fn combined(trust: &Trust, now: Option<&Object>, time: SystemTime) -> Option<Obj
 /// All different certificates that are still valid, as PEM.
 fn bundle(texts: &[&str], time: SystemTime) -> String {
     let oldest = (time - SLACK).duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let mut all: Vec<Vec<u8>> = Vec::new();
-    for pem in texts.iter().flat_map(|text| Pem::iter_from_buffer(text.as_bytes())).filter_map(Result::ok) {
-        let end = pem.parse_x509().map(|certificate| certificate.validity().not_after.timestamp());
-        if end.is_ok_and(|end| u64::try_from(end).is_ok_and(|end| end > oldest)) && !all.contains(&pem.contents) {
-            all.push(pem.contents);
+    let mut all = Vec::new();
+    for der in texts.iter().flat_map(|text| pem::certificates(text.as_bytes())) {
+        let end = Certificate::from_der(&der).map(|certificate| certificate.not_after());
+        if end.is_ok_and(|end| u64::try_from(end).is_ok_and(|end| end > oldest)) && !all.contains(&der) {
+            all.push(der);
         }
     }
-    all.iter().map(|der| to_pem(der)).collect()
-}
-
-fn to_pem(der: &[u8]) -> String {
-    use base64::Engine as _;
-    let text = base64::engine::general_purpose::STANDARD.encode(der);
-    let lines: Vec<&str> =
-        text.as_bytes().chunks(64).map(|line| std::str::from_utf8(line).expect("base64 is ASCII")).collect();
-    format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
+    all.iter().map(|der| pem::encode("CERTIFICATE", der)).collect()
 }
 
 #[cfg(test)]

@@ -1,13 +1,12 @@
 //! A CA and what it signs.
 
-use std::net::IpAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use fairlead_tls::{Certificate, IssuingKey, pem};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
 };
-use x509_parser::pem::Pem;
-use x509_parser::prelude::GeneralName;
+use rustls::pki_types::ServerName;
 
 const DAY: Duration = Duration::from_secs(86_400);
 /// As kubeadm: ten years for a CA, one for the rest.
@@ -27,7 +26,7 @@ pub(super) enum Use<'u> {
 
 pub(super) struct Authority {
     pem: String,
-    issuer: Issuer<'static, KeyPair>,
+    issuer: Issuer<'static, IssuingKey>,
 }
 
 fn valid(mut params: CertificateParams, life: Duration) -> CertificateParams {
@@ -39,8 +38,8 @@ fn valid(mut params: CertificateParams, life: Duration) -> CertificateParams {
 }
 
 impl Authority {
-    /// A new one, and its key in PEM.
-    pub(super) fn make() -> Result<(Authority, String), rcgen::Error> {
+    /// The certificate and key of a new one, in PEM.
+    pub(super) fn make() -> Result<(String, String), rcgen::Error> {
         let mut params = valid(CertificateParams::default(), AUTHORITY_LIFE);
         params.distinguished_name = rcgen::DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, "kubernetes");
@@ -48,22 +47,22 @@ impl Authority {
         params.key_usages =
             vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
         let key = KeyPair::generate()?;
-        let (pem, text) = (params.self_signed(&key)?.pem(), key.serialize_pem());
-        Ok((Authority { pem, issuer: Issuer::new(params, key) }, text))
+        Ok((params.self_signed(&key)?.pem(), key.serialize_pem()))
     }
 
-    /// The one of these two files.
-    pub(super) fn read(certificate: String, key: &str) -> Result<Authority, rcgen::Error> {
-        let issuer = Issuer::from_ca_cert_pem(&certificate, KeyPair::from_pem(key)?)?;
-        Ok(Authority { pem: certificate, issuer })
+    /// The one whose certificate is the first of the PEM file `text`.
+    pub(super) fn new(text: String, key: IssuingKey) -> Result<Authority, rcgen::Error> {
+        let certificates = pem::certificates(text.as_bytes());
+        let first = certificates.first().ok_or(rcgen::Error::CouldNotParseCertificate)?;
+        Ok(Authority { issuer: Issuer::from_ca_cert_der(first, key)?, pem: text })
     }
 
     pub(super) fn pem(&self) -> &str {
         &self.pem
     }
 
-    /// A certificate and its key, both in PEM.
-    pub(super) fn sign(&self, purpose: &Use<'_>) -> Result<(String, String), rcgen::Error> {
+    /// A certificate for `key`, in PEM.
+    pub(super) fn sign(&self, purpose: &Use<'_>, key: &impl rcgen::PublicKeyData) -> Result<String, rcgen::Error> {
         let names = match purpose {
             Use::Server(names) => names.to_vec(),
             Use::Client { .. } => Vec::new(),
@@ -83,37 +82,28 @@ impl Authority {
                 params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
             }
         }
-        let key = KeyPair::generate()?;
-        Ok((params.signed_by(&key, &self.issuer)?.pem(), key.serialize_pem()))
+        Ok(params.signed_by(key, &self.issuer)?.pem())
     }
 }
 
-/// Whether the one of these certificates has signed the other.
-pub(super) fn has_signed(authority: &str, other: &str) -> bool {
-    let first = |pem: &str| Pem::iter_from_buffer(pem.as_bytes()).next()?.ok();
-    let (Some(authority), Some(other)) = (first(authority), first(other)) else { return false };
-    let (Ok(authority), Ok(other)) = (authority.parse_x509(), other.parse_x509()) else { return false };
-    other.verify_signature(Some(authority.public_key())).is_ok()
+/// Whether [`Authority::sign`] issued the certificate. The issuer cannot show that: kubeadm signs with the same CA and subject.
+pub(super) fn is_generated(certificate: &Certificate) -> bool {
+    let life = u64::try_from(certificate.not_after() - certificate.not_before());
+    certificate.has_generated_serial() && life == Ok((DAY + LEAF_LIFE).as_secs())
+}
+
+/// Whether the first certificate of the PEM file `authority` has signed the other.
+pub(super) fn has_signed(authority: &str, other: &Certificate) -> bool {
+    Certificate::from_pem(authority.as_bytes()).is_ok_and(|authority| other.check_signature(&authority).is_ok())
 }
 
 /// Whether a certificate is good for a while and for all these hosts.
-pub(super) fn is_current(pem: &str, names: &[String]) -> bool {
-    let Some(Ok(pem)) = Pem::iter_from_buffer(pem.as_bytes()).next() else { return false };
-    let Ok(certificate) = pem.parse_x509() else { return false };
+pub(super) fn is_current(certificate: &Certificate, names: &[String]) -> bool {
     let due = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default() + RENEWAL;
-    let is_fresh = u64::try_from(certificate.validity().not_after.timestamp()).is_ok_and(|end| end > due.as_secs());
-    let alternative = certificate.subject_alternative_name().ok().flatten();
-    let known: Vec<String> = alternative
-        .iter()
-        .flat_map(|extension| &extension.value.general_names)
-        .filter_map(|name| match name {
-            GeneralName::DNSName(name) => Some((*name).to_owned()),
-            GeneralName::IPAddress(bytes) => {
-                let address = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
-                address.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok().map(|ip| ip.to_string())
-            }
-            _ => None,
-        })
-        .collect();
-    is_fresh && names.iter().all(|name| known.contains(name))
+    let is_fresh = u64::try_from(certificate.not_after()).is_ok_and(|end| end > due.as_secs());
+    let is_named = |name: &String| {
+        certificate.dns_names().contains(name)
+            || ServerName::try_from(name.as_str()).is_ok_and(|host| certificate.is_valid_for(&host))
+    };
+    is_fresh && names.iter().all(is_named)
 }

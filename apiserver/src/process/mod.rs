@@ -158,7 +158,7 @@ impl Process {
         let around = who::Around { objects: &objects, authorizer: &authorizer, metrics: &metrics, advertised };
         let who = who::authentication(&config.authentication, &around, &mut tasks)?;
         let made = bootstrap(&config, &files, advertised)?;
-        let bootstrap = Bootstrap::new(made, Arc::clone(&objects), client.clone(), hooks);
+        let bootstrap = Bootstrap::new(made, Arc::clone(&objects), client.clone(), hooks).publishing(who.cas);
         tasks.add(Until::Stopping, |end| bootstrap.run(end));
         let components = aggregation::components(&config, &client)?;
         let told = client.clone();

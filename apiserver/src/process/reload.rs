@@ -34,12 +34,12 @@ impl File {
     /// Hands over what the file holds each time that this has changed, until `end`.
     pub(super) async fn follow<E: Display>(
         self,
-        reloads: Reloads,
+        reloads: impl Into<Option<Reloads>>,
         mut apply: impl FnMut(&[u8]) -> Result<(), E> + Send,
         end: CancellationToken,
     ) {
         let (flag, path) = (self.flag, self.path.display().to_string());
-        let mut last = Ok(self.text);
+        let (reloads, mut last) = (reloads.into(), Ok(self.text));
         loop {
             tokio::select! {
                 biased;
@@ -55,7 +55,9 @@ impl File {
                 Err(error) => Err(error.clone()),
             };
             last = now;
-            reloads.count(applied.is_ok());
+            if let Some(reloads) = &reloads {
+                reloads.count(applied.is_ok());
+            }
             match applied {
                 Ok(()) => tracing::info!(flag, path, "the file has changed and is in force"),
                 Err(error) => {

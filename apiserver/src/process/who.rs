@@ -21,6 +21,7 @@ use crate::authn::token_file::TokenFile;
 use crate::authn::webhook::WebhookTokens;
 use crate::authn::{Anonymous, Authenticator, Bearer, Chain, Changing, FrontProxy, TokenChain, Tokens};
 use crate::authz::{AccessReview, Authorizer, RulesReview, Whose};
+use crate::bootstrap::ReloadedCas;
 use crate::config::{Authentication, RequestHeader};
 use crate::metrics::Metrics;
 use crate::objects::Objects;
@@ -34,6 +35,7 @@ pub(super) struct Who {
     pub(super) answers: Answers,
     /// How others verify our tokens.
     pub(super) documents: Option<Discovery>,
+    pub(super) cas: ReloadedCas,
 }
 
 /// Who issues tokens, if no flag says it. Source: kubeadm.
@@ -107,17 +109,22 @@ pub(super) fn authentication(settings: &Authentication, around: &Around<'_>, tas
     let bearer = Arc::new(Bearer::new(tokens, audiences.clone()));
 
     let mut authenticators: Vec<Arc<dyn Authenticator>> = Vec::new();
+    let mut cas = ReloadedCas::default();
     if let Some(header) = &settings.request_header {
-        authenticators.push(Arc::new(front_proxy(header, &world)?));
+        let authorities = authorities("requestheader-client-ca-file", &header.client_ca, &world, tasks)?;
+        cas.request_header = Some(authorities.clone());
+        authenticators.push(Arc::new(front_proxy(header, authorities)));
     }
     if let Some(path) = &settings.client_ca {
-        let certificates = Certificates::new(authorities("client-ca-file", path, &world)?);
+        let authorities = authorities("client-ca-file", path, &world, tasks)?;
+        cas.client = Some(authorities.clone());
+        let certificates = Certificates::new(authorities);
         authenticators.push(Arc::new(certificates.counted(&metrics.access)));
     }
     authenticators.push(Arc::clone(&bearer) as Arc<dyn Authenticator>);
     let answers = answers(authorizer, bearer, requests, world);
     let anonymous = anonymous.flatten().unwrap_or(by_flag);
-    Ok(Who { authenticator: Arc::new(Chain { authenticators, anonymous }), audiences, answers, documents })
+    Ok(Who { authenticator: Arc::new(Chain { authenticators, anonymous }), audiences, answers, documents, cas })
 }
 
 /// The issuers that a file names, followed as it changes, and what it says of strangers.
@@ -159,8 +166,18 @@ fn issuers_of(
     Ok((issuers, anonymous))
 }
 
-fn authorities(flag: &'static str, path: &Path, world: &Arc<dyn World>) -> Result<Authorities, Error> {
-    Authorities::new(&read(flag, path)?, Arc::clone(world)).map_err(|error| content(flag, path, error))
+/// The CAs of a file, replaced whenever the file changes.
+fn authorities(
+    flag: &'static str,
+    path: &Path,
+    world: &Arc<dyn World>,
+    tasks: &mut Tasks,
+) -> Result<Authorities, Error> {
+    let file = File::read(flag, path)?;
+    let authorities = Authorities::new(&file.text, Arc::clone(world)).map_err(|error| content(flag, path, error))?;
+    let reloaded = authorities.clone();
+    tasks.add(Until::Drained, |end| file.follow(None, move |pem| reloaded.replace(pem), end));
+    Ok(authorities)
 }
 
 fn tokens(
@@ -201,15 +218,15 @@ fn tokens(
     Ok(TokenChain(all))
 }
 
-fn front_proxy(header: &RequestHeader, world: &Arc<dyn World>) -> Result<FrontProxy, Error> {
-    Ok(FrontProxy {
-        authorities: authorities("requestheader-client-ca-file", &header.client_ca, world)?,
+fn front_proxy(header: &RequestHeader, authorities: Authorities) -> FrontProxy {
+    FrontProxy {
+        authorities,
         allowed_names: header.allowed_names.clone(),
         user_headers: header.username_headers.clone(),
         uid_headers: header.uid_headers.clone(),
         group_headers: header.group_headers.clone(),
         extra_prefixes: header.extra_prefixes.clone(),
-    })
+    }
 }
 
 /// Who answers reviews and requests for tokens.

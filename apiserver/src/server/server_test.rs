@@ -90,10 +90,9 @@ impl World {
         let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
         // A certificate that no CA of the server's has signed.
         let stranger = Folder::open(&self.folder.path().join("stranger")).unwrap().serving(&["x".into()]).unwrap();
-        let mut config = config
-            .with_root_certificates(roots)
-            .with_client_auth_cert(tls::chain(&stranger.0).unwrap(), tls::key(&stranger.1).unwrap())
-            .unwrap();
+        let pair = fairlead_tls::certified_key(tls::chain(&stranger.0).unwrap(), &tls::key(&stranger.1).unwrap());
+        let pair = Arc::new(rustls::sign::SingleCertAndKey::from(pair.unwrap()));
+        let mut config = config.with_root_certificates(roots).with_client_cert_resolver(pair);
         config.alpn_protocols = vec![protocol.to_vec()];
         let socket = TcpStream::connect(self.address).await?;
         TlsConnector::from(Arc::new(config)).connect(ServerName::try_from(host).unwrap(), socket).await

@@ -7,20 +7,18 @@
 
 mod resolver;
 mod suites;
-mod verifier;
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use fairlead_tls::{ClientVerifier, PrivateKey, Roots, pem};
 use rustls::ServerConfig;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::CertificateDer;
 use tokio::time::Instant;
 
 use resolver::ByName;
-use verifier::AnyHolder;
 
 /// How long files are believed to be as they were.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -87,21 +85,30 @@ pub(super) fn file(path: &Path, why: impl ToString) -> Error {
     Error::File { path: path.to_owned(), why: why.to_string() }
 }
 
+fn read(path: &Path) -> Result<Vec<u8>, Error> {
+    std::fs::read(path).map_err(|error| file(path, error))
+}
+
 /// Certificates of a PEM file.
 pub(super) fn chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let all: Result<Vec<_>, _> = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
-    match all {
-        Ok(chain) if chain.is_empty() => Err(file(path, "there is no certificate in it")),
-        Ok(chain) => Ok(chain),
-        Err(error) => Err(file(path, error)),
+    let chain = pem::certificates(&read(path)?);
+    if chain.is_empty() { Err(file(path, "there is no certificate in it")) } else { Ok(chain) }
+}
+
+pub(super) fn key(path: &Path) -> Result<PrivateKey, Error> {
+    PrivateKey::from_pem(&read(path)?).map_err(|error| file(path, error))
+}
+
+/// Requests a certificate of these CAs. One of an unknown issuer does not fail the handshake, since the client may also have a token.
+fn client_verifier(cas: &[PathBuf]) -> Result<ClientVerifier, Error> {
+    let mut subjects = Vec::new();
+    for path in cas {
+        subjects.extend(Roots::from_pem(&read(path)?).map_err(|error| file(path, error))?.subjects());
     }
+    Ok(ClientVerifier::unverified(subjects))
 }
 
-pub(super) fn key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
-    PrivateKeyDer::from_pem_file(path).map_err(|error| file(path, error))
-}
-
-type Stamp = Option<(u64, u64, i64, i64)>;
+type Stamp = Option<(u64, u64, i64, i64, i64, i64)>;
 
 #[derive(Debug)]
 struct Loaded {
@@ -155,7 +162,7 @@ fn stamps(options: &TlsOptions) -> Vec<Stamp> {
     let files = pairs.flat_map(|pair| [&pair.certificate, &pair.key]).chain(&options.client_cas);
     let stamp = |path: &PathBuf| {
         let meta = std::fs::metadata(path).ok()?;
-        Some((meta.ino(), meta.len(), meta.mtime(), meta.mtime_nsec()))
+        Some((meta.ino(), meta.len(), meta.mtime(), meta.mtime_nsec(), meta.ctime(), meta.ctime_nsec()))
     };
     files.map(stamp).collect()
 }
@@ -166,8 +173,8 @@ fn build(options: &TlsOptions) -> Result<ServerConfig, Error> {
         Version::V1_2 => &[&rustls::version::TLS13, &rustls::version::TLS12],
         Version::V1_3 => &[&rustls::version::TLS13],
     };
-    let verifier = AnyHolder::new(&options.client_cas, Arc::clone(&provider))?;
-    let resolver = ByName::new(options, &provider)?;
+    let verifier = client_verifier(&options.client_cas)?;
+    let resolver = ByName::new(options)?;
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(versions)
         .map_err(Error::Nothing)?
@@ -176,4 +183,24 @@ fn build(options: &TlsOptions) -> Result<ServerConfig, Error> {
     let spoken: &[&[u8]] = if options.http1_only { &[b"http/1.1"] } else { &[b"h2", b"http/1.1"] };
     config.alpn_protocols = spoken.iter().map(|protocol| protocol.to_vec()).collect();
     Ok(config)
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::server::danger::ClientCertVerifier as _;
+
+    use super::*;
+    use crate::certificates::Folder;
+
+    #[test]
+    fn clients_are_told_of_every_authority() {
+        let place = tempfile::tempdir().unwrap();
+        let cas =
+            ["clients", "proxies"].map(|name| Folder::open(&place.path().join(name)).unwrap().client_ca().unwrap());
+        let told = |cas: &[PathBuf]| {
+            let verifier = client_verifier(cas).unwrap();
+            (verifier.offer_client_auth(), verifier.root_hint_subjects().len())
+        };
+        assert_eq!([told(&[]), told(&cas[..1]), told(&cas)], [(false, 0), (true, 1), (true, 2)]);
+    }
 }

@@ -115,7 +115,9 @@ impl Network {
             (Some(ca), false) => ca.read().await?,
             (None, false) => system_ca().await?,
         };
-        let trust = if self.config.unverified { Trust::Everybody } else { Trust::Authorities(&ca) };
+        // As in client-go, a certificate of the bundle that does not parse is skipped.
+        let roots = fairlead_tls::pem::certificates(&ca);
+        let trust = if self.config.unverified { Trust::Everybody } else { Trust::Certificates(roots) };
         let config = client_config(trust, identity.as_ref(), &[b"h2", b"http/1.1"]).map_err(io::Error::other)?;
         Ok(TlsConnector::from(Arc::new(config)))
     }

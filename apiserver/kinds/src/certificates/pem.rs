@@ -4,53 +4,9 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+pub(crate) use fairlead_tls::pem::{Block, blocks};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
-
-/// What stands between `BEGIN` and `END`.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Block {
-    /// The word after both.
-    pub(crate) label: String,
-    /// Whether it begins with `Name: value`.
-    pub(crate) has_headers: bool,
-    pub(crate) bytes: Vec<u8>,
-}
-
-/// All blocks that are whole.
-pub(crate) fn blocks(text: &[u8]) -> Vec<Block> {
-    let text = String::from_utf8_lossy(text);
-    let mut lines = text.lines().map(str::trim_end);
-    let mut blocks = Vec::new();
-    while let Some(line) = lines.next() {
-        let label = line.strip_prefix("-----BEGIN ").and_then(|rest| rest.strip_suffix("-----"));
-        // A broken block ends where it broke: another one may begin behind.
-        let block = label.and_then(|label| {
-            let mut rest = lines.clone();
-            let block = block(label, &mut rest)?;
-            lines = rest;
-            Some(block)
-        });
-        blocks.extend(block);
-    }
-    blocks
-}
-
-fn block<'t>(label: &str, lines: &mut impl Iterator<Item = &'t str>) -> Option<Block> {
-    let (mut encoded, mut has_headers, end) = (String::new(), false, format!("-----END {label}-----"));
-    for line in lines {
-        match line {
-            line if line == end => {
-                let bytes = STANDARD.decode(encoded).ok()?;
-                return Some(Block { label: label.to_owned(), has_headers, bytes });
-            }
-            line if line.starts_with("-----") => return None,
-            line if encoded.is_empty() && line.contains(':') => has_headers = true,
-            line => encoded.push_str(line),
-        }
-    }
-    None
-}
 
 /// Why no certificate of an authority can be read from this, which is in base64; nothing is no fault.
 pub(crate) fn root_problem(bundle: &str) -> Option<String> {
@@ -81,12 +37,8 @@ mod tests {
     fn whole_blocks_are_found_among_other_text() {
         let text = "words\n-----BEGIN A-----\nQUJD\n-----BEGIN B-----\nName: value\n\nQUJD\r\nREVG \n-----END B-----\n\
             -----BEGIN C-----\n?\n-----END C-----\n-----BEGIN D-----\n-----END D-----\n-----BEGIN E-----\nQUJD";
-        assert_eq!(
-            blocks(text.as_bytes()),
-            [
-                Block { label: "B".to_owned(), has_headers: true, bytes: b"ABCDEF".to_vec() },
-                Block { label: "D".to_owned(), has_headers: false, bytes: Vec::new() },
-            ]
-        );
+        let found: Vec<_> =
+            blocks(text.as_bytes()).into_iter().map(|block| (block.label, block.has_headers, block.bytes)).collect();
+        assert_eq!(found, [("B".to_owned(), true, b"ABCDEF".to_vec()), ("D".to_owned(), false, Vec::new())]);
     }
 }

@@ -286,8 +286,12 @@ fn signed(request: &str) -> Result<(), String> {
     let block = blocks.first().filter(|block| block.label == "CERTIFICATE REQUEST");
     let block = block.ok_or("PEM block type must be CERTIFICATE REQUEST")?;
     let (_, parsed) = X509CertificationRequest::from_der(&block.bytes).map_err(|error| format!("x509: {error}"))?;
-    let key = &parsed.certification_request_info.subject_pki.algorithm.algorithm;
-    parsed.verify_signature().map_err(|_| unsigned(key).to_owned())
+    let info = &parsed.certification_request_info;
+    // x509-parser lacks P-521 and ECDSA with SHA-512; it alone verifies SHA-1, which Go still allows in requests.
+    let is_signed = parsed.verify_signature().is_ok()
+        || fairlead_tls::PublicKey::from_der(info.subject_pki.raw)
+            .is_ok_and(|key| key.verifies_x509(&parsed.signature_algorithm, info.raw, &parsed.signature_value.data));
+    is_signed.then_some(()).ok_or_else(|| unsigned(&info.subject_pki.algorithm.algorithm).to_owned())
 }
 
 /// What Go says of a wrong signature by a key of this kind.
@@ -524,5 +528,14 @@ mod tests {
                 ),
             ],
         );
+    }
+
+    #[test]
+    fn request_with_a_p521_key_is_verified() {
+        let mut request = pem::blocks(include_bytes!("../../../../tls/testdata/p521.csr")).remove(0);
+        let check = |der: &[u8]| signed(&STANDARD.encode(fairlead_tls::pem::encode("CERTIFICATE REQUEST", der)));
+        assert_eq!(check(&request.bytes), Ok(()));
+        *request.bytes.last_mut().unwrap() ^= 1;
+        assert_eq!(check(&request.bytes), Err("x509: ECDSA verification failure".to_owned()));
     }
 }

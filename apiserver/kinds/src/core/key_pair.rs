@@ -1,11 +1,10 @@
 //! Whether a private key is that of a certificate, in the words of Go's `tls.X509KeyPair`.
 //!
-//! Promises: a pair that Go takes is not complained of. Does not: judge keys that ring does not read (RSA of fewer than 2048
-//! bits, P-521), nor say what exactly is wrong within a certificate.
+//! Promises: a pair that Go takes is not complained of. Does not: judge keys that `fairlead_tls` does not read (RSA of fewer than 2048
+//! bits, P-224), nor say what exactly is wrong within a certificate.
 //! Source: Go `crypto/tls/tls.go`, `crypto/x509/parser.go`.
 
-use rustls::SignatureAlgorithm;
-use rustls::crypto::ring::sign::any_supported_type;
+use fairlead_tls::{PrivateKey, PublicKey};
 use rustls::pki_types::PrivateKeyDer;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::oid_registry::{OID_KEY_TYPE_EC_PUBLIC_KEY, OID_PKCS1_RSAENCRYPTION, OID_SIG_ED25519};
@@ -26,25 +25,21 @@ pub(super) fn problem(certificate: &[u8], key: &[u8]) -> Option<String> {
     let Ok((_, certificate)) = X509Certificate::from_der(&certificate.bytes) else {
         return Some("x509: malformed certificate".to_owned());
     };
-    let Ok(der) = PrivateKeyDer::try_from(key.bytes.as_slice()) else {
+    if PrivateKeyDer::try_from(key.bytes.as_slice()).is_err() {
         return Some("tls: failed to parse private key".to_owned());
-    };
-    let key = any_supported_type(&der).ok()?;
+    }
+    let key = PrivateKey::from_der(&key.bytes).ok()?;
     let public = &certificate.tbs_certificate.subject_pki;
     let algorithm = &public.algorithm.algorithm;
     let expected = [
-        (OID_PKCS1_RSAENCRYPTION, SignatureAlgorithm::RSA),
-        (OID_KEY_TYPE_EC_PUBLIC_KEY, SignatureAlgorithm::ECDSA),
-        (OID_SIG_ED25519, SignatureAlgorithm::ED25519),
+        (OID_PKCS1_RSAENCRYPTION, matches!(key.public_key(), PublicKey::Rsa { .. })),
+        (OID_KEY_TYPE_EC_PUBLIC_KEY, matches!(key.public_key(), PublicKey::Ecdsa { .. })),
+        (OID_SIG_ED25519, matches!(key.public_key(), PublicKey::Ed25519(_))),
     ];
     match expected.into_iter().find(|(oid, _)| oid == algorithm) {
         None => Some("tls: unknown public key algorithm".to_owned()),
-        Some((_, expected)) if expected != key.algorithm() => {
-            Some("tls: private key type does not match public key type".to_owned())
-        }
-        Some(_) if key.public_key().is_some_and(|key| key.as_ref() != public.raw) => {
-            Some("tls: private key does not match public key".to_owned())
-        }
+        Some((_, false)) => Some("tls: private key type does not match public key type".to_owned()),
+        Some(_) if key.public_key_der() != public.raw => Some("tls: private key does not match public key".to_owned()),
         Some(_) => None,
     }
 }

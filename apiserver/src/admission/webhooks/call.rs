@@ -125,7 +125,7 @@ impl Webhooks {
         }
         let is_allowed = response.get("allowed").and_then(Value::as_bool) == Some(true);
         let patch = if self.phase == Phase::Mutating { text(response, "patch") } else { "" };
-        let patch = STANDARD.decode(patch).map_err(invalid)?;
+        let patch = fairlead_api::base64::decode(patch).map_err(invalid)?;
         Ok(Answer {
             refusal: (!is_allowed).then(|| refusal(hook.name(), map(response, "status"))),
             patch: Some(patch).filter(|patch| !patch.is_empty()),

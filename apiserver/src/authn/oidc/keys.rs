@@ -2,10 +2,11 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use fairlead_tls::{Curve, JwsAlgorithm};
 use http::Request;
-use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, PublicKeyUse};
-use jsonwebtoken::{Algorithm, DecodingKey};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
@@ -28,7 +29,7 @@ pub(super) struct Keys {
     issuer: String,
     /// Where its configuration is, if not where it usually is.
     discovery: String,
-    algorithms: Vec<Algorithm>,
+    algorithms: Vec<JwsAlgorithm>,
     remote: Remote,
     state: Mutex<State>,
     /// Who needs new keys waits for whoever is fetching them.
@@ -46,8 +47,27 @@ struct Published {
     keys: Vec<serde_json::Value>,
 }
 
+/// A JSON Web Key (RFC 7517, RFC 7518 §6).
+#[derive(Deserialize)]
+struct Jwk {
+    kid: Option<String>,
+    #[serde(rename = "use")]
+    usage: Option<String>,
+    #[serde(flatten)]
+    parameters: Parameters,
+}
+
+#[derive(Deserialize)]
+#[serde(tag = "kty")]
+enum Parameters {
+    #[serde(rename = "RSA")]
+    Rsa { n: String, e: String },
+    #[serde(rename = "EC")]
+    Ecdsa { crv: String, x: String, y: String },
+}
+
 impl Keys {
-    pub(super) fn new(issuer: String, discovery: String, algorithms: Vec<Algorithm>, remote: Remote) -> Keys {
+    pub(super) fn new(issuer: String, discovery: String, algorithms: Vec<JwsAlgorithm>, remote: Remote) -> Keys {
         Keys { issuer, discovery, algorithms, remote, state: Mutex::default(), fetching: Semaphore::new(1) }
     }
 
@@ -98,18 +118,17 @@ impl Keys {
     }
 
     fn read(&self, jwk: &Jwk) -> Option<PublicKey> {
-        let is_rsa = match &jwk.algorithm {
-            AlgorithmParameters::RSA(_) => true,
-            AlgorithmParameters::EllipticCurve(_) => false,
-            _ => return None,
-        };
-        if !matches!(jwk.common.public_key_use, None | Some(PublicKeyUse::Signature)) {
+        if jwk.usage.as_ref().is_some_and(|usage| usage != "sig") {
             return None;
         }
-        let fits = |algorithm: &Algorithm| matches!(algorithm, Algorithm::ES256 | Algorithm::ES384) != is_rsa;
-        let algorithms: Vec<_> = self.algorithms.iter().copied().filter(fits).collect();
-        let id = jwk.common.key_id.clone().unwrap_or_default();
-        let key = DecodingKey::from_jwk(jwk).ok()?;
-        (!algorithms.is_empty()).then_some(PublicKey { id, algorithms, key, jwk: None })
+        let number = |text: &str| URL_SAFE_NO_PAD.decode(text).ok();
+        let key = match &jwk.parameters {
+            Parameters::Rsa { n, e } => fairlead_tls::PublicKey::rsa(&number(n)?, &number(e)?),
+            Parameters::Ecdsa { crv, x, y } => {
+                let curve = Curve::ALL.into_iter().find(|curve| curve.name() == crv)?;
+                fairlead_tls::PublicKey::ecdsa(curve, &number(x)?, &number(y)?).ok()?
+            }
+        };
+        Some(PublicKey { id: jwk.kid.clone().unwrap_or_default(), algorithms: self.algorithms.clone(), key, jwk: None })
     }
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use fairlead_api::field::{self, Path};
-use jsonwebtoken::Algorithm;
+use fairlead_tls::JwsAlgorithm;
 use serde_json::{Map, Value};
 
 use self::keys::Keys;
@@ -67,18 +67,6 @@ pub enum BadSettings {
     Other(String),
 }
 
-/// All that prove who has signed: files need not choose.
-const ALGORITHMS: [Algorithm; 8] = [
-    Algorithm::RS256,
-    Algorithm::RS384,
-    Algorithm::RS512,
-    Algorithm::ES256,
-    Algorithm::ES384,
-    Algorithm::PS256,
-    Algorithm::PS384,
-    Algorithm::PS512,
-];
-
 /// Knows an issuer's users.
 #[derive(Debug)]
 pub struct Oidc {
@@ -108,11 +96,11 @@ impl Oidc {
         }
         let mut algorithms = Vec::new();
         for name in &settings.algorithms {
-            let algorithm = name.parse().ok().filter(|algorithm| ALGORITHMS.contains(algorithm));
+            let algorithm = JwsAlgorithm::from_name(name);
             algorithms.push(algorithm.ok_or_else(|| BadSettings::Algorithm(name.clone()))?);
         }
         if algorithms.is_empty() {
-            algorithms.push(Algorithm::RS256);
+            algorithms.push(JwsAlgorithm::RS256);
         }
         let mut errors = Vec::new();
         let rules = Rules::new(&Jwt::of(&settings), &Path::new("oidc"), &[], &mut errors);
@@ -130,7 +118,7 @@ impl Oidc {
     pub fn of_rules(rules: Rules, audiences: Vec<String>, world: Arc<dyn World>) -> Result<Oidc, remote::Error> {
         let (issuer, discovery) = (rules.issuer.url.clone(), rules.issuer.discovery_url.clone());
         let authority = Some(rules.issuer.certificate_authority.as_bytes()).filter(|pem| !pem.is_empty());
-        let keys = Keys::new(issuer, discovery, ALGORITHMS.to_vec(), Remote::new(authority, None)?);
+        let keys = Keys::new(issuer, discovery, JwsAlgorithm::ALL.to_vec(), Remote::new(authority, None)?);
         Ok(Oidc { rules, keys, audiences, world })
     }
 
@@ -201,7 +189,7 @@ mod tests {
             issuer: server.url.clone(),
             client_id: "me".into(),
             groups_claim: "groups".into(),
-            algorithms: vec!["ES256".into()],
+            algorithms: vec!["ES256".into(), "ES512".into(), "RS256".into()],
             ..Settings::default()
         };
         let remote = Remote::new(Some(server.authority.as_bytes()), None).unwrap();
@@ -231,6 +219,18 @@ mod tests {
         tokio::time::resume();
         assert!(oidc.know(&token(&second, &server.url), &us).await.is_ok());
         assert!(oidc.know(&token(&first, &server.url), &us).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn published_rsa_and_p521_keys_verify_but_only_with_the_configured_algorithms() {
+        let read =
+            |name: &str| PrivateKey::read(&std::fs::read(format!("../tls/testdata/{name}.key")).unwrap()).unwrap();
+        let keys = ["rsa", "p521", "p384"].map(read);
+        let server = issuer(Arc::new(Mutex::new(keys.iter().map(|key| key.public.clone()).collect()))).await;
+        let oidc = oidc(&server);
+        for (key, is_accepted) in keys.iter().zip([true, true, false]) {
+            assert_eq!(oidc.know(&token(key, &server.url), &[]).await.is_ok(), is_accepted, "{key:?}");
+        }
     }
 
     #[tokio::test]

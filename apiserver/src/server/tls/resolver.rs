@@ -5,10 +5,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use rustls::crypto::CryptoProvider;
+use fairlead_tls::{Certificate, certified_key};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 
 use super::{Error, Pair, TlsOptions, chain, file, key};
 
@@ -19,16 +18,16 @@ pub(super) struct ByName {
 }
 
 impl ByName {
-    pub(super) fn new(options: &TlsOptions, provider: &CryptoProvider) -> Result<ByName, Error> {
+    pub(super) fn new(options: &TlsOptions) -> Result<ByName, Error> {
         let mut by_name = HashMap::new();
         for pair in &options.by_name {
-            let certified = read(pair, provider)?;
+            let certified = read(pair)?;
             let hosts = if pair.hosts.is_empty() { names(&certified) } else { pair.hosts.clone() };
             for host in hosts {
                 by_name.entry(host.to_lowercase()).or_insert_with(|| Arc::clone(&certified));
             }
         }
-        Ok(ByName { by_name, default: read(&options.pair, provider)? })
+        Ok(ByName { by_name, default: read(&options.pair)? })
     }
 
     fn find(&self, host: &str) -> Option<&Arc<CertifiedKey>> {
@@ -40,8 +39,8 @@ impl ByName {
     }
 }
 
-fn read(pair: &Pair, provider: &CryptoProvider) -> Result<Arc<CertifiedKey>, Error> {
-    let certified = CertifiedKey::from_der(chain(&pair.certificate)?, key(&pair.key)?, provider);
+fn read(pair: &Pair) -> Result<Arc<CertifiedKey>, Error> {
+    let certified = certified_key(chain(&pair.certificate)?, &key(&pair.key)?);
     let why =
         |error| file(&pair.certificate, format!("it does not go with the key in {}: {error}", pair.key.display()));
     certified.map(Arc::new).map_err(why)
@@ -49,21 +48,8 @@ fn read(pair: &Pair, provider: &CryptoProvider) -> Result<Arc<CertifiedKey>, Err
 
 /// The hosts that a certificate names; its common name if it has no others.
 fn names(certified: &CertifiedKey) -> Vec<String> {
-    let Some((_, leaf)) = certified.cert.first().and_then(|leaf| X509Certificate::from_der(leaf).ok()) else {
-        return Vec::new();
-    };
-    let alternative = leaf.subject_alternative_name().ok().flatten();
-    let general = alternative.iter().flat_map(|extension| &extension.value.general_names);
-    let names: Vec<String> = general
-        .filter_map(|name| match name {
-            GeneralName::DNSName(name) => Some((*name).to_owned()),
-            _ => None,
-        })
-        .collect();
-    match names.is_empty() {
-        false => names,
-        true => leaf.subject().iter_common_name().filter_map(|name| name.as_str().ok().map(str::to_owned)).collect(),
-    }
+    let Some(Ok(leaf)) = certified.cert.first().map(|leaf| Certificate::from_der(leaf)) else { return Vec::new() };
+    if leaf.dns_names().is_empty() { vec![leaf.common_name().to_owned()] } else { leaf.dns_names().to_vec() }
 }
 
 impl ResolvesServerCert for ByName {

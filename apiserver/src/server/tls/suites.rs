@@ -1,21 +1,10 @@
 //! Cipher suites by the names that Go gives them. Source: component-base `cli/flag/ciphersuites_flag.go`.
 
-use rustls::crypto::{CryptoProvider, ring};
-use rustls::{CipherSuite, ProtocolVersion};
+use fairlead_tls::TLS12_SUITES;
+use rustls::ProtocolVersion;
+use rustls::crypto::CryptoProvider;
 
 use super::Error;
-
-/// Suites of TLS 1.2 that are spoken; those of TLS 1.3 always are.
-const SPOKEN: [(&str, CipherSuite); 8] = [
-    ("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256),
-    ("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384", CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384),
-    ("TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305", CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256),
-    ("TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256", CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256),
-    ("TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", CipherSuite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256),
-    ("TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", CipherSuite::TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384),
-    ("TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305", CipherSuite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256),
-    ("TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256", CipherSuite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256),
-];
 
 /// Upstream takes these too. They are TLS 1.3's, or too weak to be spoken here, so that leaving them out harms nobody.
 fn is_passed_over(name: &str) -> bool {
@@ -27,17 +16,17 @@ fn is_passed_over(name: &str) -> bool {
 
 /// ring's algorithms, narrowed to the suites named.
 pub(super) fn provider(names: &[String]) -> Result<CryptoProvider, Error> {
-    let mut provider = ring::default_provider();
+    let mut provider = fairlead_tls::provider();
     if names.is_empty() {
         return Ok(provider);
     }
     let mut wanted = Vec::new();
     for name in names {
-        match SPOKEN.iter().find(|(known, _)| known == name) {
+        match TLS12_SUITES.iter().find(|(known, _)| known == name) {
             Some((_, suite)) => wanted.push(*suite),
             None if is_passed_over(name) => tracing::info!(suite = name, "this cipher suite is always on, or never"),
             None => {
-                return Err(Error::Suite(name.clone(), SPOKEN.map(|(name, _)| name).join(",")));
+                return Err(Error::Suite(name.clone(), TLS12_SUITES.map(|(name, _)| name).join(",")));
             }
         }
     }

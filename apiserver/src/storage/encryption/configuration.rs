@@ -6,8 +6,7 @@
 
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use fairlead_api::base64;
 use fairlead_api::field::{Error, Path};
 use fairlead_api::object::Value;
 use fairlead_api::time;
@@ -95,7 +94,7 @@ pub(super) struct Key {
 impl Key {
     /// The secret itself; empty for what is no base64, which validation refuses.
     pub(super) fn secret(&self) -> Vec<u8> {
-        STANDARD.decode(&self.secret).unwrap_or_default()
+        base64::decode(&self.secret).unwrap_or_default()
     }
 }
 
@@ -190,7 +189,7 @@ impl Key {
             errors.push(Error::required(&path.child("name"), "name is a mandatory field for a key"));
         }
         let path = path.child("secret");
-        match STANDARD.decode(&self.secret) {
+        match base64::decode(&self.secret) {
             _ if self.secret.is_empty() => {
                 errors.push(Error::required(&path, "secret is a mandatory field for a key"));
             }
@@ -302,5 +301,18 @@ impl Configuration {
             }
         }
         errors
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secret_may_contain_line_breaks() {
+        let key = Key { name: "one".into(), secret: "MDEyMzQ1Njc4\r\nOWFiY2RlZg==\n".into() };
+        let mut errors = Vec::new();
+        key.check(&[16], &Path::new("key"), &mut errors);
+        assert_eq!((key.secret(), errors.len()), (b"0123456789abcdef".to_vec(), 0));
     }
 }

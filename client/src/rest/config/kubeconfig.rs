@@ -6,11 +6,9 @@
 
 use std::path::{Path, PathBuf};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use fairlead_api::json::{self, Unknown};
 use fairlead_api::object::{Map, Value};
-use fairlead_api::yaml;
+use fairlead_api::{base64, yaml};
 
 use super::{Config, ConfigError, Impersonation, Login, Plugin, Source};
 
@@ -121,7 +119,7 @@ impl Entry {
     /// `field-data` in base64, or the file that `field` names.
     fn source(&self, field: &'static str, data: &'static str) -> Result<Option<Source>, ConfigError> {
         if let Some(text) = self.text(data) {
-            let bytes = STANDARD.decode(text).map_err(|_| ConfigError::Invalid { field: data })?;
+            let bytes = base64::decode(text).map_err(|_| ConfigError::Invalid { field: data })?;
             return Ok(Some(Source::Inline(bytes)));
         }
         Ok(self.text(field).map(|path| Source::File(self.folder.join(path))))
@@ -245,6 +243,18 @@ users:
         assert_eq!(config.ca, Some(Source::File("/etc/k/pki/ca.crt".into())));
         assert_eq!(config.identity, Some((Source::Inline(b"cert".into()), Source::Inline(b"key".into()))));
         assert_eq!((config.namespace.as_str(), config.server_name.as_deref()), ("web", Some("kubernetes")));
+    }
+
+    #[test]
+    fn data_may_be_wrapped_over_lines() {
+        let identity = |key: &str| {
+            let user =
+                format!("users:\n- name: u\n  user:\n    client-certificate-data: |\n      Y2Vy\n      dA==\n{key}\n");
+            parsed(&[("a", &user), ("b", FILE)]).config(Some("admin")).map(|config| config.identity)
+        };
+        let expected = (Source::Inline(b"cert".into()), Source::Inline(b"key".into()));
+        assert_eq!(identity(r#"    client-key-data: "a2\r\nV5\r\n""#).unwrap(), Some(expected));
+        assert!(identity("    client-key-data: a2 V5").is_err());
     }
 
     #[test]

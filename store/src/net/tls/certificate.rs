@@ -3,8 +3,6 @@
 use std::net::IpAddr;
 
 use rustls::pki_types::CertificateDer;
-use x509_parser::extensions::GeneralName;
-use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 /// What a verified certificate says about its holder.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -25,32 +23,13 @@ impl Certificate {
     /// Reads the names; `None` when it is no X.509 certificate.
     #[must_use]
     pub fn from_der(der: &CertificateDer<'_>) -> Option<Certificate> {
-        let (_, parsed) = X509Certificate::from_der(der).ok()?;
-        let mut certificate = Certificate {
-            common_name: parsed
-                .subject()
-                .iter_common_name()
-                .next()
-                .and_then(|cn| cn.as_str().ok())
-                .unwrap_or_default()
-                .to_owned(),
-            serial: super::files::trimmed(parsed.raw_serial()).to_vec(),
-            ..Certificate::default()
-        };
-        let alternative = parsed.subject_alternative_name().ok()?;
-        for name in alternative.iter().flat_map(|extension| &extension.value.general_names) {
-            match name {
-                GeneralName::DNSName(name) => certificate.dns_names.push((*name).to_owned()),
-                GeneralName::URI(uri) => certificate.uris.push((*uri).to_owned()),
-                GeneralName::IPAddress(bytes) => certificate.ip_addresses.extend(ip_address(bytes)),
-                _ => {}
-            }
-        }
-        Some(certificate)
+        let parsed = fairlead_tls::Certificate::from_der(der).ok()?;
+        Some(Certificate {
+            common_name: parsed.common_name().to_owned(),
+            dns_names: parsed.dns_names().to_vec(),
+            ip_addresses: parsed.ip_addresses().to_vec(),
+            uris: parsed.uris().to_vec(),
+            serial: parsed.serial().to_vec(),
+        })
     }
-}
-
-fn ip_address(bytes: &[u8]) -> Option<IpAddr> {
-    let four = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
-    four.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
 }

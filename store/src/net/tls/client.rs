@@ -7,9 +7,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use fairlead_tls::ServerVerifier;
 use rustls::ClientConfig;
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
@@ -63,21 +62,13 @@ fn pair(tls: &Tls) -> Option<(PathBuf, PathBuf)> {
 fn build(tls: &Tls) -> Result<Built<ClientConfig>, Error> {
     let provider = provider::provider(tls)?;
     let versions = provider::versions(tls, &provider);
-    let (roots, roots_place) = match &tls.trusted_ca_file {
-        Some(path) => (Some(files::roots(path)?), path.as_path()),
-        None if tls.is_self_signed() => (None, Path::new("")),
-        None => (Some(files::system_roots()), Path::new("the system's CA bundle")),
+    let checks = Checks::for_dialling(tls)?;
+    let verifier = match &tls.trusted_ca_file {
+        Some(path) => CheckedServers { inner: ServerVerifier::new(files::roots(path)?), checks },
+        // As in etcd: the connection is encrypted and the member is not authenticated, so its names mean nothing.
+        None if tls.is_self_signed() => CheckedServers { inner: ServerVerifier::insecure(), checks: Checks::default() },
+        None => CheckedServers { inner: ServerVerifier::new(files::system_roots()?), checks },
     };
-    let inner: Option<Arc<dyn ServerCertVerifier>> = match roots {
-        None => None,
-        Some(roots) => {
-            let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build();
-            Some(verifier.map_err(|error| {
-                Error::content(roots_place, error, "--peer-trusted-ca-file with CA certificates as PEM")
-            })?)
-        }
-    };
-    let verifier = CheckedServers { inner, checks: Checks::for_dialling(tls)?, provider: Arc::clone(&provider) };
     let pair = pair(tls);
     let place = pair.as_ref().map_or(Path::new(""), |(cert, _)| cert.as_path());
     let builder = ClientConfig::builder_with_provider(provider)
@@ -85,13 +76,10 @@ fn build(tls: &Tls) -> Result<Built<ClientConfig>, Error> {
         .map_err(|error| Error::content(place, error, "other TLS versions or cipher suites"))?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
-    let mut config =
-        match &pair {
-            None => builder.with_no_client_auth(),
-            Some((cert_file, key_file)) => builder
-                .with_client_auth_cert(files::chain(cert_file)?, files::key(key_file)?)
-                .map_err(|error| Error::content(place, error, "a certificate with the key that belongs to it"))?,
-        };
+    let mut config = match &pair {
+        None => builder.with_no_client_auth(),
+        Some((cert_file, key_file)) => builder.with_client_cert_resolver(files::pair(cert_file, key_file)?),
+    };
     config.alpn_protocols = vec![b"h2".to_vec()];
     // A resumed session would skip the checks above.
     config.resumption = rustls::client::Resumption::disabled();

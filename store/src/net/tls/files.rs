@@ -2,10 +2,12 @@
 
 use std::collections::HashSet;
 use std::path::Path;
+use std::sync::Arc;
 
-use rustls::RootCertStore;
+use fairlead_tls::{PrivateKey, Roots, certified_key, pem};
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
+use rustls::sign::SingleCertAndKey;
 use x509_parser::prelude::{CertificateRevocationList, FromDer as _};
 
 use super::Error;
@@ -24,9 +26,7 @@ fn read(path: &Path) -> Result<Vec<u8>, Error> {
 
 /// A certificate chain, leaf first.
 pub(super) fn chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let chain: Vec<_> = CertificateDer::pem_slice_iter(&read(path)?)
-        .collect::<Result<_, _>>()
-        .map_err(|error| Error::content(path, error, "a certificate chain as PEM, leaf first"))?;
+    let chain = pem::certificates(&read(path)?);
     if chain.is_empty() {
         return Err(Error::content(path, "no certificate is in it", "a certificate chain as PEM, leaf first"));
     }
@@ -34,36 +34,35 @@ pub(super) fn chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> 
 }
 
 /// A private key.
-pub(super) fn key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
-    PrivateKeyDer::from_pem_slice(&read(path)?)
+pub(super) fn key(path: &Path) -> Result<PrivateKey, Error> {
+    PrivateKey::from_pem(&read(path)?)
         .map_err(|error| Error::content(path, error, "a private key as PEM, without a passphrase"))
 }
 
-/// A bundle of CAs.
-pub(super) fn roots(path: &Path) -> Result<RootCertStore, Error> {
-    let mut roots = RootCertStore::empty();
-    for certificate in chain(path)? {
-        roots.add(certificate).map_err(|error| Error::content(path, error, "CA certificates as PEM"))?;
-    }
-    Ok(roots)
+/// A certificate chain with its key.
+pub(super) fn pair(cert_file: &Path, key_file: &Path) -> Result<Arc<SingleCertAndKey>, Error> {
+    let pair = certified_key(chain(cert_file)?, &key(key_file)?)
+        .map_err(|error| Error::content(cert_file, error, "a certificate with the key that belongs to it"))?;
+    Ok(Arc::new(pair.into()))
 }
 
-/// The system's CAs; empty when it has none.
-pub(super) fn system_roots() -> RootCertStore {
-    let mut roots = RootCertStore::empty();
+/// A bundle of CAs.
+pub(super) fn roots(path: &Path) -> Result<Roots, Error> {
+    Roots::from_pem(&read(path)?).map_err(|error| Error::content(path, error, "CA certificates as PEM"))
+}
+
+/// The system's CAs.
+pub(super) fn system_roots() -> Result<Roots, Error> {
     let named = std::env::var_os("SSL_CERT_FILE");
     let bundle = match &named {
         Some(path) => Some(Path::new(path)),
         None => SYSTEM_BUNDLES.iter().map(Path::new).find(|path| path.exists()),
     };
-    if let Some(bundle) = bundle {
-        match chain(bundle) {
-            // Old CAs in a system's bundle may not parse; the others count.
-            Ok(certificates) => drop(roots.add_parsable_certificates(certificates)),
-            Err(error) => tracing::warn!(error = &error as &dyn std::error::Error, "cannot read the system's CAs"),
-        }
-    }
-    roots
+    let certificates = bundle.map(chain).transpose()?.unwrap_or_default();
+    // Old CAs in a system's bundle may not parse; the others count.
+    Roots::from_parsable(&certificates).map_err(|error| {
+        Error::content(Path::new("the system's CA bundle"), error, "--peer-trusted-ca-file with CA certificates as PEM")
+    })
 }
 
 /// Serial numbers of revoked certificates, without leading zeros.
@@ -93,7 +92,7 @@ pub(super) fn revoked(path: &Path) -> Result<HashSet<Vec<u8>>, Error> {
 }
 
 /// A serial number without the zeros that DER puts before a high bit.
-pub(super) fn trimmed(serial: &[u8]) -> &[u8] {
+fn trimmed(serial: &[u8]) -> &[u8] {
     let zeros = serial.iter().take_while(|byte| **byte == 0).count();
     &serial[zeros..]
 }

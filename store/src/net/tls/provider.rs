@@ -6,22 +6,11 @@
 
 use std::sync::Arc;
 
-use rustls::crypto::{CryptoProvider, ring};
-use rustls::{CipherSuite, ProtocolVersion, SupportedCipherSuite, SupportedProtocolVersion};
+use fairlead_tls::TLS12_SUITES;
+use rustls::crypto::CryptoProvider;
+use rustls::{ProtocolVersion, SupportedCipherSuite, SupportedProtocolVersion};
 
 use crate::config::{Invalid, Tls, TlsVersion};
-
-/// Suites of TLS 1.2 that are spoken, by Go's and IANA's names.
-const KNOWN: [(&str, CipherSuite); 8] = [
-    ("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384", CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384),
-    ("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256),
-    ("TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256", CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256),
-    ("TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305", CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256),
-    ("TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", CipherSuite::TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384),
-    ("TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", CipherSuite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256),
-    ("TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256", CipherSuite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256),
-    ("TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305", CipherSuite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256),
-];
 
 /// Suites that Go knows and rustls does not speak, or that belong to TLS 1.3 and are always on.
 const PASSED_OVER: [&str; 17] = [
@@ -46,13 +35,13 @@ const PASSED_OVER: [&str; 17] = [
 
 /// ring's algorithms, narrowed to the suites that are set.
 pub(super) fn provider(tls: &Tls) -> Result<Arc<CryptoProvider>, Invalid> {
-    let mut provider = ring::default_provider();
+    let mut provider = fairlead_tls::provider();
     if tls.cipher_suites.is_empty() {
         return Ok(Arc::new(provider));
     }
     let mut wanted = Vec::new();
     for name in &tls.cipher_suites {
-        match KNOWN.iter().find(|(known, _)| known == name) {
+        match TLS12_SUITES.iter().find(|(known, _)| known == name) {
             Some((_, suite)) => wanted.push(*suite),
             None if PASSED_OVER.contains(&name.as_str()) => {
                 tracing::warn!(
@@ -64,7 +53,7 @@ pub(super) fn provider(tls: &Tls) -> Result<Arc<CryptoProvider>, Invalid> {
                 return Err(Invalid::new(
                     format!("unexpected TLS cipher suite {name:?}"),
                     "neither Go nor this store has a suite of that name",
-                    KNOWN.map(|(name, _)| name).join(", "),
+                    TLS12_SUITES.map(|(name, _)| name).join(", "),
                 ));
             }
         }
@@ -74,7 +63,7 @@ pub(super) fn provider(tls: &Tls) -> Result<Arc<CryptoProvider>, Invalid> {
         return Err(Invalid::new(
             "no cipher suite is left of --cipher-suites",
             "TLS 1.3 is turned off, and none of the suites named is spoken",
-            KNOWN.map(|(name, _)| name).join(", "),
+            TLS12_SUITES.map(|(name, _)| name).join(", "),
         ));
     }
     provider.cipher_suites.retain(|suite| is_13(suite) || wanted.contains(&suite.suite()));

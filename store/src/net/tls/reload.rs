@@ -7,7 +7,9 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
+
+use tokio::time::Instant;
 
 use super::Error;
 
@@ -32,6 +34,8 @@ pub(super) struct Reloading<T> {
     files: Vec<PathBuf>,
     build: Box<dyn Fn() -> Result<Built<T>, Error> + Send + Sync>,
     loaded: Mutex<Loaded<T>>,
+    /// The last result of [`Reloading::recent`], and when it was obtained.
+    recent: tokio::sync::Mutex<Option<(Instant, Arc<T>)>>,
 }
 
 impl<T: Send + Sync + 'static> Reloading<T> {
@@ -46,7 +50,7 @@ impl<T: Send + Sync + 'static> Reloading<T> {
         let stamps = stamps(&files);
         let Built { value, renew_at } = build()?;
         let loaded = Mutex::new(Loaded { value: Arc::new(value), renew_at, stamps });
-        Ok(Reloading { files, build: Box::new(build), loaded })
+        Ok(Reloading { files, build: Box::new(build), loaded, recent: tokio::sync::Mutex::default() })
     }
 
     /// The value of the files as they are now. Looks at the file system on a blocking thread.
@@ -56,6 +60,18 @@ impl<T: Send + Sync + 'static> Reloading<T> {
             Ok(value) => value,
             // The runtime is ending, or the build panicked: what was good goes on.
             Err(_) => self.last(),
+        }
+    }
+
+    /// Like [`Reloading::current`], but all callers within `age_max` share one check of the files.
+    pub(super) async fn recent(self: &Arc<Self>, age_max: Duration) -> Arc<T> {
+        let mut recent = self.recent.lock().await;
+        match &*recent {
+            Some((checked, value)) if checked.elapsed() < age_max => Arc::clone(value),
+            _ => {
+                let checked = Instant::now();
+                Arc::clone(&recent.insert((checked, self.current().await)).1)
+            }
         }
     }
 

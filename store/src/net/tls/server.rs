@@ -5,8 +5,9 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use fairlead_tls::ClientVerifier;
 use rustls::ServerConfig;
-use rustls::server::{NoClientAuth, NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::server::{NoClientAuth, NoServerSessionStorage};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -14,6 +15,7 @@ use tokio_rustls::server::TlsStream;
 use crate::config::{Config, Tls, Url};
 
 use super::reload::{Built, Reloading};
+use super::revocable::{Revocable, Settings};
 use super::verify::{CheckedClients, Checks};
 use super::{Certificate, Error, files, peer_address, provider, self_signed};
 
@@ -31,7 +33,7 @@ pub enum Side {
 /// Answers handshakes. Cheap to clone.
 #[derive(Clone)]
 pub struct Server {
-    state: Arc<Reloading<ServerConfig>>,
+    state: Arc<Reloading<Settings>>,
     /// Whether the remote address must fit the certificate.
     checks_address: bool,
 }
@@ -101,11 +103,16 @@ impl Server {
         &self,
         io: I,
         remote: Option<IpAddr>,
-    ) -> io::Result<(TlsStream<I>, Option<Certificate>)>
+    ) -> io::Result<(TlsStream<Revocable<I>>, Option<Certificate>)>
     where
         I: AsyncRead + AsyncWrite + Unpin,
     {
-        let stream = TlsAcceptor::from(self.state.current().await).accept(io).await?;
+        let settings = self.state.current().await;
+        let mut stream = TlsAcceptor::from(Arc::clone(&settings.config)).accept(Revocable::new(io)).await?;
+        let (io, session) = stream.get_mut();
+        if let Some(chain) = session.peer_certificates() {
+            io.watch(Arc::clone(&self.state), settings, chain.to_vec());
+        }
         let leaf = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         let certificate = leaf.and_then(Certificate::from_der);
         if self.checks_address
@@ -117,16 +124,13 @@ impl Server {
     }
 }
 
-fn build(tls: &Tls, folder: &Path, hosts: &[String]) -> Result<Built<ServerConfig>, Error> {
+fn build(tls: &Tls, folder: &Path, hosts: &[String]) -> Result<Built<Settings>, Error> {
     let provider = provider::provider(tls)?;
     let versions = provider::versions(tls, &provider);
     let pair = Pair::of(tls, folder, hosts)?;
     let verifier: Arc<dyn rustls::server::danger::ClientCertVerifier> = match &tls.trusted_ca_file {
         Some(path) => {
-            let roots = Arc::new(files::roots(path)?);
-            let inner = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider))
-                .build()
-                .map_err(|error| Error::content(path, error, "CA certificates as PEM"))?;
+            let inner = ClientVerifier::required(files::roots(path)?);
             Arc::new(CheckedClients { inner, checks: Checks::new(tls)? })
         }
         // `Tls::validate` refuses the flag without a CA; were it ever let through, nobody must get in.
@@ -138,15 +142,14 @@ fn build(tls: &Tls, folder: &Path, hosts: &[String]) -> Result<Built<ServerConfi
     let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions);
     let mut config = builder
         .map_err(|error| Error::content(&pair.cert_file, error, "other TLS versions or cipher suites"))?
-        .with_client_cert_verifier(verifier)
-        .with_single_cert(files::chain(&pair.cert_file)?, files::key(&pair.key_file)?)
-        .map_err(|error| Error::content(&pair.cert_file, error, "a certificate with the key that belongs to it"))?;
+        .with_client_cert_verifier(Arc::clone(&verifier))
+        .with_cert_resolver(files::pair(&pair.cert_file, &pair.key_file)?);
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     if tls.demands_client_certificate() {
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
     }
-    Ok(Built { value: config, renew_at: pair.renew_at })
+    Ok(Built { value: Settings { config: Arc::new(config), verifier }, renew_at: pair.renew_at })
 }
 
 /// A certificate with its key, given or self-signed.
@@ -162,6 +165,6 @@ impl Pair {
             return Ok(Pair { cert_file: cert_file.clone(), key_file: key_file.clone(), renew_at: None });
         }
         let made = self_signed::ensure(folder, hosts, tls.self_signed_validity_years)?;
-        Ok(Pair { cert_file: made.cert_file, key_file: made.key_file, renew_at: Some(made.renew_at) })
+        Ok(Pair { cert_file: made.cert_file, key_file: made.key_file, renew_at: made.renew_at })
     }
 }

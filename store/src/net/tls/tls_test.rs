@@ -224,6 +224,68 @@ async fn changed_leaf_ca_and_crl_count_for_the_next_handshake() {
     served.stop().await;
 }
 
+/// Files that OpenSSL wrote.
+fn openssl_pair(name: &str) -> Files {
+    (format!("../tls/testdata/{name}.crt").into(), format!("../tls/testdata/{name}.key").into())
+}
+
+#[tokio::test]
+async fn server_with_a_p521_key_accepts_the_client_certificates_that_etcd_accepts() {
+    let world = World::new();
+    let (cert_file, key_file) = openssl_pair("p521");
+    for (name, ca, user) in [
+        ("v1", "ca", "admin"),
+        ("p521", "ca", "admin"),
+        ("marked", "ca", "admin"),
+        ("sha512", "p256-ca", "admin"),
+        ("under-p521", "p521-ca", "admin"),
+        ("ca", "ca", "ca"),
+        ("p521-ca", "p521-ca", "p521-ca"),
+    ] {
+        let settings = dialling(Some(openssl_pair(ca).0), Some((cert_file.clone(), key_file.clone())));
+        let served = world.serve(&settings, Side::Client);
+        let with = |name| dialling(Some(openssl_pair("ca").0), Some(openssl_pair(name)));
+        assert_eq!(ask(&served, &with(name)).await.as_deref(), Ok(user), "{name}");
+        assert!(ask(&served, &with(if ca == "ca" { "sha512" } else { "v1" })).await.is_err(), "not under {ca}");
+        served.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn open_connection_is_closed_when_its_ca_is_removed_or_its_certificate_revoked() {
+    let world = World::new();
+    let other = Authority::new("other ca");
+    let (own_ca, other_ca) =
+        (std::fs::read(&world.ca).unwrap(), std::fs::read(other.write(&world.file("o", ""))).unwrap());
+    let bundle = world.file("bundle.pem", [own_ca.as_slice(), &other_ca].concat());
+    let crl = world.file("crl.pem", world.authority.revoke(&[99]).0);
+    let settings = Tls { trusted_ca_file: Some(bundle.clone()), crl_file: Some(crl.clone()), ..world.demanding() };
+    let server = Server::new(&settings, Side::Client, world.folder.path(), &[]).unwrap();
+    let mut open = Vec::new();
+    for (authority, serial) in [(&world.authority, 2), (&world.authority, 3), (&other, 4)] {
+        let pair = authority.issue(world.folder.path(), "client", &Leaf::local("client", serial));
+        let client = Client::new(&dialling(Some(world.ca.clone()), Some(pair))).unwrap();
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let (client, accepted) = tokio::join!(client.connect("localhost", near), server.accept(far, None));
+        open.push((client.unwrap(), accepted.unwrap().0));
+    }
+    // The server waits for a request on each: an open connection stays silent, a closed one fails.
+    let mut are_open = async || {
+        let mut states = Vec::new();
+        for (_, accepted) in &mut open {
+            states.push(tokio::time::timeout(Duration::from_secs(10), accepted.read_u8()).await.is_err());
+        }
+        states
+    };
+    assert_eq!(are_open().await, [true, true, true]);
+    std::fs::write(&bundle, "torn").unwrap();
+    assert_eq!(are_open().await, [true, true, true]);
+    std::fs::write(&bundle, own_ca).unwrap();
+    assert_eq!(are_open().await, [true, true, false]);
+    std::fs::write(&crl, world.authority.revoke(&[99, 3]).0).unwrap();
+    assert_eq!(are_open().await, [true, false, false]);
+}
+
 #[tokio::test]
 async fn a_dialling_member_shows_its_renewed_certificate() {
     let world = World::new();

@@ -1,23 +1,21 @@
 //! Checks of a certificate beyond its chain: revocation, common name, host name.
 //!
-//! They run inside the handshake, after rustls has verified chain, times and usage, for whoever connects and, as in etcd,
+//! They run inside the handshake, after `fairlead_tls` has verified chain, times and usage, for whoever connects and, as in etcd,
 //! also for whoever is dialled. Source: etcd `client/pkg/transport/listener.go` `baseConfig`, `listener_tls.go` `checkCRL`.
 
 use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;
 
+use fairlead_tls::{Certificate, ClientVerifier, ServerVerifier};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_name;
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, OtherError, SignatureScheme};
 
 use crate::config::{Invalid, Tls};
 
-use super::{Certificate, Error, files};
+use super::{Error, files};
 
 /// What must hold beyond the chain.
 #[derive(Debug, Default)]
@@ -72,27 +70,24 @@ impl Checks {
     }
 
     fn check(&self, leaf: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> Result<(), rustls::Error> {
-        let parsed = Certificate::from_der(leaf).ok_or(CertificateError::BadEncoding)?;
+        let parsed = Certificate::from_der(leaf).map_err(|_| CertificateError::BadEncoding)?;
         if !self.revoked.is_empty() {
-            if self.revoked.contains(&parsed.serial) {
+            if self.revoked.contains(parsed.serial()) {
                 return Err(CertificateError::Revoked.into());
             }
             for certificate in intermediates {
-                let parsed = Certificate::from_der(certificate).ok_or(CertificateError::BadEncoding)?;
-                if self.revoked.contains(&parsed.serial) {
+                let parsed = Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
+                if self.revoked.contains(parsed.serial()) {
                     return Err(CertificateError::Revoked.into());
                 }
             }
         }
         let denied = |why: Denied| rustls::Error::from(CertificateError::Other(OtherError(Arc::new(why))));
-        if !self.allowed_cns.is_empty() && !self.allowed_cns.contains(&parsed.common_name) {
-            return Err(denied(Denied::CommonName(parsed.common_name)));
+        if !self.allowed_cns.is_empty() && !self.allowed_cns.iter().any(|allowed| allowed == parsed.common_name()) {
+            return Err(denied(Denied::CommonName(parsed.common_name().to_owned())));
         }
-        if !self.allowed_hostnames.is_empty() {
-            let leaf = ParsedCertificate::try_from(leaf)?;
-            if !self.allowed_hostnames.iter().any(|name| verify_server_name(&leaf, name).is_ok()) {
-                return Err(denied(Denied::HostName));
-            }
+        if !self.allowed_hostnames.is_empty() && !self.allowed_hostnames.iter().any(|name| parsed.is_valid_for(name)) {
+            return Err(denied(Denied::HostName));
         }
         Ok(())
     }
@@ -101,7 +96,7 @@ impl Checks {
 /// Verifies those who connect: the chain by `inner`, then the checks.
 #[derive(Debug)]
 pub(super) struct CheckedClients {
-    pub(super) inner: Arc<dyn ClientCertVerifier>,
+    pub(super) inner: ClientVerifier,
     pub(super) checks: Checks,
 }
 
@@ -145,14 +140,10 @@ impl ClientCertVerifier for CheckedClients {
 }
 
 /// Verifies those who are dialled: the chain and the name by `inner`, then the checks.
-///
-/// Without `inner` any certificate will do, as etcd has it between members with self-signed ones: the line is
-/// encrypted, and nobody is proved. Signatures are verified all the same.
 #[derive(Debug)]
 pub(super) struct CheckedServers {
-    pub(super) inner: Option<Arc<dyn ServerCertVerifier>>,
+    pub(super) inner: ServerVerifier,
     pub(super) checks: Checks,
-    pub(super) provider: Arc<CryptoProvider>,
 }
 
 impl ServerCertVerifier for CheckedServers {
@@ -164,10 +155,7 @@ impl ServerCertVerifier for CheckedServers {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let Some(inner) = &self.inner else {
-            return Ok(ServerCertVerified::assertion());
-        };
-        let verified = inner.verify_server_cert(leaf, intermediates, name, ocsp, now)?;
+        let verified = self.inner.verify_server_cert(leaf, intermediates, name, ocsp, now)?;
         self.checks.check(leaf, intermediates)?;
         Ok(verified)
     }
@@ -178,7 +166,7 @@ impl ServerCertVerifier for CheckedServers {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.provider.signature_verification_algorithms)
+        self.inner.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -187,10 +175,10 @@ impl ServerCertVerifier for CheckedServers {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.provider.signature_verification_algorithms)
+        self.inner.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
+        self.inner.supported_verify_schemes()
     }
 }
