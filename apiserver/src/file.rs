@@ -3,6 +3,8 @@
 //! Does not: know what is in them; each room has a type for its own file, and complains about it field by field.
 //! Source: apiserver `pkg/apis/apiserver`, whose codecs refuse unknown fields.
 
+mod null;
+
 use fairlead_api::{field, yaml};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -84,7 +86,15 @@ pub(crate) fn read<C: DeserializeOwned>(text: &[u8], kind: &str, versions: &[&st
         let expected = format!("{GROUP}/{}, Kind={kind}", versions.first().unwrap_or(&"v1"));
         return Err(BadFile::Kind { kind: found, version, expected });
     }
-    Ok(serde_json::from_value(Value::Object(fields))?)
+    Ok(decode(Value::Object(fields))?)
+}
+
+/// Decodes the content of a configuration file. As in Go, `null` (a YAML key without a value) is the zero value.
+///
+/// # Errors
+/// When the content does not fit the type.
+pub(crate) fn decode<C: DeserializeOwned>(content: Value) -> Result<C, serde_json::Error> {
+    C::deserialize(null::NullAsZero(content))
 }
 
 #[cfg(test)]

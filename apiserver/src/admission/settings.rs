@@ -66,7 +66,7 @@ fn typed<T: DeserializeOwned>(mut document: Map<String, Value>, kinds: &[(&str, 
         let (version, kind, known) = (quote(&version), quote(&kind), known.join(" or "));
         return Err(format!("no kind {kind} is registered for version {version}, write {known}"));
     }
-    serde_json::from_value(Value::Object(document)).map_err(|error| error.to_string())
+    file::decode(Value::Object(document)).map_err(|error| error.to_string())
 }
 
 impl Settings {
@@ -114,7 +114,7 @@ impl Settings {
     /// # Errors
     /// [`Error::Plugin`].
     pub(super) fn plain<T: DeserializeOwned>(&self, plugin: &str) -> Result<Option<T>, Error> {
-        let read = |document| serde_json::from_value(Value::Object(document)).map_err(|error| error.to_string());
+        let read = |document| file::decode(Value::Object(document)).map_err(|error| error.to_string());
         let read = self.find(plugin).and_then(|found| found.map(read).transpose());
         read.map_err(|why| Error::Plugin(plugin.to_owned(), why))
     }
@@ -172,6 +172,14 @@ mod tests {
             said("D").unwrap_err(),
             r#"couldn't init admission plugin "D": unknown field `weight`, expected `size`"#
         );
+    }
+
+    #[test]
+    fn keys_without_a_value_are_zero_values() {
+        assert!(settings(HEAD, &[]).unwrap().plugins.is_empty());
+        let text = format!("{HEAD}- name: A\n  configuration:\n    labels:\n      team:\n");
+        type Nested = std::collections::BTreeMap<String, std::collections::BTreeMap<String, String>>;
+        assert_eq!(settings(&text, &[]).unwrap().plain::<Nested>("A").unwrap().unwrap()["labels"]["team"], "");
     }
 
     #[test]

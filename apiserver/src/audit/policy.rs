@@ -6,6 +6,7 @@ use fairlead_api::yaml;
 use serde::{Deserialize, Serialize};
 
 use crate::authz::{Attributes, ResourceTarget, Target};
+use crate::file;
 
 /// How much of a request is written down; each holds what the one before does.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -113,7 +114,7 @@ impl Policy {
     /// # Errors
     /// [`BadPolicy`] says where and why.
     pub fn read(text: &[u8]) -> Result<Policy, BadPolicy> {
-        let policy: Policy = serde_json::from_slice(&yaml::to_json(text)?.json)?;
+        let policy: Policy = file::decode(serde_json::from_slice(&yaml::to_json(text)?.json)?)?;
         if (policy.api_version.as_str(), policy.kind.as_str()) != ("audit.k8s.io/v1", "Policy") {
             return Err(BadPolicy::Version(format!("{}, Kind={}", policy.api_version, policy.kind)));
         }
