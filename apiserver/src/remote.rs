@@ -1,11 +1,14 @@
 //! HTTPS requests to somebody outside the cluster's API: issuers of tokens, webhooks.
 //!
 //! ```text
-//! send ─▶ connect ─▶ TLS, verified ─▶ one request ─▶ its whole answer      all within TIME_MAX
+//! send ─▶ an idle connection, or connect ─▶ TLS, verified ─▶ request ─▶ whole response      all within TIME_MAX
 //! ```
 //!
-//! Promises: no call outlives its time or grows beyond [`BODY_BYTES_MAX`]; redirects are not followed.
-//! Does not: keep connections (whoever asks often keeps the answers), or speak plain HTTP.
+//! Promises: no call outlives its time or grows beyond [`BODY_BYTES_MAX`]; redirects are not followed; connections are reused, and
+//! bounded in number. A request is sent again on a new connection if a reused one closes without a response.
+//! Does not: speak HTTP/2, or plain HTTP unless a webhook's kubeconfig names an `http` URL.
+
+mod pool;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,18 +17,28 @@ use bytes::Bytes;
 use fairlead_client::tls::{self, Identity, Trust};
 use http::{HeaderValue, Request, Response, Uri, header};
 use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+
+use pool::{Connection, Destination, Pool};
 
 /// The longest that a call may take.
 pub(crate) const TIME_MAX: Duration = Duration::from_secs(30);
 /// The longest answer that is read.
 pub const BODY_BYTES_MAX: usize = 4 << 20;
+/// Calls in flight through one [`Remote`], and so its connections in use. A further call fails at once.
+const CALLS_MAX: usize = 1_024;
+/// Silence after which the kernel probes a connection, so that one to a vanished host leaves the pool.
+const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 /// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
@@ -57,6 +70,11 @@ pub enum Error {
 #[derive(Clone, Debug)]
 pub struct Remote {
     tls: Arc<ClientConfig>,
+    pool: Pool,
+    calls: Arc<Semaphore>,
+    is_plaintext: bool,
+    /// The name to verify in place of the URL's host.
+    server_name: Option<String>,
 }
 
 impl Remote {
@@ -88,7 +106,25 @@ impl Remote {
         let identity =
             identity.map(|(certificate, key)| Identity { certificate: certificate.to_vec(), key: key.to_vec() });
         let tls = tls::client_config(trust, identity.as_ref(), &[]);
-        Ok(Remote { tls: Arc::new(tls.map_err(|bad| Error::Certificates(bad.source.to_string()))?) })
+        Ok(Remote::over(tls.map_err(|bad| Error::Certificates(bad.source.to_string()))?))
+    }
+
+    fn over(tls: ClientConfig) -> Remote {
+        let calls = Arc::new(Semaphore::new(CALLS_MAX));
+        Remote { tls: Arc::new(tls), pool: Pool::default(), calls, is_plaintext: false, server_name: None }
+    }
+
+    /// A client for `http` URLs only: it rejects `https` URLs, as every other client rejects `http` URLs.
+    ///
+    /// # Errors
+    /// [`Error::Certificates`].
+    pub(crate) fn plaintext() -> Result<Remote, Error> {
+        Ok(Remote { is_plaintext: true, ..Remote::credulous(None)? })
+    }
+
+    /// Verifies the server's certificate for `server_name` in place of the URL's host.
+    pub(crate) fn with_server_name(self, server_name: Option<String>) -> Remote {
+        Remote { server_name, ..self }
     }
 
     /// Sends a request whose URI is a whole URL, and reads the whole answer, whatever its status.
@@ -119,7 +155,7 @@ impl Remote {
     /// [`Error::Url`] for a name that nobody can have, [`Error::Connect`], [`Error::Handshake`].
     pub async fn connect(&self, name: &str, called: &str, address: (&str, u16)) -> Result<TlsStream<TcpStream>, Error> {
         let server = ServerName::try_from(name.to_owned()).map_err(|_| Error::Url(called.to_owned()))?;
-        let socket = TcpStream::connect(address).await.map_err(|error| Error::Connect(called.to_owned(), error))?;
+        let socket = socket(called, address).await?;
         let connector = TlsConnector::from(Arc::clone(&self.tls));
         connector.connect(server, socket).await.map_err(|error| Error::Handshake(called.to_owned(), error))
     }
@@ -131,40 +167,80 @@ impl Remote {
         address: Option<(&str, u16)>,
     ) -> Result<Response<Bytes>, Error> {
         let url = request.uri().clone();
-        let (name, port) = place(&url).ok_or_else(|| Error::Url(url.to_string()))?;
-        let stream = self.connect(name, host, address.unwrap_or((name, port))).await?;
-
+        let destination = self.destination(&url, address).ok_or_else(|| Error::Url(url.to_string()))?;
         let path = url.path_and_query().map_or("/", |path| path.as_str());
         *request.uri_mut() = path.parse().map_err(|_| Error::Url(url.to_string()))?;
         let authority = HeaderValue::from_str(host).map_err(|_| Error::Url(url.to_string()))?;
         request.headers_mut().insert(header::HOST, authority);
+        let _call = self.calls.try_acquire().map_err(|_| {
+            Error::Connect(host.to_owned(), std::io::Error::other(format!("{CALLS_MAX} calls are already in flight")))
+        })?;
 
-        let broke = |error| Error::Exchange(host.to_owned(), error);
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(broke)?;
-        let answered = async {
-            let (head, body) = sender.send_request(request.map(Full::new)).await.map_err(broke)?.into_parts();
-            let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
-            let body = body.map_err(|error| Error::Answer(host.to_owned(), error.to_string()))?;
-            Ok(Response::from_parts(head, body.to_bytes()))
-        };
-        // The connection is driven only as long as its one answer takes.
-        tokio::pin!(connection, answered);
-        tokio::select! {
-            biased;
-            answer = &mut answered => answer,
-            ended = &mut connection => match ended {
-                Ok(()) => answered.await,
-                Err(error) => Err(broke(error)),
-            },
+        let (connection, response) = self.start(request.map(Full::new), host, &destination).await?;
+        let (head, body) = response.into_parts();
+        let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
+        let body = body.map_err(|error| Error::Answer(host.to_owned(), error.to_string()))?;
+        // Only now: a call that fails or is cancelled drops its connection, so no later call reads its response.
+        self.pool.put(destination, connection);
+        Ok(Response::from_parts(head, body.to_bytes()))
+    }
+
+    fn destination(&self, url: &Uri, address: Option<(&str, u16)>) -> Option<Destination> {
+        let (scheme, default_port) = if self.is_plaintext { ("http", 80) } else { ("https", 443) };
+        let name = url.host().filter(|host| !host.is_empty() && url.scheme_str() == Some(scheme))?;
+        let name = name.trim_start_matches('[').trim_end_matches(']');
+        let (host, port) = address.unwrap_or((name, url.port_u16().unwrap_or(default_port)));
+        let server_name = (!self.is_plaintext).then(|| self.server_name.as_deref().unwrap_or(name).to_owned());
+        Some(Destination { host: host.to_owned(), port, server_name })
+    }
+
+    /// Sends the request and waits for the head of the response.
+    async fn start(
+        &self,
+        request: Request<Full<Bytes>>,
+        called: &str,
+        destination: &Destination,
+    ) -> Result<(Connection, Response<Incoming>), Error> {
+        // The server may close an idle connection at any moment, also while the request is on its way.
+        if let Some(mut idle) = self.pool.take(destination)
+            && idle.ready().await.is_ok()
+            && let Ok(response) = idle.send_request(request.clone()).await
+        {
+            return Ok((idle, response));
         }
+        let address = (destination.host.as_str(), destination.port);
+        let connection = match &destination.server_name {
+            Some(name) => handshake(self.connect(name, called, address).await?).await,
+            None => handshake(socket(called, address).await?).await,
+        };
+        let broke = |error| Error::Exchange(called.to_owned(), error);
+        let mut connection = connection.map_err(broke)?;
+        let response = connection.send_request(request).await.map_err(broke)?;
+        Ok((connection, response))
     }
 }
 
-fn place(url: &Uri) -> Option<(&str, u16)> {
-    let host = url.host().filter(|host| !host.is_empty() && url.scheme_str() == Some("https"))?;
-    Some((host.trim_start_matches('[').trim_end_matches(']'), url.port_u16().unwrap_or(443)))
+async fn socket(called: &str, address: (&str, u16)) -> Result<TcpStream, Error> {
+    let failed = |error| Error::Connect(called.to_owned(), error);
+    let socket = TcpStream::connect(address).await.map_err(failed)?;
+    socket.set_nodelay(true).map_err(failed)?;
+    let keep_alive = TcpKeepalive::new().with_time(KEEP_ALIVE).with_interval(KEEP_ALIVE);
+    SockRef::from(&socket).set_tcp_keepalive(&keep_alive).map_err(failed)?;
+    Ok(socket)
 }
+
+/// Starts HTTP/1.1 on a stream. The connection's task ends when the returned handle is dropped.
+async fn handshake(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> hyper::Result<Connection> {
+    let (handle, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    // Its errors reach the caller through the response.
+    tokio::spawn(connection);
+    Ok(handle)
+}
+
+#[cfg(test)]
+pub(crate) mod mock;
+#[cfg(test)]
+mod pool_test;
 
 #[cfg(test)]
 pub(crate) mod testing {
@@ -207,11 +283,13 @@ pub(crate) mod testing {
         let url = format!("https://localhost:{}", listener.local_addr().unwrap().port());
         let (answers, mut tasks): (Answers, _) = (Arc::new(Mutex::new(answer)), JoinSet::new());
         tasks.spawn(async move {
+            let mut connections = JoinSet::new();
             loop {
                 let (socket, _) = listener.accept().await.unwrap();
                 // A client that does not trust us hangs up.
                 let Ok(stream) = acceptor.accept(socket).await else { continue };
-                let service = hyper::service::service_fn(|request: Request<hyper::body::Incoming>| {
+                let answers = Arc::clone(&answers);
+                let service = hyper::service::service_fn(move |request: Request<hyper::body::Incoming>| {
                     let answers = Arc::clone(&answers);
                     async move {
                         let (head, body) = request.into_parts();
@@ -225,7 +303,7 @@ pub(crate) mod testing {
                     }
                 });
                 let served = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service);
-                drop(served.await);
+                connections.spawn(served);
             }
         });
         Server { url, authority: cert.pem(), _tasks: tasks }

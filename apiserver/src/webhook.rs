@@ -70,8 +70,10 @@ impl Config<'_> {
 
     /// What stands in `name-data`, or in the file that `name` says.
     fn content(&self, map: &Map, name: &str) -> Result<Option<Vec<u8>>, Error> {
-        let inline = map.text(&format!("{name}-data"));
+        let inline = map.text(&format!("{name}-data")).filter(|text| !text.is_empty());
         if let Some(text) = inline {
+            // Go's decoder skips line breaks.
+            let text = text.replace(['\r', '\n'], "");
             return STANDARD.decode(text).map(Some).map_err(|_| self.wrong(format!("{name}-data is no base64")));
         }
         let file = map.text(name).filter(|file| !file.is_empty());
@@ -109,6 +111,20 @@ pub(crate) struct Identity {
 }
 
 impl Config<'_> {
+    /// The client and the `Authorization` header for an `https` server.
+    fn secure(&self) -> Result<(Remote, Option<HeaderValue>), Error> {
+        let authority = self.content(&self.cluster, "certificate-authority")?;
+        let Identity { pair, authorization } = self.identity()?;
+        let pair = pair.as_ref().map(|(certificate, key)| (&**certificate, &**key));
+        let skips_verification = self.cluster.get("insecure-skip-tls-verify").and_then(Value::as_bool) == Some(true);
+        let remote = match authority {
+            None if skips_verification => Remote::credulous(pair)?,
+            authority => Remote::new(authority.as_deref(), pair)?,
+        };
+        let server_name = self.cluster.text("tls-server-name").filter(|name| !name.is_empty());
+        Ok((remote.with_server_name(server_name.map(str::to_owned)), authorization))
+    }
+
     fn identity(&self) -> Result<Identity, Error> {
         let text = |name: &str| self.user.text(name).filter(|text| !text.is_empty());
         if let Some(name) = ["exec", "auth-provider"].iter().find(|name| self.user.map(name).is_some()) {
@@ -184,11 +200,19 @@ impl Webhook {
             user: named(&config, "users", name("user", "users"), "user"),
         };
         let server = config.cluster.text("server").unwrap_or_default();
-        let url = server.parse().map_err(|_| config.wrong(format!("{server:?} is no URL")))?;
-        let authority = config.content(&config.cluster, "certificate-authority")?;
-        let Identity { pair, authorization } = config.identity()?;
-        let pair = pair.as_ref().map(|(certificate, key)| (&**certificate, &**key));
-        let remote = Remote::new(authority.as_deref(), pair)?;
+        let url: Uri = server.parse().map_err(|_| config.wrong(format!("{server:?} is no URL")))?;
+        let (remote, authorization) = match url.scheme_str() {
+            Some("https") => config.secure()?,
+            Some("http") => {
+                let kubeconfig = path.display();
+                tracing::warn!(%kubeconfig, "the webhook's URL is http://: calls are not encrypted and carry no credentials");
+                (Remote::plaintext()?, None)
+            }
+            _ => return Err(config.wrong(format!("the server {server:?} must begin with https:// or http://"))),
+        };
+        if config.cluster.text("proxy-url").is_some_and(|proxy| !proxy.is_empty()) {
+            tracing::warn!(kubeconfig = %path.display(), "proxy-url is not supported: the webhook is called directly");
+        }
         Ok(Webhook {
             remote,
             url,
@@ -294,6 +318,49 @@ pub(crate) mod testing {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::remote::mock::{self, Ca, Mock, json};
+
+    fn read(cluster: &str) -> Result<Webhook, Error> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text =
+            format!("clusters: [{{name: c, cluster: {{{cluster}}}}}]\nusers: [{{name: u, user: {{token: secret}}}}]");
+        std::fs::write(&file, text).unwrap();
+        Webhook::read(file.path())
+    }
+
+    #[tokio::test]
+    async fn http_webhook_is_called_without_credentials() {
+        let server = Mock::http(async |_| json("{}")).await;
+        read(&format!("server: '{}'", server.url)).unwrap().post(Bytes::new()).await.unwrap();
+        assert!(!server.calls()[0].headers.contains_key(header::AUTHORIZATION));
+    }
+
+    #[test]
+    fn server_without_a_usable_scheme_is_rejected_at_once() {
+        for server in ["localhost:1", "ftp://localhost", "/path", ""] {
+            assert!(matches!(read(&format!("server: '{server}'")), Err(Error::Kubeconfig(..))), "{server}");
+        }
+    }
+
+    #[tokio::test]
+    async fn tls_settings_of_the_cluster_are_honoured() {
+        let ca = Ca::new();
+        let server = Mock::https(&ca, async |_| json("{}")).await;
+        let wrapped = STANDARD.encode(ca.pem()).replace('A', "A\\n");
+        let trusted = format!("certificate-authority-data: \"{wrapped}\"");
+        let other = format!("certificate-authority-data: {}", STANDARD.encode(Ca::new().pem()));
+        for (settings, succeeds) in [
+            (trusted.clone(), true),
+            (format!("{trusted}, tls-server-name: {}", mock::SERVICE), true),
+            (format!("{trusted}, tls-server-name: other.example"), false),
+            ("insecure-skip-tls-verify: true".to_owned(), true),
+            (format!("{other}, insecure-skip-tls-verify: true"), false),
+        ] {
+            let result = read(&format!("server: '{}', {settings}", server.url)).unwrap().post(Bytes::new()).await;
+            assert_eq!(result.is_ok(), succeeds, "{settings}: {result:?}");
+        }
+        assert_eq!(server.calls()[0].headers[header::AUTHORIZATION], "Bearer secret");
+    }
 
     #[test]
     fn the_closest_name_says_who_we_are() {

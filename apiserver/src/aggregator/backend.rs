@@ -35,6 +35,8 @@ const PORT: u16 = 443;
 const CONNECT_MAX: Duration = Duration::from_secs(30);
 /// For connections that nobody uses.
 const IDLE_MAX: Duration = Duration::from_secs(90);
+/// Idle connections that are kept for each address.
+const IDLE_CONNECTIONS_MAX: usize = 64;
 const EXTRA: &str = "x-remote-extra-";
 
 /// Why there is no answer.
@@ -87,7 +89,10 @@ impl Backend {
         let name: Arc<str> = format!("{}.{}.svc", target.name, target.namespace).into();
         let client = remote.map_err(|error| error.to_string()).map(|remote| {
             let mut builder = Client::builder(TokioExecutor::new());
-            builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_MAX);
+            builder
+                .pool_timer(TokioTimer::new())
+                .pool_idle_timeout(IDLE_MAX)
+                .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX);
             builder.build(Connector { remote, name })
         });
         Backend { target, objects, routing, client }
