@@ -28,6 +28,7 @@ use super::placement::{AntiAffinity, PodNodeSelector};
 use super::pod_security::{self, PodSecurity};
 use super::policies::{Mutating, Policies, Validating};
 use super::priority::Priority;
+use super::privileged::{DENY_PRIVILEGED, DenyPrivileged};
 use super::quota::{self, ResourceQuota};
 use super::resize::{ClaimResize, PodResize};
 use super::runtime_class::RuntimeClass;
@@ -104,7 +105,9 @@ enum Use {
 
 use Use::{Asked, Gated, Unsupported, Usual};
 
-const ORDER: [(&str, Use); 44] = [
+const ORDER: [(&str, Use); 45] = [
+    // First, because upstream checks this before any validating plugin.
+    (DENY_PRIVILEGED, Asked),
     ("AlwaysAdmit", Asked),
     ("NamespaceAutoProvision", Asked),
     ("NamespaceLifecycle", Usual),
@@ -157,6 +160,7 @@ fn plain(name: &str, parts: &Parts, settings: &config::Admission) -> Option<Arc<
         (Arc::clone(&parts.objects), Arc::clone(&parts.authorizer), parts.resources.clone());
     let signer = |act| Arc::new(ForSigner { authorizer: Arc::clone(&parts.authorizer), act });
     Some(match name {
+        DENY_PRIVILEGED => Arc::new(DenyPrivileged),
         "AlwaysAdmit" => Arc::new(AlwaysAdmit),
         "NamespaceAutoProvision" => Arc::new(AutoProvision(objects)),
         "NamespaceLifecycle" => Arc::new(Lifecycle::new(objects)),

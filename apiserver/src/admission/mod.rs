@@ -32,6 +32,7 @@ mod placement;
 mod pod_security;
 mod policies;
 mod priority;
+mod privileged;
 mod quota;
 mod resize;
 mod rounds;
@@ -60,6 +61,7 @@ use tokio_util::sync::CancellationToken;
 pub use admin_access::AdminAccess;
 pub use chain::{Error, Parts, chain};
 pub use expressions::{DeviceSelectors, Expressions, check_types};
+pub(crate) use privileged::DENY_PRIVILEGED;
 pub use rounds::Rounds;
 pub use times::{Step, Times};
 

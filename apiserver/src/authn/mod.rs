@@ -13,6 +13,7 @@
 
 mod bearer;
 pub mod bootstrap_token;
+mod cached;
 pub mod certificate;
 mod chain;
 mod changing;
@@ -33,6 +34,7 @@ use async_trait::async_trait;
 use fairlead_api::user::User;
 
 pub use bearer::{Bearer, TokenChain};
+pub(crate) use cached::Cached;
 pub use chain::{Anonymous, Chain};
 pub use changing::Changing;
 pub use front_proxy::FrontProxy;

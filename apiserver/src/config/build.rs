@@ -7,8 +7,9 @@ use std::time::Duration;
 use super::flags::{Given, Invalid};
 use super::{
     Admission, Authentication, Authorization, Config, Etcd, Limits, Mode, RequestHeader, ServiceAccounts, Services,
-    Serving, Webhook, audit,
+    Serving, Webhook, audit, ineffective,
 };
+use crate::admission::DENY_PRIVILEGED;
 use crate::authn::oidc;
 use crate::bootstrap::first_address;
 use crate::filters::Cors;
@@ -38,14 +39,23 @@ pub(super) fn config(given: &Given) -> Result<Config, Invalid> {
         },
         audit: audit::read(given)?,
         services: services(given)?,
-        runtime: given.switches("runtime-config"),
+        runtime: runtime(given),
         proxy_client: pair(given, "proxy-client-cert-file", "proxy-client-key-file")?,
         routing: if given.boolean("enable-aggregator-routing") { Routing::Endpoints } else { Routing::Cluster },
         forwards_redirects: !given.boolean("aggregator-reject-forwarding-redirect"),
         verbosity: given.int("v"),
         logs_json: given.text("logging-format").as_deref() == Some("json"),
-        without_effect: given.without_effect(),
+        without_effect: ineffective::find(given),
     })
+}
+
+/// `--runtime-config`, with the core group's other spellings, `api/v1` and `/v1`, as `v1`.
+fn runtime(given: &Given) -> Vec<(String, bool)> {
+    let normalized = |name: String| match name.strip_prefix("api/").or_else(|| name.strip_prefix('/')) {
+        Some(core) if core == "v1" || core.starts_with("v1/") => core.to_owned(),
+        _ => name,
+    };
+    given.switches("runtime-config").into_iter().map(|(name, is_on)| (normalized(name), is_on)).collect()
 }
 
 /// A certificate and its key: both or none.
@@ -92,7 +102,7 @@ fn serving(given: &Given) -> Result<Serving, Invalid> {
         pair: pair(given, "tls-cert-file", "tls-private-key-file")?,
         by_name: given.all("tls-sni-cert-key").iter().map(|text| by_name(text)).collect::<Result<_, _>>()?,
         version_min: version(given)?,
-        cipher_suites: given.all("tls-cipher-suites"),
+        cipher_suites: [given.all("tls-cipher-suites"), curves(given)].concat(),
         http1_only: given.boolean("disable-http2-serving"),
         streams_max: if streams == 0 { STREAMS } else { streams },
         cors,
@@ -101,6 +111,14 @@ fn serving(given: &Given) -> Result<Serving, Invalid> {
         start_grace: given.duration("livez-grace-period"),
         shutdown_delay: given.duration("shutdown-delay-duration"),
     })
+}
+
+/// The IANA names of the supported key exchange groups in `--tls-curve-preferences`, which lists their numbers.
+pub(super) fn curves(given: &Given) -> Vec<String> {
+    const SUPPORTED: [(&str, &str); 3] = [("23", "secp256r1"), ("24", "secp384r1"), ("29", "X25519")];
+    let numbers = given.all("tls-curve-preferences");
+    let allowed = SUPPORTED.into_iter().filter(|(number, _)| numbers.iter().any(|each| each == number));
+    allowed.map(|(_, name)| name.to_owned()).collect()
 }
 
 /// `CERT,KEY`, and after a colon the hosts.
@@ -136,7 +154,11 @@ fn etcd(given: &Given) -> Result<Etcd, Invalid> {
     if servers.is_empty() {
         return Err(Invalid::new("--etcd-servers must be specified", "objects need a store", "http://127.0.0.1:2379"));
     }
-    let with_scheme = |server: String| if server.contains("://") { server } else { format!("http://{server}") };
+    // An endpoint without a scheme uses TLS if anything on the command line asks for TLS.
+    let has_tls_files = ["etcd-cafile", "etcd-certfile", "etcd-keyfile"].iter().any(|name| given.text(name).is_some());
+    let is_secure = has_tls_files || servers.iter().any(|server| server.starts_with("https://"));
+    let scheme = if is_secure { "https" } else { "http" };
+    let with_scheme = |server: String| if server.contains("://") { server } else { format!("{scheme}://{server}") };
     let prefix = given.text("etcd-prefix").unwrap_or_default();
     Ok(Etcd {
         servers: servers.into_iter().map(with_scheme).collect(),
@@ -167,10 +189,13 @@ fn authentication(given: &Given) -> Result<Authentication, Invalid> {
         let why = "authentication-config file and oidc-* flags are mutually exclusive";
         return Err(Invalid::new(format!("--{flag}"), why, "to say it in the file"));
     }
+    // A proxy removes from clients' requests only the headers that it was set up for, so no other header may be trusted.
+    let names_headers = given.if_given("requestheader-username-headers").is_some_and(|names| !names.is_empty());
     let or = |name: &str, default: &str| match given.all(name) {
-        given if given.is_empty() => vec![default.to_owned()],
+        given if given.is_empty() && !names_headers => vec![default.to_owned()],
         given => given,
     };
+    let token_ttl = given.duration("authentication-token-webhook-cache-ttl");
     Ok(Authentication {
         anonymous: given.boolean("anonymous-auth"),
         is_anonymous_given: given.any("anonymous-auth").is_some(),
@@ -203,7 +228,7 @@ fn authentication(given: &Given) -> Result<Authentication, Invalid> {
         webhook: given.path("authentication-token-webhook-config-file").map(|config| Webhook {
             config,
             version: given.text("authentication-token-webhook-version").unwrap_or_default(),
-            kept: (given.duration("authentication-token-webhook-cache-ttl"), Duration::ZERO),
+            kept: (token_ttl, token_ttl),
         }),
     })
 }
@@ -273,15 +298,19 @@ fn authorization(given: &Given) -> Result<Authorization, Invalid> {
 }
 
 fn admission(given: &Given) -> Result<Admission, Invalid> {
-    let only = given.if_given("admission-control");
+    let mut only = given.if_given("admission-control");
     let other = given.any("enable-admission-plugins").or_else(|| given.any("disable-admission-plugins"));
     if let (Some(_), Some(flag)) = (&only, other) {
         let why =
             "admission-control and enable-admission-plugins/disable-admission-plugins flags are mutually exclusive";
         return Err(Invalid::new(format!("--{flag}"), why, "to leave out --admission-control, which is the old one"));
     }
+    let mut enabled = given.all("enable-admission-plugins");
+    if !given.boolean("allow-privileged") {
+        only.as_mut().unwrap_or(&mut enabled).push(DENY_PRIVILEGED.to_owned());
+    }
     Ok(Admission {
-        enabled: given.all("enable-admission-plugins"),
+        enabled,
         disabled: given.all("disable-admission-plugins"),
         only,
         config: given.path("admission-control-config-file"),

@@ -42,7 +42,7 @@ fn the_command_lines_of_kubeadm_envtest_and_kwokctl_are_understood() {
     assert_eq!((header.group_headers, header.uid_headers.len()), (vec!["X-Remote-Group".to_owned()], 0));
     assert_eq!(
         kubeadm.without_effect,
-        ["allow-privileged", "kubelet-client-certificate", "kubelet-client-key", "kubelet-preferred-address-types"]
+        ["kubelet-client-certificate", "kubelet-client-key", "kubelet-preferred-address-types"]
     );
     assert_eq!(parse(ENVTEST).unwrap().admission.disabled, ["ServiceAccount"]);
     let kwok = parse(KWOKCTL).unwrap();
@@ -96,6 +96,83 @@ fn every_refusal_says_what_to_try() {
 fn where_everybody_may_everything_nobody_comes_without_a_name() {
     assert!(parse("--etcd-servers=x --authorization-mode=RBAC").unwrap().authentication.anonymous);
     assert!(!parse("--etcd-servers=x --authorization-mode=AlwaysAllow").unwrap().authentication.anonymous);
+}
+
+#[test]
+fn flags_without_effect_are_reported_whatever_their_value() {
+    for flag in table::all().filter(|flag| flag.effect == table::Effect::Later) {
+        let config = parse(&format!("--etcd-servers=x --{}={}", flag.name, flag.default)).unwrap();
+        assert_eq!(config.without_effect, [flag.name]);
+    }
+}
+
+#[test]
+fn flags_that_lack_their_prerequisite_are_reported() {
+    for (flag, prerequisite) in [
+        ("oidc-required-claim=a=b", "--oidc-issuer-url=https://a"),
+        ("requestheader-allowed-names=a", "--requestheader-client-ca-file=a"),
+        ("authentication-token-webhook-cache-ttl=1s", "--authentication-token-webhook-config-file=a"),
+        ("authorization-webhook-version=v1", "--authorization-mode=Webhook --authorization-webhook-config-file=a"),
+        ("audit-policy-file=a", "--audit-log-path=a"),
+        ("audit-log-mode=blocking-strict", "--audit-log-path=a"),
+        ("audit-log-batch-max-size=2", "--audit-log-path=a --audit-log-mode=batch"),
+        ("audit-webhook-batch-max-size=2", "--audit-webhook-config-file=a"),
+        ("tls-curve-preferences=4588", "--tls-curve-preferences=29"),
+    ] {
+        let reported = |more: &str| parse(&format!("--etcd-servers=x --{flag} {more}")).unwrap().without_effect;
+        assert_eq!(reported(""), [flag.split_once('=').unwrap().0]);
+        assert_eq!(reported(prerequisite), [""; 0], "{flag}");
+    }
+}
+
+#[test]
+fn giving_the_default_that_help_shows_changes_nothing() {
+    // These make the flags that depend on them count.
+    const BASE: &str = "--etcd-servers=x --requestheader-client-ca-file=a --oidc-issuer-url=https://a --audit-policy-file=a \
+        --audit-log-path=a --audit-webhook-config-file=a --authentication-token-webhook-config-file=a";
+    let settings = |line: &str| {
+        let mut config = parse(line).unwrap();
+        (config.without_effect, config.authentication.is_anonymous_given) = (Vec::new(), false);
+        config
+    };
+    for flag in table::all().filter(|flag| !flag.default.is_empty()) {
+        // The other two headers have a default only while this flag is absent.
+        let others = match flag.name {
+            "requestheader-username-headers" => {
+                "--requestheader-group-headers=x-remote-group --requestheader-extra-headers-prefix=x-remote-extra-"
+            }
+            _ => "",
+        };
+        assert_eq!(settings(&format!("{BASE} --{}={} {others}", flag.name, flag.default)), settings(BASE));
+    }
+    assert!(parse("--help").unwrap_err().contains("--authorization-mode 'Node,RBAC'\n"));
+    assert_eq!(settings(BASE).authorization.modes, [Mode::Node, Mode::Rbac]);
+}
+
+#[test]
+fn only_the_named_front_proxy_headers_are_trusted() {
+    let config = parse("--etcd-servers=x --requestheader-client-ca-file=a --requestheader-username-headers=X-User");
+    let header = config.unwrap().authentication.request_header.unwrap();
+    assert!(header.group_headers.is_empty() && header.extra_prefixes.is_empty(), "{header:?}");
+}
+
+#[test]
+fn etcd_endpoints_without_a_scheme_use_tls_if_anything_asks_for_it() {
+    for (line, expected) in [
+        ("", "http://a:1"),
+        ("--etcd-cafile=f", "https://a:1"),
+        ("--etcd-certfile=f --etcd-keyfile=f", "https://a:1"),
+        ("--etcd-servers=https://b:1", "https://a:1"),
+    ] {
+        assert_eq!(parse(&format!("--etcd-servers=a:1 {line}")).unwrap().etcd.servers[0], expected, "{line}");
+    }
+}
+
+#[test]
+fn runtime_config_accepts_every_spelling_of_the_core_group() {
+    let config = parse("--etcd-servers=x --runtime-config=api/v1=false,/v1/pods=false,api/all=false,apps/v1=").unwrap();
+    let expected = [("v1", false), ("v1/pods", false), ("api/all", false), ("apps/v1", true)];
+    assert_eq!(config.runtime, expected.map(|(name, is_on)| (name.to_owned(), is_on)));
 }
 
 #[test]

@@ -98,15 +98,6 @@ impl Given {
         Ok(())
     }
 
-    /// Flags that were given and do nothing.
-    pub(super) fn without_effect(&self) -> Vec<&'static str> {
-        let is_idle = |flag: &&Flag| {
-            let values = self.0.get(flag.name);
-            flag.effect == Effect::Later && values.is_some_and(|values| values != &[flag.default])
-        };
-        table::all().filter(is_idle).map(|flag| flag.name).collect()
-    }
-
     /// Whether one of the flags whose names begin so was given; its name.
     pub(super) fn any(&self, prefix: &str) -> Option<&'static str> {
         self.0.keys().copied().find(|name| name.starts_with(prefix))

@@ -11,6 +11,7 @@ mod audit;
 mod build;
 mod flags;
 mod help;
+mod ineffective;
 mod table;
 mod values;
 
@@ -26,6 +27,7 @@ use crate::service::Routing;
 pub use crate::authz::Mode;
 pub use audit::{Audit, AuditLog, AuditWebhook};
 pub use flags::Invalid;
+pub(crate) use ineffective::warn as warn_of_ineffective;
 
 /// What a command line asks for.
 #[derive(Clone, Debug, PartialEq)]
@@ -90,7 +92,8 @@ pub struct Serving {
     pub by_name: Vec<Pair>,
     /// The oldest version of TLS.
     pub version_min: Version,
-    /// Cipher suites of TLS 1.2; empty for all that are safe.
+    /// Allowed cipher suites of TLS 1.2 and key exchange groups, by their IANA names. Where none of a kind is named, all that
+    /// are safe are allowed.
     pub cipher_suites: Vec<String>,
     /// Whether HTTP/2 is not spoken.
     pub http1_only: bool,
@@ -267,6 +270,12 @@ impl Config {
         }
         build::config(&given).map(|config| Request::Serve(Box::new(config)))
     }
+}
+
+/// The names of the flags that `--help` presents as working.
+#[cfg(test)]
+pub(crate) fn working_flags() -> impl Iterator<Item = &'static str> {
+    table::all().filter(|flag| flag.effect == table::Effect::Full).map(|flag| flag.name)
 }
 
 #[cfg(test)]

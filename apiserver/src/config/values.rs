@@ -81,7 +81,7 @@ impl Given {
 
     /// The same where the values are truth values.
     pub(super) fn switches(&self, name: &str) -> Vec<(String, bool)> {
-        let is_on = |value: &str| boolean(value).unwrap_or(false);
+        let is_on = |value: &str| value.is_empty() || boolean(value).unwrap_or(false);
         self.pairs(name).into_iter().map(|(key, value)| (key, is_on(&value))).collect()
     }
 }

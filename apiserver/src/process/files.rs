@@ -3,12 +3,10 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use fairlead_client::etcd::{self, Client, Identity};
-
 use super::{Error, read};
 use crate::bootstrap::{RequestHeader, Trust, first_address};
 use crate::certificates::Folder;
-use crate::config::{Authentication, Config, Etcd};
+use crate::config::{Authentication, Config};
 use crate::server::{Pair, TlsOptions};
 
 /// What is not among the settings.
@@ -108,25 +106,6 @@ fn names(config: &Config, advertised: IpAddr) -> Vec<String> {
     names.sort_unstable();
     names.dedup();
     names
-}
-
-/// A client of the store.
-pub(super) fn client(config: &Etcd) -> Result<Client, Error> {
-    let needs_tls = config.servers.iter().any(|server| server.starts_with("https://"));
-    let tls = match (&config.ca, needs_tls) {
-        (Some(ca), true) => {
-            let identity = match &config.pair {
-                Some((certificate, key)) => {
-                    Some(Identity { certificate: read("etcd-certfile", certificate)?, key: read("etcd-keyfile", key)? })
-                }
-                None => None,
-            };
-            let options = etcd::TlsOptions { ca: read("etcd-cafile", ca)?, identity, server_name: None };
-            Some(etcd::Tls::new(&options)?)
-        }
-        _ => None,
-    };
-    Ok(Client::connect(config.servers.clone(), etcd::Options { tls, ..etcd::Options::default() })?)
 }
 
 #[cfg(test)]

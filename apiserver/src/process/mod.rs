@@ -11,6 +11,7 @@
 mod address;
 mod aggregation;
 mod audit;
+mod etcd_client;
 mod files;
 mod may;
 mod reload;
@@ -130,16 +131,14 @@ impl Process {
     /// # Errors
     /// [`Error`] says which setting cannot be honoured.
     pub fn build(mut config: Config) -> Result<Process, Error> {
-        if !config.without_effect.is_empty() {
-            tracing::warn!(flags = config.without_effect.join(","), "these flags have no effect yet");
-        }
+        config::warn_of_ineffective(&config.without_effect);
         let (listener, address, advertised) = listen(&config.serving)?;
         let files = Files::ensure(&mut config, advertised)?;
 
         let (registry, lifecycle) = (Registry::new(), Lifecycle::default());
         registry.register(Box::new(ProcessCollector::for_self()))?;
         let metrics = Metrics::new(&registry)?;
-        let (client, mut tasks) = (files::client(&config.etcd)?, Tasks::default());
+        let (client, mut tasks) = (etcd_client::connect(&config.etcd)?, Tasks::default());
         let encryption = encryption(&config.etcd, &metrics, &mut tasks)?;
         let stores = stores(&config, &client, &metrics, encryption.clone());
         registry.register(Box::new(Gauges::new(Arc::clone(&stores))))?;
@@ -393,6 +392,8 @@ mod corpus_test;
 mod escalation_test;
 #[cfg(test)]
 mod every_kind_test;
+#[cfg(test)]
+mod flags_test;
 #[cfg(test)]
 mod growth_test;
 #[cfg(test)]

@@ -16,10 +16,12 @@ use crate::authn::certificate::{Authorities, Certificates};
 use crate::authn::configuration::Configuration;
 use crate::authn::oidc::Oidc;
 use crate::authn::reviews::{SelfReview, TokenReview};
-use crate::authn::service_account::{Discovery, Issuer, PrivateKey, PublicKey, ServiceAccounts, TokenRequests};
+use crate::authn::service_account::{
+    Discovery, Issuer, PrivateKey, PublicKey, ServiceAccounts, TokenRequests, WithoutLookup,
+};
 use crate::authn::token_file::TokenFile;
 use crate::authn::webhook::WebhookTokens;
-use crate::authn::{Anonymous, Authenticator, Bearer, Chain, Changing, FrontProxy, TokenChain, Tokens};
+use crate::authn::{Anonymous, Authenticator, Bearer, Cached, Chain, Changing, FrontProxy, TokenChain, Tokens};
 use crate::authz::{AccessReview, Authorizer, RulesReview, Whose};
 use crate::config::{Authentication, RequestHeader};
 use crate::metrics::Metrics;
@@ -95,6 +97,12 @@ pub(super) fn authentication(settings: &Authentication, around: &Around<'_>, tas
         objects: Arc::clone(objects),
         world: Arc::clone(&world),
     };
+    if accounts.extends && accounts.life_max.is_some() {
+        tracing::warn!(
+            "tokens that are injected into pods live a year despite --service-account-max-token-expiration; \
+             set --service-account-extend-token-expiration=false to limit them too"
+        );
+    }
     let requests = TokenRequests {
         issuer: Issuer { url: issuer, key },
         audiences: audiences.clone(),
@@ -177,7 +185,10 @@ fn tokens(
         let text = String::from_utf8(read(flag, path)?).map_err(|error| content(flag, path, error))?;
         all.push(Arc::new(TokenFile::read(&text, audiences.to_vec()).map_err(|error| content(flag, path, error))?));
     }
-    all.push(Arc::new(accounts));
+    match settings.service_accounts.lookup {
+        true => all.push(Arc::new(accounts)),
+        false => all.push(Arc::new(WithoutLookup(accounts))),
+    }
     if settings.bootstrap_tokens {
         let (objects, world) = (Arc::clone(objects), Arc::clone(world));
         all.push(Arc::new(BootstrapTokens { objects, world, audiences: audiences.to_vec() }));
@@ -195,8 +206,10 @@ fn tokens(
     if let Some(webhook) = &settings.webhook {
         let read = crate::webhook::Webhook::read(&webhook.config);
         let flag = "authentication-token-webhook-config-file";
+        let (accepted_ttl, unknown_ttl) = webhook.kept;
         let webhook = read.map_err(|error| content(flag, &webhook.config, error))?.of_version(&webhook.version);
-        all.push(Arc::new(WebhookTokens { webhook, audiences: audiences.to_vec() }));
+        let tokens = WebhookTokens { webhook, audiences: audiences.to_vec() };
+        all.push(Arc::new(Cached::new(tokens, accepted_ttl, unknown_ttl)));
     }
     Ok(TokenChain(all))
 }

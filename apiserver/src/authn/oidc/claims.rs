@@ -13,7 +13,7 @@ use super::rules::{Condition, Expression, Rules, Source};
 use crate::authn::{CREDENTIAL_ID, Refused};
 
 /// How far the issuer's clock may be ahead; its tokens end on time.
-const NOT_BEFORE_LEEWAY_SECONDS: i64 = 5 * 60;
+const NOT_BEFORE_LEEWAY_SECONDS: i64 = 60;
 
 fn refused<T>(why: impl std::fmt::Display) -> Result<T, Refused> {
     Err(Refused::because(format!("oidc: {why}")))
@@ -118,13 +118,17 @@ fn check_token(rules: &Rules, claims: &Map<String, Value>, now: i64) -> Result<(
     let (issuer, wanted) = (rules.issuer.url.as_str(), &rules.issuer.audiences);
     let audiences = claims.get("aud").and_then(texts).unwrap_or_default();
     let seconds = |name| claims.get(name).and_then(Value::as_f64).map(|seconds| seconds as i64);
+    // Go also reads a number in a string.
+    let not_before = claims.get("nbf").filter(|claim| !claim.is_null());
+    let not_before = not_before.map(|claim| claim.as_f64().or_else(|| claim.as_str()?.parse().ok()));
     match () {
         () if claims.get("iss").and_then(Value::as_str) != Some(issuer) => refused("another issuer"),
         () if !wanted.iter().any(|wanted| audiences.contains(&wanted.as_str())) => {
             refused(format!("expected audience in {wanted:?} got {audiences:?}"))
         }
         () if seconds("exp").is_none_or(|end| end <= now) => refused("token is expired"),
-        () if seconds("nbf").is_some_and(|start| now + NOT_BEFORE_LEEWAY_SECONDS < start) => {
+        () if not_before == Some(None) => refused("the nbf claim is not a number"),
+        () if not_before.flatten().is_some_and(|start| now + NOT_BEFORE_LEEWAY_SECONDS < start as i64) => {
             refused("token is not valid yet")
         }
         () => Ok(()),

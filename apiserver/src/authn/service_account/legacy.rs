@@ -55,6 +55,13 @@ impl Claims {
         }
     }
 
+    /// The user that the claims name, whether or not the Secret and the ServiceAccount exist.
+    pub(super) fn without_lookup(&self, audiences: Vec<String>) -> Result<Known, Refused> {
+        self.check_complete()?;
+        let account = Reference { name: self.account.clone(), uid: self.uid.clone() };
+        Ok(Known::of(user(&self.namespace, &account), audiences))
+    }
+
     /// Whose token it is.
     pub(super) async fn know(
         &self,

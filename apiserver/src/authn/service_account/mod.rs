@@ -42,6 +42,23 @@ pub struct ServiceAccounts {
 #[async_trait]
 impl Tokens for ServiceAccounts {
     async fn know(&self, token: &str, audiences: &[String]) -> Result<Option<Known>, Refused> {
+        self.authenticate(token, audiences, true).await
+    }
+}
+
+/// `--service-account-lookup=false`: a Secret-based token is accepted on its signature alone. Bound tokens are checked as always.
+#[derive(Debug)]
+pub(crate) struct WithoutLookup(pub(crate) ServiceAccounts);
+
+#[async_trait]
+impl Tokens for WithoutLookup {
+    async fn know(&self, token: &str, audiences: &[String]) -> Result<Option<Known>, Refused> {
+        self.0.authenticate(token, audiences, false).await
+    }
+}
+
+impl ServiceAccounts {
+    async fn authenticate(&self, token: &str, audiences: &[String], lookup: bool) -> Result<Option<Known>, Refused> {
         let Some(issuer) = jwt::unproved(token, "iss") else { return Ok(None) };
         let is_legacy = issuer == legacy::ISSUER;
         let Some(id) = jwt::key_id(token).filter(|_| is_legacy || self.issuers.contains(&issuer)) else {
@@ -52,6 +69,9 @@ impl Tokens for ServiceAccounts {
         if is_legacy {
             let claims: legacy::Claims = jwt::proved(token, keys)?;
             let held = self.held(&[], audiences)?;
+            if !lookup {
+                return claims.without_lookup(held).map(Some);
+            }
             return claims.know(token, held, &*self.objects, now).await.map(Some);
         }
         let claims: Claims = jwt::proved(token, keys)?;
@@ -65,9 +85,7 @@ impl Tokens for ServiceAccounts {
         }
         Ok(Some(known))
     }
-}
 
-impl ServiceAccounts {
     /// For which of the asked audiences a token holds that says these.
     fn held(&self, said: &[String], asked: &[String]) -> Result<Vec<String>, Refused> {
         let said = if said.is_empty() { &self.audiences } else { said };

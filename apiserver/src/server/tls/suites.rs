@@ -28,6 +28,7 @@ fn is_passed_over(name: &str) -> bool {
 /// ring's algorithms, narrowed to the suites named.
 pub(super) fn provider(names: &[String]) -> Result<CryptoProvider, Error> {
     let mut provider = ring::default_provider();
+    let names = narrow_key_exchanges(&mut provider, names);
     if names.is_empty() {
         return Ok(provider);
     }
@@ -45,6 +46,16 @@ pub(super) fn provider(names: &[String]) -> Result<CryptoProvider, Error> {
         .cipher_suites
         .retain(|suite| suite.version().version == ProtocolVersion::TLSv1_3 || wanted.contains(&suite.suite()));
     Ok(provider)
+}
+
+/// Keeps only the key exchange groups that are among `names`, if any is. Returns the other names.
+fn narrow_key_exchanges<'n>(provider: &mut CryptoProvider, names: &'n [String]) -> Vec<&'n String> {
+    let (groups, others): (Vec<&String>, Vec<&String>) =
+        names.iter().partition(|name| provider.kx_groups.iter().any(|group| group.name().as_str() == Some(name)));
+    if !groups.is_empty() {
+        provider.kx_groups.retain(|group| groups.iter().any(|name| group.name().as_str() == Some(name)));
+    }
+    others
 }
 
 #[cfg(test)]

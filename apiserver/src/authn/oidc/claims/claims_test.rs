@@ -33,6 +33,7 @@ fn flags_say_how_claims_become_a_user() {
     let bare = Settings { username_prefix: "-".into(), ..settings() };
     for (settings, claims, expected) in [
         (settings(), json!({}), "https://i#joe "),
+        (settings(), json!({"nbf": 160}), "https://i#joe "),
         (settings(), json!({"g": "one"}), "https://i#joe one"),
         (prefixed, json!({"g": ["one", "two"]}), "p:joe q:one,q:two"),
         (bare, json!({}), "joe "),
@@ -50,7 +51,9 @@ fn tokens_that_are_old_foreign_or_lack_something_are_refused() {
     for (settings, claims) in [
         (settings(), json!({"exp": 100})),
         (settings(), json!({"exp": null})),
-        (settings(), json!({"nbf": 500})),
+        (settings(), json!({"nbf": 161})),
+        (settings(), json!({"nbf": "161"})),
+        (settings(), json!({"nbf": "tomorrow"})),
         (settings(), json!({"aud": "you"})),
         (settings(), json!({"iss": "https://j"})),
         (settings(), json!({"sub": 7})),
