@@ -18,7 +18,7 @@ use fairlead_client::rest::{self, Client, Options, Permit};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::Config;
+use crate::config::{Config, LeaderElection, ListenerLimits};
 use crate::context::Context;
 use crate::credentials::Clients;
 use crate::error::Error;
@@ -69,8 +69,23 @@ impl Manager {
     ///
     /// # Errors
     /// When a file cannot be used, or the port is taken.
-    pub fn build(mut config: Config) -> Result<Manager, Error> {
+    pub fn build(config: Config) -> Result<Manager, Error> {
+        Manager::build_with_limits(config, ListenerLimits::default())
+    }
+
+    /// Like [`Manager::build`], with restrictions on the port that serves health and metrics.
+    ///
+    /// # Errors
+    /// When a file cannot be used, or the port is taken.
+    pub fn build_with_limits(mut config: Config, limits: ListenerLimits) -> Result<Manager, Error> {
+        check_election(&config.leader_election)?;
         let api = rest::Config::of_component(config.kubeconfig.as_deref(), config.master.as_deref())?;
+        if api.server.starts_with("http://") {
+            tracing::warn!(
+                server = api.server,
+                "connecting to the API server without TLS: certificates are not used, and tokens are not encrypted"
+            );
+        }
         if config.root_ca.is_none() {
             config.root_ca.clone_from(&api.ca);
         }
@@ -85,7 +100,7 @@ impl Manager {
         let root = Client::new(api.clone(), options.clone())?;
         let election_client = Client::new(api.clone(), Options { rate: 0.0, ..options.clone() })?;
         let accounts = config.use_service_account_credentials.then_some((api, options));
-        let server = Server::bind(&config.serving, Arc::clone(&metrics))?;
+        let server = Server::bind(&config.serving, limits, Arc::clone(&metrics))?;
         let clients = Clients { root, accounts, permit: None };
         Ok(Manager { config: Arc::new(config), metrics, clients, election_client, server, type_check: None })
     }
@@ -197,6 +212,25 @@ impl Manager {
         context.ended().await;
         result
     }
+}
+
+/// Rejects timings with which two replicas could lead at once, or none could keep its Lease.
+fn check_election(election: &LeaderElection) -> Result<(), Error> {
+    for (setting, value, other, limit) in [
+        (
+            "leader-elect-renew-deadline",
+            election.renew_deadline,
+            "leader-elect-lease-duration",
+            election.lease_duration,
+        ),
+        ("leader-elect-retry-period", election.retry_period, "leader-elect-renew-deadline", election.renew_deadline),
+    ] {
+        if election.enabled && value >= limit {
+            let source = format!("{value:?} must be less than --{other}, which is {limit:?}").into();
+            return Err(Error::File { setting, source });
+        }
+    }
+    Ok(())
 }
 
 /// Another one for each process: the host's name, and chance.

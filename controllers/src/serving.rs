@@ -30,7 +30,7 @@ use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::Serving;
+use crate::config::{ListenerLimits, Serving};
 use crate::error::Error;
 use crate::metrics::Metrics;
 
@@ -53,6 +53,7 @@ pub(crate) struct Server {
 
 struct Door {
     tls: TlsAcceptor,
+    limits: ListenerLimits,
     open_paths: Vec<String>,
     authentication: Option<Client>,
     authorization: Option<Client>,
@@ -67,7 +68,11 @@ impl std::fmt::Debug for Door {
 
 impl Server {
     /// `None` when nothing is to be served.
-    pub(crate) fn bind(serving: &Serving, metrics: Arc<Metrics>) -> Result<Option<Server>, Error> {
+    pub(crate) fn bind(
+        serving: &Serving,
+        limits: ListenerLimits,
+        metrics: Arc<Metrics>,
+    ) -> Result<Option<Server>, Error> {
         if serving.port == 0 {
             return Ok(None);
         }
@@ -76,7 +81,8 @@ impl Server {
             Ok(Some(Client::new(rest::Config::of_component(Some(path), None)?, Options::default())?))
         };
         let door = Door {
-            tls: TlsAcceptor::from(Arc::new(tls(serving)?)),
+            tls: TlsAcceptor::from(Arc::new(tls(serving, &limits)?)),
+            limits,
             open_paths: serving.open_paths.clone(),
             authentication: client(&serving.authentication)?,
             authorization: client(&serving.authorization)?,
@@ -130,7 +136,7 @@ impl Server {
 impl Door {
     async fn serve(self: Arc<Self>, stream: TcpStream) {
         let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE_TIME_MAX, self.tls.accept(stream)).await else { return };
-        let mut builder = auto::Builder::new(TokioExecutor::new());
+        let mut builder = self.limits.restrict(auto::Builder::new(TokioExecutor::new()));
         builder.http1().timer(TokioTimer::new()).header_read_timeout(HANDSHAKE_TIME_MAX);
         builder.http2().timer(TokioTimer::new()).keep_alive_interval(HANDSHAKE_TIME_MAX);
         let answer = service_fn(|request| {
@@ -220,7 +226,7 @@ fn refusal(status: &Status) -> Response<Full<bytes::Bytes>> {
     response
 }
 
-fn tls(serving: &Serving) -> Result<rustls::ServerConfig, Error> {
+fn tls(serving: &Serving, limits: &ListenerLimits) -> Result<rustls::ServerConfig, Error> {
     let unusable = |setting| move |source: rest::BoxError| Error::File { setting, source };
     let (chain, key) = match &serving.certificate {
         Some((certificate, key)) => {
@@ -240,12 +246,12 @@ fn tls(serving: &Serving) -> Result<rustls::ServerConfig, Error> {
         }
     };
     let versions = if serving.only_tls13 { &[&TLS13][..] } else { &[&TLS13, &TLS12] };
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(limits.narrow(rustls::crypto::ring::default_provider()));
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(versions)
         .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key));
     let mut config = config.map_err(|error| unusable("tls-cert-file")(error.into()))?;
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    config.alpn_protocols = limits.protocols();
     Ok(config)
 }
 
@@ -279,7 +285,8 @@ mod tests {
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let address = std::net::IpAddr::from([127, 0, 0, 1]);
         let serving = Serving { address, port, certificate: Some((certificate, key)), ..Config::default().serving };
-        let server = Server::bind(&serving, Arc::new(Metrics::new().unwrap())).unwrap().unwrap();
+        let server =
+            Server::bind(&serving, ListenerLimits::default(), Arc::new(Metrics::new().unwrap())).unwrap().unwrap();
         let shutdown = CancellationToken::new();
         let running = tokio::spawn(server.run(shutdown.clone()));
 

@@ -4,6 +4,7 @@
 //! one is an error; one that has no effect here is told of, in [`Request::Serve`]'s notices. What restricts who gets in and
 //! cannot be kept is refused. Source: spf13/pflag `flag.go` for the rules and the words of errors.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fmt::Display;
 use std::str::FromStr;
@@ -12,7 +13,7 @@ use std::time::Duration;
 use fairlead_client::rest::Source;
 use thiserror::Error;
 
-use super::{Config, table};
+use super::{Config, ListenerLimits, table};
 
 /// What the command line asks for.
 #[derive(Debug, PartialEq)]
@@ -65,14 +66,37 @@ pub fn usage() -> &'static str {
      \x20                                             paths that anybody may read (default /healthz,/readyz,/livez)\n"
 }
 
-/// Reads the words behind the program's name.
+/// Reads the words behind the program's name. The flags of [`ListenerLimits`] get a notice, as [`Config`] does not hold them.
 ///
 /// # Errors
 /// When a flag is unknown, or its value cannot be used.
 pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Request, FlagError> {
+    let (mut request, limits) = parse_with_limits(words)?;
+    if let Request::Serve(_, notices) = &mut request {
+        let flags = [
+            ("tls-cipher-suites", !limits.cipher_suites.is_empty()),
+            ("tls-curve-preferences", !limits.curves.is_empty()),
+            ("disable-http2-serving", limits.http1_only),
+            ("http2-max-streams-per-connection", limits.streams_max > 0),
+        ];
+        notices.extend(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| without_effect(name)));
+    }
+    Ok(request)
+}
+
+fn without_effect(name: &str) -> String {
+    format!("--{name} has no effect in this version")
+}
+
+/// Parses the arguments after the program's name, for [`Manager::build_with_limits`](crate::Manager::build_with_limits).
+///
+/// # Errors
+/// When a flag is unknown, or its value cannot be used.
+pub fn parse_with_limits(words: impl IntoIterator<Item = OsString>) -> Result<(Request, ListenerLimits), FlagError> {
     let mut words = words.into_iter().map(|word| word.to_string_lossy().into_owned());
     let (mut config, mut notices) = (Config::default(), Vec::new());
     let (mut certificate, mut key) = (None, None);
+    let (mut limits, mut collects_garbage, mut seen) = (ListenerLimits::default(), true, BTreeSet::new());
     while let Some(word) = words.next() {
         let Some(flag) = word.strip_prefix("--").or_else(|| word.strip_prefix('-')).filter(|flag| !flag.is_empty())
         else {
@@ -85,8 +109,8 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Request, FlagE
             None => (flag.to_owned(), None),
         };
         match name.as_str() {
-            "help" | "h" => return Ok(Request::Help),
-            "version" => return Ok(Request::Version),
+            "help" | "h" => return Ok((Request::Help, limits)),
+            "version" => return Ok((Request::Version, limits)),
             _ => {}
         }
         let is_switch = SWITCHES.contains(&name.as_str()) || table::has(table::IDLE_SWITCHES, &name);
@@ -99,26 +123,50 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Request, FlagE
                 None => return Err(FlagError::Unknown(name)),
             },
         };
+        let invalid = |why: String| FlagError::Invalid { flag: name.clone(), value: value.clone(), why };
+        let is_repeated = !seen.insert(name.clone());
         match name.as_str() {
+            "tls-sni-cert-key" => return Err(invalid("one certificate is served to all".to_owned())),
+            _ if is_idle(&name) => notices.push(without_effect(&name)),
+            _ if !table::has(table::WORKING, &name) => return Err(FlagError::Unknown(name)),
             "tls-cert-file" => certificate = path(&value),
             "tls-private-key-file" => key = path(&value),
+            "tls-cipher-suites" => limits.cipher_suites.extend(list(&value)),
+            "tls-curve-preferences" => limits.curves.extend(list(&value)),
+            "disable-http2-serving" => limits.http1_only = switch(&value).map_err(invalid)?,
+            "http2-max-streams-per-connection" => limits.streams_max = parsed(&value).map_err(invalid)?,
+            "enable-garbage-collector" => collects_garbage = switch(&value).map_err(invalid)?,
+            // A list's first value replaces the default, and further ones are appended.
+            "controllers" if is_repeated => config.controllers.extend(controllers(&value).map_err(invalid)?),
+            "authorization-always-allow-paths" if is_repeated => config.serving.open_paths.extend(list(&value)),
             _ if set(&mut config, &name, &value)? => {}
-            _ if table::has(table::IDLE_SWITCHES, &name) || table::has(table::IDLE_VALUES, &name) => {
-                notices.push(format!("--{name} has no effect in this version"));
-            }
             _ => return Err(FlagError::Unknown(name)),
         }
     }
+    if !collects_garbage {
+        config.controllers.insert(0, "-garbage-collector-controller".to_owned());
+    }
+    if certificate.is_some() != key.is_some() {
+        notices.push(
+            "--tls-cert-file and --tls-private-key-file work only together: a self-signed certificate is served"
+                .to_owned(),
+        );
+    }
     config.serving.certificate = certificate.zip(key);
     notices.extend(absent(&config));
-    Ok(Request::Serve(Box::new(config), notices))
+    notices.extend(limits.notices());
+    Ok((Request::Serve(Box::new(config), notices), limits))
 }
 
-const SWITCHES: [&str; 3] = ["leader-elect", "use-service-account-credentials", "enable-garbage-collector"];
+const SWITCHES: [&str; 4] =
+    ["leader-elect", "use-service-account-credentials", "enable-garbage-collector", "disable-http2-serving"];
+
+fn is_idle(name: &str) -> bool {
+    table::has(table::IDLE_SWITCHES, name) || table::has(table::IDLE_VALUES, name)
+}
 
 fn is_known(name: &str) -> bool {
-    let tried = set(&mut Config::default(), name, "");
-    !matches!(tried, Ok(false)) || table::has(table::IDLE_VALUES, name) || name.starts_with("tls-")
+    table::has(table::WORKING, name) || is_idle(name) || name.starts_with("tls-")
 }
 
 fn path(value: &str) -> Option<std::path::PathBuf> {
@@ -147,11 +195,6 @@ fn set(config: &mut Config, name: &str, value: &str) -> Result<bool, FlagError> 
         "use-service-account-credentials" => {
             config.use_service_account_credentials = switch(value).map_err(invalid)?;
         }
-        "enable-garbage-collector" => {
-            if !switch(value).map_err(invalid)? {
-                config.controllers.insert(0, "-garbage-collector-controller".to_owned());
-            }
-        }
         "v" => config.verbosity = parsed(value).map_err(invalid)?,
         "logging-format" => config.logs_json = value == "json",
         "leader-elect" => election.enabled = switch(value).map_err(invalid)?,
@@ -165,7 +208,6 @@ fn set(config: &mut Config, name: &str, value: &str) -> Result<bool, FlagError> 
         "bind-address" => serving.address = parsed(value).map_err(invalid)?,
         "secure-port" => serving.port = parsed(value).map_err(invalid)?,
         "tls-min-version" => serving.only_tls13 = only_tls13(value).map_err(invalid)?,
-        "tls-sni-cert-key" => return Err(invalid("one certificate is served to all".to_owned())),
         "authorization-always-allow-paths" => serving.open_paths = list(value),
         "authentication-kubeconfig" => serving.authentication = path(value),
         "authorization-kubeconfig" => serving.authorization = path(value),
@@ -289,6 +331,19 @@ mod tests {
         );
         assert!(said("--controllers=foo").ends_with(r#""foo" is not in the list of known controllers"#));
         assert_eq!(read("--version"), Ok(Request::Version));
+    }
+
+    #[test]
+    fn tls_settings_that_do_not_take_effect_get_a_notice() {
+        for (line, expected) in [
+            ("--tls-cert-file=a", "a self-signed certificate is served"),
+            ("--tls-cipher-suites=TLS_RSA_WITH_AES_128_CBC_SHA", "only TLS 1.3 is served"),
+            ("--tls-curve-preferences=4588", "it names none of 23, 24 and 29"),
+            // `parse` drops the limits.
+            ("--disable-http2-serving", "--disable-http2-serving has no effect in this version"),
+        ] {
+            assert!(config(line).1.iter().any(|notice| notice.ends_with(expected)), "{line}");
+        }
     }
 
     #[test]

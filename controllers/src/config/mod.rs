@@ -1,6 +1,9 @@
 //! What the controllers are told when they start: a struct, and upstream's flags for it.
 
 mod flags;
+#[cfg(test)]
+mod flags_test;
+mod listener;
 mod table;
 
 use std::net::{IpAddr, Ipv4Addr};
@@ -9,7 +12,8 @@ use std::time::Duration;
 
 use fairlead_client::rest::Source;
 
-pub use flags::{FlagError, Request, parse, usage};
+pub use flags::{FlagError, Request, parse, parse_with_limits, usage};
+pub use listener::ListenerLimits;
 
 /// Settings of the controllers; defaults are kube-controller-manager's.
 #[derive(Clone, Debug, PartialEq)]

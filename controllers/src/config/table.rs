@@ -65,10 +65,19 @@ pub(super) fn alias(word: &str) -> Option<&'static str> {
     ALIASES.iter().find(|(old, _)| *old == word).map(|(_, name)| *name)
 }
 
+/// Flags that work. The parser applies no other, and `flags_test` holds each to its effect.
+pub(super) const WORKING: &str = "
+authentication-kubeconfig authorization-always-allow-paths authorization-kubeconfig bind-address concurrent-gc-syncs
+concurrent-namespace-syncs concurrent-serviceaccount-token-syncs controllers disable-http2-serving enable-garbage-collector
+http2-max-streams-per-connection kube-api-burst kube-api-qps kubeconfig leader-elect leader-elect-lease-duration
+leader-elect-renew-deadline leader-elect-resource-lock leader-elect-resource-name leader-elect-resource-namespace
+leader-elect-retry-period logging-format master root-ca-file secure-port service-account-private-key-file tls-cert-file
+tls-cipher-suites tls-curve-preferences tls-min-version tls-private-key-file use-service-account-credentials v";
+
 /// Flags without effect here that are switches.
 pub(super) const IDLE_SWITCHES: &str = "
 allocate-node-cidrs authentication-skip-lookup authentication-tolerate-lookup-failure configure-cloud-routes
-contention-profiling disable-attach-detach-reconcile-sync disable-force-detach-on-timeout disable-http2-serving
+contention-profiling disable-attach-detach-reconcile-sync disable-force-detach-on-timeout
 emulation-forward-compatible enable-dynamic-provisioning enable-hostpath-provisioner enable-leader-migration
 log-json-split-stream log-text-split-stream permit-address-sharing permit-port-sharing profiling";
 
@@ -91,7 +100,7 @@ controller-start-interval disabled-metrics emulated-version endpoint-updates-bat
 endpointslice-updates-batch-period external-cloud-volume-plugin feature-gates flex-volume-plugin-dir
 horizontal-pod-autoscaler-cpu-initialization-period horizontal-pod-autoscaler-downscale-stabilization
 horizontal-pod-autoscaler-initial-readiness-delay horizontal-pod-autoscaler-sync-period
-horizontal-pod-autoscaler-tolerance http2-max-streams-per-connection kube-api-content-type
+horizontal-pod-autoscaler-tolerance kube-api-content-type
 large-cluster-size-threshold leader-migration-config legacy-service-account-token-clean-up-period log-flush-frequency
 log-json-info-buffer-size log-text-info-buffer-size max-endpoints-per-slice min-compatibility-version
 min-resync-period mirroring-concurrent-service-endpoint-syncs mirroring-endpointslice-updates-batch-period
@@ -103,7 +112,7 @@ pv-recycler-timeout-increment-hostpath pvclaimbinder-sync-period requestheader-a
 requestheader-client-ca-file requestheader-extra-headers-prefix requestheader-group-headers
 requestheader-uid-headers requestheader-username-headers resource-quota-sync-period route-reconciliation-period
 secondary-node-eviction-rate service-cluster-ip-range show-hidden-metrics-for-version terminated-pod-gc-threshold
-tls-cipher-suites unhealthy-zone-threshold vmodule";
+unhealthy-zone-threshold vmodule";
 
 /// Whether a list of words has one.
 pub(super) fn has(list: &str, word: &str) -> bool {
