@@ -11,17 +11,24 @@ use crate::config::Etcd;
 
 /// Returns a client that connects on first use.
 pub(super) fn connect(config: &Etcd) -> Result<Client, Error> {
-    let is_https = |server: &String| server.starts_with("https://");
-    if config.ca.is_some() || config.pair.is_some() {
-        for endpoint in config.servers.iter().filter(|server| !is_https(server)) {
-            tracing::warn!(
-                endpoint,
-                "connecting to the store without TLS: --etcd-cafile, --etcd-certfile and --etcd-keyfile apply only to https:// URLs"
-            );
-        }
+    for endpoint in unexpectedly_plaintext(config) {
+        tracing::warn!(
+            endpoint,
+            "connecting to the store without TLS: --etcd-cafile, --etcd-certfile and --etcd-keyfile apply only to https:// URLs"
+        );
     }
-    let tls = config.servers.iter().any(is_https).then(|| tls(config)).transpose()?;
+    let tls = config.servers.iter().any(|server| is_https(server)).then(|| tls(config)).transpose()?;
     Ok(Client::connect(config.servers.clone(), etcd::Options { tls, ..etcd::Options::default() })?)
+}
+
+fn is_https(server: &str) -> bool {
+    server.starts_with("https://")
+}
+
+/// The `http://` endpoints, if TLS files were given.
+fn unexpectedly_plaintext(config: &Etcd) -> impl Iterator<Item = &str> {
+    let has_tls_files = config.ca.is_some() || config.pair.is_some();
+    config.servers.iter().map(String::as_str).filter(move |server| has_tls_files && !is_https(server))
 }
 
 fn tls(config: &Etcd) -> Result<etcd::Tls, Error> {
@@ -42,4 +49,25 @@ fn tls(config: &Etcd) -> Result<etcd::Tls, Error> {
 fn system_roots() -> String {
     let pem = |der| format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", STANDARD.encode(der));
     rustls_native_certs::load_native_certs().certs.into_iter().map(pem).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Config, Request};
+
+    #[test]
+    fn http_endpoints_are_reported_when_tls_files_are_given() {
+        for (flags, expected) in [
+            ("", &[][..]),
+            ("--etcd-cafile=f", &["http://a:1"]),
+            ("--etcd-certfile=f --etcd-keyfile=f", &["http://a:1"]),
+        ] {
+            let line = format!("--etcd-servers=http://a:1,b:1 {flags}");
+            let Ok(Request::Serve(config)) = Config::parse(line.split_whitespace().map(Into::into)) else {
+                panic!("{line}")
+            };
+            assert_eq!(unexpectedly_plaintext(&config.etcd).collect::<Vec<_>>(), expected);
+        }
+    }
 }

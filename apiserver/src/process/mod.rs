@@ -15,6 +15,7 @@ mod etcd_client;
 mod files;
 mod may;
 mod reload;
+mod runtime_config;
 mod sizes;
 mod synced;
 mod tasks;
@@ -263,6 +264,7 @@ fn stores(config: &Config, client: &Client, metrics: &Metrics, encryption: Optio
         ..registry::Config::default()
     };
     let (backend, resources) = (Arc::new(etcd::Etcd::new(client.clone())), fairlead_api::schema::Registry::builtin());
+    runtime_config::warn_of_unknown(&resources, &config.runtime);
     discovery::serve_versions(&resources, &config.runtime);
     Stores::with(backend, resources, settings, Arc::new(Real))
 }
