@@ -4,12 +4,13 @@
 //! `fairlead chaos run smoke`.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use fairlead_chaos_tests::history::{Event, FaultStep};
 use fairlead_chaos_tests::run::target::Candidate;
 use fairlead_chaos_tests::run::{Options, Verdict, judge_history, replay_plan, run};
-use fairlead_chaos_tests::scenario::{How, PROFILES, Setting, find};
+use fairlead_chaos_tests::scenario::{PROFILES, Setting, find};
 
 const SEED: u64 = 7;
 
@@ -18,15 +19,28 @@ async fn every_scenario_of_the_smoke_profile_is_survived_recorded_and_leaves_not
     let folder = tempfile::tempdir()?;
     let smoke = PROFILES.iter().find(|profile| profile.name == "smoke").expect("there is one");
     for name in smoke.scenarios {
-        play(name, folder.path()).await?;
+        play(name, folder.path(), None).await?;
     }
     Ok(())
 }
 
-async fn play(name: &str, folder: &Path) -> anyhow::Result<()> {
+/// The older binary is a script that logs each of its starts and then runs the present one.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn upgrade_starts_each_member_once_on_the_older_binary() -> anyhow::Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (older, program) = (folder.path().join("older"), Candidate::find("fairlead", folder.path())?.program);
+    std::os::unix::fs::symlink(fs::canonicalize(program.program())?, folder.path().join("older.real"))?;
+    fs::write(&older, "#!/bin/sh\necho started >> \"$0.log\"\nexec \"$0.real\" \"$@\"\n")?;
+    fs::set_permissions(&older, fs::Permissions::from_mode(0o755))?;
+    play("upgrade", folder.path(), Some(&older)).await?;
+    assert_eq!(fs::read_to_string(folder.path().join("older.log"))?.lines().count(), 3);
+    Ok(())
+}
+
+async fn play(name: &str, folder: &Path, upgrade_from: Option<&Path>) -> anyhow::Result<()> {
     let candidate = Candidate::find("fairlead", folder)?;
-    let Some(How::Plan(plan)) = find(name).map(|scenario| scenario.how) else { anyhow::bail!("there is a plan") };
-    let mut plan = plan(&Setting { seed: SEED, ours: true });
+    let plan = find(name).and_then(|scenario| scenario.plan(&Setting { seed: SEED, ours: true }, upgrade_from));
+    let Some(mut plan) = plan else { anyhow::bail!("there is a plan") };
     plan.limits.rate_floor = 0;
     let options = Options {
         history: folder.join(format!("{name}.jsonl")),

@@ -26,6 +26,13 @@ fn exit_statuses_tell_usage_from_what_is_missing_and_from_what_cannot_be_judged(
     assert_status(&["run", "S-18"], 2, "authentication");
     assert_status(&["run", "soak"], 2, "--for");
     assert_status(&["run", "short", "--target", "nobody"], 4, "no target");
+    assert_status(&["run", "upgrade"], 4, "--upgrade-from");
+    assert_status(&["run", "upgrade", "--upgrade-from", "no-such-binary"], 4, "no-such-binary");
+    assert_status(
+        &["run", "upgrade", "--upgrade-from", "/bin/echo", "--target", "echo=/bin/echo"],
+        4,
+        "the target itself",
+    );
     assert_status(&["check", "no-such-history"], 3, "no-such-history");
 }
 

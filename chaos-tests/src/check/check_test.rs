@@ -35,7 +35,8 @@ fn without_a_log_what_is_not_known_is_never_called_wrong() {
 #[test]
 fn every_guarantee_is_looked_at_in_a_generated_history() {
     let history = generate(&Plan::mixed(3));
-    for judged in judge(&history) {
+    // The generator makes no backups and no round trips; `backup_test` and `steady_test` write those histories by hand.
+    for judged in judge(&history).into_iter().filter(|judged| !["backup", "steady delay"].contains(&judged.checker)) {
         let Verdict::Valid { judged: facts, .. } = judged.verdict else {
             panic!("{} {}", judged.invariant, judged.verdict)
         };

@@ -6,6 +6,7 @@
 
 mod ack_floor;
 mod agree;
+mod backup;
 mod compacted;
 mod coverage;
 mod cycles;
@@ -22,6 +23,7 @@ mod panics;
 mod revision_order;
 mod revisions;
 mod serializable;
+mod steady;
 mod terms;
 mod values;
 mod verdict;
@@ -98,6 +100,13 @@ const CHECKERS: &[Checker] = &[
     checker(11, "acknowledged once", "an acknowledged operation takes effect once", once::acknowledged),
     checker(12, "liveness", "after the heal writes succeed, and all members catch up", liveness::check),
     checker(13, "panics", "no member panics, or ends, unless it is told to", panics::check),
+    checker(14, "backup", "a backup restores to exactly the history up to its revision", backup::check),
+    checker(
+        15,
+        "steady delay",
+        "under a steady round trip alone the term stays and requests are served in time",
+        steady::check,
+    ),
     checker(20, "ordered", "a watch's revisions never step back", watch::ordered::check),
     checker(21, "unique", "a watch has no event twice, nor has one that goes on for it", watch::unique::check),
     checker(22, "atomic", "a revision's events are in one response", watch::atomic::check),
@@ -231,6 +240,10 @@ pub fn guarantees() -> impl Iterator<Item = (InvariantId, &'static str, &'static
 }
 
 #[cfg(test)]
+mod backup_test;
+#[cfg(test)]
 mod check_test;
+#[cfg(test)]
+mod steady_test;
 #[cfg(test)]
 mod table_test;

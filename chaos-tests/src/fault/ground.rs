@@ -2,31 +2,41 @@
 //!
 //! Whoever tells a member to end says so here first, so that an end nobody asked for is told from one that was.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use fairlead_client::etcd::{Client, ConnectOptions, Options};
 use tokio::time::timeout;
 
-use super::Error;
+use super::activity::Activity;
 use super::ledger::{Ledger, Undo};
-use crate::cluster::process::{Cluster, Member, State};
+use super::{ELECTION_MS_DEFAULT, Error};
+use crate::cluster::process::{Cluster, Member, State, Target};
 use crate::history::MemberStep;
 use crate::page::Page;
 use crate::record::Recorder;
+use crate::traffic::etcd::backup::Saved;
 use crate::traffic::etcd::{Seat, Session};
 
 /// How long a member may take to answer what the run itself asks.
 const ASK_WITHIN: Duration = Duration::from_secs(3);
 /// How long a status may take, which is asked for often.
 const STATUS_WITHIN: Duration = Duration::from_millis(400);
+/// How long a member may take to exit after SIGTERM.
+const EXIT_WITHIN: Duration = Duration::from_secs(30);
 
 /// The ground of a run.
 pub(crate) struct Ground {
     pub(crate) cluster: Cluster,
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) ledger: Ledger,
+    /// The program under test. In a run with an upgrade the members start on another one.
+    pub(crate) program: Target,
+    pub(crate) activity: Activity,
+    /// The election timeouts that faults have set, by member.
+    election_ms: Mutex<HashMap<String, u64>>,
+    backups: Mutex<Vec<Saved>>,
     /// Members past their proxies, in the cluster's order.
     admins: Vec<Client>,
     /// Members that were told to end, until they are started again.
@@ -38,7 +48,12 @@ impl Ground {
     ///
     /// # Errors
     /// When a member's address cannot be used.
-    pub(crate) fn new(cluster: Cluster, recorder: Arc<Recorder>, ledger: Ledger) -> Result<Ground, Error> {
+    pub(crate) fn new(
+        cluster: Cluster,
+        recorder: Arc<Recorder>,
+        ledger: Ledger,
+        program: Target,
+    ) -> Result<Ground, Error> {
         let connect = ConnectOptions { timeout: STATUS_WITHIN, ..ConnectOptions::default() };
         let options =
             Options { connect, request_timeout: ASK_WITHIN, read_attempt_timeout: ASK_WITHIN, ..Options::default() };
@@ -51,7 +66,17 @@ impl Ground {
             Client::connect([member.client_url()], options.clone()).map_err(refused)
         };
         let admins = cluster.members().iter().map(admin).collect::<Result<_, _>>()?;
-        Ok(Ground { cluster, recorder, ledger, admins, told: Mutex::new(HashSet::new()) })
+        Ok(Ground {
+            cluster,
+            recorder,
+            ledger,
+            program,
+            activity: Activity::default(),
+            election_ms: Mutex::default(),
+            backups: Mutex::default(),
+            admins,
+            told: Mutex::new(HashSet::new()),
+        })
     }
 
     /// A member's number in the history: its place, from 1.
@@ -71,11 +96,62 @@ impl Ground {
         &self.admins[at]
     }
 
+    /// A member's place in [`Ground::names`], from 0.
+    pub(crate) fn index(&self, name: &str) -> usize {
+        self.number(name).max(1) as usize - 1
+    }
+
+    /// A client of each member that bypasses the proxies, in the cluster's order.
+    pub(crate) fn admins(&self) -> &[Client] {
+        &self.admins
+    }
+
+    /// The members' addresses that bypass the proxies.
+    pub(crate) fn seats(&self) -> Vec<Seat> {
+        (1..).zip(self.cluster.client_urls()).map(|(member, url)| Seat::at(member, url)).collect()
+    }
+
+    /// Each member's election timeout in milliseconds, in the cluster's order.
+    pub(crate) fn election_ms(&self) -> Vec<u64> {
+        let set = self.election_ms.lock().unwrap_or_else(PoisonError::into_inner);
+        self.names().iter().map(|name| set.get(name).copied().unwrap_or(ELECTION_MS_DEFAULT)).collect()
+    }
+
+    /// Notes that a member runs with another election timeout.
+    pub(crate) fn set_election_ms(&self, name: &str, election_ms: u64) {
+        self.election_ms.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned(), election_ms);
+    }
+
+    /// The members that have not been upgraded to the program under test yet.
+    pub(crate) fn outdated(&self) -> Vec<String> {
+        let outdated = self.cluster.members().iter().filter(|member| member.program() != self.program);
+        outdated.map(|member| member.name().to_owned()).collect()
+    }
+
+    /// Keeps a backup for the end of the run.
+    pub(crate) fn add_backup(&self, saved: Saved) {
+        self.backups.lock().unwrap_or_else(PoisonError::into_inner).push(saved);
+    }
+
+    /// Removes and returns the backups saved so far.
+    pub(crate) fn take_backups(&self) -> Vec<Saved> {
+        std::mem::take(&mut *self.backups.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Stops a member with SIGTERM, starts it again and waits until it serves.
+    pub(crate) async fn restart(&self, name: &str) -> Result<(), Error> {
+        let member = self.cluster.member(name)?;
+        self.tell(name);
+        if member.state() != State::Stopped {
+            let terminated = member.terminate(EXIT_WITHIN).await?;
+            self.ended(name, &terminated.status.to_string());
+        }
+        self.start(name).await
+    }
+
     /// A client that records what it does, past the proxies: what faults write has to be known to the checkers.
     pub(crate) fn session(&self, first: usize) -> Result<Session, Error> {
-        let seats: Vec<Seat> =
-            (1..).zip(self.cluster.client_urls()).map(|(member, url)| Seat::at(member, url)).collect();
-        let opened = Session::open(&self.recorder, &seats, first, false, ASK_WITHIN);
+        let opened = Session::open(&self.recorder, &self.seats(), first, false, ASK_WITHIN);
         opened.map_err(|error| Error::Member {
             member: "the cluster".to_owned(),
             what: "have usable addresses",

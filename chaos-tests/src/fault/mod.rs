@@ -5,6 +5,8 @@
 //! nothing, and the checkers make the run unknown for it. Faults act from outside a member, on processes that the harness
 //! started, and through etcd's API; none needs a target's source.
 
+mod activity;
+mod backup;
 mod bandwidth;
 mod clock;
 mod compaction;
@@ -14,10 +16,13 @@ mod disk_full;
 pub mod doctor;
 mod error;
 mod fail_fsync;
+mod flags;
 mod ground;
 mod half_open;
 mod kill;
 mod lag;
+mod late_link;
+pub(crate) mod leadership;
 pub mod ledger;
 mod no_space;
 mod one_way;
@@ -27,16 +32,21 @@ mod power_cut;
 mod proc;
 mod reset;
 mod ring;
+mod round_trip;
 mod slow_fsync;
 mod spec;
+pub(crate) mod stale_replies;
 mod terminate;
 mod tracer;
 mod transfer;
+mod upgrade;
 
 use std::time::Duration;
 
 pub(crate) use clock::environment as clock_environment;
 pub use error::Error;
+pub(crate) use flags::ELECTION_MS_DEFAULT;
+pub use flags::MemberFlags;
 pub(crate) use ground::Ground;
 pub use spec::{Damage, NAMES, Spec};
 

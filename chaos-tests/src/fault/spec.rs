@@ -1,10 +1,13 @@
 //! A fault as it stands in a plan: which, and how much of it.
 
+use std::path::PathBuf;
+
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Fault, bandwidth, clock, compaction, corrupt, delay, disk_full, fail_fsync, figures, half_open, kill, lag,
-    no_space, one_way, partition, pause, power_cut, reset, ring, slow_fsync, terminate, transfer,
+    Fault, MemberFlags, backup, bandwidth, clock, compaction, corrupt, delay, disk_full, fail_fsync, figures, flags,
+    half_open, kill, lag, late_link, no_space, one_way, partition, pause, power_cut, reset, ring, round_trip,
+    slow_fsync, stale_replies, terminate, transfer, upgrade,
 };
 use crate::history::Figures;
 
@@ -85,6 +88,35 @@ pub enum Spec {
         /// Bytes to write at most.
         bytes: u64,
     },
+    /// The members restart with other flags, which they keep for the rest of the run.
+    Flags(MemberFlags),
+    /// One direction of one link of the member is held, then released request by request.
+    LateLink {
+        /// Whether the direction towards the member is held.
+        inbound: bool,
+    },
+    /// The followers' replies to the leader are held until it is deposed and has begun a linearizable read.
+    StaleReplies {
+        /// Whether the fault counts as missed if no other leader is elected; overlapping faults can prevent an election.
+        must_depose: bool,
+    },
+    /// All links between members have a steady round-trip time.
+    RoundTrip {
+        /// The round-trip time.
+        ms: u64,
+    },
+    /// Backups are saved beside compactions, and restored at the end of the run.
+    Backup {
+        /// Data to write first, which makes a backup take longer.
+        ballast_mib: u32,
+        /// How many backups, each from the next member.
+        count: u32,
+    },
+    /// The members, which began the run on an older binary, restart on the target's.
+    Upgrade {
+        /// The older binary.
+        from: PathBuf,
+    },
 }
 
 /// What happens to a file.
@@ -109,6 +141,9 @@ pub const NAMES: &[(&str, &str)] = &[
     ("F-25", "silent half-open"),
     ("F-28", "delay"),
     ("F-30", "bandwidth cap"),
+    ("F-35", "link held, released late"),
+    ("F-36", "stale replies to a deposed leader"),
+    ("F-37", "steady round trip"),
     ("F-40", "clock jump"),
     ("F-50", "power cut"),
     ("F-52", "disk full"),
@@ -120,6 +155,9 @@ pub const NAMES: &[(&str, &str)] = &[
     ("F-72", "compactions"),
     ("F-73", "lag to a snapshot"),
     ("F-74", "no space"),
+    ("F-75", "rolling upgrade"),
+    ("F-76", "different flags"),
+    ("F-77", "backup and restore"),
 ];
 
 impl Spec {
@@ -147,6 +185,12 @@ impl Spec {
             Spec::Compact { .. } => "F-72",
             Spec::Lag { .. } => "F-73",
             Spec::NoSpace { .. } => "F-74",
+            Spec::LateLink { .. } => "F-35",
+            Spec::StaleReplies { .. } => "F-36",
+            Spec::RoundTrip { .. } => "F-37",
+            Spec::Upgrade { .. } => "F-75",
+            Spec::Flags(_) => "F-76",
+            Spec::Backup { .. } => "F-77",
         }
     }
 
@@ -160,6 +204,10 @@ impl Spec {
             Spec::Transfer { every_ms } | Spec::Compact { every_ms } => figures([("every_ms", *every_ms)]),
             Spec::Lag { entries, .. } => figures([("entries", *entries)]),
             Spec::NoSpace { bytes } => figures([("bytes", *bytes)]),
+            Spec::Flags(flags) => flags.figures(),
+            Spec::LateLink { inbound } => figures([("inbound", u64::from(*inbound))]),
+            Spec::RoundTrip { ms } => figures([("round_trip_ms", *ms)]),
+            Spec::Backup { ballast_mib, .. } => figures([("ballast_mib", u64::from(*ballast_mib))]),
             _ => Figures::new(),
         }
     }
@@ -177,6 +225,9 @@ impl Spec {
                 | Spec::PowerCut
                 | Spec::Corrupt { .. }
                 | Spec::Lag { .. }
+                | Spec::Flags(_)
+                | Spec::StaleReplies { .. }
+                | Spec::Upgrade { .. }
         )
     }
 
@@ -204,6 +255,12 @@ impl Spec {
             Spec::Compact { every_ms } => Box::new(compaction::Compaction::new(*every_ms)),
             Spec::Lag { entries, writers } => Box::new(lag::Lag::new(number, *entries, *writers)),
             Spec::NoSpace { bytes } => Box::new(no_space::NoSpace::new(*bytes)),
+            Spec::Flags(flags) => Box::new(flags::Flags::new(number, *flags)),
+            Spec::LateLink { inbound } => Box::new(late_link::LateLink::new(number, *inbound)),
+            Spec::StaleReplies { must_depose } => Box::new(stale_replies::StaleReplies::new(number, *must_depose)),
+            Spec::RoundTrip { ms } => Box::new(round_trip::RoundTrip::new(number, *ms)),
+            Spec::Backup { ballast_mib, count } => Box::new(backup::Backup::new(number, *ballast_mib, *count)),
+            Spec::Upgrade { .. } => Box::new(upgrade::Upgrade::default()),
         }
     }
 }
@@ -237,6 +294,12 @@ mod tests {
             Spec::Compact { every_ms: 1 },
             Spec::Lag { entries: 1, writers: 1 },
             Spec::NoSpace { bytes: 1 },
+            Spec::Flags(MemberFlags::timing(1, 5)),
+            Spec::LateLink { inbound: true },
+            Spec::StaleReplies { must_depose: true },
+            Spec::RoundTrip { ms: 1 },
+            Spec::Backup { ballast_mib: 1, count: 1 },
+            Spec::Upgrade { from: PathBuf::new() },
         ];
         for spec in specs {
             assert!(NAMES.iter().any(|(id, _)| *id == spec.id()), "{spec:?}");

@@ -40,6 +40,9 @@ pub const TEXT_BYTES_MAX: usize = 256;
 /// The target of a run in one process, whose members answer to a simulated network.
 pub(crate) const SIMULATION: &str = "simulation";
 
+/// Members with this id or a higher one were restored from backups; they are no part of the cluster.
+pub(crate) const RESTORED_FROM: u64 = 1_000;
+
 /// A line of the file: the header is line 1.
 pub type Line = u32;
 

@@ -66,6 +66,11 @@ async fn one(ground: &Ground, planned: &Planned, begun: Instant, exclusive: &Sem
         true => Some(exclusive.acquire().await.expect("it is never closed")),
         false => None,
     };
+    // These look for bugs that the older binary of an upgrade is known to have.
+    if matches!(planned.fault, Spec::Backup { .. } | Spec::RoundTrip { .. }) && !ground.outdated().is_empty() {
+        drop(exclusive.acquire().await);
+    }
+    let _active = ground.activity.begin(planned.number);
     let mut fault = planned.fault.build(planned.number);
     let applied = match cast(ground, planned).await {
         Ok(on) => {

@@ -18,6 +18,8 @@ const QUIET_MS: (u64, u64) = (400, 1_600);
 const SHORTEST_MS: u64 = 300;
 /// None is longer.
 const LONGEST_MS: u64 = 6_000;
+/// A steady round trip that opens a wave has the wave to itself, for this long: I-15 is checked only without other faults.
+const STEADY_MS: u64 = 9_000;
 
 /// What a schedule is drawn from.
 #[derive(Clone, Debug)]
@@ -46,20 +48,36 @@ pub fn expand(seed: u64, menu: &Menu) -> Vec<Planned> {
             if (down && exclusive(&fault)) || kinds.contains(&kind) {
                 continue;
             }
+            let is_steady = kinds.is_empty() && matches!(fault, Spec::RoundTrip { .. });
             down |= exclusive(&fault);
             kinds.push(kind);
             let timeout = random.pick(&menu.timeouts_ms).copied().unwrap_or(1_000);
             let part = random.pick(&CLASSES).copied().unwrap_or(100);
             let for_ms = (timeout * part / 100).clamp(SHORTEST_MS, LONGEST_MS);
+            let for_ms = if is_steady { STEADY_MS } else { for_ms };
+            let for_ms = if own_time_ms(&fault) > 0 { 0 } else { for_ms };
             let at_ms = now + random.below(WAVE_MS);
             let on = role(&mut random, &fault);
             number += 1;
-            end = end.max(at_ms + for_ms);
+            end = end.max(at_ms + for_ms + own_time_ms(&fault));
             schedule.push(Planned { number, at_ms, for_ms, on, fault });
+            if is_steady {
+                break;
+            }
         }
         now = end + random.between(QUIET_MS.0, QUIET_MS.1);
     }
     schedule
+}
+
+/// Roughly how long a fault takes that runs through steps of its own instead of lasting for a drawn time; 0 for the others.
+fn own_time_ms(fault: &Spec) -> u64 {
+    match fault {
+        Spec::Flags(_) | Spec::Upgrade { .. } => 1_000,
+        Spec::Backup { .. } => 1_500,
+        Spec::StaleReplies { .. } => 3_500,
+        _ => 0,
+    }
 }
 
 /// Faults that need a member's process or files for themselves.
@@ -81,7 +99,8 @@ fn draw(random: &mut Random, faults: &[(u64, Spec)]) -> Option<Spec> {
 fn role(random: &mut Random, fault: &Spec) -> Role {
     let follower = Role::Follower(u8::try_from(random.below(2)).unwrap_or(0));
     match fault {
-        Spec::Ring => Role::Leader,
+        Spec::Ring | Spec::LateLink { .. } | Spec::StaleReplies { .. } => Role::Leader,
+        Spec::RoundTrip { .. } | Spec::Upgrade { .. } => Role::All,
         Spec::Lag { .. } => follower,
         Spec::Terminate | Spec::Transfer { .. } | Spec::Compact { .. } | Spec::NoSpace { .. } => Role::All,
         fault if fault.takes_down() => *random.pick(&[Role::Leader, follower, Role::Minority]).unwrap_or(&follower),

@@ -16,6 +16,7 @@ mod logs;
 pub mod minimize;
 mod outcome;
 mod plan;
+mod restore;
 mod run_plan;
 pub mod soak;
 pub mod target;

@@ -48,6 +48,14 @@ impl Plan {
         self.schedule.iter().any(ends)
     }
 
+    /// The older binary that the members start on, if the plan has an upgrade.
+    pub(crate) fn upgrade_from(&self) -> Option<&std::path::Path> {
+        self.schedule.iter().find_map(|planned| match &planned.fault {
+            crate::fault::Spec::Upgrade { from } => Some(from.as_path()),
+            _ => None,
+        })
+    }
+
     /// Whether writes may be refused when they are applied, for want of space.
     pub(crate) fn may_run_full(&self) -> bool {
         use crate::fault::Spec;

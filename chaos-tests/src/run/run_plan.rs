@@ -11,10 +11,10 @@ use tokio::time::{Instant, sleep};
 
 use super::outcome::{is_logged, judge_history};
 use super::target::Candidate;
-use super::{Error, Plan, Ran, committed, finals, left, logs, watcher};
-use crate::cluster::process::{Cluster, Config};
+use super::{Error, Plan, Ran, committed, finals, left, logs, restore, watcher};
+use crate::cluster::process::{Cluster, Config, Target};
 use crate::fault::ledger::{Ledger, Process, Undo, undo_abandoned};
-use crate::fault::{self, Ground};
+use crate::fault::{self, Ground, Spec};
 use crate::history::{Event, Header, MemberStep, Phase, SCHEMA};
 use crate::nemesis::{Done, execute};
 use crate::record::Recorder;
@@ -59,18 +59,19 @@ pub fn replay_plan(path: &Path) -> Result<Plan, Error> {
 /// # Errors
 /// When it could not be carried out; a run that was carried out has a verdict, however bad.
 pub async fn run(plan: &Plan, candidate: &Candidate, options: &Options) -> Result<Ran, Error> {
+    let first_program = first_program(plan, candidate)?;
     let undone = undo_abandoned(&options.ledgers);
     undone.map_err(|source| Error::File { path: options.ledgers.clone(), source })?;
     let recorder = Arc::new(recorder(plan, candidate, options)?);
     let ledger = Ledger::open(&options.ledgers);
     let ledger = ledger.map_err(|source| Error::File { path: options.ledgers.clone(), source })?;
-    let cluster = start(plan, candidate, options).await?;
+    let cluster = start(plan, first_program, options).await?;
     let (dir, dir_stays) = (cluster.dir().to_owned(), options.keep.is_some());
     if !dir_stays {
         let entered = ledger.enter(Undo::Folder(dir.clone()));
         entered.map_err(|source| Error::File { path: options.ledgers.clone(), source })?;
     }
-    let ground = Arc::new(Ground::new(cluster, Arc::clone(&recorder), ledger)?);
+    let ground = Arc::new(Ground::new(cluster, Arc::clone(&recorder), ledger, candidate.program.clone())?);
     let mut playing = Playing::start(plan, &ground)?;
     let played = playing.play(plan).await;
     let processes = playing.end().await;
@@ -126,8 +127,27 @@ fn recorder(plan: &Plan, candidate: &Candidate, options: &Options) -> Result<Rec
     Ok(Recorder::create(&options.history, &header)?)
 }
 
-async fn start(plan: &Plan, candidate: &Candidate, options: &Options) -> Result<Cluster, Error> {
-    let mut config = Config::new(candidate.program.clone());
+/// The program that the members start on; an error if the plan needs something that is missing.
+fn first_program(plan: &Plan, candidate: &Candidate) -> Result<Target, Error> {
+    let missing = |what: String| Err(Error::Precondition { what: format!("{}: {what}", plan.scenario) });
+    if !candidate.is_ours() && plan.schedule.iter().any(|planned| matches!(planned.fault, Spec::Backup { .. })) {
+        return missing("only backups of fairlead can be restored here".to_owned());
+    }
+    let Some(from) = plan.upgrade_from() else { return Ok(candidate.program.clone()) };
+    if from.as_os_str().is_empty() {
+        return missing("the binary to upgrade from is missing; give --upgrade-from PATH".to_owned());
+    }
+    match fs::canonicalize(from) {
+        Err(error) => missing(format!("cannot upgrade from {}: {error}", from.display())),
+        Ok(old) if fs::canonicalize(candidate.program.program()).is_ok_and(|new| new == old) => {
+            missing(format!("cannot upgrade from {}: it is the target itself", from.display()))
+        }
+        Ok(old) => Ok(if candidate.is_ours() { Target::Fairlead(old) } else { Target::Etcd(old) }),
+    }
+}
+
+async fn start(plan: &Plan, program: Target, options: &Options) -> Result<Cluster, Error> {
+    let mut config = Config::new(program);
     config.members = plan.members;
     config.args = plan.flags.clone();
     config.disk_mib = plan.disk_mib;
@@ -242,6 +262,7 @@ impl Playing {
             }
             scribes.stop().await;
         }
+        restore::restore_all(&ground).await?;
         self.note_processes();
         let scanned = logs::scan(&ground, plan.may_end());
         scanned.map_err(|source| Error::File { path: ground.cluster.dir().to_owned(), source })?;

@@ -1,6 +1,6 @@
 //! What plans have in common: crowds, flags, limits, and short ways to write a schedule.
 
-use crate::fault::Spec;
+use crate::fault::{ELECTION_MS_DEFAULT, Spec};
 use crate::history::Limits;
 use crate::nemesis::{Planned, Role};
 use crate::run::Plan;
@@ -37,6 +37,8 @@ const SUBJECTS: &[(&str, &[u8])] = &[
     ("S-17", &[6]),
     ("S-19", &[7, 29]),
     ("clocks", &[30]),
+    ("backup", &[14]),
+    ("distance", &[15]),
     ("mixed", &[1, 4, 6, 23, 30, 34]),
     ("mixed-long", &[1, 4, 6, 23, 30, 34]),
 ];
@@ -74,12 +76,15 @@ pub(super) fn some() -> Vec<Crowd> {
 /// A plan of three members with `crowds`, to be refined.
 pub(super) fn plan(name: &str, setting: &Setting, crowds: Vec<Crowd>, schedule: Vec<Planned>) -> Plan {
     let end = schedule.iter().map(|planned| planned.at_ms + planned.for_ms).max().unwrap_or(0);
+    // A member with a longer election timeout withholds its vote for longer.
+    let election_ms = schedule.iter().map(election_ms).fold(ELECTION_MS_DEFAULT, u64::max);
+    let segment_mib = 64 + schedule.iter().map(bulk_mib).sum::<u32>();
     Plan {
         scenario: name.to_owned(),
         seed: setting.seed,
         members: 3,
         // What was purged is still there when the log is read at the end.
-        flags: if setting.ours { vec!["--log-segment-bytes=64MiB".to_owned()] } else { Vec::new() },
+        flags: if setting.ours { vec![format!("--log-segment-bytes={segment_mib}MiB")] } else { Vec::new() },
         disk_mib: None,
         clocks: false,
         request_ms: REQUEST_MS,
@@ -87,13 +92,28 @@ pub(super) fn plan(name: &str, setting: &Setting, crowds: Vec<Crowd>, schedule: 
         warm_up_ms: 2_000,
         schedule,
         safety_ms: end + 1_000,
-        liveness_ms: 3_000,
+        liveness_ms: 3_000 + 2 * (election_ms - ELECTION_MS_DEFAULT),
         limits: Limits {
+            election_ms: 2 * election_ms,
             rate_floor: RATE_FLOOR,
             watch_floor_percent: WATCH_FLOOR_PERCENT,
             about: SUBJECTS.iter().filter(|(of, _)| *of == name).flat_map(|(_, about)| *about).copied().collect(),
             ..Limits::default()
         },
+    }
+}
+
+/// The election timeout that a fault sets; 0 if it sets none.
+fn election_ms(planned: &Planned) -> u64 {
+    if let Spec::Flags(flags) = &planned.fault { flags.election_ms } else { 0 }
+}
+
+/// The large values that a fault writes to the log, in MiB.
+fn bulk_mib(planned: &Planned) -> u32 {
+    match &planned.fault {
+        Spec::Backup { ballast_mib, .. } => *ballast_mib,
+        Spec::Flags(flags) => flags.large_put_bytes().div_ceil(1 << 20),
+        _ => 0,
     }
 }
 

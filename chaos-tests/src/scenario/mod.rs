@@ -7,12 +7,16 @@ mod build;
 mod expected;
 mod profile;
 mod table;
+mod uneven;
+
+use std::path::Path;
 
 pub use build::Setting;
 pub use expected::{Expectation, Expected};
 pub use profile::{PROFILES, Profile};
 pub use table::ALL;
 
+use crate::fault::Spec;
 use crate::run::Plan;
 
 /// One scenario.
@@ -24,6 +28,24 @@ pub struct Scenario {
     pub about: &'static str,
     /// Its plan.
     pub how: How,
+}
+
+impl Scenario {
+    /// The scenario's plan, if it has one. With `upgrade_from`, an older binary, the random mix also draws rolling upgrades.
+    #[must_use]
+    pub fn plan(&self, setting: &Setting, upgrade_from: Option<&Path>) -> Option<Plan> {
+        let How::Plan(plan) = self.how else { return None };
+        if matches!(self.name, "mixed" | "mixed-long") {
+            return Some(table::mix(self.name, setting, upgrade_from));
+        }
+        let mut plan = plan(setting);
+        for planned in &mut plan.schedule {
+            if let (Spec::Upgrade { from }, Some(path)) = (&mut planned.fault, upgrade_from) {
+                path.clone_into(from);
+            }
+        }
+        Some(plan)
+    }
 }
 
 /// Whether a scenario has a plan.
@@ -63,6 +85,31 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn mixed_draws_every_uneven_fault_and_an_upgrade_only_with_a_path() {
+        let drawn = |upgrade_from: Option<&Path>| {
+            let mut ids = std::collections::BTreeSet::new();
+            for seed in 1..=40 {
+                let plan = find("mixed").unwrap().plan(&Setting { seed, ours: true }, upgrade_from).unwrap();
+                assert!(plan.schedule.iter().skip(1).all(|it| it.fault.id() != "F-75"), "seed {seed}");
+                assert_eq!(serde_json::from_value::<Plan>(serde_json::to_value(&plan).unwrap()).unwrap(), plan);
+                ids.extend(plan.schedule.iter().map(|it| it.fault.id()));
+            }
+            ids
+        };
+        let without = drawn(None);
+        assert!(["F-35", "F-36", "F-37", "F-76", "F-77"].iter().all(|id| without.contains(id)), "{without:?}");
+        assert!(!without.contains("F-75"));
+        assert!(drawn(Some(Path::new("old"))).contains("F-75"));
+    }
+
+    #[test]
+    fn liveness_limits_grow_with_the_longest_election_timeout() {
+        let plan = |name| find(name).unwrap().plan(&Setting { seed: 1, ours: true }, None).unwrap();
+        assert_eq!((plan("S-07").limits.election_ms, plan("S-07").liveness_ms), (2_000, 3_000));
+        assert_eq!((plan("stale-read").limits.election_ms, plan("stale-read").liveness_ms), (10_000, 11_000));
     }
 
     #[test]

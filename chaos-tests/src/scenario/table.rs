@@ -1,10 +1,12 @@
 //! The scenarios.
 
+use std::path::Path;
+
 use super::build::{Setting, crowd, everybody, lag, plan, schedule, snapshots_often, some};
-use super::{How, Scenario};
+use super::{How, Scenario, uneven};
 use crate::fault::{Damage, Spec};
 use crate::model::random::Random;
-use crate::nemesis::{Menu, Role, expand};
+use crate::nemesis::{Menu, Planned, Role, expand};
 use crate::run::Plan;
 use crate::traffic::etcd::Kind;
 
@@ -75,6 +77,12 @@ pub static ALL: &[Scenario] = &[
     planned("failover", "each fault of the leader, five seconds each", failover),
     planned("no-space", "the quota is used up, and space given back", no_space),
     planned("clocks", "wall clocks jump by an hour", clocks),
+    planned("flags", "members differ in timeouts, size limits and snapshot counts", uneven::flags),
+    planned("stale-read", "a deposed leader gets replies that are older than a linearizable read", uneven::stale_read),
+    planned("distance", "steady round trips of 50 to 300 ms: one term, and responses in time", uneven::distance),
+    planned("backup", "backups beside compactions are restored and compared with the history", uneven::backup),
+    planned("upgrade", "a rolling upgrade under load and faults; needs --upgrade-from", uneven::upgrade),
+    planned("uneven", "distance, other flags, late replies and a backup, each once and briefly", uneven::uneven),
 ];
 
 fn ack_before_sync(setting: &Setting) -> Plan {
@@ -292,8 +300,8 @@ fn leader_power_cut(setting: &Setting) -> Plan {
 }
 
 /// Everything that needs no rights beyond tracing.
-fn menu(setting: &Setting, length_ms: u64) -> Menu {
-    let faults = vec![
+fn menu(setting: &Setting, length_ms: u64, upgrade_from: Option<&Path>) -> Menu {
+    let mut faults = vec![
         (4, Spec::Kill),
         (2, Spec::Terminate),
         (4, Spec::Pause),
@@ -310,22 +318,36 @@ fn menu(setting: &Setting, length_ms: u64) -> Menu {
         (2, Spec::Compact { every_ms: 200 }),
         (u64::from(setting.ours), lag(setting)),
     ];
+    faults.extend(uneven::weighted(setting));
+    faults.extend(upgrade_from.map(|from| (3, Spec::Upgrade { from: from.to_owned() })));
     // Election, lease, watch.
     Menu { faults, timeouts_ms: vec![1_000, 2_000, 500], overlap_max: 3, length_ms }
 }
 
-fn mix(name: &str, setting: &Setting, length_ms: u64) -> Plan {
-    let mut plan = plan(name, setting, everybody(setting), expand(setting.seed, &menu(setting, length_ms)));
+/// Keeps one upgrade and puts it first: a cluster is upgraded once, and faults after it test the target, not the older binary.
+fn upgrade_first(drawn: Vec<Planned>) -> Vec<Planned> {
+    let (upgrades, others): (Vec<_>, Vec<_>) =
+        drawn.into_iter().partition(|it| matches!(it.fault, Spec::Upgrade { .. }));
+    let shift_ms = if upgrades.is_empty() { 0 } else { 1_000 };
+    let first = upgrades.into_iter().take(1).map(|it| (0, it.for_ms, it.on, it.fault));
+    schedule(first.chain(others.into_iter().map(|it| (it.at_ms + shift_ms, it.for_ms, it.on, it.fault))))
+}
+
+/// The plan of `mixed` or `mixed-long`.
+pub(super) fn mix(name: &str, setting: &Setting, upgrade_from: Option<&Path>) -> Plan {
+    let length_ms = if name == "mixed-long" { 90_000 } else { 25_000 };
+    let drawn = expand(setting.seed, &menu(setting, length_ms, upgrade_from));
+    let mut plan = plan(name, setting, everybody(setting), upgrade_first(drawn));
     plan.flags.extend(snapshots_often(setting));
     plan
 }
 
 fn mixed(setting: &Setting) -> Plan {
-    mix("mixed", setting, 25_000)
+    mix("mixed", setting, None)
 }
 
 fn mixed_long(setting: &Setting) -> Plan {
-    mix("mixed-long", setting, 90_000)
+    mix("mixed-long", setting, None)
 }
 
 fn short(setting: &Setting) -> Plan {

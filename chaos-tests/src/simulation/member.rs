@@ -5,10 +5,11 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::ensure;
 use fairlead_store::config::{Config, InitialCluster, Url};
-use fairlead_store::log::{self, MemDisk};
+use fairlead_store::log::{self, Disk, MemDisk, RealDisk};
 use fairlead_store::net::{self, Fabric, Served};
 use fairlead_store::{Seams, Store};
 use futures::future::BoxFuture;
@@ -23,6 +24,7 @@ use super::network::{Host, Network, Sender};
 use super::world::World;
 use crate::cluster::sim::power::{Engines, Plug};
 use crate::cluster::sim::seams::{self, Matter, Tell};
+use crate::fault::MemberFlags;
 
 /// How a member ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +47,8 @@ pub(crate) struct Member {
     ended: watch::Receiver<Option<String>>,
     /// Its disk fails by our own will: it may end.
     pub(crate) may_end: bool,
+    /// It was restored from a backup, which puts its log into real files.
+    is_restored: bool,
 }
 
 /// Where clients find a member.
@@ -92,6 +96,7 @@ pub(crate) fn members(
                 plug: None,
                 ended: watch::channel(None).1,
                 may_end: false,
+                is_restored: false,
             })
         })
         .collect()
@@ -140,13 +145,43 @@ impl Member {
         let matter = Matter { disk: self.disk.clone(), engines: self.engines.clone(), plug: Arc::clone(plug) };
         let log = log::Config { drive: log::Drive::Task, ..log::Config::default() };
         let addresses = Addresses { network: network.clone(), sender: network.sender(self.host) };
-        seams::seams(
+        let mut seams = seams::seams(
             matter,
             StdRng::from_rng(&mut self.chance),
             net::Network::InProcess(Arc::new(addresses)),
             log,
             tell,
-        )
+        );
+        if self.is_restored {
+            seams.disk = Arc::new(|_, _| Ok(Arc::new(RealDisk::buffered(false)) as Arc<dyn Disk>));
+        }
+        seams
+    }
+
+    /// Fills the data directory of a member that has never run from a backup.
+    pub(crate) fn restore(&mut self, backup: &Path) -> anyhow::Result<()> {
+        let (engines, plug) = (self.engines.clone(), Plug::new(StdRng::from_rng(&mut self.chance)));
+        fairlead_store::restore::restore(backup, &self.config, Arc::new(move |folder| engines.open(folder, &plug)))?;
+        self.is_restored = true;
+        Ok(())
+    }
+
+    /// Holds the reason once the member has ended by itself.
+    pub(crate) fn ending(&self) -> watch::Receiver<Option<String>> {
+        self.ended.clone()
+    }
+
+    /// Sets the flags of every later start.
+    pub(crate) fn set_flags(&mut self, flags: MemberFlags) {
+        self.config.heartbeat_interval = Duration::from_millis(flags.heartbeat_ms);
+        self.config.election_timeout = Duration::from_millis(flags.election_ms);
+        self.config.limits.request_bytes_max = flags.request_bytes;
+        self.config.snapshot_count = flags.snapshot_count;
+    }
+
+    /// Its election timeout in milliseconds.
+    pub(crate) fn election_ms(&self) -> u64 {
+        self.config.election_timeout.as_millis() as u64
     }
 
     /// Its life ends where it is.

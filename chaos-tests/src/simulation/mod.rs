@@ -11,8 +11,10 @@
 mod call;
 mod member;
 mod network;
+mod restore;
 mod run;
 mod schedule;
+mod scripted;
 mod stage;
 mod strike;
 mod world;

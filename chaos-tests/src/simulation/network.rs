@@ -66,6 +66,8 @@ struct Parcel {
     to: Host,
     call: u64,
     what: What,
+    /// It passes although its link is cut.
+    released: bool,
 }
 
 /// A call that is not over.
@@ -99,6 +101,8 @@ struct Link {
     held: Vec<Parcel>,
     /// What each fault adds to the latency, at most, microseconds.
     slow_us: Vec<u64>,
+    /// What faults add to the latency of every parcel, microseconds.
+    steady_us: u64,
     /// What was held arrives then, and nothing before it.
     clear_at: u64,
     /// How many parcels were ever held.
@@ -243,6 +247,11 @@ impl Network {
 
     /// Takes back one cut; how many parcels the link has ever held.
     pub(crate) fn heal(&self, from: Host, to: Host) -> u64 {
+        self.heal_paced(from, to, 0)
+    }
+
+    /// Like [`Network::heal`], but the held parcels arrive `apart_us` after each other.
+    pub(crate) fn heal_paced(&self, from: Host, to: Host, apart_us: u64) -> u64 {
         let mut inner = self.lock();
         let now = inner.now;
         let latency = inner.latency(from, to);
@@ -250,14 +259,39 @@ impl Network {
         link.cuts = link.cuts.saturating_sub(1);
         let ever = link.held_ever;
         if link.cuts == 0 {
-            link.clear_at = now + latency;
-            let (at, held) = (link.clear_at, std::mem::take(&mut link.held));
-            for parcel in held {
+            let mut queue: Vec<(u64, Parcel)> = link.held.drain(..).map(|parcel| (0, parcel)).collect();
+            // Parcels that are still under way must not overtake the held ones.
+            let under_way = inner.due.extract_if(.., |_, it| (it.from, it.to) == (from, to) && !it.released);
+            queue.extend(under_way.map(|((at, _), parcel)| (at, parcel)));
+            let mut at = now + latency;
+            for (due, parcel) in queue {
+                at = (at + apart_us).max(due);
                 let number = inner.number();
                 inner.due.insert((at, number), parcel);
             }
+            inner.links.entry((from, to)).or_default().clear_at = at;
         }
         ever
+    }
+
+    /// Delivers the oldest held parcel of a call that `to` made to `from`, unless a second fault cuts the link too. Returns
+    /// whether there was one.
+    pub(crate) fn release_response(&self, from: Host, to: Host) -> bool {
+        let mut inner = self.lock();
+        let key = (inner.now, inner.number());
+        let Inner { links, calls, due, .. } = &mut *inner;
+        let Some(link) = links.get_mut(&(from, to)).filter(|link| link.cuts == 1) else { return false };
+        let is_response = |parcel: &Parcel| calls.get(&parcel.call).is_some_and(|call| call.from == to);
+        let Some(oldest) = link.held.iter().position(is_response) else { return false };
+        due.insert(key, Parcel { released: true, ..link.held.remove(oldest) });
+        true
+    }
+
+    /// Adds `us` to the latency of every parcel on a link; a negative value takes that back.
+    pub(crate) fn add_latency(&self, from: Host, to: Host, us: i64) {
+        let mut inner = self.lock();
+        let link = inner.links.entry((from, to)).or_default();
+        link.steady_us = link.steady_us.saturating_add_signed(us);
     }
 
     /// A link takes up to `us` longer; each slowing needs a [`Network::hasten`].
@@ -333,7 +367,8 @@ impl Inner {
 
     fn latency(&mut self, from: Host, to: Host) -> u64 {
         let slow = self.links.get(&(from, to)).map_or(0, |link| link.slow_us.iter().sum());
-        self.chance.random_range(LATENCY_US.0..=LATENCY_US.1 + slow)
+        let steady = self.links.get(&(from, to)).map_or(0, |link| link.steady_us);
+        steady + self.chance.random_range(LATENCY_US.0..=LATENCY_US.1 + slow)
     }
 
     fn post(&mut self, from: Host, id: u64, what: What) {
@@ -347,7 +382,7 @@ impl Inner {
         let at = (now + latency).max(*last).max(clear_at);
         *last = at;
         let number = self.number();
-        self.due.insert((at, number), Parcel { from, to, call: id, what });
+        self.due.insert((at, number), Parcel { from, to, call: id, what, released: false });
     }
 
     /// The system at `host` tells the other ends of these calls that they are over.
@@ -365,7 +400,9 @@ impl Inner {
 
     /// A parcel is there, or held.
     fn arrive(&mut self, parcel: Parcel) -> Option<Begin> {
-        if let Some(link) = self.links.get_mut(&(parcel.from, parcel.to)).filter(|link| link.cuts > 0) {
+        if let Some(link) =
+            self.links.get_mut(&(parcel.from, parcel.to)).filter(|link| link.cuts > 0 && !parcel.released)
+        {
             link.held_ever += 1;
             link.held.push(parcel);
             return None;

@@ -18,7 +18,8 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use super::schedule::{Strike, draw};
+use super::restore::restore_all;
+use super::schedule::{Blow, Strike, draw};
 use super::stage::Stage;
 use super::strike;
 use super::{ASK_WITHIN, STATUS_WITHIN};
@@ -32,6 +33,8 @@ pub const STEPS: u64 = 20_000;
 /// Of those: without faults before and after them, and for the end, where nothing is drawn.
 const WARM_UP_STEPS: u64 = 1_500;
 const LIVENESS_STEPS: u64 = 2_000;
+/// The election timeout of members whose flags no fault has changed, milliseconds.
+const ELECTION_MS: u64 = 500;
 /// Within which every part of the end has to come about.
 const END_STEPS_MAX: u64 = 40_000;
 /// Patience of clients.
@@ -79,6 +82,15 @@ impl Plan {
         let safety = steps.saturating_sub(WARM_UP_STEPS + LIVENESS_STEPS);
         Plan { seed, steps, members: 3, crowds, schedule: draw(seed ^ 0x6661_756c_7473, safety) }
     }
+
+    /// The longest election timeout of any member, milliseconds: such a member withholds its vote for longer.
+    fn election_ms_max(&self) -> u64 {
+        let set = self.schedule.iter().filter_map(|strike| match strike.blow {
+            Blow::Flags(flags) => Some(flags.election_ms),
+            _ => None,
+        });
+        set.fold(ELECTION_MS, u64::max)
+    }
 }
 
 /// Runs a plan on a thread of its own; its history is written to `history`.
@@ -124,7 +136,7 @@ fn simulate(plan: &Plan, history: PathBuf) -> anyhow::Result<Ran> {
         argv: Vec::new(),
         members: (1..=plan.members as u64).collect(),
         limits: Limits {
-            election_ms: 1_000,
+            election_ms: 2 * plan.election_ms_max(),
             converge_ms: 20_000,
             rate_floor: 20,
             return_gap_ms: 300,
@@ -156,7 +168,7 @@ fn simulate(plan: &Plan, history: PathBuf) -> anyhow::Result<Ran> {
 fn store() -> config::Config {
     config::Config {
         heartbeat_interval: Duration::from_millis(50),
-        election_timeout: Duration::from_millis(500),
+        election_timeout: Duration::from_millis(ELECTION_MS),
         snapshot_count: 60,
         snapshot_catchup_entries: 20,
         log_retained_bytes_max: 256 << 10,
@@ -192,7 +204,7 @@ fn play(plan: &Plan, stage: &mut Stage) -> anyhow::Result<Vec<String>> {
 
     stage.record(&Event::Phase(Phase::Heal));
     stage.record(&Event::Phase(Phase::Liveness));
-    stage.steps(LIVENESS_STEPS)?;
+    stage.steps(LIVENESS_STEPS + 2 * (plan.election_ms_max() - ELECTION_MS))?;
     stage.until_done(END_STEPS_MAX, traffic.stop())?;
     stage.steps(DRAIN_STEPS)?;
     // The last word of each member is that of the end, when all are asked together.
@@ -251,6 +263,7 @@ fn end(plan: &Plan, stage: &mut Stage, mut scribes: Scribes) -> anyhow::Result<V
     // What was committed last is marked so in the logs once they are idle.
     stage.steps(MARK_STEPS)?;
     stage.close();
+    restore_all(stage, &store(), plan.seed)?;
     Ok(doubts)
 }
 

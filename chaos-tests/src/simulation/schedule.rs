@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::fault::MemberFlags;
 use crate::model::random::Random;
 
 /// Faults begin this far apart, milliseconds.
@@ -12,6 +13,8 @@ const LASTS_MS: (u64, u64) = (60, 2_600);
 const SHORT_MS_MAX: u64 = 700;
 /// Changes of a disk until it fails.
 const CHANGES: (u64, u64) = (1, 60);
+/// A third of the steady round trips last this long with no other fault: I-15 is checked only then.
+const STEADY_MS: u64 = 5_500;
 
 /// On whom.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,6 +66,22 @@ pub enum Blow {
     Transfer,
     /// It is away, and what it misses is compacted.
     Lag,
+    /// It restarts with other flags, which it keeps for the rest of the run.
+    Flags(MemberFlags),
+    /// One direction of one of its links is held, then released parcel by parcel.
+    LateLink {
+        /// Whether the direction towards it is held.
+        inbound: bool,
+    },
+    /// The followers' replies to the leader are held until it is deposed and has begun a linearizable read.
+    StaleReplies,
+    /// All links between members have a steady round-trip time.
+    RoundTrip {
+        /// The round-trip time, milliseconds.
+        ms: u64,
+    },
+    /// A backup of it is saved beside compactions, and restored at the end of the run.
+    Backup,
 }
 
 impl Blow {
@@ -83,6 +102,11 @@ impl Blow {
             Blow::Reset => "F-24",
             Blow::Transfer => "F-70",
             Blow::Lag => "F-73",
+            Blow::LateLink { .. } => "F-35",
+            Blow::StaleReplies => "F-36",
+            Blow::RoundTrip { .. } => "F-37",
+            Blow::Flags(_) => "F-76",
+            Blow::Backup => "F-77",
         }
     }
 }
@@ -113,7 +137,12 @@ pub fn draw(seed: u64, safety_ms: u64) -> Vec<Strike> {
         let on = if random.chance(450) { Whom::Leader } else { Whom::Follower(random.below(2) as u8) };
         let blow = blow(&mut random);
         let most = if random.chance(500) { SHORT_MS_MAX } else { LASTS_MS.1 };
+        let is_steady = matches!(blow, Blow::RoundTrip { .. }) && random.chance(333);
         let lasts = match blow {
+            _ if is_steady => STEADY_MS,
+            Blow::StaleReplies => random.between(2_200, 3_200),
+            Blow::Backup => random.between(800, 1_500),
+            Blow::Flags(_) => random.between(LASTS_MS.0, SHORT_MS_MAX),
             Blow::Lag => random.between(1_200, 2_600),
             Blow::SyncsFail => random.between(100, 400),
             // Shorter and longer than an election.
@@ -122,13 +151,13 @@ pub fn draw(seed: u64, safety_ms: u64) -> Vec<Strike> {
         let for_ms = lasts.min(safety_ms - at_ms);
         strikes.push(Strike { number: strikes.len() as u64 + 1, at_ms, for_ms, on, blow });
         // Most overlap the one before; some leave time to recover.
-        at_ms += random.between(GAP_MS.0, GAP_MS.1);
+        at_ms += random.between(GAP_MS.0, GAP_MS.1) + if is_steady { for_ms } else { 0 };
     }
     strikes
 }
 
 fn blow(random: &mut Random) -> Blow {
-    match random.below(22) {
+    match random.below(29) {
         0..2 => Blow::Kill,
         2..4 => Blow::PowerCut,
         4 => Blow::PowerCutOfAll,
@@ -143,6 +172,18 @@ fn blow(random: &mut Random) -> Blow {
         17 => Blow::ClockStop,
         18 => Blow::Reset,
         19 => Blow::Transfer,
-        _ => Blow::Lag,
+        20..22 => Blow::Lag,
+        22..24 => Blow::Flags(flags(random)),
+        24 => Blow::LateLink { inbound: random.chance(500) },
+        25 => Blow::StaleReplies,
+        26 => Blow::RoundTrip { ms: random.between(50, 300) },
+        _ => Blow::Backup,
     }
+}
+
+fn flags(random: &mut Random) -> MemberFlags {
+    let timings = [(25, 400), (100, 800), (100, 1_000), (50, 2_000)];
+    let (heartbeat_ms, election_ms) = timings[random.below(4) as usize];
+    let request_bytes = if random.chance(500) { 16 << 10 } else { 10 << 20 };
+    MemberFlags { heartbeat_ms, election_ms, request_bytes, snapshot_count: random.between(20, 200) }
 }

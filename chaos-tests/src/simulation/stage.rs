@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::path::Path;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 
 use anyhow::{Context as _, ensure};
 use fairlead_client::etcd::{Channel, Client, ConnectOptions, Options};
@@ -13,10 +13,12 @@ use super::call::Caller;
 use super::member::{End, Member, client_url, members};
 use super::network::Host;
 use super::world::World;
+use crate::fault::MemberFlags;
 use crate::history::{Entry, Event, Member as MemberEvent, MemberStep, Panic};
 use crate::record::Recorder;
 use crate::run::committed::committed_on;
 use crate::traffic::etcd::Seat;
+use crate::traffic::etcd::backup::Saved;
 
 /// Steps between two looks at the logs: fewer than it takes to write and purge a segment.
 const LOG_LOOK_STEPS: u64 = 200;
@@ -37,6 +39,10 @@ struct Looked {
 pub(super) struct Stage {
     pub(super) world: World,
     pub(super) recorder: Arc<Recorder>,
+    /// The directory of the run's files.
+    pub(super) folder: PathBuf,
+    /// The backups saved so far.
+    pub(super) backups: Arc<Mutex<Vec<Saved>>>,
     members: Vec<Looked>,
 }
 
@@ -57,7 +63,13 @@ impl Stage {
             Arc::new(recorder()?)
         };
         let looked = |member| Looked { member, down: 0, unexpected_ends: 0, logged: BTreeMap::new() };
-        let mut stage = Stage { world, recorder, members: members.into_iter().map(looked).collect() };
+        let mut stage = Stage {
+            world,
+            recorder,
+            folder: folder.to_owned(),
+            backups: Arc::default(),
+            members: members.into_iter().map(looked).collect(),
+        };
         for host in 0..count {
             stage.start(host)?;
         }
@@ -67,6 +79,16 @@ impl Stage {
     /// How many members there are.
     pub(super) fn count(&self) -> usize {
         self.members.len()
+    }
+
+    /// Each member's election timeout in milliseconds.
+    pub(super) fn election_ms(&self) -> Vec<u64> {
+        self.members.iter().map(|looked| looked.member.election_ms()).collect()
+    }
+
+    /// Sets the flags of a member's later starts.
+    pub(super) fn set_flags(&mut self, host: Host, flags: MemberFlags) {
+        self.members[host].member.set_flags(flags);
     }
 
     fn clients(&self) -> Host {

@@ -7,8 +7,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::member::{End, Member};
 use super::network::Host;
 use super::schedule::{Blow, Strike, Whom};
+use super::scripted::{self, Scripted};
 use super::stage::Stage;
+use crate::fault::figures;
 use crate::history::{Event, Fault, FaultStep, Figures};
+use crate::traffic::etcd::probe::Probes;
+
+/// The time between two parcels of a link that is released late, microseconds.
+const RELEASED_APART_US: u64 = 500;
 
 /// A fault that is in force.
 pub(super) struct InForce {
@@ -22,6 +28,8 @@ pub(super) struct InForce {
     figures: Figures,
     /// Whether a leader has taken the transfer that was asked for.
     taken: Arc<AtomicBool>,
+    script: Option<Scripted>,
+    probes: Option<Probes>,
 }
 
 /// Records what is planned.
@@ -35,16 +43,27 @@ pub(super) fn plan(stage: &Stage, strike: &Strike) {
 pub(super) fn apply(stage: &mut Stage, strike: Strike, leader: Host) -> anyhow::Result<InForce> {
     let count = stage.count();
     let host = match strike.on {
+        _ if strike.blow == Blow::StaleReplies => leader,
         Whom::Leader => leader,
         Whom::Follower(number) => (leader + 1 + usize::from(number) % (count - 1)) % count,
     };
+    let applied = match strike.blow {
+        Blow::RoundTrip { ms } => {
+            figures([("round_trip_ms", ms), ("election_ms", stage.election_ms().into_iter().min().unwrap_or(0))])
+        }
+        _ => Figures::new(),
+    };
     let (links, down, figures, taken) = Default::default();
-    let mut force = InForce { strike, host, links, down, figures, taken };
+    let mut force = InForce { strike, host, links, down, figures, taken, script: None, probes: None };
     force.strike_with(stage)?;
     let members = if force.down.is_empty() { vec![host] } else { force.down.clone() };
     let members = members.into_iter().map(|host| host as u64 + 1).collect();
-    force.tell(stage, FaultStep::Applied { members, figures: Figures::new() });
+    force.tell(stage, FaultStep::Applied { members, figures: applied });
     Ok(force)
+}
+
+fn one_way_us(round_trip_ms: u64) -> i64 {
+    i64::try_from(round_trip_ms.saturating_mul(500)).unwrap_or(i64::MAX)
 }
 
 impl InForce {
@@ -90,6 +109,23 @@ impl InForce {
                 self.links = others.into_iter().flat_map(|other| [(host, other), (other, host)]).collect();
                 self.links.iter().for_each(|(from, to)| stage.world.network.slow(*from, *to, ms * 1_000));
             }
+            Blow::Flags(flags) => {
+                self.keep_down(stage, &[host], End::Kill);
+                stage.set_flags(host, flags);
+            }
+            Blow::LateLink { inbound } => {
+                self.links = vec![if inbound { (others[0], host) } else { (host, others[0]) }];
+                self.cut(stage);
+            }
+            Blow::RoundTrip { ms } => {
+                let pairs = (0..count).flat_map(|from| (0..count).map(move |to| (from, to)));
+                self.links = pairs.filter(|(from, to)| from != to).collect();
+                self.links.iter().for_each(|(from, to)| stage.world.network.add_latency(*from, *to, one_way_us(ms)));
+                let start = || Probes::start(&stage.recorder, &stage.seats(), self.strike.number);
+                self.probes = Some(stage.as_clients(start)?);
+            }
+            Blow::StaleReplies => self.script = Some(scripted::stale_replies(stage, self.strike.number, host)?),
+            Blow::Backup => self.script = Some(scripted::backup(stage, self.strike.number, host)),
             Blow::Pause => stage.world.hold(host, false),
             Blow::ClockStop => stage.world.hold(host, true),
             Blow::Reset => {
@@ -148,9 +184,21 @@ impl InForce {
             Blow::Delay { ms } => {
                 self.links.iter().for_each(|(from, to)| stage.world.network.hasten(*from, *to, ms * 1_000));
             }
+            Blow::LateLink { .. } => {
+                let release = |(from, to): &(Host, Host)| stage.world.network.heal_paced(*from, *to, RELEASED_APART_US);
+                let held: u64 = self.links.iter().map(release).sum();
+                self.figure("parcels_held", held);
+            }
+            Blow::RoundTrip { ms } => {
+                self.probes = None;
+                self.links.iter().for_each(|(from, to)| stage.world.network.add_latency(*from, *to, -one_way_us(ms)));
+            }
+            Blow::StaleReplies | Blow::Backup => {
+                self.figures = self.script.take().map(Scripted::stop).unwrap_or_default()
+            }
             Blow::Pause | Blow::ClockStop => stage.world.release(self.host),
             Blow::Transfer => self.figure("taken", u64::from(self.taken.load(Ordering::Relaxed))),
-            Blow::Kill | Blow::PowerCut | Blow::PowerCutOfAll | Blow::Reset => {}
+            Blow::Kill | Blow::PowerCut | Blow::PowerCutOfAll | Blow::Reset | Blow::Flags(_) => {}
         }
         // What a simulation does is done: a witness has nothing to find out. A transfer is a wish, and its figure says what came of it.
         let figures: BTreeMap<String, i64> = std::mem::take(&mut self.figures);

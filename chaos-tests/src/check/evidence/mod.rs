@@ -8,7 +8,9 @@ mod ops;
 mod settle;
 mod watches;
 
-use crate::history::{Event, Fault, FaultStep, Figures, HashKv, History, Line, Member, Panic, Phase, Request};
+use crate::history::{
+    Event, Fault, FaultStep, Figures, HashKv, History, Line, Member, Panic, Phase, RESTORED_FROM, Request,
+};
 
 pub(crate) use log::Log;
 pub(crate) use ops::{Op, operations};
@@ -37,14 +39,23 @@ pub(crate) struct Injected<'h> {
     pub(crate) healed: Option<Mark>,
     planned_figures: Option<&'h Figures>,
     applied_figures: Option<&'h Figures>,
+    witnessed_figures: Option<&'h Figures>,
 }
 
 impl Injected<'_> {
-    /// A figure of it: as applied, else as planned.
+    /// A figure of it: as applied, else as planned, else as witnessed.
     pub(crate) fn figure(&self, name: &str) -> Option<i64> {
         let of = |figures: Option<&Figures>| figures.and_then(|figures| figures.get(name).copied());
-        of(self.applied_figures).or_else(|| of(self.planned_figures))
+        of(self.applied_figures).or_else(|| of(self.planned_figures)).or_else(|| of(self.witnessed_figures))
     }
+}
+
+/// The records of members that were restored from backups, which the rest of [`Evidence`] leaves out.
+#[derive(Debug)]
+pub(crate) struct Restored<'h> {
+    pub(crate) ops: Vec<Op<'h>>,
+    pub(crate) watches: Vec<Run<'h>>,
+    pub(crate) members: Vec<(Mark, &'h Member)>,
 }
 
 /// Everything the checkers look at.
@@ -62,6 +73,7 @@ pub(crate) struct Evidence<'h> {
     pub(crate) panics: Vec<(Mark, &'h Panic)>,
     /// What the harness failed at.
     pub(crate) doubts: Vec<&'h str>,
+    pub(crate) restored: Restored<'h>,
     pub(crate) log: Log<'h>,
     pub(crate) settled: Settled,
     /// When compactions were asked, with the highest revision up to then.
@@ -73,13 +85,16 @@ pub(crate) struct Evidence<'h> {
 impl<'h> Evidence<'h> {
     /// Puts a history in order.
     pub(crate) fn gather(history: &'h History) -> Self {
-        let ops = operations(history);
-        let watches = runs(history);
+        let (ops, restored_ops): (Vec<_>, _) =
+            operations(history).into_iter().partition(|op| op.member < RESTORED_FROM);
+        let (watches, restored_watches): (Vec<_>, _) =
+            runs(history).into_iter().partition(|run| run.open.member < RESTORED_FROM);
         let log = Log::merge(history);
         let settled = settle::settle(&ops, &watches, &log);
         let mut evidence = Evidence {
             history,
             watches,
+            restored: Restored { ops: restored_ops, watches: restored_watches, members: Vec::new() },
             log,
             settled,
             phases: Vec::new(),
@@ -97,6 +112,7 @@ impl<'h> Evidence<'h> {
             match &record.event {
                 Event::Phase(phase) => evidence.phases.push((mark, *phase)),
                 Event::Fault(fault) => evidence.fault(mark, fault),
+                Event::Member(member) if member.id >= RESTORED_FROM => evidence.restored.members.push((mark, member)),
                 Event::Member(member) => evidence.members.push((mark, member)),
                 Event::HashKv(hash) => evidence.hashes.push((mark, hash)),
                 Event::Panic(panic) => evidence.panics.push((mark, panic)),
@@ -144,7 +160,10 @@ impl<'h> Evidence<'h> {
                 known.applied = Some(mark);
                 known.applied_figures = Some(figures);
             }
-            FaultStep::Witnessed { .. } => known.witnessed = Some(mark),
+            FaultStep::Witnessed { figures } => {
+                known.witnessed = Some(mark);
+                known.witnessed_figures = Some(figures);
+            }
             FaultStep::Missed { why } => known.missed = Some(why),
             FaultStep::Healed { .. } => known.healed = Some(mark),
         }

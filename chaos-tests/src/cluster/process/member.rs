@@ -6,7 +6,7 @@ use std::ffi::OsString;
 use std::net::SocketAddrV4;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use super::guard::Guard;
@@ -21,9 +21,11 @@ const READY_LINE: &str = "ready to serve client requests";
 /// One member of a cluster.
 pub struct Member {
     pub(super) process: Supervised,
-    pub(super) target: Target,
+    target: Mutex<Target>,
     pub(super) wrapper: Vec<OsString>,
     pub(super) args: Vec<OsString>,
+    /// Flags that override `args`.
+    own_flags: Mutex<Vec<String>>,
     pub(super) env: Vec<(String, String)>,
     pub(super) data_dir: PathBuf,
     pub(super) client: Port,
@@ -58,8 +60,9 @@ impl Member {
             process: Supervised::new(parts.name, parts.log, READY_LINE, parts.ready_within, parts.guard),
             data_dir: parts.data_dir,
             wrapper: parts.wrapper,
-            target: parts.target,
+            target: Mutex::new(parts.target),
             args: Vec::new(),
+            own_flags: Mutex::default(),
             env: parts.env,
             client: parts.client,
             peer: parts.peer,
@@ -120,6 +123,21 @@ impl Member {
         self.process.exit_status()
     }
 
+    /// The program that the next start runs.
+    pub(crate) fn program(&self) -> Target {
+        self.target.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Sets the program of every later start.
+    pub(crate) fn set_program(&self, program: Target) {
+        *self.target.lock().unwrap_or_else(PoisonError::into_inner) = program;
+    }
+
+    /// Sets flags that override the cluster's at every later start.
+    pub(crate) fn set_flags(&self, flags: Vec<String>) {
+        *self.own_flags.lock().unwrap_or_else(PoisonError::into_inner) = flags;
+    }
+
     /// Starts the process and returns at once; [`ready`](Self::ready) waits.
     ///
     /// # Errors
@@ -133,8 +151,8 @@ impl Member {
     /// # Errors
     /// As [`spawn`](Self::spawn).
     pub fn spawn_with(&self, flags: &[&str]) -> Result<(), Error> {
-        let mut command = self.target.command(&self.wrapper);
-        command.args(&self.args).args(flags);
+        let mut command = self.program().command(&self.wrapper);
+        command.args(&self.args).args(&*self.own_flags.lock().unwrap_or_else(PoisonError::into_inner)).args(flags);
         command.envs(self.env.iter().map(|(name, value)| (name, value.replace("{name}", self.name()))));
         let (roster, name) = (self.roster.clone(), self.name().to_owned());
         self.process.spawn(command, |pid| self.roster.enter(self.name(), pid), move || roster.leave(&name))

@@ -12,6 +12,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::Valve;
+
 /// The name under which everything that is not a member of the cluster appears at an end of a link.
 pub const OUTSIDE: &str = "outside";
 
@@ -143,6 +145,7 @@ impl Meter {
 pub(crate) struct Tap {
     pub(crate) state: watch::Receiver<LinkState>,
     pub(crate) meter: Arc<Meter>,
+    pub(crate) valve: Arc<Valve>,
 }
 
 #[derive(Debug)]
@@ -150,11 +153,17 @@ struct Link {
     state: watch::Sender<LinkState>,
     imposed: BTreeMap<u64, LinkState>,
     meter: Arc<Meter>,
+    valve: Arc<Valve>,
 }
 
 impl Default for Link {
     fn default() -> Self {
-        Link { state: watch::Sender::new(LinkState::Pass), imposed: BTreeMap::new(), meter: Arc::default() }
+        Link {
+            state: watch::Sender::new(LinkState::Pass),
+            imposed: BTreeMap::new(),
+            meter: Arc::default(),
+            valve: Arc::default(),
+        }
     }
 }
 
@@ -193,6 +202,7 @@ impl Links {
     /// Takes back everything that a fault has imposed.
     pub fn lift(&self, fault: u64) {
         for link in self.by_ends.lock().unwrap_or_else(PoisonError::into_inner).values_mut() {
+            link.valve.open(fault);
             if link.imposed.remove(&fault).is_some() {
                 link.settle();
             }
@@ -226,6 +236,7 @@ impl Links {
     /// Lets every link pass again, those to and from [`OUTSIDE`] included, whoever imposed what.
     pub fn heal(&self) {
         for link in self.by_ends.lock().unwrap_or_else(PoisonError::into_inner).values_mut() {
+            link.valve.open_fully();
             link.imposed.clear();
             link.settle();
         }
@@ -244,7 +255,16 @@ impl Links {
     }
 
     pub(crate) fn tap(&self, from: &str, to: &str) -> Tap {
-        self.with(from, to, |link| Tap { state: link.state.subscribe(), meter: Arc::clone(&link.meter) })
+        self.with(from, to, |link| Tap {
+            state: link.state.subscribe(),
+            meter: Arc::clone(&link.meter),
+            valve: Arc::clone(&link.valve),
+        })
+    }
+
+    /// The valve of a link. [`Links::lift`] and [`Links::heal`] open it again.
+    pub(crate) fn valve(&self, from: &str, to: &str) -> Arc<Valve> {
+        self.with(from, to, |link| Arc::clone(&link.valve))
     }
 
     fn with<T>(&self, from: &str, to: &str, f: impl FnOnce(&mut Link) -> T) -> T {

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::links::Tap;
 use super::pump::{Ended, open, pump};
-use super::{Links, OUTSIDE, Roster};
+use super::{Flow, Links, OUTSIDE, Roster};
 
 /// Connections through one proxy at a time; members that dial again and again into a held link stay below it.
 const CONNECTIONS_MAX: usize = 1024;
@@ -146,7 +146,10 @@ async fn carry(mut inward: TcpStream, from: SocketAddr, route: &Arc<Route>) -> R
     let carried = {
         let (in_source, in_sink) = inward.split();
         let (out_source, out_sink) = outward.split();
-        tokio::try_join!(pump(in_source, out_sink, there, born), pump(out_source, in_sink, back, born))
+        tokio::try_join!(
+            pump(in_source, out_sink, there, Flow::Requests, born),
+            pump(out_source, in_sink, back, Flow::Responses, born)
+        )
     };
     if carried.is_err() {
         // Dropped with this option, a socket is closed by RST.
@@ -289,6 +292,34 @@ mod tests {
         stream.write_all(&[7; 20_000]).await.unwrap();
         stream.read_exact(&mut [0; 20_000]).await.unwrap();
         assert!(sent.elapsed() >= Duration::from_millis(190), "{:?}", sent.elapsed());
+    }
+
+    #[tokio::test]
+    async fn bytes_queued_under_a_rate_pass_when_the_rate_is_lifted() {
+        let (links, _proxy, mut stream) = echoing().await;
+        links.impose(1, OUTSIDE, "n1", LinkState::Rate(1));
+        stream.write_all(&[7; 1_000]).await.unwrap();
+        assert!(timeout(HELD_FOR, stream.read_u8()).await.is_err());
+        links.lift(1);
+        timeout(Duration::from_secs(60), stream.read_exact(&mut [0; 1_000])).await.unwrap().unwrap();
+    }
+
+    #[tokio::test]
+    async fn closed_valve_holds_responses_until_they_are_released() {
+        let (links, _proxy, mut stream) = echoing().await;
+        let valve = links.valve("n1", OUTSIDE);
+        valve.close(1);
+        for byte in [1, 2] {
+            stream.write_u8(byte).await.unwrap();
+            while valve.waiting(Flow::Responses) == 0 {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            assert!(timeout(HELD_FOR, stream.read_u8()).await.is_err());
+            assert!(valve.release(Flow::Responses));
+            assert_eq!(stream.read_u8().await.unwrap(), byte);
+        }
+        links.lift(1);
+        assert_eq!(echo(&mut stream).await.unwrap(), 7);
     }
 
     #[tokio::test]

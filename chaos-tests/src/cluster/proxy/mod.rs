@@ -18,8 +18,10 @@ mod links;
 mod listener;
 mod owner;
 mod pump;
+mod valve;
 
 pub use links::{Counts, LinkState, Links, OUTSIDE};
 pub(crate) use listener::Backend;
 pub use listener::Proxy;
 pub(crate) use owner::Roster;
+pub(crate) use valve::{Flow, Valve};

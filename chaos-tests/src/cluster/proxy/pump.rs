@@ -4,6 +4,7 @@
 //! the rate. A closed source closes the sink after the last byte; a reset link ends both directions.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,8 +13,8 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-use super::LinkState;
 use super::links::Tap;
+use super::{Flow, LinkState};
 
 /// Bytes read at once.
 const CHUNK_BYTES_MAX: usize = 32 * 1024;
@@ -30,9 +31,15 @@ pub(crate) enum Ended {
 }
 
 /// Carries bytes from `source` to `sink` until the source closes; the connection was opened at `born`.
-pub(crate) async fn pump(source: ReadHalf<'_>, sink: WriteHalf<'_>, link: Tap, born: Instant) -> Result<(), Ended> {
+pub(crate) async fn pump(
+    source: ReadHalf<'_>,
+    sink: WriteHalf<'_>,
+    link: Tap,
+    flow: Flow,
+    born: Instant,
+) -> Result<(), Ended> {
     let (chunks, queue) = mpsc::channel(CHUNKS_IN_FLIGHT_MAX);
-    tokio::try_join!(read(source, chunks, link.clone(), born), write(queue, sink, link, born)).map(|_| ())
+    tokio::try_join!(read(source, chunks, link.clone(), born), write(queue, sink, link, flow, born)).map(|_| ())
 }
 
 /// Waits until the link is open to a connection opened at `born`; an error if it is reset.
@@ -78,7 +85,10 @@ async fn read(
                 busy_until = busy_until.max(now) + takes;
                 busy_until
             }
-            _ => now,
+            _ => {
+                busy_until = now;
+                now
+            }
         };
         if due > now {
             link.meter.late();
@@ -95,6 +105,7 @@ async fn write(
     mut queue: mpsc::Receiver<(Instant, Bytes)>,
     mut sink: WriteHalf<'_>,
     mut link: Tap,
+    flow: Flow,
     born: Instant,
 ) -> Result<(), Ended> {
     loop {
@@ -106,7 +117,17 @@ async fn write(
             ended = reset(&mut link) => return Err(ended),
         };
         if due > Instant::now() {
-            sleep_until(due).await;
+            // A backlog under a rate can be worth minutes; it must not outlast the fault.
+            tokio::select! {
+                () = sleep_until(due) => {}
+                _ = link.state.wait_for(|state| *state == LinkState::Pass) => {}
+            }
+        }
+        let valve = Arc::clone(&link.valve);
+        tokio::select! {
+            biased;
+            () = valve.pass(flow) => {}
+            ended = reset(&mut link) => return Err(ended),
         }
         open(&mut link, born).await?;
         tokio::select! {

@@ -3,11 +3,13 @@
 //! Each worker is a task with its own numbers from the run's seed; it ends when the run says so. Values are unique in a run.
 
 mod append;
+pub(crate) mod backup;
 mod compact;
 mod election;
 mod kube;
 mod lease;
 mod lock;
+pub(crate) mod probe;
 mod register;
 mod session;
 mod txn;

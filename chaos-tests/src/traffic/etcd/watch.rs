@@ -235,6 +235,30 @@ pub(super) async fn look_from(worker: &mut Worker, from: i64) {
     }
 }
 
+/// Records a member's events of all keys, with previous values, from revision `from` until `to` is reached or `within` is over.
+///
+/// # Errors
+/// When the member's URL cannot be used.
+pub(super) async fn replay(
+    recorder: &Arc<Recorder>,
+    seat: &Seat,
+    from: i64,
+    to: i64,
+    within: Duration,
+) -> Result<(), Error> {
+    let (client, member, key, end) = (recorder.client(), seat.member, "\0".to_owned(), Some("\0".to_owned()));
+    let everything = Open { client, member, key, end, from, previous: true, ..Open::default() };
+    let Some(mut following) = open(recorder, channel(seat)?, everything, within).await else { return Ok(()) };
+    let (until, mut reached) = (Instant::now() + within, 0);
+    while reached < to && Instant::now() < until {
+        if let Ended::Gone { .. } = following.follow(Instant::now() + LOOK, |seen| reached = reached.max(seen)).await {
+            break;
+        }
+        following.ask_progress().await;
+    }
+    Ok(())
+}
+
 /// Follows for `time`, asking for progress now and then.
 async fn swarm_follow(worker: &mut Worker, following: &mut Following, time: Duration, next: &mut i64) -> Ended {
     let until = Instant::now() + time;

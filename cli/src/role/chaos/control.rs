@@ -24,7 +24,7 @@ pub(super) async fn control(
     reports: &mut Reports,
 ) -> anyhow::Result<u8> {
     for again in 0..TRIES {
-        let (ran, took) = play(&plan(name, seed + again * SEEDS_APART, candidate)?, candidate, places).await?;
+        let (ran, took) = play(&plan(name, seed + again * SEEDS_APART, candidate, None)?, candidate, places).await?;
         let mut out = io::stdout().lock();
         say::ran(&mut out, &ran, took)?;
         let (surprises, found, verdict) = (expected.surprises(&ran), ran.violated().count(), ran.verdict());

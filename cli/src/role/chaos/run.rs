@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use fairlead_chaos_tests::report::{Files, Summary};
@@ -30,6 +30,10 @@ pub(super) struct Args {
     /// fairlead, and etcd for `control`.
     #[arg(long, value_name = "TARGET")]
     target: Option<String>,
+    /// An older binary of the target. Scenario `upgrade` needs it; with it `mixed` and a soak also draw rolling upgrades, and
+    /// profile `pr` includes `upgrade`.
+    #[arg(long, value_name = "PATH")]
+    upgrade_from: Option<PathBuf>,
     /// What everything random is drawn from.
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -71,7 +75,10 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
     if args.length.is_some() {
         return Err(Usage("--for is for `run soak`".to_owned()).into());
     }
-    let (names, is_control) = names(&args.names)?;
+    let (mut names, is_control) = names(&args.names)?;
+    if args.names == ["pr"] && args.upgrade_from.is_some() {
+        names.push("upgrade".to_owned());
+    }
     let candidate = find(args.target.as_deref().unwrap_or(if is_control { CONTROL } else { OURS }))?;
     let expected = is_control.then(|| Expected::of(&candidate.version));
     let work = async {
@@ -80,7 +87,7 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
             for name in &names {
                 let ended = match &expected {
                     Some(expected) => control(name, seed, &candidate, &places, expected, &mut reports).await,
-                    None => one(name, seed, &candidate, &places, &mut reports).await,
+                    None => one(name, seed, &candidate, args.upgrade_from.as_deref(), &places, &mut reports).await,
                 };
                 // What one run could not do says nothing about the others.
                 worst = worse(worst, ended.unwrap_or_else(|error| failed(&error)));
@@ -125,11 +132,16 @@ fn names(asked: &[String]) -> Result<(Vec<String>, bool), Usage> {
     Ok((asked.to_vec(), false))
 }
 
-pub(super) fn plan(name: &str, seed: u64, candidate: &Candidate) -> Result<Plan, Error> {
-    match scenario::find(name).map(|scenario| scenario.how) {
-        Some(How::Plan(plan)) => Ok(plan(&Setting { seed, ours: candidate.is_ours() })),
-        _ => Err(Error::Precondition { what: format!("{name} has no plan") }),
-    }
+pub(super) fn plan(name: &str, seed: u64, candidate: &Candidate, upgrade_from: Option<&Path>) -> Result<Plan, Error> {
+    // Absolute, so that the history can be replayed from any directory.
+    let absolute = |path: &Path| {
+        let unusable = |error| Error::Precondition { what: format!("cannot upgrade from {}: {error}", path.display()) };
+        std::fs::canonicalize(path).map_err(unusable)
+    };
+    let upgrade_from = upgrade_from.map(absolute).transpose()?;
+    let setting = Setting { seed, ours: candidate.is_ours() };
+    let plan = scenario::find(name).and_then(|scenario| scenario.plan(&setting, upgrade_from.as_deref()));
+    plan.ok_or_else(|| Error::Precondition { what: format!("{name} has no plan") })
 }
 
 /// The reports of a command's runs.
@@ -139,10 +151,11 @@ async fn one(
     name: &str,
     seed: u64,
     candidate: &Candidate,
+    upgrade_from: Option<&Path>,
     places: &Places,
     reports: &mut Reports,
 ) -> anyhow::Result<u8> {
-    let (ran, took) = play(&plan(name, seed, candidate)?, candidate, places).await?;
+    let (ran, took) = play(&plan(name, seed, candidate, upgrade_from)?, candidate, places).await?;
     say::ran(&mut io::stdout().lock(), &ran, took)?;
     let verdict = ran.verdict();
     reports.extend(ran.report.map(|report| *report));
@@ -152,7 +165,9 @@ async fn one(
 fn soak(args: &Args, candidate: &Candidate, places: &Places) -> anyhow::Result<u8> {
     let Some(length) = args.length else { return Err(Usage("a soak needs --for, as in `--for 1h`".to_owned()).into()) };
     let begun = RefCell::new(Instant::now());
-    let one = |seed| async move { play(&plan(SOAKED, seed, candidate)?, candidate, places).await.map(|(ran, _)| ran) };
+    let one = |seed| async move {
+        play(&plan(SOAKED, seed, candidate, args.upgrade_from.as_deref())?, candidate, places).await.map(|(ran, _)| ran)
+    };
     let told = |ran: &Ran| {
         let took = begun.replace(Instant::now()).elapsed();
         if let Err(error) = say::ran(&mut io::stdout().lock(), ran, took) {

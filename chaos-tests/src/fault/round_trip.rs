@@ -1,0 +1,59 @@
+//! F-37: every link between members has the same steady round-trip time, as between distant zones.
+//!
+//! Probes with a long timeout measure each member's latency meanwhile; the checker of I-15 reads them.
+
+use std::time::Duration;
+
+use super::partition::Cut;
+use super::{Error, Fault, Ground, figures};
+use crate::cluster::proxy::LinkState;
+use crate::history::Figures;
+use crate::traffic::etcd::probe::Probes;
+
+pub(super) struct RoundTrip {
+    number: u64,
+    ms: u64,
+    cut: Cut,
+    probes: Option<Probes>,
+}
+
+impl RoundTrip {
+    pub(super) fn new(number: u64, ms: u64) -> RoundTrip {
+        RoundTrip { number, ms, cut: Cut::new(number), probes: None }
+    }
+}
+
+#[tonic::async_trait]
+impl Fault for RoundTrip {
+    async fn apply(&mut self, ground: &Ground, _: &[String]) -> Result<Figures, Error> {
+        let names = ground.names();
+        let pairs = names.iter().flat_map(|from| names.iter().map(move |to| (from.clone(), to.clone())));
+        let links = pairs.filter(|(from, to)| from != to).collect();
+        self.cut.impose(ground, links, LinkState::Delay(Duration::from_millis(self.ms) / 2));
+        let probes = Probes::start(&ground.recorder, &ground.seats(), self.number);
+        self.probes = Some(probes.map_err(|error| Error::Member {
+            member: "the cluster".to_owned(),
+            what: "have usable addresses",
+            why: error.to_string(),
+        })?);
+        Ok(figures([("election_ms", ground.election_ms().into_iter().min().unwrap_or(0))]))
+    }
+
+    async fn witness(&mut self, ground: &Ground) -> Result<Figures, Error> {
+        let mut seen = match self.cut.since(ground).late {
+            0 => return Err(Error::NoEffect("nothing was delayed".to_owned())),
+            late => figures([("late", late)]),
+        };
+        // Some faults act before they are recorded as applied, so the history alone does not show every overlap.
+        if let Some(alone) = ground.activity.alone_for(self.number) {
+            seen.extend(figures([("alone_ms", alone.as_millis() as u64)]));
+        }
+        Ok(seen)
+    }
+
+    async fn heal(&mut self, ground: &Ground) -> Result<Figures, Error> {
+        self.probes = None;
+        self.cut.lift(ground);
+        Ok(Figures::new())
+    }
+}

@@ -1,0 +1,143 @@
+//! The client's side of a backup: saves one beside maintenance, and reads back a member that was restored from it.
+//!
+//! A restored member is recorded like any other, under an id from [`RESTORED_FROM`] on. Only the checker of I-14 sees it.
+
+use std::fs::File;
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use fairlead_client::etcd::{Channel, ConnectOptions, Error};
+use fairlead_proto::etcd::etcdserverpb as pb;
+use fairlead_store::snapshot_file;
+use pb::kv_client::KvClient;
+use pb::maintenance_client::MaintenanceClient;
+use tokio::time::{sleep, timeout};
+
+use super::{Seat, Session, watch};
+use crate::history::{Compact, MemberStep, RESTORED_FROM, Range, Request};
+use crate::record::Recorder;
+
+/// The prefix of ballast keys. It sorts after every key of the traffic.
+pub(crate) const BALLAST: &str = "~ballast/";
+
+const SAVE_WITHIN: Duration = Duration::from_secs(25);
+/// The head start of the backup over the first compaction.
+const HEAD_START: Duration = Duration::from_millis(5);
+/// The pause between two rounds of compaction and defragmentation, and how long each call may take.
+const MAINTAIN_EVERY: Duration = Duration::from_millis(60);
+const MAINTAIN_WITHIN: Duration = Duration::from_secs(1);
+/// The client stalls this long after the first chunk, and for a millisecond after every few chunks.
+const STALL: Duration = Duration::from_millis(150);
+const CHUNKS_PER_PAUSE: u64 = 16;
+/// How long a restored member, which is alone and idle, may take for one request or for its whole history.
+const RESTORED_TIMEOUT: Duration = Duration::from_secs(30);
+/// Keys in one read: the response has to fit a line of the history.
+const KEYS_MAX: i64 = 5_000;
+
+/// A backup file.
+#[derive(Clone, Debug)]
+pub(crate) struct Saved {
+    pub(crate) file: PathBuf,
+    /// The revision that its member reported just before; the backup has to include it.
+    at_least: i64,
+}
+
+impl Saved {
+    /// The revision that a member restored from this backup has to serve. A restore reports an unreadable header.
+    fn revision(&self) -> i64 {
+        snapshot_file::read_header(&self.file).map_or(0, |header| header.revision).max(self.at_least)
+    }
+}
+
+/// Saves a backup of a member, reading slowly, while the store is compacted and the member defragmented.
+///
+/// # Errors
+/// When the member does not deliver a whole backup in time, or the file cannot be written.
+pub(crate) async fn save(recorder: &Arc<Recorder>, seat: &Seat, file: PathBuf) -> anyhow::Result<Saved> {
+    let connect = || seat.channel(ConnectOptions::default()).map(MaintenanceClient::<Channel>::new);
+    let (mut source, mut maintenance) = (connect()?, connect()?);
+    let mut session = Session::open(recorder, std::slice::from_ref(seat), 0, true, MAINTAIN_WITHIN)?;
+    let present = || Request::Range(Range { key: "r/0".into(), serializable: true, ..Range::default() });
+    let mut revision = session.ask(present()).await.revision().context("the member does not respond")?;
+    let done = AtomicBool::new(false);
+    let download = async {
+        let at_least = source.status(pb::StatusRequest {}).await?.into_inner().header.unwrap_or_default().revision;
+        let mut chunks = source.snapshot(pb::SnapshotRequest {}).await?.into_inner();
+        let (mut out, mut count) = (File::create(&file)?, 0u64);
+        while let Some(chunk) = chunks.message().await? {
+            out.write_all(&chunk.blob)?;
+            if count.is_multiple_of(CHUNKS_PER_PAUSE) {
+                sleep(if count == 0 { STALL } else { Duration::from_millis(1) }).await;
+            }
+            count += 1;
+        }
+        anyhow::Ok(at_least)
+    };
+    let download = async {
+        let downloaded = timeout(SAVE_WITHIN, download).await;
+        done.store(true, Ordering::Relaxed);
+        downloaded
+    };
+    let maintain = async {
+        sleep(HEAD_START).await;
+        while !done.load(Ordering::Relaxed) {
+            session.ask(Request::Compact(Compact { revision, physical: false })).await;
+            // Its outcome changes no key, and another fault may make it fail.
+            timeout(MAINTAIN_WITHIN, maintenance.defragment(pb::DefragmentRequest {})).await.ok();
+            sleep(MAINTAIN_EVERY).await;
+            revision = session.ask(present()).await.revision().unwrap_or(revision);
+        }
+    };
+    let (downloaded, ()) = tokio::join!(biased; download, maintain);
+    Ok(Saved { at_least: downloaded.context("the backup took too long")??, file })
+}
+
+/// The id in the history of the member that is restored from the `index`th backup of a run.
+pub(crate) fn restored_id(index: usize) -> u64 {
+    RESTORED_FROM + index as u64
+}
+
+/// Records what a restored member holds: its keys at the backup's revision and at earlier ones, every event that is not
+/// compacted, and its keys again after a compaction.
+///
+/// # Errors
+/// When the member's URL cannot be used.
+pub(crate) async fn read_back(recorder: &Arc<Recorder>, seat: &Seat, saved: &Saved) -> Result<(), Error> {
+    let revision = saved.revision();
+    recorder.member(seat.member, MemberStep::Status { applied: 0, revision, term: 0 });
+    let mut session = Session::open(recorder, std::slice::from_ref(seat), 0, true, RESTORED_TIMEOUT)?;
+    let read = |end: &str, revision| {
+        let (key, end) = ("\0".to_owned(), Some(end.to_owned()));
+        Request::Range(Range { key, end, revision, limit: KEYS_MAX, ..Range::default() })
+    };
+    session.ask(read("\0", revision)).await;
+    let oldest = oldest_revision(seat.channel(ConnectOptions::default())?, revision).await;
+    for past in [oldest, oldest.midpoint(revision), (revision - 1).max(oldest)] {
+        session.ask(read(BALLAST, past)).await;
+    }
+    watch::replay(recorder, seat, oldest, revision, RESTORED_TIMEOUT).await?;
+    if revision > oldest {
+        session.ask(Request::Compact(Compact { revision, physical: true })).await;
+        session.ask(read(BALLAST, revision)).await;
+    }
+    Ok(())
+}
+
+/// The oldest revision up to `newest` that is not compacted, by bisection.
+async fn oldest_revision(channel: Channel, newest: i64) -> i64 {
+    let mut kv = KvClient::<Channel>::new(channel);
+    let (mut low, mut high) = (1, newest.max(1));
+    while low < high {
+        let revision = low.midpoint(high);
+        let request = pb::RangeRequest { key: "r/0".into(), revision, serializable: true, ..Default::default() };
+        match timeout(RESTORED_TIMEOUT, kv.range(request)).await {
+            Ok(Err(status)) if status.message().contains("has been compacted") => low = revision + 1,
+            _ => high = revision,
+        }
+    }
+    low
+}
