@@ -275,3 +275,54 @@ async fn a_log_that_is_long_in_bytes_is_purged_though_its_entries_are_few() -> a
     }
     Ok(cluster.shutdown().await?)
 }
+
+async fn put(url: &str, key: &'static str, value: Vec<u8>) -> anyhow::Result<()> {
+    let put = pb::PutRequest { key: key.into(), value: value.into(), ..Default::default() };
+    KvClient::new(lazily(url)?).put(put).await?;
+    Ok(())
+}
+
+/// Three members, of which `n1` alone has `flag`, and leads.
+async fn led_by_a_member_with(flag: &str) -> anyhow::Result<Cluster> {
+    let cluster = Cluster::prepare(Config::new(Target::fairlead()?)).await?;
+    cluster.members()[0].spawn_with(&[flag])?;
+    cluster.members()[1..].iter().try_for_each(|member| member.spawn())?;
+    for member in cluster.members() {
+        member.ready().await?;
+    }
+    let status = MaintenanceClient::new(lazily(&cluster.client_urls()[0])?).status(pb::StatusRequest {}).await?;
+    let target_id = status.into_inner().header.unwrap_or_default().member_id;
+    let leader = cluster.member(&cluster.wait_leader(PATIENCE).await?)?.client_url();
+    MaintenanceClient::new(lazily(&leader)?).move_leader(pb::MoveLeaderRequest { target_id }).await?;
+    Ok(cluster)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn followers_accept_an_entry_above_their_own_request_limit() -> anyhow::Result<()> {
+    let cluster = led_by_a_member_with("--max-request-bytes=10485760").await?;
+    put(&cluster.client_urls()[0], "large", vec![b'v'; 5 << 20]).await?;
+    for url in cluster.client_urls() {
+        fill(&url, "small", 1).await?;
+    }
+    Ok(cluster.shutdown().await?)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn round_trips_longer_than_the_heartbeat_interval_keep_one_term() -> anyhow::Result<()> {
+    let cluster = Cluster::start(Config::new(Target::fairlead()?)).await?;
+    cluster.wait_leader(PATIENCE).await?;
+    let before = terms(&cluster).await?;
+    for (from, to) in [("n1", "n2"), ("n1", "n3"), ("n2", "n3")] {
+        cluster.links().set(from, to, LinkState::Delay(Duration::from_millis(60)));
+        cluster.links().set(to, from, LinkState::Delay(Duration::from_millis(60)));
+    }
+    // Idle, so that only heartbeats hold the leader's lease.
+    tokio::time::sleep(CUT).await;
+    for url in cluster.client_urls() {
+        fill(&url, "far", 1).await?;
+        assert_eq!(keys(&url).await?.len(), 1);
+    }
+    assert_eq!(terms(&cluster).await?, before);
+    cluster.heal();
+    Ok(cluster.shutdown().await?)
+}

@@ -22,12 +22,13 @@ const TXN_OPS_MAX: usize = 128;
 /// A log entry's commands, as a peer sends them and as apply reads them.
 pub fn entry(data: &[u8]) {
     let mut rest = Bytes::copy_from_slice(data);
-    let Ok((id, count)) = decode_header(&mut rest) else { return };
+    let valid = crate::apply::entry::validate(rest.clone(), crate::member::version::CURRENT, usize::MAX).is_ok();
+    let Ok((id, count)) = decode_header(&mut rest) else { return assert!(!valid) };
     let mut again = BytesMut::new();
     encode_header(id, count, &mut again);
     assert_eq!(again[..], data[..again.len()], "a header comes back as it was");
     for _ in 0..count {
-        let Ok(command) = Command::decode(&mut rest) else { return };
+        let Ok(command) = Command::decode(&mut rest) else { return assert!(!valid) };
         let mut encoded = BytesMut::new();
         command.encode(&mut encoded);
         let mut encoded = encoded.freeze();

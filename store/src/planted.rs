@@ -34,11 +34,13 @@ pub enum Bug {
     CompactedTooFar,
     /// M-19: the events of a revision are delivered one by one.
     RevisionSplit,
+    /// stale-read-ack: a ReadIndex round accepts the acknowledgement of an earlier round.
+    StaleReadAck,
 }
 
 impl Bug {
     /// All of them, by their numbers in the catalogue.
-    pub const ALL: [(&str, Bug); 13] = [
+    pub const ALL: [(&str, Bug); 14] = [
         ("M-01", Bug::SyncSkipped),
         ("M-02", Bug::SyncErrorIgnored),
         ("M-03", Bug::ReadUnconfirmed),
@@ -52,6 +54,7 @@ impl Bug {
         ("M-17", Bug::AppendAssumed),
         ("M-18", Bug::CompactedTooFar),
         ("M-19", Bug::RevisionSplit),
+        ("stale-read-ack", Bug::StaleReadAck),
     ];
 }
 
@@ -83,7 +86,9 @@ mod on {
 
     /// The environment names a bug that there is not.
     #[derive(Debug, thiserror::Error)]
-    #[error("{ENVIRONMENT}: there is no planted bug {0:?}; they are M-01 to M-07, M-11 to M-13 and M-17 to M-19")]
+    #[error(
+        "{ENVIRONMENT}: there is no planted bug {0:?}; they are M-01 to M-07, M-11 to M-13, M-17 to M-19 and stale-read-ack"
+    )]
     pub struct Unknown(String);
 
     /// Switches on the bug that the environment names, for the whole process and for good; which.

@@ -112,7 +112,7 @@ async fn families_are_etcds_and_move_where_etcds_move() -> anyhow::Result<()> {
     assert_eq!(sum(&ours, "etcd_server_has_leader"), 3.0);
     for page in &ours {
         assert_eq!(page.sum("etcd_network_active_peers"), 2.0, "all are back");
-        assert_eq!(page.sum("etcd_network_known_peers"), 2.0);
+        assert_eq!(page.sum("etcd_network_known_peers"), 3.0);
         assert_eq!(page.sum("etcd_debugging_mvcc_keys_total"), ours[0].sum("etcd_debugging_mvcc_keys_total"));
     }
     let keys = [&ours, &etcd].map(|pages| pages[0].sum("etcd_debugging_mvcc_keys_total"));

@@ -14,17 +14,17 @@ use bytes::Bytes;
 use fairlead_proto::served::etcdserverpb as pb;
 
 use super::command::{self, BatchId, Command};
-use super::meta;
 use super::outcome::{Applied, Outcome, Refusal};
 use super::tally::{self, Tally};
+use super::{entry, meta};
 use crate::alarm::{self, Alarms};
 use crate::engine::{self, Engine, Family};
 use crate::lease::{self, Lessor};
-use crate::member::{self, Members};
+use crate::member::{self, Members, version};
 use crate::metrics::Metrics;
 use crate::mvcc::{self, Group, Mvcc, Writer};
 use crate::planted::{self, Bug};
-use crate::watch::Hub;
+use crate::watch::{Hub, RevisionEvents};
 
 /// What ends the member: the state cannot be written, or an entry cannot be understood.
 #[derive(Debug, thiserror::Error)]
@@ -86,12 +86,23 @@ impl Tables {
     pub fn reload(&self, engine: &dyn Engine) -> Result<(), Error> {
         let load = |what| move |reason: String| Error::Load { what, reason };
         let snapshot = engine.snapshot();
+        let cluster_version = meta::cluster_version(&*snapshot)?.unwrap_or(version::FIRST);
+        self.members.set_cluster_version(supported(cluster_version)?);
         self.members.reload(&*snapshot).map_err(|error| load("members")(error.to_string()))?;
         self.alarms.reload(&*snapshot).map_err(|error| load("alarms")(error.to_string()))?;
         let records = lease::load(&*snapshot).map_err(|error| load("leases")(error.to_string()))?;
         self.lessor.lock().expect("no holder panics").load(records);
         Ok(())
     }
+}
+
+/// Rejects a cluster version that is newer than this binary: the log may hold entries that it cannot apply.
+fn supported(cluster_version: u32) -> Result<u32, Error> {
+    if cluster_version <= version::CURRENT {
+        return Ok(cluster_version);
+    }
+    let reason = format!("it is {cluster_version} and this binary has version {}; start a newer one", version::CURRENT);
+    Err(Error::Load { what: "the cluster version", reason })
 }
 
 impl crate::rpc::Leases for Tables {
@@ -132,6 +143,10 @@ impl Applier {
         Applier { writer, mvcc, tables, hub, tally: Tally::new(metrics), slow, published }
     }
 
+    pub(crate) fn hub(&self) -> &Hub {
+        &self.hub
+    }
+
     /// Starts a group of entries that take effect together.
     pub fn begin(&mut self) -> Applying<'_> {
         let Applier { writer, tables, hub, tally, slow, published, .. } = self;
@@ -147,6 +162,9 @@ impl Applier {
     pub fn replace_engine(&mut self, engine: Arc<dyn Engine>) -> Result<(), Error> {
         self.mvcc.replace_engine(&mut self.writer, Arc::clone(&engine))?;
         self.tables.reload(&*engine)?;
+        for (member, incarnation) in meta::incarnations(&*engine.snapshot())? {
+            (self.published)(member, incarnation);
+        }
         self.hub.rebase(self.mvcc.revision());
         Ok(())
     }
@@ -223,7 +241,19 @@ impl Applying<'_> {
             self.tally.took(operation, &outcome, self.watch.lap());
             answers.push(Applied { revision: self.group.revision(), index, outcome });
         }
+        if let Some(raised) = entry::cluster_version(body).map_err(bad)? {
+            self.raise_cluster_version(supported(raised)?);
+        }
         Ok((id, answers))
+    }
+
+    fn raise_cluster_version(&mut self, version: u32) {
+        if version > self.tables.members.cluster_version() {
+            let record = Bytes::copy_from_slice(&version.to_be_bytes());
+            self.group.batch().put(Family::Meta, Bytes::from_static(meta::CLUSTER_VERSION), record);
+            self.tables.members.set_cluster_version(version);
+            tracing::info!(target: "apply", version, "raised the cluster version");
+        }
     }
 
     /// Notes a membership that an entry has set.
@@ -235,15 +265,28 @@ impl Applying<'_> {
     ///
     /// # Errors
     /// [`Error::Engine`]; the member must end.
-    pub fn commit(mut self, term: u64, index: u64) -> Result<(), Error> {
-        let applied = meta::encode_applied(term, index);
-        self.group.batch().put(Family::Meta, Bytes::from_static(meta::APPLIED), applied);
-        let events = self.group.commit()?;
-        self.watch.stop(self.tally, index);
+    pub fn commit(self, term: u64, index: u64) -> Result<(), Error> {
+        let hub = self.hub;
+        let events = self.write(term, index, &mut || false)?;
         if !events.is_empty() {
-            self.hub.publish(events);
+            hub.publish(events);
         }
         Ok(())
+    }
+
+    /// Writes everything, with the last entry's id, and returns the events that the caller must publish to the hub. While
+    /// the disk is full, the write is repeated as long as `retry` returns `true`.
+    pub(crate) fn write(
+        mut self,
+        term: u64,
+        index: u64,
+        retry: &mut dyn FnMut() -> bool,
+    ) -> Result<Vec<RevisionEvents>, Error> {
+        let applied = meta::encode_applied(term, index);
+        self.group.batch().put(Family::Meta, Bytes::from_static(meta::APPLIED), applied);
+        let events = self.group.commit_retrying(retry)?;
+        self.watch.stop(self.tally, index);
+        Ok(events)
     }
 
     fn command(&mut self, term: u64, command: Command) -> Result<Result<Outcome, Refusal>, Error> {

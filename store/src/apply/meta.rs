@@ -14,6 +14,9 @@ pub(crate) const APPLIED: &[u8] = b"applied";
 /// Key of the membership, in `raft::wire`'s form.
 pub(crate) const MEMBERSHIP: &[u8] = b"membership";
 
+/// Key of the cluster version: u32, big-endian.
+pub(crate) const CLUSTER_VERSION: &[u8] = b"cluster-version";
+
 /// Front of the keys of members' incarnations; the member id follows, big-endian. The value is the incarnation, likewise.
 const INCARNATION: &[u8] = b"incarnation/";
 
@@ -61,6 +64,16 @@ pub(crate) fn decode_applied(mut record: Bytes) -> Result<(u64, u64), engine::Er
 /// (term, index) of the last entry in the state.
 pub(crate) fn applied(snapshot: &dyn Snapshot) -> Result<Option<(u64, u64)>, engine::Error> {
     snapshot.get(Family::Meta, APPLIED)?.map(decode_applied).transpose()
+}
+
+/// The cluster version that the state records.
+pub(crate) fn cluster_version(snapshot: &dyn Snapshot) -> Result<Option<u32>, engine::Error> {
+    let Some(record) = snapshot.get(Family::Meta, CLUSTER_VERSION)? else { return Ok(None) };
+    let malformed = |_| {
+        let reason = format!("the cluster version has {} bytes, not 4", record.len());
+        engine::Error::Io { operation: "read", reason }
+    };
+    Ok(Some(u32::from_be_bytes(record[..].try_into().map_err(malformed)?)))
 }
 
 /// The membership that the state knows.

@@ -2,6 +2,7 @@
 
 mod applier;
 mod command;
+pub(crate) mod entry;
 pub(crate) mod meta;
 mod outcome;
 mod tally;

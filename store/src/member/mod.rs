@@ -4,6 +4,8 @@
 
 mod id;
 mod table;
+pub(crate) mod version;
 
 pub use id::{cluster_id, member_id};
+pub(crate) use table::Seat;
 pub use table::{Error, Members, key, record};

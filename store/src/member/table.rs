@@ -6,12 +6,14 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, RwLock};
 
 use bytes::Bytes;
 use fairlead_proto::served::etcdserverpb as pb;
 use prost::Message;
 
+use super::version;
 use crate::engine::{self, Direction, Family, Snapshot};
 
 /// Why the family could not be loaded.
@@ -40,10 +42,24 @@ pub fn record(member: &pb::Member) -> Bytes {
     member.encode_to_vec().into()
 }
 
+/// A member as raft's membership has it, whether it has published itself or not.
+#[derive(Clone, Debug)]
+pub(crate) struct Seat {
+    pub(crate) id: u64,
+    /// Its name in `--initial-cluster`, or empty.
+    pub(crate) initial_name: String,
+    pub(crate) peer_urls: Vec<String>,
+    pub(crate) learner: bool,
+}
+
 /// All members, shared. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Members {
     table: Arc<RwLock<BTreeMap<u64, pb::Member>>>,
+    /// By id; empty until raft has a membership.
+    membership: Arc<RwLock<Vec<Seat>>>,
+    /// 0 where the state records none.
+    cluster_version: Arc<AtomicU32>,
 }
 
 impl Members {
@@ -100,10 +116,39 @@ impl Members {
         self.table.read().expect("no holder of the lock panics").get(&id).cloned()
     }
 
-    /// All, by id.
+    /// All, by id. Ids, peer URLs and roles are those of raft's membership, once there is one; a member that has not
+    /// published itself has no client URLs.
     #[must_use]
     pub fn list(&self) -> Vec<pb::Member> {
-        self.table.read().expect("no holder of the lock panics").values().cloned().collect()
+        let table = self.table.read().expect("no holder of the lock panics");
+        let membership = self.membership.read().expect("no holder of the lock panics");
+        if membership.is_empty() {
+            return table.values().cloned().collect();
+        }
+        let row = |seat: &Seat| {
+            let published = table.get(&seat.id);
+            pb::Member {
+                id: seat.id,
+                name: published.map_or(&seat.initial_name, |member| &member.name).clone(),
+                peer_ur_ls: seat.peer_urls.clone(),
+                client_ur_ls: published.map(|member| member.client_ur_ls.clone()).unwrap_or_default(),
+                is_learner: seat.learner,
+            }
+        };
+        membership.iter().map(row).collect()
+    }
+
+    pub(crate) fn set_membership(&self, seats: Vec<Seat>) {
+        *self.membership.write().expect("no holder of the lock panics") = seats;
+    }
+
+    /// The cluster version that this member has applied.
+    pub(crate) fn cluster_version(&self) -> u32 {
+        self.cluster_version.load(Ordering::Acquire).max(version::FIRST)
+    }
+
+    pub(crate) fn set_cluster_version(&self, version: u32) {
+        self.cluster_version.store(version, Ordering::Release);
     }
 }
 
@@ -121,6 +166,20 @@ mod tests {
         assert_eq!(names, ["two", "nine"]);
         assert_eq!(members.remove(9).map(|member| member.id), Some(9));
         assert_eq!(members.get(9), None);
+    }
+
+    #[test]
+    fn list_takes_rows_and_peer_urls_from_the_membership() {
+        let members = Members::default();
+        let urls = |url: &str| vec![url.to_owned()];
+        let (peer_ur_ls, client_ur_ls) = (urls("http://flag"), urls("http://client"));
+        let published = pb::Member { id: 1, name: "renamed".into(), peer_ur_ls, client_ur_ls, is_learner: false };
+        members.put(published.clone());
+        let seat = |id| Seat { id, initial_name: format!("n{id}"), peer_urls: urls("http://peer"), learner: false };
+        members.set_membership(vec![seat(1), seat(2)]);
+        let unpublished = pb::Member { id: 2, name: "n2".into(), ..Default::default() };
+        let expected = [published, unpublished].map(|row| pb::Member { peer_ur_ls: urls("http://peer"), ..row });
+        assert_eq!(members.list(), expected);
     }
 
     #[test]

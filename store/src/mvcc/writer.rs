@@ -223,7 +223,15 @@ impl<'w> Group<'w> {
     ///
     /// # Errors
     /// What ends the process: the engine's state is unknown then.
-    pub fn commit(mut self) -> Result<Vec<RevisionEvents>, engine::Error> {
+    pub fn commit(self) -> Result<Vec<RevisionEvents>, engine::Error> {
+        self.commit_retrying(&mut || false)
+    }
+
+    /// Like [`Group::commit`]. While the disk is full, the write is repeated as long as `retry` returns `true`.
+    pub(crate) fn commit_retrying(
+        mut self,
+        retry: &mut dyn FnMut() -> bool,
+    ) -> Result<Vec<RevisionEvents>, engine::Error> {
         debug_assert!(self.group.open.is_empty(), "every command closes its revision");
         fail::fail_point!("beforeCommit");
         let defragmented = self.shared.take_defragmented();
@@ -237,7 +245,11 @@ impl<'w> Group<'w> {
             batch.put(Family::Meta, schema::META_MVCC, state.encode());
         }
         if !batch.ops.is_empty() {
-            self.write(batch, state.revision)?;
+            while let Err(error) = self.write(batch.clone(), state.revision) {
+                if !matches!(error, engine::Error::NoSpace { .. }) || !retry() {
+                    return Err(error);
+                }
+            }
         }
         fail::fail_point!("afterCommit");
         assert_eq!(

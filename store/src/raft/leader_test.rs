@@ -128,7 +128,8 @@ async fn a_batch_whose_entry_came_in_a_snapshot_does_not_hold_up_those_behind_it
     let identity = Identity { cluster, member: me, incarnation: 1 };
     let peers = Peers::new(identity, Incarnations::default(), dial, contacts, 1 << 20);
     let (_open, gate) = Gate::new();
-    let mut factory = Factory { peers, exporter, reply_deadline: ELECTION, heartbeat: ELECTION / 10, gate };
+    let mut factory =
+        Factory { peers, exporter, reply_deadline: ELECTION, heartbeat: ELECTION / 10, gate, observed: Arc::default() };
     let mut network = factory.new_client(target, &Peer { urls: vec![peer.to_string()] }).await;
     let vote = Vote::new_committed(5, me);
     // Entry 0 is the same for every member that founds this cluster.

@@ -3,12 +3,14 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
 
 use futures::{Stream, StreamExt, stream};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 
-use super::types::{Entry, LogId, TypeConfig, Vote, log_id, term_of};
+use super::reads::Observed;
+use super::types::{Entry, EntryPayload, LogId, TypeConfig, Vote, log_id, term_of};
 use super::wire;
 use crate::log::{self, Log};
 use crate::simulated;
@@ -20,6 +22,7 @@ const READ_BYTES_MAX: usize = 1 << 20;
 #[derive(Clone)]
 pub(crate) struct LogStore {
     pub(crate) log: Log,
+    pub(crate) observed: Arc<Observed>,
 }
 
 fn to_log(id: &LogId) -> log::LogId {
@@ -137,10 +140,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        self.observed.saving_vote(vote);
         self.log.save_vote(wire::encode_vote(vote)).await.map_err(failed)
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
+        self.observed.committing(committed);
         if let Some(id) = committed {
             self.log.save_committed(to_log(&id));
         }
@@ -156,9 +161,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let entry = |entry: Entry| log::Entry { id: to_log(&entry.log_id), payload: wire::entry_body(&entry.payload) };
+        let entry = |entry: Entry| {
+            if matches!(entry.payload, EntryPayload::Membership(_)) {
+                self.observed.appending_membership(entry.log_id.index());
+            }
+            log::Entry { id: to_log(&entry.log_id), payload: wire::entry_body(&entry.payload) }
+        };
         let entries = entries.into_iter().map(entry).collect();
-        let done = move |result: Result<(), std::sync::Arc<log::Error>>| {
+        let done = move |result: Result<(), Arc<log::Error>>| {
             callback.io_completed(result.map_err(|error| io::Error::other(error.to_string())));
         };
         // Bounds what is not durable yet; only a disk that has stalled makes this wait.

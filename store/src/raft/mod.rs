@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Consensus ─▶ node ─▶ proposer ─▶ openraft ─▶ log_store ─▶ store::log
-//!                └─▶ read_index       ├─▶ network ─▶ peers
+//!                └─▶ reads            ├─▶ network ─▶ peers
 //!                                     └─▶ state_machine ─▶ apply ─▶ answers
 //! ```
 //! openraft decides; this room owns what it leaves open: one packed batch in flight a member, shared ReadIndex rounds, a
@@ -16,7 +16,7 @@ mod log_store;
 mod network;
 mod node;
 mod proposer;
-mod read_index;
+mod reads;
 mod receiving;
 mod retention;
 mod runtime;
@@ -29,9 +29,12 @@ mod timing;
 mod trace;
 mod transfer;
 mod types;
+mod upgrade;
 mod watchdog;
 pub(crate) mod wire;
 
+#[cfg(test)]
+mod cluster_test;
 #[cfg(test)]
 mod leader_test;
 #[cfg(test)]

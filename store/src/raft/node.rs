@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fairlead_proto::peer::{ProposeReply, propose_reply::Outcome};
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::{Raft, ReadPolicy, ServerState};
+use openraft::{Raft, ServerState};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -16,8 +16,8 @@ use super::answers::Answers;
 use super::consensus::{Consensus, LeaseTime, MemberId, RaftStatus, Unserved};
 use super::leader::Heard;
 use super::network::{Forwarded, Identity, Incarnations, Peers};
-use super::proposer::{self, Pending, Queue};
-use super::read_index::{Attempt, Rounds};
+use super::proposer::{self, NotProposed, Pending, Queue};
+use super::reads::{self, Observed, Proof};
 use super::receiving::{Incoming, Receiving};
 use super::snapshot::{SnapshotData, Staging};
 use super::state_dir::StateDir;
@@ -25,12 +25,12 @@ use super::state_machine::StateMachine;
 use super::timing::Timing;
 use super::trace::Trace;
 use super::types::{TypeConfig, Vote};
+use crate::apply::entry::Invalid;
 use crate::apply::{Applied, Command, Tables};
 use crate::lease;
 use crate::metrics::Metrics;
-use crate::planted::{self, Bug};
 
-/// The longest time between two tries of a read whose round failed without news of another leader: etcd's.
+/// The longest time between two tries of a lease request that failed without news of another leader: etcd's.
 const READ_RETRY_MAX: Duration = Duration::from_millis(100);
 
 /// What a node is made of.
@@ -39,6 +39,9 @@ pub(super) struct Parts {
     pub(super) identity: Identity,
     pub(super) incarnations: Incarnations,
     pub(super) peers: Peers,
+    pub(super) observed: Arc<Observed>,
+    /// The members by `--initial-cluster`; they count until this member has a membership.
+    pub(super) initial_members: Vec<u64>,
     pub(super) answers: Arc<Answers>,
     pub(super) tables: Tables,
     pub(super) state: Arc<StateDir>,
@@ -58,7 +61,7 @@ pub(super) struct Parts {
 pub struct Node {
     parts: Parts,
     queue: Queue,
-    rounds: Rounds,
+    reads: reads::Queue,
     heard: Heard,
     /// One incoming snapshot at a time: each fills a whole state.
     incoming: Arc<Semaphore>,
@@ -68,21 +71,9 @@ pub struct Node {
 
 impl Node {
     pub(super) fn new(parts: Parts) -> Arc<Self> {
-        Arc::new_cyclic(|node: &std::sync::Weak<Self>| {
-            let node = node.clone();
-            let rounds = Rounds::new(move || {
-                let node = node.upgrade();
-                Box::pin(async move {
-                    match node {
-                        Some(node) => node.read_attempt().await,
-                        None => None,
-                    }
-                })
-            });
-            let queue = Queue::new(parts.inflight_bytes_max);
-            let incoming = Arc::new(Semaphore::new(1));
-            Self { parts, queue, rounds, heard: Heard::new(), incoming, fatal: Mutex::new(None) }
-        })
+        let queue = Queue::new(parts.inflight_bytes_max);
+        let (reads, incoming) = (reads::Queue::default(), Arc::new(Semaphore::new(1)));
+        Arc::new(Self { parts, queue, reads, heard: Heard::new(), incoming, fatal: Mutex::new(None) })
     }
 
     pub(super) fn raft(&self) -> &Raft<TypeConfig, StateMachine> {
@@ -107,6 +98,33 @@ impl Node {
 
     pub(super) fn queue(&self) -> &Queue {
         &self.queue
+    }
+
+    pub(super) fn reads(&self) -> &reads::Queue {
+        &self.reads
+    }
+
+    pub(super) fn observed(&self) -> &Observed {
+        &self.parts.observed
+    }
+
+    pub(super) fn shutdown(&self) -> &CancellationToken {
+        &self.parts.shutdown
+    }
+
+    /// The number of entries that this member has applied.
+    pub(super) fn applied(&self) -> u64 {
+        *self.parts.applied.borrow()
+    }
+
+    /// Whether `id` is in the effective or the committed membership.
+    pub(super) fn is_member(&self, id: u64) -> bool {
+        let metrics = self.raft().server_metrics();
+        let metrics = metrics.borrow_watched();
+        if metrics.membership_config.nodes().next().is_none() {
+            return self.parts.initial_members.contains(&id);
+        }
+        metrics.membership_config.get_node(&id).or(metrics.committed_membership_config.get_node(&id)).is_some()
     }
 
     pub(super) fn heard(&self) -> &Heard {
@@ -208,31 +226,10 @@ impl Node {
         tokio::time::timeout(most, changes.changed()).await.ok();
     }
 
-    /// One try to learn an index that covers all that was acknowledged before it began.
-    async fn read_attempt(&self) -> Attempt {
-        let leader = self.named_leader()?;
-        if leader != self.identity().member {
-            let index = self.peers().read_index(leader, self.timing().election).await?;
-            return Some(index.map_or(0, |index| index + 1));
-        }
-        if planted::is(Bug::ReadUnconfirmed) {
-            return Some(*self.parts.applied.borrow());
-        }
-        let round = self.raft().get_read_linearizer(ReadPolicy::ReadIndex);
-        let linearizer = tokio::time::timeout(self.timing().election, round).await.ok()?.ok()?;
-        Some(linearizer.read_log_id().index() + 1)
-    }
-
-    /// For a follower that asks: the index, where this member proves that it leads.
-    pub(super) async fn read_index_as_leader(&self) -> Option<Option<u64>> {
-        if !self.leads() {
-            return None;
-        }
-        let next = self.rounds.join().await?;
-        Some(next.checked_sub(1))
-    }
-
     async fn wait_applied(&self, next: u64) -> Result<(), Unserved> {
+        if self.applied() >= next {
+            return Ok(());
+        }
         let mut applied = self.parts.applied.clone();
         match applied.wait_for(|applied| *applied >= next).await {
             Ok(_) => Ok(()),
@@ -245,18 +242,21 @@ impl Node {
         if !self.leads() {
             return false;
         }
-        let Some(next) = self.rounds.join().await else { return false };
-        let applied = tokio::time::timeout(self.timing().election, self.wait_applied(next)).await;
-        matches!(applied, Ok(Ok(()))) && self.leads()
+        let round = tokio::time::timeout(self.timing().election, self.read_round()).await;
+        let Ok(Some(Proof { index, led: Some(term) })) = round else { return false };
+        let applied = tokio::time::timeout(self.timing().election, self.wait_applied(index)).await;
+        matches!(applied, Ok(Ok(()))) && self.observed().position().term == term && self.leads()
     }
 
     async fn barrier(&self) -> Result<(), Unserved> {
         loop {
-            if let Some(next) = self.rounds.join().await {
-                return self.wait_applied(next).await;
+            if let Some(proof) = self.read_round().await {
+                return self.wait_applied(proof.index).await;
+            }
+            if self.parts.shutdown.is_cancelled() {
+                return Err(Unserved::Stopped);
             }
             self.parts.metrics.server.slow_read_indexes_total.inc();
-            self.wait_for_news(READ_RETRY_MAX).await;
         }
     }
 
@@ -271,17 +271,18 @@ impl Node {
     }
 
     /// A batch from another member.
-    pub(super) async fn propose_forwarded(&self, payload: Bytes) -> ProposeReply {
+    pub(super) async fn propose_forwarded(&self, payload: Bytes) -> Result<ProposeReply, Invalid> {
         let appended = match proposer::append(self, payload).await {
             Ok(forwarded) => forwarded,
-            Err(_) => Forwarded::Unknown,
+            Err(NotProposed::Invalid(invalid)) => return Err(invalid),
+            Err(NotProposed::Dead) => Forwarded::Unknown,
         };
         let (outcome, index) = match appended {
             Forwarded::Committed(index) => (Outcome::Committed, index),
             Forwarded::NotAppended => (Outcome::NotAppended, 0),
             Forwarded::Unknown => (Outcome::Unknown, 0),
         };
-        ProposeReply { outcome: outcome.into(), index, leader: self.leader_hint() }
+        Ok(ProposeReply { outcome: outcome.into(), index, leader: self.leader_hint() })
     }
 
     /// Renews a lease, where this member proves that it leads. `Some(None)`: no such lease, or its end is applied.

@@ -21,11 +21,21 @@ use super::network::Forwarded;
 use super::node::Node;
 use super::trace::{Progress, Trace};
 use super::types::Payload;
+use crate::apply::entry::{self, Invalid};
 use crate::apply::{Applied, Command, HEADER_BYTES, encode_header};
 use crate::metrics::Server;
 
 /// An entry is closed when it has this many bytes, so that one entry never starves apply.
 const ENTRY_BYTES_MAX: usize = 1 << 20;
+
+/// Bytes of proposals that wait or are in flight on one member (`proposals_inflight_bytes_max`).
+pub(super) const INFLIGHT_BYTES_MAX: usize = 64 << 20;
+
+/// The longest command body that fits in the queue, whatever `--max-request-bytes` is.
+pub(super) const COMMAND_BYTES_MAX: usize = INFLIGHT_BYTES_MAX - 5;
+
+/// The largest entry that a member can propose.
+pub(super) const LARGEST_ENTRY_BYTES: usize = HEADER_BYTES + INFLIGHT_BYTES_MAX;
 
 /// A refused batch is tried again at the latest after this long, if nothing has been heard meanwhile.
 const RETRY_MAX: Duration = Duration::from_millis(100);
@@ -186,7 +196,8 @@ async fn submit(node: &Node, entry: Bytes, mut applied: oneshot::Receiver<()>) -
         let forwarded = if leader == node.identity().member {
             match append(node, entry.clone()).await {
                 Ok(forwarded) => forwarded,
-                Err(Dead) => return Submitted::Dead,
+                Err(NotProposed::Dead) => return Submitted::Dead,
+                Err(NotProposed::Invalid(_)) => return Submitted::Unknown,
             }
         } else {
             // One that hangs answers nobody: as soon as another leads, what became of the batch is for its log to say, and
@@ -212,13 +223,27 @@ async fn submit(node: &Node, entry: Bytes, mut applied: oneshot::Receiver<()>) -
     }
 }
 
-/// openraft's core has ended.
-pub(super) struct Dead;
+/// Why an entry was not handed to openraft.
+pub(super) enum NotProposed {
+    /// openraft's core has ended.
+    Dead,
+    Invalid(Invalid),
+}
 
-/// Appends a batch as the leader.
-pub(super) async fn append(node: &Node, entry: Bytes) -> Result<Forwarded, Dead> {
+/// Appends a batch as the leader, if every member can receive and apply it.
+pub(super) async fn append(node: &Node, entry: Bytes) -> Result<Forwarded, NotProposed> {
+    let cluster_version = node.tables().members.cluster_version();
+    if let Err(error) = entry::validate(entry.clone(), cluster_version, LARGEST_ENTRY_BYTES) {
+        tracing::warn!(target: "raft", %error, "rejected a proposal");
+        return Err(NotProposed::Invalid(error));
+    }
+    append_unchecked(node, entry).await
+}
+
+/// Appends an entry as the leader, whatever cluster version it needs.
+pub(super) async fn append_unchecked(node: &Node, entry: Bytes) -> Result<Forwarded, NotProposed> {
     let (responder, complete) = ProgressResponder::complete_only();
-    node.raft().client_write_ff(Payload(entry), Some(responder)).await.map_err(|_| Dead)?;
+    node.raft().client_write_ff(Payload(entry), Some(responder)).await.map_err(|_| NotProposed::Dead)?;
     Ok(match complete.await {
         Ok(Ok(written)) => Forwarded::Committed(written.log_id.index()),
         Ok(Err(ClientWriteError::ForwardToLeader(_))) => Forwarded::NotAppended,

@@ -1,5 +1,6 @@
 //! Starting a member: log, state and openraft brought to one point, then the tasks around them.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use super::answers::Answers;
 use super::log_store::LogStore;
 use super::network::{self, Dial, Factory, Identity, Incarnations, Peers};
 use super::node::{Handle, Node, Parts};
+use super::reads::{self, Observed};
 use super::retention::Retention;
 use super::silence::Gate;
 use super::snapshot::Exporter;
@@ -20,7 +22,7 @@ use super::state_dir::StateDir;
 use super::state_machine::StateMachine;
 use super::timing::{Timing, openraft_config};
 use super::types::{Peer, StoredMembership, log_id};
-use super::{leader, proposer, transfer, watchdog};
+use super::{leader, proposer, transfer, upgrade, watchdog, wire};
 use crate::apply::{Applier, Tables, meta};
 use crate::config::Config;
 use crate::engine::{self, Family};
@@ -30,11 +32,9 @@ use crate::mvcc::{Mvcc, Writer};
 use crate::simulated;
 use crate::watch::Hub;
 
-/// Room of a peer message above its entries.
-const FRAME_OVERHEAD_BYTES: usize = 1 << 20;
-
-/// Bytes of proposals that wait or are in flight on one member (`proposals_inflight_bytes_max`).
-const PROPOSALS_INFLIGHT_BYTES_MAX: usize = 64 << 20;
+/// The largest peer message: the largest entry, the smaller ones that are read with it, and their framing. It depends on no
+/// flag, so that a member accepts whatever another one has put into the log.
+const MESSAGE_BYTES_MAX: usize = proposer::LARGEST_ENTRY_BYTES + (2 << 20);
 
 /// How long a stopping leader waits for its successor.
 const STEP_DOWN_MAX: Duration = Duration::from_millis(800);
@@ -111,11 +111,10 @@ pub fn open_state(
 /// The membership record of a restored state that ends at `index`: as if an entry of term 0 had set it there.
 #[must_use]
 pub fn restored_membership(index: u64, members: Vec<(u64, Vec<String>)>) -> bytes::Bytes {
-    let nodes: std::collections::BTreeMap<u64, Peer> =
-        members.into_iter().map(|(id, urls)| (id, Peer { urls })).collect();
+    let nodes: BTreeMap<u64, Peer> = members.into_iter().map(|(id, urls)| (id, Peer { urls })).collect();
     let voters = nodes.keys().copied().collect();
     let membership = super::types::Membership::new(vec![voters], nodes).expect("every voter has a node");
-    super::wire::encode_stored_membership(&StoredMembership::new(Some(log_id(0, index)), membership))
+    wire::encode_stored_membership(&StoredMembership::new(Some(log_id(0, index)), membership))
 }
 
 fn with_cause(error: &dyn std::error::Error) -> String {
@@ -200,11 +199,14 @@ pub async fn start(
     let identity = Identity { cluster, member, incarnation };
     let incarnations = Incarnations::default();
     incarnations.replace(meta::incarnations(&*opened.state.engine().snapshot())?);
-    let request_bytes_max = config.limits.request_bytes_max as usize;
-    let message_bytes_max = 2 * request_bytes_max.max(1 << 20) + FRAME_OVERHEAD_BYTES;
+    let request_bytes_max = (config.limits.request_bytes_max as usize).min(proposer::COMMAND_BYTES_MAX);
+    let vote = opened.log.state().vote.map(wire::decode_vote).transpose();
+    let observed = Arc::new(Observed::new(member, vote.map_err(|error| Error::Raft(error.to_string()))?));
+    let names: BTreeMap<u64, String> =
+        crate::data_dir::initial_ids(config).into_iter().map(|(name, id, _)| (id, name)).collect();
     let Rooms { mvcc, writer, tables, hub, metrics } = rooms;
     let contacts = network::Contacts::new(member, metrics.network.clone());
-    let peers = Peers::new(identity, incarnations.clone(), dial, contacts, message_bytes_max);
+    let peers = Peers::new(identity, incarnations.clone(), dial, contacts, MESSAGE_BYTES_MAX);
     let (silent, gate) = Gate::new();
 
     let published = {
@@ -216,6 +218,7 @@ pub async fn start(
     let (machine, applied) =
         StateMachine::new(applier, Arc::clone(&opened.state), Arc::clone(&answers), metrics.clone())
             .map_err(|error| Error::State(error.to_string()))?;
+    let machine = machine.until(shutdown.clone());
     let incoming = config.data_dir.join("member").join("snap");
     let (state, folder) = (Arc::clone(&opened.state), incoming.clone());
     let exporter = Exporter { state, folder, cluster, member, metrics: metrics.clone() };
@@ -225,8 +228,9 @@ pub async fn start(
         reply_deadline: timing.reply_deadline,
         heartbeat: timing.heartbeat,
         gate,
+        observed: Arc::clone(&observed),
     };
-    let log_store = LogStore { log: opened.log.clone() };
+    let log_store = LogStore { log: opened.log.clone(), observed: Arc::clone(&observed) };
     let raft = Raft::build(member, raft_config, factory, log_store, machine).await;
     let raft = raft.map_err(|error| Error::Raft(error.to_string()))?;
 
@@ -238,6 +242,8 @@ pub async fn start(
         identity,
         incarnations,
         peers,
+        observed,
+        initial_members: names.keys().copied().collect(),
         answers,
         tables,
         state: opened.state,
@@ -247,7 +253,7 @@ pub async fn start(
         leading: follow_leading,
         timing,
         request_bytes_max,
-        inflight_bytes_max: PROPOSALS_INFLIGHT_BYTES_MAX,
+        inflight_bytes_max: proposer::INFLIGHT_BYTES_MAX,
         metrics,
         shutdown: shutdown.clone(),
     };
@@ -255,9 +261,12 @@ pub async fn start(
     let mut tasks = JoinSet::new();
     let followed = leader::Followed { leader, leading, silent };
     tasks.spawn(leader::follow(Arc::clone(&node), followed, shutdown.clone()));
-    tasks.spawn(network::members::follow(node.peers().clone(), node.raft().clone(), shutdown.clone()));
+    let members = node.tables().members.clone();
+    tasks.spawn(network::members::follow(node.peers().clone(), members, names, node.raft().clone(), shutdown.clone()));
     tasks.spawn(network::probe::run(node.peers().clone(), shutdown.clone()));
     tasks.spawn(proposer::run(Arc::clone(&node), shutdown.clone()));
+    tasks.spawn(reads::run(Arc::clone(&node), shutdown.clone()));
+    tasks.spawn(upgrade::run(Arc::clone(&node), shutdown.clone()));
     tasks.spawn(Retention::new(config, opened.log.clone()).run(Arc::clone(&node), shutdown.clone()));
     tasks.spawn(watchdog::watch_engine(engine, Arc::clone(&end), shutdown.clone()));
     tasks.spawn(watchdog::watch(Arc::clone(&node), end, shutdown));
@@ -273,9 +282,8 @@ impl Running {
 
     /// The peer services, for the peer listener.
     #[must_use]
-    pub fn peer_routes(&self, config: &Config) -> tonic::service::Routes {
-        let message_bytes_max = 2 * (config.limits.request_bytes_max as usize).max(1 << 20) + FRAME_OVERHEAD_BYTES;
-        network::services(Arc::clone(&self.handle.0), message_bytes_max)
+    pub fn peer_routes(&self, _config: &Config) -> tonic::service::Routes {
+        network::services(Arc::clone(&self.handle.0), MESSAGE_BYTES_MAX)
     }
 
     /// Lets openraft run, and founds the cluster where it is new. Call once the peer listener answers.
@@ -289,7 +297,7 @@ impl Running {
         let founded = raft.is_initialized().await.map_err(|error| failed(&error))?;
         if let Some(initial) = membership.initial.as_ref().filter(|_| !founded) {
             let members = initial.iter().map(|(id, urls)| (*id, Peer { urls: urls.clone() }));
-            let members: std::collections::BTreeMap<u64, Peer> = members.collect();
+            let members: BTreeMap<u64, Peer> = members.collect();
             match raft.initialize(members).await {
                 Ok(()) => {}
                 // The leader's first append was faster.

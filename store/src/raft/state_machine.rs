@@ -1,30 +1,41 @@
 //! openraft's state machine: hands committed entries to apply, in groups, and answers their clients.
+//!
+//! Whatever touches the engine runs on a blocking thread, since a write stall, a cold read or a large delete must not delay
+//! heartbeats and reads. Clients and watchers are woken from the runtime, where a wake-up costs no system call.
 
 use std::io;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use tokio::sync::watch;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::answers::Answers;
 use super::snapshot::{Builder, SnapshotData};
 use super::state_dir::StateDir;
-use super::types::{LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig, log_id, term_of};
+use super::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig, log_id, term_of};
 use super::wire;
-use crate::apply::{Applier, meta};
+use crate::apply::{self, Applier, meta};
 use crate::metrics::Metrics;
+use crate::simulated;
+use crate::watch::{Hub, RevisionEvents};
 
 type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotData>;
 
 /// Bytes of entries applied in one engine batch: bounds the batch's memory and the time between two answers.
 const APPLY_GROUP_BYTES_MAX: usize = 1 << 20;
 
+/// Between two tries to write a group while the disk is full.
+const NO_SPACE_RETRY: Duration = Duration::from_millis(100);
+
 /// The applied state, as openraft sees it.
 pub(crate) struct StateMachine {
-    applier: Applier,
+    writer: Arc<Mutex<GroupWriter>>,
+    hub: Hub,
     state: Arc<StateDir>,
     answers: Arc<Answers>,
     /// The next index after the last applied one.
@@ -33,6 +44,60 @@ pub(crate) struct StateMachine {
     membership: StoredMembership,
     built: Arc<Mutex<Option<SnapshotMeta>>>,
     metrics: Metrics,
+}
+
+/// The part of apply that blocks. One thread at a time has it.
+struct GroupWriter {
+    applier: Applier,
+    answers: Arc<Answers>,
+    shutdown: CancellationToken,
+}
+
+/// What a group has done to the state.
+struct Written {
+    answers: Vec<apply::Answers>,
+    events: Vec<RevisionEvents>,
+    membership: Option<StoredMembership>,
+}
+
+impl GroupWriter {
+    /// Applies entries up to `last` in one batch. While the disk is full, waits for space or for shutdown.
+    fn write(&mut self, entries: Vec<Entry>, last: LogId, begun: Instant) -> Result<Written, apply::Error> {
+        fail::fail_point!("beforeApplyGroup");
+        let mut applying = self.applier.begin();
+        let (mut answers, mut changed) = (Vec::with_capacity(entries.len()), None);
+        for entry in entries {
+            match entry.payload {
+                EntryPayload::Blank => {}
+                EntryPayload::Normal(Payload(batch)) => {
+                    let applied = applying.entry(term_of(&entry.log_id), entry.log_id.index(), batch)?;
+                    self.answers.applying(&applied.0, begun);
+                    answers.push(applied);
+                }
+                EntryPayload::Membership(membership) => {
+                    fail::fail_point!("beforeApplyOneConfChange");
+                    let stored = changed.insert(StoredMembership::new(Some(entry.log_id), membership));
+                    applying.membership(wire::encode_stored_membership(stored));
+                }
+            }
+        }
+        let mut waited = false;
+        let events = applying.write(term_of(&last), last.index(), &mut || {
+            // A simulation has no other thread that could free space.
+            if simulated::here() || self.shutdown.is_cancelled() {
+                return false;
+            }
+            if !std::mem::replace(&mut waited, true) {
+                tracing::error!(target: "apply", index = last.index(), "the disk is full: apply waits for free space");
+            }
+            std::thread::sleep(NO_SPACE_RETRY);
+            true
+        })?;
+        if waited {
+            tracing::info!(target: "apply", index = last.index(), "the disk has free space again: apply continues");
+        }
+        Ok(Written { answers, events, membership: changed })
+    }
 }
 
 impl StateMachine {
@@ -47,42 +112,49 @@ impl StateMachine {
         let (applied, follow) = watch::channel(last_applied.map_or(0, |id| id.index() + 1));
         let built = last_applied.map(|id| SnapshotMeta { last_log_id: Some(id), last_membership: membership.clone() });
         let built = Arc::new(Mutex::new(built));
-        let machine = Self { applier, state, answers, applied, last_applied, membership, built, metrics };
+        let hub = applier.hub().clone();
+        let writer = GroupWriter { applier, answers: Arc::clone(&answers), shutdown: CancellationToken::new() };
+        let writer = Arc::new(Mutex::new(writer));
+        let machine = Self { writer, hub, state, answers, applied, last_applied, membership, built, metrics };
         Ok((machine, follow))
     }
 
+    /// Ends a wait for disk space at `shutdown`.
+    pub(crate) fn until(self, shutdown: CancellationToken) -> Self {
+        self.writer.lock().expect("no holder panics").shutdown = shutdown;
+        self
+    }
+
+    /// Runs `work` on a blocking thread.
+    async fn with_writer<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut GroupWriter) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let writer = Arc::clone(&self.writer);
+        let done = simulated::blocking(move || work(&mut writer.lock().expect("apply ends with its first panic")));
+        done.await.map_err(io::Error::other)?
+    }
+
     /// Applies a group in one batch, then answers.
-    fn apply_group(&mut self, group: &mut Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
+    async fn apply_group(&mut self, group: &mut Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
         let Some((last, _)) = group.last() else { return Ok(()) };
-        let last = last.log_id;
-        fail::fail_point!("beforeApplyGroup");
-        let begun = Instant::now();
-        let mut applying = self.applier.begin();
-        let mut answers = Vec::with_capacity(group.len());
-        for (entry, _) in group.iter() {
-            match &entry.payload {
-                EntryPayload::Blank => {}
-                EntryPayload::Normal(Payload(batch)) => {
-                    let (term, index) = (term_of(&entry.log_id), entry.log_id.index());
-                    let applied = applying.entry(term, index, batch.clone()).map_err(fatal)?;
-                    self.answers.applying(&applied.0, begun);
-                    answers.push(applied);
-                }
-                EntryPayload::Membership(membership) => {
-                    fail::fail_point!("beforeApplyOneConfChange");
-                    self.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
-                    applying.membership(wire::encode_stored_membership(&self.membership));
-                }
-            }
+        let (last, begun) = (last.log_id, Instant::now());
+        let (entries, responders): (Vec<_>, Vec<_>) = group.drain(..).unzip();
+        let Written { answers, events, membership } =
+            self.with_writer(move |writer| writer.write(entries, last, begun).map_err(fatal)).await?;
+        if !events.is_empty() {
+            self.hub.publish(events);
         }
-        applying.commit(term_of(&last), last.index()).map_err(fatal)?;
+        if let Some(membership) = membership {
+            self.membership = membership;
+        }
         self.last_applied = Some(last);
         self.applied.send_replace(last.index() + 1);
         self.metrics.server.proposals_applied_total.set(i64::try_from(last.index() + 1).unwrap_or(i64::MAX));
         for (id, answers) in answers {
             self.answers.complete(id, answers);
         }
-        for responder in group.drain(..).filter_map(|(_, responder)| responder) {
+        for responder in responders.into_iter().flatten() {
             responder.send(());
         }
         Ok(())
@@ -104,13 +176,13 @@ fn read_state(state: &StateDir) -> io::Result<(Option<LogId>, StoredMembership)>
 }
 
 /// An error that ends the member: said once, with its causes; openraft would only say that apply failed.
-fn fatal(error: crate::apply::Error) -> io::Error {
+fn fatal(error: apply::Error) -> io::Error {
     let cause = std::error::Error::source(&error).map(ToString::to_string);
     tracing::error!(target: "apply", %error, cause, "apply failed: this member ends");
     io::Error::other(error)
 }
 
-fn bytes_of(entry: &super::types::Entry) -> usize {
+fn bytes_of(entry: &Entry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(Payload(batch)) => batch.len(),
         _ => 64,
@@ -134,11 +206,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             bytes += bytes_of(&next.0);
             group.push(next);
             if bytes >= APPLY_GROUP_BYTES_MAX {
-                self.apply_group(&mut group)?;
+                self.apply_group(&mut group).await?;
                 bytes = 0;
             }
         }
-        self.apply_group(&mut group)
+        self.apply_group(&mut group).await
     }
 
     async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<Builder> {
@@ -155,14 +227,18 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             return Err(io::Error::other("a member cannot install its own state"));
         };
         self.metrics.server.snapshot_apply_in_progress_total.set(1);
-        fail::fail_point!("raftBeforeApplySnap");
-        let timer = self.metrics.disk.snap_db_fsync_duration_seconds.start_timer();
-        let engine = self.state.publish(generation).map_err(io::Error::other)?;
-        timer.observe_duration();
-        fail::fail_point!("raftAfterApplySnap");
-        fail::fail_point!("applyBeforeOpenSnapshot");
-        self.applier.replace_engine(engine).map_err(fatal)?;
-        (self.last_applied, self.membership) = read_state(&self.state)?;
+        let (state, syncs) = (Arc::clone(&self.state), self.metrics.disk.snap_db_fsync_duration_seconds.clone());
+        let install = move |writer: &mut GroupWriter| {
+            fail::fail_point!("raftBeforeApplySnap");
+            let timer = syncs.start_timer();
+            let engine = state.publish(generation).map_err(io::Error::other)?;
+            timer.observe_duration();
+            fail::fail_point!("raftAfterApplySnap");
+            fail::fail_point!("applyBeforeOpenSnapshot");
+            writer.applier.replace_engine(engine).map_err(fatal)?;
+            read_state(&state)
+        };
+        (self.last_applied, self.membership) = self.with_writer(install).await?;
         *self.built.lock().expect("no holder panics") = Some(meta.clone());
         let next = self.last_applied.map_or(0, |id| id.index() + 1);
         self.answers.installed(next);

@@ -67,7 +67,7 @@ impl Builder {
         let applier = Applier::new(mvcc, writer, tables, hub, &metrics, Duration::from_secs(1), Box::new(|_, _| {}));
         let answers = Arc::new(Answers::new(0, 0));
         let (machine, _) = StateMachine::new(applier, Arc::clone(&state), answers, metrics.clone()).unwrap();
-        Storage { folder, log: LogStore { log }, machine, state, metrics }
+        Storage { folder, log: LogStore { log, observed: Arc::default() }, machine, state, metrics }
     }
 }
 

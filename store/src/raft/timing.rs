@@ -1,7 +1,8 @@
 //! openraft's settings from etcd's two flags.
 //!
 //! A follower campaigns when the leader's lease (`election_timeout_max`) and a random part of [min, max) have passed since
-//! it last heard from it. With etcd's defaults (100 ms, 1 s) that is 1.2 to 1.8 s after the last append, as in etcd.
+//! it last heard from it. With etcd's defaults (100 ms, 1 s) that is 1.25 to 1.7 s after the last append; in etcd 1 to 2 s.
+//! openraft cancels a vote request after `election_timeout_min`, so a round trip and an fsync must fit into that: 400 ms.
 
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ impl Timing {
 
     /// The leader's lease: how long it is believed without a sign of life.
     pub(crate) fn lease(&self) -> Duration {
-        self.election.mul_f64(0.9)
+        self.election * 85 / 100
     }
 
     /// How long a leader without a quorum is silent, and then speaks: a lease and the longest election.
@@ -53,8 +54,8 @@ fn millis(duration: Duration) -> u64 {
 pub(crate) fn openraft_config(config: &config::Config, timing: Timing) -> Result<Config, String> {
     let heartbeat = millis(timing.heartbeat).max(1);
     let election = millis(timing.election);
-    let max = election * 9 / 10;
-    let min = (election * 3 / 10).max(heartbeat + heartbeat / 4 + 1).min(max.saturating_sub(1));
+    let max = election * 85 / 100;
+    let min = (election * 4 / 10).max(heartbeat + heartbeat / 4 + 1).min(max.saturating_sub(1));
     // A heartbeat that was suppressed after an append must still come before a follower campaigns.
     let tick = heartbeat * 13 / 64 + 1;
     let suppress = heartbeat.min(min.saturating_sub(heartbeat + tick + 1));
@@ -98,11 +99,11 @@ mod tests {
     }
 
     #[test]
-    fn etcds_defaults_give_a_lease_of_900_ms() {
+    fn etcds_defaults_give_a_lease_of_850_ms() {
         let config = config::Config::default();
         let timing = Timing::new(&config);
         let openraft = openraft_config(&config, timing).expect("defaults are legal");
-        assert_eq!((openraft.election_timeout_min, openraft.election_timeout_max), (300, 900));
-        assert_eq!((timing.lease(), timing.budget), (Duration::from_millis(900), Duration::from_secs(7)));
+        assert_eq!((openraft.election_timeout_min, openraft.election_timeout_max), (400, 850));
+        assert_eq!((timing.lease(), timing.budget), (Duration::from_millis(850), Duration::from_secs(7)));
     }
 }

@@ -1,12 +1,16 @@
 //! Leadership handed over: by `MoveLeader`, and before this member stops.
 
+use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::consensus::{MemberId, Unserved};
 use super::node::Node;
+
+/// Once a voter has responded, a stopping leader waits this long for one that has more of the log.
+const BETTER_VOTER_WAIT: Duration = Duration::from_millis(50);
 
 /// Hands leadership to `target` and waits until it leads.
 pub(super) async fn move_leader(node: &Node, target: MemberId) -> Result<(), Unserved> {
@@ -20,6 +24,10 @@ pub(super) async fn move_leader(node: &Node, target: MemberId) -> Result<(), Uns
     if target.0 == node.identity().member {
         return Ok(());
     }
+    // openraft cannot cancel a transfer: one to a member that is down leaves the cluster without a leader for an election.
+    if node.peers().probe(target.0, node.timing().election).await.is_none() {
+        return Err(Unserved::TransferTimeout);
+    }
     tracing::info!(target: "raft", to = %target, "leadership transfer starts");
     node.raft().trigger().transfer_leader(target.0).await.map_err(|_| Unserved::Stopped)?;
     match wait_until_led_by(node, node.timing().election, |leader| leader == target.0).await {
@@ -28,25 +36,41 @@ pub(super) async fn move_leader(node: &Node, target: MemberId) -> Result<(), Uns
     }
 }
 
-/// Hands leadership to the voter that has the most of the log, if this member leads and there is another. Bounded.
+/// Hands leadership to the voter in contact that has the most of the log, if this member leads and there is another. Bounded.
 pub(super) async fn step_down(node: &Node, most: Duration) {
     if !node.leads() {
         return;
     }
     let me = node.identity().member;
-    let voters: Vec<u64> = node.raft().voter_ids().filter(|id| *id != me).collect();
-    let target = {
-        let metrics = node.raft().metrics();
-        let metrics = metrics.borrow_watched();
-        let matching = |id: &u64| metrics.replication.as_ref().and_then(|all| all.get(id)).cloned().flatten();
-        voters.into_iter().max_by_key(|id| matching(id))
-    };
-    let Some(target) = target else { return };
+    let began = Instant::now();
+    let Some(target) = successor(node, most / 2).await else { return };
+    let most = most.saturating_sub(began.elapsed());
     if node.raft().trigger().transfer_leader(target).await.is_err() {
         return;
     }
     let moved = wait_until_led_by(node, most, |leader| leader != me).await;
     tracing::info!(target: "raft", to = %MemberId(target), moved, "leadership handed over before stopping");
+}
+
+/// Of the other voters that respond to a probe within `most`, the one with the most of the log.
+async fn successor(node: &Node, most: Duration) -> Option<u64> {
+    let replication = node.raft().metrics().borrow_watched().replication.clone()?;
+    let matching = |id: u64| replication.get(&id).copied().flatten();
+    let mut pending: Vec<u64> = node.raft().voter_ids().filter(|id| *id != node.identity().member).collect();
+    let probe = |id| async move { (id, node.peers().probe(id, most).await.is_some()) };
+    let mut probes: FuturesUnordered<_> = pending.iter().copied().map(probe).collect();
+    let (mut best, mut deadline) = (None, Instant::now() + most);
+    while let Ok(Some((id, responded))) = timeout_at(deadline, probes.next()).await {
+        pending.retain(|other| *other != id);
+        if responded {
+            best = best.max(Some((matching(id), id)));
+            deadline = deadline.min(Instant::now() + BETTER_VOTER_WAIT);
+        }
+        if best.is_some_and(|(matched, _)| pending.iter().all(|other| matching(*other) <= matched)) {
+            break;
+        }
+    }
+    best.map(|(_, id)| id)
 }
 
 async fn wait_until_led_by(node: &Node, most: Duration, wanted: impl Fn(u64) -> bool) -> bool {
@@ -56,7 +80,7 @@ async fn wait_until_led_by(node: &Node, most: Duration, wanted: impl Fn(u64) -> 
         if changes.borrow_and_update().current_leader.is_some_and(&wanted) {
             return true;
         }
-        match tokio::time::timeout_at(deadline, changes.changed()).await {
+        match timeout_at(deadline, changes.changed()).await {
             Ok(Ok(())) => {}
             Ok(Err(_)) | Err(_) => return false,
         }

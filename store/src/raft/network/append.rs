@@ -28,26 +28,34 @@ use crate::planted::{self, Bug};
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 
-/// When each request without a reply was sent, oldest first. openraft bounds how many there are.
+/// A large request gets the time that it takes at this rate on top of the deadline.
+const BYTES_PER_SECOND_MIN: f64 = (1 << 20) as f64;
+
+/// When the deadline of each request without a reply begins, and its time on the wire, oldest first. openraft bounds how many there are.
 #[derive(Default)]
 struct Outstanding {
-    sent: Mutex<VecDeque<Instant>>,
+    sent: Mutex<VecDeque<(Instant, Duration)>>,
     first: Notify,
     /// The last entry that was sent, for [`Bug::AppendAssumed`] alone.
     assumed: Mutex<Option<LogId>>,
 }
 
 impl Outstanding {
-    fn push(&self) {
+    fn push(&self, bytes: usize) {
         let mut sent = self.sent.lock().expect("no holder panics");
-        sent.push_back(Instant::now());
+        sent.push_back((Instant::now(), Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND_MIN)));
         if sent.len() == 1 {
             self.first.notify_one();
         }
     }
 
     fn pop(&self) {
-        self.sent.lock().expect("no holder panics").pop_front();
+        let mut sent = self.sent.lock().expect("no holder panics");
+        sent.pop_front();
+        // It had to wait for the one before it.
+        if let Some((begins, _)) = sent.front_mut() {
+            *begins = Instant::now();
+        }
     }
 
     fn assume(&self, request: &AppendRequest) {
@@ -71,7 +79,7 @@ impl Outstanding {
     }
 
     fn oldest(&self) -> Option<Instant> {
-        self.sent.lock().expect("no holder panics").front().copied()
+        self.sent.lock().expect("no holder panics").front().map(|(begins, on_wire)| *begins + *on_wire)
     }
 }
 
@@ -92,9 +100,10 @@ pub(super) async fn pipelined<'s>(
     }
     let frames = requests.map(move |request| {
         fail::fail_point!("raftBeforeLeaderSend");
-        sent.push();
+        let body = wire::encode_append(&request);
+        sent.push(body.len());
         sent.assume(&request);
-        Frame { body: wire::encode_append(&request) }
+        Frame { body }
     });
     let over = over.drop_guard();
     let opened = tokio::time::timeout(deadline, client.stream_append(frames)).await;
@@ -166,6 +175,17 @@ mod tests {
     use super::super::super::types::Peer;
     use super::super::{Contacts, Identity, Incarnations, Peers};
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_large_append_extends_its_own_deadline_and_that_of_the_next() {
+        let (outstanding, sent) = (Outstanding::default(), Instant::now());
+        outstanding.push(5 << 20);
+        outstanding.push(0);
+        assert_eq!(outstanding.oldest(), Some(sent + Duration::from_secs(5)));
+        tokio::time::advance(Duration::from_secs(4)).await;
+        outstanding.pop();
+        assert_eq!(outstanding.oldest(), Some(sent + Duration::from_secs(4)));
+    }
 
     #[tokio::test]
     async fn a_dead_peer_is_not_called_before_there_is_something_to_send() {

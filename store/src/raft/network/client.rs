@@ -5,15 +5,18 @@ use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use fairlead_proto::peer::reads_client::ReadsClient;
 use fairlead_proto::peer::{Frame, forward_client::ForwardClient, raft_client::RaftClient, snapshot_client};
 use futures::{Stream, StreamExt};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, stream_append_sequential};
 use openraft::raft::{SnapshotResponse, TransferLeaderResponse};
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use tokio::sync::Notify;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Status};
 
+use super::super::reads::Observed;
 use super::super::silence::Gate;
 use super::super::snapshot::{Exporter, SnapshotData};
 use super::super::types::{
@@ -22,6 +25,7 @@ use super::super::types::{
 };
 use super::super::wire;
 use super::contact::{Contact, Contacts};
+use super::heartbeat::Heartbeats;
 use super::hello::{self, Identity, Incarnations};
 use super::metered::Called;
 use super::way::Way;
@@ -51,12 +55,13 @@ impl tonic::service::Interceptor for Greeter {
 pub(crate) type Greeted = InterceptedService<Called, Greeter>;
 
 /// The channels to one peer. Separate, so that a snapshot or a flood of forwarded writes never delays a heartbeat.
-#[derive(Clone)]
+/// Each has one way per URL.
 struct Channels {
-    url: String,
-    raft: Way,
-    snapshot: Way,
-    forward: Way,
+    urls: Vec<String>,
+    raft: Vec<Way>,
+    snapshot: Vec<Way>,
+    forward: Vec<Way>,
+    reads: Vec<Way>,
 }
 
 /// All peers: who we are, how to call them.
@@ -65,7 +70,8 @@ pub(crate) struct Peers {
     me: Identity,
     incarnations: Incarnations,
     dial: Dial,
-    channels: Arc<Mutex<BTreeMap<u64, Channels>>>,
+    channels: Arc<Mutex<BTreeMap<u64, Arc<Channels>>>>,
+    added: Arc<Notify>,
     contacts: Contacts,
     /// Largest message, bytes: a batch of requests and its frame.
     message_bytes_max: usize,
@@ -79,7 +85,7 @@ impl Peers {
         contacts: Contacts,
         message_bytes_max: usize,
     ) -> Self {
-        Self { me, incarnations, dial, channels: Arc::default(), contacts, message_bytes_max }
+        Self { me, incarnations, dial, channels: Arc::default(), added: Arc::default(), contacts, message_bytes_max }
     }
 
     pub(super) fn contacts(&self) -> &Contacts {
@@ -91,46 +97,78 @@ impl Peers {
         self.channels.lock().expect("no holder panics").keys().copied().collect()
     }
 
-    fn channels(&self, target: u64, url: &str) -> Channels {
+    /// Waits until a member has become known. Only one task may wait.
+    pub(super) async fn added(&self) {
+        self.added.notified().await;
+    }
+
+    /// The version in the last call or response of `member`.
+    pub(crate) fn last_version(&self, member: u64) -> u32 {
+        self.contacts.to(member).version()
+    }
+
+    fn channels(&self, target: u64, urls: &[String]) -> Arc<Channels> {
         let mut all = self.channels.lock().expect("no holder panics");
-        if let Some(known) = all.get(&target).filter(|known| known.url == url) {
-            return known.clone();
+        if let Some(known) = all.get(&target).filter(|known| known.urls == urls) {
+            return Arc::clone(known);
         }
-        let dial = || (self.dial)(url);
-        let fresh = Channels { url: url.to_owned(), raft: dial(), snapshot: dial(), forward: dial() };
-        all.insert(target, fresh.clone());
+        // A peer without a URL gets a way that is never reached.
+        let dialled = || urls.iter().map(String::as_str).chain(urls.is_empty().then_some(""));
+        let dial = || dialled().map(|url| (self.dial)(url)).collect();
+        let fresh = Channels { urls: urls.to_vec(), raft: dial(), snapshot: dial(), forward: dial(), reads: dial() };
+        let fresh = Arc::new(fresh);
+        all.insert(target, Arc::clone(&fresh));
+        self.added.notify_one();
         fresh
     }
 
-    fn greet(&self, target: u64, way: Way) -> Greeted {
+    fn known_channels(&self, target: u64) -> Option<Arc<Channels>> {
+        self.channels.lock().expect("no holder panics").get(&target).cloned()
+    }
+
+    fn greet(&self, target: u64, ways: &[Way]) -> Greeted {
         let greeter = Greeter { me: self.me, target, incarnations: self.incarnations.clone() };
-        InterceptedService::new(Called::new(way, self.contacts.to(target)), greeter)
+        InterceptedService::new(Called::new(ways.to_vec(), self.contacts.to(target)), greeter)
     }
 
     /// The client for requests that only `target` can serve; `None` where its address is not known yet.
     pub(crate) fn forward(&self, target: u64) -> Option<ForwardClient<Greeted>> {
-        let channel = self.channels.lock().expect("no holder panics").get(&target)?.forward.clone();
-        let client = ForwardClient::new(self.greet(target, channel));
+        let client = ForwardClient::new(self.greet(target, &self.known_channels(target)?.forward));
         let client = client.max_decoding_message_size(self.message_bytes_max);
         Some(client.max_encoding_message_size(self.message_bytes_max))
+    }
+
+    /// One client for each URL of `target`, in their order.
+    pub(super) fn forward_by_url(&self, target: u64) -> Vec<ForwardClient<Greeted>> {
+        let Some(channels) = self.known_channels(target) else { return Vec::new() };
+        channels.forward.chunks(1).map(|way| ForwardClient::new(self.greet(target, way))).collect()
+    }
+
+    /// The client for the stream of read rounds.
+    pub(super) fn reads(&self, target: u64) -> Option<ReadsClient<Greeted>> {
+        Some(ReadsClient::new(self.greet(target, &self.known_channels(target)?.reads)))
+    }
+
+    /// A client for small raft calls, on the channel of read rounds.
+    pub(super) fn raft(&self, target: u64) -> Option<RaftClient<Greeted>> {
+        Some(RaftClient::new(self.greet(target, &self.known_channels(target)?.reads)))
     }
 
     /// Makes the channels of all members known before openraft first needs them.
     pub(crate) fn learn<'a>(&self, members: impl IntoIterator<Item = (&'a u64, &'a Peer)>) {
         for (id, peer) in members {
-            if let Some(url) = peer.urls.first().filter(|_| *id != self.me.member) {
-                self.channels(*id, url);
+            if *id != self.me.member && !peer.urls.is_empty() {
+                self.channels(*id, &peer.urls);
             }
         }
     }
 
     pub(super) fn client(&self, target: u64, peer: &Peer, unary: bool) -> Client {
-        let url = peer.urls.first().map_or("", String::as_str);
-        let channels = self.channels(target, url);
-        let raft = RaftClient::new(self.greet(target, channels.raft));
+        let channels = self.channels(target, &peer.urls);
+        let raft = RaftClient::new(self.greet(target, &channels.raft));
         let raft = raft.max_decoding_message_size(self.message_bytes_max);
         let raft = raft.max_encoding_message_size(self.message_bytes_max);
-        let snapshot = snapshot_client::SnapshotClient::new(self.greet(target, channels.snapshot));
+        let snapshot = snapshot_client::SnapshotClient::new(self.greet(target, &channels.snapshot));
         Client { target, unary, raft, snapshot, contact: self.contacts.to(target) }
     }
 }
@@ -144,6 +182,7 @@ pub(crate) struct Factory {
     /// Between two heartbeats.
     pub(crate) heartbeat: Duration,
     pub(crate) gate: Gate,
+    pub(crate) observed: Arc<Observed>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Factory {
@@ -166,6 +205,8 @@ impl Factory {
             reply_deadline: self.reply_deadline,
             heartbeat: self.heartbeat,
             gate: self.gate.clone(),
+            observed: Arc::clone(&self.observed),
+            heartbeats: Heartbeats::default(),
             regular: false,
         }
     }
@@ -187,6 +228,8 @@ pub(crate) struct Network {
     reply_deadline: Duration,
     heartbeat: Duration,
     gate: Gate,
+    observed: Arc<Observed>,
+    heartbeats: Heartbeats,
     /// The last heartbeat was answered, so that the next one is due after the interval.
     regular: bool,
 }
@@ -215,12 +258,15 @@ impl RaftNetworkV2<TypeConfig> for Network {
     type SnapshotData = SnapshotData;
 
     async fn append_entries(&mut self, rpc: AppendRequest, option: RPCOption) -> RpcResult<AppendResponse> {
+        self.observed.committing(rpc.leader_commit);
         let frame = Frame { body: wire::encode_append(&rpc) };
         let since = self.client.contact.appends();
         if self.regular && since.is_some_and(|since| since > LATE_INTERVALS * self.heartbeat) {
             self.exporter.metrics().server.heartbeat_send_failures_total.inc();
         }
-        let answer = call(option.hard_ttl(), self.client.raft.append(frame), wire::decode_append_response).await;
+        let (mut raft, deadline) = (self.client.raft.clone(), self.reply_deadline);
+        let beat = async move { call(deadline, raft.append(frame), wire::decode_append_response).await };
+        let answer = self.heartbeats.send(option.hard_ttl(), beat).await;
         self.regular = answer.is_ok();
         answer
     }
@@ -237,8 +283,9 @@ impl RaftNetworkV2<TypeConfig> for Network {
             return stream_append_sequential(self, input, option);
         }
         let deadline = self.reply_deadline;
-        let contact = Arc::clone(&self.client.contact);
-        let input = input.inspect(move |_| {
+        let (contact, observed) = (Arc::clone(&self.client.contact), Arc::clone(&self.observed));
+        let input = input.inspect(move |request| {
+            observed.committing(request.leader_commit);
             contact.appends();
         });
         Box::pin(append::pipelined(&mut self.client.raft, input, self.gate.clone(), deadline))

@@ -5,13 +5,15 @@
 //! Source: etcd `server/etcdserver/api/rafthttp/metrics.go`, `peer_status.go`.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use prometheus::{Histogram, IntCounter, IntGauge};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::member::version;
 use crate::metrics;
 
 /// The way to one peer.
@@ -27,6 +29,12 @@ pub(crate) struct Contact {
     start: Instant,
     /// Milliseconds since `start`; 0 never.
     appended: AtomicU64,
+    /// The version in its last call or response.
+    version: AtomicU32,
+    /// Which of its URLs calls use.
+    url: AtomicUsize,
+    /// A call to that URL has failed, and there are others.
+    pub(super) url_failed: Notify,
 }
 
 impl Contact {
@@ -44,7 +52,26 @@ impl Contact {
             is_active: AtomicBool::new(false),
             start: Instant::now(),
             appended: AtomicU64::new(0),
+            version: AtomicU32::new(version::FIRST),
+            url: AtomicUsize::new(0),
+            url_failed: Notify::new(),
         }
+    }
+
+    pub(super) fn version(&self) -> u32 {
+        self.version.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_version(&self, version: u32) {
+        self.version.store(version, Ordering::Relaxed);
+    }
+
+    pub(super) fn url(&self) -> usize {
+        self.url.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn select_url(&self, url: usize) {
+        self.url.store(url, Ordering::Relaxed);
     }
 
     /// The peer has answered.
@@ -85,6 +112,9 @@ pub(crate) struct Contacts {
 
 impl Contacts {
     pub(crate) fn new(me: u64, families: metrics::Network) -> Contacts {
+        // As in etcd, a member is one of its own known peers.
+        let local = format!("{me:x}");
+        families.known_peers.with_label_values(&[&local, &local]).set(1);
         Contacts { me, families, all: Arc::default() }
     }
 
@@ -92,11 +122,6 @@ impl Contacts {
     pub(super) fn to(&self, member: u64) -> Arc<Contact> {
         let mut all = self.all.lock().expect("no holder panics");
         Arc::clone(all.entry(member).or_insert_with(|| Arc::new(Contact::new(&self.families, self.me, member))))
-    }
-
-    /// The way to whoever says that it is `caller`, if that is a member.
-    pub(super) fn known(&self, caller: u64) -> Option<Arc<Contact>> {
-        self.all.lock().expect("no holder panics").get(&caller).cloned()
     }
 }
 
@@ -110,7 +135,7 @@ mod tests {
     async fn a_peer_is_active_from_its_answer_until_it_is_lost_and_lost_once() {
         let families = metrics::Metrics::new(Registry::new()).unwrap().network;
         let contacts = Contacts::new(1, families.clone());
-        assert!(contacts.known(0xbe).is_none(), "a stranger makes no series");
+        assert_eq!(families.known_peers.with_label_values(&["1", "1"]).get(), 1, "a member knows itself");
         let contact = contacts.to(0xbe);
         let seen = || {
             let of = ["1", "be"];
@@ -125,7 +150,6 @@ mod tests {
         contact.is_lost();
         contact.is_lost();
         assert_eq!(seen(), (0, 1));
-        assert!(contacts.known(0xbe).is_some());
     }
 
     #[tokio::test(start_paused = true)]

@@ -40,11 +40,10 @@ impl Peers {
         }
     }
 
-    /// Asks `leader` for an index that covers everything acknowledged before this call. `None`: not confirmed.
-    pub(crate) async fn read_index(&self, leader: u64, budget: Duration) -> Option<Option<u64>> {
-        let mut client = self.forward(leader)?;
-        let reply = tokio::time::timeout(budget, client.read_index(ReadIndexRequest {})).await.ok()?.ok()?.into_inner();
-        reply.confirmed.then_some(reply.index)
+    /// Asks `leader` for the number of entries that covers everything acknowledged before this call. `None`: not confirmed.
+    pub(super) async fn read_index(&self, leader: u64) -> Option<u64> {
+        let reply = self.forward(leader)?.read_index(ReadIndexRequest {}).await.ok()?.into_inner();
+        reply.confirmed.then(|| reply.index.map_or(0, |index| index + 1))
     }
 
     /// Renews a lease on `leader`. `None`: not confirmed; `Some(None)`: no such lease.

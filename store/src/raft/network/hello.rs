@@ -3,17 +3,22 @@
 //! An incarnation is a random number that a data directory gets at its first start and publishes through the log. A member
 //! whose incarnation differs from the applied one lives in another directory: its disk was emptied or copied, and what it
 //! once acknowledged may be gone. It must not vote or acknowledge again under the old id.
+//!
+//! Beside the hello, every call and every response carries the sender's version (`member::version`).
 
 use std::collections::HashMap;
 use std::sync::{Arc, RwLock};
 
 use fairlead_proto::peer::Hello;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderName};
 use prost::Message;
 use tonic::metadata::{BinaryMetadataValue, MetadataMap};
 use tonic::{Code, Status};
 
+use crate::member::version;
+
 const KEY: &str = "fairlead-hello-bin";
+const VERSION_KEY: HeaderName = HeaderName::from_static("fairlead-version");
 
 /// This member, as its peers must know it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,11 +61,20 @@ pub(crate) fn put(metadata: &mut MetadataMap, me: Identity, target: u64, incarna
     metadata.insert_bin(KEY, BinaryMetadataValue::from_bytes(&hello.encode_to_vec()));
 }
 
-/// Who the caller says it is; nothing is checked.
-pub(crate) fn caller(headers: &HeaderMap) -> Option<u64> {
-    let hello = HeaderMap::from_iter([(http::HeaderName::from_static(KEY), headers.get(KEY)?.clone())]);
-    let bytes = MetadataMap::from_headers(hello).get_bin(KEY)?.to_bytes().ok()?;
-    Some(Hello::decode(bytes).ok()?.from)
+/// The hello among the headers of a call.
+pub(super) fn of(headers: &HeaderMap) -> MetadataMap {
+    let hello = headers.get(KEY).map(|value| (HeaderName::from_static(KEY), value.clone()));
+    MetadataMap::from_headers(HeaderMap::from_iter(hello))
+}
+
+/// Adds this binary's version to a call or a response.
+pub(super) fn put_version(headers: &mut HeaderMap) {
+    headers.insert(VERSION_KEY, version::CURRENT.into());
+}
+
+/// The version of the sender of a call or a response.
+pub(super) fn version(headers: &HeaderMap) -> u32 {
+    headers.get(VERSION_KEY).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(version::FIRST)
 }
 
 /// Why a caller is turned away.
@@ -74,6 +88,8 @@ pub(crate) enum Refused {
     Misdirected { wanted: u64, ours: u64 },
     #[error("member {0:x} calls itself")]
     Self_(u64),
+    #[error("caller {0:x} is not a member of this cluster")]
+    NotMember(u64),
     #[error(
         "member {member:x} calls from another data directory than the one the cluster knows: its disk was emptied or copied"
     )]
@@ -91,7 +107,12 @@ impl From<Refused> for Status {
 }
 
 /// The caller's member id, if this member may talk to it.
-pub(crate) fn check(metadata: &MetadataMap, me: Identity, incarnations: &Incarnations) -> Result<u64, Refused> {
+pub(crate) fn check(
+    metadata: &MetadataMap,
+    me: Identity,
+    incarnations: &Incarnations,
+    is_member: impl Fn(u64) -> bool,
+) -> Result<u64, Refused> {
     let bytes = metadata.get_bin(KEY).and_then(|value| value.to_bytes().ok()).ok_or(Refused::Stranger)?;
     let hello = Hello::decode(bytes).map_err(|_| Refused::Stranger)?;
     if hello.cluster_id != me.cluster {
@@ -102,6 +123,9 @@ pub(crate) fn check(metadata: &MetadataMap, me: Identity, incarnations: &Incarna
     }
     if hello.from == me.member {
         return Err(Refused::Self_(me.member));
+    }
+    if !is_member(hello.from) {
+        return Err(Refused::NotMember(hello.from));
     }
     if incarnations.of(hello.from).is_some_and(|known| known != hello.incarnation) {
         return Err(Refused::CallerReplaced { member: hello.from });
@@ -129,6 +153,8 @@ mod tests {
         let known = Incarnations::default();
         known.set(4, 5);
         known.set(2, 3);
+        let check = |metadata: &MetadataMap, me, known: &Incarnations| check(metadata, me, known, |id| id == 4);
+        assert_eq!(check(&call(Identity { member: 9, ..peer }, 2, &known), me, &known), Err(Refused::NotMember(9)));
         assert_eq!(check(&call(peer, 2, &known), me, &known), Ok(4));
         assert_eq!(check(&MetadataMap::new(), me, &known), Err(Refused::Stranger));
         let other = Identity { cluster: 9, ..peer };

@@ -19,20 +19,24 @@ use tonic::body::Body;
 use tonic::server::NamedService;
 use tower::Service;
 
+use super::admission::Caller;
 use super::contact::{Contact, Contacts};
 use super::hello;
 use super::way::{Failure, Way};
 
-/// The way to one peer.
+/// The way to one peer, at the URL that its contact has selected.
 #[derive(Clone)]
 pub(crate) struct Called {
-    way: Way,
+    /// One per URL; not empty.
+    ways: Vec<Way>,
+    /// The one that was last polled for readiness.
+    url: usize,
     contact: Arc<Contact>,
 }
 
 impl Called {
-    pub(super) fn new(way: Way, contact: Arc<Contact>) -> Called {
-        Called { way, contact }
+    pub(super) fn new(ways: Vec<Way>, contact: Arc<Contact>) -> Called {
+        Called { ways, url: 0, contact }
     }
 }
 
@@ -42,30 +46,33 @@ impl Service<Request<Body>> for Called {
     type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, Failure>> + Send>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Failure>> {
-        let ready = ready!(self.way.poll_ready(cx));
+        self.url = self.contact.url() % self.ways.len();
+        let ready = ready!(self.ways[self.url].poll_ready(cx));
         if ready.is_err() {
-            self.contact.sent_failures.inc();
+            failed(&self.contact, self.ways.len());
             self.contact.is_lost();
         }
         Poll::Ready(ready)
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let contact = Arc::clone(&self.contact);
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        hello::put_version(request.headers_mut());
+        let (contact, urls) = (Arc::clone(&self.contact), self.ways.len());
         let sent = contact.sent_bytes.clone();
-        let answer = self.way.call(request.map(|body| Counted::wrap(body, sent, None)));
+        let answer = self.ways[self.url].call(request.map(|body| Counted::wrap(body, sent, None)));
         Box::pin(async move {
-            let mut unanswered = Unanswered(Some(&contact));
+            let mut unanswered = Unanswered(Some(&contact), urls);
             let answer = answer.await;
             unanswered.0 = None;
             match answer {
                 Ok(response) => {
                     contact.answered();
+                    contact.set_version(hello::version(response.headers()));
                     let received = contact.received_bytes.clone();
                     Ok(response.map(|body| Counted::wrap(body, received, Some(Arc::clone(&contact)))))
                 }
                 Err(error) => {
-                    contact.sent_failures.inc();
+                    failed(&contact, urls);
                     contact.is_lost();
                     Err(error)
                 }
@@ -74,13 +81,21 @@ impl Service<Request<Body>> for Called {
     }
 }
 
+/// Counts a failed call to a peer that has so many URLs.
+fn failed(contact: &Contact, urls: usize) {
+    contact.sent_failures.inc();
+    if urls > 1 {
+        contact.url_failed.notify_one();
+    }
+}
+
 /// Dropped while it holds the way to the peer, the call was given up.
-struct Unanswered<'a>(Option<&'a Contact>);
+struct Unanswered<'a>(Option<&'a Contact>, usize);
 
 impl Drop for Unanswered<'_> {
     fn drop(&mut self) {
         if let Some(contact) = self.0 {
-            contact.sent_failures.inc();
+            failed(contact, self.1);
         }
     }
 }
@@ -116,15 +131,18 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let Some(contact) = hello::caller(request.headers()).and_then(|caller| self.contacts.known(caller)) else {
+        let Some(contact) = request.extensions().get().map(|Caller(id)| self.contacts.to(*id)) else {
             return Box::pin(self.service.call(request));
         };
+        contact.set_version(hello::version(request.headers()));
         let received = contact.received_bytes.clone();
         let broken = Some(Arc::clone(&contact));
         let answer = self.service.call(request.map(|body| Counted::wrap(body, received, broken)));
         Box::pin(async move {
             let sent = contact.sent_bytes.clone();
-            Ok(answer.await?.map(|body| Counted::wrap(body, sent, None)))
+            let mut response = answer.await?;
+            hello::put_version(response.headers_mut());
+            Ok(response.map(|body| Counted::wrap(body, sent, None)))
         })
     }
 }

@@ -1,44 +1,76 @@
 //! A small call to every peer now and then, so that the way to each is measured from each, also where nothing else is said:
 //! followers do not talk to each other.
 //!
+//! A probe also selects the URL of a peer that has several: it tries all, and other calls use the first that responds. A
+//! call that fails there triggers a probe.
 //! Source: etcd `server/etcdserver/api/rafthttp/probing_status.go`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fairlead_proto::peer::ProbeRequest;
-use futures::future::join_all;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use futures::stream::{FuturesUnordered, StreamExt};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::Peers;
+use super::{Peers, hello};
 
 /// Between two probes of a peer, and the longest wait for its answer: etcd's.
 const PROBE_INTERVAL: Duration = Duration::from_secs(4);
+/// The selected URL is tried this long before the others, and a URL that has failed is tried again after this long.
+const URL_DELAY: Duration = Duration::from_millis(100);
 
 /// Probes all peers until shutdown.
 pub(crate) async fn run(peers: Peers, shutdown: CancellationToken) {
-    let mut ticks = interval(PROBE_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut probed, mut loops) = (BTreeSet::new(), FuturesUnordered::new());
     loop {
+        let added = peers.known().into_iter().filter(|member| probed.insert(*member));
+        loops.extend(added.map(|member| keep_probing(&peers, member)));
         tokio::select! {
             biased;
             () = shutdown.cancelled() => return,
-            _ = ticks.tick() => {}
-        }
-        let all = peers.known().into_iter().map(|member| probe(&peers, member));
-        tokio::select! {
-            biased;
-            () = shutdown.cancelled() => return,
-            _ = join_all(all) => {}
+            () = peers.added() => {}
+            Some(()) = loops.next() => {}
         }
     }
 }
 
-async fn probe(peers: &Peers, member: u64) {
-    let Some(mut client) = peers.forward(member) else { return };
-    let asked = Instant::now();
-    // A failure is counted where the call passes.
-    if let Ok(Ok(_)) = tokio::time::timeout(PROBE_INTERVAL, client.probe(ProbeRequest {})).await {
-        peers.contacts().to(member).took(asked.elapsed());
+async fn keep_probing(peers: &Peers, member: u64) {
+    let contact = peers.contacts().to(member);
+    loop {
+        let next = Instant::now() + PROBE_INTERVAL;
+        peers.probe(member, PROBE_INTERVAL).await;
+        tokio::select! {
+            biased;
+            () = contact.url_failed.notified() => {}
+            () = sleep_until(next) => {}
+        }
+    }
+}
+
+impl Peers {
+    /// Returns the version of `member`, if it responds within `deadline` at any of its URLs.
+    pub(crate) async fn probe(&self, member: u64, deadline: Duration) -> Option<u32> {
+        let (contact, clients) = (&self.contacts().to(member), self.forward_by_url(member));
+        let several = clients.len() > 1;
+        let attempts = clients.into_iter().enumerate().map(|(url, mut client)| async move {
+            if several && url != contact.url() {
+                sleep(URL_DELAY).await;
+            }
+            loop {
+                let sent = Instant::now();
+                // A failure is counted where the call passes.
+                if let Ok(reply) = client.probe(ProbeRequest {}).await {
+                    contact.took(sent.elapsed());
+                    contact.select_url(url);
+                    return Some(hello::version(reply.metadata().as_ref()));
+                }
+                if !several {
+                    return None;
+                }
+                sleep(URL_DELAY).await;
+            }
+        });
+        timeout(deadline, attempts.collect::<FuturesUnordered<_>>().next()).await.ok()??
     }
 }

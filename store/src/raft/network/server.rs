@@ -5,18 +5,20 @@ use std::sync::Arc;
 
 use fairlead_proto::peer::forward_server::{Forward, ForwardServer};
 use fairlead_proto::peer::raft_server::{self, RaftServer};
+use fairlead_proto::peer::reads_server::{Reads, ReadsServer};
 use fairlead_proto::peer::snapshot_server::{Snapshot, SnapshotServer};
 use fairlead_proto::peer::{
     Frame, LeaseRemainingReply, LeaseRemainingRequest, ProbeReply, ProbeRequest, ProposeReply, ProposeRequest,
-    ReadIndexReply, ReadIndexRequest, RenewLeaseReply, RenewLeaseRequest,
+    ReadIndexReply, ReadIndexRequest, ReadReply, ReadRequest, RenewLeaseReply, RenewLeaseRequest,
 };
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, TryStreamExt};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::super::node::Node;
 use super::super::wire;
-use super::hello;
+use super::admission::{Admitting, Caller};
 use super::metered::Serving;
+use super::read_links::REQUESTS_MAX;
 use super::snapshot::next_frame;
 
 /// All peer services of one member.
@@ -27,29 +29,24 @@ pub(crate) struct PeerService {
 
 /// The peer services as routes for the peer listener.
 pub(crate) fn services(node: Arc<Node>, message_bytes_max: usize) -> tonic::service::Routes {
-    let contacts = node.peers().contacts().clone();
-    let service = PeerService { node };
+    let service = PeerService { node: Arc::clone(&node) };
     let raft = RaftServer::new(service.clone());
     let raft = raft.max_decoding_message_size(message_bytes_max).max_encoding_message_size(message_bytes_max);
     let forward = ForwardServer::new(service.clone());
     let forward = forward.max_decoding_message_size(message_bytes_max);
-    tonic::service::Routes::new(Serving::new(raft, contacts.clone()))
-        .add_service(Serving::new(SnapshotServer::new(service), contacts.clone()))
-        .add_service(Serving::new(forward, contacts))
+    tonic::service::Routes::new(for_members(&node, raft))
+        .add_service(for_members(&node, SnapshotServer::new(service.clone())))
+        .add_service(for_members(&node, ReadsServer::new(service)))
+        .add_service(for_members(&node, forward))
 }
 
-impl PeerService {
-    /// Turns away whoever must not talk to this member.
-    fn admit<T>(&self, request: &Request<T>) -> Result<u64, Status> {
-        let checked = hello::check(request.metadata(), self.node.identity(), self.node.incarnations());
-        checked.map_err(|refused| {
-            tracing::warn!(target: "raft", reason = %refused, "peer call refused");
-            if matches!(refused, hello::Refused::WeAreReplaced { .. }) {
-                self.node.replaced(&refused.to_string());
-            }
-            refused.into()
-        })
-    }
+fn for_members<S>(node: &Arc<Node>, service: S) -> Admitting<Serving<S>> {
+    Admitting { service: Serving::new(service, node.peers().contacts().clone()), node: Arc::clone(node) }
+}
+
+/// The member that was admitted with this request.
+fn caller<T>(request: &Request<T>) -> Result<u64, Status> {
+    request.extensions().get().map(|Caller(id)| *id).ok_or_else(|| Status::internal("the call was not admitted"))
 }
 
 fn bad(error: wire::Error) -> Status {
@@ -68,7 +65,6 @@ impl raft_server::Raft for PeerService {
         &self,
         request: Request<Streaming<Frame>>,
     ) -> Result<Response<Self::StreamAppendStream>, Status> {
-        self.admit(&request)?;
         let node = Arc::clone(&self.node);
         let frames = request.into_inner();
         // A frame that does not decode ends the stream, as a broken connection would.
@@ -91,7 +87,6 @@ impl raft_server::Raft for PeerService {
     }
 
     async fn append(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
-        self.admit(&request)?;
         let append = wire::decode_append(request.into_inner().body).map_err(bad)?;
         self.node.heard_leader(&append.vote);
         let response = self.node.raft().append_entries(append).await.map_err(dead)?;
@@ -99,21 +94,18 @@ impl raft_server::Raft for PeerService {
     }
 
     async fn vote(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
-        self.admit(&request)?;
         let vote = wire::decode_vote_request(request.into_inner().body).map_err(bad)?;
         let response = self.node.raft().vote(vote).await.map_err(dead)?;
         Ok(Response::new(Frame { body: wire::encode_vote_response(&response) }))
     }
 
     async fn pre_vote(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
-        self.admit(&request)?;
         let vote = wire::decode_vote_request(request.into_inner().body).map_err(bad)?;
         let response = self.node.raft().pre_vote(vote).await.map_err(dead)?;
         Ok(Response::new(Frame { body: wire::encode_vote_response(&response) }))
     }
 
     async fn transfer_leader(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
-        self.admit(&request)?;
         let transfer = wire::decode_transfer(request.into_inner().body).map_err(bad)?;
         let response = self.node.raft().handle_transfer_leader(transfer).await.map_err(dead)?;
         Ok(Response::new(Frame { body: wire::encode_transfer_response(&response) }))
@@ -123,7 +115,7 @@ impl raft_server::Raft for PeerService {
 #[tonic::async_trait]
 impl Snapshot for PeerService {
     async fn install(&self, request: Request<Streaming<Frame>>) -> Result<Response<Frame>, Status> {
-        let from = self.admit(&request)?;
+        let from = caller(&request)?;
         let mut incoming = request.into_inner();
         let vote = next_frame(&mut incoming).await?.ok_or_else(|| Status::invalid_argument("empty snapshot"))?;
         let vote = wire::decode_vote(vote).map_err(bad)?;
@@ -137,30 +129,42 @@ impl Snapshot for PeerService {
 }
 
 #[tonic::async_trait]
+impl Reads for PeerService {
+    type RoundsStream = Pin<Box<dyn Stream<Item = Result<ReadReply, Status>> + Send>>;
+
+    async fn rounds(&self, request: Request<Streaming<ReadRequest>>) -> Result<Response<Self::RoundsStream>, Status> {
+        let (from, node) = (caller(&request)?, Arc::clone(&self.node));
+        let stopped = node.shutdown().clone().cancelled_owned();
+        let replies = request.into_inner().map_ok(move |request| {
+            let node = Arc::clone(&node);
+            async move { Ok(node.respond_to_round(from, request).await) }
+        });
+        Ok(Response::new(Box::pin(replies.try_buffer_unordered(REQUESTS_MAX).take_until(stopped))))
+    }
+}
+
+#[tonic::async_trait]
 impl Forward for PeerService {
     async fn propose(&self, request: Request<ProposeRequest>) -> Result<Response<ProposeReply>, Status> {
-        self.admit(&request)?;
         let payload = request.into_inner().payload;
-        Ok(Response::new(self.node.propose_forwarded(payload).await))
+        let reply = self.node.propose_forwarded(payload).await;
+        reply.map(Response::new).map_err(|invalid| Status::invalid_argument(invalid.to_string()))
     }
 
-    async fn probe(&self, request: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
-        self.admit(&request)?;
+    async fn probe(&self, _: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
         Ok(Response::new(ProbeReply {}))
     }
 
-    async fn read_index(&self, request: Request<ReadIndexRequest>) -> Result<Response<ReadIndexReply>, Status> {
-        self.admit(&request)?;
+    async fn read_index(&self, _: Request<ReadIndexRequest>) -> Result<Response<ReadIndexReply>, Status> {
         let index = self.node.read_index_as_leader().await;
         let reply = match index {
-            Some(index) => ReadIndexReply { confirmed: true, index, leader: 0 },
+            Some(next) => ReadIndexReply { confirmed: true, index: next.checked_sub(1), leader: 0 },
             None => ReadIndexReply { confirmed: false, index: None, leader: self.node.leader_hint() },
         };
         Ok(Response::new(reply))
     }
 
     async fn renew_lease(&self, request: Request<RenewLeaseRequest>) -> Result<Response<RenewLeaseReply>, Status> {
-        self.admit(&request)?;
         let renewed = self.node.renew_as_leader(request.into_inner().id).await;
         Ok(Response::new(match renewed {
             Some(ttl) => RenewLeaseReply { confirmed: true, ttl: ttl.unwrap_or(0) },
@@ -172,7 +176,6 @@ impl Forward for PeerService {
         &self,
         request: Request<LeaseRemainingRequest>,
     ) -> Result<Response<LeaseRemainingReply>, Status> {
-        self.admit(&request)?;
         let time = self.node.lease_time_as_leader(request.into_inner().id).await;
         Ok(Response::new(match time {
             Some(Some(time)) => {

@@ -1,0 +1,13 @@
+//! Versions of the peer protocol and of the log's entries.
+//!
+//! A member reports its version with every peer call and response. The cluster version is replicated: it is raised only
+//! after every member has reported the new version, and an entry that needs a higher one does not get into the log.
+
+/// The version of a member that reports none, and of a cluster whose state records none.
+pub(crate) const FIRST: u32 = 1;
+/// From this version on, a member serves the stream of ReadIndex rounds.
+pub(crate) const READ_STREAM: u32 = 2;
+/// From this version on, a member applies the record that sets the cluster version.
+pub(crate) const VERSION_RECORD: u32 = 2;
+/// The version of this binary.
+pub(crate) const CURRENT: u32 = 2;

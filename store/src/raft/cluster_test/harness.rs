@@ -1,0 +1,272 @@
+//! Whole members in one test, on memory, joined by links that delay, hold or filter their calls.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use fairlead_proto::etcd::etcdserverpb as pb;
+use futures::future::BoxFuture;
+use http::{Request, Response};
+use http_body_util::{BodyExt, StreamBody};
+use pb::kv_client::KvClient;
+use pb::maintenance_client::MaintenanceClient;
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use tempfile::TempDir;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+use tonic::body::Body;
+use tower::ServiceExt;
+
+use crate::config::{Config, InitialCluster, Url};
+use crate::engine::Engine;
+use crate::engine::mem::MemEngine;
+use crate::net::{Fabric, Network, Served};
+use crate::raft::{Failure, InProcess};
+use crate::{Seams, Store, log, simulated};
+
+/// The host of clients. Its links are never delayed or held.
+const CLIENT: usize = usize::MAX;
+const POLL: Duration = Duration::from_millis(5);
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The state of the network. Member `n` has the peer URL `http://peer:100n` and the client URL `http://client:100n`.
+#[derive(Default)]
+pub(super) struct Links {
+    served: BTreeMap<String, (usize, Served)>,
+    /// One way, between any two members.
+    pub(super) delay: Duration,
+    /// (from, to) of the links on which everything waits.
+    pub(super) held: BTreeSet<(usize, usize)>,
+    /// Calls between members whose path starts with this wait.
+    pub(super) held_path: Option<&'static str>,
+    /// Members that appear to be of version 1: they report no version and do not serve the read stream.
+    pub(super) first_version: BTreeSet<usize>,
+}
+
+/// The network as one host sees it.
+#[derive(Clone)]
+struct Host(usize, Arc<Mutex<Links>>);
+
+impl Host {
+    /// Waits until something that was sent at `sent` has arrived.
+    async fn carry(&self, link: (usize, usize), path: &str, sent: Instant) {
+        if link.0 == CLIENT || link.1 == CLIENT {
+            return;
+        }
+        let delay = self.1.lock().unwrap().delay;
+        sleep_until(sent + delay).await;
+        let held = |links: &Links| links.held.contains(&link) || links.held_path.is_some_and(|it| path.starts_with(it));
+        while held(&self.1.lock().unwrap()) {
+            sleep(POLL).await;
+        }
+    }
+
+    fn carry_body(&self, link: (usize, usize), path: &str, mut body: Body) -> Body {
+        let (sender, frames) = mpsc::unbounded_channel();
+        tokio::spawn(async move {
+            while let Some(frame) =
+                tokio::select! { biased; () = sender.closed() => None, frame = body.frame() => frame }
+            {
+                sender.send((Instant::now(), frame)).ok();
+            }
+        });
+        let state = (frames, self.clone(), path.to_owned());
+        let arrived = futures::stream::unfold(state, move |(mut frames, host, path)| async move {
+            let (sent, frame) = frames.recv().await?;
+            host.carry(link, &path, sent).await;
+            Some((frame, (frames, host, path)))
+        });
+        Body::new(StreamBody::new(arrived))
+    }
+
+    async fn call(self, url: String, request: Request<Body>) -> Result<Response<Body>, Failure> {
+        if url.contains("blackhole") {
+            return std::future::pending().await;
+        }
+        let served = self.1.lock().unwrap().served.get(&url).cloned();
+        let (to, service) = served.ok_or_else(|| io::Error::from(io::ErrorKind::ConnectionRefused))?;
+        let (up, down, path) = ((self.0, to), (to, self.0), request.uri().path().to_owned());
+        let is_first = |host| self.1.lock().unwrap().first_version.contains(&host);
+        let mut request = request.map(|body| self.carry_body(up, &path, body));
+        self.carry(up, &path, Instant::now()).await;
+        if is_first(self.0) {
+            request.headers_mut().remove("fairlead-version");
+        }
+        let Ok(mut response) = match is_first(to) && path.starts_with("/fairlead.peer.v1.Reads") {
+            true => Ok(Status::unimplemented("").into_http()),
+            false => service.oneshot(request).await,
+        };
+        if is_first(to) {
+            response.headers_mut().remove("fairlead-version");
+        }
+        let response = response.map(|body| self.carry_body(down, &path, body));
+        self.carry(down, &path, Instant::now()).await;
+        Ok(response)
+    }
+}
+
+impl Fabric for Host {
+    fn way(&self, url: &str) -> InProcess {
+        let (host, url) = (self.clone(), url.to_owned());
+        InProcess::new(tower::service_fn(move |request| host.clone().call(url.clone(), request)))
+    }
+
+    fn serve(&self, url: &str, service: Served, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        self.1.lock().unwrap().served.insert(url.to_owned(), (self.0, service));
+        let (links, url) = (Arc::clone(&self.1), url.to_owned());
+        Box::pin(async move {
+            stop.cancelled().await;
+            links.lock().unwrap().served.remove(&url);
+        })
+    }
+}
+
+pub(super) struct Member {
+    pub(super) config: Config,
+    pub(super) engine: Arc<dyn Engine>,
+    stop: CancellationToken,
+    task: Option<JoinHandle<Result<(), crate::Error>>>,
+}
+
+pub(super) struct Cluster {
+    pub(super) members: Vec<Member>,
+    links: Arc<Mutex<Links>>,
+    _directory: TempDir,
+}
+
+pub(super) fn peer_url(member: usize) -> String {
+    format!("http://peer:100{member}")
+}
+
+fn client_url(member: usize) -> String {
+    format!("http://client:100{member}")
+}
+
+impl Cluster {
+    /// Members with default flags that are not started yet, on a simulated thread. The test's clock must be paused.
+    pub(super) fn simulated(count: usize) -> Cluster {
+        simulated::this_thread(1);
+        Cluster::new(count)
+    }
+
+    /// Members with default flags that are not started yet.
+    pub(super) fn new(count: usize) -> Cluster {
+        let directory = tempfile::tempdir().unwrap();
+        let initial: Vec<String> = (0..count).map(|n| format!("n{n}={}", peer_url(n))).collect();
+        let member = |n| {
+            let [peer, client] = [peer_url(n), client_url(n)].map(|url| vec![Url::parse(&url).unwrap()]);
+            let config = Config {
+                name: format!("n{n}"),
+                data_dir: directory.path().join(format!("n{n}")),
+                listen_client_urls: client.clone(),
+                advertise_client_urls: client,
+                listen_peer_urls: peer.clone(),
+                initial_advertise_peer_urls: peer,
+                initial_cluster: InitialCluster::parse(&initial.join(",")).unwrap(),
+                log_segment_bytes: 1 << 20,
+                ..Config::default()
+            };
+            Member { config, engine: Arc::new(MemEngine::new()), stop: CancellationToken::new(), task: None }
+        };
+        let members = (0..count).map(member).collect();
+        Cluster { members, links: Arc::default(), _directory: directory }
+    }
+
+    pub(super) fn links(&self) -> MutexGuard<'_, Links> {
+        self.links.lock().unwrap()
+    }
+
+    /// Starts these members, once each, and returns their leader when all of them serve writes.
+    pub(super) async fn start(&mut self, members: std::ops::Range<usize>) -> usize {
+        for n in members.clone() {
+            let member = &mut self.members[n];
+            let engine = Arc::clone(&member.engine);
+            let seams = Seams {
+                disk: Arc::new(|_, fsync| Ok(Arc::new(log::MemDisk::new(fsync)))),
+                engine: Arc::new(move |_| Ok(Arc::clone(&engine))),
+                rng: StdRng::seed_from_u64(n as u64),
+                network: Network::InProcess(Arc::new(Host(n, Arc::clone(&self.links)))),
+                log: log::Config { drive: log::Drive::Task, ..log::Config::default() },
+                end: Arc::new(|reason| panic!("a member ended: {reason}")),
+            };
+            let store = Store::build_on(member.config.clone(), seams).await.unwrap();
+            member.task = Some(tokio::spawn(store.run(member.stop.clone())));
+        }
+        for n in members.clone() {
+            self.until("a write", async || self.put(n, "started", "").await.ok()).await;
+        }
+        self.leader(0..members.end).await.0
+    }
+
+    /// Stops a member as SIGTERM does.
+    pub(super) async fn stop(&mut self, member: usize) {
+        self.members[member].stop.cancel();
+        self.members[member].task.take().unwrap().await.unwrap().unwrap();
+    }
+
+    pub(super) async fn until<T>(&self, what: &str, found: impl AsyncFn() -> Option<T>) -> T {
+        let waited = async {
+            loop {
+                match found().await {
+                    Some(found) => return found,
+                    None => sleep(POLL).await,
+                }
+            }
+        };
+        timeout(PATIENCE, waited).await.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
+    }
+
+    /// Waits until one of these members leads. Returns it and its term.
+    pub(super) async fn leader(&self, among: impl IntoIterator<Item = usize> + Clone) -> (usize, u64) {
+        let leader = async || {
+            for n in among.clone() {
+                match self.status(n).await {
+                    Ok(status) if status.leader == self.id(n) => return Some((n, status.raft_term)),
+                    _ => {}
+                }
+            }
+            None
+        };
+        self.until("a leader", leader).await
+    }
+
+    pub(super) fn id(&self, member: usize) -> u64 {
+        let ids = crate::data_dir::initial_ids(&self.members[member].config);
+        ids.into_iter().find(|(name, ..)| *name == format!("n{member}")).unwrap().1
+    }
+
+    pub(super) fn way(&self, url: &str) -> InProcess {
+        Host(CLIENT, Arc::clone(&self.links)).way(url)
+    }
+
+    pub(super) fn client(&self, member: usize) -> InProcess {
+        self.way(&client_url(member))
+    }
+
+    pub(super) async fn status(&self, member: usize) -> Result<pb::StatusResponse, Status> {
+        Ok(MaintenanceClient::new(self.client(member)).status(pb::StatusRequest {}).await?.into_inner())
+    }
+
+    pub(super) async fn move_leader(&self, from: usize, to: usize) -> Result<(), Status> {
+        let request = pb::MoveLeaderRequest { target_id: self.id(to) };
+        MaintenanceClient::new(self.client(from)).move_leader(request).await.map(drop)
+    }
+
+    /// Returns the revision.
+    pub(super) async fn put(&self, member: usize, key: &str, value: &str) -> Result<i64, Status> {
+        let put = pb::PutRequest { key: key.to_owned().into(), value: value.to_owned().into(), ..Default::default() };
+        Ok(KvClient::new(self.client(member)).put(put).await?.into_inner().header.unwrap().revision)
+    }
+
+    /// A linearizable read of a key that exists.
+    pub(super) async fn get(&self, member: usize, key: &str) -> Result<String, Status> {
+        let range = pb::RangeRequest { key: key.to_owned().into(), ..Default::default() };
+        let response = KvClient::new(self.client(member)).range(range).await?.into_inner();
+        Ok(String::from_utf8(response.kvs[0].value.to_vec()).unwrap())
+    }
+}

@@ -1,0 +1,47 @@
+//! Raises the cluster version: the leader does so once every member has reported this binary's version.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use openraft::async_runtime::watch::WatchReceiver;
+use tokio_util::sync::CancellationToken;
+
+use super::node::Node;
+use super::proposer;
+use crate::apply::entry;
+use crate::member::version;
+
+/// Between two checks on a leader whose cluster version is behind.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Runs until the cluster has this binary's version, or until shutdown.
+pub(super) async fn run(node: Arc<Node>, shutdown: CancellationToken) {
+    let raising = async {
+        let mut leading = node.leading();
+        while leading.wait_for(Option::is_some).await.is_ok() {
+            if node.tables().members.cluster_version() >= version::CURRENT {
+                return;
+            }
+            if all_members_are_current(&node).await {
+                // Batches of clients are numbered from 1.
+                let entry = entry::with_cluster_version(node.answers().id(0), version::CURRENT);
+                // The next check shows whether it was applied.
+                tokio::time::timeout(node.budget(), proposer::append_unchecked(&node, entry)).await.ok();
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    };
+    shutdown.run_until_cancelled(raising).await;
+}
+
+async fn all_members_are_current(node: &Node) -> bool {
+    let membership = Arc::clone(&node.raft().server_metrics().borrow_watched().membership_config);
+    let others: Vec<u64> = membership.nodes().map(|(id, _)| *id).filter(|id| *id != node.identity().member).collect();
+    if others.iter().any(|id| node.peers().last_version(*id) < version::CURRENT) {
+        return false;
+    }
+    // A member may have been stopped and replaced by an older binary since its last call.
+    let versions = join_all(others.iter().map(|id| node.peers().probe(*id, node.timing().election))).await;
+    versions.into_iter().all(|reported| reported >= Some(version::CURRENT))
+}
