@@ -36,11 +36,13 @@ pub enum Bug {
     RevisionSplit,
     /// stale-read-ack: a ReadIndex round accepts the acknowledgement of an earlier round.
     StaleReadAck,
+    /// backup-without-hold: a compaction drops files that an open snapshot, such as a backup's, has yet to read.
+    BackupWithoutHold,
 }
 
 impl Bug {
     /// All of them, by their numbers in the catalogue.
-    pub const ALL: [(&str, Bug); 14] = [
+    pub const ALL: [(&str, Bug); 15] = [
         ("M-01", Bug::SyncSkipped),
         ("M-02", Bug::SyncErrorIgnored),
         ("M-03", Bug::ReadUnconfirmed),
@@ -55,6 +57,7 @@ impl Bug {
         ("M-18", Bug::CompactedTooFar),
         ("M-19", Bug::RevisionSplit),
         ("stale-read-ack", Bug::StaleReadAck),
+        ("backup-without-hold", Bug::BackupWithoutHold),
     ];
 }
 
@@ -86,9 +89,7 @@ mod on {
 
     /// The environment names a bug that there is not.
     #[derive(Debug, thiserror::Error)]
-    #[error(
-        "{ENVIRONMENT}: there is no planted bug {0:?}; they are M-01 to M-07, M-11 to M-13, M-17 to M-19 and stale-read-ack"
-    )]
+    #[error("{ENVIRONMENT}: there is no planted bug {0:?}; they are {names:?}", names = Bug::ALL.map(|(name, _)| name))]
     pub struct Unknown(String);
 
     /// Switches on the bug that the environment names, for the whole process and for good; which.
