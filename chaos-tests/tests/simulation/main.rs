@@ -5,6 +5,8 @@
 //! it stays what it was when plans are drawn otherwise.
 
 mod planted;
+mod released;
+mod uneven;
 
 use std::fs;
 use std::ops::Range;

@@ -6,7 +6,7 @@ use fairlead_chaos_tests::check::InvariantId;
 use fairlead_chaos_tests::simulation::{Blow, Plan, Strike, Whom, run, run_planted};
 use fairlead_store::planted::Bug;
 
-use super::{Folder, complaint};
+use super::{Folder, complaint, uneven};
 
 /// A bug and how it is looked for.
 struct Hunt {
@@ -34,7 +34,7 @@ const LEADER: Whom = Whom::Leader;
 const FOLLOWER: Whom = Whom::Follower(0);
 const OTHER: Whom = Whom::Follower(1);
 
-const HUNTS: [Hunt; 13] = [
+const HUNTS: [Hunt; 15] = [
     Hunt { name: "M-01", breaks: &[1, 4, 9], plan: |seed| often(seed, 1_500, 200, &[(LEADER, Blow::PowerCutOfAll)]) },
     Hunt { name: "M-02", breaks: &[1, 4, 9], plan: |seed| often(seed, 1_500, 400, &[(LEADER, Blow::SyncsFail)]) },
     Hunt { name: "M-03", breaks: &[1], plan: |seed| often(seed, 2_500, 1_500, &[(LEADER, Blow::Partition)]) },
@@ -64,6 +64,8 @@ const HUNTS: [Hunt; 13] = [
         plan: |seed| often(seed, 900, 300, &[(FOLLOWER, Blow::Delay { ms: 40 })]),
     },
     Hunt { name: "M-19", breaks: &[22], plan: |seed| often(seed, 900, 300, &[(FOLLOWER, Blow::Delay { ms: 40 })]) },
+    Hunt { name: "stale-read-ack", breaks: &[1], plan: uneven::stale_replies },
+    Hunt { name: "backup-without-hold", breaks: &[14], plan: uneven::backups },
 ];
 
 fn bug(name: &str) -> Bug {
