@@ -34,13 +34,15 @@ pub enum Bug {
     CompactedTooFar,
     /// M-19: the events of a revision are delivered one by one.
     RevisionSplit,
+    /// stale-read-ack: a ReadIndex round accepts the acknowledgement of an earlier round.
+    StaleReadAck,
     /// backup-without-hold: a compaction drops files that an open snapshot, such as a backup's, has yet to read.
     BackupWithoutHold,
 }
 
 impl Bug {
     /// All of them, by their numbers in the catalogue.
-    pub const ALL: [(&str, Bug); 14] = [
+    pub const ALL: [(&str, Bug); 15] = [
         ("M-01", Bug::SyncSkipped),
         ("M-02", Bug::SyncErrorIgnored),
         ("M-03", Bug::ReadUnconfirmed),
@@ -54,6 +56,7 @@ impl Bug {
         ("M-17", Bug::AppendAssumed),
         ("M-18", Bug::CompactedTooFar),
         ("M-19", Bug::RevisionSplit),
+        ("stale-read-ack", Bug::StaleReadAck),
         ("backup-without-hold", Bug::BackupWithoutHold),
     ];
 }
