@@ -97,7 +97,7 @@ say() {
     chaos) seeds smoke && seeds pr && "${chaos[@]}" rest ;;
     checkers) cargo run --release --locked --package fairlead-chaos-tests --example history -- time 100000 2>/dev/null ;;
     control) "${chaos[@]}" control --target etcd && "${chaos[@]}" control --target etcd-3.5.1 ;;
-    fuzz) scripts/fuzz.sh api_json api_yaml api_protobuf api_words patch apply kinds cel crd request ;;
+    fuzz) scripts/fuzz.sh api_json api_yaml api_protobuf api_words patch apply kinds cel crd request certificate connection ;;
     performance) bench performance ;;
     apiserver) bench apiserver --target kube ${KUBE_APISERVER:+--target "kube=$KUBE_APISERVER"} ;;
     simulation) simulated every_seed ;;

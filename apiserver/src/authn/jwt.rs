@@ -9,6 +9,7 @@ use std::fmt;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use fairlead_tls::{Certificate, JwsAlgorithm, pem};
+use jsonwebtoken::{DecodingKey, Validation};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -190,23 +191,62 @@ pub(super) fn proved<'k, P: DeserializeOwned>(
     token: &str,
     keys: impl IntoIterator<Item = &'k PublicKey>,
 ) -> Result<P, Refused> {
-    let not_a_token = || Refused::because("a token has three parts");
-    let (signed, signature) = token.rsplit_once('.').ok_or_else(not_a_token)?;
-    let (header, payload) = signed.split_once('.').ok_or_else(not_a_token)?;
-    let (header, signature) =
-        (decoded::<Header>(header)?, URL_SAFE_NO_PAD.decode(signature).map_err(Refused::because)?);
+    let header: Header = decoded(token.split_once('.').ok_or_else(not_a_token)?.0)?;
     if header.crit.is_some() {
         return Err(Refused::because("the token has a critical header extension"));
     }
-    let mut keys = keys.into_iter().peekable();
-    if keys.peek().is_none() {
-        return Err(Refused::because("invalid signature, no keys found"));
+    let mut refused = Refused::because("invalid signature, no keys found");
+    for key in keys {
+        let allowed = key.algorithms.iter().find(|algorithm| algorithm.name() == header.alg);
+        let allowed = allowed.ok_or_else(|| Refused::because("the token's algorithm is not allowed for the key"));
+        match allowed.and_then(|algorithm| verify(token, &key.key, *algorithm)) {
+            Ok(payload) => return Ok(payload),
+            Err(error) => refused = error,
+        }
     }
-    let is_signed = keys.any(|key| {
-        let algorithm = key.algorithms.iter().find(|algorithm| algorithm.name() == header.alg);
-        algorithm.is_some_and(|algorithm| key.key.verifies_jws(*algorithm, signed.as_bytes(), &signature))
-    });
-    if is_signed { decoded(payload) } else { Err(Refused::because("invalid signature")) }
+    Err(refused)
+}
+
+fn not_a_token() -> Refused {
+    Refused::because("a token has three parts")
+}
+
+/// The payload of a token, if `key` has signed it with `algorithm`.
+fn verify<P: DeserializeOwned>(
+    token: &str,
+    key: &fairlead_tls::PublicKey,
+    algorithm: JwsAlgorithm,
+) -> Result<P, Refused> {
+    let Ok(supported) = algorithm.name().parse() else { return verify_es512(token, key, algorithm) };
+    let key = match key {
+        fairlead_tls::PublicKey::Rsa { modulus, exponent, .. } => {
+            DecodingKey::from_rsa_raw_components(modulus, exponent)
+        }
+        fairlead_tls::PublicKey::Ecdsa { x, y, .. } => {
+            DecodingKey::from_ec_components(&encoded(x), &encoded(y)).map_err(Refused::because)?
+        }
+        _ => return Err(Refused::because("the key is neither RSA nor ECDSA")),
+    };
+    let mut validation = Validation::new(supported);
+    // The caller checks times and audiences.
+    (validation.validate_exp, validation.validate_aud) = (false, false);
+    validation.required_spec_claims.clear();
+    jsonwebtoken::decode(token, &key, &validation).map(|token| token.claims).map_err(Refused::because)
+}
+
+/// ES512 is the one algorithm that jsonwebtoken lacks, because ring has no P-521.
+fn verify_es512<P: DeserializeOwned>(
+    token: &str,
+    key: &fairlead_tls::PublicKey,
+    algorithm: JwsAlgorithm,
+) -> Result<P, Refused> {
+    let (signed, signature) = token.rsplit_once('.').ok_or_else(not_a_token)?;
+    let (_, payload) = signed.split_once('.').ok_or_else(not_a_token)?;
+    let signature = URL_SAFE_NO_PAD.decode(signature).map_err(Refused::because)?;
+    if !key.verifies_jws(algorithm, signed.as_bytes(), &signature) {
+        return Err(Refused::because("invalid signature"));
+    }
+    decoded(payload)
 }
 
 #[cfg(test)]
@@ -290,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_of_another_library_verify_only_with_an_allowed_algorithm() {
+    fn tokens_verify_only_with_an_allowed_algorithm() {
         use jsonwebtoken::{Algorithm, EncodingKey, Header};
         let rsa = EncodingKey::from_rsa_der(&pem::blocks(RSA.as_bytes())[0].bytes);
         let ec = |text: &str| EncodingKey::from_ec_der(&pem::blocks(text.as_bytes())[0].bytes);
