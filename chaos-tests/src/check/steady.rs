@@ -1,6 +1,6 @@
 //! I-15: a cluster under nothing but a steady round-trip time keeps its term, and every member responds in time.
 //!
-//! Checked while a fault F-37 is the only one, from the first write that succeeds one election after any other fault, and only
+//! Checked while a fault F-37 is the only one, from the first probe that succeeds one election after any other fault, and only
 //! if three round trips fit into the shortest election timeout. "In time" holds for the median of each member's probes. Real
 //! processes are allowed one election, which a stalled machine can cause; simulated members are allowed none.
 
@@ -58,8 +58,8 @@ fn undisturbed_probes<'h>(evidence: &Evidence<'h>, fault: &Injected<'_>, end: Ma
     let measured = figure(fault, "alone_ms").map(|alone| end.at.saturating_sub(alone * MS));
     if let Some(disturbed) = recorded.chain(measured).max() {
         let quiet = disturbed + evidence.history.header().limits.election_ms * MS;
-        let writes = probes.iter().filter(|op| op.invoked.at >= quiet && op.request.may_write());
-        let recovered = writes.filter_map(Op::ok).map(|(mark, _)| mark.at).min().unwrap_or(quiet);
+        let later = probes.iter().filter(|op| op.invoked.at >= quiet);
+        let recovered = later.filter_map(Op::ok).map(|(mark, _)| mark.at).min().unwrap_or(quiet);
         probes.retain(|op| op.invoked.at >= recovered);
     }
     probes

@@ -17,7 +17,7 @@ use crate::history::MemberStep;
 use crate::page::Page;
 use crate::record::Recorder;
 use crate::traffic::etcd::backup::Saved;
-use crate::traffic::etcd::{Seat, Session};
+use crate::traffic::etcd::{Lull, Seat, Session};
 
 /// How long a member may take to answer what the run itself asks.
 const ASK_WITHIN: Duration = Duration::from_secs(3);
@@ -34,6 +34,7 @@ pub(crate) struct Ground {
     /// The program under test. In a run with an upgrade the members start on another one.
     pub(crate) program: Target,
     pub(crate) activity: Activity,
+    pub(crate) lull: Lull,
     /// The election timeouts that faults have set, by member.
     election_ms: Mutex<HashMap<String, u64>>,
     backups: Mutex<Vec<Saved>>,
@@ -72,6 +73,7 @@ impl Ground {
             ledger,
             program,
             activity: Activity::default(),
+            lull: Lull::default(),
             election_ms: Mutex::default(),
             backups: Mutex::default(),
             admins,

@@ -13,13 +13,14 @@ use crate::traffic::etcd::probe::Probes;
 pub(super) struct RoundTrip {
     number: u64,
     ms: u64,
+    idle: bool,
     cut: Cut,
     probes: Option<Probes>,
 }
 
 impl RoundTrip {
-    pub(super) fn new(number: u64, ms: u64) -> RoundTrip {
-        RoundTrip { number, ms, cut: Cut::new(number), probes: None }
+    pub(super) fn new(number: u64, ms: u64, idle: bool) -> RoundTrip {
+        RoundTrip { number, ms, idle, cut: Cut::new(number), probes: None }
     }
 }
 
@@ -30,7 +31,7 @@ impl Fault for RoundTrip {
         let pairs = names.iter().flat_map(|from| names.iter().map(move |to| (from.clone(), to.clone())));
         let links = pairs.filter(|(from, to)| from != to).collect();
         self.cut.impose(ground, links, LinkState::Delay(Duration::from_millis(self.ms) / 2));
-        let probes = Probes::start(&ground.recorder, &ground.seats(), self.number);
+        let probes = Probes::start(&ground.recorder, &ground.seats(), self.number, self.idle.then_some(&ground.lull));
         self.probes = Some(probes.map_err(|error| Error::Member {
             member: "the cluster".to_owned(),
             what: "have usable addresses",

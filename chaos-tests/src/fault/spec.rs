@@ -104,6 +104,8 @@ pub enum Spec {
     RoundTrip {
         /// The round-trip time.
         ms: u64,
+        /// Whether writes stop meanwhile, so that leadership rests on heartbeats alone.
+        idle: bool,
     },
     /// Backups are saved beside compactions, and restored at the end of the run.
     Backup {
@@ -206,7 +208,7 @@ impl Spec {
             Spec::NoSpace { bytes } => figures([("bytes", *bytes)]),
             Spec::Flags(flags) => flags.figures(),
             Spec::LateLink { inbound } => figures([("inbound", u64::from(*inbound))]),
-            Spec::RoundTrip { ms } => figures([("round_trip_ms", *ms)]),
+            Spec::RoundTrip { ms, idle } => figures([("round_trip_ms", *ms), ("idle", u64::from(*idle))]),
             Spec::Backup { ballast_mib, .. } => figures([("ballast_mib", u64::from(*ballast_mib))]),
             _ => Figures::new(),
         }
@@ -258,7 +260,7 @@ impl Spec {
             Spec::Flags(flags) => Box::new(flags::Flags::new(number, *flags)),
             Spec::LateLink { inbound } => Box::new(late_link::LateLink::new(number, *inbound)),
             Spec::StaleReplies { must_depose } => Box::new(stale_replies::StaleReplies::new(number, *must_depose)),
-            Spec::RoundTrip { ms } => Box::new(round_trip::RoundTrip::new(number, *ms)),
+            Spec::RoundTrip { ms, idle } => Box::new(round_trip::RoundTrip::new(number, *ms, *idle)),
             Spec::Backup { ballast_mib, count } => Box::new(backup::Backup::new(number, *ballast_mib, *count)),
             Spec::Upgrade { .. } => Box::new(upgrade::Upgrade::default()),
         }
@@ -297,7 +299,7 @@ mod tests {
             Spec::Flags(MemberFlags::timing(1, 5)),
             Spec::LateLink { inbound: true },
             Spec::StaleReplies { must_depose: true },
-            Spec::RoundTrip { ms: 1 },
+            Spec::RoundTrip { ms: 1, idle: true },
             Spec::Backup { ballast_mib: 1, count: 1 },
             Spec::Upgrade { from: PathBuf::new() },
         ];

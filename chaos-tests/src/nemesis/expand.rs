@@ -43,12 +43,16 @@ pub fn expand(seed: u64, menu: &Menu) -> Vec<Planned> {
         let overlap = 1 + random.below(menu.overlap_max.max(1));
         let (mut end, mut down, mut kinds) = (now, false, Vec::new());
         for _ in 0..overlap {
-            let Some(fault) = draw(&mut random, &menu.faults) else { return schedule };
+            let Some(mut fault) = draw(&mut random, &menu.faults) else { return schedule };
             let kind = fault.id();
             if (down && exclusive(&fault)) || kinds.contains(&kind) {
                 continue;
             }
             let is_steady = kinds.is_empty() && matches!(fault, Spec::RoundTrip { .. });
+            // The other faults of a wave need traffic to have an effect.
+            if let Spec::RoundTrip { idle, .. } = &mut fault {
+                *idle &= is_steady;
+            }
             down |= exclusive(&fault);
             kinds.push(kind);
             let timeout = random.pick(&menu.timeouts_ms).copied().unwrap_or(1_000);

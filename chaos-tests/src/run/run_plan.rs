@@ -226,7 +226,7 @@ impl Playing {
         let ground = Arc::clone(&self.ground);
         let recorder = &ground.recorder;
         let timeout = Duration::from_millis(plan.request_ms);
-        let traffic = Traffic::start(&plan.crowds, plan.seed, timeout, &self.seats, recorder)?;
+        let traffic = Traffic::start(&plan.crowds, plan.seed, timeout, &self.seats, recorder, &ground.lull)?;
         up_to_speed(recorder, plan.limits.rate_floor).await;
         recorder.phase(Phase::WarmUp);
         sleep(Duration::from_millis(plan.warm_up_ms)).await;

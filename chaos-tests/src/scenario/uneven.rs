@@ -26,8 +26,8 @@ pub(super) fn weighted(setting: &Setting) -> Vec<(u64, Spec)> {
         (1, Spec::LateLink { inbound: true }),
         (1, Spec::LateLink { inbound: false }),
         (2, Spec::StaleReplies { must_depose: false }),
-        (1, Spec::RoundTrip { ms: random.between(50, 150) }),
-        (1, Spec::RoundTrip { ms: random.between(150, 300) }),
+        (1, Spec::RoundTrip { ms: random.between(50, 300), idle: false }),
+        (1, Spec::RoundTrip { ms: random.between(50, 300), idle: true }),
         (2 * u64::from(setting.ours), Spec::Backup { ballast_mib: 4, count: 1 }),
     ]);
     faults
@@ -57,9 +57,9 @@ pub(super) fn stale_read(setting: &Setting) -> Plan {
 pub(super) fn distance(setting: &Setting) -> Plan {
     let drawn = Random::new(setting.seed).between(50, 300);
     let rows = [
-        (300, 14_000, Role::All, Spec::RoundTrip { ms: 120 }),
-        (15_000, 8_000, Role::All, Spec::RoundTrip { ms: drawn }),
-        (23_500, 12_000, Role::All, Spec::RoundTrip { ms: 300 }),
+        (300, 12_000, Role::All, Spec::RoundTrip { ms: 120, idle: true }),
+        (13_000, 8_000, Role::All, Spec::RoundTrip { ms: drawn, idle: false }),
+        (21_500, 12_000, Role::All, Spec::RoundTrip { ms: 300, idle: true }),
     ];
     plan("distance", setting, some(), schedule(rows))
 }
@@ -95,7 +95,7 @@ pub(super) fn upgrade(setting: &Setting) -> Plan {
 /// Each fault of this module that needs no second binary, once and briefly.
 pub(super) fn uneven(setting: &Setting) -> Plan {
     let mut rows = vec![
-        (0, 5_000, Role::All, Spec::RoundTrip { ms: 120 }),
+        (0, 5_000, Role::All, Spec::RoundTrip { ms: 120, idle: true }),
         (5_500, 0, Role::Leader, Spec::Flags(PATIENT)),
         (6_500, 0, Role::Leader, Spec::StaleReplies { must_depose: false }),
         (11_000, 500, Role::Leader, Spec::LateLink { inbound: false }),

@@ -190,7 +190,7 @@ fn play(plan: &Plan, stage: &mut Stage) -> anyhow::Result<Vec<String>> {
     let recorder = Arc::clone(&stage.recorder);
     let (looking, traffic, scribes) = stage.as_clients(|| {
         let looking = tokio::spawn(look(clients, Arc::clone(&recorder), Arc::clone(&leader)));
-        let traffic = Traffic::start(&plan.crowds, plan.seed, REQUEST_WITHIN, &seats, &recorder);
+        let traffic = Traffic::start(&plan.crowds, plan.seed, REQUEST_WITHIN, &seats, &recorder, &stage.lull);
         Ok::<_, anyhow::Error>((looking, traffic?, Scribes::start(&recorder, &seats)?))
     })?;
     // Until there is a leader, nobody is served.

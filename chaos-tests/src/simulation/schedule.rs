@@ -13,7 +13,7 @@ const LASTS_MS: (u64, u64) = (60, 2_600);
 const SHORT_MS_MAX: u64 = 700;
 /// Changes of a disk until it fails.
 const CHANGES: (u64, u64) = (1, 60);
-/// A third of the steady round trips last this long with no other fault: I-15 is checked only then.
+/// Idle round trips, and some of the others, last this long with no other fault: I-15 is checked only then.
 const STEADY_MS: u64 = 5_500;
 
 /// On whom.
@@ -79,6 +79,8 @@ pub enum Blow {
     RoundTrip {
         /// The round-trip time, milliseconds.
         ms: u64,
+        /// Whether writes stop meanwhile, so that leadership rests on heartbeats alone.
+        idle: bool,
     },
     /// A backup of it is saved beside compactions, and restored at the end of the run.
     Backup,
@@ -137,7 +139,7 @@ pub fn draw(seed: u64, safety_ms: u64) -> Vec<Strike> {
         let on = if random.chance(450) { Whom::Leader } else { Whom::Follower(random.below(2) as u8) };
         let blow = blow(&mut random);
         let most = if random.chance(500) { SHORT_MS_MAX } else { LASTS_MS.1 };
-        let is_steady = matches!(blow, Blow::RoundTrip { .. }) && random.chance(333);
+        let is_steady = matches!(blow, Blow::RoundTrip { idle, .. } if idle || random.chance(200));
         let lasts = match blow {
             _ if is_steady => STEADY_MS,
             Blow::StaleReplies => random.between(2_200, 3_200),
@@ -176,7 +178,7 @@ fn blow(random: &mut Random) -> Blow {
         22..24 => Blow::Flags(flags(random)),
         24 => Blow::LateLink { inbound: random.chance(500) },
         25 => Blow::StaleReplies,
-        26 => Blow::RoundTrip { ms: random.between(50, 300) },
+        26 => Blow::RoundTrip { ms: random.between(50, 300), idle: random.chance(250) },
         _ => Blow::Backup,
     }
 }

@@ -17,8 +17,8 @@ use crate::fault::MemberFlags;
 use crate::history::{Entry, Event, Member as MemberEvent, MemberStep, Panic};
 use crate::record::Recorder;
 use crate::run::committed::committed_on;
-use crate::traffic::etcd::Seat;
 use crate::traffic::etcd::backup::Saved;
+use crate::traffic::etcd::{Lull, Seat};
 
 /// Steps between two looks at the logs: fewer than it takes to write and purge a segment.
 const LOG_LOOK_STEPS: u64 = 200;
@@ -41,6 +41,7 @@ pub(super) struct Stage {
     pub(super) recorder: Arc<Recorder>,
     /// The directory of the run's files.
     pub(super) folder: PathBuf,
+    pub(super) lull: Lull,
     /// The backups saved so far.
     pub(super) backups: Arc<Mutex<Vec<Saved>>>,
     members: Vec<Looked>,
@@ -67,6 +68,7 @@ impl Stage {
             world,
             recorder,
             folder: folder.to_owned(),
+            lull: Lull::default(),
             backups: Arc::default(),
             members: members.into_iter().map(looked).collect(),
         };

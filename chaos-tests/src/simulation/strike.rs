@@ -48,7 +48,7 @@ pub(super) fn apply(stage: &mut Stage, strike: Strike, leader: Host) -> anyhow::
         Whom::Follower(number) => (leader + 1 + usize::from(number) % (count - 1)) % count,
     };
     let applied = match strike.blow {
-        Blow::RoundTrip { ms } => {
+        Blow::RoundTrip { ms, .. } => {
             figures([("round_trip_ms", ms), ("election_ms", stage.election_ms().into_iter().min().unwrap_or(0))])
         }
         _ => Figures::new(),
@@ -117,11 +117,12 @@ impl InForce {
                 self.links = vec![if inbound { (others[0], host) } else { (host, others[0]) }];
                 self.cut(stage);
             }
-            Blow::RoundTrip { ms } => {
+            Blow::RoundTrip { ms, idle } => {
                 let pairs = (0..count).flat_map(|from| (0..count).map(move |to| (from, to)));
                 self.links = pairs.filter(|(from, to)| from != to).collect();
                 self.links.iter().for_each(|(from, to)| stage.world.network.add_latency(*from, *to, one_way_us(ms)));
-                let start = || Probes::start(&stage.recorder, &stage.seats(), self.strike.number);
+                let start =
+                    || Probes::start(&stage.recorder, &stage.seats(), self.strike.number, idle.then_some(&stage.lull));
                 self.probes = Some(stage.as_clients(start)?);
             }
             Blow::StaleReplies => self.script = Some(scripted::stale_replies(stage, self.strike.number, host)?),
@@ -189,7 +190,7 @@ impl InForce {
                 let held: u64 = self.links.iter().map(release).sum();
                 self.figure("parcels_held", held);
             }
-            Blow::RoundTrip { ms } => {
+            Blow::RoundTrip { ms, .. } => {
                 self.probes = None;
                 self.links.iter().for_each(|(from, to)| stage.world.network.add_latency(*from, *to, -one_way_us(ms)));
             }

@@ -60,7 +60,8 @@ fn witnessed(ran: &Ran, figure: &str) -> i64 {
 
 #[test]
 fn cluster_keeps_its_term_under_a_round_trip_of_three_heartbeats() {
-    let distant = plan(1, &[(100, 5_000, Whom::Leader, Blow::RoundTrip { ms: 150 })]);
+    let round_trip = |at_ms, idle| (at_ms, 4_000, Whom::Leader, Blow::RoundTrip { ms: 150, idle });
+    let distant = plan(1, &[round_trip(100, true), round_trip(4_200, false)]);
     assert!(checked(&passes(&distant, &Folder::new(), "distance"), "steady delay") > 20);
 }
 

@@ -9,6 +9,7 @@ mod election;
 mod kube;
 mod lease;
 mod lock;
+mod lull;
 pub(crate) mod probe;
 mod register;
 mod session;
@@ -24,6 +25,7 @@ use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use lull::Lull;
 pub(crate) use session::{Seat, Session, Told};
 pub(crate) use watch::Scribes;
 
@@ -82,6 +84,7 @@ pub(crate) struct Worker {
     /// The last revision that it was told of, where it cares.
     pub(crate) seen_revision: i64,
     values: u64,
+    lull: Lull,
 }
 
 impl Worker {
@@ -93,6 +96,7 @@ impl Worker {
 
     pub(crate) async fn rest(&self) {
         tokio::time::sleep(self.pause).await;
+        self.lull.over().await;
     }
 
     async fn work(mut self, kind: Kind) {
@@ -130,6 +134,7 @@ impl Traffic {
         timeout: Duration,
         seats: &Arc<Vec<Seat>>,
         recorder: &Arc<Recorder>,
+        lull: &Lull,
     ) -> Result<Traffic, Error> {
         let mut traffic = Traffic { stop: CancellationToken::new(), tasks: JoinSet::new() };
         let all = crowds.iter().flat_map(|crowd| (0..crowd.clients as usize).map(move |place| (crowd, place)));
@@ -143,6 +148,7 @@ impl Traffic {
                 index,
                 seen_revision: 0,
                 values: 0,
+                lull: lull.clone(),
             };
             let (stop, kind) = (traffic.stop.clone(), crowd.kind);
             traffic.tasks.spawn(async move {
