@@ -220,6 +220,8 @@ impl Fault for StaleReplies {
 
     async fn heal(&mut self, ground: &Ground) -> Result<Figures, Error> {
         ground.cluster.links().lift(self.number);
+        // Otherwise a fault that waits for this one may take the deposed member for the leader.
+        sleep(REPLY_TIME).await;
         Ok(Figures::new())
     }
 }
