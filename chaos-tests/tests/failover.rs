@@ -20,7 +20,7 @@ const FAULT: Duration = Duration::from_secs(5);
 /// Quiet time before a fault and after it.
 const QUIET: Duration = Duration::from_secs(2);
 
-/// Within this time puts must succeed again while the fault lasts: an election takes 1.2 to 1.8 s, a busy machine may need two.
+/// Within this time puts must succeed again while the fault lasts: an election takes 1.25 to 1.7 s, a busy machine may need two.
 const LED_AGAIN_WITHIN: Duration = Duration::from_secs(4);
 
 /// Within this time after a fault everything must be readable.

@@ -1,6 +1,7 @@
 //! Leadership handed over: by `MoveLeader`, and before this member stops.
 
 use futures::stream::{FuturesUnordered, StreamExt};
+use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 use std::time::Duration;
 
@@ -52,12 +53,14 @@ pub(super) async fn step_down(node: &Node, most: Duration) {
     tracing::info!(target: "raft", to = %MemberId(target), moved, "leadership handed over before stopping");
 }
 
-/// Of the other voters that respond to a probe within `most`, the one with the most of the log.
+/// Of the other voters that respond to a probe within `most`, the one with the most of the log. If all are slower than
+/// that, the one that last acknowledged this leader, within its lease.
 async fn successor(node: &Node, most: Duration) -> Option<u64> {
     let replication = node.raft().metrics().borrow_watched().replication.clone()?;
     let matching = |id: u64| replication.get(&id).copied().flatten();
     let mut pending: Vec<u64> = node.raft().voter_ids().filter(|id| *id != node.identity().member).collect();
-    let probe = |id| async move { (id, node.peers().probe(id, most).await.is_some()) };
+    // Longer than the loop waits, so that a slow voter stays pending.
+    let probe = |id| async move { (id, node.peers().probe(id, 2 * most).await.is_some()) };
     let mut probes: FuturesUnordered<_> = pending.iter().copied().map(probe).collect();
     let (mut best, mut deadline) = (None, Instant::now() + most);
     while let Ok(Some((id, responded))) = timeout_at(deadline, probes.next()).await {
@@ -70,7 +73,13 @@ async fn successor(node: &Node, most: Duration) -> Option<u64> {
             break;
         }
     }
-    best.map(|(_, id)| id)
+    best.map(|(_, id)| id).or_else(|| last_heard(node, pending))
+}
+
+fn last_heard(node: &Node, voters: Vec<u64>) -> Option<u64> {
+    let acknowledged = node.raft().metrics().borrow_watched().heartbeat.clone()?;
+    let ages = voters.into_iter().filter_map(|id| Some((acknowledged.get(&id)?.as_ref()?.elapsed(), id)));
+    ages.filter(|(age, _)| *age < node.timing().lease()).min().map(|(_, id)| id)
 }
 
 async fn wait_until_led_by(node: &Node, most: Duration, wanted: impl Fn(u64) -> bool) -> bool {

@@ -186,12 +186,14 @@ impl Cluster {
         for n in members.clone() {
             let member = &mut self.members[n];
             let engine = Arc::clone(&member.engine);
+            // The default aborts the process, and so all other tests, when this one fails.
+            let fatal = Arc::new(|error: &log::Error| eprintln!("the log failed: {error}"));
             let seams = Seams {
                 disk: Arc::new(|_, fsync| Ok(Arc::new(log::MemDisk::new(fsync)))),
                 engine: Arc::new(move |_| Ok(Arc::clone(&engine))),
                 rng: StdRng::seed_from_u64(n as u64),
                 network: Network::InProcess(Arc::new(Host(n, Arc::clone(&self.links)))),
-                log: log::Config { drive: log::Drive::Task, ..log::Config::default() },
+                log: log::Config { drive: log::Drive::Task, fatal, ..log::Config::default() },
                 end: Arc::new(|reason| panic!("a member ended: {reason}")),
             };
             let store = Store::build_on(member.config.clone(), seams).await.unwrap();

@@ -212,6 +212,20 @@ async fn leadership_is_transferred_only_to_a_member_in_contact() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stopping_leader_transfers_to_a_member_that_is_too_distant_to_probe_in_time() {
+    let mut cluster = Cluster::simulated(3);
+    for member in &mut cluster.members {
+        member.config.election_timeout = 5_000 * MS;
+    }
+    let leader = cluster.start(0..3).await;
+    cluster.links().delay = 250 * MS;
+    sleep(1_000 * MS).await;
+    cluster.stop(leader).await;
+    let successor = timeout(2_000 * MS, cluster.leader([(leader + 1) % 3, (leader + 2) % 3])).await;
+    assert!(successor.is_ok(), "the others waited for their election timeout");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_cluster_version_rises_when_the_last_member_is_upgraded() {
     let mut cluster = Cluster::simulated(5);
     // Two, because each of them runs this binary and would raise the version if it saw no other of version 1.
