@@ -37,10 +37,11 @@ pub(super) fn flags(setting: &Setting) -> Plan {
     let rows = [
         (300, 500, Role::Follower(0), Spec::Flags(HASTY)),
         (2_000, 500, Role::Follower(1), Spec::Flags(SLOW_HEARTBEAT)),
-        (4_000, 1_500, Role::Leader, Spec::Flags(LARGE_REQUESTS)),
-        (8_000, 3_000, Role::All, Spec::Transfer { every_ms: 700 }),
-        (12_000, 1_000, Role::Leader, Spec::Kill),
-        (17_000, 3_000, Role::Leader, Spec::Partition),
+        (4_000, 3_000, Role::All, Spec::Transfer { every_ms: 700 }),
+        (8_000, 3_000, Role::Leader, Spec::Partition),
+        (14_000, 1_000, Role::Leader, Spec::Kill),
+        // Last, because a change of leader would discard a large entry that the followers cannot receive.
+        (19_000, 1_500, Role::Leader, Spec::Flags(LARGE_REQUESTS)),
     ];
     plan("flags", setting, some(), schedule(rows))
 }
