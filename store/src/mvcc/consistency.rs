@@ -180,7 +180,8 @@ impl Consistency {
         let (revision, account) = (self.state.revision, self.state.account);
         match self.last {
             Some((at, header)) if at.main == revision => {
-                if (header.written, header.live) != (account.written, account.live) {
+                let complete = (header.written, header.live) == (account.written, account.live);
+                if !complete {
                     self.report_incomplete(revision);
                 }
             }

@@ -7,6 +7,7 @@ mod audit;
 mod authentication;
 mod authorization;
 mod cluster;
+#[expect(dead_code, reason = "shared with the integration tests, which use all of it")]
 #[path = "../../../tests/etcd/mod.rs"]
 mod etcd;
 mod harness;
