@@ -261,8 +261,8 @@ fn flags_go_over_variables_over_the_file_and_each_override_is_noted() {
         overrides,
         [
             ("name", Origin::Flag, Origin::Environment),
-            ("name", Origin::Flag, Origin::File),
             ("data-dir", Origin::Environment, Origin::File),
+            ("name", Origin::Flag, Origin::File),
         ]
     );
 }
