@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use regex::{Captures, Regex};
 
 /// What to look for, and what stands for it. With ` *` or `  +` at its end a pattern is a cell of a table, whose width is kept.
-const RULES: [(&str, &str); 16] = [
+const RULES: [(&str, &str); 17] = [
     (r"\b[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b", "UID"),
     (r"\b\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?(Z| [+-]\d{4})", "TIME"),
     (r"\b\w{3}, \d\d \w{3} \d{4} \d\d:\d\d:\d\d [+-]\d{4}", "TIME"),
@@ -23,6 +23,8 @@ const RULES: [(&str, &str); 16] = [
     (r"\bkubectl-edit-\w+", "EDITED"),
     (r"\bX509SHA256=[0-9a-f]{64}", "CERTIFICATE"),
     (r"\bnamed-[a-z0-9]{5}\b", "named-XXXXX"),
+    // kubectl sometimes logs this when its own `--timeout=1s` cancels its watch.
+    (r"(?m)^W\d{4} .* very short watch: .*\n", ""),
     // Newer ones say whence they delete.
     (r" from \S+ namespace\b", ""),
 ];

@@ -71,7 +71,13 @@ async fn on_both(programs: &Path, run: impl AsyncFn(&Path, Make) -> anyhow::Resu
     }
     let ours = run(programs, Make::Ours).await?;
     println!("upstream: complaints at {} places on theirs, at {} on ours", theirs.len(), ours.len());
-    let more: BTreeMap<_, _> = ours.into_iter().filter(|(place, _)| !theirs.contains_key(place)).collect();
+    let mut more: BTreeMap<_, _> = ours.into_iter().filter(|(place, _)| !theirs.contains_key(place)).collect();
+    if !more.is_empty() {
+        // Components also log races with each other, on any apiserver. An incompatibility shows in every run.
+        println!("upstream: running again to confirm {more:#?}");
+        let again = run(programs, Make::Ours).await?;
+        more.retain(|place, _| again.contains_key(place));
+    }
     ensure!(more.is_empty(), "on our apiserver alone they complain: {more:#?}");
     Ok(())
 }
