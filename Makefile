@@ -23,7 +23,7 @@ KUBERNETES_BIN := $(CACHE)/kubernetes/bin
 
 # $(call prepare,NEEDS,PROFILE): warns of a first build, installs what is missing, builds RocksDB and points cargo at it.
 define prepare
-[ -d "$(CARGO_TARGET_DIR)/$(2)" ] || echo "make: the first build is long, about 15 minutes on two cores; later ones reuse $(CARGO_TARGET_DIR)"
+[ -d "$(CARGO_TARGET_DIR)/$(2)" ] || echo "make: the first build is long, 20 to 30 minutes on two cores; later ones reuse $(CARGO_TARGET_DIR)"
 scripts/setup.sh $(1)
 . scripts/rocksdb.sh "$(CARGO_TARGET_DIR)"
 endef
