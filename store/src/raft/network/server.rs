@@ -34,8 +34,10 @@ pub(crate) fn services(node: Arc<Node>, message_bytes_max: usize) -> tonic::serv
     let raft = raft.max_decoding_message_size(message_bytes_max).max_encoding_message_size(message_bytes_max);
     let forward = ForwardServer::new(service.clone());
     let forward = forward.max_decoding_message_size(message_bytes_max);
+    // A member of version 1 sends a large row in one frame.
+    let snapshots = SnapshotServer::new(service.clone()).max_decoding_message_size(message_bytes_max);
     tonic::service::Routes::new(for_members(&node, raft))
-        .add_service(for_members(&node, SnapshotServer::new(service.clone())))
+        .add_service(for_members(&node, snapshots))
         .add_service(for_members(&node, ReadsServer::new(service)))
         .add_service(for_members(&node, forward))
 }

@@ -98,6 +98,8 @@ impl Pieces {
 
 impl Write for Pieces {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        // A row can be larger than any message that the peer accepts.
+        let bytes = &bytes[..bytes.len().min(SNAPSHOT_CHUNK_BYTES - self.piece.len())];
         self.piece.extend_from_slice(bytes);
         if self.piece.len() >= SNAPSHOT_CHUNK_BYTES {
             self.flush()?;
@@ -119,5 +121,23 @@ pub(super) async fn next_frame(incoming: &mut tonic::Streaming<Frame>) -> Result
     match tokio::time::timeout(SNAPSHOT_STALL_MAX, incoming.message()).await {
         Ok(frame) => Ok(frame?.map(|frame| frame.body)),
         Err(_) => Err(tonic::Status::deadline_exceeded("the snapshot made no progress")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_row_is_split_into_bounded_frames() {
+        let row: Vec<u8> = (0..5 << 20).map(|at: u32| (at % 251) as u8).collect();
+        let (frames, mut received) = mpsc::channel(64);
+        let mut pieces = Pieces { frames, piece: BytesMut::new() };
+        pieces.write_all(b"header").unwrap();
+        pieces.write_all(&row).unwrap();
+        pieces.flush().unwrap();
+        let bodies: Vec<Bytes> = std::iter::from_fn(|| received.try_recv().ok()).map(|frame| frame.body).collect();
+        assert!(bodies.iter().all(|body| body.len() <= SNAPSHOT_CHUNK_BYTES));
+        assert!(bodies.concat() == [b"header".as_slice(), &row].concat());
     }
 }
