@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
@@ -24,6 +25,9 @@ until_said() {
     true
 }
 "#;
+
+/// How long a step marked `~$` is repeated.
+const REPEAT_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// See above.
 pub(crate) struct Player {
@@ -63,7 +67,12 @@ impl Player {
         let mut transcript = Transcript::parse(&std::fs::read_to_string(file).unwrap());
         let (mut wrong, version, name) = (Vec::new(), self.version(), file.display());
         for step in transcript.steps().filter(|step| step.since <= version) {
-            let said = self.run(&step.command);
+            let deadline = Instant::now() + REPEAT_TIME_MAX;
+            let mut said = self.run(&step.command);
+            while step.repeats && said != step.said && Instant::now() < deadline {
+                std::thread::sleep(Duration::from_millis(200));
+                said = self.run(&step.command);
+            }
             if said != step.said {
                 wrong.push(format!("$ {}\n--- {name}\n{}\n--- now\n{said}\n", step.command, step.said));
                 step.said = said;

@@ -10,6 +10,7 @@
 //! ```
 //!
 //! `1.27$` is for that kubectl and newer ones. `> ` continues a command. An exit status other than 0 comes last, as `[1]`.
+//! `~$` marks a read of what a controller is still writing: it is repeated until its output matches.
 
 use std::fmt::{Display, Formatter, Result};
 
@@ -17,6 +18,8 @@ use std::fmt::{Display, Formatter, Result};
 pub(crate) struct Step {
     /// Minor version of the oldest kubectl that says so.
     pub(crate) since: u32,
+    /// Whether it is repeated until its output matches.
+    pub(crate) repeats: bool,
     /// For the shell.
     pub(crate) command: String,
     /// Levelled, without the indentation.
@@ -48,8 +51,9 @@ impl Transcript {
         for line in text.lines() {
             if line.is_empty() || line.starts_with('#') {
                 parts.push(Part::Text(line.to_owned()));
-            } else if let Some((since, command)) = prompt(line) {
-                parts.push(Part::Step(Step { since, command: command.to_owned(), said: String::new() }));
+            } else if let Some((since, command)) = prompt(line.strip_prefix('~').unwrap_or(line)) {
+                let repeats = line.starts_with('~');
+                parts.push(Part::Step(Step { since, repeats, command: command.to_owned(), said: String::new() }));
             } else {
                 // Empty lines are output when more of it follows.
                 let empty = parts.iter().rev().take_while(|part| matches!(part, Part::Text(line) if line.is_empty()));
@@ -81,6 +85,9 @@ impl Display for Transcript {
             match part {
                 Part::Text(line) => writeln!(f, "{line}")?,
                 Part::Step(step) => {
+                    if step.repeats {
+                        write!(f, "~")?;
+                    }
                     if step.since > 0 {
                         write!(f, "1.{}", step.since)?;
                     }

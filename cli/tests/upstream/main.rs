@@ -25,7 +25,6 @@ mod stage;
 mod transcript;
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
 use std::path::Path;
 
 use anyhow::ensure;
@@ -66,15 +65,6 @@ async fn upstream_s_kubelet_joins_our_apiserver_as_it_joins_theirs_and_runs_pods
 
 /// Runs something on upstream's apiserver and on ours. On ours nobody may complain of anything else.
 async fn on_both(programs: &Path, run: impl AsyncFn(&Path, Make) -> anyhow::Result<Complaints>) -> anyhow::Result<()> {
-    // Some transcript steps read what a controller writes without waiting for it, so a run gets a second attempt.
-    let run = async |programs: &Path, make: Make| match run(programs, make).await {
-        Ok(complaints) => Ok(complaints),
-        Err(error) => {
-            // Not `eprintln!`, which the test runner hides when the test passes.
-            writeln!(std::io::stderr(), "upstream: first attempt on {make:?} apiserver failed: {error:#}")?;
-            run(programs, make).await
-        }
-    };
     let theirs = run(programs, Make::Upstream).await?;
     if is_updated() {
         return Ok(());
