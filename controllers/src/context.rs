@@ -1,11 +1,11 @@
 //! What a controller is given when it starts: clients, informers, queues, and when to stop.
 
-use std::collections::HashMap;
 use std::fmt;
 use std::hash::Hash;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use fairlead_client::cache::{Informer, InformerOptions};
+use fairlead_client::controller;
 use fairlead_client::events::{self, Recorder};
 use fairlead_client::rest::{Client, Resource};
 use fairlead_client::workqueue::{Queue, RateLimit};
@@ -31,11 +31,12 @@ pub struct Context {
     pub type_check: Option<TypeCheck>,
     clients: Clients,
     informers: Arc<Informers>,
+    /// What typed controllers run in. It holds the shared informers.
+    pub(crate) typed: controller::Context,
 }
 
 #[derive(Default)]
 struct Informers {
-    shared: Mutex<HashMap<Resource, Informer>>,
     /// Informers, and reporters of events.
     tasks: Mutex<JoinSet<()>>,
 }
@@ -53,7 +54,11 @@ impl Context {
         clients: Clients,
         shutdown: CancellationToken,
     ) -> Context {
-        Context { config, metrics, shutdown, type_check: None, clients, informers: Arc::default() }
+        let accounts = clients.clone();
+        let typed = controller::Context::new(clients.root(), shutdown.clone())
+            .with_accounts(move |account| accounts.of(account, 1).map_err(Into::into))
+            .with_metrics(Arc::<Metrics>::clone(&metrics));
+        Context { config, metrics, shutdown, type_check: None, clients, informers: Arc::default(), typed }
     }
 
     /// A client that writes only during the term, as a service account in `kube-system` where that is configured.
@@ -79,13 +84,7 @@ impl Context {
 
     /// The informer of a resource, shared by all controllers; runs until the end of the term.
     pub fn informer(&self, resource: &Resource) -> Informer {
-        let mut shared = self.informers.shared.lock().unwrap_or_else(PoisonError::into_inner);
-        let informer = shared.entry(resource.clone()).or_insert_with(|| {
-            let informer = Informer::new(self.clients.root().api(resource), InformerOptions::default());
-            self.start(&informer, self.shutdown.clone());
-            informer
-        });
-        informer.clone()
+        self.typed.untyped_informer(resource)
     }
 
     /// An informer of one's own, as [`Context::informer`] but for what it keeps.
@@ -148,5 +147,8 @@ impl Context {
     pub(crate) async fn ended(&self) {
         let mut tasks = std::mem::take(&mut *self.tasks());
         while tasks.join_next().await.is_some() {}
+        self.typed.stopped().await;
+        self.clients.writes.close();
+        self.clients.writes.wait().await;
     }
 }

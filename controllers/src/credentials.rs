@@ -11,6 +11,7 @@ use async_trait::async_trait;
 use fairlead_api::gvk::GroupVersionKind;
 use fairlead_api::object::{Map, Object};
 use fairlead_client::rest::{BoxError, Client, Config, Login, Options, Permit, TokenSource, Tokens};
+use tokio_util::task::TaskTracker;
 
 use crate::error::Error;
 use crate::resources::SERVICE_ACCOUNTS;
@@ -28,14 +29,21 @@ pub(crate) struct Clients {
     /// What accounts of their own need; `None` when all act as the manager.
     pub(crate) accounts: Option<(Config, Options)>,
     pub(crate) permit: Option<Arc<dyn Permit>>,
+    /// Writes in flight.
+    pub(crate) writes: TaskTracker,
 }
 
 impl Clients {
     /// The manager's own client.
     pub(crate) fn root(&self) -> Client {
+        self.for_term(&self.root)
+    }
+
+    fn for_term(&self, client: &Client) -> Client {
+        let client = client.tracking_writes(self.writes.clone());
         match &self.permit {
-            Some(permit) => self.root.permitted(Arc::clone(permit)),
-            None => self.root.clone(),
+            Some(permit) => client.permitted(Arc::clone(permit)),
+            None => client,
         }
     }
 
@@ -51,11 +59,7 @@ impl Clients {
             burst: options.burst * pace,
             ..options.clone()
         };
-        let client = Client::new(config, options)?;
-        Ok(match &self.permit {
-            Some(permit) => client.permitted(Arc::clone(permit)),
-            None => client,
-        })
+        Ok(self.for_term(&Client::new(config, options)?))
     }
 }
 

@@ -17,6 +17,7 @@ use fairlead_client::leader_election::{Election, Elector, Term};
 use fairlead_client::rest::{self, Client, Options, Permit};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use crate::config::{Config, LeaderElection, ListenerLimits};
 use crate::context::Context;
@@ -101,7 +102,7 @@ impl Manager {
         let election_client = Client::new(api.clone(), Options { rate: 0.0, ..options.clone() })?;
         let accounts = config.use_service_account_credentials.then_some((api, options));
         let server = Server::bind(&config.serving, limits, Arc::clone(&metrics))?;
-        let clients = Clients { root, accounts, permit: None };
+        let clients = Clients { root, accounts, permit: None, writes: TaskTracker::new() };
         Ok(Manager { config: Arc::new(config), metrics, clients, election_client, server, type_check: None })
     }
 
@@ -109,7 +110,7 @@ impl Manager {
     #[cfg(test)]
     pub(crate) fn over(config: Config, root: Client, election_client: Client) -> Manager {
         let metrics = Arc::new(Metrics::new().unwrap());
-        let clients = Clients { root, accounts: None, permit: None };
+        let clients = Clients { root, accounts: None, permit: None, writes: TaskTracker::new() };
         Manager { config: Arc::new(config), metrics, clients, election_client, server: None, type_check: None }
     }
 
@@ -185,7 +186,7 @@ impl Manager {
 
     /// Runs the controllers until `stop`; all have ended when it returns.
     async fn lead(&self, permit: Option<Arc<dyn Permit>>, stop: CancellationToken) -> Result<(), Error> {
-        let clients = Clients { permit, ..self.clients.clone() };
+        let clients = Clients { permit, writes: TaskTracker::new(), ..self.clients.clone() };
         let ours = stop.child_token();
         let mut context = Context::new(Arc::clone(&self.config), Arc::clone(&self.metrics), clients, ours.clone());
         context.type_check = self.type_check;

@@ -127,6 +127,16 @@ struct QueueMeter {
     worked: Histogram,
 }
 
+impl fairlead_client::controller::QueueMetrics for Metrics {
+    fn meter(&self, name: &'static str) -> Arc<dyn Meter> {
+        self.queue(name)
+    }
+
+    fn observe_load(&self, name: &'static str, load: Box<dyn Fn() -> Load + Send + Sync>) {
+        self.watch_load(name, load);
+    }
+}
+
 impl Meter for QueueMeter {
     fn added(&self) {
         self.adds.inc();

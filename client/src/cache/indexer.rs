@@ -53,6 +53,10 @@ impl Indexer {
         self.indices.push(index);
     }
 
+    pub(super) fn has_index(&self, name: &str) -> bool {
+        self.indices.iter().any(|each| each.name == name)
+    }
+
     /// Puts an object in and gives the one that was there.
     pub(super) fn put(&mut self, key: Key, object: Arc<Object>) -> Option<Arc<Object>> {
         let old = self.objects.insert(key.clone(), Arc::clone(&object));

@@ -54,6 +54,15 @@ pub struct Informer {
     shared: Arc<Shared>,
 }
 
+/// How far a cache has followed the server.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Progress {
+    /// The cache contains every change up to this revision.
+    pub(crate) revision: u64,
+    /// How often the revision has gone back.
+    pub(crate) restores: u64,
+}
+
 struct Shared {
     api: Api,
     trim: fn(&mut Object),
@@ -61,6 +70,7 @@ struct Shared {
     /// Held while a change is applied and told, so that a new reader begins between two changes.
     readers: Mutex<Readers>,
     synced: watch::Sender<bool>,
+    progress: watch::Sender<Progress>,
     /// Until it runs.
     reflector: Mutex<Option<Reflector>>,
 }
@@ -106,6 +116,7 @@ impl Informer {
             objects: Arc::default(),
             readers: Mutex::default(),
             synced: watch::Sender::new(false),
+            progress: watch::Sender::default(),
             reflector: Mutex::new(Some(reflector)),
         };
         Informer { shared: Arc::new(shared) }
@@ -120,6 +131,11 @@ impl Informer {
                 () = shutdown.cancelled() => break,
                 change = reflector.next() => self.shared.apply(change),
             }
+            let revision = reflector.resource_version().parse().unwrap_or_default();
+            self.shared.progress.send_modify(|progress| {
+                progress.restores += u64::from(revision < progress.revision);
+                progress.revision = revision;
+            });
         }
         let mut readers = lock(&self.shared.readers);
         readers.ended = true;
@@ -136,6 +152,15 @@ impl Informer {
     /// Lets its objects be found by something else too; an index of that name that is there already stays.
     pub fn index(&self, index: Index) {
         self.shared.write().index(index);
+    }
+
+    pub(crate) fn has_index(&self, name: &str) -> bool {
+        self.shared.read().has_index(name)
+    }
+
+    /// Changes after the cache does.
+    pub(crate) fn progress(&self) -> watch::Receiver<Progress> {
+        self.shared.progress.subscribe()
     }
 
     /// Reads the objects.

@@ -90,6 +90,11 @@ impl Reflector {
         }
     }
 
+    /// The resource version of the last change.
+    pub(super) fn resource_version(&self) -> &str {
+        &self.last
+    }
+
     fn lost(&mut self, gap: &Gap) {
         self.watch = None;
         if matches!(gap, Gap::Backwards { .. }) {

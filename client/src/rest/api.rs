@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fairlead_api::body::{self, Form};
+use fairlead_api::gvk::GroupVersionKind;
 use fairlead_api::json::Unknown;
 use fairlead_api::object::{Map, Object, Value};
 use form_urlencoded::Serializer;
@@ -17,6 +18,7 @@ use super::client::{Call, Client};
 use super::error::{BoxError, Error};
 use super::options::{AsOf, DeleteOptions, ListOptions, Patch, WatchOptions};
 use super::resource::Resource;
+use super::unknown_fields;
 use super::watch::Events;
 
 const JSON: &str = "application/json";
@@ -34,6 +36,7 @@ pub struct Api {
     namespace: Option<Arc<str>>,
     subresource: &'static str,
     metadata: bool,
+    keeps_unknown: bool,
 }
 
 /// Objects, and as of when.
@@ -56,6 +59,7 @@ impl Client {
             namespace: None,
             subresource: "",
             metadata: false,
+            keeps_unknown: false,
         }
     }
 }
@@ -78,6 +82,25 @@ impl Api {
     #[must_use]
     pub fn metadata(&self) -> Api {
         Api { metadata: true, ..self.clone() }
+    }
+
+    /// The same, keeping fields that the built-in schema does not have.
+    pub(crate) fn keeping_unknown(&self) -> Api {
+        Api { keeps_unknown: true, ..self.clone() }
+    }
+
+    fn decode(&self, bytes: &[u8], expected: &GroupVersionKind) -> Result<Object, body::Error> {
+        match self.keeps_unknown {
+            true => unknown_fields::decode(bytes, expected),
+            false => Ok(body::decode(bytes, Form::Json, Some(expected), Unknown::Ignore)?.object),
+        }
+    }
+
+    fn encode(&self, object: &Object) -> Vec<u8> {
+        match self.keeps_unknown {
+            true => fairlead_api::json::encode(object, None),
+            false => body::encode(object, Form::Json).expect("everything has JSON"),
+        }
     }
 
     /// The resource.
@@ -115,8 +138,7 @@ impl Api {
         let bytes = self.client.call(&call).await?;
         // Lists name their kind; where one does not, its items are of ours all the same.
         let kind = self.resource.group_version.kind(format!("{}List", self.resource.kind));
-        let body = body::decode(&bytes, Form::Json, Some(&kind), Unknown::Ignore);
-        let mut list = body.map_err(|error| unreadable(&call, error))?.object;
+        let mut list = self.decode(&bytes, &kind).map_err(|error| unreadable(&call, error))?;
         let text =
             |field: &str| list.metadata().and_then(|metadata| metadata.text(field)).unwrap_or_default().to_owned();
         let (resource_version, continued) = (text("resourceVersion"), text("continue"));
@@ -199,7 +221,7 @@ impl Api {
 
     async fn write(&self, method: Method, name: &str, object: &Object) -> Result<Object, Error> {
         let api = if self.namespace.is_none() { &self.within(object.namespace()) } else { self };
-        let json = body::encode(object, Form::Json).expect("everything has JSON");
+        let json = self.encode(object);
         api.one(&api.request(method, name, String::new(), Some((JSON, json)))).await
     }
 
@@ -217,7 +239,7 @@ impl Api {
     /// [`Error::is_conflict`] when others own a field and `force` is not set, among others.
     pub async fn apply(&self, object: &Object, manager: &str, force: bool) -> Result<Object, Error> {
         let api = if self.namespace.is_none() { &self.within(object.namespace()) } else { self };
-        let json = body::encode(object, Form::Json).expect("everything has JSON");
+        let json = self.encode(object);
         let body = Some(("application/apply-patch+yaml", json));
         api.one(&api.request(Method::PATCH, object.name(), apply_query(manager, force), body)).await
     }
@@ -260,7 +282,7 @@ impl Api {
     /// An object out of an answer or an event.
     pub(super) fn object(&self, bytes: &[u8]) -> Result<Object, body::Error> {
         let expected = self.resource.gvk();
-        let object = body::decode(bytes, Form::Json, Some(&expected), Unknown::Ignore)?.object;
+        let object = self.decode(bytes, &expected)?;
         match self.metadata && object.kind.kind != "Status" {
             true => Ok(self.shaped(object.fields)),
             false => Ok(object),

@@ -20,6 +20,7 @@ use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::client::legacy;
 use tokio::time::Instant;
+use tokio_util::task::TaskTracker;
 
 use super::config::{Config, Impersonation};
 use super::connect::{Connector, Network, Pipe};
@@ -91,6 +92,7 @@ pub struct Client {
     shared: Arc<Shared>,
     agent: HeaderValue,
     permit: Option<Arc<dyn Permit>>,
+    writes: Option<TaskTracker>,
 }
 
 struct Shared {
@@ -168,7 +170,7 @@ impl Client {
             chance: options.chance,
             observer: options.observer,
         };
-        Ok(Client { shared: Arc::new(shared), agent: agent(&options.user_agent)?, permit: None })
+        Ok(Client { shared: Arc::new(shared), agent: agent(&options.user_agent)?, permit: None, writes: None })
     }
 
     /// The same client under another name.
@@ -185,6 +187,13 @@ impl Client {
         Client { permit: Some(permit), ..self.clone() }
     }
 
+    /// The same client, with each write that was sent running as a task of `writes` until its response or its timeout, even if the
+    /// caller is dropped. A leader waits for these before it releases its Lease.
+    #[must_use]
+    pub fn tracking_writes(&self, writes: TaskTracker) -> Client {
+        Client { writes: Some(writes), ..self.clone() }
+    }
+
     /// Where chance comes from.
     pub fn chance(&self) -> &Chance {
         &self.shared.chance
@@ -194,7 +203,16 @@ impl Client {
     pub(super) async fn call(&self, call: &Call) -> Result<Bytes, Error> {
         self.in_time(call, || async move {
             let (request, started) = (self.request(call).await?, Instant::now());
-            let response = self.shared.lanes.send(request).await;
+            let response = match &self.writes {
+                Some(writes) if call.method != Method::GET => {
+                    let shared = Arc::clone(&self.shared);
+                    let send =
+                        async move { tokio::time::timeout(shared.request_time_max, shared.lanes.send(request)).await };
+                    let sent = writes.spawn(send).await.map_err(|error| unanswered(call, error))?;
+                    sent.map_err(|error| unanswered(call, error))?
+                }
+                _ => self.shared.lanes.send(request).await,
+            };
             let response = self.accepted(call, started, response).await?;
             let body = response.into_body().collect().await;
             Ok(body.map_err(|error| unanswered(call, error))?.to_bytes())

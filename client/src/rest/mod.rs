@@ -36,6 +36,7 @@ mod login;
 mod options;
 mod resource;
 mod retry;
+mod unknown_fields;
 mod watch;
 
 pub use api::{Api, List};

@@ -1,0 +1,1 @@
+//! Streams for exec, attach and port-forward, over SPDY and WebSocket.

@@ -1,0 +1,160 @@
+//! What the controllers of one leader term share: informers, clients, a clock and the signal to stop.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::hash::Hash;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use fairlead_api::time::Instant;
+use fairlead_typed::ResourceKind;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::{Controller, Error};
+use crate::cache::{self, InformerOptions};
+use crate::clock::Clock;
+use crate::events::{self, Recorder};
+use crate::rest::{BoxError, Client, Resource, Selection};
+use crate::typed::{Api, Informer, resource};
+use crate::workqueue::{Load, Meter, Queue, RateLimit};
+
+/// Exports the metrics of work queues.
+pub trait QueueMetrics: Send + Sync {
+    /// The meter for a queue.
+    fn meter(&self, name: &'static str) -> Arc<dyn Meter>;
+
+    /// Registers a function that reads a queue's load.
+    fn observe_load(&self, name: &'static str, load: Box<dyn Fn() -> Load + Send + Sync>);
+}
+
+type Accounts = dyn Fn(&'static str) -> Result<Client, BoxError> + Send + Sync;
+
+/// Shared state of controllers; cheap to clone.
+///
+/// A leader creates a new one for each term. Its informers then start from a consistent read made after the election.
+#[derive(Clone)]
+pub struct Context {
+    client: Client,
+    shutdown: CancellationToken,
+    clock: Clock,
+    accounts: Option<Arc<Accounts>>,
+    metrics: Option<Arc<dyn QueueMetrics>>,
+    informers: Arc<Mutex<HashMap<Resource, cache::Informer>>>,
+    tasks: TaskTracker,
+}
+
+impl fmt::Debug for Context {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Context").field("client", &self.client).finish_non_exhaustive()
+    }
+}
+
+impl Context {
+    /// A context whose informers and controllers use `client` and run until `shutdown`.
+    pub fn new(client: Client, shutdown: CancellationToken) -> Context {
+        let (informers, tasks) = (Arc::default(), TaskTracker::new());
+        Context { client, shutdown, clock: Clock::default(), accounts: None, metrics: None, informers, tasks }
+    }
+
+    /// Gives each controller the client that `accounts` returns for its service account.
+    #[must_use]
+    pub fn with_accounts(
+        self,
+        accounts: impl Fn(&'static str) -> Result<Client, BoxError> + Send + Sync + 'static,
+    ) -> Context {
+        Context { accounts: Some(Arc::new(accounts)), ..self }
+    }
+
+    /// Exports queue metrics.
+    #[must_use]
+    pub fn with_metrics(self, metrics: Arc<dyn QueueMetrics>) -> Context {
+        Context { metrics: Some(metrics), ..self }
+    }
+
+    /// Uses another clock than the system's.
+    #[must_use]
+    pub fn with_clock(self, clock: Clock) -> Context {
+        Context { clock, ..self }
+    }
+
+    /// The clock.
+    pub fn clock(&self) -> Clock {
+        self.clock
+    }
+
+    /// The time of day.
+    pub fn now(&self) -> Instant {
+        self.clock.now()
+    }
+
+    /// Cancelled when the controllers are to stop.
+    pub fn shutdown(&self) -> &CancellationToken {
+        &self.shutdown
+    }
+
+    /// The client that informers use.
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Starts to set up a controller. `name` labels its queue and logs; `account` is its service account in `kube-system`.
+    ///
+    /// # Errors
+    /// If the account's client cannot be created.
+    pub fn controller<Key>(&self, name: &'static str, account: &'static str) -> Result<Controller<Key>, Error>
+    where
+        Key: Clone + Hash + Ord + fmt::Display + Send + Sync + 'static,
+    {
+        let client = match &self.accounts {
+            Some(accounts) => accounts(account).map_err(|error| Error::Client(account, error))?,
+            None => self.client.clone(),
+        };
+        let queue = Queue::new(RateLimit::default(), self.metrics.as_ref().map(|metrics| metrics.meter(name)));
+        if let Some(metrics) = &self.metrics {
+            let queue = queue.clone();
+            metrics.observe_load(name, Box::new(move || queue.load()));
+        }
+        Ok(Controller::new(self.clone(), name, client, queue))
+    }
+
+    /// The shared informer of a kind, started on first use.
+    pub fn informer<K: ResourceKind>(&self) -> Informer<K> {
+        Informer::from_untyped(self.untyped_informer(&resource::<K>()))
+    }
+
+    /// The shared informer of any resource, started on first use.
+    pub fn untyped_informer(&self, resource: &Resource) -> cache::Informer {
+        let mut informers = self.informers.lock().unwrap_or_else(PoisonError::into_inner);
+        let informer = informers.entry(resource.clone()).or_insert_with(|| {
+            self.start(cache::Informer::new(self.client.api(resource).keeping_unknown(), InformerOptions::default()))
+        });
+        informer.clone()
+    }
+
+    /// A running informer of the selected objects in a namespace, or in all if that is empty. It is not shared.
+    pub fn partial_informer<K: ResourceKind>(&self, namespace: &str, selection: Selection) -> Informer<K> {
+        let api = Api::<K>::new(&self.client).within(namespace);
+        let informer = Informer::new(&api, InformerOptions { selection, ..InformerOptions::default() });
+        self.start(informer.untyped().clone());
+        informer
+    }
+
+    fn start(&self, informer: cache::Informer) -> cache::Informer {
+        let (running, shutdown) = (informer.clone(), self.shutdown.clone());
+        self.tasks.spawn(async move { running.run(shutdown).await });
+        informer
+    }
+
+    /// A recorder of events from `component`, sent by `client` until shutdown.
+    pub fn recorder(&self, component: &str, client: &Client) -> Recorder {
+        let (recorder, reporter) = events::recorder(client, component);
+        self.tasks.spawn(reporter.run(self.shutdown.clone()));
+        recorder
+    }
+
+    /// Waits until informers and recorders have stopped, after shutdown.
+    pub async fn stopped(&self) {
+        self.tasks.close();
+        self.tasks.wait().await;
+    }
+}

@@ -1,0 +1,21 @@
+//! Why a reconcile failed, or a controller cannot run.
+
+use crate::rest;
+
+/// A controller's failure.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// A request failed.
+    #[error(transparent)]
+    Request(#[from] rest::Error),
+    /// The controller's client cannot be created.
+    #[error("cannot create the client of {0}")]
+    Client(&'static str, #[source] rest::BoxError),
+    /// A worker or an event handler panicked.
+    #[error("controller {0} panicked")]
+    Panicked(&'static str),
+    /// Anything else.
+    #[error("{0}")]
+    Other(String),
+}

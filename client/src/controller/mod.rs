@@ -1,0 +1,23 @@
+//! A reconcile loop that is safe on a cache that lags.
+//!
+//! A [`Context`] holds what controllers share. [`Context::controller`] gives a [`Controller`], which is told what to watch and
+//! then runs a [`Reconciler`]. All writes go through the [`Writer`] that each reconcile is given:
+//!
+//! - a key is not reconciled again until the controller's caches contain that key's last writes; no timer ends the wait;
+//! - a write with an unknown outcome is repeated until the outcome is known, and creates nothing twice;
+//! - deletes, patches and status writes carry the UID.
+//!
+//! `client/examples/controller.rs` is a whole controller.
+
+mod claim;
+mod context;
+mod error;
+mod merge_patch;
+mod run;
+mod writer;
+
+pub use claim::claim;
+pub use context::{Context, QueueMetrics};
+pub use error::Error;
+pub use run::{Controller, Next, Reconciler};
+pub use writer::Writer;

@@ -1,0 +1,1 @@
+//! Controllers for Deployments, ReplicaSets, ReplicationControllers, StatefulSets and DaemonSets.

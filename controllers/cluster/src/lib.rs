@@ -1,0 +1,1 @@
+//! Controllers for nodes, endpoints, volumes, certificates and bootstrap tokens.

@@ -1,0 +1,1 @@
+//! Controllers for quotas, disruption budgets and autoscaling.

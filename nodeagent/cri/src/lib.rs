@@ -1,0 +1,23 @@
+//! The container runtime interface: CRI's messages, and a trait with CRI's semantics that every runtime implements.
+
+mod runtime;
+
+pub use runtime::{Connection, Error, Event, Labels, Runtime, Stdio, TerminalSize};
+
+/// The messages and gRPC clients of CRI v1.
+#[allow(missing_docs, clippy::all, reason = "generated")]
+pub mod v1 {
+    include!(concat!(env!("OUT_DIR"), "/runtime.v1.rs"));
+}
+
+/// The labels that the node agent puts on sandboxes and containers. They are the kubelet's, so `crictl` shows the same names.
+pub mod label {
+    /// The pod's name.
+    pub const POD_NAME: &str = "io.kubernetes.pod.name";
+    /// The pod's namespace.
+    pub const POD_NAMESPACE: &str = "io.kubernetes.pod.namespace";
+    /// The pod's UID.
+    pub const POD_UID: &str = "io.kubernetes.pod.uid";
+    /// The container's name.
+    pub const CONTAINER_NAME: &str = "io.kubernetes.container.name";
+}

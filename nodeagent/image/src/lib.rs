@@ -1,0 +1,1 @@
+//! The image store of the embedded runtime.

@@ -1,0 +1,1 @@
+//! A runtime behind a CRI socket, such as containerd.
