@@ -1,1 +1,52 @@
 //! Controllers for nodes, endpoints, volumes, certificates and bootstrap tokens.
+//!
+//! They follow those of kube-controller-manager 1.36. [`CONTROLLERS`] lists them, and [`Settings`] holds their flags.
+
+use std::sync::Arc;
+
+use fairlead_client::controller::{Context, Error};
+use futures::future::BoxFuture;
+
+mod bootstrap;
+mod certificates;
+mod endpoints;
+mod node;
+mod settings;
+mod support;
+mod volume;
+
+#[cfg(test)]
+mod settings_test;
+
+#[cfg(fuzzing)]
+pub use certificates::fuzz_request;
+pub use settings::Settings;
+
+/// Runs a controller until shutdown. One that its settings disable returns at once.
+pub type Start = fn(Context, Arc<Settings>) -> BoxFuture<'static, Result<(), Error>>;
+
+macro_rules! start {
+    ($run:path) => {
+        |context, settings| Box::pin($run(context, settings))
+    };
+}
+
+/// The controllers, by upstream's canonical names.
+pub const CONTROLLERS: &[(&str, Start)] = &[
+    ("endpoints-controller", start!(endpoints::legacy::run)),
+    ("endpointslice-controller", start!(endpoints::slice::run)),
+    ("endpointslice-mirroring-controller", start!(endpoints::mirroring::run)),
+    ("node-lifecycle-controller", start!(node::lifecycle::run)),
+    ("taint-eviction-controller", start!(node::eviction::run)),
+    ("node-ipam-controller", start!(node::ipam::run)),
+    ("pod-garbage-collector-controller", start!(node::pod_gc::run)),
+    ("persistentvolume-binder-controller", start!(volume::binder::run)),
+    ("persistentvolume-protection-controller", start!(volume::protection::run_for_volumes)),
+    ("persistentvolumeclaim-protection-controller", start!(volume::protection::run_for_claims)),
+    ("ephemeral-volume-controller", start!(volume::ephemeral::run)),
+    ("certificatesigningrequest-approving-controller", start!(certificates::approver::run)),
+    ("certificatesigningrequest-signing-controller", start!(certificates::signer::run)),
+    ("certificatesigningrequest-cleaner-controller", start!(certificates::cleaner::run)),
+    ("bootstrap-signer-controller", start!(bootstrap::signer::run)),
+    ("token-cleaner-controller", start!(bootstrap::cleaner::run)),
+];
