@@ -22,7 +22,7 @@ pub struct Settings {
 
 /// Defines a group of settings with each default beside its field.
 macro_rules! group {
-    ($name:ident { $($field:ident: $type:ty = $default:expr,)* }) => {
+    ($name:ident { $($field:ident: $type:ty = $default:expr),* $(,)? }) => {
         #[derive(Clone, Debug)]
         pub(crate) struct $name {
             $(pub(crate) $field: $type,)*
