@@ -1,1 +1,24 @@
 //! Streams for exec, attach and port-forward, over SPDY and WebSocket.
+//!
+//! ```text
+//! HTTP upgrade ─▶ spdy or websocket (numbered byte streams on one connection) ─▶ command, port_forward
+//! ```
+//! Neither transport has flow control as Kubernetes uses it. Every buffer here is bounded, so a stream that is not read stops its whole
+//! connection, as it does in client-go. Serving spawns no task: dropping the future closes the connection.
+
+pub mod command;
+mod link;
+pub mod port_forward;
+mod spdy;
+pub mod upgrade;
+mod websocket;
+
+use tokio::io::{AsyncRead, AsyncWrite};
+
+/// A byte stream in both directions.
+pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
+
+#[cfg(test)]
+mod streams_test;
