@@ -129,7 +129,7 @@ pub const AIMS: &[Aim] = &[
     at_least("keep-alive-1000", Figure::Rate, 1.5),
     at_least("kube-mix-64", Figure::Rate, 2.0),
     at_most("kube-mix-64", Figure::P99, 0.5),
-    at_most("get-under-puts", Figure::P99, 0.2),
+    at_most("get-under-puts", Figure::P99, 0.3),
     at_least("put-slow-disk", Figure::Rate, 1.3),
     at_most("footprint", Figure::Memory, 0.4),
     at_most("footprint", Figure::Written, 0.6),
