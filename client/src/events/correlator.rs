@@ -13,6 +13,8 @@ use std::time::Duration;
 use fairlead_api::gvk::GroupVersionKind;
 use fairlead_api::object::{Map, Object};
 use fairlead_api::time::{Instant as WallInstant, Precision};
+use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::Event;
 use tokio::time::Instant;
 
 use super::{Note, Reference, Severity};
@@ -46,6 +48,8 @@ pub(super) enum Write {
 #[derive(Debug)]
 pub(super) struct Correlator {
     component: String,
+    /// The node that the component runs on; empty if that does not matter.
+    pub(super) host: String,
     spam: Recent<Reference, Bucket>,
     similar: Recent<Sort, Similar>,
     sent: Recent<(Sort, String), Object>,
@@ -55,6 +59,7 @@ impl Correlator {
     pub(super) fn new(component: &str) -> Correlator {
         Correlator {
             component: component.to_owned(),
+            host: String::new(),
             spam: Recent::new(REMEMBERED_MAX),
             similar: Recent::new(REMEMBERED_MAX),
             sent: Recent::new(REMEMBERED_MAX),
@@ -77,7 +82,9 @@ impl Correlator {
         let mut again = true;
         let event = self.sent.entry((sort, words), || {
             again = false;
-            event(&note, &self.component, now)
+            let mut event = Event::from_object(event(&note, &self.component, now));
+            event.source_mut().set_host(&self.host);
+            event.with_reporting_instance(&self.host).into_object()
         });
         if !again {
             return Some(Write::New(event.clone()));

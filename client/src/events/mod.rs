@@ -116,6 +116,13 @@ impl Recorder {
 }
 
 impl Reporter {
+    /// Names the node that the component runs on as the events' source.
+    #[must_use]
+    pub fn on_host(mut self, host: &str) -> Reporter {
+        host.clone_into(&mut self.correlator.host);
+        self
+    }
+
     /// Sends events until `shutdown`, or until the last recorder is gone.
     pub async fn run(mut self, shutdown: CancellationToken) {
         loop {

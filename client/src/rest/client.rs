@@ -93,6 +93,7 @@ pub struct Client {
     agent: HeaderValue,
     permit: Option<Arc<dyn Permit>>,
     writes: Option<TaskTracker>,
+    bucket: Option<Arc<Bucket>>,
 }
 
 struct Shared {
@@ -101,7 +102,8 @@ struct Shared {
     credentials: Arc<Credentials>,
     /// Those of impersonation.
     headers: HeaderMap,
-    bucket: Option<Bucket>,
+    /// Rate and burst.
+    limit: (f32, u32),
     request_time_max: Duration,
     chance: Chance,
     observer: Option<Arc<dyn Observer>>,
@@ -165,12 +167,13 @@ impl Client {
             lanes: Lanes::new(connector),
             credentials,
             headers,
-            bucket: Bucket::new(options.rate, options.burst),
+            limit: (options.rate, options.burst),
             request_time_max: options.request_time_max,
             chance: options.chance,
             observer: options.observer,
         };
-        Ok(Client { shared: Arc::new(shared), agent: agent(&options.user_agent)?, permit: None, writes: None })
+        let agent = agent(&options.user_agent)?;
+        Ok(Client { shared: Arc::new(shared), agent, permit: None, writes: None, bucket: None }.with_own_rate())
     }
 
     /// The same client under another name.
@@ -194,6 +197,18 @@ impl Client {
         Client { writes: Some(writes), ..self.clone() }
     }
 
+    /// The same client and connections, with a rate limit that is counted apart from this one's.
+    #[must_use]
+    pub fn with_own_rate(&self) -> Client {
+        let (rate, burst) = self.shared.limit;
+        Client { bucket: Bucket::new(rate, burst).map(Arc::new), ..self.clone() }
+    }
+
+    /// Sends new requests over new connections, which present the current client certificate. Open watches go on.
+    pub fn reconnect(&self) {
+        self.shared.lanes.renew();
+    }
+
     /// Where chance comes from.
     pub fn chance(&self) -> &Chance {
         &self.shared.chance
@@ -201,6 +216,7 @@ impl Client {
 
     /// Sends a request and gives the whole answer.
     pub(super) async fn call(&self, call: &Call) -> Result<Bytes, Error> {
+        self.pace().await;
         self.in_time(call, || async move {
             let (request, started) = (self.request(call).await?, Instant::now());
             let response = match &self.writes {
@@ -220,7 +236,7 @@ impl Client {
         .await
     }
 
-    /// Sends a request whose answer goes on and on.
+    /// Sends a request whose answer goes on and on. As in client-go, it does not count against the rate.
     pub(super) async fn open(&self, call: &Call) -> Result<(Incoming, Place), Error> {
         self.in_time(call, || async move {
             let (request, started) = (self.request(call).await?, Instant::now());
@@ -235,7 +251,6 @@ impl Client {
     where
         Sent: Future<Output = Result<T, Error>>,
     {
-        self.pace().await;
         let end = Instant::now() + self.shared.request_time_max;
         let mut attempts = 0;
         let mut renewed = false;
@@ -265,7 +280,7 @@ impl Client {
     }
 
     async fn pace(&self) {
-        if let Some(bucket) = &self.shared.bucket {
+        if let Some(bucket) = &self.bucket {
             bucket.take().await;
         }
     }
