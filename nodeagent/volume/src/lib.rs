@@ -1,1 +1,34 @@
-//! Pod volumes.
+//! Pod volumes: emptyDir, hostPath, configMap, secret, downwardAPI, projected, and claims bound to hostPath or local volumes.
+//!
+//! Files are laid out as the kubelet's are, in `<pod directory>/volumes/<plugin>/<name>`. Setting up is idempotent, so it also
+//! refreshes contents and adopts what an earlier process left. No path that a pod controls is followed out of its volume, and
+//! nothing is deleted through a mount.
+
+mod atomic;
+mod content;
+pub mod downward;
+mod host;
+mod mounts;
+mod pod;
+mod sources;
+mod subpath;
+mod usage;
+
+pub use mounts::remove_tree;
+pub use pod::{Mounted, PodVolumes, tear_down};
+pub use sources::{SourceCache, Sources, retry_forbidden};
+pub use subpath::{bind_sub_path, read_beneath};
+pub use usage::{Usage, directory_usage, volume_usage};
+
+/// Runs file system work off the async threads.
+///
+/// # Errors
+/// The work's own error.
+pub async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+) -> std::io::Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(std::io::Error::other)?
+}
+
+#[cfg(test)]
+mod volume_test;

@@ -1,0 +1,104 @@
+//! Volumes that are paths on the node: hostPath, and claims bound to hostPath or local volumes.
+
+use std::fs::{self, DirBuilder, FileType, Permissions};
+use std::io;
+use std::os::unix::fs::{
+    DirBuilderExt as _, FileTypeExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _,
+};
+use std::path::{Path, PathBuf};
+
+use fairlead_client::rest::{Client, chain};
+use fairlead_client::typed::Api;
+use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
+use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
+
+use crate::sources::retry_forbidden;
+
+/// Checks a hostPath against its type, creating it where the type says so.
+pub(crate) fn check_path(path: &Path, type_: &str) -> io::Result<()> {
+    if !path.exists() {
+        match type_ {
+            "DirectoryOrCreate" => DirBuilder::new().recursive(true).mode(0o755).create(path)?,
+            "FileOrCreate" => drop(fs::File::options().append(true).create(true).mode(0o644).open(path)?),
+            _ => {}
+        }
+    }
+    let (is_expected, expected): (fn(&FileType) -> bool, _) = match type_ {
+        "" => return Ok(()),
+        "Directory" | "DirectoryOrCreate" => (FileType::is_dir, "directory"),
+        "File" | "FileOrCreate" => (FileType::is_file, "file"),
+        "Socket" => (FileType::is_socket, "socket file"),
+        "CharDevice" => (FileType::is_char_device, "character device"),
+        "BlockDevice" => (FileType::is_block_device, "block device"),
+        _ => return Err(io::Error::other(format!("{type_} is an invalid volume type"))),
+    };
+    if fs::metadata(path).is_ok_and(|metadata| is_expected(&metadata.file_type())) {
+        return Ok(());
+    }
+    Err(io::Error::other(format!("hostPath type check failed: {} is not a {expected}", path.display())))
+}
+
+/// The volume that a claim is bound to. The claim of an ephemeral volume must be the pod's own.
+pub(crate) async fn bound_volume(
+    client: &Client,
+    pod: &Pod,
+    node: Option<&Node>,
+    name: &str,
+    is_ephemeral: bool,
+) -> Result<PersistentVolume, String> {
+    let fail = |cause: &str| format!("error processing PVC {}/{name}: {cause}", pod.namespace());
+    let claims = Api::<PersistentVolumeClaim>::new(client).within(pod.namespace());
+    let claim = retry_forbidden(|| claims.get(name)).await.map_err(|error| fail(&chain(&error)))?;
+    let claim = claim.ok_or_else(|| fail(&format!("persistentvolumeclaims {name:?} not found")))?;
+    if is_ephemeral && claim.controller().is_none_or(|owner| owner.uid() != pod.uid()) {
+        return Err(fail("PVC was not created for the pod (pod is not owner)"));
+    }
+    // A pod that has started keeps the claim that waits for it to finish.
+    if claim.is_terminating() && pod.status().phase() != "Running" {
+        return Err(fail("PVC is being deleted"));
+    }
+    if claim.status().phase() != "Bound" || claim.spec().volume_name().is_empty() {
+        return Err(fail("PVC is not bound"));
+    }
+    let volumes = Api::<PersistentVolume>::new(client);
+    let volume = retry_forbidden(|| volumes.get(claim.spec().volume_name())).await;
+    let volume = volume.map_err(|error| fail(&chain(&error)))?.ok_or_else(|| fail("its volume does not exist"))?;
+    if volume.spec().claim_ref().is_none_or(|reference| reference.uid() != claim.uid()) {
+        return Err(fail("its volume is bound to another claim"));
+    }
+    if volume.spec().volume_mode() == Some("Block") {
+        return Err(fail("block volumes are not supported"));
+    }
+    let required = volume.spec().node_affinity().and_then(|affinity| affinity.required());
+    if required.is_some_and(|selector| !node.is_some_and(|node| selector.matches(node))) {
+        return Err(fail("no matching NodeSelectorTerms"));
+    }
+    Ok(volume)
+}
+
+/// Gives a group access to everything in a directory. Other pods may be changing it, so no link is followed.
+pub(crate) fn share_with_group(root: &Path, group: u32, only_on_root_mismatch: bool) -> io::Result<()> {
+    let top = fs::File::open(root)?;
+    let found = top.metadata()?;
+    if only_on_root_mismatch && found.gid() == group && found.mode() & 0o2770 == 0o2770 {
+        return Ok(());
+    }
+    let mut pending = vec![PathBuf::from(".")];
+    while let Some(path) = pending.pop() {
+        let (flags, resolve) = (OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC, ResolveFlags::NO_SYMLINKS);
+        let file = match openat2(&top, &path, flags, Mode::empty(), resolve | ResolveFlags::BENEATH) {
+            Err(rustix::io::Errno::NOENT | rustix::io::Errno::LOOP) => continue,
+            opened => fs::File::from(opened?),
+        };
+        let metadata = file.metadata()?;
+        std::os::unix::fs::fchown(&file, None, Some(group))?;
+        file.set_permissions(Permissions::from_mode(metadata.mode() | if metadata.is_dir() { 0o2770 } else { 0o660 }))?;
+        if metadata.is_dir() {
+            let entries = fs::read_dir(root.join(&path))?.flatten();
+            let plain = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir() || kind.is_file()));
+            pending.extend(plain.map(|entry| path.join(entry.file_name())));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,68 @@
+//! Mounting tmpfs, and removing directories that may contain mounts.
+
+use std::ffi::{CString, OsString};
+use std::fs;
+use std::io;
+use std::os::unix::ffi::OsStringExt as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
+
+/// Whether another file system is mounted on a directory.
+pub(crate) fn is_own_file_system(directory: &Path) -> io::Result<bool> {
+    Ok(fs::metadata(directory)?.dev() != fs::metadata(directory.join(".."))?.dev())
+}
+
+pub(crate) fn mount_tmpfs(directory: &Path, bytes: Option<i64>) -> io::Result<()> {
+    let options = CString::new(bytes.map(|bytes| format!("size={bytes}")).unwrap_or_default())?;
+    mount("tmpfs", directory, "tmpfs", MountFlags::NODEV, options.as_c_str())
+        .map_err(|error| io::Error::other(format!("cannot mount tmpfs on {}: {error}", directory.display())))
+}
+
+/// The kernel writes these four characters of a path in octal.
+fn unescape(mut field: &[u8]) -> PathBuf {
+    let mut path = Vec::new();
+    loop {
+        let (byte, rest) = match field {
+            [b'\\', b'0', b'4', b'0', rest @ ..] => (b' ', rest),
+            [b'\\', b'0', b'1', b'1', rest @ ..] => (b'\t', rest),
+            [b'\\', b'0', b'1', b'2', rest @ ..] => (b'\n', rest),
+            [b'\\', b'1', b'3', b'4', rest @ ..] => (b'\\', rest),
+            [byte, rest @ ..] => (*byte, rest),
+            [] => return OsString::from_vec(path).into(),
+        };
+        path.push(byte);
+        field = rest;
+    }
+}
+
+/// The mount points at and below a canonical path, in the order of mounting.
+fn mounts_below(root: &Path) -> io::Result<Vec<PathBuf>> {
+    let table = fs::read("/proc/thread-self/mountinfo")?;
+    let points = table.split(|byte| *byte == b'\n').filter_map(|line| line.split(|byte| *byte == b' ').nth(4));
+    Ok(points.map(unescape).filter(|point| point.starts_with(root)).collect())
+}
+
+/// Unmounts everything at and below `path`, then deletes it. A path that does not exist is no error.
+///
+/// # Errors
+/// If a mount remains, in which case nothing is deleted, or if deleting fails.
+pub fn remove_tree(path: &Path) -> io::Result<()> {
+    let path = match fs::canonicalize(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        path => path?,
+    };
+    let mounts = mounts_below(&path)?;
+    for point in mounts.iter().rev() {
+        if let Err(error) = unmount(point, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW) {
+            tracing::debug!(path = %point.display(), %error, "cannot unmount");
+        }
+    }
+    if !mounts.is_empty()
+        && let Some(point) = mounts_below(&path)?.first()
+    {
+        return Err(io::Error::other(format!("{} is still mounted", point.display())));
+    }
+    if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) }
+}

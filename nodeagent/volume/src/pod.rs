@@ -1,0 +1,242 @@
+//! Sets up, refreshes and removes the volumes of one pod.
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, Permissions};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, chown};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use fairlead_typed::Struct as _;
+use fairlead_typed::core_v1::{EmptyDirVolumeSource, Node, Pod, Volume};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use crate::content::{Renderer, Tokens};
+use crate::sources::Sources;
+use crate::{atomic, blocking, host, mounts};
+
+/// A volume that containers can mount.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Mounted {
+    /// Its path on the node.
+    pub path: PathBuf,
+    /// Whether it is read-only whatever a container's mount says.
+    pub read_only: bool,
+    /// Whether the node agent created it, so that the runtime may change its SELinux label.
+    pub is_managed: bool,
+}
+
+/// The volumes of one pod.
+pub struct PodVolumes {
+    directory: Option<PathBuf>,
+    sources: Sources,
+    tokens: Tokens,
+    mounted: BTreeMap<String, Mounted>,
+    /// Held by file system work, which goes on when the call that began it is dropped.
+    writing: Arc<Mutex<()>>,
+}
+
+pub(crate) fn fs_group(pod: &Pod) -> Option<u32> {
+    u32::try_from(pod.spec().security_context()?.fs_group()?).ok()
+}
+
+/// The plugin directory of a volume whose files come from the API.
+fn content_plugin(volume: &Volume) -> Option<&'static str> {
+    let plugins = [
+        (volume.config_map().is_some(), "configmap"),
+        (volume.secret().is_some(), "secret"),
+        (volume.downward_api().is_some(), "downward-api"),
+        (volume.projected().is_some(), "projected"),
+    ];
+    plugins.into_iter().find(|(is_set, _)| *is_set).map(|(_, plugin)| plugin)
+}
+
+/// The size of a memory-backed emptyDir: the least of its own limit, the pod's memory limit and the node's memory.
+fn memory_size(source: &EmptyDirVolumeSource, pod: &Pod, node: Option<&Node>) -> Option<i64> {
+    let spec = pod.spec();
+    let is_limited = spec.resources().is_some_and(|resources| resources.limits().contains_key("memory"))
+        || spec.all_containers().all(|container| container.resources().limits().contains_key("memory"));
+    let of_pod = spec.limits().remove("memory").filter(|_| is_limited);
+    let of_node = node.and_then(|node| node.status().allocatable().get("memory"));
+    [source.size_limit(), of_pod, of_node].into_iter().flatten().map(|size| size.value()).filter(|size| *size > 0).min()
+}
+
+#[derive(Clone, Copy)]
+enum Medium {
+    Disk,
+    Memory(Option<i64>),
+}
+
+/// Creates a volume's directory unless it exists: a container may have changed the mode of one that does.
+fn prepare(path: &Path, medium: Medium, group: Option<u32>) -> io::Result<()> {
+    let open_up = |path: &Path, mode: u32| {
+        chown(path, None, group)?;
+        fs::set_permissions(path, Permissions::from_mode(mode | if group.is_some() { 0o2000 } else { 0 }))
+    };
+    if !path.exists() {
+        let staged = path.with_extension("new");
+        DirBuilder::new().recursive(true).mode(0o750).create(&staged)?;
+        open_up(&staged, 0o777)?;
+        fs::rename(&staged, path)?;
+    }
+    if let Medium::Memory(size) = medium
+        && !mounts::is_own_file_system(path)?
+    {
+        mounts::mount_tmpfs(path, size)?;
+        open_up(path, 0o1777)?;
+    }
+    Ok(())
+}
+
+impl PodVolumes {
+    /// Volumes in a pod's `directory`. Without one, references are checked but no file is touched and no token is requested.
+    pub fn new(directory: Option<PathBuf>, sources: Sources) -> PodVolumes {
+        PodVolumes { directory, sources, tokens: Tokens::new(), mounted: BTreeMap::new(), writing: Arc::default() }
+    }
+
+    /// Sets up missing volumes and refreshes the others. Returns a `FailedMount` message for each that failed; a volume that
+    /// fails to refresh keeps its files.
+    pub async fn sync(&mut self, pod: &Pod, node: Option<&Node>) -> Vec<String> {
+        let mut failures = Vec::new();
+        for volume in pod.spec().volumes() {
+            let name = volume.name();
+            if !is_used(pod, name) || (self.mounted.contains_key(name) && content_plugin(volume).is_none()) {
+                continue;
+            }
+            match self.set_up(volume, pod, node).await {
+                Ok(mounted) => drop(self.mounted.insert(name.into(), mounted)),
+                Err(cause) => failures.push(format!("MountVolume.SetUp failed for volume {name:?} : {cause}")),
+            }
+        }
+        failures
+    }
+
+    /// The volumes by name, once all that the pod's containers use are set up.
+    pub fn mounted(&self, pod: &Pod) -> Option<&BTreeMap<String, Mounted>> {
+        let mut names = pod.spec().volumes().iter().map(Volume::name);
+        names.all(|name| self.mounted.contains_key(name) || !is_used(pod, name)).then_some(&self.mounted)
+    }
+
+    /// When [`PodVolumes::sync`] must run again to replace a token.
+    pub fn refresh_at(&self) -> Option<Instant> {
+        self.tokens.values().map(|(_, at)| *at).min()
+    }
+
+    /// Waits for the file system work of a [`PodVolumes::sync`] that was cancelled.
+    pub async fn settled(&self) {
+        drop(self.writing.lock().await);
+    }
+
+    async fn on_disk(&self, work: impl FnOnce() -> io::Result<()> + Send + 'static) -> Result<(), String> {
+        if self.directory.is_none() {
+            return Ok(());
+        }
+        let guard = self.writing.clone().lock_owned().await;
+        let guarded = move || {
+            let _guard = guard;
+            work()
+        };
+        blocking(guarded).await.map_err(|error| error.to_string())
+    }
+
+    fn path(&self, plugin: &str, name: &str) -> PathBuf {
+        self.directory.clone().unwrap_or_default().join(format!("volumes/kubernetes.io~{plugin}/{name}"))
+    }
+
+    async fn set_up(&mut self, volume: &Volume, pod: &Pod, node: Option<&Node>) -> Result<Mounted, String> {
+        if let Some(plugin) = content_plugin(volume) {
+            self.content(plugin, volume, pod, node).await
+        } else if let Some(source) = volume.empty_dir() {
+            let medium = match source.medium() {
+                "" => Medium::Disk,
+                "Memory" => Medium::Memory(memory_size(source, pod, node)),
+                other => return Err(format!("storage medium {other:?} is not supported")),
+            };
+            let (path, group) = (self.path("empty-dir", volume.name()), fs_group(pod));
+            let mounted = Mounted { path: path.clone(), read_only: false, is_managed: true };
+            self.on_disk(move || prepare(&path, medium, group)).await.map(|()| mounted)
+        } else if let Some(source) = volume.host_path() {
+            self.host_path(source.path(), source.type_().unwrap_or_default()).await
+        } else if let Some(source) = volume.persistent_volume_claim() {
+            self.claim(pod, node, source.claim_name(), source.read_only(), false).await
+        } else if volume.ephemeral().is_some() {
+            self.claim(pod, node, &format!("{}-{}", pod.name(), volume.name()), false, true).await
+        } else {
+            let type_ = volume.as_map().iter().map(|(key, _)| key).find(|key| *key != "name");
+            Err(format!("volume type {} is not supported", type_.unwrap_or("(none)")))
+        }
+    }
+
+    async fn content(
+        &mut self,
+        plugin: &str,
+        volume: &Volume,
+        pod: &Pod,
+        node: Option<&Node>,
+    ) -> Result<Mounted, String> {
+        let (path, group) = (self.path(plugin, volume.name()), fs_group(pod));
+        let mounted = Mounted { path: path.clone(), read_only: true, is_managed: true };
+        let has_token =
+            volume.projected().is_some_and(|it| it.sources().iter().any(|each| each.service_account_token().is_some()));
+        if has_token && self.directory.is_none() {
+            return Ok(mounted);
+        }
+        let files = Renderer { pod, node, sources: &self.sources, tokens: &mut self.tokens }.files(volume).await?;
+        let medium = if plugin == "configmap" { Medium::Disk } else { Medium::Memory(None) };
+        let write = move || prepare(&path, medium, group).and_then(|()| atomic::write(&path, &files, group));
+        self.on_disk(write).await.map(|()| mounted)
+    }
+
+    async fn host_path(&self, path: &str, type_: &str) -> Result<Mounted, String> {
+        let (path, type_) = (PathBuf::from(path), type_.to_owned());
+        let mounted = Mounted { path: path.clone(), ..Mounted::default() };
+        self.on_disk(move || host::check_path(&path, &type_)).await.map(|()| mounted)
+    }
+
+    async fn claim(
+        &self,
+        pod: &Pod,
+        node: Option<&Node>,
+        name: &str,
+        read_only: bool,
+        is_ephemeral: bool,
+    ) -> Result<Mounted, String> {
+        let volume = host::bound_volume(self.sources.client(), pod, node, name, is_ephemeral).await?;
+        if let Some(source) = volume.spec().host_path() {
+            return Ok(Mounted {
+                read_only,
+                ..self.host_path(source.path(), source.type_().unwrap_or_default()).await?
+            });
+        }
+        let unsupported = || format!("PersistentVolume {:?} is neither a hostPath nor a local volume", volume.name());
+        let mounted = self.host_path(volume.spec().local().ok_or_else(unsupported)?.path(), "Directory").await?;
+        if let Some(group) = fs_group(pod).filter(|_| !read_only) {
+            let policy = pod.spec().security_context().and_then(|context| context.fs_group_change_policy());
+            let (path, is_lazy) = (mounted.path.clone(), policy == Some("OnRootMismatch"));
+            self.on_disk(move || host::share_with_group(&path, group, is_lazy)).await?;
+        }
+        Ok(Mounted { read_only, ..mounted })
+    }
+}
+
+/// Whether any container refers to a volume.
+fn is_used(pod: &Pod, name: &str) -> bool {
+    let ephemeral = pod.spec().ephemeral_containers().iter().map(|each| each.as_container());
+    pod.spec().all_containers().chain(ephemeral).any(|container| {
+        let mut files = container.env().iter().filter_map(|variable| variable.value_from()?.file_key_ref());
+        container.volume_mounts().iter().any(|mount| mount.name() == name)
+            || container.volume_devices().iter().any(|device| device.name() == name)
+            || files.any(|file| file.volume_name() == name)
+    })
+}
+
+/// Removes the volumes in a pod's directory. The data of hostPath and persistent volumes stays.
+///
+/// # Errors
+/// If something cannot be unmounted or deleted.
+pub fn tear_down(pod_directory: &Path) -> io::Result<()> {
+    mounts::remove_tree(&pod_directory.join("volume-subpaths"))?;
+    mounts::remove_tree(&pod_directory.join("volumes"))
+}

@@ -1,0 +1,51 @@
+//! Measures the space that directories use.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use crate::mounts::is_own_file_system;
+
+/// The space that a directory uses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Usage {
+    /// Allocated bytes.
+    pub bytes: u64,
+    /// Files and directories.
+    pub inodes: u64,
+    /// Whether it is a tmpfs, and so uses no disk.
+    pub in_memory: bool,
+}
+
+/// The usage of a directory, without other file systems below it. What cannot be read counts as nothing.
+pub fn directory_usage(directory: &Path) -> Usage {
+    let mut usage = Usage::default();
+    let Ok(top) = fs::metadata(directory) else { return usage };
+    let (mut pending, mut linked) = (vec![directory.to_owned()], HashSet::new());
+    while let Some(path) = pending.pop() {
+        let Some(metadata) = fs::symlink_metadata(&path).ok().filter(|found| found.dev() == top.dev()) else {
+            continue;
+        };
+        if metadata.is_dir() {
+            pending.extend(fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path()));
+        } else if metadata.nlink() > 1 && !linked.insert(metadata.ino()) {
+            continue;
+        }
+        usage.bytes += metadata.blocks() * 512;
+        usage.inodes += 1;
+    }
+    usage
+}
+
+/// The usage of the volumes in a pod's directory, by name.
+pub fn volume_usage(pod_directory: &Path) -> BTreeMap<String, Usage> {
+    let entries = |directory: &Path| fs::read_dir(directory).into_iter().flatten().flatten().collect::<Vec<_>>();
+    let volumes = entries(&pod_directory.join("volumes")).into_iter().flat_map(|plugin| entries(&plugin.path()));
+    let measure = |volume: fs::DirEntry| {
+        let in_memory = is_own_file_system(&volume.path()).unwrap_or(false);
+        (volume.file_name().to_string_lossy().into_owned(), Usage { in_memory, ..directory_usage(&volume.path()) })
+    };
+    volumes.map(measure).collect()
+}

@@ -1,0 +1,233 @@
+//! Tests of volumes on real directories. Those that mount run again in a private mount namespace.
+
+use std::fs;
+use std::os::unix::fs::{MetadataExt as _, symlink};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use fairlead_api::status::{Reason, Status};
+use fairlead_harness::{Cluster, parse};
+use fairlead_typed::Kind as _;
+use fairlead_typed::authentication_v1::TokenRequest;
+use fairlead_typed::core_v1::{ConfigMap, PersistentVolumeClaim, Pod};
+use tempfile::TempDir;
+
+use crate::*;
+
+/// True inside a private mount namespace. Outside, runs the test in one and returns false.
+fn in_mount_namespace(test: &str) -> bool {
+    const INSIDE: &str = "FAIRLEAD_TEST_MOUNT_NAMESPACE";
+    if std::env::var_os(INSIDE).is_some() {
+        return true;
+    }
+    if !Command::new("unshare").args(["-m", "true"]).output().is_ok_and(|output| output.status.success()) {
+        println!("skipped: cannot create a mount namespace; this needs root and unshare");
+        return false;
+    }
+    let mut command = Command::new("unshare");
+    command.args(["-m", "--propagation", "private"]).arg(std::env::current_exe().unwrap());
+    let output = command.args(["--exact", &format!("volume_test::{test}")]).env(INSIDE, "1").output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && text.contains("1 passed"), "{text}");
+    false
+}
+
+struct Fixture {
+    cluster: Cluster,
+    directory: TempDir,
+    sources: Sources,
+    volumes: PodVolumes,
+    pod: Pod,
+}
+
+impl Fixture {
+    /// A pod with one volume, `v`.
+    fn new(volume: &str, spec: &str) -> Fixture {
+        let (cluster, directory) = (Cluster::new(), TempDir::new().unwrap());
+        let container = "{name: c, image: i, volumeMounts: [{name: v, mountPath: /v}]}";
+        let spec = format!("{{{spec} containers: [{container}], volumes: [{{name: v, {volume}}}]}}");
+        let pod = cluster.create(parse(&format!("metadata: {{name: p, labels: {{a: b}}}}\nspec: {spec}")));
+        let sources = SourceCache::new(cluster.client()).for_pod("default");
+        let volumes = PodVolumes::new(Some(directory.path().into()), sources.clone());
+        Fixture { cluster, directory, sources, volumes, pod }
+    }
+
+    async fn sync(&mut self) -> Result<PathBuf, String> {
+        match self.volumes.sync(&self.pod, None).await.pop() {
+            Some(failure) => Err(failure),
+            None => Ok(self.volumes.mounted(&self.pod).unwrap()["v"].path.clone()),
+        }
+    }
+}
+
+fn read(path: impl AsRef<Path>) -> String {
+    fs::read_to_string(path).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_config_map_appears_changes_and_outlives_its_object() {
+    let mut f = Fixture::new("configMap: {name: m, defaultMode: 256}", "");
+    assert_eq!(f.sync().await.unwrap_err(), r#"MountVolume.SetUp failed for volume "v" : configmap "m" not found"#);
+    assert_eq!(f.volumes.mounted(&f.pod), None);
+    f.cluster.create::<ConfigMap>(parse("metadata: {name: m}\ndata: {a: one, b: two}"));
+    f.sources.changed().await;
+    let path = f.sync().await.unwrap();
+    assert_eq!((read(path.join("a")), fs::metadata(path.join("a")).unwrap().mode() & 0o777), ("one".into(), 0o400));
+    let version = fs::read_link(path.join("..data")).unwrap();
+    f.sync().await.unwrap();
+    assert_eq!(fs::read_link(path.join("..data")).unwrap(), version);
+
+    f.cluster.edit::<ConfigMap>("m", |map| map.set_data([("a", "three")]));
+    f.sources.changed().await;
+    f.sync().await.unwrap();
+    assert_eq!(read(path.join("a")), "three");
+    assert_eq!(fs::read_dir(&path).unwrap().count(), 3, "a, ..data and one version");
+
+    f.cluster.delete::<ConfigMap>("m");
+    f.sources.changed().await;
+    f.sync().await.unwrap_err();
+    assert_eq!(read(path.join("a")), "three");
+}
+
+#[tokio::test(start_paused = true)]
+async fn items_select_keys_and_optional_ones_may_be_missing() {
+    let items = "items: [{key: a, path: x/y/z}, {key: b, path: b}]";
+    for optional in [true, false] {
+        let mut f = Fixture::new(&format!("configMap: {{name: m, optional: {optional}, {items}}}"), "");
+        f.cluster.create::<ConfigMap>(parse("metadata: {name: m}\ndata: {a: one}"));
+        match f.sync().await {
+            Ok(path) => assert!(optional && read(path.join("x/y/z")) == "one"),
+            Err(error) => assert!(!optional && error.ends_with("non-existent config key: b"), "{error}"),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_briefly_forbidden_read_is_retried_at_once() {
+    let f = Fixture::new("emptyDir: {}", "");
+    f.cluster.create::<ConfigMap>(parse("metadata: {name: m}"));
+    f.cluster.respond("GET configmaps", Some(Status::failure(Reason::Forbidden, "no", None).to_object()));
+    let started = tokio::time::Instant::now();
+    let allow = async {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        f.cluster.respond("GET configmaps", None);
+    };
+    let (found, ()) = tokio::join!(f.sources.get::<ConfigMap>("m", None), allow);
+    assert!(found.unwrap().is_some() && started.elapsed() < Duration::from_millis(50));
+}
+
+#[test]
+fn file_names_cannot_leave_the_volume() {
+    let directory = TempDir::new().unwrap();
+    for path in ["../x", "/x", "a/../../x", "..data", "./..data", "", "."] {
+        let files = [(path.into(), atomic::File { data: Vec::new(), mode: 0o644, owner: None })].into();
+        assert!(atomic::write(directory.path(), &files, None).is_err(), "{path}");
+    }
+    assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn host_path_types_are_checked_and_other_volume_types_fail() {
+    let host = TempDir::new().unwrap();
+    let volume = |type_: &str| format!("hostPath: {{path: {}/d, type: {type_}}}", host.path().display());
+    assert!(Fixture::new(&volume("Directory"), "").sync().await.unwrap_err().ends_with("is not a directory"));
+    assert!(Fixture::new(&volume("DirectoryOrCreate"), "").sync().await.unwrap().is_dir());
+    assert!(Fixture::new(&volume("FileOrCreate"), "").sync().await.unwrap_err().ends_with("is not a file"));
+    let error = Fixture::new("nfs: {server: s, path: /p}", "").sync().await.unwrap_err();
+    assert!(error.ends_with("volume type nfs is not supported"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_claim_leads_to_its_volume() {
+    let host = TempDir::new().unwrap();
+    let mut f = Fixture::new("persistentVolumeClaim: {claimName: p-v}", "");
+    let spec = "{accessModes: [ReadWriteOnce], volumeName: pv, resources: {requests: {storage: 1Gi}}}";
+    let claim = f.cluster.create::<PersistentVolumeClaim>(parse(&format!("metadata: {{name: p-v}}\nspec: {spec}")));
+    assert!(f.sync().await.unwrap_err().ends_with("PVC is not bound"));
+    f.cluster.edit_status::<PersistentVolumeClaim>("p-v", |claim| claim.status_mut().set_phase("Bound"));
+    f.cluster.apply(&format!(
+        "apiVersion: v1\nkind: PersistentVolume\nmetadata: {{name: pv}}\nspec: {{accessModes: [ReadWriteOnce], \
+         capacity: {{storage: 1Gi}}, hostPath: {{path: {}}}, claimRef: {{name: p-v, namespace: default, uid: {}}}}}",
+        host.path().display(),
+        claim.uid()
+    ));
+    assert_eq!(f.sync().await.unwrap(), host.path());
+    let error = host::bound_volume(&f.cluster.client(), &f.pod, None, "p-v", true).await.unwrap_err();
+    assert!(error.contains("pod is not owner"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_projected_volume_is_in_memory_and_its_token_is_replaced() {
+    if !in_mount_namespace("a_projected_volume_is_in_memory_and_its_token_is_replaced") {
+        return;
+    }
+    let labels = "{downwardAPI: {items: [{path: labels, fieldRef: {fieldPath: metadata.labels}}]}}";
+    let token = "{serviceAccountToken: {path: token, expirationSeconds: 1000}}";
+    let mut f = Fixture::new(
+        &format!("projected: {{sources: [{token}, {{secret: {{name: s}}}}, {labels}]}}"),
+        "serviceAccountName: a, securityContext: {fsGroup: 7, runAsUser: 5},",
+    );
+    f.cluster.apply("apiVersion: v1\nkind: Secret\nmetadata: {name: s}\ndata: {key: aGk=}");
+    let cluster = f.cluster.clone();
+    let issue = |token: &str| {
+        cluster
+            .respond("POST /token", Some(parse::<TokenRequest>(&format!("status: {{token: {token}}}")).into_object()));
+    };
+    issue("first");
+    let path = f.sync().await.unwrap();
+    assert_eq!([read(path.join("key")), read(path.join("labels"))], ["hi", r#"a="b""#]);
+    let metadata = fs::metadata(path.join("token")).unwrap();
+    assert_eq!((metadata.uid(), metadata.gid(), metadata.mode() & 0o777), (5, 7, 0o640));
+    assert!(volume_usage(f.directory.path())["v"].in_memory);
+    issue("second");
+    for (seconds, expected) in [(790, "first"), (20, "second")] {
+        f.cluster.advance(seconds).await;
+        assert_eq!(read(f.sync().await.unwrap().join("token")), expected);
+    }
+    tear_down(f.directory.path()).unwrap();
+    assert!(!path.exists());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_memory_volume_has_its_size_and_is_adopted() {
+    if !in_mount_namespace("a_memory_volume_has_its_size_and_is_adopted") {
+        return;
+    }
+    let mut f = Fixture::new("emptyDir: {medium: Memory, sizeLimit: 64Ki}", "");
+    let path = f.sync().await.unwrap();
+    fs::write(path.join("small"), "kept").unwrap();
+    assert!(fs::write(path.join("large"), vec![1; 1 << 17]).is_err());
+    f.volumes = PodVolumes::new(Some(f.directory.path().into()), f.sources.clone());
+    assert_eq!(read(f.sync().await.unwrap().join("small")), "kept");
+    tear_down(f.directory.path()).unwrap();
+}
+
+#[test]
+fn sub_paths_stay_inside_and_teardown_keeps_their_data() {
+    if !in_mount_namespace("sub_paths_stay_inside_and_teardown_keeps_their_data") {
+        return;
+    }
+    let top = TempDir::new().unwrap();
+    let (volume, pod, outside) = (top.path().join("v"), top.path().join("a pod"), top.path().join("outside"));
+    fs::create_dir(&volume).unwrap();
+    fs::create_dir(&outside).unwrap();
+    fs::write(outside.join("file"), "private").unwrap();
+    symlink(&outside, volume.join("absolute")).unwrap();
+    symlink("../outside", volume.join("relative")).unwrap();
+    let target = pod.join("volume-subpaths/v/c/0");
+    for path in ["absolute", "relative", "relative/new", "../outside", "/"] {
+        assert!(bind_sub_path(&volume, Path::new(path), &target).is_err(), "{path}");
+    }
+    assert!(!outside.join("new").exists() && read_beneath(&volume, Path::new("relative/file"), 99).is_err());
+
+    bind_sub_path(&volume, Path::new("a/b"), &target).unwrap();
+    fs::write(target.join("data"), "kept").unwrap();
+    symlink("a/b/data", volume.join("inside")).unwrap();
+    bind_sub_path(&volume, Path::new("inside"), &target).unwrap();
+    assert_eq!(read(&target), "kept");
+    bind_sub_path(&volume, Path::new("a"), &target).unwrap();
+    tear_down(&pod).unwrap();
+    assert!(!target.exists());
+    assert_eq!(read_beneath(&volume, Path::new("a/b/data"), 99).unwrap(), b"kept");
+}
