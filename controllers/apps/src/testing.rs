@@ -6,7 +6,7 @@ use std::sync::Arc;
 use fairlead_api::status::{Reason, Status};
 use fairlead_harness::{Cluster, Running};
 use fairlead_typed::Kind as _;
-use fairlead_typed::core_v1::{Pod, PodCondition, PodTemplateSpec};
+use fairlead_typed::core_v1::{Pod, PodCondition, PodSpec, PodTemplateSpec};
 
 use crate::CONTROLLERS;
 
@@ -32,8 +32,8 @@ pub(crate) fn set_image(template: &mut PodTemplateSpec, image: &str) {
     template.spec_mut().containers_mut().iter_mut().for_each(|container| container.set_image(image));
 }
 
-pub(crate) fn image(template: &fairlead_typed::core_v1::PodSpec) -> String {
-    template.containers().first().unwrap().image().to_owned()
+pub(crate) fn image(spec: &PodSpec) -> String {
+    spec.containers().first().unwrap().image().to_owned()
 }
 
 /// The images of the pods that are not terminating, in the order of the pods' names.

@@ -1,5 +1,7 @@
 //! The ReplicaSet and ReplicationController controllers against the in-memory API server.
 
+use std::time::Duration;
+
 use fairlead_client::typed::Cached;
 use fairlead_harness::{Cluster, crash_after_every_write, parse};
 use fairlead_typed::apps_v1::ReplicaSet;
@@ -7,7 +9,7 @@ use fairlead_typed::core_v1::{Pod, ReplicationController};
 use fairlead_typed::{Instant, Kind as _};
 
 use super::plan::least_valuable;
-use crate::testing::{WEB, assert_event, extremes, forbid, images, set_phase, settle, start};
+use crate::testing::{WEB, assert_event, extremes, forbid, images, set_phase, set_ready, settle, start};
 
 fn create(cluster: &Cluster, spec: &str) {
     cluster.create(parse::<ReplicaSet>(&format!("{{metadata: {{name: web}}, spec: {{{spec}, {WEB}}}}}")));
@@ -152,4 +154,20 @@ fn scale_down_follows_upstreams_order() {
         names.sort_unstable();
         assert_eq!(names, pods[..count].iter().map(|pod| pod.name()).collect::<Vec<_>>());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn events_of_a_large_set_share_a_reconcile() {
+    let cluster = Cluster::new();
+    create(&cluster, "replicas: 200");
+    let _running = start(&cluster, "replicaset");
+    cluster.advance(1).await;
+    let before = cluster.requests("PUT /status").len();
+    for pod in cluster.list::<Pod>() {
+        set_ready(&cluster, pod.name(), true);
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    cluster.advance(1).await;
+    assert_eq!(cluster.get::<ReplicaSet>("web").status().ready_replicas(), 200);
+    assert!(cluster.requests("PUT /status").len() - before <= 25);
 }
