@@ -121,6 +121,16 @@ async fn a_server_that_cannot_stream_states_lists_them() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_internal_error_while_streaming_the_state_falls_back_to_a_list() {
+    let (server, mut tasks) = (Server::new([PODS]), JoinSet::new());
+    server.put(pod("a", 0));
+    server.refuse(Some(("GET sendInitialEvents", Status::internal("RequestWatchProgress is disabled"))));
+    let informer = informer(&server, 1, &mut tasks);
+    timeout(Duration::from_secs(1), informer.synced()).await.unwrap();
+    assert_eq!(informer.lister().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_streamed_state_without_an_end_is_listed_instead() {
     let (server, mut tasks) = (Server::new([PODS]), JoinSet::new());
     server.put(pod("a", 0));

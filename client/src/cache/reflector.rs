@@ -121,6 +121,8 @@ impl Reflector {
         if self.streams {
             match self.streamed(as_of.clone()).await {
                 Err(error) if is_not_offered(&error) => self.streams = false,
+                // kube-apiserver responds so if its etcd cannot report watch progress.
+                Err(error) if error.reason() == Some(Reason::InternalError) => {}
                 Ok(None) => {
                     tracing::warn!(resource = %self.api.resource().name, "the state came to a stop; listing it")
                 }
