@@ -8,6 +8,7 @@
 
 mod cluster;
 mod crash;
+mod discovery;
 mod server;
 mod store;
 mod watch;

@@ -131,7 +131,14 @@ impl Cluster {
     }
 
     fn route(&self, head: &Parts, body: &[u8]) -> Result<Response<Body>, Status> {
+        if let Some(document) = crate::discovery::document(head.uri.path()) {
+            return Ok(respond(&document));
+        }
         let target = target(head.uri.path()).ok_or_else(Status::no_such_resource)?;
+        if target.subresource == "scale" && matches!(head.method.as_str(), "GET" | "PUT") {
+            let scale = self.change(|store| crate::discovery::scale(store, &target.resource, &target.key, body));
+            return scale.map(|object| respond(&object));
+        }
         if head.method != Method::GET {
             return self.change(|store| write(store, &target, head, body)).map(|object| respond(&object));
         }

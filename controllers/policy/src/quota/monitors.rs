@@ -1,0 +1,150 @@
+//! Informers for the resources that quotas limit. One runs only while a quota names its resource.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use fairlead_api::object::Object;
+use fairlead_client::cache::{Delta, Informer, InformerOptions, Key};
+use fairlead_client::controller::Context;
+use fairlead_client::rest::discovery::Discovery;
+use fairlead_client::rest::{self, Resource, chain};
+use fairlead_client::typed::Lister;
+use fairlead_client::workqueue::Queue;
+use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::{PersistentVolumeClaim, Pod, ResourceQuota, Service};
+use tokio_util::sync::DropGuard;
+
+use super::{Task, plan, usage};
+use crate::catalog::{Catalog, FOUND_FOR};
+
+/// Changes within these times share one count, which reads all objects in the namespace.
+const RELEASE_DELAY: Duration = Duration::from_millis(100);
+const CHARGE_DELAY: Duration = Duration::from_secs(1);
+
+struct Monitor {
+    informer: Informer,
+    _stop: DropGuard,
+}
+
+pub(super) struct Monitors {
+    context: Context,
+    catalog: Catalog,
+    quotas: Lister<ResourceQuota>,
+    queue: Queue<Task>,
+    running: Mutex<HashMap<String, Monitor>>,
+}
+
+/// The resource named `plural.group`, if quotas can count it.
+fn countable(discovery: &Discovery, name: &str) -> Option<Resource> {
+    let mut offers = discovery.preferred().filter(|offer| offer.offers(&["create", "list", "watch", "delete"]));
+    offers.find(|offer| offer.resource.group_resource().to_string() == name).map(|offer| offer.resource.clone())
+}
+
+fn keep_identity(object: &mut Object) {
+    object.metadata_mut().retain(|field, _| matches!(field, "name" | "namespace" | "uid" | "resourceVersion"));
+}
+
+/// Whether an update can change what an object uses or which scopes it is in.
+fn changes_usage(resource: &str, old: &Object, new: &Object) -> bool {
+    match resource {
+        usage::PODS => {
+            let (old, new) = (Pod::from_ref(old), Pod::from_ref(new));
+            let (before, after) = (old.spec(), new.spec());
+            old.is_finished() != new.is_finished()
+                || before.active_deadline_seconds().is_some() != after.active_deadline_seconds().is_some()
+                || before.resources() != after.resources()
+                || !before
+                    .all_containers()
+                    .map(|each| each.resources())
+                    .eq(after.all_containers().map(|each| each.resources()))
+        }
+        usage::SERVICES => Service::from_ref(old).spec() != Service::from_ref(new).spec(),
+        usage::VOLUME_CLAIMS => {
+            let (old, new) = (PersistentVolumeClaim::from_ref(old), PersistentVolumeClaim::from_ref(new));
+            old.spec() != new.spec() || old.status() != new.status()
+        }
+        _ => false,
+    }
+}
+
+impl Monitors {
+    pub(super) fn new(context: Context, quotas: Lister<ResourceQuota>, queue: Queue<Task>) -> Monitors {
+        Monitors { catalog: Catalog::new(context.client()), context, quotas, queue, running: Mutex::default() }
+    }
+
+    fn running(&self) -> MutexGuard<'_, HashMap<String, Monitor>> {
+        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The informer of a resource, started if need be; `None` if the server does not have the resource.
+    pub(super) async fn informer(&self, name: &str) -> Result<Option<Informer>, rest::Error> {
+        if let Some(monitor) = self.running().get(name) {
+            return Ok(Some(monitor.informer.clone()));
+        }
+        let Some(resource) = self.catalog.find(|discovery| countable(discovery, name)).await? else { return Ok(None) };
+        Ok(Some(self.running().entry(name.to_owned()).or_insert_with(|| self.start(name, &resource)).informer.clone()))
+    }
+
+    fn start(&self, name: &str, resource: &Resource) -> Monitor {
+        let stop = self.context.shutdown().child_token();
+        let informer = if [usage::PODS, usage::SERVICES, usage::VOLUME_CLAIMS, usage::RESOURCE_CLAIMS].contains(&name) {
+            self.context.untyped_informer(resource)
+        } else {
+            let options = InformerOptions { trim: keep_identity, ..InformerOptions::default() };
+            let informer = Informer::new(self.context.client().api(resource).metadata(), options);
+            let (running, stop) = (informer.clone(), stop.clone());
+            tokio::spawn(async move { running.run(stop).await });
+            informer
+        };
+        let (mut changes, quotas, queue) = (informer.changes(None), self.quotas.clone(), self.queue.clone());
+        let name = name.to_owned();
+        tokio::spawn(stop.clone().run_until_cancelled_owned(async move {
+            while let Some(delta) = changes.next().await {
+                let (may_lower, delay) = match &delta {
+                    Delta::Added(_) => (false, CHARGE_DELAY),
+                    Delta::Updated { old, new } if !changes_usage(&name, old, new) => continue,
+                    _ => (true, RELEASE_DELAY),
+                };
+                for quota in quotas.within(delta.object().namespace()) {
+                    if plan::resources(&quota).contains(name.as_str()) {
+                        queue.add_after(Task { quota: Key::of(&quota), may_lower }, delay);
+                    }
+                }
+            }
+        }));
+        Monitor { informer, _stop: stop.drop_guard() }
+    }
+
+    /// Periodically stops the informers that no quota needs, and those whose resource or version is not served any more.
+    pub(super) async fn prune(&self) {
+        loop {
+            tokio::time::sleep(FOUND_FOR).await;
+            let quotas = self.quotas.list();
+            let needed: HashSet<&str> = quotas.iter().flat_map(|quota| plan::resources(quota)).collect();
+            self.running().retain(|name, _| needed.contains(name.as_str()));
+            // The core group does not change.
+            if !self.running().keys().any(|name| name.contains('.')) {
+                continue;
+            }
+            match self.catalog.discovery(FOUND_FOR).await {
+                Ok(discovery) => self.stop_unserved(&discovery),
+                Err(error) => tracing::warn!(error = chain(&error), "cannot discover the resources that quotas limit"),
+            }
+        }
+    }
+
+    fn stop_unserved(&self, discovery: &Discovery) {
+        let mut running = self.running();
+        let unserved = running.extract_if(|_, monitor| {
+            let resource = monitor.informer.api().resource();
+            discovery.offers.iter().all(|offer| offer.resource != *resource)
+                && discovery.failures.iter().all(|(version, _)| *version != resource.group_version)
+        });
+        for (name, _) in unserved {
+            for quota in self.quotas.list().iter().filter(|quota| plan::resources(quota).contains(name.as_str())) {
+                self.queue.add(Task { quota: Key::of(quota), may_lower: true });
+            }
+        }
+    }
+}

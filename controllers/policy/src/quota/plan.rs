@@ -1,0 +1,47 @@
+//! Computes a quota's status from the objects in its namespace.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use fairlead_api::object::Object;
+use fairlead_typed::Instant;
+use fairlead_typed::core_v1::{ResourceQuota, ResourceQuotaStatus};
+
+use super::scopes;
+use super::usage::{self, Amounts};
+
+/// The resources that a quota limits.
+pub(super) fn resources(quota: &ResourceQuota) -> BTreeSet<&str> {
+    quota.spec().hard().iter().filter_map(|(name, _)| usage::resource_of(name)).collect()
+}
+
+/// The new status, or `None` if the old one is right.
+///
+/// A name whose resource is not in `objects` keeps its usage, or stays without one, which makes admission reject its objects.
+pub(super) fn status(
+    quota: &ResourceQuota,
+    objects: &BTreeMap<&str, Vec<Arc<Object>>>,
+    may_lower: bool,
+    now: Instant,
+) -> Option<ResourceQuotaStatus> {
+    let (hard, old) = (quota.spec().hard(), quota.status());
+    let mut counted = Amounts::new();
+    for (resource, objects) in objects {
+        for object in objects.iter().filter(|object| scopes::cover(quota.spec(), resource, object)) {
+            for (name, amount) in usage::of(resource, object, now) {
+                if hard.contains_key(&name) && usage::resource_of(&name) == Some(*resource) {
+                    usage::add(&mut counted, name, amount);
+                }
+            }
+        }
+    }
+    let used = hard.iter().filter_map(|(name, _)| {
+        let is_known = usage::resource_of(name).is_some_and(|resource| objects.contains_key(resource));
+        let new = is_known.then(|| counted.get(name).cloned().unwrap_or_else(|| usage::count(0)));
+        let kept = old.used().get(name).filter(|old| new.as_ref().is_none_or(|new| !may_lower && new < old));
+        Some((name, kept.or(new)?))
+    });
+    let new = ResourceQuotaStatus::default().with_hard(hard.iter()).with_used(used);
+    let is_same = new.hard().iter().eq(old.hard().iter()) && new.used().iter().eq(old.used().iter());
+    (!is_same).then_some(new)
+}
