@@ -1,0 +1,185 @@
+//! A pod's files on the node: logs and their rotation, termination messages, the saved status of a static pod, and cgroups.
+
+use std::fs;
+use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use fairlead_api::json::{self, Unknown};
+use fairlead_api::object::Value;
+use fairlead_api::time::Precision;
+use fairlead_typed::Struct as _;
+use fairlead_typed::core_v1::{Pod, PodStatus};
+use fairlead_volume::remove_tree;
+
+use crate::config::resources::pod_cgroup;
+use crate::settings::{DEFAULT_POD_LOGS, Settings};
+use crate::shared::Shared;
+
+const ROTATION_PERIOD: Duration = Duration::from_secs(10);
+const MESSAGE_MAX: u64 = 4096;
+const LOG_TAIL_LINES: usize = 80;
+const LOG_TAIL_BYTES: usize = 2048;
+/// Where log collectors look.
+const LOG_LINKS: &str = "/var/log/containers";
+const CGROUPS: &str = "/sys/fs/cgroup";
+
+/// The names and paths in a directory, sorted; none if it cannot be read.
+pub(crate) fn entries(directory: &Path) -> Vec<(String, PathBuf)> {
+    let found = fs::read_dir(directory).into_iter().flatten().flatten();
+    let mut entries: Vec<_> =
+        found.map(|entry| (entry.file_name().to_string_lossy().into_owned(), entry.path())).collect();
+    entries.sort();
+    entries
+}
+
+/// Relative to the pod's log directory.
+pub(crate) fn log_name(container: &str, attempt: u32) -> String {
+    format!("{container}/{attempt}.log")
+}
+
+pub(crate) fn message_path(pod_directory: &Path, container: &str, attempt: u32) -> PathBuf {
+    pod_directory.join(format!("containers/{container}/{attempt}"))
+}
+
+fn read_end(path: &Path, limit: u64) -> io::Result<String> {
+    let mut file = fs::File::open(path)?;
+    file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(limit)))?;
+    let mut bytes = Vec::new();
+    file.take(limit).read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// The end of the output in a log of CRI's format.
+pub(crate) fn log_tail(log: &str) -> String {
+    let record = |line: &str| match line.splitn(4, ' ').collect::<Vec<_>>()[..] {
+        [_, "stdout" | "stderr", tag, text] => Some(format!("{text}{}", if tag.starts_with('P') { "" } else { "\n" })),
+        _ => None,
+    };
+    let records: Vec<String> = log.split('\n').filter_map(record).collect();
+    let text = records[records.len().saturating_sub(LOG_TAIL_LINES)..].concat();
+    text[text.ceil_char_boundary(text.len().saturating_sub(LOG_TAIL_BYTES))..].into()
+}
+
+/// What a container wrote to its termination log, or else the end of `log`.
+pub(crate) fn termination_message(path: &Path, log: Option<&Path>) -> String {
+    let message = read_end(path, MESSAGE_MAX).unwrap_or_default();
+    match log {
+        Some(log) if message.is_empty() => log_tail(&read_end(log, 1 << 16).unwrap_or_default()),
+        _ => message,
+    }
+}
+
+/// The rotated files of a log, oldest first.
+fn rotated(log: &Path) -> Vec<PathBuf> {
+    let prefix = format!("{}.", log.file_name().unwrap_or_default().to_string_lossy());
+    entries(log.parent().unwrap_or(log))
+        .into_iter()
+        .filter(|(name, _)| name.starts_with(&prefix))
+        .map(|(_, path)| path)
+        .collect()
+}
+
+/// Removes the files of a container instance. What stays is removed with the pod.
+pub(crate) fn remove_instance(log: &Path, message: &Path) {
+    rotated(log).iter().map(PathBuf::as_path).chain([log, message]).for_each(|path| drop(fs::remove_file(path)));
+}
+
+pub(crate) fn link_log(settings: &Settings, pod: &Pod, container: &str, id: &str, attempt: u32) {
+    if settings.fake || settings.pod_logs_dir != Path::new(DEFAULT_POD_LOGS) {
+        return;
+    }
+    let link = Path::new(LOG_LINKS).join(format!("{}_{}_{container}-{id}.log", pod.name(), pod.namespace()));
+    let log = settings.pod_log_directory(pod).join(log_name(container, attempt));
+    if let Err(error) = fs::create_dir_all(LOG_LINKS).and_then(|()| std::os::unix::fs::symlink(log, &link)) {
+        tracing::warn!(path = %link.display(), %error, "cannot link a container's log");
+    }
+}
+
+async fn rotate(shared: &Shared, id: &str, log: &Path) -> io::Result<()> {
+    match fs::metadata(log) {
+        Ok(metadata) if metadata.len() >= shared.settings.container_log_max_size => {}
+        Ok(_) => return Ok(()),
+        // An earlier process died between renaming and reopening.
+        Err(_) => return shared.runtime.reopen_container_log(id).await.map_err(io::Error::other),
+    }
+    let stamp = shared.clock.now().format(Precision::Seconds).replace(['-', ':', 'Z'], "").replace('T', "-");
+    let renamed = log.with_extension(format!("log.{stamp}"));
+    fs::rename(log, &renamed)?;
+    if let Err(error) = shared.runtime.reopen_container_log(id).await {
+        return fs::rename(&renamed, log).and(Err(io::Error::other(error)));
+    }
+    rotated(log)
+        .iter()
+        .rev()
+        .skip(shared.settings.container_log_max_files.saturating_sub(1))
+        .try_for_each(fs::remove_file)
+}
+
+/// Rotates logs, and removes the links of those that are gone, for ever.
+pub(crate) async fn maintain_logs(shared: &Shared) {
+    if shared.settings.fake {
+        return;
+    }
+    loop {
+        tokio::time::sleep(ROTATION_PERIOD).await;
+        for slot in shared.slots() {
+            let running: Vec<_> =
+                slot.view.borrow().containers.values().filter(|view| view.is_running).cloned().collect();
+            for view in running {
+                if let Err(error) = rotate(shared, &view.id, &view.log).await {
+                    tracing::warn!(path = %view.log.display(), %error, "cannot rotate a container's log");
+                }
+            }
+        }
+        if shared.settings.pod_logs_dir == Path::new(DEFAULT_POD_LOGS) {
+            let dangling =
+                entries(Path::new(LOG_LINKS)).into_iter().filter(|(_, link)| link.is_symlink() && !link.exists());
+            dangling.for_each(|(_, link)| drop(fs::remove_file(link)));
+        }
+    }
+}
+
+/// A static pod's status is kept on the node, since its mirror may be out of reach at the next start.
+pub(crate) fn save_status(pod_directory: &Path, status: &PodStatus) -> io::Result<()> {
+    let mut bytes = Vec::new();
+    json::encode_value(&mut bytes, &Value::Map(status.as_map().clone()));
+    let staged = pod_directory.join("status.new");
+    fs::create_dir_all(pod_directory)?;
+    fs::write(&staged, bytes)?;
+    fs::rename(staged, pod_directory.join("status.json"))
+}
+
+pub(crate) fn load_status(pod_directory: &Path) -> Option<PodStatus> {
+    let decoded = json::decode_free(&fs::read(pod_directory.join("status.json")).ok()?, Unknown::Ignore).ok()?;
+    Some(PodStatus::from_map(&decoded.fields).clone())
+}
+
+/// A cgroup is removed with `rmdir` alone, children first.
+fn remove_cgroup(path: &Path) {
+    entries(path).iter().filter(|(_, child)| child.is_dir()).for_each(|(_, child)| remove_cgroup(child));
+    if let Err(error) = fs::remove_dir(path) {
+        tracing::warn!(path = %path.display(), %error, "cannot remove a pod's cgroup");
+    }
+}
+
+/// Removes what a stopped pod no longer needs: its volumes and cgroups.
+pub(crate) fn release(settings: &Settings, uid: &str) -> io::Result<()> {
+    for cgroup in ["Guaranteed", "Burstable", "BestEffort"].iter().filter_map(|class| pod_cgroup(settings, class, uid))
+    {
+        let hierarchies = entries(Path::new(CGROUPS)).into_iter().map(|(_, path)| path).chain([CGROUPS.into()]);
+        let paths = hierarchies.map(|hierarchy| hierarchy.join(cgroup.trim_start_matches('/')));
+        paths.filter(|path| path.is_dir()).for_each(|path| remove_cgroup(&path));
+    }
+    fairlead_volume::tear_down(&settings.pod_directory(uid))
+}
+
+/// Removes a pod's logs and its directory. The directory goes last: it is how a later process finds what is left.
+pub(crate) fn remove_pod(settings: &Settings, uid: &str) -> io::Result<()> {
+    let suffix = format!("_{uid}");
+    entries(&settings.pod_logs_dir)
+        .iter()
+        .filter(|(name, _)| name.ends_with(&suffix))
+        .try_for_each(|(_, path)| remove_tree(path))?;
+    remove_tree(&settings.pod_directory(uid))
+}

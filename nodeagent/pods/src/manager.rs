@@ -1,0 +1,180 @@
+//! The public face of the pod manager.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairlead_cri::{Labels, label, v1};
+use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::{Pod, PodStatus};
+use fairlead_volume::{Usage, blocking, directory_usage, volume_usage};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use crate::settings::{Dependencies, Settings};
+use crate::shared::{ContainerView, ORPHAN, SOURCE, Shared, Slot, Verdict, lock};
+use crate::{dispatch, files, relist};
+
+const RELIST_AGE_MAX: Duration = Duration::from_secs(180);
+
+/// The disk space that a pod uses outside of its containers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DiskUsage {
+    /// By volume, without hostPath and persistent ones.
+    pub volumes: BTreeMap<String, Usage>,
+    /// By container.
+    pub logs: BTreeMap<String, Usage>,
+}
+
+/// Runs the pods of one node; cheap to clone. Wherever it takes a UID, that of a mirror pod stands for its static pod.
+#[derive(Clone, Debug)]
+pub struct PodManager(Arc<Shared>);
+
+fn with_local_status(slot: &Slot) -> Option<Arc<Pod>> {
+    let mut pod = slot.pod().to_mut();
+    if let Some(status) = slot.view.borrow().status.as_deref() {
+        pod.set_status(PodStatus::clone(status));
+    }
+    (pod.annotation(SOURCE) != Some(ORPHAN)).then(|| Arc::new(pod))
+}
+
+impl PodManager {
+    /// A manager that does nothing until it runs.
+    pub fn new(settings: Settings, dependencies: Dependencies) -> PodManager {
+        PodManager(Arc::new(Shared::new(settings, dependencies)))
+    }
+
+    /// Runs pods until `shutdown`, and leaves their containers running. A manager runs once.
+    pub async fn run(&self, shutdown: CancellationToken) {
+        let shared = &self.0;
+        let (found, listed) = watch::channel(None);
+        let services = async {
+            if let Some(services) = &shared.services {
+                shared.registered().await;
+                services.run(shutdown.clone()).await;
+            }
+        };
+        let all = async {
+            tokio::join!(
+                services,
+                relist::run(shared, found),
+                dispatch::run(shared, listed),
+                files::maintain_logs(shared)
+            )
+        };
+        shutdown.run_until_cancelled(Box::pin(all)).await;
+    }
+
+    fn slot(&self, uid: &str) -> Option<Arc<Slot>> {
+        let mirrors =
+            |slot: &Arc<Slot>| slot.desired.borrow().mirror.as_ref().is_some_and(|mirror| mirror.uid() == uid);
+        self.0.slot(uid).or_else(|| self.0.slots().into_iter().find(mirrors))
+    }
+
+    fn container(&self, uid: &str, name: &str) -> Option<ContainerView> {
+        self.slot(uid)?.view.borrow().containers.get(name).cloned()
+    }
+
+    /// The node's pods with their latest local statuses. Finished and static pods are included, mirror pods are not.
+    pub fn pods(&self) -> Vec<Arc<Pod>> {
+        self.0.slots().iter().filter_map(|slot| with_local_status(slot)).collect()
+    }
+
+    /// The pod of a name; the newer one while an older one is still being removed.
+    pub fn pod(&self, namespace: &str, name: &str) -> Option<Arc<Pod>> {
+        let mut slots = self.0.slots();
+        slots.retain(|slot| (slot.pod().namespace(), slot.pod().name()) == (namespace, name));
+        with_local_status(slots.iter().min_by_key(|slot| slot.is_removed())?)
+    }
+
+    /// The runtime's ID of a container's latest instance.
+    pub fn container_id(&self, uid: &str, container: &str) -> Option<String> {
+        self.container(uid, container).map(|view| view.id)
+    }
+
+    /// The log file of a container's latest instance, or of the one that its `lastState` describes.
+    pub fn log_path(&self, uid: &str, container: &str, previous: bool) -> Option<PathBuf> {
+        self.container(uid, container).and_then(|view| if previous { view.previous_log } else { Some(view.log) })
+    }
+
+    /// The runtime's ID of a pod's running sandbox.
+    pub fn sandbox_id(&self, uid: &str) -> Option<String> {
+        self.slot(uid)?.view.borrow().sandbox_id.clone()
+    }
+
+    /// Fails a pod as `Evicted`, and returns once its containers have stopped. False if there is no such pod.
+    pub async fn evict(&self, uid: &str, message: &str, grace: Duration) -> bool {
+        self.fail(uid, message, grace, true).await
+    }
+
+    /// Like [`PodManager::evict`], for a pod that exceeded its own limit: it gets no `DisruptionTarget` condition.
+    pub async fn evict_over_limit(&self, uid: &str, message: &str, grace: Duration) -> bool {
+        self.fail(uid, message, grace, false).await
+    }
+
+    async fn fail(&self, uid: &str, message: &str, grace: Duration, is_disruption: bool) -> bool {
+        let Some(slot) = self.slot(uid) else { return false };
+        slot.evict(Verdict { grace: Some(grace), is_disruption, ..Verdict::new("Evicted", message) }).await;
+        true
+    }
+
+    /// Measures a pod's volumes and logs.
+    pub async fn disk_usage(&self, uid: &str) -> DiskUsage {
+        let Some(slot) = self.slot(uid) else { return DiskUsage::default() };
+        let Some(directory) = self.0.directory(&slot.uid) else { return DiskUsage::default() };
+        let logs = self.0.settings.pod_log_directory(&slot.pod());
+        let measure = move || {
+            let logs = files::entries(&logs).into_iter().map(|(name, path)| (name, directory_usage(&path))).collect();
+            Ok(DiskUsage { volumes: volume_usage(&directory), logs })
+        };
+        blocking(measure).await.unwrap_or_default()
+    }
+
+    /// The names and IDs of the images that the node's pods need or were started from.
+    pub fn images_in_use(&self) -> BTreeSet<String> {
+        let mut images = BTreeSet::new();
+        for slot in self.0.slots() {
+            images.extend(slot.pod().spec().all_containers().map(|container| container.image().to_owned()));
+            images.extend(slot.view.borrow().containers.values().flat_map(|view| view.images.clone()));
+        }
+        images
+    }
+
+    /// Frees disk space by removing the exited containers that are not the latest instance of a pod's container.
+    pub async fn remove_dead_containers(&self) {
+        let Ok(all) = self.0.runtime.list_containers(&Labels::new()).await else { return };
+        for container in all.iter().filter(|each| each.state() == v1::ContainerState::ContainerExited) {
+            let read = |key: &str| container.labels.get(key).map_or("", String::as_str);
+            let latest = self.container_id(read(label::POD_UID), read(label::CONTAINER_NAME));
+            let latest = all.iter().find(|each| Some(&each.id) == latest.as_ref());
+            if latest.is_some_and(|latest| latest.created_at > container.created_at)
+                && let Err(error) = self.0.runtime.remove_container(&container.id).await
+            {
+                tracing::warn!(container = container.id, %error, "cannot remove an exited container");
+            }
+        }
+    }
+
+    /// Sets the node's pressure conditions, under which new pods are rejected.
+    pub fn set_pressure(&self, memory: bool, disk: bool, pid: bool) {
+        let conditions = [(memory, "MemoryPressure"), (disk, "DiskPressure"), (pid, "PIDPressure")];
+        *lock(&self.0.pressure) = conditions.into_iter().filter_map(|(holds, name)| holds.then_some(name)).collect();
+    }
+
+    /// Whether the runtime's containers were listed in the last three minutes.
+    ///
+    /// # Errors
+    /// The message for the Node's `Ready` condition.
+    pub fn health(&self) -> Result<(), String> {
+        let age = lock(&self.0.last_relist).map(|at| at.elapsed());
+        match age {
+            None => Err("PLEG is not healthy: pleg has yet to be successful".into()),
+            Some(age) if age > RELIST_AGE_MAX => {
+                Err(format!("PLEG is not healthy: pleg was last seen active {}s ago; threshold is 3m0s", age.as_secs()))
+            }
+            Some(_) => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Writes a pod's status to the API, and deletes the pod once nothing of it is left on the node.
+//!
+//! Writes carry the UID, and patch only the fields and conditions that the node owns.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairlead_api::object::{Map, Value};
+use fairlead_client::rest::{self, DeleteOptions, Patch, chain};
+use fairlead_client::typed::{Api, Cached};
+use fairlead_typed::core_v1::{Pod, PodStatus};
+use fairlead_typed::{Kind as _, Struct as _};
+
+use crate::shared::{Shared, Slot, Stage, back_off};
+use crate::status::RESIZE_PENDING;
+
+/// How long a status waits for work in flight, so that a quick start is one write.
+const BATCH_DELAY: Duration = Duration::from_millis(500);
+
+const OWNED: [&str; 13] = [
+    "containerStatuses",
+    "ephemeralContainerStatuses",
+    "hostIP",
+    "hostIPs",
+    "initContainerStatuses",
+    "message",
+    "observedGeneration",
+    "phase",
+    "podIP",
+    "podIPs",
+    "qosClass",
+    "reason",
+    "startTime",
+];
+
+/// What `found` has of the fields and conditions that `ours` would write.
+fn owned_part<'a>(found: &'a PodStatus, ours: &PodStatus) -> (Vec<Option<&'a Value>>, Vec<Option<&'a Map>>) {
+    let types = ours.conditions().iter().map(|condition| condition.type_()).chain([RESIZE_PENDING]);
+    let conditions = types.map(|type_| found.condition(type_).map(|condition| condition.as_map()));
+    (OWNED.iter().map(|field| found.as_map().get(field)).collect(), conditions.collect())
+}
+
+fn directive(pairs: &[(&'static str, &str)]) -> Value {
+    Value::Map(pairs.iter().map(|(key, value)| (*key, Value::String((*value).into()))).collect())
+}
+
+/// Sets every owned field, so that it is right whatever became of earlier patches.
+fn patch(uid: &str, ours: &PodStatus, found: &PodStatus) -> Patch {
+    let mut status: Map =
+        OWNED.iter().map(|field| (*field, ours.as_map().get(field).cloned().unwrap_or(Value::Null))).collect();
+    for field in ["hostIPs", "podIPs"] {
+        // These lists merge by address, which would keep an old one.
+        if let (Some(old), Some(Value::List(new))) = (found.as_map().list(field).first(), status.get_mut(field))
+            && !new.contains(old)
+        {
+            new.push(directive(&[("$patch", "replace")]));
+        }
+    }
+    let mut conditions = Vec::new();
+    for condition in ours.conditions() {
+        let mut fields = condition.as_map().clone();
+        for field in ["reason", "message"] {
+            if fields.get(field).is_none() {
+                fields.insert(field, Value::Null);
+            }
+        }
+        conditions.push(Value::Map(fields));
+    }
+    if found.condition(RESIZE_PENDING).is_some() && ours.condition(RESIZE_PENDING).is_none() {
+        conditions.push(directive(&[("$patch", "delete"), ("type", RESIZE_PENDING)]));
+    }
+    if !conditions.is_empty() {
+        status.insert("conditions", Value::List(conditions));
+    }
+    Patch::Strategic([("metadata", directive(&[("uid", uid)])), ("status", Value::Map(status))].into_iter().collect())
+}
+
+fn revision(pod: &Pod) -> u64 {
+    pod.resource_version().parse().unwrap_or(0)
+}
+
+#[derive(Default)]
+struct Reporter {
+    /// The last status that was written, and the response.
+    written: Option<(Arc<PodStatus>, Pod)>,
+    /// A write may or may not have taken effect.
+    is_unsure: bool,
+    is_deleted: bool,
+}
+
+impl Reporter {
+    async fn write(&mut self, api: &Api<Pod>, cached: &Pod, status: Arc<PodStatus>) -> Result<(), rest::Error> {
+        let written = self.written.as_ref().filter(|(_, response)| response.uid() == cached.uid());
+        let found =
+            written.map(|(_, response)| response).filter(|it| revision(it) > revision(cached)).unwrap_or(cached);
+        // The server may store a status in another form than it was sent in.
+        let expected = written.filter(|(sent, _)| *sent == status).map_or(&*status, |(_, response)| response.status());
+        if !self.is_unsure && owned_part(found.status(), &status) == owned_part(expected, &status) {
+            return Ok(());
+        }
+        let patch = patch(cached.uid(), &status, found.status());
+        self.is_unsure = true;
+        let mut response = api.subresource("status").patch(cached.name(), &patch).await?;
+        response.clear_spec();
+        response.meta_mut().clear_managed_fields();
+        (self.written, self.is_unsure) = (Some((status, response)), false);
+        Ok(())
+    }
+
+    async fn sync(&mut self, shared: &Shared, slot: &Slot, target: &Cached<Pod>) -> Result<(), rest::Error> {
+        let api = Api::<Pod>::new(&shared.client).within(target.namespace());
+        let (status, stage) = {
+            let view = slot.view.borrow();
+            (view.status.clone(), view.stage)
+        };
+        if let Some(status) = status {
+            self.write(&api, target, status).await?;
+        }
+        if stage == Stage::Cleaned && !slot.is_static && target.is_terminating() && !self.is_deleted {
+            let options =
+                DeleteOptions { uid: target.uid().into(), grace_seconds: Some(0), ..DeleteOptions::default() };
+            api.delete(target.name(), &options).await?;
+            self.is_deleted = true;
+        }
+        Ok(())
+    }
+}
+
+/// Runs for ever.
+pub(crate) async fn run(shared: &Shared, slot: &Slot) {
+    let (mut desired, mut view) = (slot.desired.subscribe(), slot.view.subscribe());
+    let (mut reporter, mut failures) = (Reporter::default(), 0);
+    loop {
+        let _ = tokio::time::timeout(BATCH_DELAY, async { view.wait_for(|view| !view.is_busy).await.is_ok() }).await;
+        view.mark_unchanged();
+        let target = {
+            let desired = desired.borrow_and_update();
+            (if slot.is_static { desired.mirror.clone() } else { Some(desired.pod.clone()) })
+                .filter(|_| !desired.is_removed)
+        };
+        if let Some(target) = target
+            && let Err(error) = reporter.sync(shared, slot, &target).await
+        {
+            if !error.is_not_found() {
+                tracing::warn!(
+                    namespace = target.namespace(),
+                    pod = target.name(),
+                    error = chain(&error),
+                    "cannot update a pod"
+                );
+            }
+            tokio::time::sleep(back_off(Duration::from_millis(50), failures, Duration::from_secs(10))).await;
+            failures += 1;
+            continue;
+        }
+        failures = 0;
+        tokio::select! {
+            _ = desired.changed() => {}
+            _ = view.changed() => {}
+        }
+    }
+}
