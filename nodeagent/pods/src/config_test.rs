@@ -1,1 +1,206 @@
-//! Tests.
+//! Tests of what the runtime is asked for, of the parsers, and of network probes.
+
+use fairlead_cri::v1;
+use fairlead_harness::parse;
+use fairlead_typed::IntOrString;
+use fairlead_typed::core_v1::{Container, GRPCAction, HTTPGetAction, Pod, TCPSocketAction};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpListener;
+
+use crate::config::{env, network, resources};
+use crate::testing::{TestNode, moment};
+use crate::{Settings, handler, image, manifest};
+
+#[tokio::test(start_paused = true)]
+async fn the_environment_has_all_its_sources() {
+    let node = TestNode::with(|_| {});
+    node.cluster.apply(
+        "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: m}\ndata: {A: one}\n---\n\
+         apiVersion: v1\nkind: Service\nmetadata: {name: my-db}\nspec: {clusterIP: 10.0.0.9, ports: [{port: 5432}]}",
+    );
+    moment().await;
+    let variables = "{name: B, value: '$(M_A)-$$(M_A)-$(LATER)'}, {name: IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}, \
+        {name: LATER, valueFrom: {resourceFieldRef: {resource: limits.memory, divisor: 1Mi}}}, \
+        {name: ABSENT, valueFrom: {secretKeyRef: {name: s, key: k, optional: true}}}";
+    let from = "envFrom: [{prefix: M_, configMapRef: {name: m}}]";
+    node.run("p", &format!("containers: [{{name: c, image: i, args: ['$(IP)'], {from}, env: [{variables}]}}]")).await;
+    let config = node.config("p", "c");
+    let value = |key: &str| config.envs.iter().find(|each| each.key == key).map(|each| each.value.as_str());
+    assert_eq!(
+        ["B", "LATER", "ABSENT", "MY_DB_PORT_5432_TCP"].map(value),
+        [Some("one-$(M_A)-$(LATER)"), Some("4096"), None, Some("tcp://10.0.0.9:5432")]
+    );
+    assert_eq!(config.args, ["10.88.0.2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn resources_and_security_reach_the_runtime() {
+    let node = TestNode::with(|settings| (settings.fake, settings.cgroup_root) = (true, Some("/n1".into())));
+    node.cluster.apply("apiVersion: node.k8s.io/v1\nkind: RuntimeClass\nmetadata: {name: r}\nhandler: other");
+    let resources = "resources: {requests: {cpu: 250m, memory: 1Gi}, limits: {cpu: 500m, memory: 2Gi}}";
+    let own = "securityContext: {runAsUser: 7, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}";
+    let shared = "securityContext: {runAsUser: 5, runAsGroup: 6, fsGroup: 8, seccompProfile: {type: RuntimeDefault}}";
+    node.run("p", &format!("runtimeClassName: r, {shared}, containers: [{{name: c, image: i, {resources}, {own}}}]"))
+        .await;
+    let linux = node.config("p", "c").linux.unwrap();
+    let (limits, security) = (linux.resources.unwrap(), linux.security_context.unwrap());
+    assert_eq!(
+        [limits.cpu_shares, limits.cpu_quota, limits.memory_limit_in_bytes, limits.oom_score_adj],
+        [256, 50_000, 2 << 30, 750]
+    );
+    assert_eq!(
+        [security.run_as_user.unwrap().value, security.run_as_group.unwrap().value, security.supplemental_groups[0]],
+        [7, 6, 8]
+    );
+    assert!(security.no_new_privs && security.masked_paths.contains(&"/proc/kcore".into()));
+    assert_eq!(security.seccomp.unwrap().profile_type(), v1::security_profile::ProfileType::RuntimeDefault);
+    assert_eq!(security.capabilities.unwrap().drop_capabilities, ["ALL"]);
+    let sandbox = node.sandboxes().await.remove(0);
+    let parent = node.runtime.sandbox_config(&sandbox.id).unwrap().linux.unwrap().cgroup_parent;
+    assert_eq!(
+        [parent, sandbox.runtime_handler],
+        [format!("/n1/kubepods/burstable/pod{}", node.pod("p").uid()), "other".into()]
+    );
+
+    let systemd = Settings { cgroup_root: Some("/".into()), systemd_cgroups: true, ..Settings::default() };
+    assert_eq!(resources::pod_cgroup(&systemd, "Guaranteed", "a-b").unwrap(), "/kubepods.slice/kubepods-poda_b.slice");
+}
+
+#[tokio::test(start_paused = true)]
+async fn run_as_non_root_is_checked_against_the_image() {
+    let node = TestNode::fake();
+    let users = [
+        (None, "", false),
+        (Some(0), "", false),
+        (None, "www", false),
+        (Some(1 << 32), "", false),
+        (Some(9), "", true),
+    ];
+    for (index, (uid, username, runs)) in users.into_iter().enumerate() {
+        let (name, uid) = (format!("i{index}"), uid.map(|value| v1::Int64Value { value }));
+        let repo_tags = vec![format!("{name}:1")];
+        node.runtime.add_image(v1::Image {
+            id: name.clone(),
+            repo_tags,
+            uid,
+            username: username.into(),
+            ..Default::default()
+        });
+        node.run(
+            &name,
+            &format!("securityContext: {{runAsNonRoot: true}}, containers: [{{name: c, image: '{name}:1'}}]"),
+        )
+        .await;
+        assert_eq!(node.state(&name, "c"), if runs { "Running" } else { "CreateContainerConfigError" }, "{name}");
+    }
+}
+
+#[test]
+fn dns_follows_the_policy() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "# c\r\nnameserver 192.0.2.1\r\nsearch example.com.\r\noptions edns0\r\n").unwrap();
+    let settings = Settings {
+        resolv_conf: Some(file.path().into()),
+        cluster_dns: vec!["10.0.0.10".into()],
+        cluster_domain: "k".into(),
+        ..Settings::default()
+    };
+    let cases = [
+        ("dnsConfig: {options: [{name: ndots, value: '2'}]}", "10.0.0.10|d.svc.k svc.k k example.com|ndots:2"),
+        ("hostNetwork: true", "192.0.2.1|example.com|edns0"),
+        ("hostNetwork: true, dnsPolicy: ClusterFirstWithHostNet", "10.0.0.10|d.svc.k svc.k k example.com|ndots:5"),
+        ("dnsPolicy: None, dnsConfig: {nameservers: [192.0.2.9]}", "192.0.2.9||"),
+    ];
+    let pod = |spec: &str| parse::<Pod>(&format!("metadata: {{name: p, namespace: d}}\nspec: {{{spec}}}"));
+    for (spec, expected) in cases {
+        let dns = network::dns(&settings, &pod(spec)).unwrap();
+        assert_eq!([dns.servers, dns.searches, dns.options].map(|list| list.join(" ")).join("|"), expected);
+    }
+    let named = pod("hostname: h, subdomain: s, setHostnameAsFQDN: true");
+    assert_eq!(network::kernel_hostname(&settings, &named).unwrap(), "h.s.d.svc.k");
+}
+
+#[test]
+fn credentials_go_only_to_their_registry() {
+    let config =
+        br#"{"auths": {"https://index.docker.io/v1/": {"auth": "aHViOnA6dw=="}, "*.example.com": {"username": "any"},
+        "r.example.com/team": {"username": "team"}, "localhost:5000": {"username": "local"}}}"#;
+    let users =
+        |image| image::credentials_in(config, image).into_iter().map(|it| it.username).collect::<Vec<_>>().join(" ");
+    let images =
+        ["nginx", "r.example.com/team/a:1", "r.example.com.other.test/a", "localhost:5000/a", "localhost:5001/a"];
+    assert_eq!(images.map(users), ["hub", "team any", "", "local", ""]);
+    assert_eq!(image::credentials_in(config, "nginx")[0].password, "p:w");
+}
+
+#[test]
+fn names_and_files_are_parsed_or_rejected() {
+    assert_eq!(image::normalized("localhost:5000/a").unwrap(), "localhost:5000/a:latest");
+    for name in ["", "a b", "a:", "a//b", "a@sha256:12", "../a/../b", "A"] {
+        assert!(image::normalized(name).is_err(), "{name}");
+    }
+    let file = "# c\r\nA='one\ntwo' # c\r\nB='x=y'\r\n";
+    assert_eq!(
+        ["A", "B", "C"].map(|key| env::from_file(file, key).unwrap()),
+        [Some("one\ntwo".into()), Some("x=y".into()), None]
+    );
+    assert!(env::from_file("A=bare", "A").is_err());
+    for spec in [
+        "containers: [{name: ../x, image: i}]",
+        "containers: []",
+        "serviceAccountName: a, containers: [{name: c, image: i}]",
+    ] {
+        assert!(manifest::parse(format!("metadata: {{name: p}}\nspec: {{{spec}}}").as_bytes(), "n").is_err(), "{spec}");
+    }
+}
+
+#[test]
+fn no_parser_panics() {
+    let pieces =
+        ["$", "(", ")", "A", "='", "'", "\n", "é", "/", ":", "@", "#", " ", "search", "{", "t stdout F ", "\u{feff}"];
+    let mut state = 1_u64;
+    let mut piece = || {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        pieces[(state >> 33) as usize % pieces.len()]
+    };
+    for length in 0..2000 {
+        let text: String = (0..length % 20).map(|_| piece()).collect();
+        crate::parse_everything(text.as_bytes());
+        assert_eq!(env::expand(&text.replace('$', "$$"), &env::Variables::new()), text);
+    }
+}
+
+#[tokio::test]
+async fn network_probes_reach_a_server() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let number = i64::from(listener.local_addr().unwrap().port());
+    let server = tokio::spawn(async move {
+        loop {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut buffer = [0; 1024];
+            let count = stream.read(&mut buffer).await.unwrap_or(0);
+            let request = String::from_utf8_lossy(&buffer[..count]);
+            let head = match request.split(' ').nth(1) {
+                Some("/a%20b?x=1") if request.contains("User-Agent: kube-probe/") => "200 OK",
+                Some("/moved") => "302 Found\r\nLocation: /missing",
+                Some("/loop") => "302 Found\r\nLocation: loop",
+                _ => "404 Not Found",
+            };
+            let _ = stream.write_all(format!("HTTP/1.1 {head}\r\nContent-Length: 0\r\n\r\n").as_bytes()).await;
+        }
+    });
+    let container = Container::default();
+    let get = async |path: &str, scheme: &str| {
+        let action = HTTPGetAction::default().with_path(path).with_scheme(scheme).with_port(IntOrString::Int(number));
+        handler::http(&action, &container, "127.0.0.1", handler::PROBE_AGENT).await
+    };
+    assert_eq!([get("a b?x=1", "HTTP").await, get("/moved", "HTTP").await], [Ok(200), Ok(404)]);
+    assert!(get("/loop", "HTTP").await.unwrap_err().ends_with("stopped after 10 redirects"));
+    assert!(get("/", "HTTPS").await.is_err());
+    assert!(handler::grpc(&GRPCAction::default().with_port(number), &container, "127.0.0.1").await.is_err());
+    let tcp = |port| TCPSocketAction::default().with_port(port);
+    assert_eq!(handler::tcp(&tcp(IntOrString::Int(number)), &container, "127.0.0.1").await, Ok(()));
+    let unnamed = handler::tcp(&tcp(IntOrString::String("web".into())), &container, "127.0.0.1").await;
+    assert_eq!(unnamed.unwrap_err(), "port \"web\" not found");
+    server.abort();
+}

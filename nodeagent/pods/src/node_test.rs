@@ -1,1 +1,229 @@
-//! Tests.
+//! Tests of a node as a whole: admission, adoption, static pods, faults and files.
+
+use std::fs;
+use std::time::Duration;
+
+use fairlead_api::status::{Reason, Status};
+use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::{ConfigMap, Node, Pod};
+use tempfile::TempDir;
+
+use crate::testing::{TestNode, moment};
+
+const APP: &str = "containers: [{name: c, image: i}]";
+
+fn requesting(cpu: &str) -> String {
+    format!("containers: [{{name: c, image: i, resources: {{requests: {{cpu: '{cpu}'}}}}}}]")
+}
+
+fn manifest(image: &str) -> String {
+    let container = format!("{{name: c, image: '{image}', readinessProbe: {{exec: {{command: [ready]}}}}}}");
+    format!("\u{feff}apiVersion: v1\r\nkind: Pod\r\nmetadata: {{name: web}}\r\nspec: {{containers: [{container}]}}\r\n")
+}
+
+fn set_failing(node: &TestNode, requests: &str, is_failing: bool) {
+    let status = Status::failure(Reason::InternalError, "away", None);
+    node.cluster.respond(requests, is_failing.then(|| status.to_object()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn pods_that_do_not_fit_are_rejected() {
+    let node = TestNode::with(|settings| settings.allowed_unsafe_sysctls = vec!["kernel.msg*".into()]);
+    let port = "containers: [{name: c, image: i, ports: [{containerPort: 80, hostPort: 80}]}]";
+    let sysctl = |name: &str| format!("securityContext: {{sysctls: [{{name: {name}, value: '1'}}]}}, {APP}");
+    let cases = [
+        (requesting("1500m"), "Running"),
+        (requesting("1"), "Failed OutOfcpu"),
+        (port.into(), "Running"),
+        (port.into(), "Failed NodePorts"),
+        (format!("nodeSelector: {{a: b}}, {APP}"), "Failed NodeAffinity"),
+        (format!("os: {{name: windows}}, {APP}"), "Failed PodOSNotSupported"),
+        (sysctl("kernel.msgmax"), "Running"),
+        (sysctl("net.core.somaxconn"), "Failed SysctlForbidden"),
+        (format!("hostUsers: false, {APP}"), "Failed UserNamespacesNotSupported"),
+        (
+            format!("securityContext: {{supplementalGroupsPolicy: Strict}}, {APP}"),
+            "Failed SupplementalGroupsPolicyNotSupported",
+        ),
+    ];
+    for (index, (spec, outcome)) in cases.iter().enumerate() {
+        node.run(&format!("p{index}"), spec).await;
+        assert_eq!(node.outcome(&format!("p{index}")), *outcome, "{spec}");
+    }
+    let message =
+        "Pod was rejected: Node didn't have enough resource: cpu, requested: 1000, used: 1500, capacity: 2000";
+    assert_eq!(node.pod("p1").status().message(), message);
+    node.manager.set_pressure(true, false, false);
+    node.run("idle", APP).await;
+    node.run("critical", &format!("priority: 2000000000, {}", requesting("1"))).await;
+    assert_eq!(
+        ["idle", "p0", "critical"].map(|name| node.outcome(name)),
+        ["Failed Evicted", "Failed Preempting", "Running"]
+    );
+}
+
+/// Rule 6.
+#[tokio::test(start_paused = true)]
+async fn a_stale_node_rejects_no_pod() {
+    let node = TestNode::fake();
+    node.cluster.edit::<Node>("n1", |node| node.meta_mut().labels_mut().insert("a", "b"));
+    set_failing(&node, "GET /nodes/", true);
+    node.run("p", &format!("nodeSelector: {{a: b}}, {APP}")).await;
+    node.cluster.advance(20).await;
+    assert_eq!(node.outcome("p"), "Pending");
+    set_failing(&node, "GET /nodes/", false);
+    node.cluster.advance(15).await;
+    assert_eq!(node.outcome("p"), "Running");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_agent_adopts_fifty_pods_without_a_write() {
+    let mut node = TestNode::fake();
+    let probes = "readinessProbe: {exec: {command: [x]}, successThreshold: 2}, startupProbe: {exec: {command: [x]}}";
+    for index in 0..50 {
+        node.run(&format!("p{index}"), &format!("containers: [{{name: c, image: i, {probes}}}]")).await;
+    }
+    node.cluster.advance(25).await;
+    let (pods, writes) = (node.cluster.list::<Pod>(), node.cluster.writes());
+    assert!(pods.iter().all(Pod::is_ready));
+    node.stop().await;
+    node.start();
+    node.cluster.advance(25).await;
+    assert_eq!((node.cluster.list::<Pod>(), node.cluster.writes()), (pods, writes));
+    assert_eq!((node.sandboxes().await.len(), node.manager.pods().len()), (50, 50));
+}
+
+/// Rule 8.
+#[tokio::test(start_paused = true)]
+async fn without_the_api_static_pods_run_and_no_other_pod_is_killed() {
+    let manifests = TempDir::new().unwrap();
+    let mut node = TestNode::with(|settings| settings.static_pod_path = Some(manifests.path().into()));
+    fs::write(manifests.path().join("old.yaml"), manifest("i").replace("web", "old")).unwrap();
+    node.run("kept", APP).await;
+    node.run("gone", APP).await;
+    node.cluster.advance(21).await;
+    assert!(node.runtime.running("old-n1", "c").is_some());
+    let gone = node.settings.pod_directory(node.pod("gone").uid());
+    let kept = node.runtime.running("kept", "c");
+    node.stop().await;
+
+    node.cluster.force_delete::<Pod>("gone");
+    fs::remove_file(manifests.path().join("old.yaml")).unwrap();
+    fs::write(manifests.path().join("web.yaml"), manifest("i")).unwrap();
+    set_failing(&node, "/api/", true);
+    node.start();
+    node.cluster.advance(300).await;
+    let running = || ["kept", "gone", "old-n1", "web-n1"].map(|name| node.runtime.running(name, "c").is_some());
+    assert_eq!((running(), gone.exists()), ([true, true, false, true], true));
+
+    set_failing(&node, "/api/", false);
+    node.cluster.advance(120).await;
+    assert_eq!((running(), gone.exists()), ([true, false, false, true], false));
+    assert_eq!(node.runtime.running("kept", "c"), kept);
+    assert!(node.pod("web-n1").is_ready() && node.cluster.find::<Pod>("old-n1").is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_static_pod_follows_its_file_and_keeps_its_mirror() {
+    let manifests = TempDir::new().unwrap();
+    let file = manifests.path().join("web.yaml");
+    fs::write(&file, manifest("web:1")).unwrap();
+    let mut node = TestNode::with(|settings| settings.static_pod_path = Some(manifests.path().into()));
+    node.cluster.advance(1).await;
+    let (first, id) = (node.pod("web-n1"), node.runtime.running("web-n1", "c"));
+    assert!(first.is_mirror() && first.is_ready() && first.controller().unwrap().kind() == "Node");
+    assert_eq!(node.manager.container_id(first.uid(), "c"), id);
+    node.stop().await;
+    node.start();
+    node.cluster.advance(5).await;
+    assert_eq!(node.pod("web-n1"), first);
+
+    node.cluster.delete::<Pod>("web-n1");
+    fs::write(&file, "spec: [").unwrap();
+    node.cluster.advance(21).await;
+    assert!(node.pod("web-n1").uid() != first.uid() && node.pod("web-n1").is_ready());
+    assert_eq!(node.runtime.running("web-n1", "c"), id);
+
+    fs::write(&file, manifest("web:2")).unwrap();
+    node.cluster.advance(21).await;
+    assert_eq!((node.container("web-n1", "c").image(), node.sandboxes().await.len()), ("web:2", 1));
+    fs::remove_file(&file).unwrap();
+    node.cluster.advance(21).await;
+    assert!(node.cluster.list::<Pod>().is_empty() && node.sandboxes().await.is_empty());
+}
+
+/// Rule 5.
+#[tokio::test(start_paused = true)]
+async fn a_new_pod_of_the_same_name_gets_no_status_and_no_delete_of_the_old() {
+    let node = TestNode::fake();
+    node.run("p", "containers: [{name: c, image: i, lifecycle: {preStop: {sleep: {seconds: 5}}}}]").await;
+    node.cluster.delete::<Pod>("p");
+    moment().await;
+    node.cluster.freeze::<Pod>(true);
+    node.cluster.force_delete::<Pod>("p");
+    node.run("p", APP).await;
+    node.cluster.advance(30).await;
+    assert_eq!(node.outcome("p"), "Pending");
+    node.cluster.freeze::<Pod>(false);
+    moment().await;
+    assert_eq!((node.outcome("p").as_str(), node.sandboxes().await.len()), ("Running", 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_runtime_without_events_is_relisted_and_an_outage_is_survived() {
+    let node = TestNode::fake();
+    node.runtime.set_events(false);
+    node.run("p", APP).await;
+    node.exit("p", "c", 1).await;
+    node.cluster.advance(1).await;
+    assert_eq!(node.container("p", "c").restart_count(), 1);
+    node.runtime.set_available(false);
+    node.run("q", APP).await;
+    node.cluster.advance(200).await;
+    assert!(node.manager.health().is_err() && node.pod("p").is_ready());
+    node.runtime.set_available(true);
+    node.cluster.advance(6).await;
+    assert!(node.manager.health().is_ok() && node.pod("q").is_ready());
+    assert_eq!(node.container("p", "c").restart_count(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn files_are_written_updated_rotated_and_removed() {
+    let node = TestNode::with(|settings| (settings.container_log_max_size, settings.container_log_max_files) = (99, 3));
+    node.cluster.apply("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: m}\ndata: {a: one}");
+    let container = "{name: c, image: i, terminationMessagePolicy: FallbackToLogsOnError, volumeMounts: [{name: v, mountPath: /v}]}";
+    let aliases = "hostAliases: [{ip: 192.0.2.1, hostnames: [a, b]}]";
+    node.run("p", &format!("{aliases}, volumes: [{{name: v, configMap: {{name: m}}}}], containers: [{container}]"))
+        .await;
+    let host_path = |inside: &str| {
+        node.config("p", "c").mounts.into_iter().find(|it| it.container_path == inside).unwrap().host_path
+    };
+    let hosts = fs::read_to_string(host_path("/etc/hosts")).unwrap();
+    assert!(hosts.ends_with("10.88.0.2\tp\n\n# Entries added by HostAliases.\n192.0.2.1\ta\tb\n"), "{hosts}");
+    node.cluster.edit::<ConfigMap>("m", |map| map.set_data([("a", "two")]));
+    moment().await;
+    assert_eq!(fs::read_to_string(host_path("/v") + "/a").unwrap(), "two");
+
+    let uid = node.pod("p").uid().to_owned();
+    let log = || node.manager.log_path(&uid, "c", false).unwrap();
+    for _ in 0..4 {
+        fs::write(log(), [b'x'; 100]).unwrap();
+        node.cluster.advance(10).await;
+    }
+    assert_eq!(crate::files::entries(log().parent().unwrap()).len(), 2, "the fake runtime reopens no file");
+    let usage = node.manager.disk_usage(&uid).await;
+    assert!(usage.logs["c"].inodes == 3 && usage.volumes["v"].inodes > 1, "{usage:?}");
+
+    let message = || node.container("p", "c").last_state().terminated().unwrap().message().to_owned();
+    fs::write(host_path("/dev/termination-log"), "written").unwrap();
+    node.exit("p", "c", 1).await;
+    assert_eq!(message(), "written");
+    fs::write(log(), "2030-01-01T00:00:00Z stderr P log\n2030-01-01T00:00:00Z stderr F ged\n").unwrap();
+    node.exit("p", "c", 1).await;
+    assert_eq!(message(), "logged\n");
+
+    node.cluster.delete::<Pod>("p");
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert!(node.cluster.find::<Pod>("p").is_none() && !node.settings.pod_directory(&uid).exists());
+    assert!(crate::files::entries(&node.settings.pod_logs_dir).is_empty());
+}
