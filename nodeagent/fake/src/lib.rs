@@ -7,7 +7,7 @@
 //! | annotation | value |
 //! |---|---|
 //! | `fake.fairlead.io/exit-after` | a duration such as `1m30s`, or `never` |
-//! | `fake.fairlead.io/exit-code` | the exit code; 0 by default |
+//! | `fake.fairlead.io/exit-code` | the exit code, 0 by default; without `exit-after` the container exits at once |
 //!
 //! An idle runtime has no task and no timer. It writes no log files.
 

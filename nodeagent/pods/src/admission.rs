@@ -101,7 +101,13 @@ fn check_locally(shared: &Shared, pod: &Pod, is_static: bool) -> Result<(), Reje
         check_pressure(pod, &lock(&shared.pressure))?;
     }
     check_sysctls(pod, &shared.settings.allowed_unsafe_sysctls)?;
-    if shared.settings.fake { Ok(()) } else { check_security_modules(pod) }
+    if shared.settings.fake {
+        return Ok(());
+    }
+    if !pod.spec().resource_claims().is_empty() {
+        return Err(("UnexpectedAdmissionError", "this node cannot prepare resource claims".into()));
+    }
+    check_security_modules(pod)
 }
 
 /// A pod's requests: CPU in millicores, others in whole units.

@@ -2,6 +2,8 @@
 
 use fairlead_cri::v1;
 use fairlead_harness::parse;
+use fairlead_proto::health::health_check_response::ServingStatus;
+use fairlead_proto::health::{HealthCheckRequest, HealthCheckResponse, health_server};
 use fairlead_typed::IntOrString;
 use fairlead_typed::core_v1::{Container, GRPCAction, HTTPGetAction, Pod, TCPSocketAction};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -16,7 +18,7 @@ async fn the_environment_has_all_its_sources() {
     let node = TestNode::with(|_| {});
     node.cluster.apply(
         "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: m}\ndata: {A: one}\n---\n\
-         apiVersion: v1\nkind: Service\nmetadata: {name: my-db}\nspec: {clusterIP: 10.0.0.9, ports: [{port: 5432}]}",
+         apiVersion: v1\nkind: Service\nmetadata: {name: my-db}\nspec: {clusterIP: 10.0.0.9, clusterIPs: [10.0.0.9], ports: [{port: 5432}]}",
     );
     moment().await;
     let variables = "{name: B, value: '$(M_A)-$$(M_A)-$(LATER)'}, {name: IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}, \
@@ -203,4 +205,59 @@ async fn network_probes_reach_a_server() {
     let unnamed = handler::tcp(&tcp(IntOrString::String("web".into())), &container, "127.0.0.1").await;
     assert_eq!(unnamed.unwrap_err(), "port \"web\" not found");
     server.abort();
+}
+
+struct OneService;
+
+#[tonic::async_trait]
+impl health_server::Health for OneService {
+    type WatchStream = futures::stream::Empty<Result<HealthCheckResponse, tonic::Status>>;
+
+    async fn check(
+        &self,
+        request: tonic::Request<HealthCheckRequest>,
+    ) -> Result<tonic::Response<HealthCheckResponse>, tonic::Status> {
+        let status = if request.get_ref().service == "up" { ServingStatus::Serving } else { ServingStatus::NotServing };
+        Ok(tonic::Response::new(HealthCheckResponse { status: status.into() }))
+    }
+
+    async fn watch(
+        &self,
+        _: tonic::Request<HealthCheckRequest>,
+    ) -> Result<tonic::Response<Self::WatchStream>, tonic::Status> {
+        Err(tonic::Status::unimplemented("probes do not watch"))
+    }
+}
+
+#[tokio::test]
+async fn a_grpc_probe_asks_for_its_service() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let action = GRPCAction::default().with_port(i64::from(listener.local_addr().unwrap().port()));
+    let router = tonic::transport::Server::builder().add_service(health_server::HealthServer::new(OneService));
+    let server = tokio::spawn(router.serve_with_incoming(tonic::transport::server::TcpIncoming::from(listener)));
+    let check = async |service: &str| {
+        handler::grpc(&action.clone().with_service(service), &Container::default(), "127.0.0.1").await
+    };
+    assert_eq!(check("up").await, Ok(()));
+    assert_eq!(check("down").await.unwrap_err(), "service unhealthy (responded with \"NOT_SERVING\")");
+    server.abort();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_security_module_that_the_node_lacks_rejects_the_pod() {
+    let node = TestNode::with(|_| {});
+    let has_apparmor =
+        std::fs::read("/sys/module/apparmor/parameters/enabled").is_ok_and(|text| text.starts_with(b"Y"));
+    let has_selinux = std::path::Path::new("/sys/fs/selinux/enforce").exists();
+    let cases = [
+        ("appArmorProfile: {type: RuntimeDefault}", has_apparmor, "AppArmor"),
+        ("appArmorProfile: {type: Unconfined}", true, ""),
+        ("seLinuxOptions: {level: 's0:c1'}", has_selinux, "SELinux"),
+        ("seLinuxOptions: {}", true, ""),
+    ];
+    for (index, (context, runs, reason)) in cases.into_iter().enumerate() {
+        let name = format!("p{index}");
+        node.run(&name, &format!("securityContext: {{{context}}}, containers: [{{name: c, image: i}}]")).await;
+        assert_eq!(node.outcome(&name), if runs { "Running".into() } else { format!("Failed {reason}") });
+    }
 }

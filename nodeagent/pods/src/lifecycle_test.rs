@@ -288,3 +288,46 @@ async fn an_ephemeral_container_joins_its_target_and_never_restarts() {
     node.exit("p", "e", 1).await;
     assert!(node.state("p", "e") == "Error" && node.pod("p").is_ready());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_rule_restarts_all_containers_in_the_same_sandbox() {
+    let node = TestNode::fake();
+    let rule = "restartPolicyRules: [{action: RestartAllContainers, exitCodes: {operator: In, values: [88]}}]";
+    let containers =
+        format!("containers: [{{name: b, image: i}}, {{name: c, image: i, restartPolicy: Never, {rule}}}]");
+    let spec = format!("restartPolicy: Never, initContainers: [{{name: a, image: i}}], {containers}");
+    node.run_annotated("p", "fake.fairlead.io/exit-after: never", &spec).await;
+    node.exit("p", "c", 88).await;
+    node.cluster.advance(60).await;
+    assert_eq!(["a", "b", "c"].map(|name| node.container("p", name).restart_count()), [1; 3]);
+    assert!(node.pod("p").is_ready() && node.sandboxes().await.len() == 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_program_that_needs_a_moment_is_ready_without_waiting_for_a_period() {
+    let node = TestNode::fake();
+    node.runtime.set_exec_result("ready", 1, "");
+    node.run("p", "containers: [{name: c, image: i, readinessProbe: {exec: {command: [ready]}}}]").await;
+    assert!(!node.pod("p").is_ready());
+    node.runtime.set_exec_result("ready", 0, "");
+    tokio::time::sleep(Duration::from_millis(50)).await;
+    assert!(node.pod("p").is_ready() && !node.cluster.events().iter().any(|event| event.starts_with("Unhealthy")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_resize_is_reported_as_infeasible() {
+    let mut node = TestNode::fake();
+    node.run("p", "containers: [{name: c, image: i, resources: {requests: {cpu: 100m}}}]").await;
+    let pods = Api::<Pod>::new(&node.cluster.client()).within("default");
+    // The server in memory has no resize subresource, so the granted side is changed instead.
+    node.stop().await;
+    let mut pod = node.pod("p");
+    for status in pod.status_mut().container_statuses_mut().iter_mut() {
+        status.resources_mut().requests_mut().insert("cpu", fairlead_typed::Quantity::parse("50m").unwrap());
+    }
+    pods.subresource("status").update(&pod).await.unwrap();
+    node.start();
+    moment().await;
+    assert_eq!(node.pod("p").status().condition("PodResizePending").unwrap().reason(), "Infeasible");
+    assert_eq!(node.container("p", "c").allocated_resources().get("cpu").unwrap().milli_value(), 50);
+}

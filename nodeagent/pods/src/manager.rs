@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::settings::{Dependencies, Settings};
-use crate::shared::{ContainerView, ORPHAN, SOURCE, Shared, Slot, Verdict, lock};
+use crate::shared::{ContainerView, ORPHAN, SOURCE, Shared, Slot, Stage, Verdict, lock};
 use crate::{dispatch, files, relist};
 
 const RELIST_AGE_MAX: Duration = Duration::from_secs(180);
@@ -136,7 +136,12 @@ impl PodManager {
     pub fn images_in_use(&self) -> BTreeSet<String> {
         let mut images = BTreeSet::new();
         for slot in self.0.slots() {
-            images.extend(slot.pod().spec().all_containers().map(|container| container.image().to_owned()));
+            if slot.stage() == Stage::Cleaned {
+                continue;
+            }
+            if slot.stage() < Stage::Stopped {
+                images.extend(slot.pod().spec().all_containers().map(|container| container.image().to_owned()));
+            }
             images.extend(slot.view.borrow().containers.values().flat_map(|view| view.images.clone()));
         }
         images

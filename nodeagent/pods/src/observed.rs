@@ -41,6 +41,8 @@ pub(crate) struct Instance {
     pub(crate) exit: Option<Exit>,
     /// It was stopped in order to be replaced, so its exit code does not count.
     pub(crate) must_restart: bool,
+    /// It ran before a `RestartAllContainers` rule applied.
+    pub(crate) is_superseded: bool,
     /// Its startup probe, if any, has succeeded.
     pub(crate) is_started: bool,
     pub(crate) is_ready: bool,

@@ -42,18 +42,38 @@ pub(crate) fn restart_policy<'a>(spec: &'a PodSpec, container: &'a Container, ro
     }
 }
 
-/// Whether an instance has exited and is to be replaced.
-pub(crate) fn restarts(spec: &PodSpec, container: &Container, role: Role, instance: &Instance) -> bool {
-    let Some(exit) = &instance.exit else { return false };
-    let applies = |rule: &ContainerRestartRule| {
-        rule.exit_codes().is_some_and(|it| it.values().iter().any(|code| code == exit.code) == (it.operator() == "In"))
+/// The action of the first restart rule that matches an exit code.
+fn rule_action(container: &Container, code: i64) -> Option<&str> {
+    let applies = |rule: &&ContainerRestartRule| {
+        rule.exit_codes().is_some_and(|it| it.values().iter().any(|each| each == code) == (it.operator() == "In"))
     };
-    let rule = container.restart_policy_rules().iter().find(|rule| applies(rule));
+    container.restart_policy_rules().iter().find(applies).map(ContainerRestartRule::action)
+}
+
+/// Whether an instance has exited and is to be replaced.
+fn restarts(spec: &PodSpec, container: &Container, role: Role, instance: &Instance) -> bool {
+    let Some(exit) = &instance.exit else { return false };
     let policy = restart_policy(spec, container, role);
     instance.must_restart
-        || rule.is_some_and(|rule| rule.action() == "Restart")
+        || (instance.is_superseded && role != Role::Ephemeral)
+        || rule_action(container, exit.code).is_some()
         || policy == "Always"
         || (policy == "OnFailure" && exit.code != 0)
+}
+
+/// Marks the instances that had started when a container last exited under a `RestartAllContainers` rule.
+pub(crate) fn mark_superseded(spec: &PodSpec, observed: &mut Observed) {
+    let trigger = |instance: &Instance| {
+        let exit = instance.exit.as_ref()?;
+        exit.at.filter(|_| {
+            find(spec, &instance.name).and_then(|(it, _)| rule_action(it, exit.code)) == Some("RestartAllContainers")
+        })
+    };
+    let Some(at) = observed.instances.iter().filter_map(trigger).max() else { return };
+    for instance in &mut observed.instances {
+        let began = instance.started_at.or(instance.exit.as_ref().and_then(|exit| exit.at));
+        instance.is_superseded = trigger(instance).is_some() || began.is_some_and(|began| began < at);
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -119,6 +139,8 @@ fn stop(spec: &PodSpec, observed: &Observed, instance: &Instance) -> Option<Stop
     let may_restart = restart_policy(spec, container, role) != "Never";
     if observed.sandbox().is_none_or(|sandbox| sandbox.id != instance.sandbox_id) {
         stop(format!("Stopping container {name}"), may_restart)
+    } else if instance.is_superseded {
+        stop(format!("Stopping container {name}"), role != Role::Ephemeral)
     } else if has_new_image(container, instance) {
         stop(format!("Container {name} definition changed, will be restarted"), true)
     } else {
@@ -141,7 +163,10 @@ pub(crate) fn plan(spec: &PodSpec, observed: &Observed, longest_back_off: Durati
         plan.needs_sandbox = plan.stops.is_empty() && !may_not_rerun;
         return plan;
     };
-    let is_here = |instance: &Instance| instance.sandbox_id == sandbox.id;
+    if plan.stops.iter().any(|stop| stop.instance.is_superseded) {
+        return plan;
+    }
+    let is_here = |instance: &Instance| instance.sandbox_id == sandbox.id && !instance.is_superseded;
     let is_initialized = spec.containers().iter().any(|each| observed.latest(each.name()).is_some_and(is_here));
     let mut is_blocked = false;
     for (container, role) in containers(spec) {

@@ -19,6 +19,9 @@ const OUTPUT_MAX: usize = 900;
 /// Hooks are ended by the pod's grace period, not by a timeout of their own.
 const HOOK_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
+/// A readiness probe that fails sooner after the start is repeated without waiting for its period.
+const SETTLING_TIME: Duration = Duration::from_secs(1);
+
 /// A running container.
 #[derive(Clone)]
 pub(crate) struct Target {
@@ -121,6 +124,20 @@ impl Target {
         }
     }
 
+    /// Probes at short intervals between two times. Failures are expected of a program that has just started, and do not count.
+    async fn succeeds_early(&self, probe: &Probe, mut at: Instant, until: Instant) -> bool {
+        let Some(container) = self.container() else { return false };
+        let mut interval = Duration::from_millis(25);
+        while at < until {
+            sleep_until(at).await;
+            if self.check(probe, container).await.is_ok() {
+                return true;
+            }
+            (at, interval) = (Instant::now() + interval, interval * 2);
+        }
+        false
+    }
+
     /// Probes from `next` on until a threshold is reached whose result is not `current`, and returns that result.
     async fn until_change(&self, kind: &str, probe: &Probe, next: &mut Instant, current: Option<bool>) -> bool {
         let Some(container) = self.container() else { return std::future::pending().await };
@@ -206,7 +223,15 @@ async fn run(target: Target, results: Arc<Mutex<Results>>, age: Duration, ending
     };
     let readiness = async {
         let Some(probe) = container.readiness_probe() else { return };
-        let mut next = first(probe, Duration::ZERO);
+        let mut next = first(probe, SETTLING_TIME);
+        let is_ready = lock(&results).is_ready;
+        if !is_ready
+            && probe.success_threshold() <= 1
+            && target.succeeds_early(probe, first(probe, Duration::ZERO), next).await
+        {
+            update(&|it| it.is_ready = true);
+            next = Instant::now() + period(probe);
+        }
         loop {
             let current = lock(&results).is_ready;
             let is_ready = target.until_change("Readiness", probe, &mut next, Some(current)).await;

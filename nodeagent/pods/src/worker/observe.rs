@@ -40,6 +40,7 @@ impl Worker {
         let mut observed = read.clone();
         observed.recall(&self.status);
         self.probe(&mut observed);
+        plan::mark_superseded(self.pod.spec(), &mut observed);
         let is_known = |id: &String| observed.instances.iter().any(|instance| instance.id == *id);
         self.replaced.retain(is_known);
         self.in_back_off.retain(is_known);

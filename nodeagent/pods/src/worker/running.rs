@@ -115,6 +115,7 @@ impl Worker {
         });
         let grace =
             probe.and_then(|probe| probe.termination_grace_period_seconds()).map_or(grace_of(&self.pod), seconds);
+        let grace = if instance.is_superseded { Duration::ZERO } else { grace };
         let ending = self.ending_began.clone();
         self.tasks.spawn(async move {
             ending.run_until_cancelled(stop_within(&target, &message, grace)).await;

@@ -127,7 +127,11 @@ impl Launch {
         if !shared.settings.fake && network::wants_cluster_dns(pod) && shared.settings.cluster_dns.is_empty() {
             let message = "kubelet does not have ClusterDNS IP configured and cannot create Pod using \"ClusterFirst\" policy. \
                            Falling back to \"Default\" policy.";
-            shared.warn(pod, "MissingClusterDNS", message);
+            shared.warn(
+                pod,
+                "MissingClusterDNS",
+                format!("pod: \"{}_{}({})\". {message}", pod.name(), pod.namespace(), pod.uid()),
+            );
         }
         for directory in
             shared.directory(pod.uid()).into_iter().flat_map(|own| [own, shared.settings.pod_log_directory(pod)])
