@@ -2,7 +2,6 @@
 //! live read of it.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -77,7 +76,7 @@ pub(crate) fn check_security_modules(pod: &Pod) -> Result<(), Rejection> {
     if security::needs_apparmor(pod) && !has_apparmor() {
         return Err(("AppArmor", "Cannot enforce AppArmor: AppArmor is not enabled on the host".into()));
     }
-    if security::needs_selinux(pod) && !Path::new("/sys/fs/selinux/enforce").exists() {
+    if security::needs_selinux(pod) && !security::has_selinux() {
         return Err(("SELinux", "Cannot enforce seLinuxOptions: SELinux is not enabled on the host".into()));
     }
     Ok(())

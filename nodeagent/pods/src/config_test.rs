@@ -254,10 +254,13 @@ async fn a_security_module_that_the_node_lacks_rejects_the_pod() {
         ("appArmorProfile: {type: Unconfined}", true, ""),
         ("seLinuxOptions: {level: 's0:c1'}", has_selinux, "SELinux"),
         ("seLinuxOptions: {}", true, ""),
+        ("seLinuxOptions: {type: spc_t}", true, ""),
     ];
     for (index, (context, runs, reason)) in cases.into_iter().enumerate() {
         let name = format!("p{index}");
         node.run(&name, &format!("securityContext: {{{context}}}, containers: [{{name: c, image: i}}]")).await;
         assert_eq!(node.outcome(&name), if runs { "Running".into() } else { format!("Failed {reason}") });
     }
+    let options = node.config("p4", "c").linux.unwrap().security_context.unwrap().selinux_options.unwrap();
+    assert_eq!(options.r#type, if has_selinux { "spc_t" } else { "" });
 }

@@ -331,3 +331,22 @@ async fn a_resize_is_reported_as_infeasible() {
     assert_eq!(node.pod("p").status().condition("PodResizePending").unwrap().reason(), "Infeasible");
     assert_eq!(node.container("p", "c").allocated_resources().get("cpu").unwrap().milli_value(), 50);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_clean_exit_after_a_failed_probe_never_counts_as_success() {
+    let mut node = TestNode::fake();
+    node.runtime.set_exec_result("live", 1, "");
+    let probe = "livenessProbe: {exec: {command: [live]}, periodSeconds: 1, failureThreshold: 1}";
+    let container = format!("{{name: c, image: i, {probe}, lifecycle: {{postStart: {{sleep: {{seconds: 2}}}}}}}}");
+    let spec = format!("restartPolicy: OnFailure, containers: [{container}]");
+    node.run_annotated("p", "fake.fairlead.io/exit-after: never", &spec).await;
+    node.cluster.advance(8).await;
+    assert_eq!(node.state("p", "c"), "CrashLoopBackOff");
+    node.stop().await;
+    node.start();
+    node.cluster.advance(15).await;
+    assert_eq!((node.outcome("p").as_str(), node.container("p", "c").restart_count()), ("Running", 2));
+    for (pod, _) in node.cluster.history::<Pod>() {
+        assert!(pod.status().container_statuses().iter().all(|status| status.state().terminated().is_none()));
+    }
+}

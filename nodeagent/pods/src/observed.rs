@@ -207,6 +207,11 @@ impl Observed {
                     self.instances.push(instance);
                 }
             }
+            // A container that waits after a run is due to restart, whatever that run's exit code was.
+            if status.state().waiting().is_some() && status.last_state().terminated().is_some() {
+                let is_last = |it: &&mut Instance| it.name == status.name() && i64::from(it.attempt) == count;
+                self.instances.iter_mut().filter(is_last).for_each(|instance| instance.must_restart = true);
+            }
         }
         self.instances.sort_by_key(|instance| std::cmp::Reverse(instance.attempt));
     }

@@ -8,7 +8,7 @@ use fairlead_typed::core_v1::{
     ContainerUser, HostIP, LinuxContainerUser, Node, Pod, PodCondition, PodIP, PodStatus, VolumeMountStatus,
 };
 
-use crate::observed::{Instance, Observed, UNKNOWN};
+use crate::observed::{Instance, Observed, UNKNOWN, container_statuses};
 use crate::plan::{self, Role};
 use crate::shared::Verdict;
 
@@ -107,6 +107,14 @@ impl Inputs<'_> {
             (Some((reason, message)), _) => {
                 let waiting = ContainerStateWaiting::default().with_reason(*reason).with_message(message);
                 (ContainerState::default().with_waiting(waiting), latest)
+            }
+            // The API server may forbid leaving `terminated`, so an instance that is being replaced never shows as that.
+            (None, Some(latest)) if latest.must_restart && !latest.is_running() => {
+                let previous = container_statuses(self.previous).find(|each| each.name() == container.name());
+                let waiting = previous.and_then(|previous| previous.state().waiting()).cloned();
+                let waiting =
+                    waiting.unwrap_or_else(|| ContainerStateWaiting::default().with_reason("ContainerCreating"));
+                (ContainerState::default().with_waiting(waiting), Some(latest))
             }
             (None, Some(latest)) => (self.state(latest), earlier),
             (None, None) => (self.state_before_first_start(role), None),

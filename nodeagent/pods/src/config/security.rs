@@ -76,7 +76,14 @@ pub(crate) fn needs_selinux(pod: &Pod) -> bool {
     })
 }
 
+pub(crate) fn has_selinux() -> bool {
+    std::path::Path::new("/sys/fs/selinux/enforce").exists()
+}
+
 fn selinux(options: &SELinuxOptions) -> v1::SeLinuxOption {
+    if options.type_() == "spc_t" && !has_selinux() {
+        return v1::SeLinuxOption::default();
+    }
     v1::SeLinuxOption {
         user: options.user().into(),
         role: options.role().into(),

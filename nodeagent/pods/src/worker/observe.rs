@@ -108,7 +108,8 @@ impl Worker {
             let results = self.probers.get(&instance.id).map(Prober::results).unwrap_or_default();
             (instance.is_started, instance.is_ready, instance.failed_probe) =
                 (results.is_started, results.is_ready, results.failed);
-            instance.must_restart = self.ending.is_none() && self.replaced.contains(&instance.id);
+            instance.must_restart =
+                self.ending.is_none() && (instance.must_restart || self.replaced.contains(&instance.id));
         }
     }
 
