@@ -1,4 +1,4 @@
-//! Finds resources through cached discovery, and reads their `scale` subresource.
+//! Finds resources through cached discovery.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,8 +6,6 @@ use std::time::Duration;
 use fairlead_api::gvk::GroupVersion;
 use fairlead_client::rest::discovery::Discovery;
 use fairlead_client::rest::{self, Client, Resource};
-use fairlead_typed::Kind as _;
-use fairlead_typed::autoscaling_v1::Scale;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -62,20 +60,12 @@ impl Catalog {
         found.ok_or_else(|| format!("no matches for kind {kind:?} in group {group:?}"))
     }
 
-    /// An object's scale, and where to update it.
-    pub(crate) async fn scale(
-        &self,
-        api_version: &str,
-        kind: &str,
-        namespace: &str,
-        name: &str,
-    ) -> Result<(Scale, rest::Api), String> {
+    /// The `scale` subresource of a kind in a namespace.
+    pub(crate) async fn scales(&self, api_version: &str, kind: &str, namespace: &str) -> Result<rest::Api, String> {
         let resource = self.resource(api_version, kind).await?;
         if !resource.namespaced {
             return Err(format!("{} is not a namespaced resource", resource.group_resource()));
         }
-        let api = self.client.api(&resource).within(namespace).subresource("scale");
-        let scale = api.get(name).await.map_err(|error| error.to_string())?;
-        Ok((Scale::from_object(scale), api))
+        Ok(self.client.api(&resource).within(namespace).subresource("scale"))
     }
 }

@@ -109,3 +109,13 @@ async fn an_active_job_is_missing_only_if_the_server_lacks_it() {
     assert!(cluster.events().contains(&"MissingJob: Active job went missing: j".into()));
     assert_eq!(minutes(cluster), [60]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_schedule_that_matches_no_date_is_reported() {
+    let cluster = &Cluster::new();
+    create(cluster, "schedule: '0 0 30 2 *'");
+    let _running = start(cluster);
+    cluster.advance(1).await;
+    let cause = "time difference between two schedules is less than 1 second";
+    assert_eq!(cluster.events(), [format!("InvalidSchedule: invalid schedule: 0 0 30 2 * : {cause}")]);
+}

@@ -122,8 +122,14 @@ impl Plan {
 
         let last = self.status.last_schedule_time().or(cron_job.creation_timestamp()).unwrap_or(now).seconds;
         let latest = schedule.latest(last, now.seconds);
+        // The message is upstream's for a schedule that matches no date.
         let next = schedule.next(latest.unwrap_or(last));
-        let next = next.ok_or_else(|| ("InvalidSchedule", format!("invalid schedule: {text} : it matches no date")))?;
+        let next = next.ok_or_else(|| {
+            (
+                "InvalidSchedule",
+                format!("invalid schedule: {text} : time difference between two schedules is less than 1 second"),
+            )
+        })?;
         self.again = Some(Instant { seconds: next, nanos: 0 }.since(now));
 
         // A run is still in time during the whole second of its deadline.

@@ -174,10 +174,11 @@ async fn an_unavailable_metric_blocks_scaling_down_but_not_up() {
 #[tokio::test(start_paused = true)]
 async fn missing_stopped_and_shared_targets_are_not_scaled() {
     let cluster = &Cluster::new();
-    report_cpu(cluster, &[50; 4]);
     let _running = start(cluster, CPU).await;
     assert_eq!(reasons(cluster), "FailedGetScale");
     create_workload(cluster);
+    cluster.advance(15).await;
+    assert!(cluster.events().iter().any(|event| event.ends_with("(get pods.metrics.k8s.io)")));
     for (set, expected, reason) in [(0, 0, "ScalingDisabled"), (30, 20, "SucceededRescale")] {
         cluster.edit::<Deployment>("d", |deployment| deployment.spec_mut().set_replicas(set));
         cluster.advance(15).await;

@@ -79,7 +79,11 @@ impl Metrics<'_> {
         selector: &str,
     ) -> Result<Samples, String> {
         let list = self.get("metrics.k8s.io", "v1beta1", &["pods"], &[("labelSelector", selector)]).await;
-        let list = list.map_err(|error| format!("unable to fetch metrics from resource metrics API: {error}"))?;
+        let list = list.map_err(|error| {
+            let unserved = "the server could not find the requested resource (get pods.metrics.k8s.io)";
+            let cause = if error.is_not_found() { unserved.to_owned() } else { error.to_string() };
+            format!("unable to fetch metrics from resource metrics API: {cause}")
+        })?;
         if list.fields.list("items").is_empty() {
             return Err("no metrics returned from resource metrics API".into());
         }

@@ -68,12 +68,16 @@ impl Round<'_> {
         use_memory(memory)
     }
 
+    async fn read_scale(&self) -> Result<(Scale, rest::Api), String> {
+        let target = self.autoscaler.spec().scale_target_ref();
+        let api = self.shared.catalog.scales(target.api_version(), target.kind(), self.autoscaler.namespace()).await?;
+        let scale = api.get(target.name()).await.map_err(|error| error.to_string())?;
+        Ok((Scale::from_object(scale), api))
+    }
+
     async fn evaluate(&mut self) {
-        let (autoscaler, spec) = (self.autoscaler, self.autoscaler.spec());
-        let target = spec.scale_target_ref();
-        let scale =
-            self.shared.catalog.scale(target.api_version(), target.kind(), autoscaler.namespace(), target.name()).await;
-        let (scale, api) = match scale {
+        let spec = self.autoscaler.spec();
+        let (scale, api) = match self.read_scale().await {
             Ok(found) => found,
             Err(error) => {
                 self.warn("FailedGetScale", &error);

@@ -79,10 +79,18 @@ async fn any_other_owner_needs_a_scale_subresource() {
     create_pods(cluster, &["a", "b"], Some(&owner));
     let _running = start(cluster, "maxUnavailable: 1").await;
     assert_eq!(summary(cluster), "0/0 need 0 allow 0 SyncFailed");
+    assert!(cluster.events()[0].ends_with(": daemonsets.apps does not implement the scale subresource"));
     let scale = parse::<Scale>(&format!("{{metadata: {{name: d, uid: {}}}, spec: {{replicas: 2}}}}", owner.uid()));
     cluster.respond("GET /daemonsets/d/scale", Some(scale.into_object()));
     cluster.advance(30).await;
     assert_eq!(summary(cluster), "2/2 need 1 allow 1 SufficientPods");
+
+    cluster.respond("GET /daemonsets/d/scale", None);
+    cluster.delete::<DaemonSet>("d");
+    cluster.delete::<Pod>("b");
+    cluster.advance(1).await;
+    assert_eq!(summary(cluster), "2/2 need 1 allow 0 SyncFailed");
+    assert!(cluster.events().iter().any(|event| event.ends_with("found no controllers for pod \"a\"")));
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,6 +6,7 @@ use fairlead_client::typed::{Cached, Lister};
 use fairlead_typed::Kind as _;
 use fairlead_typed::ResourceKind;
 use fairlead_typed::apps_v1::{Deployment, ReplicaSet, StatefulSet};
+use fairlead_typed::autoscaling_v1::Scale;
 use fairlead_typed::core_v1::{Pod, ReplicationController};
 use fairlead_typed::meta_v1::OwnerReference;
 
@@ -62,10 +63,20 @@ impl Owners {
         if owner.api_version() == "apps/v1" && owner.kind() == ReplicaSet::KIND {
             return Err(missing);
         }
-        let scale = self.catalog.scale(owner.api_version(), owner.kind(), pod.namespace(), owner.name()).await;
-        let (scale, _) = scale.map_err(|error| {
-            format!("cannot read the scale subresource of {} {}: {error}", owner.kind(), owner.name())
-        })?;
-        if scale.uid() == owner.uid() { Ok(scale.spec().replicas()) } else { Err(missing) }
+        let api = self.catalog.scales(owner.api_version(), owner.kind(), pod.namespace()).await?;
+        match api.get(owner.name()).await.map(Scale::from_object) {
+            Ok(scale) if scale.uid() == owner.uid() => Ok(scale.spec().replicas()),
+            Err(error) if !error.is_not_found() => Err(error.to_string()),
+            // The response names the object only if it is the object that is missing.
+            Err(error)
+                if error
+                    .status()
+                    .and_then(|status| status.details.as_ref())
+                    .is_none_or(|details| details.name.is_empty()) =>
+            {
+                Err(format!("{} does not implement the scale subresource", api.resource().group_resource()))
+            }
+            _ => Err(missing),
+        }
     }
 }
