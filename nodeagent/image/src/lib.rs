@@ -1,1 +1,24 @@
-//! The image store of the embedded runtime.
+//! The image store of the embedded runtime: it imports archives, pulls from registries, and unpacks layers for overlayfs.
+//!
+//! Archives, manifests and layers are untrusted input. Signatures are not checked.
+
+mod archive;
+mod digest;
+mod error;
+mod import;
+mod manifest;
+mod pull;
+mod reference;
+mod store;
+#[cfg(test)]
+mod store_test;
+mod stream;
+mod unpack;
+
+pub use archive::{ArchiveFile, ArchiveImage, busybox_files, write_archive};
+pub use digest::Digest;
+pub use error::Error;
+pub use manifest::{Config, Image};
+pub use pull::Credentials;
+pub use reference::Reference;
+pub use store::{Lease, Store};

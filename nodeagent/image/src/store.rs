@@ -1,0 +1,281 @@
+//! The images and unpacked layers on disk.
+//!
+//! `layers/DIFF_ID` appears by a rename once it is verified and flushed, and `images.json` is replaced by a rename once all
+//! of its layers are there. A crash therefore leaves only `tmp` and unreferenced layers, which are removed later.
+
+use std::collections::{HashMap, HashSet};
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use crate::digest::{Digest, Hashing};
+use crate::error::{Context, Result};
+use crate::manifest::Image;
+use crate::reference::{Reference, Version};
+use crate::{stream, unpack};
+
+const INDEX: &str = "images.json";
+const MAX_DOWNLOADS: usize = 6;
+
+/// The image store. Clones share it, and one process at a time may use a directory. Methods that are not `async` may block.
+#[derive(Clone, Debug)]
+pub struct Store(pub(crate) Arc<Shared>);
+
+#[derive(Debug)]
+pub(crate) struct Shared {
+    root: PathBuf,
+    pub(crate) insecure_registries: Vec<String>,
+    pub(crate) downloads: tokio::sync::Semaphore,
+    state: Mutex<State>,
+    /// Serializes changes of the index, so that readers never wait for the disk.
+    writer: Mutex<()>,
+}
+
+#[derive(Debug)]
+struct State {
+    images: Vec<Arc<Image>>,
+    leases: HashMap<Digest, Weak<LayerLock>>,
+}
+
+/// Held while a layer is downloaded. A layer is leased as long as its lock exists.
+pub(crate) type LayerLock = tokio::sync::Mutex<()>;
+
+/// Protects layers from removal until it is dropped.
+#[derive(Clone, Debug)]
+pub struct Lease(pub(crate) Vec<Arc<LayerLock>>);
+
+impl Store {
+    /// Opens or creates the store in `root`. The `insecure_registries` (`host` or `host:port`) may use plain HTTP.
+    pub fn open(root: &Path, insecure_registries: &[String]) -> Result<Self> {
+        let operation = format!("failed to open the image store {}", root.display());
+        match fs::remove_dir_all(root.join("tmp")) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            result => result.context(&operation)?,
+        }
+        for name in ["layers", "tmp"] {
+            // Layers contain set-ID programs and device nodes, which other users must not reach.
+            DirBuilder::new().recursive(true).mode(0o700).create(root.join(name)).context(&operation)?;
+        }
+        let images: Vec<Image> = match fs::read(root.join(INDEX)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            bytes => serde_json::from_slice(&bytes.context(&operation)?).context(format!("{operation}: {INDEX}"))?,
+        };
+        let complete = |image: &Image| image.layers.iter().all(|layer| root.join("layers").join(layer.hex()).is_dir());
+        let images = images.into_iter().filter(complete).map(Arc::new).collect();
+        Ok(Self(Arc::new(Shared {
+            root: root.to_owned(),
+            insecure_registries: insecure_registries.to_vec(),
+            downloads: tokio::sync::Semaphore::new(MAX_DOWNLOADS),
+            state: Mutex::new(State { images, leases: HashMap::new() }),
+            writer: Mutex::new(()),
+        })))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The store's directory.
+    pub fn root(&self) -> &Path {
+        &self.0.root
+    }
+
+    pub(crate) fn temporary(&self) -> PathBuf {
+        self.0.root.join("tmp")
+    }
+
+    pub(crate) fn layer_path(&self, diff_id: &Digest) -> PathBuf {
+        self.0.root.join("layers").join(diff_id.hex())
+    }
+
+    /// All images.
+    pub fn list(&self) -> Vec<Arc<Image>> {
+        self.state().images.clone()
+    }
+
+    /// An image by name, digest or ID.
+    pub fn find(&self, name: &str) -> Option<Arc<Image>> {
+        self.state().find(name)
+    }
+
+    /// An image, with a lease on its layers.
+    pub fn acquire(&self, name: &str) -> Option<(Arc<Image>, Lease)> {
+        let mut state = self.state();
+        let image = state.find(name)?;
+        let lease = state.lease(&image.layers);
+        Some((image, lease))
+    }
+
+    /// Leases layers whether or not an image refers to them.
+    pub fn lease(&self, layers: &[Digest]) -> Lease {
+        self.state().lease(layers)
+    }
+
+    /// The lower directories for an overlay mount of `image`, topmost first.
+    pub fn lower_directories(&self, image: &Image) -> Vec<PathBuf> {
+        let mut directories = Vec::new();
+        for path in image.layers.iter().rev().map(|layer| self.layer_path(layer)) {
+            // overlayfs rejects a repeated directory, and ignores the opaque mark on a layer's root.
+            let hides_the_rest = rustix::fs::getxattr(&path, unpack::OPAQUE, &mut [0u8; 1]).is_ok();
+            if !directories.contains(&path) {
+                directories.push(path);
+            }
+            if hides_the_rest {
+                break;
+            }
+        }
+        directories
+    }
+
+    /// Removes an image with all its names, and those of its layers that no other image or lease holds.
+    pub fn remove(&self, name: &str) -> Result<()> {
+        let Some(image) = self.find(name) else { return Ok(()) };
+        let remove = |images: &mut Vec<Image>| images.retain(|other| other.id != image.id);
+        if let Err(error) = self.update(remove) {
+            // On a full disk, removing the layers makes the space for the index. `open` ignores an image without its layers.
+            tracing::warn!(%error, image = name, "removing layers before the image index is written");
+            self.state().images.retain(|other| other.id != image.id);
+            self.collect_garbage()?;
+            return self.write_index(&self.0.writer.lock().unwrap_or_else(PoisonError::into_inner), None);
+        }
+        self.collect_garbage()
+    }
+
+    /// Removes the layers that no image or lease holds. After `open`, lease the layers of existing containers first.
+    pub fn collect_garbage(&self) -> Result<()> {
+        let operation = "failed to remove unused layers";
+        let mut unused = Vec::new();
+        {
+            let mut state = self.state();
+            state.leases.retain(|_, lock| lock.strong_count() > 0);
+            let held: HashSet<&str> = state
+                .images
+                .iter()
+                .flat_map(|image| &image.layers)
+                .chain(state.leases.keys())
+                .map(Digest::hex)
+                .collect();
+            for entry in fs::read_dir(self.0.root.join("layers")).context(operation)? {
+                let entry = entry.context(operation)?;
+                if !entry.file_name().to_str().is_some_and(|name| held.contains(name)) {
+                    // Renamed first, so that a half-removed layer is never taken for a whole one.
+                    let name = tempfile::Builder::new()
+                        .disable_cleanup(true)
+                        .make_in(self.temporary(), |to| fs::rename(entry.path(), to));
+                    unused.push(name.context(operation)?.path().to_owned());
+                }
+            }
+        }
+        if !unused.is_empty() {
+            self.flush("layers").context(operation)?;
+        }
+        unused.iter().try_for_each(fs::remove_dir_all).context(operation)
+    }
+
+    fn flush(&self, directory: &str) -> io::Result<()> {
+        File::open(self.0.root.join(directory))?.sync_all()
+    }
+
+    /// Unpacks and verifies a layer. The caller holds a lease on it.
+    pub(crate) fn add_layer(&self, input: impl Read, digest: Option<&Digest>, diff_id: &Digest) -> Result<()> {
+        let operation = format!("failed to extract layer {diff_id}");
+        let staging = tempfile::tempdir_in(self.temporary()).context(&operation)?;
+        let mut blob = Hashing::new(input);
+        let mut content = Hashing::new(stream::decompress(&mut blob).context(&operation)?);
+        unpack::unpack(&mut content, staging.path()).context(&operation)?;
+        diff_id.verify(&content.finish().context(&operation)?, "diff ID").context(&operation)?;
+        if let Some(digest) = digest {
+            digest.verify(&blob.finish().context(&operation)?, "digest").context(&operation)?;
+        }
+        match fs::rename(staging.path(), self.layer_path(diff_id)) {
+            // An import has added the same layer in the meantime.
+            Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => Ok(()),
+            result => result.and_then(|()| self.flush("layers")).context(&operation),
+        }
+    }
+
+    /// Records an image whose layers are present, and moves `names` to it.
+    pub(crate) fn add_image(&self, image: &Image, names: &[Reference]) -> Result<()> {
+        self.update(|images| {
+            let position = images.iter().position(|other| other.id == image.id).unwrap_or_else(|| {
+                images.push(image.clone());
+                images.len() - 1
+            });
+            images[position].imported |= image.imported;
+            for reference in names {
+                let name = reference.to_string();
+                for (index, other) in images.iter_mut().enumerate() {
+                    let list =
+                        if matches!(reference.version, Version::Tag(_)) { &mut other.tags } else { &mut other.digests };
+                    if index != position {
+                        list.retain(|existing| *existing != name);
+                    } else if !list.contains(&name) {
+                        list.push(name.clone());
+                    }
+                }
+            }
+        })
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Vec<Image>)) -> Result<()> {
+        let writer = self.0.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = self.snapshot();
+        let mut images = before.clone();
+        change(&mut images);
+        if images != before {
+            self.write_index(&writer, Some(&images))?;
+            self.state().images = images.into_iter().map(Arc::new).collect();
+        }
+        Ok(())
+    }
+
+    fn snapshot(&self) -> Vec<Image> {
+        self.list().iter().map(|image| Image::clone(image)).collect()
+    }
+
+    /// Writes `images`, or the current ones.
+    fn write_index(&self, _writer: &MutexGuard<'_, ()>, images: Option<&[Image]>) -> Result<()> {
+        let write = || -> io::Result<()> {
+            let mut file = tempfile::NamedTempFile::new_in(self.temporary())?;
+            file.write_all(&images.map_or_else(|| serde_json::to_vec(&self.snapshot()), serde_json::to_vec)?)?;
+            file.as_file().sync_all()?;
+            file.persist(self.0.root.join(INDEX))?;
+            self.flush(".")
+        };
+        write().context("failed to write the image index")
+    }
+
+    /// Passes on the result of adding an image, after removing the layers of a failed attempt.
+    pub(crate) fn settle<T>(&self, result: Result<T>) -> Result<T> {
+        if result.is_err()
+            && let Err(error) = self.collect_garbage()
+        {
+            tracing::warn!(%error, "failed to clean up after an incomplete image");
+        }
+        result
+    }
+}
+
+impl State {
+    fn find(&self, name: &str) -> Option<Arc<Image>> {
+        if let Ok(id) = Digest::from_hex(name.strip_prefix("sha256:").unwrap_or(name)) {
+            return self.images.iter().find(|image| image.id == id).cloned();
+        }
+        let name = name.parse::<Reference>().ok()?.to_string();
+        self.images.iter().find(|image| image.tags.contains(&name) || image.digests.contains(&name)).cloned()
+    }
+
+    fn lease(&mut self, layers: &[Digest]) -> Lease {
+        let lock = |layer: &Digest| {
+            let slot = self.leases.entry(layer.clone()).or_default();
+            slot.upgrade().unwrap_or_else(|| {
+                let lock = Arc::default();
+                *slot = Arc::downgrade(&lock);
+                lock
+            })
+        };
+        Lease(layers.iter().map(lock).collect())
+    }
+}
