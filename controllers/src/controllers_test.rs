@@ -45,7 +45,9 @@ fn run(root: Client, election: Client) -> Running {
     let folder = tempfile::tempdir().unwrap();
     let ca = folder.path().join("ca.crt");
     std::fs::write(&ca, "CA").unwrap();
-    let config = Config { root_ca: Some(Source::File(ca)), ..Config::default() };
+    // The ReplicaSets of these tests are only owners, and have no spec.
+    let controllers = ["-replicaset", "*"].map(str::to_owned).to_vec();
+    let config = Config { root_ca: Some(Source::File(ca)), controllers, ..Config::default() };
     let stop = CancellationToken::new();
     let manager = Manager::over(config, root, election).run(stop.clone());
     let task = tokio::spawn(async move {

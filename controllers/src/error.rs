@@ -33,10 +33,33 @@ pub enum Error {
     /// A metric cannot be registered.
     #[error("metrics")]
     Metrics(#[from] prometheus::Error),
+    /// Flags contradict each other.
+    #[error("{0}")]
+    Flags(String),
+    /// A controller cannot start or go on.
+    #[error("{name} failed")]
+    Controller {
+        /// Upstream's name for it.
+        name: &'static str,
+        /// Why.
+        #[source]
+        source: fairlead_client::controller::Error,
+    },
     /// A part has panicked: a bug, and no reason to go on without it.
     #[error("{0} has panicked")]
     Panicked(&'static str),
     /// Something is not as it should be; looking again may help.
     #[error("{0}")]
     NotYet(String),
+}
+
+impl From<fairlead_component::Error> for Error {
+    fn from(error: fairlead_component::Error) -> Error {
+        match error {
+            fairlead_component::Error::Request(error) => Error::Request(error),
+            fairlead_component::Error::Config(error) => Error::Config(error),
+            fairlead_component::Error::File { setting, source } => Error::File { setting, source },
+            fairlead_component::Error::Serve { address, source } => Error::Serve { address, source },
+        }
+    }
 }

@@ -14,6 +14,8 @@
 //! | [`namespace`] | a namespace that was deleted ends, and all in it before |
 //! | [`garbage_collector`] | what belongs to nobody that is left is gone |
 //!
+//! The manager also runs the controllers of the crates `fairlead-apps`, `fairlead-batch`, `fairlead-cluster` and `fairlead-policy`.
+//!
 //! ```no_run
 //! use fairlead_controllers::{Manager, config::Config};
 //! use tokio_util::sync::CancellationToken;
@@ -43,7 +45,6 @@ mod resources;
 pub mod root_ca;
 pub mod service_account;
 pub mod service_account_token;
-mod serving;
 
 pub use action::Action;
 pub use context::Context;
@@ -53,3 +54,5 @@ pub use reconcile::{Next, Reconciler, work};
 
 #[cfg(test)]
 mod controllers_test;
+#[cfg(test)]
+mod leader_test;

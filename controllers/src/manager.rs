@@ -12,20 +12,18 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use fairlead_client::events::{self, Severity};
-use fairlead_client::leader_election::{Election, Elector, Term};
 use fairlead_client::rest::{self, Client, Options, Permit};
+use fairlead_component::{Candidate, Server};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::config::{Config, LeaderElection, ListenerLimits};
+use crate::config::{Config, Extended, ListenerLimits};
 use crate::context::Context;
 use crate::credentials::Clients;
 use crate::error::Error;
 use crate::metrics::Metrics;
 use crate::policy_status::{self, TypeCheck};
-use crate::serving::Server;
 use crate::{cluster_role, garbage_collector, namespace, root_ca, service_account, service_account_token};
 
 /// The level whose behaviour this is; kube-controller-manager stands before the slash, since it names the fields' manager.
@@ -51,6 +49,7 @@ const CONTROLLERS: [(&str, Start); 7] = [
 #[derive(Debug)]
 pub struct Manager {
     config: Arc<Config>,
+    extended: Extended,
     metrics: Arc<Metrics>,
     clients: Clients,
     /// With its own connections, so that no load delays a renewal.
@@ -78,8 +77,19 @@ impl Manager {
     ///
     /// # Errors
     /// When a file cannot be used, or the port is taken.
-    pub fn build_with_limits(mut config: Config, limits: ListenerLimits) -> Result<Manager, Error> {
-        check_election(&config.leader_election)?;
+    pub fn build_with_limits(config: Config, limits: ListenerLimits) -> Result<Manager, Error> {
+        let mut extended = Extended::default();
+        extended.limits = limits;
+        Manager::build_extended(config, extended)
+    }
+
+    /// Like [`Manager::build`], with all further settings.
+    ///
+    /// # Errors
+    /// When flags contradict each other, a file cannot be used, or the port is taken.
+    pub fn build_extended(mut config: Config, extended: Extended) -> Result<Manager, Error> {
+        extended.validate().map_err(Error::Flags)?;
+        config.leader_election.check()?;
         let api = rest::Config::of_component(config.kubeconfig.as_deref(), config.master.as_deref())?;
         if api.server.starts_with("http://") {
             tracing::warn!(
@@ -101,9 +111,9 @@ impl Manager {
         let root = Client::new(api.clone(), options.clone())?;
         let election_client = Client::new(api.clone(), Options { rate: 0.0, ..options.clone() })?;
         let accounts = config.use_service_account_credentials.then_some((api, options));
-        let server = Server::bind(&config.serving, limits, Arc::clone(&metrics))?;
+        let server = Server::bind(&config.serving, extended.limits.clone(), Arc::clone(&metrics))?;
         let clients = Clients { root, accounts, permit: None, writes: TaskTracker::new() };
-        Ok(Manager { config: Arc::new(config), metrics, clients, election_client, server, type_check: None })
+        Ok(Manager { config: Arc::new(config), extended, metrics, clients, election_client, server, type_check: None })
     }
 
     /// The same over clients that are there, without a port.
@@ -111,7 +121,15 @@ impl Manager {
     pub(crate) fn over(config: Config, root: Client, election_client: Client) -> Manager {
         let metrics = Arc::new(Metrics::new().unwrap());
         let clients = Clients { root, accounts: None, permit: None, writes: TaskTracker::new() };
-        Manager { config: Arc::new(config), metrics, clients, election_client, server: None, type_check: None }
+        Manager {
+            config: Arc::new(config),
+            extended: Extended::default(),
+            metrics,
+            clients,
+            election_client,
+            server: None,
+            type_check: None,
+        }
     }
 
     /// The same with somebody who can check the expressions of policies.
@@ -129,59 +147,15 @@ impl Manager {
         if let Some(server) = self.server.take() {
             serving.spawn(server.run(shutdown.clone()));
         }
-        let result = match self.config.leader_election.enabled {
-            true => self.stand(&shutdown).await,
-            false => self.lead(None, shutdown.clone()).await,
+        let candidate = Candidate {
+            component: "kube-controller-manager",
+            settings: &self.config.leader_election,
+            client: &self.election_client,
+            metrics: &self.metrics,
         };
+        let result = candidate.run(&shutdown, |permit, stop| self.lead(permit, stop)).await;
         serving.shutdown().await;
         result
-    }
-
-    async fn stand(&self, shutdown: &CancellationToken) -> Result<(), Error> {
-        let settings = &self.config.leader_election;
-        let election = Election {
-            namespace: settings.namespace.clone(),
-            lease_duration: settings.lease_duration,
-            renew_deadline: settings.renew_deadline,
-            retry_period: settings.retry_period,
-            fenced: true,
-            ..Election::new(settings.name.clone(), identity())
-        };
-        let (recorder, reporter) = events::recorder(&self.election_client, "kube-controller-manager");
-        let mut reporting = JoinSet::new();
-        reporting.spawn(reporter.run(shutdown.clone()));
-        let us = election.identity.clone();
-        tracing::info!(identity = us, lease = settings.name, "standing for election");
-        let mut elector = Elector::new(&self.election_client, election);
-        while !shutdown.is_cancelled() {
-            self.metrics.set_leading(&settings.name, false);
-            let mut term = tokio::select! {
-                biased;
-                () = shutdown.cancelled() => break,
-                term = elector.acquire() => term,
-            };
-            self.metrics.set_leading(&settings.name, true);
-            recorder.record(term.lease(), Severity::Normal, "LeaderElection", format!("{us} became leader"));
-            let served = self.serve_term(&mut term, shutdown).await;
-            if let Err(error) = term.release().await {
-                tracing::warn!(error = rest::chain(&error), "the lease could not be released; it will run out");
-            }
-            served?;
-        }
-        self.metrics.set_leading(&settings.name, false);
-        Ok(())
-    }
-
-    /// Until the term is lost, or the shutdown. Everything has stopped when it returns.
-    async fn serve_term(&self, term: &mut Term, shutdown: &CancellationToken) -> Result<(), Error> {
-        let stop = shutdown.child_token();
-        let leading = self.lead(Some(Arc::new(term.permit().clone())), stop.clone());
-        tokio::pin!(leading);
-        tokio::select! {
-            result = &mut leading => return result,
-            _ = term.keep() => stop.cancel(),
-        }
-        leading.await
     }
 
     /// Runs the controllers until `stop`; all have ended when it returns.
@@ -195,6 +169,11 @@ impl Manager {
             tracing::info!(controller = name, "starting");
             let controller = start(context.clone());
             running.spawn(async move { (name, controller.await) });
+        }
+        for (name, start) in self.extended.controllers().into_iter().filter(|(name, _)| self.config.runs(name)) {
+            tracing::info!(controller = name, "starting");
+            let controller = start(context.typed.clone());
+            running.spawn(async move { (name, controller.await.map_err(|source| Error::Controller { name, source })) });
         }
         let mut result = Ok(());
         while let Some(ended) = running.join_next().await {
@@ -213,29 +192,4 @@ impl Manager {
         context.ended().await;
         result
     }
-}
-
-/// Rejects timings with which two replicas could lead at once, or none could keep its Lease.
-fn check_election(election: &LeaderElection) -> Result<(), Error> {
-    for (setting, value, other, limit) in [
-        (
-            "leader-elect-renew-deadline",
-            election.renew_deadline,
-            "leader-elect-lease-duration",
-            election.lease_duration,
-        ),
-        ("leader-elect-retry-period", election.retry_period, "leader-elect-renew-deadline", election.renew_deadline),
-    ] {
-        if election.enabled && value >= limit {
-            let source = format!("{value:?} must be less than --{other}, which is {limit:?}").into();
-            return Err(Error::File { setting, source });
-        }
-    }
-    Ok(())
-}
-
-/// Another one for each process: the host's name, and chance.
-fn identity() -> String {
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    format!("{}_{:032x}", host.trim(), rand::random::<u128>())
 }

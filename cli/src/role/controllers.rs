@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use fairlead_apiserver::admission::check_types;
 use fairlead_controllers::Manager;
-use fairlead_controllers::config::{Config, ListenerLimits, Request, parse_with_limits, usage};
+use fairlead_controllers::config::{Config, Extended, Request, parse_all, usage};
 
 use super::process::{complain, logging, print, runtime};
 use crate::shutdown::Shutdown;
@@ -20,10 +20,10 @@ const SHUTDOWN_WITHIN: Duration = Duration::from_secs(15);
 
 /// Runs the role with the words that follow its name.
 pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let ended = match parse_with_limits(args) {
+    let ended = match parse_all(args) {
         Ok((Request::Help, _)) => return print(usage()),
         Ok((Request::Version, _)) => return print(&format!("Fairlead {}\n", env!("CARGO_PKG_VERSION"))),
-        Ok((Request::Serve(config, notices), limits)) => serve(*config, limits, &notices),
+        Ok((Request::Serve(config, notices), extended)) => serve(*config, extended, &notices),
         Err(invalid) => Err(invalid.into()),
     };
     match ended {
@@ -35,14 +35,14 @@ pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     }
 }
 
-fn serve(config: Config, limits: ListenerLimits, notices: &[String]) -> anyhow::Result<u8> {
+fn serve(config: Config, extended: Extended, notices: &[String]) -> anyhow::Result<u8> {
     telemetry::start(&logging(config.verbosity, config.logs_json))?;
     telemetry::abort_on_panic(|| false);
     notices.iter().for_each(|notice| tracing::warn!("{notice}"));
     let runtime = runtime("controllers")?;
     let shutdown = Shutdown::listen(SHUTDOWN_WITHIN).context("cannot listen for signals")?;
     let result = runtime.block_on(async {
-        Manager::build_with_limits(config, limits)?.checking_types(check_types).run(shutdown.token()).await
+        Manager::build_extended(config, extended)?.checking_types(check_types).run(shutdown.token()).await
     });
     if let Err(error) = &result {
         tracing::error!(error = error as &dyn std::error::Error, "the controllers ended with an error");

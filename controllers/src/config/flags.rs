@@ -4,16 +4,13 @@
 //! one is an error; one that has no effect here is told of, in [`Request::Serve`]'s notices. What restricts who gets in and
 //! cannot be kept is refused. Source: spf13/pflag `flag.go` for the rules and the words of errors.
 
-use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::fmt::Display;
-use std::str::FromStr;
-use std::time::Duration;
 
 use fairlead_client::rest::Source;
+use fairlead_component::flags::{self, Common, list, parsed, path, switch, without_effect};
 use thiserror::Error;
 
-use super::{Config, ListenerLimits, table};
+use super::{Config, Extended, ListenerLimits, table};
 
 /// What the command line asks for.
 #[derive(Debug, PartialEq)]
@@ -50,6 +47,17 @@ pub enum FlagError {
     },
 }
 
+impl From<flags::FlagError> for FlagError {
+    fn from(error: flags::FlagError) -> FlagError {
+        match error {
+            flags::FlagError::Unknown(name) => FlagError::Unknown(name),
+            flags::FlagError::Word(word) => FlagError::Word(word),
+            flags::FlagError::NoValue(name) => FlagError::NoValue(name),
+            flags::FlagError::Invalid { flag, value, why } => FlagError::Invalid { flag, value, why },
+        }
+    }
+}
+
 /// What `--help` prints.
 pub fn usage() -> &'static str {
     "Runs the controllers of the control plane: what makes the cluster's objects true.\n\n\
@@ -61,6 +69,10 @@ pub fn usage() -> &'static str {
      \x20     --leader-elect                          let one of several replicas act (default true)\n\
      \x20     --use-service-account-credentials       let each controller act as its own service account\n\
      \x20     --root-ca-file string                   the CA that pods are to trust (default the kubeconfig's)\n\
+     \x20     --allocate-node-cidrs, --cluster-cidr   give each node a pod CIDR out of these ranges\n\
+     \x20     --cluster-signing-cert-file, --cluster-signing-key-file\n\
+     \x20                                             the CA that signs approved certificate requests\n\
+     \x20     --node-monitor-grace-period duration    how long a node may be silent before it is not ready (default 50s)\n\
      \x20     --bind-address ip, --secure-port int    where /healthz and /metrics are served (default 0.0.0.0, 10257)\n\
      \x20     --authorization-always-allow-paths strings\n\
      \x20                                             paths that anybody may read (default /healthz,/readyz,/livez)\n"
@@ -73,19 +85,9 @@ pub fn usage() -> &'static str {
 pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Request, FlagError> {
     let (mut request, limits) = parse_with_limits(words)?;
     if let Request::Serve(_, notices) = &mut request {
-        let flags = [
-            ("tls-cipher-suites", !limits.cipher_suites.is_empty()),
-            ("tls-curve-preferences", !limits.curves.is_empty()),
-            ("disable-http2-serving", limits.http1_only),
-            ("http2-max-streams-per-connection", limits.streams_max > 0),
-        ];
-        notices.extend(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| without_effect(name)));
+        notices.extend(limits.flags_set().map(without_effect));
     }
     Ok(request)
-}
-
-fn without_effect(name: &str) -> String {
-    format!("--{name} has no effect in this version")
 }
 
 /// Parses the arguments after the program's name, for [`Manager::build_with_limits`](crate::Manager::build_with_limits).
@@ -93,91 +95,79 @@ fn without_effect(name: &str) -> String {
 /// # Errors
 /// When a flag is unknown, or its value cannot be used.
 pub fn parse_with_limits(words: impl IntoIterator<Item = OsString>) -> Result<(Request, ListenerLimits), FlagError> {
-    let mut words = words.into_iter().map(|word| word.to_string_lossy().into_owned());
-    let (mut config, mut notices) = (Config::default(), Vec::new());
-    let (mut certificate, mut key) = (None, None);
-    let (mut limits, mut collects_garbage, mut seen) = (ListenerLimits::default(), true, BTreeSet::new());
-    while let Some(word) = words.next() {
-        let Some(flag) = word.strip_prefix("--").or_else(|| word.strip_prefix('-')).filter(|flag| !flag.is_empty())
-        else {
-            return Err(FlagError::Word(word));
-        };
-        let (name, given) = match flag.split_once('=') {
-            Some((name, value)) => (name.to_owned(), Some(value.to_owned())),
-            // `-v2` is `-v=2`.
-            None if flag.len() > 1 && !word.starts_with("--") => (flag[..1].to_owned(), Some(flag[1..].to_owned())),
-            None => (flag.to_owned(), None),
-        };
-        match name.as_str() {
-            "help" | "h" => return Ok((Request::Help, limits)),
-            "version" => return Ok((Request::Version, limits)),
-            _ => {}
+    let (mut request, extended) = parse_all(words)?;
+    if let Request::Serve(_, notices) = &mut request {
+        notices.extend(extended.flags.iter().map(|flag| without_effect(flag)));
+    }
+    Ok((request, extended.limits))
+}
+
+/// Parses the arguments after the program's name, for [`Manager::build_extended`](crate::Manager::build_extended).
+///
+/// # Errors
+/// When a flag is unknown, or its value cannot be used.
+pub fn parse_all(words: impl IntoIterator<Item = OsString>) -> Result<(Request, Extended), FlagError> {
+    let (mut config, mut notices, mut collects_garbage) = (Config::default(), Vec::new(), true);
+    let mut extended = Extended::default();
+    let mut common = Common::new(config.leader_election.clone(), config.serving.clone());
+    let is_switch = |name: &str| SWITCHES.contains(&name) || table::has(table::IDLE_SWITCHES, name);
+    for flag in flags::split(words, is_switch, is_known) {
+        let flag = flag?;
+        let (name, value) = (flag.name.as_str(), flag.value.as_str());
+        let invalid = |why| flag.invalid(why);
+        if let Some(result) = extended.set(name, value) {
+            result.map_err(invalid)?;
+            continue;
         }
-        let is_switch = SWITCHES.contains(&name.as_str()) || table::has(table::IDLE_SWITCHES, &name);
-        let value = match given {
-            Some(value) => value,
-            None if is_switch => "true".to_owned(),
-            None => match words.next() {
-                Some(value) => value,
-                None if is_known(&name) => return Err(FlagError::NoValue(name)),
-                None => return Err(FlagError::Unknown(name)),
-            },
-        };
-        let invalid = |why: String| FlagError::Invalid { flag: name.clone(), value: value.clone(), why };
-        let is_repeated = !seen.insert(name.clone());
-        match name.as_str() {
-            "tls-sni-cert-key" => return Err(invalid("one certificate is served to all".to_owned())),
-            _ if is_idle(&name) => notices.push(without_effect(&name)),
-            _ if !table::has(table::WORKING, &name) => return Err(FlagError::Unknown(name)),
-            "tls-cert-file" => certificate = path(&value),
-            "tls-private-key-file" => key = path(&value),
-            "tls-cipher-suites" => limits.cipher_suites.extend(list(&value)),
-            "tls-curve-preferences" => limits.curves.extend(list(&value)),
-            "disable-http2-serving" => limits.http1_only = switch(&value).map_err(invalid)?,
-            "http2-max-streams-per-connection" => limits.streams_max = parsed(&value).map_err(invalid)?,
-            "enable-garbage-collector" => collects_garbage = switch(&value).map_err(invalid)?,
+        match name {
+            "help" | "h" => return Ok((Request::Help, extended)),
+            "version" => return Ok((Request::Version, extended)),
+            _ if is_idle(name) => notices.push(without_effect(name)),
+            _ if common.set(&flag)? => {}
+            _ if !table::has(table::WORKING, name) => return Err(FlagError::Unknown(name.to_owned())),
+            "enable-garbage-collector" => collects_garbage = switch(value).map_err(invalid)?,
             // A list's first value replaces the default, and further ones are appended.
-            "controllers" if is_repeated => config.controllers.extend(controllers(&value).map_err(invalid)?),
-            "authorization-always-allow-paths" if is_repeated => config.serving.open_paths.extend(list(&value)),
-            _ if set(&mut config, &name, &value)? => {}
-            _ => return Err(FlagError::Unknown(name)),
+            "controllers" if flag.is_repeated => config.controllers.extend(controllers(value).map_err(invalid)?),
+            _ if set(&mut config, name, value)? => {}
+            _ => return Err(FlagError::Unknown(name.to_owned())),
         }
     }
     if !collects_garbage {
         config.controllers.insert(0, "-garbage-collector-controller".to_owned());
     }
-    if certificate.is_some() != key.is_some() {
-        notices.push(
-            "--tls-cert-file and --tls-private-key-file work only together: a self-signed certificate is served"
-                .to_owned(),
-        );
-    }
-    config.serving.certificate = certificate.zip(key);
     notices.extend(absent(&config));
-    notices.extend(limits.notices());
-    Ok((Request::Serve(Box::new(config), notices), limits))
+    notices.extend(common.finish());
+    let Common { kubeconfig, master, verbosity, logs_json, leader_election, serving, limits, .. } = common;
+    let config = Config { kubeconfig, master, verbosity, logs_json, leader_election, serving, ..config };
+    extended.limits = limits;
+    Ok((Request::Serve(Box::new(config), notices), extended))
 }
 
-const SWITCHES: [&str; 4] =
-    ["leader-elect", "use-service-account-credentials", "enable-garbage-collector", "disable-http2-serving"];
+const SWITCHES: [&str; 4] = [
+    "use-service-account-credentials",
+    "enable-garbage-collector",
+    "allocate-node-cidrs",
+    "enable-dynamic-provisioning",
+];
 
 fn is_idle(name: &str) -> bool {
     table::has(table::IDLE_SWITCHES, name) || table::has(table::IDLE_VALUES, name)
 }
 
 fn is_known(name: &str) -> bool {
-    table::has(table::WORKING, name) || is_idle(name) || name.starts_with("tls-")
-}
-
-fn path(value: &str) -> Option<std::path::PathBuf> {
-    Some(value).filter(|value| !value.is_empty()).map(Into::into)
+    table::has(table::WORKING, name)
+        || is_idle(name)
+        || name.starts_with("tls-")
+        || Extended::default().set(name, "").is_some()
 }
 
 /// Controllers that are asked for by name and are not here.
 fn absent(config: &Config) -> Vec<String> {
     let named = config.controllers.iter().filter(|word| *word != "*" && !word.starts_with('-'));
+    let extended = Extended::default().controllers();
+    let ours: Vec<&str> = extended.iter().map(|(name, _)| *name).chain(table::OURS).collect();
     let missing = named.filter(|word| {
-        !table::OURS.iter().any(|name| Config { controllers: vec![(*word).clone()], ..Config::default() }.runs(name))
+        !ours.iter().any(|name| Config { controllers: vec![(*word).clone()], ..Config::default() }.runs(name))
     });
     missing.map(|word| format!("there is no controller {word:?} in this version")).collect()
 }
@@ -185,32 +175,13 @@ fn absent(config: &Config) -> Vec<String> {
 /// Sets what a flag stands for. `Ok(false)` when it stands for nothing here.
 fn set(config: &mut Config, name: &str, value: &str) -> Result<bool, FlagError> {
     let invalid = |why: String| FlagError::Invalid { flag: name.to_owned(), value: value.to_owned(), why };
-    let (election, serving) = (&mut config.leader_election, &mut config.serving);
     match name {
-        "kubeconfig" => config.kubeconfig = path(value),
-        "master" => config.master = Some(value.to_owned()).filter(|master| !master.is_empty()),
         "kube-api-qps" => config.kube_api_rate = parsed(value).map_err(invalid)?,
         "kube-api-burst" => config.kube_api_burst = parsed(value).map_err(invalid)?,
         "controllers" => config.controllers = controllers(value).map_err(invalid)?,
         "use-service-account-credentials" => {
             config.use_service_account_credentials = switch(value).map_err(invalid)?;
         }
-        "v" => config.verbosity = parsed(value).map_err(invalid)?,
-        "logging-format" => config.logs_json = value == "json",
-        "leader-elect" => election.enabled = switch(value).map_err(invalid)?,
-        "leader-elect-lease-duration" => election.lease_duration = duration(value).map_err(invalid)?,
-        "leader-elect-renew-deadline" => election.renew_deadline = duration(value).map_err(invalid)?,
-        "leader-elect-retry-period" => election.retry_period = duration(value).map_err(invalid)?,
-        "leader-elect-resource-namespace" => value.clone_into(&mut election.namespace),
-        "leader-elect-resource-name" => value.clone_into(&mut election.name),
-        "leader-elect-resource-lock" if value == "leases" => {}
-        "leader-elect-resource-lock" => return Err(invalid("only leases can be held".to_owned())),
-        "bind-address" => serving.address = parsed(value).map_err(invalid)?,
-        "secure-port" => serving.port = parsed(value).map_err(invalid)?,
-        "tls-min-version" => serving.only_tls13 = only_tls13(value).map_err(invalid)?,
-        "authorization-always-allow-paths" => serving.open_paths = list(value),
-        "authentication-kubeconfig" => serving.authentication = path(value),
-        "authorization-kubeconfig" => serving.authorization = path(value),
         "root-ca-file" => config.root_ca = path(value).map(Source::File),
         "service-account-private-key-file" => config.service_account_private_key_file = path(value),
         "concurrent-namespace-syncs" => config.concurrent_namespace_syncs = workers(value).map_err(invalid)?,
@@ -223,38 +194,8 @@ fn set(config: &mut Config, name: &str, value: &str) -> Result<bool, FlagError> 
     Ok(true)
 }
 
-fn parsed<T: FromStr<Err: Display>>(value: &str) -> Result<T, String> {
-    value.parse().map_err(|error: T::Err| error.to_string())
-}
-
 fn workers(value: &str) -> Result<usize, String> {
     parsed::<usize>(value).and_then(|number| if number > 0 { Ok(number) } else { Err("must be above 0".to_owned()) })
-}
-
-/// Go's `strconv.ParseBool`.
-fn switch(value: &str) -> Result<bool, String> {
-    match value {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err(format!("strconv.ParseBool: parsing {value:?}: invalid syntax")),
-    }
-}
-
-fn duration(value: &str) -> Result<Duration, String> {
-    let parsed = fairlead_api::time::Duration::parse(value).map_err(|error| error.to_string())?;
-    u64::try_from(parsed.0).map(Duration::from_nanos).map_err(|_| "must not be below 0".to_owned())
-}
-
-fn list(value: &str) -> Vec<String> {
-    value.split(',').filter(|word| !word.is_empty()).map(str::to_owned).collect()
-}
-
-fn only_tls13(value: &str) -> Result<bool, String> {
-    match value {
-        "VersionTLS13" => Ok(true),
-        "" | "VersionTLS10" | "VersionTLS11" | "VersionTLS12" => Ok(false),
-        _ => Err(format!("unknown tls version {value:?}")),
-    }
 }
 
 fn controllers(value: &str) -> Result<Vec<String>, String> {
@@ -272,6 +213,8 @@ fn controllers(value: &str) -> Result<Vec<String>, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     fn read(line: &str) -> Result<Request, FlagError> {
@@ -306,13 +249,20 @@ mod tests {
         assert!(from_kubeadm.use_service_account_credentials && from_kubeadm.runs("namespace-controller"));
         assert_eq!(from_kubeadm.serving.address.to_string(), "127.0.0.1");
         assert!(notices.contains(&"--cluster-cidr has no effect in this version".to_owned()), "{notices:?}");
-        assert!(
-            notices.contains(&"there is no controller \"bootstrapsigner\" in this version".to_owned()),
-            "{notices:?}"
-        );
+        let arguments = KUBEADM.split_ascii_whitespace().chain(["--controllers=attachdetach"]).map(OsString::from);
+        let Ok((Request::Serve(_, notices), _)) = parse_all(arguments) else { panic!("kubeadm's flags are valid") };
+        assert!(!notices.iter().any(|notice| notice.contains("cidr") || notice.contains("signer")), "{notices:?}");
+        assert!(notices.contains(&"there is no controller \"attachdetach\" in this version".to_owned()), "{notices:?}");
 
         let (from_kwokctl, _) = config(KWOKCTL);
         assert_eq!((from_kwokctl.serving.port, from_kwokctl.serving.open_paths.len()), (32761, 4));
+    }
+
+    #[test]
+    fn no_flag_of_a_controller_is_listed_as_without_effect() {
+        let idle = [table::IDLE_SWITCHES, table::IDLE_VALUES].into_iter().flat_map(str::split_ascii_whitespace);
+        let working: Vec<_> = idle.filter(|name| Extended::default().set(name, "").is_some()).collect();
+        assert_eq!(working, [""; 0]);
     }
 
     #[test]

@@ -1,19 +1,18 @@
 //! What the controllers are told when they start: a struct, and upstream's flags for it.
 
+mod extended;
 mod flags;
 #[cfg(test)]
 mod flags_test;
-mod listener;
 mod table;
 
-use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
-use std::time::Duration;
 
 use fairlead_client::rest::Source;
 
-pub use flags::{FlagError, Request, parse, parse_with_limits, usage};
-pub use listener::ListenerLimits;
+pub use extended::Extended;
+pub use fairlead_component::{LeaderElection, ListenerLimits, Serving};
+pub use flags::{FlagError, Request, parse, parse_all, parse_with_limits, usage};
 
 /// Settings of the controllers; defaults are kube-controller-manager's.
 #[derive(Clone, Debug, PartialEq)]
@@ -50,42 +49,6 @@ pub struct Config {
     pub concurrent_service_account_token_syncs: usize,
 }
 
-/// How one of several replicas is chosen.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LeaderElection {
-    /// Whether there may be several. Default yes.
-    pub enabled: bool,
-    /// Default 15 s.
-    pub lease_duration: Duration,
-    /// Default 10 s.
-    pub renew_deadline: Duration,
-    /// Default 2 s.
-    pub retry_period: Duration,
-    /// The Lease's namespace. Default `kube-system`.
-    pub namespace: String,
-    /// The Lease's name. Default `kube-controller-manager`.
-    pub name: String,
-}
-
-/// Where health and metrics are served, and to whom.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Serving {
-    /// Default all addresses.
-    pub address: IpAddr,
-    /// Default 10257; 0 serves nothing.
-    pub port: u16,
-    /// Certificate and key; a self-signed one is made at the start when `None`.
-    pub certificate: Option<(PathBuf, PathBuf)>,
-    /// Whether clients must speak TLS 1.3. Default no: 1.2 will do.
-    pub only_tls13: bool,
-    /// Paths that anybody may read; a `*` at the end stands for the rest. Default `/healthz`, `/readyz`, `/livez`.
-    pub open_paths: Vec<String>,
-    /// The API server that knows tokens; nobody is known when `None`.
-    pub authentication: Option<PathBuf>,
-    /// The API server that says who may read; nobody may when `None`.
-    pub authorization: Option<PathBuf>,
-}
-
 impl Default for Config {
     fn default() -> Config {
         Config {
@@ -97,23 +60,8 @@ impl Default for Config {
             use_service_account_credentials: false,
             verbosity: 0,
             logs_json: false,
-            leader_election: LeaderElection {
-                enabled: true,
-                lease_duration: Duration::from_secs(15),
-                renew_deadline: Duration::from_secs(10),
-                retry_period: Duration::from_secs(2),
-                namespace: "kube-system".to_owned(),
-                name: "kube-controller-manager".to_owned(),
-            },
-            serving: Serving {
-                address: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
-                port: 10257,
-                certificate: None,
-                only_tls13: false,
-                open_paths: ["/healthz", "/readyz", "/livez"].map(str::to_owned).to_vec(),
-                authentication: None,
-                authorization: None,
-            },
+            leader_election: LeaderElection::named("kube-controller-manager"),
+            serving: Serving::on(10257),
             root_ca: None,
             service_account_private_key_file: None,
             concurrent_namespace_syncs: 10,

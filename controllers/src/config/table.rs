@@ -26,7 +26,7 @@ device-taint-eviction-controller legacy-serviceaccount-token-cleaner-controller
 validatingadmissionpolicy-status-controller service-cidr-controller storage-version-migrator-controller
 selinux-warning-controller";
 
-/// Those that there are here.
+/// Those of this crate.
 pub(super) const OURS: [&str; 7] = [
     "serviceaccount-token-controller",
     "serviceaccount-controller",
@@ -76,43 +76,24 @@ tls-cipher-suites tls-curve-preferences tls-min-version tls-private-key-file use
 
 /// Flags without effect here that are switches.
 pub(super) const IDLE_SWITCHES: &str = "
-allocate-node-cidrs authentication-skip-lookup authentication-tolerate-lookup-failure configure-cloud-routes
-contention-profiling disable-attach-detach-reconcile-sync disable-force-detach-on-timeout
-emulation-forward-compatible enable-dynamic-provisioning enable-hostpath-provisioner enable-leader-migration
-log-json-split-stream log-text-split-stream permit-address-sharing permit-port-sharing profiling";
+authentication-skip-lookup authentication-tolerate-lookup-failure configure-cloud-routes contention-profiling
+disable-attach-detach-reconcile-sync disable-force-detach-on-timeout emulation-forward-compatible
+enable-hostpath-provisioner enable-leader-migration log-json-split-stream log-text-split-stream permit-address-sharing
+permit-port-sharing profiling";
 
 /// Flags without effect here that have a value.
 pub(super) const IDLE_VALUES: &str = "
 allow-metric-labels allow-metric-labels-manifest attach-detach-reconcile-sync-period
 authentication-token-webhook-cache-ttl authorization-webhook-cache-authorized-ttl
-authorization-webhook-cache-unauthorized-ttl cert-dir cidr-allocator-type client-ca-file cloud-config cloud-provider
-cluster-cidr cluster-name cluster-signing-cert-file cluster-signing-duration cluster-signing-key-file
-cluster-signing-kube-apiserver-client-cert-file cluster-signing-kube-apiserver-client-key-file
-cluster-signing-kubelet-client-cert-file cluster-signing-kubelet-client-key-file
-cluster-signing-kubelet-serving-cert-file cluster-signing-kubelet-serving-key-file
-cluster-signing-legacy-unknown-cert-file cluster-signing-legacy-unknown-key-file concurrent-cron-job-syncs
-concurrent-daemonset-syncs concurrent-deployment-syncs concurrent-device-taint-eviction-syncs concurrent-endpoint-syncs
-concurrent-ephemeralvolume-syncs concurrent-horizontal-pod-autoscaler-syncs concurrent-job-syncs concurrent-rc-syncs
-concurrent-replicaset-syncs concurrent-resource-claim-syncs concurrent-resource-quota-syncs
-concurrent-service-endpoint-syncs concurrent-service-syncs concurrent-statefulset-syncs
-concurrent-ttl-after-finished-syncs concurrent-validating-admission-policy-status-syncs controller-shutdown-timeout
-controller-start-interval disabled-metrics emulated-version endpoint-updates-batch-period
-endpointslice-updates-batch-period external-cloud-volume-plugin feature-gates flex-volume-plugin-dir
-horizontal-pod-autoscaler-cpu-initialization-period horizontal-pod-autoscaler-downscale-stabilization
-horizontal-pod-autoscaler-initial-readiness-delay horizontal-pod-autoscaler-sync-period
-horizontal-pod-autoscaler-tolerance kube-api-content-type
-large-cluster-size-threshold leader-migration-config legacy-service-account-token-clean-up-period log-flush-frequency
-log-json-info-buffer-size log-text-info-buffer-size max-endpoints-per-slice min-compatibility-version
-min-resync-period mirroring-concurrent-service-endpoint-syncs mirroring-endpointslice-updates-batch-period
-mirroring-max-endpoints-per-subset namespace-sync-period node-cidr-mask-size node-cidr-mask-size-ipv4
-node-cidr-mask-size-ipv6 node-eviction-rate node-monitor-grace-period node-monitor-period node-startup-grace-period
-pv-recycler-increment-timeout-nfs pv-recycler-minimum-timeout-hostpath pv-recycler-minimum-timeout-nfs
-pv-recycler-pod-template-filepath-hostpath pv-recycler-pod-template-filepath-nfs
-pv-recycler-timeout-increment-hostpath pvclaimbinder-sync-period requestheader-allowed-names
-requestheader-client-ca-file requestheader-extra-headers-prefix requestheader-group-headers
-requestheader-uid-headers requestheader-username-headers resource-quota-sync-period route-reconciliation-period
-secondary-node-eviction-rate service-cluster-ip-range show-hidden-metrics-for-version terminated-pod-gc-threshold
-unhealthy-zone-threshold vmodule";
+authorization-webhook-cache-unauthorized-ttl cert-dir client-ca-file cloud-config cloud-provider cluster-name
+concurrent-device-taint-eviction-syncs concurrent-resource-claim-syncs concurrent-service-syncs
+concurrent-validating-admission-policy-status-syncs controller-shutdown-timeout controller-start-interval
+disabled-metrics emulated-version external-cloud-volume-plugin feature-gates flex-volume-plugin-dir
+kube-api-content-type leader-migration-config legacy-service-account-token-clean-up-period log-flush-frequency
+log-json-info-buffer-size log-text-info-buffer-size min-compatibility-version min-resync-period namespace-sync-period
+requestheader-allowed-names requestheader-client-ca-file requestheader-extra-headers-prefix
+requestheader-group-headers requestheader-uid-headers requestheader-username-headers route-reconciliation-period
+show-hidden-metrics-for-version vmodule";
 
 /// Whether a list of words has one.
 pub(super) fn has(list: &str, word: &str) -> bool {

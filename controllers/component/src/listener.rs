@@ -12,12 +12,12 @@ use rustls::{ProtocolVersion, SupportedCipherSuite};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListenerLimits {
     /// Allowed cipher suites of TLS 1.2, by Go's names; empty for all.
-    pub(super) cipher_suites: Vec<String>,
+    pub(crate) cipher_suites: Vec<String>,
     /// Allowed key exchange groups, by their IANA numbers; empty for all.
-    pub(super) curves: Vec<String>,
-    pub(super) http1_only: bool,
+    pub(crate) curves: Vec<String>,
+    pub(crate) http1_only: bool,
     /// Concurrent streams on an HTTP/2 connection; 0 for hyper's default.
-    pub(super) streams_max: u32,
+    pub(crate) streams_max: u32,
 }
 
 fn is_tls12(suite: &SupportedCipherSuite) -> bool {
@@ -59,8 +59,19 @@ impl ListenerLimits {
         if self.http1_only { builder.http1_only() } else { builder }
     }
 
+    /// The names of the flags that restrict something.
+    pub fn flags_set(&self) -> impl Iterator<Item = &'static str> + use<> {
+        let flags = [
+            ("tls-cipher-suites", !self.cipher_suites.is_empty()),
+            ("tls-curve-preferences", !self.curves.is_empty()),
+            ("disable-http2-serving", self.http1_only),
+            ("http2-max-streams-per-connection", self.streams_max > 0),
+        ];
+        flags.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| name)
+    }
+
     /// Messages about lists of which nothing is supported.
-    pub(super) fn notices(&self) -> Vec<String> {
+    pub(crate) fn notices(&self) -> Vec<String> {
         let (provider, mut notices) = (ring::default_provider(), Vec::new());
         if !provider.cipher_suites.iter().any(|suite| is_tls12(suite) && self.allows_suite(suite)) {
             notices

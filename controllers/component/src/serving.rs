@@ -30,9 +30,7 @@ use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{ListenerLimits, Serving};
-use crate::error::Error;
-use crate::metrics::Metrics;
+use crate::{Error, ListenerLimits, Metrics, Serving};
 
 /// Connections at the same time; further ones wait to be accepted.
 const CONNECTIONS_MAX: usize = 100;
@@ -49,7 +47,7 @@ const ACCESS_REVIEWS: Resource =
 
 /// A bound port.
 #[derive(Debug)]
-pub(crate) struct Server {
+pub struct Server {
     listener: std::net::TcpListener,
     door: Arc<Door>,
 }
@@ -71,11 +69,10 @@ impl std::fmt::Debug for Door {
 
 impl Server {
     /// `None` when nothing is to be served.
-    pub(crate) fn bind(
-        serving: &Serving,
-        limits: ListenerLimits,
-        metrics: Arc<Metrics>,
-    ) -> Result<Option<Server>, Error> {
+    ///
+    /// # Errors
+    /// When a file cannot be used, or the port is taken.
+    pub fn bind(serving: &Serving, limits: ListenerLimits, metrics: Arc<Metrics>) -> Result<Option<Server>, Error> {
         if serving.port == 0 {
             return Ok(None);
         }
@@ -101,7 +98,7 @@ impl Server {
     }
 
     /// Serves until `shutdown`.
-    pub(crate) async fn run(self, shutdown: CancellationToken) {
+    pub async fn run(self, shutdown: CancellationToken) {
         let listener = match tokio::net::TcpListener::from_std(self.listener) {
             Ok(listener) => listener,
             Err(error) => return tracing::error!(%error, "health and metrics cannot be served"),
@@ -274,7 +271,6 @@ mod tests {
     use tokio_rustls::TlsConnector;
 
     use super::*;
-    use crate::config::Config;
 
     async fn ask(server: SocketAddr, trust: &rustls::ClientConfig, path: &str) -> String {
         let stream = TcpStream::connect(server).await.unwrap();
@@ -297,7 +293,7 @@ mod tests {
         std::fs::write(&key, made.signing_key.serialize_pem()).unwrap();
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let address = std::net::IpAddr::from([127, 0, 0, 1]);
-        let serving = Serving { address, port, certificate: Some((certificate, key)), ..Config::default().serving };
+        let serving = Serving { address, port, certificate: Some((certificate, key)), ..Serving::on(port) };
         let server =
             Server::bind(&serving, ListenerLimits::default(), Arc::new(Metrics::new().unwrap())).unwrap().unwrap();
         let shutdown = CancellationToken::new();

@@ -1,0 +1,63 @@
+//! The settings that [`super::Config`] does not hold: limits of the port, and the flags of the controllers in other crates.
+
+use std::sync::Arc;
+
+use fairlead_client::controller::{Context, Error};
+use futures::future::BoxFuture;
+
+use super::ListenerLimits;
+
+/// Further settings of the manager; defaults are kube-controller-manager's.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Extended {
+    /// Restrictions on the port that serves health and metrics.
+    pub limits: ListenerLimits,
+    apps: fairlead_apps::Settings,
+    batch: fairlead_batch::Settings,
+    cluster: fairlead_cluster::Settings,
+    policy: fairlead_policy::Settings,
+    /// The controller flags that were set.
+    pub(super) flags: Vec<String>,
+}
+
+/// Runs a controller until its context shuts down.
+pub(crate) type Start = Box<dyn FnOnce(Context) -> BoxFuture<'static, Result<(), Error>> + Send>;
+
+type Table<S> = &'static [(&'static str, fn(Context, Arc<S>) -> BoxFuture<'static, Result<(), Error>>)];
+
+fn with_settings<S: Clone + Send + Sync>(table: Table<S>, settings: &S) -> Vec<(&'static str, Start)> {
+    let settings = Arc::new(settings.clone());
+    let mut controllers = Vec::<(_, Start)>::new();
+    for (name, start) in table {
+        let settings = Arc::clone(&settings);
+        controllers.push((*name, Box::new(move |context| start(context, settings))));
+    }
+    controllers
+}
+
+impl Extended {
+    /// Sets a controller's flag, named without leading dashes. `None` if no controller has it, an error if the value is invalid.
+    pub fn set(&mut self, flag: &str, value: &str) -> Option<Result<(), String>> {
+        let result = (self.apps.set(flag, value))
+            .or_else(|| self.batch.set(flag, value))
+            .or_else(|| self.cluster.set(flag, value))
+            .or_else(|| self.policy.set(flag, value))?;
+        self.flags.push(flag.to_owned());
+        Some(result)
+    }
+
+    /// Checks the flags that depend on each other.
+    pub(crate) fn validate(&self) -> Result<(), String> {
+        self.cluster.validate()
+    }
+
+    /// The controllers that these settings configure, by upstream's names.
+    pub(crate) fn controllers(&self) -> Vec<(&'static str, Start)> {
+        let mut all = with_settings(fairlead_apps::CONTROLLERS, &self.apps);
+        all.extend(with_settings(fairlead_batch::CONTROLLERS, &self.batch));
+        all.extend(with_settings(fairlead_cluster::CONTROLLERS, &self.cluster));
+        all.extend(with_settings(fairlead_policy::CONTROLLERS, &self.policy));
+        all
+    }
+}
