@@ -124,8 +124,9 @@ impl Handler for Api {
             return respond::status(&head.headers, &parameters, &status);
         };
         let call = given::<Call>(&head).unwrap_or_else(|| Arc::new(Call::new(String::new(), Arc::default())));
+        let upgrade = head.extensions.get::<hyper::upgrade::OnUpgrade>().cloned();
         let (api, method, uri, headers) = (Arc::clone(&self.parts), head.method, head.uri, head.headers);
-        let ask = Ask { api, info, user, call, method, uri, headers, parameters };
+        let ask = Ask { api, info, user, call, method, uri, headers, parameters, upgrade };
         let answer = self.answer(&ask, body).await;
         answer.unwrap_or_else(|status| respond::status(&ask.headers, &ask.parameters, &status))
     }

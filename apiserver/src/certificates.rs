@@ -217,6 +217,17 @@ impl Folder {
         Ok(files)
     }
 
+    /// A client certificate for kubelets, which exists only in memory.
+    pub(crate) fn kubelet_client(&self) -> Result<fairlead_client::tls::Identity, Error> {
+        let key = KeyPair::generate().map_err(|source| self.cannot_sign(source))?;
+        let user = Use::Client { name: "kube-apiserver-kubelet-client", group: "system:masters" };
+        let certificate = self.authority()?.sign(&user, &key).map_err(|source| self.cannot_sign(source))?;
+        Ok(fairlead_client::tls::Identity {
+            certificate: certificate.into_bytes(),
+            key: key.serialize_pem().into_bytes(),
+        })
+    }
+
     /// A kubeconfig for whoever may do everything.
     ///
     /// # Errors

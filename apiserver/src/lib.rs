@@ -32,6 +32,7 @@ pub mod health;
 pub mod inside;
 pub mod lifecycle;
 pub mod metrics;
+mod nodes;
 pub mod objects;
 mod openapi;
 pub mod process;

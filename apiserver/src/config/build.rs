@@ -59,7 +59,7 @@ fn runtime(given: &Given) -> Vec<(String, bool)> {
 }
 
 /// A certificate and its key: both or none.
-fn pair(given: &Given, certificate: &str, key: &str) -> Result<Option<(PathBuf, PathBuf)>, Invalid> {
+pub(super) fn pair(given: &Given, certificate: &str, key: &str) -> Result<Option<(PathBuf, PathBuf)>, Invalid> {
     match (given.path(certificate), given.path(key)) {
         (Some(certificate), Some(key)) => Ok(Some((certificate, key))),
         (None, None) => Ok(None),
@@ -70,7 +70,7 @@ fn pair(given: &Given, certificate: &str, key: &str) -> Result<Option<(PathBuf, 
     }
 }
 
-fn port(given: &Given, name: &str) -> Result<u16, Invalid> {
+pub(super) fn port(given: &Given, name: &str) -> Result<u16, Invalid> {
     let port = given.int(name);
     u16::try_from(port).map_err(|_| Invalid::new(format!("--{name}={port}"), "there is no such port", "1 to 65535"))
 }

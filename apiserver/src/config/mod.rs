@@ -12,6 +12,7 @@ mod build;
 mod flags;
 mod help;
 mod ineffective;
+mod kubelet;
 mod table;
 mod values;
 
@@ -28,6 +29,7 @@ pub use crate::authz::Mode;
 pub use audit::{Audit, AuditLog, AuditWebhook};
 pub use flags::Invalid;
 pub(crate) use ineffective::warn as warn_of_ineffective;
+pub use kubelet::{Command, Kubelet, Settings};
 
 /// What a command line asks for.
 #[derive(Clone, Debug, PartialEq)]
@@ -256,7 +258,7 @@ pub struct Services {
 }
 
 impl Config {
-    /// Reads a command line, without the program's name.
+    /// Reads a command line, without the program's name. The `--kubelet-*` flags take effect only through [`Settings::parse`].
     ///
     /// # Errors
     /// [`Invalid`] says what, why, and what to try.

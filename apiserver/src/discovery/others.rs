@@ -25,16 +25,26 @@ pub(crate) struct Other {
 
 /// All of them. Clones share it: one writes, discovery reads.
 #[derive(Clone, Debug, Default)]
-pub struct Others(Arc<RwLock<Arc<Vec<Other>>>>);
+pub struct Others(Arc<RwLock<Arc<Vec<Other>>>>, Option<Arc<Other>>);
 
 impl Others {
+    /// With a version that this server provides as long as no other server does.
+    pub(crate) fn with_fallback(fallback: Other) -> Others {
+        Others(Arc::new(RwLock::new(Arc::new(vec![fallback.clone()]))), Some(Arc::new(fallback)))
+    }
+
     /// As it is now; the same `Arc` as long as nothing changes.
     pub(crate) fn now(&self) -> Arc<Vec<Other>> {
         Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Replaces all.
-    pub(crate) fn set(&self, others: Vec<Other>) {
+    pub(crate) fn set(&self, mut others: Vec<Other>) {
+        if let Some(fallback) = self.1.as_deref()
+            && others.iter().all(|other| other.group_version != fallback.group_version)
+        {
+            others.push(fallback.clone());
+        }
         if *self.now() != others {
             *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(others);
         }

@@ -42,6 +42,8 @@ pub(crate) struct Ask {
     pub(crate) uri: Uri,
     pub(crate) headers: HeaderMap,
     pub(crate) parameters: Parameters,
+    /// The connection, if the request asks to switch protocols.
+    pub(crate) upgrade: Option<hyper::upgrade::OnUpgrade>,
 }
 
 /// What a path in a known group does not lead to; the words are the generic ones.

@@ -39,7 +39,7 @@ use crate::api::{self, Api};
 use crate::authz::Authorizer;
 use crate::authz::escalation::Escalation;
 use crate::bootstrap::{self, Bootstrap, Hooks};
-use crate::config::{self, Config, Etcd, Serving};
+use crate::config::{self, Config, Etcd, Serving, Settings};
 use crate::filters::{BadOrigin, Chain, Cors, Headers, Parts};
 use crate::flow_control::{Admission, Feed, FlowControl, InFlight};
 use crate::handler::Handler;
@@ -47,6 +47,7 @@ use crate::health::{self, Check, Done, Fine, Health, Hook, Keys, Scope, Stopping
 use crate::inside::Inside;
 use crate::lifecycle::Lifecycle;
 use crate::metrics::{self, Metrics, Scrape};
+use crate::nodes::{self, Dialer, Nodes, ResourceMetrics};
 use crate::objects::Objects;
 use crate::registry::Stores;
 use crate::registry::gauges::Gauges;
@@ -131,7 +132,16 @@ impl Process {
     ///
     /// # Errors
     /// [`Error`] says which setting cannot be honoured.
-    pub fn build(mut config: Config) -> Result<Process, Error> {
+    pub fn build(config: Config) -> Result<Process, Error> {
+        Process::with_settings(config.into())
+    }
+
+    /// Like [`Process::build`], with the settings for reaching kubelets too.
+    ///
+    /// # Errors
+    /// [`Error`] names the setting that cannot be honoured.
+    pub fn with_settings(settings: Settings) -> Result<Process, Error> {
+        let Settings { mut config, kubelet } = settings;
         config::warn_of_ineffective(&config.without_effect);
         let (listener, address, advertised) = listen(&config.serving)?;
         let files = Files::ensure(&mut config, advertised)?;
@@ -184,13 +194,16 @@ impl Process {
             request_timeout: config.limits.request_timeout,
         };
         let gate = gate(&config.admission, &stores, authorizer, &metrics.admission, &mut tasks)?;
-        let others = discovery::Others::default();
+        let nodes = Arc::new(Nodes::new(Arc::clone(&objects), dialer(kubelet, &config.serving, &files)?));
+        let tunnels = Arc::clone(&nodes);
+        tasks.add(Until::Drained, |end| tunnels.run(end));
+        let others = discovery::Others::with_fallback(nodes::discovery());
         let routes = aggregation::routes(&config, &stores, &others, &metrics, &mut tasks)?;
         let api = Api::new(api::Parts {
             stores: Arc::clone(&stores),
             gate: Arc::new(gate),
             answers: who.answers,
-            connect: None,
+            connect: Some(Arc::clone(&nodes) as Arc<dyn api::Connect>),
             components,
             discovery: discovery::Config {
                 address: advertised.to_string(),
@@ -201,7 +214,7 @@ impl Process {
             watch_life_min: config.limits.watch_timeout_min,
             metrics: metrics.requests.clone(),
         });
-        let api = Arc::new(Aggregated { routes, own: Arc::new(api) });
+        let api = Arc::new(Aggregated { routes, own: Arc::new(ResourceMetrics::new(nodes, Arc::new(api))) });
         let scrape = Scrape { registry, stores: Arc::clone(&stores), client: Some(told) };
         let routes = Routes { health, scrape, metrics: metrics.clone(), inside, issuer: who.documents, api };
         Ok(Process {
@@ -253,6 +266,17 @@ fn listen(serving: &Serving) -> Result<(TcpListener, SocketAddr, SocketAddr), se
     let port = listener.local_addr().map_or(serving.port, |address| address.port());
     let advertised = serving.advertise.unwrap_or_else(|| address::advertised(serving.bind));
     Ok((listener, SocketAddr::new(serving.bind, port), SocketAddr::new(advertised, port)))
+}
+
+fn dialer(kubelet: config::Kubelet, serving: &Serving, files: &Files) -> Result<Dialer, Error> {
+    // The admin kubeconfig exists exactly if the client CA is the generated one.
+    let generated = match (&kubelet.client, &files.admin) {
+        (None, Some(_)) => Some(certificates::Folder::open(&serving.cert_dir)?.kubelet_client()?),
+        _ => None,
+    };
+    // An apiserver on loopback serves a cluster of one machine, whose nodes are on loopback too.
+    Dialer::new(kubelet, generated, serving.bind.is_loopback())
+        .map_err(|bad| Error::Content(bad.flag, bad.path, bad.cause))
 }
 
 fn stores(config: &Config, client: &Client, metrics: &Metrics, encryption: Option<Arc<Encryption>>) -> Arc<Stores> {

@@ -56,6 +56,10 @@ pub(in crate::endpoints) async fn connect(
     let mut request = Request::new(body);
     (*request.method_mut(), *request.uri_mut()) = (ask.method.clone(), uri);
     *request.headers_mut() = ask.headers.clone();
+    request.extensions_mut().insert(Arc::clone(&ask.call));
+    if let Some(upgrade) = ask.upgrade.clone() {
+        request.extensions_mut().insert(upgrade);
+    }
     connect.connect(&ask.info, &object, request).await
 }
 

@@ -1,0 +1,99 @@
+//! The `--kubelet-*` flags, and [`Settings`], which carries them beside a [`Config`].
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::build::{pair, port};
+use super::flags::{Asked, Given, Invalid};
+use super::table::{self, Effect};
+use super::{Config, Request};
+
+const ADDRESS_TYPES: [&str; 5] = ["Hostname", "InternalDNS", "InternalIP", "ExternalDNS", "ExternalIP"];
+
+/// How kubelets are reached.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Kubelet {
+    /// The CAs of their serving certificates; `None` accepts any certificate.
+    pub certificate_authority: Option<PathBuf>,
+    /// The client certificate and its key. `None` generates one if the client CA is generated too, and else presents none.
+    pub client: Option<(PathBuf, PathBuf)>,
+    /// The types of node addresses, in order of preference.
+    pub address_types: Vec<String>,
+    /// The port of a node whose status names none.
+    pub port: u16,
+    /// The time allowed for connecting, and for reading a node's usage.
+    pub timeout: Duration,
+}
+
+impl Default for Kubelet {
+    fn default() -> Kubelet {
+        Kubelet {
+            certificate_authority: None,
+            client: None,
+            address_types: ADDRESS_TYPES.map(str::to_owned).to_vec(),
+            port: 10_250,
+            timeout: Duration::from_secs(5),
+        }
+    }
+}
+
+fn kubelet(given: &Given) -> Result<Kubelet, Invalid> {
+    Ok(Kubelet {
+        certificate_authority: given.path("kubelet-certificate-authority"),
+        client: pair(given, "kubelet-client-certificate", "kubelet-client-key")?,
+        address_types: given.all("kubelet-preferred-address-types"),
+        port: port(given, "kubelet-port")?,
+        timeout: given.duration("kubelet-timeout"),
+    })
+}
+
+/// Whether a flag sets a field of [`Kubelet`].
+pub(super) fn has_flag(name: &str) -> bool {
+    name.starts_with("kubelet-") && table::find(name).is_some_and(|flag| flag.effect == Effect::Full)
+}
+
+/// Everything that the flags of an apiserver set.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Settings {
+    /// The server itself.
+    pub config: Config,
+    /// How it reaches kubelets.
+    pub kubelet: Kubelet,
+}
+
+impl From<Config> for Settings {
+    fn from(config: Config) -> Settings {
+        Settings { config, kubelet: Kubelet::default() }
+    }
+}
+
+/// What a command line asks for.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Command {
+    /// Print this text and exit.
+    Show(String),
+    /// Run an apiserver.
+    Serve(Box<Settings>),
+}
+
+impl Settings {
+    /// Reads a command line, without the program's name. [`Config::parse`] does too, but leaves out the `--kubelet-*` flags.
+    ///
+    /// # Errors
+    /// [`Invalid`] names the flag and the problem.
+    pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Command, Invalid> {
+        let args: Vec<OsString> = args.into_iter().collect();
+        let mut settings = match Config::parse(args.clone())? {
+            Request::Show(text) => return Ok(Command::Show(text)),
+            Request::Serve(config) => Settings::from(*config),
+        };
+        if let Asked::Settings(given) = Given::parse(args)? {
+            settings.kubelet = kubelet(&given)?;
+            settings.config.without_effect.retain(|name| !has_flag(name));
+        }
+        Ok(Command::Serve(Box::new(settings)))
+    }
+}
