@@ -1,1 +1,50 @@
-//! The embedded container runtime.
+//! The embedded container runtime: an implementation of [`fairlead_cri::Runtime`] that needs nothing installed.
+//!
+//! Each pod has a shim, which is this program started again. It holds the pod's namespaces, is the parent of its containers,
+//! writes their logs and records their exits, so pods outlive the agent. The agent prepares everything else: the overlay root,
+//! the OCI configuration, cgroups, and a veth pair on the node's bridge.
+//!
+//! A setting that cannot be enforced is an [`Unsupported`](fairlead_cri::Error::Unsupported) error. Traffic is not routed
+//! between nodes or masqueraded.
+
+mod cgroup;
+mod channel;
+mod container;
+mod embedded;
+mod images;
+mod mount;
+mod network;
+mod node;
+mod probe;
+mod protocol;
+mod sandbox;
+mod shim;
+mod spec;
+mod streams;
+mod support;
+#[cfg(test)]
+mod unit_test;
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+pub use embedded::Embedded;
+pub use fairlead_image::{ArchiveFile, ArchiveImage, busybox_files, write_archive};
+pub use probe::probe;
+pub use shim::shim_main;
+
+/// The settings of the embedded runtime.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Settings {
+    /// The directory for images, writable layers and records. It cannot be on overlayfs.
+    pub state_dir: PathBuf,
+    /// The directory for sockets, bundles and mount points, which need not survive a reboot.
+    pub run_dir: PathBuf,
+    /// The program and leading arguments that lead to [`shim_main`].
+    pub shim_command: Vec<OsString>,
+    /// OCI layout or Docker archives to import when the runtime opens. Their images are reported as pinned.
+    pub image_archives: Vec<PathBuf>,
+    /// Registries, as `host` or `host:port`, that may use plain HTTP. Loopback addresses always may.
+    pub insecure_registries: Vec<String>,
+}

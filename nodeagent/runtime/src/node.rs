@@ -1,0 +1,199 @@
+//! The runtime's state in the agent, and its recovery from disk.
+//!
+//! A sandbox's or container's record is written before anything that it describes is created, and removed last. One that was
+//! never marked complete belongs to an interrupted call, and is removed at the next start.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
+use std::fs;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use fairlead_cri::{Error, Event, v1};
+use fairlead_image::{Digest, Store};
+use tokio::sync::{Semaphore, broadcast};
+use tokio_util::sync::CancellationToken;
+
+use crate::Settings;
+use crate::cgroup::Cgroup;
+use crate::container::Container;
+use crate::network::Network;
+use crate::sandbox::Sandbox;
+use crate::support::{Context, Result, blocking, create_private_directory, failed, lock, remove_directory};
+
+pub(crate) const RECORD: &str = "record";
+const MAX_EXECS: usize = 1024;
+const QUEUED_EVENTS: usize = 1024;
+
+#[derive(Debug)]
+pub(crate) struct Node {
+    pub(crate) state_dir: PathBuf,
+    pub(crate) run_dir: PathBuf,
+    shim_command: Vec<OsString>,
+    pub(crate) images: Store,
+    pub(crate) cgroups: Cgroup,
+    pub(crate) events: broadcast::Sender<Event>,
+    pub(crate) execs: Semaphore,
+    /// Stops the tasks that watch shims.
+    pub(crate) closed: CancellationToken,
+    pub(crate) state: Mutex<State>,
+    /// The store's usage, and the images that it was measured with.
+    pub(crate) image_usage: Mutex<Option<(Vec<Digest>, v1::FilesystemUsage)>>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct State {
+    pub(crate) sandboxes: BTreeMap<String, Arc<Sandbox>>,
+    pub(crate) containers: BTreeMap<String, Arc<Container>>,
+    pub(crate) network: Option<Network>,
+    /// The cgroups above those of pods, such as `/kubepods`.
+    pub(crate) cgroup_ancestors: BTreeSet<String>,
+}
+
+fn prepare_directory(path: &Path) -> Result<PathBuf> {
+    create_private_directory(path)?;
+    match fs::canonicalize(path).context(format!("failed to resolve {}", path.display()))? {
+        path if path.to_str().is_some() => Ok(path),
+        path => failed(format!("the path {path:?} is not valid UTF-8")),
+    }
+}
+
+/// The records below `directory` by ID. What has no readable record is removed.
+fn read_records<T: prost::Message + Default>(directory: &Path) -> Result<Vec<(String, T)>> {
+    create_private_directory(directory)?;
+    let mut records = Vec::new();
+    for entry in fs::read_dir(directory).context(format!("failed to list {}", directory.display()))? {
+        let entry = entry.context(format!("failed to list {}", directory.display()))?;
+        let bytes = match fs::read(entry.path().join(RECORD)) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+            result => result.context(format!("failed to read the record in {}", entry.path().display()))?,
+        };
+        match T::decode(&bytes[..]) {
+            Ok(record) if !bytes.is_empty() => records.push((entry.file_name().to_string_lossy().into_owned(), record)),
+            _ => remove_directory(&entry.path())?,
+        }
+    }
+    Ok(records)
+}
+
+impl Node {
+    /// Reads the state from disk. The file locks the state directory.
+    pub(crate) fn load(settings: &Settings) -> Result<(Arc<Self>, fs::File)> {
+        if settings.shim_command.is_empty()
+            || settings.state_dir.as_os_str().is_empty()
+            || settings.run_dir.as_os_str().is_empty()
+        {
+            return failed("the embedded runtime needs a state directory, a run directory and a shim command");
+        }
+        let state_dir = prepare_directory(&settings.state_dir)?;
+        let file =
+            fs::File::create(state_dir.join("lock")).context(format!("failed to lock {}", state_dir.display()))?;
+        file.try_lock()
+            .context(format!("failed to lock {}; another node agent may be using it", state_dir.display()))?;
+        let node = Self {
+            images: Store::open(&state_dir.join("images"), &settings.insecure_registries)
+                .map_err(crate::images::error)?,
+            state_dir,
+            run_dir: prepare_directory(&settings.run_dir)?,
+            shim_command: settings.shim_command.clone(),
+            cgroups: Cgroup::root()?,
+            events: broadcast::channel(QUEUED_EVENTS).0,
+            execs: Semaphore::new(MAX_EXECS),
+            closed: CancellationToken::new(),
+            state: Mutex::default(),
+            image_usage: Mutex::default(),
+        };
+        let mut state = State::default();
+        for (id, record) in read_records(&node.state_dir.join("sandboxes"))? {
+            state.sandboxes.insert(id.clone(), Arc::new(Sandbox::new(&node, id, record)));
+        }
+        for (id, record) in read_records::<crate::container::Record>(&node.state_dir.join("containers"))? {
+            match state.sandboxes.get(&record.sandbox_id) {
+                Some(sandbox) => {
+                    drop(state.containers.insert(id, Arc::new(Container::load(&node, sandbox.clone(), record))))
+                }
+                None => remove_directory(&node.state_dir.join("containers").join(id))?,
+            }
+        }
+        *lock(&node.state) = state;
+        node.images.collect_garbage().map_err(crate::images::error)?;
+        for archive in &settings.image_archives {
+            node.images.import(archive).map_err(crate::images::error)?;
+        }
+        Ok((Arc::new(node), file))
+    }
+
+    /// Connects to the shims that still run, and cleans up after the others and after interrupted calls.
+    pub(crate) async fn recover(self: &Arc<Self>) {
+        let recover = async |sandbox: Arc<Sandbox>| -> Result<()> {
+            self.adopt(&sandbox).await;
+            if !sandbox.is_complete() {
+                return self.remove_sandbox(&sandbox).await;
+            }
+            for container in self.containers_of(&sandbox).into_iter().filter(|container| !container.is_complete()) {
+                self.discard_container(&container).await?;
+            }
+            Ok(())
+        };
+        for result in futures::future::join_all(self.sandboxes().into_iter().map(|sandbox| recover(sandbox))).await {
+            if let Err(error) = result {
+                tracing::warn!(%error, "failed to clean up after an interrupted call");
+            }
+        }
+    }
+
+    pub(crate) async fn remove_all(self: &Arc<Self>) -> Result<()> {
+        let sandboxes = self.sandboxes();
+        let results = futures::future::join_all(sandboxes.iter().map(|sandbox| self.remove_sandbox(sandbox))).await;
+        let network = lock(&self.state).network.take();
+        if let Some(network) = network {
+            network.remove_bridge().await?;
+        }
+        let (ancestors, root) = (std::mem::take(&mut lock(&self.state).cgroup_ancestors), self.cgroups.clone());
+        blocking(move || {
+            ancestors.iter().rev().for_each(|path| root.child(path).remove_if_empty());
+            results.into_iter().collect()
+        })
+        .await
+    }
+
+    pub(crate) fn sandboxes(&self) -> Vec<Arc<Sandbox>> {
+        lock(&self.state).sandboxes.values().cloned().collect()
+    }
+
+    pub(crate) fn containers(&self) -> Vec<Arc<Container>> {
+        lock(&self.state).containers.values().filter(|container| container.is_complete()).cloned().collect()
+    }
+
+    pub(crate) fn containers_of(&self, sandbox: &Sandbox) -> Vec<Arc<Container>> {
+        lock(&self.state).containers.values().filter(|container| container.sandbox.id == sandbox.id).cloned().collect()
+    }
+
+    pub(crate) fn sandbox(&self, id: &str) -> Result<Arc<Sandbox>> {
+        lock(&self.state).sandboxes.get(id).cloned().ok_or_else(|| Error::NotFound(format!("sandbox {id:?} not found")))
+    }
+
+    pub(crate) fn container(&self, id: &str) -> Result<Arc<Container>> {
+        lock(&self.state)
+            .containers
+            .get(id)
+            .cloned()
+            .ok_or_else(|| Error::NotFound(format!("container {id:?} not found")))
+    }
+
+    pub(crate) fn notify(&self, sandbox: &Sandbox) {
+        drop(self.events.send(Event { pod_uid: sandbox.metadata().uid }));
+    }
+
+    /// Starts a helper process with `socket` as its stdin. `label` identifies it in process listings. Returns its PID.
+    pub(crate) fn spawn_helper(&self, mode: &str, label: &str, socket: OwnedFd) -> Result<u32> {
+        let Some((program, leading)) = self.shim_command.split_first() else { return failed("no shim command is set") };
+        let mut command = tokio::process::Command::from(crate::shim::command(program, leading, mode));
+        let mut child =
+            command.arg(label).stdin(socket).spawn().context(format!("failed to start the shim {program:?}"))?;
+        let pid = child.id().unwrap_or(0);
+        tokio::spawn(async move { child.wait().await });
+        Ok(pid)
+    }
+}

@@ -1,0 +1,251 @@
+//! Starts a process in a container through libcontainer.
+//!
+//! libcontainer 0.7 sets up namespaces, mounts, device rules and the user. The last steps are ours, because it applies no
+//! seccomp filter to an exec'd process, ignores the propagation of bind mounts, writes the OOM score to its caller, and leaves
+//! SIGPIPE ignored.
+
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::fs::{self, File};
+use std::io::{self, Read, Seek, Write};
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::FileExt;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+use std::sync::{Arc, LazyLock};
+
+use fairlead_cri::Error;
+use libcontainer::container::builder::ContainerBuilder;
+use libcontainer::oci_spec::runtime::Spec;
+use libcontainer::syscall::syscall::{SyscallType, create_syscall};
+use libcontainer::workload::{Executor, ExecutorError, ExecutorSetEnvsError, ExecutorValidationError};
+use nix::mount::MsFlags;
+use rustix::fs::{MemfdFlags, Mode, OFlags, ResolveFlags};
+use rustix::net::SocketType;
+use serde_json::json;
+
+use crate::protocol::{self, LAUNCH_FILE, Launch, Process};
+use crate::support::{Context, Result, failed};
+
+/// libcontainer's name for the container. Each has a state directory of its own.
+const NAME: &str = "state";
+const CONSOLE: &str = "console.sock";
+
+/// Where libcontainer and its children log. The first line has the cause, which the returned error lacks.
+static DETAILS: LazyLock<Option<Arc<File>>> = LazyLock::new(|| {
+    let file = Arc::new(File::from(rustix::fs::memfd_create("errors", MemfdFlags::CLOEXEC).ok()?));
+    let subscriber = tracing_subscriber::fmt()
+        .with_max_level(tracing::Level::ERROR)
+        .without_time()
+        .with_level(false)
+        .with_target(false);
+    subscriber.with_ansi(false).with_writer(file.clone()).try_init().ok()?;
+    Some(file)
+});
+
+pub(super) fn read_launch(bundle: &Path) -> Result<Launch> {
+    serde_json::from_slice(&fs::read(bundle.join(LAUNCH_FILE)).context("failed to read the bundle")?)
+        .context("invalid bundle")
+}
+
+/// A process's standard streams.
+pub(super) enum Streams {
+    Terminal,
+    Pipes { stdin: Option<OwnedFd>, stdout: OwnedFd, stderr: OwnedFd },
+}
+
+/// A process that has begun to run its program.
+pub(super) struct Started {
+    pub(super) pid: i32,
+    pub(super) terminal: Option<OwnedFd>,
+}
+
+/// Starts a container's first process, as a child of this one.
+pub(super) fn container(bundle: &Path, process: Process, streams: Streams) -> Result<Started> {
+    start(bundle, process, streams, |builder| {
+        let mut container = builder
+            .as_init(bundle)
+            .with_systemd(false)
+            .with_detach(true)
+            .build()
+            .context("failed to create the container")?;
+        container.start().context("failed to start the container")?;
+        container.pid().map_or_else(|| failed("the container has no process"), |pid| Ok(pid.as_raw()))
+    })
+}
+
+/// Starts another process in a container. libcontainer leaves sockets behind, so it gets a copy of its state in `scratch`.
+pub(super) fn exec(bundle: &Path, scratch: &Path, process: Process, streams: Streams) -> Result<Started> {
+    let operation = "failed to prepare the process";
+    let state = Path::new(NAME).join("state.json");
+    fs::create_dir_all(scratch.join(NAME))
+        .and_then(|()| fs::copy(bundle.join(&state), scratch.join(&state)))
+        .context(operation)?;
+    let spec = Spec::load(bundle.join("config.json")).context(operation)?;
+    let mut identity = spec.process().clone();
+    if let Some(identity) = &mut identity {
+        identity.set_terminal(Some(matches!(streams, Streams::Terminal)));
+    }
+    let path = scratch.join("process.json");
+    fs::write(&path, serde_json::to_vec(&identity).context(operation)?).context(operation)?;
+    start(scratch, process, streams, |builder| {
+        Ok(builder
+            .as_tenant()
+            .with_process(Some(path))
+            .with_detach(true)
+            .build()
+            .context("failed to enter the container")?
+            .as_raw())
+    })
+}
+
+fn start(
+    directory: &Path,
+    process: Process,
+    streams: Streams,
+    run: impl FnOnce(ContainerBuilder) -> Result<i32>,
+) -> Result<Started> {
+    let operation = "failed to prepare the process";
+    if let Some(mut file) = DETAILS.as_deref() {
+        file.set_len(0).and_then(|()| file.rewind()).context(operation)?;
+    }
+    let (mut errors, report) = io::pipe().context(operation)?;
+    let builder =
+        ContainerBuilder::new(NAME.into(), SyscallType::default()).with_root_path(directory).context(operation)?;
+    let builder = builder.with_executor(LastSteps { process, report: Arc::new(report) });
+    let (builder, console) = match streams {
+        Streams::Terminal => {
+            let console = protocol::listen(directory, CONSOLE, SocketType::STREAM).context(operation)?;
+            (builder.with_console_socket(Some(directory.join(CONSOLE))), Some(console))
+        }
+        Streams::Pipes { stdin: Some(stdin), stdout, stderr } => {
+            (builder.with_stdin(stdin).with_stdout(stdout).with_stderr(stderr), None)
+        }
+        Streams::Pipes { stdin: None, stdout, stderr } => (builder.with_stdout(stdout).with_stderr(stderr), None),
+    };
+    let pid = run(builder).map_err(with_details)?;
+    // The pipe closes when the program replaces the process.
+    let mut message = String::new();
+    errors.read_to_string(&mut message).context(operation)?;
+    if !message.is_empty() {
+        return failed(format!("unable to start container process: {message}"));
+    }
+    let terminal =
+        console.map(|console| receive_terminal(&console)).transpose().context("failed to receive the terminal")?;
+    Ok(Started { pid, terminal })
+}
+
+fn receive_terminal(console: &OwnedFd) -> io::Result<OwnedFd> {
+    let connection = rustix::net::accept_with(console, rustix::net::SocketFlags::CLOEXEC)?;
+    protocol::receive_bytes(connection, &mut [0; 64])?.1.pop().ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+}
+
+fn with_details(error: Error) -> Error {
+    let mut buffer = [0; 1024];
+    let count = DETAILS.as_ref().and_then(|file| file.read_at(&mut buffer, 0).ok()).unwrap_or(0);
+    match String::from_utf8_lossy(&buffer[..count]).lines().next() {
+        Some(line) => Error::Failed(format!("{error}: {}", line.trim())),
+        None => error,
+    }
+}
+
+/// Runs inside the container, as its user, while the process still has all capabilities.
+#[derive(Clone)]
+struct LastSteps {
+    process: Process,
+    report: Arc<io::PipeWriter>,
+}
+
+impl Executor for LastSteps {
+    fn exec(&self, _: &Spec) -> std::result::Result<(), ExecutorError> {
+        let Err(error) = run_program(&self.process);
+        drop((&*self.report).write_all(error.to_string().as_bytes()));
+        std::process::exit(128)
+    }
+
+    fn validate(&self, _: &Spec) -> std::result::Result<(), ExecutorValidationError> {
+        Ok(())
+    }
+
+    fn setup_envs(&self, _: HashMap<String, String>) -> std::result::Result<(), ExecutorSetEnvsError> {
+        Ok(())
+    }
+}
+
+fn run_program(process: &Process) -> Result<Infallible> {
+    let Some((program, arguments)) = process.command.split_first() else { return failed("no command specified") };
+    enter_directory(&process.working_dir).context(format!("chdir to cwd ({:?})", process.working_dir))?;
+    for (path, flags) in &process.remounts {
+        crate::mount::change(path, MsFlags::from_bits_truncate(*flags as _))?;
+    }
+    match fs::write("/proc/self/oom_score_adj", process.oom_score_adj.to_string()) {
+        // Lowering the score needs CAP_SYS_RESOURCE, which the node itself may lack.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+        result => result.context("failed to set the OOM score")?,
+    }
+    own_streams();
+    nix::sys::signal::SigSet::empty().thread_set_mask().context("failed to unblock signals")?;
+    let mut command = Command::new(program);
+    command.args(arguments).env_clear().envs(&process.env);
+    confine(process)?;
+    let error = command.exec();
+    match error.kind() {
+        io::ErrorKind::NotFound if !program.contains('/') => {
+            failed(format!("exec: {program:?}: executable file not found in $PATH"))
+        }
+        io::ErrorKind::NotFound => failed(format!("exec: {program:?}: no such file or directory")),
+        _ => failed(format!("exec: {program:?}: {error}")),
+    }
+}
+
+/// Creates and enters a directory. A link in `/proc` could lead to the node's files, so those are not followed.
+fn enter_directory(path: &Path) -> rustix::io::Result<()> {
+    for component in path.components() {
+        let name = component.as_os_str();
+        let open = || {
+            rustix::fs::openat2(
+                rustix::fs::CWD,
+                name,
+                OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC,
+                Mode::empty(),
+                ResolveFlags::NO_MAGICLINKS,
+            )
+        };
+        rustix::process::fchdir(open().or_else(|_| rustix::fs::mkdir(name, Mode::from(0o755)).and_then(|()| open()))?)?;
+    }
+    Ok(())
+}
+
+/// Lets a user other than root open `/dev/stdout` and the like.
+fn own_streams() {
+    for stream in [rustix::stdio::stdin(), rustix::stdio::stdout(), rustix::stdio::stderr()] {
+        let is_pipe =
+            rustix::fs::fstat(stream).is_ok_and(|stat| rustix::fs::FileType::from_raw_mode(stat.st_mode).is_fifo());
+        if is_pipe || rustix::termios::isatty(stream) {
+            drop(std::os::unix::fs::fchown(stream, Some(rustix::process::getuid().as_raw()), None));
+        }
+    }
+}
+
+fn confine(process: &Process) -> Result<()> {
+    let filter = || match &process.seccomp {
+        Some(profile) => {
+            libcontainer::seccomp::initialize_seccomp(profile).map(drop).context("failed to load the seccomp profile")
+        }
+        None => Ok(()),
+    };
+    let set = &process.capabilities;
+    let sets = json!({"bounding": set, "effective": set, "permitted": set, "inheritable": [], "ambient": []});
+    let sets = serde_json::from_value(sets).context("invalid capabilities")?;
+    let drop_capabilities = || {
+        libcontainer::capabilities::drop_privileges(&sets, create_syscall().as_ref())
+            .context("failed to drop capabilities")
+    };
+    // Without no_new_privs, loading a filter needs CAP_SYS_ADMIN.
+    if process.no_new_privileges {
+        drop_capabilities().and_then(|()| filter())
+    } else {
+        filter().and_then(|()| drop_capabilities())
+    }
+}

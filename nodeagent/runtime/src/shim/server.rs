@@ -1,0 +1,235 @@
+//! A pod's shim: the parent of its containers, which logs their output and records their exits whether or not the agent runs.
+
+use std::collections::HashMap;
+use std::ffi::OsString;
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
+use std::path::{Path, PathBuf};
+
+use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::unistd::Pid;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::net::{RecvFlags, SocketFlags};
+use rustix::process::{self, WaitOptions};
+
+use super::launch::{self, Streams};
+use super::output::Output;
+use crate::cgroup::Cgroup;
+use crate::protocol::{self, MAX_CONNECTIONS, ROOTFS, Request, Response, Status};
+use crate::support::{Context, Result, failed, now};
+
+/// If the agent dies before it has set the pod up, the shim exits after this long.
+const SETUP_TIMEOUT: Timespec = Timespec { tv_sec: 120, tv_nsec: 0 };
+
+struct Container {
+    status: Status,
+    status_path: PathBuf,
+    cgroup: Cgroup,
+    output: Output,
+    /// The terminal, or the pipe to stdin.
+    input: Option<OwnedFd>,
+    /// Whether the first client that writes to stdin takes the pipe away, so that its end is the end of the input.
+    hand_over_input: bool,
+}
+
+#[derive(Default)]
+struct Shim {
+    leading_args: Vec<OsString>,
+    is_set_up: bool,
+    is_done: bool,
+    pause: u32,
+    containers: HashMap<String, Container>,
+    /// Connections whose request has not arrived.
+    waiting: Vec<OwnedFd>,
+    watchers: Vec<OwnedFd>,
+}
+
+/// Whether the agent still holds a connection on which it sends nothing more.
+pub(super) fn is_open(connection: &OwnedFd) -> bool {
+    matches!(rustix::net::recv(connection, &mut [0u8; 1], RecvFlags::DONTWAIT), Err(rustix::io::Errno::AGAIN))
+}
+
+pub(super) fn run(listener: OwnedFd, leading_args: Vec<OsString>) -> Result<()> {
+    process::set_child_subreaper(Some(process::getpid())).context("failed to become a subreaper")?;
+    let exits = SignalFd::with_flags(&SigSet::from(Signal::SIGCHLD), SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC);
+    let exits = exits.context("failed to watch for exits")?;
+    let mut shim = Shim { leading_args, ..Shim::default() };
+    while !shim.is_done {
+        let mut events = vec![PollFd::new(&listener, PollFlags::IN), PollFd::new(&exits, PollFlags::IN)];
+        events.extend(shim.waiting.iter().map(|connection| PollFd::new(connection, PollFlags::IN)));
+        events.extend(shim.containers.values().flat_map(|container| container.output.interests()));
+        if poll(&mut events, (!shim.is_set_up).then_some(&SETUP_TIMEOUT)) == Ok(0) {
+            return failed("the agent did not set the pod up");
+        }
+        let (has_connection, has_exit) = (!events[0].revents().is_empty(), !events[1].revents().is_empty());
+        if has_exit {
+            while let Ok(Some(_)) = exits.read_signal() {}
+            shim.reap();
+        }
+        for container in shim.containers.values_mut() {
+            container.output.pump();
+        }
+        if has_connection
+            && let Ok(connection) = rustix::net::accept_with(&listener, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)
+            && shim.waiting.len() < MAX_CONNECTIONS
+        {
+            shim.waiting.push(connection);
+        }
+        shim.serve();
+    }
+    Ok(())
+}
+
+impl Shim {
+    fn serve(&mut self) {
+        for connection in std::mem::take(&mut self.waiting) {
+            let result = match protocol::receive(&connection) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    self.waiting.push(connection);
+                    continue;
+                }
+                Err(error) => failed(format!("invalid request: {error}")),
+                Ok((request, descriptors)) => self.handle(request, descriptors, &connection),
+            };
+            let (response, descriptor) = result.unwrap_or_else(|error| (Response::Failed(error.to_string()), None));
+            // An agent that has gone away learns the outcome when it asks for the status.
+            drop(protocol::send(&connection, &response, descriptor.as_ref().map(AsFd::as_fd).as_slice()));
+        }
+    }
+
+    fn handle(
+        &mut self,
+        request: Request,
+        descriptors: Vec<OwnedFd>,
+        connection: &OwnedFd,
+    ) -> Result<(Response, Option<OwnedFd>)> {
+        match request {
+            Request::Setup(setup) => {
+                self.pause = super::pod::set_up(&setup, &self.leading_args)?;
+                self.is_set_up = true;
+                return Ok((Response::Ready { pause: self.pause }, None));
+            }
+            Request::Watch => {
+                self.watchers.retain(is_open);
+                self.watchers.push(connection.try_clone().context("failed to watch")?);
+                return Ok((Response::Changed, None));
+            }
+            Request::Start { id, bundle } => {
+                if !self.containers.contains_key(&id) {
+                    self.containers.insert(id.clone(), Container::start(&bundle)?);
+                    self.notify();
+                }
+                return Ok((self.status(&id), None));
+            }
+            Request::Status { id } => return Ok((self.status(&id), None)),
+            Request::Attach { id, stdin } => {
+                return Ok((Response::Done, self.running(&id)?.attach(connection, descriptors, stdin)?));
+            }
+            Request::Signal { id, signal } => {
+                if let Ok(container) = self.running(&id) {
+                    container.signal(signal)?;
+                }
+            }
+            Request::ReopenLog { id } => self.running(&id)?.output.reopen_log()?,
+            Request::Forget { id } => drop(self.containers.remove(&id)),
+            // The shim exits once it has reaped the pause process.
+            Request::Shutdown if self.pause != 0 => {
+                nix::sys::signal::kill(Pid::from_raw(self.pause as i32), Signal::SIGKILL)
+                    .context("failed to kill the pause process")?;
+            }
+            Request::Shutdown => self.is_done = true,
+        }
+        Ok((Response::Done, None))
+    }
+
+    fn status(&self, id: &str) -> Response {
+        Response::Status(self.containers.get(id).map(|container| container.status.clone()).unwrap_or_default())
+    }
+
+    fn running(&mut self, id: &str) -> Result<&mut Container> {
+        self.containers
+            .get_mut(id)
+            .filter(|container| container.status.is_running())
+            .map_or_else(|| failed("container is not running"), Ok)
+    }
+
+    /// A watcher whose socket is full has unread notifications already.
+    fn notify(&mut self) {
+        let stays = |error: io::Error| error.kind() == io::ErrorKind::WouldBlock;
+        self.watchers.retain(|watcher| protocol::send(watcher, &Response::Changed, &[]).map_or_else(stays, |()| true));
+    }
+
+    fn reap(&mut self) {
+        while let Ok(Some((pid, status))) = process::wait(WaitOptions::NOHANG) {
+            let pid = pid.as_raw_nonzero().get();
+            self.is_done |= pid as u32 == self.pause;
+            if let Some(container) = self.containers.values_mut().find(|c| c.status.is_running() && c.status.pid == pid)
+            {
+                container.record_exit(super::exit_code(status));
+                self.notify();
+            }
+        }
+    }
+}
+
+impl Container {
+    fn start(bundle: &Path) -> Result<Self> {
+        let launch = launch::read_launch(bundle)?;
+        let mut output = Output::new(launch.log_path)?;
+        let pipe = || rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC).context("failed to create a pipe");
+        let (streams, mut input) = if launch.tty {
+            (Streams::Terminal, None)
+        } else {
+            let ((stdout_reader, stdout), (stderr_reader, stderr)) = (pipe()?, pipe()?);
+            let (stdin, input) = launch.stdin.then(pipe).transpose()?.unzip();
+            output.connect(vec![stdout_reader, stderr_reader])?;
+            (Streams::Pipes { stdin, stdout, stderr }, input)
+        };
+        let started_at = now();
+        let started = launch::container(bundle, launch.process, streams);
+        // The container has its own copy of the mount. Every mount on the node makes later starts slower.
+        drop(crate::mount::unmount(&bundle.join(ROOTFS)));
+        let started = started?;
+        if let Some(terminal) = started.terminal {
+            output.connect(vec![terminal.try_clone().context("failed to set up the terminal")?])?;
+            input = Some(terminal);
+        }
+        let status = Status { pid: started.pid, started_at, ..Status::default() };
+        status.save(&launch.status_path);
+        let hand_over_input = launch.stdin_once && !launch.tty;
+        Ok(Self { status, status_path: launch.status_path, cgroup: launch.cgroup, output, input, hand_over_input })
+    }
+
+    fn attach(&mut self, connection: &OwnedFd, pipes: Vec<OwnedFd>, stdin: bool) -> Result<Option<OwnedFd>> {
+        self.output.attach(connection, pipes)?;
+        if self.hand_over_input {
+            return Ok(self.input.take_if(|_| stdin));
+        }
+        self.input.as_ref().map(OwnedFd::try_clone).transpose().context("failed to attach")
+    }
+
+    fn signal(&self, number: i32) -> Result<()> {
+        let Some(pid) = process::Pid::from_raw(self.status.pid) else { return Ok(()) };
+        // Neither nix nor rustix has a safe way to name a real-time signal, and systemd's images stop on SIGRTMIN+3.
+        // SAFETY: the number is between 1 and 64, so it is a signal. It is sent only to the container, so it cannot
+        // interfere with the signals that this process's C library reserves.
+        #[allow(unsafe_code)]
+        let signal = unsafe { process::Signal::from_raw_unchecked(number.clamp(1, 64)) };
+        process::kill_process(pid, signal).context("failed to signal the container")
+    }
+
+    fn record_exit(&mut self, exit_code: i32) {
+        // Without a PID namespace of its own, a container's other processes outlive the first.
+        self.cgroup.kill();
+        self.output.finish();
+        self.input = None;
+        let reason = match exit_code {
+            0 => "Completed",
+            _ if self.cgroup.was_oom_killed() => "OOMKilled",
+            _ => "Error",
+        };
+        self.status = Status { finished_at: now(), exit_code, reason: reason.into(), ..self.status.clone() };
+        self.status.save(&self.status_path);
+    }
+}

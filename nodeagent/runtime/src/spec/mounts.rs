@@ -1,0 +1,138 @@
+//! A container's mounts: the kernel's file systems, the pod's files, and volumes.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use fairlead_cri::v1::{self, MountPropagation};
+use nix::mount::MsFlags;
+use serde_json::{Value, json};
+
+use super::Input;
+use crate::cgroup::Cgroup;
+use crate::support::{Context, Result, failed, unsupported};
+
+pub(super) struct Mounts {
+    pub(super) list: Vec<Value>,
+    pub(super) root_propagation: &'static str,
+    /// What to change once all are mounted.
+    pub(super) remounts: Vec<(PathBuf, u64)>,
+}
+
+fn filesystem(target: &str, kind: &str, options: &str) -> Value {
+    json!({"destination": target, "type": kind, "source": kind, "options": options.split(',').collect::<Vec<_>>()})
+}
+
+fn bind(source: &Path, target: &str, access: &[&str]) -> Value {
+    let options = [&["rbind"], access].concat();
+    json!({"destination": target, "type": "bind", "source": source.to_string_lossy(), "options": options})
+}
+
+fn standard(input: &Input<'_>, context: &v1::LinuxContainerSecurityContext) -> Vec<Value> {
+    let kernel_access = if context.privileged { "rw" } else { "ro" };
+    let mut list = vec![
+        filesystem("/proc", "proc", "nosuid,noexec,nodev"),
+        filesystem("/dev", "tmpfs", "nosuid,strictatime,mode=755,size=65536k"),
+        filesystem("/dev/pts", "devpts", "nosuid,noexec,newinstance,ptmxmode=0666,mode=0620,gid=5"),
+        filesystem("/dev/mqueue", "mqueue", "nosuid,noexec,nodev"),
+        bind(&input.pod.shared_memory, "/dev/shm", &["rw"]),
+        filesystem("/sys", "sysfs", &format!("nosuid,noexec,nodev,{kernel_access}")),
+    ];
+    match &input.cgroup {
+        Cgroup::V2(_) => {
+            list.push(filesystem("/sys/fs/cgroup", "cgroup", &format!("nosuid,noexec,nodev,{kernel_access}")))
+        }
+        // libcontainer's own v1 mounts are always writable, and fail in a joined PID namespace.
+        Cgroup::V1(controllers) => {
+            list.push(filesystem("/sys/fs/cgroup", "tmpfs", "nosuid,noexec,nodev,mode=755,size=64k"));
+            list.extend(
+                controllers
+                    .iter()
+                    .map(|(name, directory)| bind(directory, &format!("/sys/fs/cgroup/{name}"), &[kernel_access])),
+            );
+        }
+    }
+    let access = if context.readonly_rootfs { "ro" } else { "rw" };
+    list.extend(
+        ["hostname", "hosts", "resolv.conf"]
+            .map(|name| bind(&input.pod.files.join(name), &format!("/etc/{name}"), &[access])),
+    );
+    list
+}
+
+/// Mounts only propagate if the node's mount takes part.
+fn check_propagation(source: &Path, propagation: MountPropagation) -> Result<()> {
+    if propagation == MountPropagation::PropagationPrivate {
+        return Ok(());
+    }
+    let table = crate::mount::table()?;
+    match table
+        .iter()
+        .filter(|mount| source.starts_with(&mount.point))
+        .max_by_key(|mount| mount.point.as_os_str().len())
+    {
+        Some(mount)
+            if !(mount.shared || (mount.slave && propagation == MountPropagation::PropagationHostToContainer)) =>
+        {
+            failed(format!("path {source:?} is mounted on {:?} but it is not a shared mount", mount.point))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn volume(mount: &v1::Mount) -> Result<Value> {
+    if mount.image.as_ref().is_some_and(|image| !image.image.is_empty()) {
+        return unsupported("image volumes");
+    }
+    if !mount.uid_mappings.is_empty() || !mount.gid_mappings.is_empty() {
+        return unsupported("ID-mapped mounts");
+    }
+    let operation = format!("failed to prepare the mount of {:?}", mount.host_path);
+    if fs::symlink_metadata(&mount.host_path).is_err() {
+        fs::create_dir_all(&mount.host_path).context(&operation)?;
+    }
+    let source = fs::canonicalize(&mount.host_path).context(&operation)?;
+    check_propagation(&source, mount.propagation())?;
+    let access: &[&str] = match (mount.readonly, mount.recursive_read_only) {
+        (_, true) => &["ro", "rro"],
+        (true, false) => &["ro"],
+        (false, false) => &["rw"],
+    };
+    Ok(bind(&source, &target(mount).to_string_lossy(), access))
+}
+
+fn target(mount: &v1::Mount) -> PathBuf {
+    Path::new("/").join(&mount.container_path).components().collect()
+}
+
+pub(super) fn build(input: &Input<'_>, context: &v1::LinuxContainerSecurityContext) -> Result<Mounts> {
+    let mut volumes: Vec<_> = input.config.mounts.iter().collect();
+    volumes.sort_by_key(|mount| target(mount).components().count());
+    let mut list = standard(input, context);
+    let replaces = |volume: &Path, standard: &Path| {
+        volume == standard || (volume == Path::new("/dev") && standard.starts_with(volume))
+    };
+    list.retain(|mount| {
+        !volumes
+            .iter()
+            .any(|volume| replaces(&target(volume), Path::new(mount["destination"].as_str().unwrap_or_default())))
+    });
+    let mut remounts = Vec::new();
+    for mount in &volumes {
+        list.push(volume(mount)?);
+        let mut flags = match mount.propagation() {
+            MountPropagation::PropagationPrivate => MsFlags::MS_PRIVATE,
+            MountPropagation::PropagationHostToContainer => MsFlags::MS_SLAVE,
+            MountPropagation::PropagationBidirectional => continue,
+        };
+        // Propagation that is cut off cannot be restored for a volume further down.
+        let keeps_more =
+            |other: &&v1::Mount| other.propagation > mount.propagation && target(other).starts_with(target(mount));
+        flags.set(MsFlags::MS_REC, !volumes.iter().any(keeps_more));
+        remounts.push((target(mount), flags.bits()));
+    }
+    if context.readonly_rootfs {
+        remounts.push(("/".into(), (MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY).bits()));
+    }
+    let is_shared = volumes.iter().any(|mount| mount.propagation() == MountPropagation::PropagationBidirectional);
+    Ok(Mounts { list, root_propagation: if is_shared { "shared" } else { "slave" }, remounts })
+}

@@ -1,0 +1,220 @@
+//! The cases for what only the embedded runtime promises.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use fairlead_cri::v1::{self, NamespaceMode, PodSandboxState};
+use fairlead_cri::{Error, Labels, Runtime};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use tokio::io::AsyncWriteExt;
+
+use crate::backend::{archive, open_embedded};
+use crate::fixture::{Fixture, IDLE, PATIENCE, context, eventually, pod_context, read_until, shell, streams};
+use crate::isolation::{is_unified, mount_new};
+
+/// The processes in the suite's PID namespace whose command line contains `text`.
+fn processes(text: &str) -> Vec<Pid> {
+    let pids = fs::read_dir("/proc").unwrap().flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    pids.filter(|pid| fs::read_to_string(format!("/proc/{pid}/cmdline")).is_ok_and(|line| line.contains(text)))
+        .map(Pid::from_raw)
+        .collect()
+}
+
+fn memory_cgroup(path: &str) -> PathBuf {
+    format!("/sys/fs/cgroup{}{path}", if is_unified() { "" } else { "/memory" }).into()
+}
+
+pub(crate) async fn unenforceable_settings_are_rejected(f: Fixture) {
+    let pod_changes: [fn(&mut v1::PodSandboxConfig); 4] = [
+        |config| {
+            config.port_mappings = vec![v1::PortMapping { host_port: 80, container_port: 80, ..Default::default() }]
+        },
+        |config| {
+            pod_context(config).namespace_options.get_or_insert_default().userns_options = Some(Default::default())
+        },
+        |config| config.linux.get_or_insert_default().cgroup_parent = "/../escape".into(),
+        |config| _ = config.linux.get_or_insert_default().sysctls.insert("vm.absent".into(), "1".into()),
+    ];
+    for change in pod_changes {
+        let mut config = f.pod_config();
+        change(&mut config);
+        assert!(matches!(f.runtime().run_sandbox(&config, "").await, Err(Error::Unsupported(_))), "{config:?}");
+    }
+    let mut config = f.pod_config();
+    config.linux.get_or_insert_default().sysctls.insert("net.absent".into(), "1".into());
+    assert!(f.runtime().run_sandbox(&config, "").await.unwrap_err().to_string().contains("net/absent"));
+    assert_eq!((f.runtime().list_sandboxes(&Labels::new()).await, processes("@shim")), (Ok(vec![]), vec![]));
+    let changes: [fn(&mut v1::ContainerConfig); 3] = [
+        |config| context(config).apparmor = Some(Default::default()),
+        |config| context(config).selinux_options = Some(v1::SeLinuxOption { level: "s0".into(), ..Default::default() }),
+        |config| config.cdi_devices = vec![Default::default()],
+    ];
+    let pod = f.pod().await;
+    for change in changes {
+        assert!(matches!(f.create(&pod, IDLE, change).await, Err(Error::Unsupported(_))));
+    }
+}
+
+pub(crate) async fn stalled_clients_block_nothing(f: Fixture) {
+    let script = "read line; echo $line; read line; head -c 10000000 /dev/zero; echo; echo finished; exec sleep 10000";
+    let (runtime, id) = (f.runtime(), f.start_with(&f.pod().await, script, |config| config.stdin = true).await);
+    let ((attached, mut stdin, mut stdout), (executing, _stdin, mut unread), flood) =
+        (streams(false), streams(false), shell("yes"));
+    let client = async {
+        stdin.write_all(b"hello\n").await.unwrap();
+        read_until(&mut stdout, "hello").await;
+        read_until(&mut unread, "y").await;
+        stdin.write_all(b"go\n").await.unwrap();
+        f.logged(&id, "finished").await;
+        assert_eq!(f.exec(&id, "echo responsive").await, "responsive");
+        tokio::io::copy(&mut stdout, &mut tokio::io::sink()).await.unwrap();
+    };
+    tokio::select! {
+        result = runtime.exec(&id, &flood, executing) => panic!("{result:?}"),
+        (result, ()) = async { tokio::join!(runtime.attach(&id, attached), client) } => assert!(result.unwrap_err().to_string().contains("behind")),
+    }
+    eventually("the abandoned command to be killed", || async { !f.exec(&id, "ps").await.contains("yes") }).await;
+}
+
+pub(crate) async fn attach_with_terminal(f: Fixture) {
+    let id = f
+        .start_with(&f.pod().await, "read line; echo got $line $TERM", |config| {
+            (config.stdin, config.tty) = (true, true)
+        })
+        .await;
+    let (runtime, (stdio, mut stdin, mut stdout)) = (f.runtime(), streams(true));
+    stdin.write_all(b"text\n").await.unwrap();
+    tokio::join!(runtime.attach(&id, stdio), read_until(&mut stdout, "got text xterm\r\n")).0.unwrap();
+    f.logged(&id, "got text xterm").await;
+}
+
+pub(crate) async fn dead_shim(f: Fixture) {
+    let (watched, unwatched, other) = (f.pod().await, f.pod().await, f.pod().await);
+    let (first, second, survivor) = (
+        f.start(&watched, "exec sleep 555").await,
+        f.start(&unwatched, "exec sleep 555").await,
+        f.start(&other, IDLE).await,
+    );
+    for signal in [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP] {
+        kill(processes(&other.id)[0], signal).unwrap();
+    }
+    let mut events = f.runtime().events();
+    kill(processes(&watched.id)[0], Signal::SIGKILL).unwrap();
+    let event = tokio::time::timeout(PATIENCE, events.recv()).await.unwrap().unwrap();
+    assert_eq!(event.pod_uid, watched.config.metadata.as_ref().unwrap().uid);
+    assert_eq!(f.exited(&first).await.exit_code, 137);
+
+    f.backend.close();
+    kill(processes(&unwatched.id)[0], Signal::SIGKILL).unwrap();
+    eventually("the shim's exit", || async { processes(&unwatched.id).is_empty() }).await;
+    f.backend.open().await;
+    assert_eq!(f.exited(&second).await.exit_code, 137);
+    for pod in [&watched, &unwatched] {
+        assert_eq!(f.runtime().sandbox_status(&pod.id).await.unwrap().state(), PodSandboxState::SandboxNotready);
+    }
+    assert_eq!((processes("sleep\x00555"), f.exec(&survivor, "echo alive").await.as_str()), (vec![], "alive"));
+
+    let mut events = f.runtime().events();
+    kill(processes("sleep\x0010000")[0], Signal::SIGKILL).unwrap();
+    let event = tokio::time::timeout(PATIENCE, events.recv()).await.unwrap().unwrap();
+    assert_eq!((event.pod_uid, f.status(&survivor).await.exit_code), (other.config.metadata.unwrap().uid, 137));
+}
+
+pub(crate) async fn pod_cgroups(f: Fixture) {
+    let memory =
+        |memory_limit_in_bytes| Some(v1::LinuxContainerResources { memory_limit_in_bytes, ..Default::default() });
+    let pod = f.pod_with(|config| {
+        let linux = config.linux.get_or_insert_default();
+        (linux.resources, linux.overhead) = (memory(24 << 20), memory(8 << 20));
+    });
+    let pod = pod.await;
+    let directory = memory_cgroup(&pod.config.linux.as_ref().unwrap().cgroup_parent);
+    let limit =
+        fs::read_to_string(directory.join(if is_unified() { "memory.max" } else { "memory.limit_in_bytes" })).unwrap();
+    assert_eq!(limit.trim(), (32 << 20).to_string());
+    assert_eq!(
+        f.exited(&f.start(&pod, "exec dd if=/dev/zero of=/dev/null bs=100M count=1").await).await.reason,
+        "OOMKilled"
+    );
+    f.runtime().remove_sandbox(&pod.id).await.unwrap();
+    assert!(!directory.exists());
+}
+
+pub(crate) async fn pause_is_confined(f: Fixture) {
+    let pod = f
+        .pod_with(|config| pod_context(config).namespace_options.get_or_insert_default().set_pid(NamespaceMode::Pod))
+        .await;
+    let may_trace = |config: &mut v1::ContainerConfig| {
+        context(config).capabilities.get_or_insert_default().add_capabilities = vec!["SYS_PTRACE".into()]
+    };
+    let id = f.start_with(&pod, IDLE, may_trace).await;
+    let script = "grep -E '^(Name|CapPrm)' /proc/1/status | cut -f2; ls -A /proc/1/root/ && echo empty; (true &)";
+    assert_eq!(f.exec(&id, script).await, "pause 0000000000000000 empty");
+    eventually("orphans to be reaped", || async { !f.exec(&id, "ps -o stat").await.contains('Z') }).await;
+    kill(processes("@shim\0pause")[0], Signal::SIGKILL).unwrap();
+    assert_eq!(f.exited(&id).await.exit_code, 137);
+    eventually("the sandbox to stop", || async {
+        f.runtime().sandbox_status(&pod.id).await.unwrap().state() == PodSandboxState::SandboxNotready
+    })
+    .await;
+}
+
+pub(crate) async fn full_disk(f: Fixture) {
+    let directory = f.volume("").0;
+    let small = directory.join("small");
+    fs::create_dir(&small).unwrap();
+    mount_new("tmpfs", &small, "size=512k");
+    let store = fairlead_image::Store::open(&small, &[]).unwrap();
+    let error = store.import(Path::new(&archive(&directory, "app", |_| {}))).unwrap_err().to_string();
+    assert!(error.contains("No space left on device"), "{error}");
+    assert_eq!(["layers", "tmp"].map(|name| fs::read_dir(small.join(name)).unwrap().count()), [0, 0]);
+
+    let pod = f.pod_with(|config| config.log_directory = small.display().to_string()).await;
+    assert_eq!(f.exited(&f.start(&pod, "head -c 2000000 /dev/zero").await).await.reason, "Completed");
+}
+
+pub(crate) async fn nothing_is_left(f: Fixture) {
+    let directory = f.volume("").0;
+    let snapshot = || {
+        let interfaces = fs::read_to_string("/proc/self/net/dev").unwrap().lines().count();
+        (fs::read_to_string("/proc/self/mountinfo").unwrap(), interfaces, memory_cgroup("/own").exists())
+    };
+    let (before, runtime) = (snapshot(), open_embedded(&directory).await);
+    let mut config = f.pod_config();
+    config.linux.get_or_insert_default().cgroup_parent = "/own/burstable/pod".into();
+    pod_context(&mut config).namespace_options.get_or_insert_default().set_pid(NamespaceMode::Pod);
+    assert!(
+        !runtime.status().await.unwrap().status.unwrap().conditions[1].status
+            && runtime.run_sandbox(&config, "").await.is_err()
+    );
+    runtime.set_pod_cidrs("100.64.3.0/30").await.unwrap();
+    let sandbox = runtime.run_sandbox(&config, "").await.unwrap();
+    assert!(
+        runtime.run_sandbox(&f.pod_config(), "").await.unwrap_err().to_string().contains("no IP addresses available")
+    );
+    for attempt in 0..2 {
+        let container = v1::ContainerConfig {
+            metadata: Some(v1::ContainerMetadata { name: "app".into(), attempt }),
+            image: Some(v1::ImageSpec { image: crate::backend::IMAGE.into(), ..Default::default() }),
+            command: shell(IDLE),
+            ..Default::default()
+        };
+        let id = runtime.create_container(&sandbox, &container, &config).await.unwrap();
+        if attempt == 0 {
+            runtime.start_container(&id).await.unwrap();
+            runtime.exec_sync(&id, &shell("true"), Duration::ZERO).await.unwrap();
+        }
+    }
+    runtime.remove_all().await.unwrap();
+    assert_eq!(snapshot(), before);
+    eventually("the processes to exit", || async {
+        processes("@shim").is_empty() && processes("sleep\x0010000").is_empty()
+    })
+    .await;
+    let state = directory.join("state, with: odd characters");
+    for path in [state.join("sandboxes"), state.join("containers"), directory.join("run".repeat(40))] {
+        assert_eq!(fs::read_dir(&path).unwrap().count(), 0, "{path:?}");
+    }
+}

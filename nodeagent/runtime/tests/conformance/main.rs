@@ -1,0 +1,127 @@
+//! One suite of cases for every [`Runtime`](fairlead_cri::Runtime): the embedded one, the fake one, and containerd over CRI.
+//!
+//! This program is also the shim. It runs the cases in namespaces and a cgroup of its own, so the machine is untouched. It
+//! prints what libtest prints, and takes libtest's filters.
+
+#![allow(clippy::unwrap_used, reason = "a test")]
+
+mod backend;
+mod cases;
+mod embedded;
+mod fixture;
+mod isolation;
+
+use std::path::Path;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use futures::future::BoxFuture;
+
+use backend::{Backend, Kind};
+use fixture::Fixture;
+
+const CASE_TIMEOUT: Duration = Duration::from_secs(180);
+
+type Case = fn(Fixture) -> BoxFuture<'static, ()>;
+
+macro_rules! cases {
+    ($module:ident: $($name:ident)*) => { vec![$((stringify!($name), (|fixture| Box::pin($module::$name(fixture))) as Case)),*] };
+}
+
+fn all_cases() -> Vec<(Kind, String, Case)> {
+    let basic = cases!(cases: sandbox_lifecycle container_lifecycle what_is_gone_is_not_found images_are_listed);
+    let real = cases!(cases: exit_codes_and_logs start_errors stop_signal_then_kill log_rotation exec_with_pipes exec_with_terminal
+        attach_with_stdin_once security_context seccomp volumes mount_propagation pod_namespaces host_namespaces pod_network
+        limits_and_stats reopening_keeps_pods pull_from_registry);
+    let own = cases!(embedded: unenforceable_settings_are_rejected stalled_clients_block_nothing attach_with_terminal dead_shim
+        pod_cgroups pause_is_confined full_disk nothing_is_left);
+    let named = |kind: Kind, list: Vec<(&'static str, Case)>| {
+        list.into_iter().map(move |(name, case)| (kind, format!("{}::{name}", kind.name()), case))
+    };
+    let shared = [basic.clone(), real].concat();
+    named(Kind::Fake, basic)
+        .chain(named(Kind::Embedded, [shared.clone(), own].concat()))
+        .chain(named(Kind::Containerd, shared))
+        .collect()
+}
+
+fn is_selected(name: &str, args: &[String]) -> bool {
+    let has = |flag: &str| args.iter().any(|arg| arg == flag);
+    let matches = |filter: &str| if has("--exact") { name == filter } else { name.contains(filter) };
+    let (mut filters, mut skipped, mut rest) = (Vec::new(), false, args.iter().map(String::as_str));
+    while let Some(arg) = rest.next() {
+        match arg {
+            "--skip" => skipped |= rest.next().is_some_and(matches),
+            "--test-threads" | "--format" | "--color" | "--logfile" | "--shuffle-seed" | "-Z" => _ = rest.next(),
+            _ if arg.starts_with('-') => skipped |= arg.strip_prefix("--skip=").is_some_and(matches),
+            _ => filters.push(arg),
+        }
+    }
+    !has("--ignored") && !skipped && (filters.is_empty() || filters.into_iter().any(matches))
+}
+
+/// `directory` is the scratch directory inside the namespaces, or the reason why there are none.
+#[tokio::main(worker_threads = 2)]
+async fn run(args: &[String], directory: Result<&Path, String>) -> ExitCode {
+    let (started, total) = (Instant::now(), all_cases().len());
+    let selected: Vec<_> = all_cases().into_iter().filter(|(_, name, _)| is_selected(name, args)).collect();
+    let (mut failed, mut skipped) = (0, Vec::new());
+    println!("\nrunning {} tests", selected.len());
+    for group in selected.chunk_by(|a, b| a.0 == b.0) {
+        let backend = Backend::start(group[0].0, directory.clone()).await;
+        for (_, name, case) in group {
+            let mut passed = true;
+            match backend
+                .as_ref()
+                .map_err(String::clone)
+                .and_then(|backend| backend::prerequisites(name).map(|()| backend))
+            {
+                Err(reason) => skipped.push((name, reason)),
+                Ok(backend) => {
+                    let outcome =
+                        tokio::spawn(tokio::time::timeout(CASE_TIMEOUT, case(Fixture::new(backend.clone(), name))))
+                            .await;
+                    let cleaned = tokio::spawn(backend.clone().remove_pods()).await;
+                    passed = matches!(outcome, Ok(Ok(()))) && cleaned.is_ok();
+                }
+            }
+            failed += usize::from(!passed);
+            println!("test {name} ... {}", if passed { "ok" } else { "FAILED" });
+        }
+    }
+    if !skipped.is_empty() {
+        println!("\nsuccesses:\n");
+        skipped.iter().for_each(|(name, reason)| println!("---- {name} stdout ----\nskipped: {reason}\n"));
+    }
+    let (verdict, passed, filtered) =
+        (if failed == 0 { "ok" } else { "FAILED" }, selected.len() - failed, total - selected.len());
+    let seconds = started.elapsed().as_secs_f64();
+    println!(
+        "\ntest result: {verdict}. {passed} passed; {failed} failed; 0 ignored; 0 measured; {filtered} filtered out; finished in {seconds:.2}s\n"
+    );
+    ExitCode::from(u8::from(failed > 0))
+}
+
+fn main() -> ExitCode {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    match args.first().map(String::as_str) {
+        Some("@shim") => fairlead_runtime::shim_main(std::env::args_os().skip(2).collect()),
+        Some("@enter") => isolation::enter(&args[1..]),
+        Some("@init") => isolation::init(&args[1..]),
+        Some("@run") => run(&args[2..], Ok(Path::new(&args[1]))),
+        _ if args.iter().any(|arg| arg == "--list") => {
+            all_cases()
+                .iter()
+                .filter(|(_, name, _)| is_selected(name, &args))
+                .for_each(|(_, name, _)| println!("{name}: test"));
+            ExitCode::SUCCESS
+        }
+        _ => match fairlead_runtime::probe()
+            .and_then(|()| backend::program("busybox"))
+            .and_then(|_| backend::program("ip"))
+        {
+            Ok(_) if all_cases().iter().any(|(_, name, _)| is_selected(name, &args)) => isolation::supervise(&args),
+            result => run(&args, Err(result.err().unwrap_or_default())),
+        },
+    }
+}
