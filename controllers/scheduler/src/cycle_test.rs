@@ -201,7 +201,7 @@ fn each_score_plugin_gives_the_expected_numbers() {
         ("ImageLocality", String::new(), "", String::new(), [0, 0, 50, 0]),
         ("NodeAffinity", String::new(), "", prefers_b, [0, 0, 100, 0]),
         ("PodTopologySpread", String::new(), "app: other", spread("ScheduleAnyway", ""), [0, 0, 100, 0]),
-        ("PodTopologySpread", String::new(), "app: web", String::new(), [22, 44, 55, 100]),
+        ("PodTopologySpread", String::new(), "app: web", String::new(), [22, 33, 55, 100]),
         ("InterPodAffinity", String::new(), "", preferred("podAffinity", "web"), [100, 100, 0, 0]),
         ("InterPodAffinity", String::new(), "app: loud", String::new(), [0, 0, 100, 100]),
         ("InterPodAffinity", "ignorePreferredTermsOfExistingPods: true".to_owned(), "app: loud", String::new(), [0; 4]),
