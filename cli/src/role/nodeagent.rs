@@ -1,0 +1,63 @@
+//! `fairlead nodeagent`, and the binary under the name `kubelet`: logs, signals and a runtime around the node agent.
+//!
+//! Exit status: 0 after `--help` and `--version`, 1 for a wrong setting or a failure, 143 or 130 after a signal.
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use fairlead_nodeagent::{Agent, Config, Request, parse, shim_main, usage};
+
+use super::process::{complain, logging, print, raise_open_files_limit, runtime};
+use crate::shutdown::Shutdown;
+use crate::telemetry;
+
+const SHUTDOWN_WITHIN: Duration = Duration::from_secs(15);
+
+/// Runs the role with the arguments that follow its name.
+pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
+    let mut args: Vec<OsString> = args.into_iter().collect();
+    // The shim forks, so no thread may have started. Under the name `kubelet` its command still names the role.
+    if args.starts_with(&["nodeagent".into(), "shim".into()]) {
+        args.remove(0);
+    }
+    if args.first().is_some_and(|first| first == "shim") {
+        return shim_main(args.split_off(1));
+    }
+    let ended = match parse(args) {
+        Ok(Request::Help) => return print(&usage()),
+        Ok(Request::Version) => return print(&format!("Fairlead {}\n", env!("CARGO_PKG_VERSION"))),
+        Ok(Request::Run(config, notices)) => serve(*config, &notices),
+        Err(invalid) => Err(invalid.into()),
+    };
+    match ended {
+        Ok(status) => ExitCode::from(status),
+        Err(error) => {
+            complain(format_args!("{error:#}"));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn serve(config: Config, notices: &[String]) -> anyhow::Result<u8> {
+    telemetry::start(&logging(config.verbosity, config.logs_json))?;
+    telemetry::abort_on_panic(|| false);
+    notices.iter().for_each(|notice| tracing::warn!("{notice}"));
+    if let Err(error) = raise_open_files_limit() {
+        tracing::warn!(%error, "cannot raise the limit on open files");
+    }
+    if let Err(error) = std::fs::write("/proc/self/oom_score_adj", config.oom_score_adj.to_string()) {
+        tracing::info!(%error, "cannot apply oomScoreAdj to this process");
+    }
+    let runtime = runtime("nodeagent")?;
+    let shutdown = Shutdown::listen(SHUTDOWN_WITHIN).context("cannot listen for signals")?;
+    let result = runtime.block_on(async {
+        let agent = Agent::build(config).await?;
+        crate::systemd::notify_ready().await;
+        agent.run(shutdown.token()).await
+    });
+    runtime.shutdown_background();
+    result?;
+    Ok(shutdown.exit_status())
+}

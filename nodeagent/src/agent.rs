@@ -1,0 +1,349 @@
+//! Puts the parts of the agent together and runs them.
+
+use std::fs::File;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use fairlead_client::clock::Clock;
+use fairlead_client::events::{self, Recorder};
+use fairlead_client::rest::{self, Client, Options, chain};
+use fairlead_cri::Runtime;
+use fairlead_pods::{Dependencies, PodManager};
+use fairlead_runtime::Embedded;
+use fairlead_server::{Server, ServingCertificate};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use crate::certificate::client::Identity;
+use crate::certificate::serving::Serving;
+use crate::config::{Rate, RuntimeChoice};
+use crate::host::NodeHost;
+use crate::housekeeping::Housekeeping;
+use crate::machine::cgroup::Cgroups;
+use crate::machine::{self, Machine};
+use crate::node::plan::Profile;
+use crate::node::reporter::Reporter;
+use crate::node::{self, NodeEvents, NodeWatch, Subscribers, lease};
+use crate::{Config, Error, files, healthz};
+
+/// How long pod workers get to notice a shutdown.
+const STOP_TIME_MAX: Duration = Duration::from_secs(5);
+
+pub(crate) type Connector = Arc<dyn Fn(rest::Config, Rate) -> Result<Client, String> + Send + Sync>;
+
+/// What tests replace.
+pub(crate) struct Environment {
+    pub(crate) connect: Connector,
+    pub(crate) clock: Clock,
+    /// `None` if the machine is not measured.
+    pub(crate) cgroups: Option<Cgroups>,
+    pub(crate) fake_runtime: Box<dyn Fn() -> Arc<dyn Runtime> + Send + Sync>,
+}
+
+/// A node agent whose ports are bound and whose runtime is open.
+pub struct Agent {
+    /// Dropped at shutdown.
+    tasks: Vec<BoxFuture<'static, ()>>,
+    managers: Vec<PodManager>,
+    embedded: Option<Arc<Embedded>>,
+    /// Closing it unlocks the root directory.
+    lock: File,
+}
+
+/// Separate rate limits and connections, so that neither pods nor events delay a heartbeat.
+struct Clients {
+    general: Client,
+    heartbeat: Client,
+    events: Client,
+}
+
+/// What the nodes of one agent share.
+struct Shared {
+    config: Arc<Config>,
+    profile: Arc<Profile>,
+    clients: Clients,
+    clock: Clock,
+    recorder: Recorder,
+    joined: watch::Receiver<bool>,
+    certificate: ServingCertificate,
+    cgroups: Option<Cgroups>,
+}
+
+impl std::fmt::Debug for Agent {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Agent").field("nodes", &self.managers.len()).finish_non_exhaustive()
+    }
+}
+
+fn connect(config: rest::Config, Rate(rate, burst): Rate) -> Result<Client, String> {
+    let user_agent = concat!("kubelet/fairlead-", env!("CARGO_PKG_VERSION")).to_owned();
+    Client::new(config, Options { user_agent, rate: rate as f32, burst, ..Options::default() })
+        .map_err(|error| chain(&error))
+}
+
+impl Agent {
+    /// Locks the root directory, opens the runtime and binds the ports. It needs no apiserver.
+    ///
+    /// # Errors
+    /// If another agent uses the directory, or a file, a port, the machine or the embedded runtime cannot be used.
+    pub async fn build(config: Config) -> Result<Agent, Error> {
+        let environment = Environment {
+            connect: Arc::new(connect),
+            clock: Clock::default(),
+            cgroups: (config.runtime != RuntimeChoice::Fake).then(|| Cgroups::at("/sys/fs/cgroup")),
+            fake_runtime: Box::new(|| Arc::new(fairlead_fake::FakeRuntime::new())),
+        };
+        Ok(Agent::build_in(config, environment).await?)
+    }
+
+    pub(crate) async fn build_in(config: Config, environment: Environment) -> Result<Agent, String> {
+        let lock = files::lock_root(&config.root_dir)?;
+        let mut agent = Agent { tasks: Vec::new(), managers: Vec::new(), embedded: None, lock };
+        let (config, clock) = (Arc::new(config), environment.clock);
+        let first_name = config.node_names.first().ok_or("there is no node")?;
+        let cgroups = environment.cgroups.clone();
+        let profile = inspect(&config, first_name, cgroups.as_ref())?;
+        let (clients, joined) = agent.join(&config, first_name, &environment)?;
+        let (recorder, reporter) = events::recorder(&clients.events, "kubelet");
+        let reporter = if config.node_names.len() == 1 { reporter.on_host(first_name) } else { reporter };
+        agent.add_once_joined(&joined, reporter.run(CancellationToken::new()));
+        let certificate = ServingCertificate::default();
+        let shared =
+            Shared { config: Arc::clone(&config), profile, clients, clock, recorder, joined, certificate, cgroups };
+        if let Some(address) = config.healthz {
+            agent.tasks.push(healthz::serve(bind(address, "--healthz-port").await?).boxed());
+        }
+        let mut subscribers = Subscribers::new();
+        for (index, name) in config.node_names.iter().enumerate() {
+            let runtime = agent.open_runtime(&config, &environment).await?;
+            let node = agent.add_node(&shared, index, name, runtime, &mut subscribers).await?;
+            if index == 0 && config.https.is_some() {
+                agent.add_serving_certificate(&shared, name, node)?;
+            }
+        }
+        let client = shared.clients.heartbeat.clone();
+        agent.add_once_joined(&shared.joined, async move { node::watch_nodes(&client, subscribers).await });
+        Ok(agent)
+    }
+
+    /// The embedded runtime, if it is in use. Its `remove_all` removes the containers that [`Agent::run`] leaves running.
+    pub fn embedded_runtime(&self) -> Option<Arc<Embedded>> {
+        self.embedded.clone()
+    }
+
+    /// Runs until `shutdown`. Containers keep running, and the next agent on the same directory takes them over.
+    ///
+    /// # Errors
+    /// If a part of the agent panics.
+    pub async fn run(self, shutdown: CancellationToken) -> Result<(), Error> {
+        let stop = shutdown.child_token();
+        let _stop_when_dropped = stop.clone().drop_guard();
+        let mut tasks = JoinSet::new();
+        for manager in self.managers {
+            let stop = stop.clone();
+            tasks.spawn(async move { manager.run(stop).await });
+        }
+        for task in self.tasks {
+            tasks.spawn(stop.clone().run_until_cancelled_owned(task).map(drop));
+        }
+        let mut result = Ok(());
+        let all_ended = async {
+            while let Some(ended) = tasks.join_next().await {
+                if let Err(error) = ended {
+                    result = Err(Error(format!("a task of the node agent failed: {error}")));
+                    stop.cancel();
+                }
+            }
+        };
+        tokio::select! {
+            () = all_ended => {}
+            () = stop.cancelled().then(|()| tokio::time::sleep(STOP_TIME_MAX)) => {}
+        }
+        tasks.shutdown().await;
+        drop(self.lock);
+        result
+    }
+
+    fn add_once_joined(&mut self, joined: &watch::Receiver<bool>, task: impl Future<Output = ()> + Send + 'static) {
+        let mut joined = joined.clone();
+        self.tasks.push(Box::pin(async move {
+            if joined.wait_for(|joined| *joined).await.is_err() {
+                // Standalone. The task is kept, so that what is sent to it is not reported as lost.
+                std::future::pending::<()>().await;
+            }
+            task.await;
+        }));
+    }
+
+    /// Returns the clients, and whether they have credentials yet. In standalone mode they never do.
+    fn join(
+        &mut self,
+        config: &Config,
+        name: &str,
+        environment: &Environment,
+    ) -> Result<(Clients, watch::Receiver<bool>), String> {
+        let (sender, joined) = watch::channel(false);
+        let Some(settings) = &config.identity else {
+            tracing::info!("there is no --kubeconfig, so only static pods run");
+            let pipe = Arc::new(|| Err(std::io::Error::other("the node agent has no --kubeconfig")));
+            let client = Client::piped(pipe, Options::default()).map_err(|error| chain(&error))?;
+            return Ok((Clients { general: client.clone(), heartbeat: client.clone(), events: client }, joined));
+        };
+        let identity = Identity::load(settings, &config.cert_dir, name, environment.clock)?;
+        let nodes = u32::try_from(config.node_names.len()).unwrap_or(u32::MAX);
+        let connect = Arc::clone(&environment.connect);
+        let client = |Rate(rate, burst)| {
+            connect(identity.config(), Rate(rate.saturating_mul(nodes), burst.saturating_mul(nodes)))
+        };
+        let clients = Clients {
+            general: client(config.api_rate)?,
+            heartbeat: client(Rate::default())?,
+            events: client(config.event_rate)?,
+        };
+        let all = [clients.general.clone(), clients.heartbeat.clone(), clients.events.clone()];
+        self.tasks.push(Box::pin(async move {
+            identity.maintain(&move |config| connect(config, Rate::default()), &all, &sender).await;
+        }));
+        Ok((clients, joined))
+    }
+
+    async fn open_runtime(&mut self, config: &Config, environment: &Environment) -> Result<Arc<dyn Runtime>, String> {
+        match &config.runtime {
+            RuntimeChoice::Fake => Ok((environment.fake_runtime)()),
+            RuntimeChoice::Cri { endpoint, timeout } => {
+                Ok(Arc::new(fairlead_remote::Remote::connect(endpoint).with_request_timeout(*timeout)))
+            }
+            RuntimeChoice::Embedded { image_archives, insecure_registries } => {
+                let mut settings = fairlead_runtime::Settings::default();
+                settings.state_dir = config.root_dir.join("runtime");
+                settings.run_dir = config.root_dir.join("run");
+                settings.shim_command.clone_from(&config.shim_command);
+                settings.image_archives.clone_from(image_archives);
+                settings.insecure_registries.clone_from(insecure_registries);
+                let opened = Embedded::open(settings).await;
+                let embedded = Arc::new(opened.map_err(|error| format!("cannot open the embedded runtime: {error}"))?);
+                self.embedded = Some(Arc::clone(&embedded));
+                Ok(embedded)
+            }
+        }
+    }
+
+    async fn add_node(
+        &mut self,
+        shared: &Shared,
+        index: usize,
+        name: &str,
+        runtime: Arc<dyn Runtime>,
+        subscribers: &mut Subscribers,
+    ) -> Result<NodeWatch, String> {
+        let Shared { config, profile, clients, clock, recorder, .. } = shared;
+        let (published, node) = watch::channel(None);
+        let mut settings = config.pods.clone();
+        name.clone_into(&mut settings.node_name);
+        settings.node_ips = profile.addresses.iter().map(IpAddr::to_string).collect();
+        let dependencies = Dependencies {
+            client: clients.general.clone(),
+            recorder: recorder.clone(),
+            clock: *clock,
+            runtime: Arc::clone(&runtime),
+            node: node.clone(),
+        };
+        let host = NodeHost {
+            name: name.to_owned(),
+            config: Arc::clone(config),
+            profile: Arc::clone(profile),
+            runtime: Arc::clone(&runtime),
+            pods: PodManager::new(settings, dependencies),
+            cgroups: shared.cgroups.clone(),
+            started: SystemTime::now(),
+        };
+        let events = NodeEvents { recorder: recorder.clone(), node: name.to_owned() };
+        let (pressure_sender, pressures) = watch::channel(Default::default());
+        if let Some(cgroups) = &shared.cgroups {
+            self.tasks
+                .push(Housekeeping::new(host.clone(), cgroups.clone(), events.clone()).run(pressure_sender).boxed());
+        }
+        let (subscriber, watched) = watch::channel(None);
+        subscribers.insert(name.to_owned(), subscriber);
+        let reporter = Reporter {
+            profile: Arc::clone(profile),
+            client: clients.heartbeat.clone(),
+            clock: *clock,
+            events,
+            announces: config.node_names.len() <= events::QUEUE_MAX / 10,
+            port: self.add_server(shared, index, &host).await?,
+            pods: host.pods.clone(),
+            joined: shared.joined.clone(),
+            watched,
+            pressures,
+            published,
+        };
+        self.tasks.push(reporter.run(runtime).boxed());
+        let (seconds, phase) = (profile.settings.lease_seconds, index as f64 / config.node_names.len() as f64);
+        self.tasks.push(lease::renew(clients.heartbeat.clone(), node.clone(), seconds, phase, *clock).boxed());
+        self.managers.push(host.pods);
+        Ok(node)
+    }
+
+    /// Returns the port, or zero if there is no server. Only the first node has the configured port.
+    async fn add_server(&mut self, shared: &Shared, index: usize, host: &NodeHost) -> Result<u16, String> {
+        let Some(mut address) = shared.config.https else { return Ok(0) };
+        if index > 0 {
+            address.set_port(0);
+        }
+        let listener = bind(address, "--port").await?;
+        let port = listener.local_addr().map_err(|error| format!("cannot read the port of {address}: {error}"))?.port();
+        // In standalone mode every review fails, so the port denies what needs one.
+        let client = Some(shared.clients.general.clone());
+        let server =
+            Server::new(shared.config.server.clone(), shared.certificate.clone(), client, Arc::new(host.clone()));
+        let server = server.map_err(|error| format!("cannot set up the HTTPS port: {}", chain(&error)))?;
+        self.tasks.push(server.serve(listener).map(drop).boxed());
+        Ok(port)
+    }
+
+    fn add_serving_certificate(&mut self, shared: &Shared, name: &str, node: NodeWatch) -> Result<(), String> {
+        let serving = Serving {
+            certificate: shared.certificate.clone(),
+            source: shared.config.serving.clone(),
+            cert_dir: shared.config.cert_dir.clone(),
+            node: name.to_owned(),
+            addresses: shared.profile.addresses.clone(),
+            clock: shared.clock,
+        };
+        serving.load()?;
+        let client = shared.clients.general.clone();
+        self.tasks.push(Box::pin(async move { serving.maintain(&client, node).await }));
+        Ok(())
+    }
+}
+
+async fn bind(address: SocketAddr, flag: &str) -> Result<TcpListener, String> {
+    TcpListener::bind(address).await.map_err(|error| format!("cannot listen on {address} ({flag}): {error}"))
+}
+
+/// Describes the machine, after checking it against the settings.
+fn inspect(config: &Config, name: &str, cgroups: Option<&Cgroups>) -> Result<Arc<Profile>, String> {
+    let cgroups = cgroups.filter(|_| config.runtime != RuntimeChoice::Fake);
+    let machine = match cgroups {
+        Some(cgroups) => {
+            config.demands.check(Path::new("/proc"), cgroups.is_v2)?;
+            Machine::detect(&config.root_dir)?
+        }
+        None => Machine::fake(),
+    };
+    let listening = config.https.map(|address| address.ip()).filter(|address| !address.is_unspecified());
+    let addresses = match (&config.node.addresses[..], listening) {
+        ([first, ..], _) if !first.is_unspecified() => config.node.addresses.clone(),
+        (_, Some(listening)) => vec![listening],
+        _ if cgroups.is_none() => vec![Ipv4Addr::LOCALHOST.into()],
+        (given, None) => vec![machine::default_address(name, given.first().is_some_and(IpAddr::is_ipv6))],
+    };
+    Profile::new(config.node.clone(), machine, addresses, &config.eviction).map(Arc::new)
+}

@@ -1,0 +1,163 @@
+//! The node's identity at the apiserver: from the kubeconfig, or bootstrapped and then rotated.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use fairlead_client::clock::Clock;
+use fairlead_client::rest::{self, Client, Login, Source, chain};
+use serde_json::json;
+use tokio::sync::watch;
+
+use super::request::{Purpose, obtain};
+use super::store::{Pair, Store};
+use crate::files;
+
+/// Builds a client from a kubeconfig's content.
+pub(crate) type Connect<'a> = &'a (dyn Fn(rest::Config) -> Result<Client, String> + Send + Sync);
+
+#[derive(Clone, Debug)]
+pub(crate) struct IdentitySettings {
+    pub(crate) kubeconfig: PathBuf,
+    pub(crate) bootstrap_kubeconfig: Option<PathBuf>,
+    pub(crate) rotate: bool,
+}
+
+/// How the node connects, and what keeps that working.
+#[derive(Debug)]
+pub(crate) struct Identity {
+    settings: IdentitySettings,
+    node: String,
+    clock: Clock,
+    /// The kubeconfig's content, or the bootstrap kubeconfig's while there is no usable kubeconfig.
+    base: rest::Config,
+    must_write_kubeconfig: bool,
+    /// `None` if the kubeconfig is used as it is.
+    store: Option<Store>,
+}
+
+fn read_kubeconfig(path: &Path) -> Result<rest::Config, String> {
+    rest::Config::of_component(Some(path), None).map_err(|error| format!("{}: {}", path.display(), chain(&error)))
+}
+
+fn pair_of(config: &rest::Config) -> Option<Pair> {
+    let read = |source: &Source| match source {
+        Source::Inline(bytes) => Some(bytes.clone()),
+        Source::File(path) => std::fs::read(path).ok(),
+    };
+    let (certificate, key) = config.identity.as_ref()?;
+    Pair::join(&read(certificate)?, &read(key)?).ok()
+}
+
+impl Identity {
+    /// Reads local files only, so the agent starts without an apiserver.
+    pub(crate) fn load(settings: &IdentitySettings, cert_dir: &Path, node: &str, clock: Clock) -> Result<Self, String> {
+        let existing = read_kubeconfig(&settings.kubeconfig);
+        let is_managed = settings.rotate || settings.bootstrap_kubeconfig.is_some();
+        let store = is_managed.then(|| Store::new(cert_dir, "kubelet-client"));
+        let now = clock.now();
+        let mut current = store.as_ref().and_then(|store| store.load(now));
+        let given = existing.as_ref().ok().and_then(pair_of).filter(|pair| pair.is_valid(now));
+        if let (Some(store), Some(given)) = (&store, given)
+            && current.as_ref().is_none_or(|current| current.leaf.not_before() < given.leaf.not_before())
+        {
+            store.save(&given, now)?;
+            current = Some(given);
+        }
+        let (base, must_write_kubeconfig) = match (existing, &settings.bootstrap_kubeconfig) {
+            (Ok(existing), _) if current.is_some() => (existing, false),
+            (_, Some(bootstrap)) => (read_kubeconfig(bootstrap)?, true),
+            (existing, None) => (existing?, false),
+        };
+        Ok(Identity { settings: settings.clone(), node: node.to_owned(), clock, base, must_write_kubeconfig, store })
+    }
+
+    /// For the node's clients. Each new connection reads the current certificate.
+    pub(crate) fn config(&self) -> rest::Config {
+        let Some(store) = &self.store else { return self.base.clone() };
+        let current = Source::File(store.current_path());
+        rest::Config {
+            identity: Some((current.clone(), current)),
+            login: Login::None,
+            impersonation: rest::Impersonation::default(),
+            ..self.base.clone()
+        }
+    }
+
+    /// Sets `joined` once the node has credentials, and keeps them valid. `clients` move to each new certificate.
+    pub(crate) async fn maintain(&self, connect: Connect<'_>, clients: &[Client; 3], joined: &watch::Sender<bool>) {
+        let Some(store) = &self.store else {
+            joined.send_replace(true);
+            return;
+        };
+        let chance = clients[0].chance();
+        let (mut backoff, mut must_write_kubeconfig) = (super::backoff(chance), self.must_write_kubeconfig);
+        let mut current = store.load(self.clock.now());
+        loop {
+            if let Some(pair) = current {
+                if std::mem::take(&mut must_write_kubeconfig)
+                    && let Err(error) = self.write_kubeconfig(store)
+                {
+                    tracing::error!(error, "cannot write the kubeconfig");
+                }
+                joined.send_replace(true);
+                let fraction = if self.settings.rotate { super::rotation_point(chance) } else { 1.0 };
+                super::wait_for_age(&pair, fraction, self.clock).await;
+            }
+            current = match self.renew(connect, store).await {
+                Ok(pair) => {
+                    tracing::info!(expires = pair.leaf.not_after(), "obtained a client certificate");
+                    clients.iter().for_each(Client::reconnect);
+                    backoff.succeeded();
+                    Some(pair)
+                }
+                Err(error) => {
+                    tracing::warn!(error, "cannot obtain a client certificate");
+                    tokio::time::sleep(backoff.failed()).await;
+                    None
+                }
+            };
+        }
+    }
+
+    async fn renew(&self, connect: Connect<'_>, store: &Store) -> Result<Pair, String> {
+        let now = self.clock.now();
+        let current = store.load(now);
+        let config = match (&current, &self.settings.bootstrap_kubeconfig) {
+            (Some(_), _) => self.config(),
+            // It is read again because its token may have been replaced.
+            (None, Some(bootstrap)) => read_kubeconfig(bootstrap)?,
+            (None, None) => read_kubeconfig(&self.settings.kubeconfig)?,
+        };
+        let client = connect(config)?;
+        let time_left = current.map_or(Duration::MAX, |pair| pair.time_until(1.0, now));
+        let obtained = tokio::time::timeout(time_left, obtain(&client, store, &self.node, Purpose::Client, self.clock));
+        obtained.await.map_err(|_| "the certificate expired before the next one was signed".to_owned())?
+    }
+
+    fn write_kubeconfig(&self, store: &Store) -> Result<(), String> {
+        let mut cluster = json!({"server": self.base.server});
+        match &self.base.ca {
+            Some(Source::Inline(pem)) => cluster["certificate-authority-data"] = BASE64_STANDARD.encode(pem).into(),
+            Some(Source::File(path)) => cluster["certificate-authority"] = path.to_string_lossy().into_owned().into(),
+            None => {}
+        }
+        if let Some(name) = &self.base.server_name {
+            cluster["tls-server-name"] = name.as_str().into();
+        }
+        if self.base.unverified {
+            cluster["insecure-skip-tls-verify"] = true.into();
+        }
+        let current = store.current_path().to_string_lossy().into_owned();
+        let context = json!({"cluster": "default-cluster", "user": "default-auth", "namespace": "default"});
+        let kubeconfig = json!({
+            "apiVersion": "v1",
+            "kind": "Config",
+            "clusters": [{"name": "default-cluster", "cluster": cluster}],
+            "users": [{"name": "default-auth", "user": {"client-certificate": current, "client-key": current}}],
+            "contexts": [{"name": "default-context", "context": context}],
+            "current-context": "default-context",
+        });
+        files::write_private(&self.settings.kubeconfig, &fairlead_api::yaml::from_json(&kubeconfig.to_string()))
+    }
+}

@@ -1,0 +1,38 @@
+//! The node's client and serving certificates: bootstrap, storage and rotation.
+
+#[cfg(test)]
+mod certificate_test;
+pub(crate) mod client;
+mod request;
+pub(crate) mod serving;
+mod store;
+
+use std::time::Duration;
+
+use fairlead_client::chance::{Backoff, Chance};
+use fairlead_client::clock::Clock;
+
+use store::Pair;
+
+/// Timers stand still while a machine is suspended, so the time of day is read again this often.
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(600);
+
+fn backoff(chance: &Chance) -> Backoff {
+    Backoff::new(Duration::from_millis(100), Duration::from_secs(16), Duration::from_secs(3600), chance.clone())
+}
+
+/// The part of its lifetime after which a certificate is replaced. It varies so that nodes do not all rotate at once.
+fn rotation_point(chance: &Chance) -> f64 {
+    0.7 + 0.2 * chance.fraction()
+}
+
+async fn wait_for_age(pair: &Pair, fraction: f64, clock: Clock) {
+    // Signers backdate certificates, so a short-lived one can be due at once.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    loop {
+        match pair.time_until(fraction, clock.now()) {
+            Duration::ZERO => return,
+            left => tokio::time::sleep(left.min(CLOCK_CHECK_INTERVAL)).await,
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Obtains a certificate through a CertificateSigningRequest.
+
+use std::time::Duration;
+
+use fairlead_client::cache::InformerOptions;
+use fairlead_client::clock::Clock;
+use fairlead_client::rest::{Client, Selection, chain};
+use fairlead_client::typed::{Api, Delta, Informer};
+use fairlead_typed::certificates_v1::{CertificateSigningRequest, CertificateSigningRequestSpec};
+use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, PublicKeyData as _};
+use sha2::{Digest as _, Sha256};
+use tokio_util::sync::CancellationToken;
+
+use super::store::{Pair, Store};
+
+/// How long one attempt waits for approval. The next one finds the same request.
+const APPROVAL_TIME_MAX: Duration = Duration::from_secs(15 * 60);
+
+/// What a certificate is for.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Purpose<'a> {
+    Client,
+    /// Serving under these host names and addresses.
+    Serving(&'a [String]),
+}
+
+/// Requests a certificate, waits for it, and makes it the store's current one.
+pub(super) async fn obtain(
+    client: &Client,
+    store: &Store,
+    node: &str,
+    purpose: Purpose<'_>,
+    clock: Clock,
+) -> Result<Pair, String> {
+    let key = store.pending_key()?;
+    let request = build(&key, node, purpose).map_err(|error| format!("cannot build a certificate request: {error}"))?;
+    let (api, name) = (Api::new(client), request.name());
+    match api.create(&request).await {
+        Err(error) if !error.is_already_exists() => return Err(format!("cannot create {name}: {}", chain(&error))),
+        _ => tracing::info!(request = name, "waiting for a certificate signing request to be approved and signed"),
+    }
+    let outcome = tokio::time::timeout(APPROVAL_TIME_MAX, outcome(&api, name)).await;
+    let outcome = outcome.map_err(|_| format!("{name} has not been signed yet"))?;
+    let pair = outcome.and_then(|issued| Pair::join(&issued, key.serialize_pem().as_bytes())).and_then(|pair| {
+        if pair.is_valid(clock.now()) { Ok(pair) } else { Err("the issued certificate has expired".to_owned()) }
+    });
+    if let Ok(pair) = &pair {
+        store.save(pair, clock.now())?;
+    }
+    store.discard_pending_key();
+    pair.map_err(|why| format!("{name}: {why}"))
+}
+
+fn build(key: &KeyPair, node: &str, purpose: Purpose<'_>) -> Result<CertificateSigningRequest, rcgen::Error> {
+    let (signer, usage, names) = match purpose {
+        Purpose::Client => ("kubernetes.io/kube-apiserver-client-kubelet", "client auth", &[][..]),
+        Purpose::Serving(names) => ("kubernetes.io/kubelet-serving", "server auth", names),
+    };
+    let mut params = CertificateParams::new(names)?;
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::OrganizationName, "system:nodes");
+    params.distinguished_name.push(DnType::CommonName, format!("system:node:{node}"));
+    let spec = CertificateSigningRequestSpec::default()
+        .with_request(params.serialize_request(key)?.pem()?.as_bytes())
+        .with_signer_name(signer)
+        .with_usages(["digital signature", usage]);
+    let digest = Sha256::new().chain_update(key.der_bytes()).chain_update(format!("{node} {purpose:?}")).finalize();
+    Ok(CertificateSigningRequest::named("", &format!("node-csr-{}", &format!("{digest:x}")[..40])).with_spec(spec))
+}
+
+/// The issued certificate, or why there will be none.
+async fn outcome(api: &Api<CertificateSigningRequest>, name: &str) -> Result<Vec<u8>, String> {
+    let selection = Selection { fields: format!("metadata.name={name}"), ..Selection::default() };
+    let informer = Informer::new(api, InformerOptions { selection, ..InformerOptions::default() });
+    let mut changes = informer.changes(None);
+    let decided = async {
+        while let Some(Delta::Added(request) | Delta::Updated { new: request, .. }) = changes.next().await {
+            let status = request.status();
+            if let Some(end) = status.condition("Denied").or(status.condition("Failed")) {
+                return Err(format!("{}: {} {}", end.type_(), end.reason(), end.message()));
+            }
+            if !status.certificate().is_empty() {
+                return Ok(status.certificate());
+            }
+        }
+        Err("the request was deleted".to_owned())
+    };
+    tokio::select! {
+        outcome = decided => outcome,
+        () = informer.run(CancellationToken::new()) => Err("the watch has ended".to_owned()),
+    }
+}

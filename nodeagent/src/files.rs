@@ -1,0 +1,57 @@
+//! Atomic file writes, and the lock on the root directory.
+
+use std::fs::{File, OpenOptions, TryLockError};
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+fn temporary(path: &Path) -> io::Result<PathBuf> {
+    std::fs::create_dir_all(path.parent().unwrap_or(path))?;
+    let temporary = path.with_added_extension("new");
+    match std::fs::remove_file(&temporary) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(temporary),
+    }
+}
+
+fn replace(path: &Path, create: impl FnOnce(&Path) -> io::Result<()>) -> Result<(), String> {
+    let steps = || {
+        let temporary = temporary(path)?;
+        create(&temporary)?;
+        std::fs::rename(&temporary, path)?;
+        File::open(path.parent().unwrap_or(path))?.sync_all()
+    };
+    steps().map_err(|error| format!("cannot write {}: {error}", path.display()))
+}
+
+/// Replaces a file with one that only its owner can read. A reader sees the old content or the new.
+pub(crate) fn write_private(path: &Path, content: &[u8]) -> Result<(), String> {
+    replace(path, |temporary| {
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(temporary)?;
+        file.write_all(content)?;
+        file.sync_all()
+    })
+}
+
+/// Replaces `path` with a symbolic link.
+pub(crate) fn link(path: &Path, target: &Path) -> Result<(), String> {
+    replace(path, |temporary| std::os::unix::fs::symlink(target, temporary))
+}
+
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>, String> {
+    std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+}
+
+/// Creates the root directory and locks it until the file is closed.
+pub(crate) fn lock_root(root: &Path) -> Result<File, String> {
+    let open = || {
+        std::fs::create_dir_all(root)?;
+        OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(root.join("nodeagent.lock"))
+    };
+    let file = open().map_err(|error| format!("cannot use --root-dir {}: {error}", root.display()))?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(TryLockError::WouldBlock) => Err(format!("another node agent is using --root-dir {}", root.display())),
+        Err(TryLockError::Error(error)) => Err(format!("cannot lock --root-dir {}: {error}", root.display())),
+    }
+}

@@ -1,0 +1,103 @@
+//! One node's pods, runtime and machine, as the HTTPS port sees them.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use async_trait::async_trait;
+use fairlead_cri::Runtime;
+use fairlead_pods::PodManager;
+use fairlead_server::{FilesystemUsage, Host, NodeUsage, VolumeUsage};
+use fairlead_typed::core_v1::Pod;
+
+use crate::Config;
+use crate::machine::cgroup::Cgroups;
+use crate::machine::usage;
+use crate::node::plan::Profile;
+
+#[derive(Clone)]
+pub(crate) struct NodeHost {
+    pub(crate) name: String,
+    pub(crate) config: Arc<Config>,
+    pub(crate) profile: Arc<Profile>,
+    pub(crate) runtime: Arc<dyn Runtime>,
+    pub(crate) pods: PodManager,
+    /// `None` for a fake node.
+    pub(crate) cgroups: Option<Cgroups>,
+    pub(crate) started: SystemTime,
+}
+
+impl NodeHost {
+    /// Runs a measurement that may block.
+    pub(crate) async fn blocking<T: Default + Send + 'static>(
+        &self,
+        measure: impl FnOnce(&NodeHost) -> T + Send + 'static,
+    ) -> T {
+        let host = self.clone();
+        tokio::task::spawn_blocking(move || measure(&host)).await.unwrap_or_default()
+    }
+
+    async fn filesystem(&self) -> Option<FilesystemUsage> {
+        self.blocking(|host| usage::filesystem(&host.config.root_dir)).await
+    }
+}
+
+#[async_trait]
+impl Host for NodeHost {
+    fn node_name(&self) -> String {
+        self.name.clone()
+    }
+
+    fn pods(&self) -> Vec<Arc<Pod>> {
+        self.pods.pods()
+    }
+
+    fn runtime(&self) -> Arc<dyn Runtime> {
+        Arc::clone(&self.runtime)
+    }
+
+    async fn node_usage(&self) -> NodeUsage {
+        let mut node = NodeUsage { start_time: Some(self.started), ..NodeUsage::default() };
+        if let Some(cgroups) = &self.cgroups {
+            let memory = usage::memory(cgroups).unwrap_or_default();
+            (node.memory_usage_bytes, node.memory_working_set_bytes) = (memory.usage, memory.working_set);
+            node.cpu_usage_nanos = usage::cpu_nanos();
+            node.filesystem = self.filesystem().await;
+        } else {
+            // A fake node uses what its containers claim to.
+            for stats in self.runtime.container_stats().await.unwrap_or_default() {
+                node.cpu_usage_nanos += stats.cpu.and_then(|cpu| cpu.usage_core_nano_seconds).unwrap_or_default().value;
+                node.memory_usage_bytes +=
+                    stats.memory.and_then(|memory| memory.working_set_bytes).unwrap_or_default().value;
+            }
+            node.memory_working_set_bytes = node.memory_usage_bytes;
+        }
+        node.memory_available_bytes = self.profile.machine.memory.saturating_sub(node.memory_working_set_bytes);
+        node
+    }
+
+    async fn volume_usage(&self, pod: &Pod) -> Vec<VolumeUsage> {
+        let volumes = self.pods.disk_usage(pod.uid()).await.volumes;
+        if volumes.is_empty() {
+            return Vec::new();
+        }
+        let filesystem = self.filesystem().await.unwrap_or_default();
+        let usage_of = |volume: &fairlead_typed::core_v1::Volume| {
+            let used = volumes.get(volume.name())?;
+            let base = if used.in_memory { FilesystemUsage::default() } else { filesystem.clone() };
+            Some(VolumeUsage {
+                name: volume.name().to_owned(),
+                claim: volume.persistent_volume_claim().map(|claim| claim.claim_name().to_owned()),
+                usage: FilesystemUsage { used_bytes: used.bytes, inodes_used: used.inodes, ..base },
+            })
+        };
+        pod.spec().volumes().iter().filter_map(usage_of).collect()
+    }
+
+    fn health(&self) -> Result<(), String> {
+        self.pods.health()
+    }
+
+    fn configz(&self) -> serde_json::Value {
+        self.config.document.clone()
+    }
+}

@@ -1,0 +1,206 @@
+//! Registers the Node and keeps its status current.
+//!
+//! It wakes when the Node or the pressure changes, and to check the runtime. It writes only on a change or at the report interval.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairlead_client::chance::Backoff;
+use fairlead_client::clock::Clock;
+use fairlead_client::rest::{Client, chain};
+use fairlead_client::typed::{Api, Delta};
+use fairlead_cri::Runtime;
+use fairlead_pods::PodManager;
+use fairlead_typed::core_v1::{Node, NodeStatus};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::NodeEvents;
+use super::plan::{self, Facts, Profile};
+use super::runtime_state::RuntimeMonitor;
+use crate::eviction::thresholds::Pressures;
+
+/// How long the pod manager may take to list the runtime's containers for the first time.
+const PODS_START_TIME_MAX: Duration = Duration::from_secs(30);
+
+pub(crate) struct Reporter {
+    pub(crate) profile: Arc<Profile>,
+    pub(crate) client: Client,
+    pub(crate) clock: Clock,
+    pub(crate) events: NodeEvents,
+    /// Whether registration records events. Thousands of fake nodes would overflow the queue.
+    pub(crate) announces: bool,
+    pub(crate) port: u16,
+    pub(crate) pods: PodManager,
+    /// Whether the client has credentials.
+    pub(crate) joined: watch::Receiver<bool>,
+    pub(crate) watched: watch::Receiver<Option<Delta<Node>>>,
+    pub(crate) pressures: watch::Receiver<Pressures>,
+    pub(crate) published: watch::Sender<Option<Arc<Node>>>,
+}
+
+struct State {
+    /// The newest known Node; `None` if it must be registered or read again.
+    node: Option<Arc<Node>>,
+    runtime: RuntimeMonitor,
+    started: Instant,
+    next_report: Instant,
+}
+
+impl Reporter {
+    /// Never returns.
+    pub(crate) async fn run(mut self, runtime: Arc<dyn Runtime>) {
+        let (started, frequency) = (Instant::now(), self.profile.settings.update_frequency);
+        let mut state = State { node: None, runtime: RuntimeMonitor::new(runtime), started, next_report: started };
+        let backoff = |first, most| {
+            let [first, most] = [first, most].map(Duration::from_millis);
+            Backoff::new(first, most, Duration::from_secs(60), self.client.chance().clone())
+        };
+        let (mut runtime_backoff, mut api_backoff) = (backoff(10, 1000), backoff(50, 3500));
+        if self.announces {
+            self.events.normal("Starting", "Starting kubelet.".to_owned());
+        }
+        loop {
+            let is_well = state.runtime.check(&self.pod_cidrs()).await;
+            let mut pause = if is_well { frequency } else { runtime_backoff.failed().min(frequency) };
+            if *self.joined.borrow_and_update()
+                && let Err(error) = self.report(&mut state).await
+            {
+                tracing::warn!(node = self.events.node, error, "cannot update the Node");
+                state.node = None;
+                pause = api_backoff.failed();
+            }
+            self.wait(&mut state, Instant::now() + pause).await;
+        }
+    }
+
+    fn pod_cidrs(&self) -> String {
+        let node = self.published.borrow();
+        let cidrs: Vec<&str> = node.iter().flat_map(|node| node.spec().pod_cidrs()).collect();
+        if cidrs.is_empty() { self.profile.settings.pod_cidrs.clone() } else { cidrs.join(",") }
+    }
+
+    /// Returns at `until`, or when there is something new.
+    async fn wait(&mut self, state: &mut State, until: Instant) {
+        loop {
+            tokio::select! {
+                () = tokio::time::sleep_until(until) => return,
+                Ok(()) = self.joined.changed() => return,
+                Ok(()) = self.pressures.changed() => return,
+                Ok(()) = self.watched.changed() => {}
+            }
+            let delta = self.watched.borrow_and_update().clone();
+            let version = |node: &Node| node.resource_version().parse::<u64>().ok();
+            match (delta, &state.node) {
+                (Some(Delta::Deleted(gone)), Some(known)) if gone.uid() == known.uid() => state.node = None,
+                (Some(Delta::Deleted(_)) | None, _) => continue,
+                // The echo of a write, or older.
+                (Some(delta), Some(known)) if version(known).is_some() && version(delta.object()) <= version(known) => {
+                    continue;
+                }
+                (Some(delta), Some(known)) if delta.object().uid() == known.uid() => {
+                    self.accept(state, delta.object().to_mut());
+                }
+                (Some(_), _) => state.node = None,
+            }
+            return;
+        }
+    }
+
+    fn accept(&self, state: &mut State, mut node: Node) -> Arc<Node> {
+        node.metadata_mut().clear_managed_fields();
+        let node = Arc::new(node);
+        let previous = self.published.send_replace(Some(Arc::clone(&node)));
+        let is_cordoned = node.spec().unschedulable();
+        if previous.is_some_and(|previous| previous.spec().unschedulable()) != is_cordoned {
+            self.announce(if is_cordoned { "NodeNotSchedulable" } else { "NodeSchedulable" });
+        }
+        Arc::clone(state.node.insert(node))
+    }
+
+    fn announce(&self, reason: &'static str) {
+        self.events.normal(reason, format!("Node {} status is now: {reason}", self.events.node));
+    }
+
+    fn facts<'a>(&'a self, state: &'a State, pressures: &'a Pressures) -> Facts<'a> {
+        Facts {
+            name: &self.events.node,
+            port: self.port,
+            runtime: &state.runtime.state,
+            pressures,
+            pods_problem: self.pods.health().err().filter(|_| state.started.elapsed() > PODS_START_TIME_MAX),
+            now: self.clock.now(),
+        }
+    }
+
+    async fn report(&mut self, state: &mut State) -> Result<(), String> {
+        let api = Api::<Node>::new(&self.client);
+        let pressures = self.pressures.borrow_and_update().clone();
+        let node = match state.node.clone() {
+            Some(node) => node,
+            None => {
+                let cidrs = self.pod_cidrs();
+                let node = self.register(&api, state, &pressures).await?;
+                // Otherwise a restart would briefly report a missing network.
+                if cidrs != self.pod_cidrs() {
+                    state.runtime.check(&self.pod_cidrs()).await;
+                }
+                node
+            }
+        };
+        let facts = self.facts(state, &pressures);
+        let wanted = self.profile.status(node.status(), &facts);
+        if wanted == *node.status() && Instant::now() < state.next_report {
+            return Ok(());
+        }
+        let patch = plan::status_patch(&node, &wanted, facts.now);
+        let patched = api.subresource("status").patch(node.name(), &patch).await.map_err(|error| chain(&error))?;
+        plan::transitions(node.status(), &wanted).into_iter().for_each(|reason| self.announce(reason));
+        let (old_boot, boot) = (node.status().node_info().boot_id(), wanted.node_info().boot_id());
+        if !old_boot.is_empty() && old_boot != boot {
+            self.events.warning("Rebooted", format!("Node {} has been rebooted, boot id: {boot}", node.name()));
+        }
+        self.reported(state);
+        self.accept(state, patched);
+        Ok(())
+    }
+
+    /// The interval varies, so that nodes that started together do not report together.
+    fn reported(&self, state: &mut State) {
+        let frequency = self.profile.settings.report_frequency;
+        state.next_report = Instant::now() + self.client.chance().between(frequency.mul_f64(0.8), frequency);
+    }
+
+    async fn register(&self, api: &Api<Node>, state: &mut State, pressures: &Pressures) -> Result<Arc<Node>, String> {
+        let name = &self.events.node;
+        if self.profile.settings.register {
+            let node = self.profile.new_node(&self.facts(state, pressures));
+            match api.create(&node).await {
+                Ok(created) => {
+                    tracing::info!(node = name, "registered the Node");
+                    let reasons = plan::transitions(&NodeStatus::default(), created.status());
+                    reasons.into_iter().filter(|_| self.announces).for_each(|reason| self.announce(reason));
+                    self.reported(state);
+                    return Ok(self.accept(state, created));
+                }
+                // A node may be allowed to use a Node that it is not allowed to create.
+                Err(error) if error.is_already_exists() || error.status().is_some_and(|status| status.code == 403) => {
+                    if let Some(node) = api.get(name).await.map_err(|error| chain(&error))? {
+                        return self.adopt(api, state, node).await;
+                    }
+                    return Err(chain(&error));
+                }
+                Err(error) => return Err(chain(&error)),
+            }
+        }
+        let node = api.get(name).await.map_err(|error| chain(&error))?;
+        self.adopt(api, state, node.ok_or("it does not exist, and registerNode is false")?).await
+    }
+
+    async fn adopt(&self, api: &Api<Node>, state: &mut State, mut node: Node) -> Result<Arc<Node>, String> {
+        if let Some(patch) = self.profile.metadata_patch(&node) {
+            node = api.patch(node.name(), &patch).await.map_err(|error| chain(&error))?;
+        }
+        Ok(self.accept(state, node))
+    }
+}
