@@ -129,8 +129,9 @@ impl Runtime for Remote {
     }
 
     async fn container_stats(&self) -> Result<Vec<v1::ContainerStats>, Error> {
-        let mut all =
-            self.call(self.runtime().list_container_stats(v1::ListContainerStatsRequest::default())).await?.stats;
+        // Without a filter, containerd 1.6 lists nothing.
+        let request = v1::ListContainerStatsRequest { filter: Some(v1::ContainerStatsFilter::default()) };
+        let mut all = self.call(self.runtime().list_container_stats(request)).await?.stats;
         // containerd also lists exited containers, with only their writable layer.
         all.retain(|stats| stats.cpu.is_some() || stats.memory.is_some());
         Ok(all)
