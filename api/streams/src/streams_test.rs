@@ -67,6 +67,20 @@ async fn spdy_carries_a_megabyte_both_ways_and_the_exit_code() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_server_keeps_its_side_of_stdin_open_until_the_command_ends() {
+    let io = serve(&command::request_headers(), Options { stdin: true, ..Options::default() }, |_streams| async {
+        sleep(Duration::from_secs(5)).await;
+        Ok(0)
+    });
+    let (mut session, connection) = Session::new(io, Role::Client, None);
+    tokio::spawn(connection);
+    let _error = session.open(&[("streamtype", "error")]).await.unwrap();
+    let (mut stdin, start) = (session.open(&[("streamtype", "stdin")]).await.unwrap(), Instant::now());
+    assert_eq!(stdin.reader.next().await, None);
+    assert_eq!(start.elapsed().as_secs(), 5);
+}
+
+#[tokio::test(start_paused = true)]
 async fn terminal_sizes_and_errors_cross_spdy() {
     let options = Options { stdout: true, stderr: true, tty: true, ..Options::default() };
     let io = serve(&command::request_headers(), options, |streams| async move {

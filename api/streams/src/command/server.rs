@@ -85,9 +85,11 @@ impl Server {
         let [stdin, stdout, stderr, error, resize] = slots;
         // Unused halves are dropped at once, so that data sent to them cannot block the connection.
         let error = error.map(|error| error.writer);
+        // client-go stops sending input once the server finishes its side of that stream.
+        let (stdin, _stdin_writer) = stdin.map(|stream| (stream.reader, stream.writer)).unzip();
         let sizes = resize.map_or_else(|| futures::stream::empty().boxed(), |resize| decode_sizes(resize.reader));
         let streams = Streams {
-            stdin: stdin.map(|stream| Box::new(stream.reader) as _),
+            stdin: stdin.map(|reader| Box::new(reader) as _),
             stdout: stdout.map(|stream| Box::new(stream.writer) as _),
             stderr: stderr.map(|stream| Box::new(stream.writer) as _),
             resize: self.options.tty.then_some(sizes),
