@@ -41,7 +41,7 @@ fn query(pod: &str, parameters: &Parameters) -> Result<String, Status> {
         pairs.push(("sinceTime", time.format(Precision::Seconds)));
         if parameters.text("sinceSeconds").is_some() {
             errors.push(Error::forbidden(
-                &Path::new(""),
+                &Path::new("[]"),
                 "at most one of `sinceTime` or `sinceSeconds` may be specified",
             ));
         }
