@@ -53,6 +53,8 @@ pub(crate) struct Sandbox {
     pub(crate) record: Mutex<Record>,
     /// The pidfd of the shim while it runs.
     shim: Mutex<Option<Arc<OwnedFd>>>,
+    /// Held while what the shim has left is cleaned up.
+    cleaning: tokio::sync::Mutex<()>,
     /// Shared by changes to containers; exclusive while the sandbox itself changes.
     pub(crate) changing: RwLock<()>,
 }
@@ -114,6 +116,7 @@ impl Sandbox {
             id,
             record: Mutex::new(record),
             shim: Mutex::default(),
+            cleaning: tokio::sync::Mutex::default(),
             changing: RwLock::default(),
         }
     }
@@ -335,7 +338,7 @@ impl Node {
             .ok()
             .filter(|socket| protocol::send(socket, &Request::Watch, &[]).is_ok());
         let (Some(process), Some(Ok(channel))) = (process, socket.map(Channel::new)) else {
-            return self.bury(sandbox).await;
+            return self.clean_up_shim(sandbox).await;
         };
         *lock(&sandbox.shim) = Some(process);
         if tokio::time::timeout(SHUTDOWN_TIMEOUT, self.refresh(sandbox)).await.is_err() {
@@ -350,11 +353,8 @@ impl Node {
             while let Ok(Some(_)) = channel.receive().await {
                 node.refresh(&sandbox).await;
             }
-            let _guard = sandbox.changing.write().await;
-            if sandbox.require_ready().is_ok() {
-                tracing::warn!(sandbox = sandbox.id, "the pod's shim has exited; killing its containers");
-                node.bury(&sandbox).await;
-            }
+            // This must not wait for changes in progress, which may be waiting for a container's exit.
+            node.clean_up_shim(&sandbox).await;
         }));
     }
 
@@ -369,8 +369,10 @@ impl Node {
     }
 
     /// Makes sure that the shim and all of the pod's processes are gone, and records the exits that the shim has not.
-    async fn bury(&self, sandbox: &Sandbox) {
+    async fn clean_up_shim(&self, sandbox: &Sandbox) {
+        let _guard = sandbox.cleaning.lock().await;
         let process = lock(&sandbox.shim).take();
+        let was_ready = process.is_some();
         if let Some(process) = process
             && pidfd_send_signal(&*process, Signal::KILL).is_ok()
         {
@@ -383,7 +385,9 @@ impl Node {
         if let Err(error) = blocking(move || pause.destroy()).await {
             tracing::warn!(%error, sandbox = sandbox.id, "failed to kill the pause process");
         }
-        self.notify(sandbox);
+        if was_ready {
+            self.notify(sandbox);
+        }
     }
 
     pub(crate) async fn stop_sandbox(&self, sandbox: &Sandbox) -> Result<()> {
@@ -403,8 +407,8 @@ impl Node {
             if tokio::time::timeout(SHUTDOWN_TIMEOUT, orderly).await.is_err() {
                 tracing::warn!(sandbox = sandbox.id, "the pod's shim did not exit in time");
             }
-            self.bury(sandbox).await;
         }
+        self.clean_up_shim(sandbox).await;
         mount::unmount(&sandbox.run_dir.join("shm"))?;
         if !sandbox.addresses().is_empty() {
             network::disconnect_pod(&sandbox.id).await?;

@@ -122,6 +122,17 @@ pub(crate) async fn dead_shim(f: Fixture) {
     assert_eq!((event.pod_uid, f.status(&survivor).await.exit_code), (other.config.metadata.unwrap().uid, 137));
 }
 
+pub(crate) async fn shim_dies_during_a_removal(f: Fixture) {
+    let (runtime, pod) = (f.runtime(), f.pod().await);
+    let (id, shim) = (f.start(&pod, IDLE).await, processes(&pod.id)[0]);
+    kill(shim, Signal::SIGSTOP).unwrap();
+    let crash = async {
+        eventually("the container to be killed", || async { processes("sleep\x0010000").is_empty() }).await;
+        kill(shim, Signal::SIGKILL).unwrap();
+    };
+    assert_eq!(tokio::join!(runtime.remove_container(&id), crash).0, Ok(()));
+}
+
 pub(crate) async fn pod_cgroups(f: Fixture) {
     let memory =
         |memory_limit_in_bytes| Some(v1::LinuxContainerResources { memory_limit_in_bytes, ..Default::default() });

@@ -34,7 +34,7 @@ fn all_cases() -> Vec<(Kind, String, Case)> {
         attach_with_stdin_once security_context seccomp volumes mount_propagation pod_namespaces host_namespaces pod_network
         limits_and_stats reopening_keeps_pods pull_from_registry);
     let own = cases!(embedded: unenforceable_settings_are_rejected stalled_clients_block_nothing attach_with_terminal dead_shim
-        pod_cgroups pause_is_confined full_disk nothing_is_left);
+        shim_dies_during_a_removal pod_cgroups pause_is_confined full_disk nothing_is_left);
     let named = |kind: Kind, list: Vec<(&'static str, Case)>| {
         list.into_iter().map(move |(name, case)| (kind, format!("{}::{name}", kind.name()), case))
     };
