@@ -129,7 +129,6 @@ impl Runtime for Remote {
     }
 
     async fn container_stats(&self) -> Result<Vec<v1::ContainerStats>, Error> {
-        // Without a filter, containerd 1.6 lists nothing.
         let request = v1::ListContainerStatsRequest { filter: Some(v1::ContainerStatsFilter::default()) };
         let mut all = self.call(self.runtime().list_container_stats(request)).await?.stats;
         // containerd also lists exited containers, with only their writable layer.
