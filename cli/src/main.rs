@@ -48,7 +48,23 @@ enum Role {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<OsString>,
     },
-    /// Run a store and a control plane on this machine, and a prompt to break them with.
+    /// Assign pods to nodes; takes kube-scheduler's flags (see `fairlead scheduler --help`).
+    #[command(disable_help_flag = true)]
+    Scheduler {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        args: Vec<OsString>,
+    },
+    /// Run a node's pods; takes the kubelet's flags (see `fairlead nodeagent --help`).
+    #[command(disable_help_flag = true)]
+    Nodeagent {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        args: Vec<OsString>,
+    },
+    /// Run a whole cluster on this machine, for development and tests.
+    Dev(role::dev::Args),
+    #[command(hide = true)]
+    DevNode(role::dev::node::Args),
+    /// Run a store, a control plane and nodes on this machine, and a prompt to break them with.
     Demo(role::demo::Args),
     /// Break a cluster under load and judge whether it kept its promises.
     Chaos(role::chaos::Chaos),
@@ -65,12 +81,18 @@ fn main() -> ExitCode {
         Some("etcd") => return role::store::run(words),
         Some("kube-apiserver") => return role::apiserver::run(words),
         Some("kube-controller-manager") => return role::controllers::run(words),
+        Some("kube-scheduler") => return role::scheduler::run(words),
+        Some("kubelet") => return role::nodeagent::run(words),
         _ => {}
     }
     match Arguments::parse().role {
         Role::Store { args } => role::store::run(args),
         Role::Apiserver { args } => role::apiserver::run(args),
         Role::Controllers { args } => role::controllers::run(args),
+        Role::Scheduler { args } => role::scheduler::run(args),
+        Role::Nodeagent { args } => role::nodeagent::run(args),
+        Role::Dev(args) => role::dev::run(&args),
+        Role::DevNode(args) => role::dev::node::run(&args),
         Role::Demo(args) => role::demo::run(&args).unwrap_or_else(|error| {
             eprintln!("fairlead demo: {error:#}");
             ExitCode::FAILURE

@@ -11,6 +11,9 @@ use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
+use fairlead_client::rest::{Client, Config, Options};
+use fairlead_client::typed::Api;
+use fairlead_typed::core_v1::{Container, Pod, PodSpec};
 use regex::Regex;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -219,6 +222,94 @@ fn faults_do_what_they_say_and_sigterm_leaves_nothing_behind() {
     assert!(demo.ended().success());
     assert_readme_is_true(&demo.heard.borrow());
     assert_nothing_left(&pids(&members), &folder);
+}
+
+/// The value of `key` in the line of `status` that begins with `what`.
+fn field(demo: &mut Demo, what: &str, key: &str) -> String {
+    demo.type_in("status");
+    let line = demo.said(&format!("ok {what} "));
+    demo.said("ok api ");
+    line.split(' ').find_map(|field| field.strip_prefix(key)?.strip_prefix('=')).unwrap().to_owned()
+}
+
+fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !holds() {
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
+/// Creates a pod through the apiserver of this kubeconfig, on `node` unless that is empty.
+fn create_pod(kubeconfig: &Path, name: &str, node: &str) {
+    let container = Container::default().with_name("main").with_image("busybox:1").with_command(["sleep", "600"]);
+    let pod =
+        Pod::named("default", name).with_spec(PodSpec::default().with_containers([container]).with_node_name(node));
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let client = Client::new(Config::of_component(Some(kubeconfig), None).unwrap(), Options::default()).unwrap();
+        Api::<Pod>::new(&client).within("default").create(&pod).await.unwrap();
+    });
+}
+
+#[test]
+fn components_fail_over_between_apiservers_and_every_one_can_be_broken() {
+    let mut demo = Demo::start(&[]);
+    demo.said("ok schedulers s1, s2 ready");
+    // Without the image a real node would turn to a public registry.
+    if demo.said("ok nodes w1 w2 w3 ready, ").starts_with("with containers")
+        && demo.said("ok image ").starts_with("no ")
+    {
+        demo = Demo::start(&["--runtime", "fake"]);
+    }
+    let a1 = PathBuf::from(demo.said("ok kubectl export KUBECONFIG="));
+    let a2 = a1.with_file_name("a2.kubeconfig");
+    let wait_running = |demo: &mut Demo, pod: &str| {
+        until(&format!("{pod} runs"), || field(demo, &format!("pod default/{pod}"), "phase") == "Running");
+    };
+    for pair in [["c1", "c2"], ["s1", "s2"]] {
+        until("one replica leads", || {
+            let mut roles = pair.map(|name| field(&mut demo, &format!("component {name}"), "role"));
+            roles.sort();
+            roles == ["leader", "standby"]
+        });
+    }
+
+    for (name, fault, repair) in
+        [("one", "partition a1", "heal"), ("two", "pause a1", "resume a1"), ("three", "kill a1", "restart a1")]
+    {
+        demo.type_in(fault);
+        demo.said(&format!("ok {fault}"));
+        // w1 prefers a1.
+        create_pod(&a2, name, "w1");
+        wait_running(&mut demo, name);
+        demo.type_in(repair);
+        demo.said(&format!("ok {repair}"));
+    }
+    create_pod(&a2, "scheduled", "");
+    wait_running(&mut demo, "scheduled");
+
+    for (node, fault, state, repair) in [
+        ("w1", "kill", "stopped", "restart w1"),
+        ("w2", "pause", "paused", "resume w2"),
+        ("w3", "partition", "running", "heal"),
+    ] {
+        demo.type_in(&format!("{fault} {node}"));
+        demo.said(&format!("ok {fault} {node}"));
+        assert_eq!(field(&mut demo, &format!("node {node}"), "agent"), state);
+        create_pod(&a2, node, node);
+        // A pod on a healthy node shows that there was time enough.
+        let witness = format!("{node}-witness");
+        create_pod(&a2, &witness, if node == "w1" { "w2" } else { "w1" });
+        wait_running(&mut demo, &witness);
+        assert_eq!(field(&mut demo, &format!("pod default/{node}"), "phase"), "Pending");
+        demo.type_in(repair);
+        wait_running(&mut demo, node);
+    }
+    demo.type_in("partition w1 | w2");
+    demo.said("fail partition there is no link between these");
+    demo.type_in("quit");
+    demo.said("ok stop ");
+    assert!(demo.ended().success());
 }
 
 #[test]

@@ -50,7 +50,25 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("chaos-tests", &["proto", "api", "client", "store", "apiserver"]),
     // Of the apiserver only the maker of certificates.
     ("bench", &["proto", "client", "store", "apiserver", "chaos-tests"]),
-    ("cli", &["proto", "api", "store", "client", "apiserver", "controllers", "chaos-tests", "bench"]),
+    ("testing", &["typed", "store", "client", "apiserver", "controllers", "scheduler", "nodeagent"]),
+    (
+        "cli",
+        &[
+            "proto",
+            "api",
+            "typed",
+            "store",
+            "client",
+            "apiserver",
+            "controllers",
+            "scheduler",
+            "nodeagent",
+            "testing",
+            "harness",
+            "chaos-tests",
+            "bench",
+        ],
+    ),
 ];
 
 /// Libraries that only some rooms may name: (in code, where).

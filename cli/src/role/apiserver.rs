@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use fairlead_apiserver::config::{Config, Request};
+use fairlead_apiserver::config::{Command, Settings};
 use fairlead_apiserver::process::Process;
 
 use super::process::{complain, logging, print, raise_open_files_limit, runtime};
@@ -19,9 +19,9 @@ const SHUTDOWN_SLACK: Duration = Duration::from_secs(10);
 
 /// Runs the role with the words that follow its name.
 pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let ended = match Config::parse(args) {
-        Ok(Request::Show(text)) => return print(&text),
-        Ok(Request::Serve(config)) => serve(*config),
+    let ended = match Settings::parse(args) {
+        Ok(Command::Show(text)) => return print(&text),
+        Ok(Command::Serve(settings)) => serve(*settings),
         Err(invalid) => Err(invalid.into()),
     };
     match ended {
@@ -33,7 +33,8 @@ pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     }
 }
 
-fn serve(config: Config) -> anyhow::Result<u8> {
+fn serve(settings: Settings) -> anyhow::Result<u8> {
+    let config = &settings.config;
     telemetry::start(&logging(config.verbosity, config.logs_json))?;
     telemetry::abort_on_panic(fairlead_apiserver::filters::is_recovering);
     tracing::info!(version = env!("CARGO_PKG_VERSION"), "starting an apiserver");
@@ -44,7 +45,7 @@ fn serve(config: Config) -> anyhow::Result<u8> {
     let longest = config.serving.shutdown_delay + config.limits.request_timeout + SHUTDOWN_SLACK;
     let shutdown = Shutdown::listen(longest).context("cannot listen for signals")?;
     let result = runtime.block_on(async {
-        let process = Process::build(config)?;
+        let process = Process::with_settings(settings)?;
         process.run(shutdown.token()).await;
         Ok::<_, anyhow::Error>(())
     });

@@ -18,12 +18,13 @@ pub(crate) enum Command {
 }
 
 pub(crate) const HELP: &str = "\
-  status                  what each member does, and whether writes can succeed
-  kill n2                 kill -9; `kill leader` takes whoever leads; a1, a2 are apiservers, c1, c2 controllers
-  restart n2              start it again on the data it left; a running one is killed first
+  status                  members and whether writes can succeed; components and their leaders; nodes; pods
+  kill n2                 kill -9; `kill leader` takes whoever leads; a1, a2 are apiservers, c1, c2 controllers, s1, s2 schedulers, w1, w2, w3 node agents
+  restart n2              start it again on the data it left; a running one is killed first; a node's containers keep running
   pause n1                stop its process where it stands (SIGSTOP); its connections stay open
   resume n1               let it go on (SIGCONT)
-  partition n1 | n2 n3    cut the links between groups (who is not named is one more), instead of an earlier cut; clients reach all
+  partition n1 | n2 n3    cut the links between groups of members (who is not named is one more), instead of an earlier cut; clients reach all
+  partition w1            cut any component off from the rest; `partition c1 | a1` cuts only the links between the groups
   heal                    join all links again
   workload on | off       writers on every member: writes/s, failures, the longest gap, the leader
   help                    this
@@ -59,6 +60,21 @@ pub(crate) fn parse(line: &str) -> Result<Option<Command>, String> {
         _ => return Err(format!("no command {word:?}; `help` lists them")),
     };
     Ok(Some(command))
+}
+
+/// The start of the word that is being typed at the end of `line`, and what it may become.
+pub(crate) fn complete(line: &str, names: &[String]) -> (usize, Vec<String>) {
+    let start = line.rfind([' ', '|']).map_or(0, |separator| separator + 1);
+    let names = names.iter().map(String::as_str);
+    let mut words: Vec<&str> = match line[..start].split_whitespace().next() {
+        None => HELP.lines().filter_map(|line| line.split_whitespace().next()).collect(),
+        Some("kill" | "restart" | "pause" | "resume") => names.chain(["leader"]).collect(),
+        Some("partition") => names.collect(),
+        Some("workload") => vec!["on", "off"],
+        Some(_) => Vec::new(),
+    };
+    words.dedup();
+    (start, words.into_iter().filter(|word| word.starts_with(&line[start..])).map(|word| format!("{word} ")).collect())
 }
 
 fn members(word: &str, rest: &str) -> Result<Vec<String>, String> {
@@ -111,6 +127,16 @@ mod tests {
         }
         assert_eq!(parse(" "), Ok(None));
         assert_eq!(parse("# then"), Ok(None));
+    }
+
+    #[test]
+    fn commands_and_their_arguments_are_completed() {
+        let all = names(&["n1", "w1", "w2"]);
+        assert_eq!(complete("pa", &all), (0, names(&["pause ", "partition "])));
+        assert_eq!(complete("kill n1 w", &all), (8, names(&["w1 ", "w2 "])));
+        assert_eq!(complete("partition w1|n", &all), (13, names(&["n1 "])));
+        assert_eq!(complete("workload of", &all), (9, names(&["off "])));
+        assert_eq!(complete("status ", &all), (7, Vec::new()));
     }
 
     #[test]

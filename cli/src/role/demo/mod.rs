@@ -1,13 +1,19 @@
-//! `fairlead demo`: three members and a control plane to break, and a prompt to break them with.
+//! `fairlead demo`: three members, a control plane and nodes to break, and a prompt to break them with.
 //!
 //! Promises: the members are real processes with a fault proxy before each peer port; the first Ctrl-C (or SIGTERM) stops
 //! all of it and leaves no process and no folder behind, the second ends at once and leaves the rest to the harness's
 //! guard, which also steps in should this process be killed.
 //! Does not: serve other machines, keep a cluster for a later run.
 
+mod actor;
 mod command;
+mod editor;
+mod image;
+mod overview;
+mod partition;
 mod plane;
 mod prompt;
+mod relay;
 mod screen;
 mod session;
 mod start;
@@ -23,6 +29,7 @@ use fairlead_chaos_tests::cluster::process::{Cluster, State};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
+use super::dev::node::Runtime;
 use plane::Plane;
 use screen::Screen;
 use session::Session;
@@ -30,7 +37,7 @@ use session::Session;
 /// What a shell reports for a process that Ctrl-C has ended.
 const INTERRUPTED: i32 = 130;
 
-/// Three members of the store, two apiservers and their controllers in a temporary folder, and a prompt to break them with.
+/// Three members of the store, two apiservers, controllers, schedulers and nodes in a temporary folder, and a prompt to break them with.
 ///
 /// With its input or output on a pipe it says one line a phase, beginning with `ok` or `fail`, obeys commands from
 /// standard input, and runs until SIGTERM.
@@ -48,6 +55,12 @@ pub(crate) struct Args {
     /// Run the store alone, without apiservers and controllers.
     #[arg(long)]
     store_only: bool,
+    /// The number of nodes. With 0 there are no schedulers either.
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(..=20))]
+    nodes: u8,
+    /// What runs pods. Default: containers where they can work, otherwise fake.
+    #[arg(long, value_enum)]
+    runtime: Option<Runtime>,
 }
 
 /// Runs the demo to its end. What fails is shown as all else is; nothing is left behind then either.
@@ -87,8 +100,7 @@ async fn play(
     screen: &mut Screen,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<()> {
-    let session = Session::new(&cluster, plane.as_ref(), screen)?;
-    let played = session.run(prompt::lines().context("read standard input")?, shutdown).await;
+    let played = Session::new(&cluster, plane.as_ref(), screen)?.run(shutdown).await;
     let (begun, folder) = (Instant::now(), cluster.dir().to_owned());
     // Its processes keep nothing, so they need no good order.
     drop(plane);
@@ -124,14 +136,14 @@ fn is_broken_pipe(error: &anyhow::Error) -> bool {
 }
 
 /// Those that end a demo: Ctrl-C, SIGTERM, a terminal that goes away.
-struct Signals {
+pub(super) struct Signals {
     interrupt: Signal,
     terminate: Signal,
     hangup: Signal,
 }
 
 impl Signals {
-    fn listen() -> anyhow::Result<Self> {
+    pub(super) fn listen() -> anyhow::Result<Self> {
         let listen = |kind| signal(kind).context("listen to signals");
         Ok(Signals {
             interrupt: listen(SignalKind::interrupt())?,
@@ -150,7 +162,7 @@ impl Signals {
 }
 
 /// The first ends the demo in good order, the second at once; the guard kills what is left then.
-async fn obey_signals(mut signals: Signals, shutdown: CancellationToken) {
+pub(super) async fn obey_signals(mut signals: Signals, shutdown: CancellationToken) {
     signals.next().await;
     shutdown.cancel();
     signals.next().await;

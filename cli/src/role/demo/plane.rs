@@ -1,24 +1,31 @@
-//! The demo's control plane on the members: two apiservers, and two managers of controllers of which one leads.
+//! The demo's Kubernetes on the members: two apiservers, two managers of controllers, two schedulers, and nodes.
 //!
-//! CA and keys are made once, by the first apiserver, in a folder that all share; each has a kubeconfig of its name there.
-//! Does not: run pods; there is no node yet.
+//! CA and keys are made once, in a folder that all share; each apiserver has a kubeconfig of its name there. Components reach
+//! their servers through [`Relays`].
 
 use std::ffi::OsString;
-use std::net::SocketAddrV4;
+use std::net::{SocketAddr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Context;
-use fairlead_chaos_tests::cluster::process::{Cluster, Error, Member, Port, Supervised};
+use fairlead_chaos_tests::cluster::process::{Cluster, Error, Port, Supervised};
+use fairlead_client::rest::{self, Client, Options};
+use fairlead_testing::{NodeWaiter, Pki};
 use futures::future::try_join_all;
+
+use super::image;
+use super::relay::{Relays, Server};
+use crate::role::dev::guard::Guard;
+use crate::role::dev::node::{self, Node, Nodes, Runtime};
 
 /// The apiservers, at kube-apiserver's port and the next one.
 const SERVERS: [(&str, u16); 2] = [("a1", 6443), ("a2", 6444)];
 const READY_WITHIN: Duration = Duration::from_secs(30);
 /// What each logs once it does its work, or stands by for it.
 const APISERVER_READY: &str = "serving securely";
-const CONTROLLERS_READY: &str = "standing for election";
+pub(crate) const CANDIDATE_READY: &str = "standing for election";
 
 /// Where an apiserver is to serve.
 pub(crate) struct Place {
@@ -44,13 +51,23 @@ pub(crate) fn places() -> Result<Vec<Place>, Error> {
 /// A process of the control plane.
 pub(crate) struct Part {
     process: Supervised,
+    /// Upstream's name for it, which is also the name of its Lease.
+    program: &'static str,
     words: Vec<OsString>,
     /// Where it serves, and what keeps that port.
     port: Option<Port>,
 }
 
 impl Part {
-    fn spawn(&self) -> Result<(), Error> {
+    pub(crate) fn process(&self) -> &Supervised {
+        &self.process
+    }
+
+    pub(crate) fn program(&self) -> &'static str {
+        self.program
+    }
+
+    pub(crate) fn spawn(&self) -> Result<(), Error> {
         let program = std::env::current_exe()
             .map_err(|source| Error::Spawn { program: "this program's own file".to_owned(), source })?;
         let mut command = Command::new(program);
@@ -58,52 +75,145 @@ impl Part {
         self.process.spawn(command, |_| {}, || {})
     }
 
-    fn url(&self) -> Option<String> {
+    pub(crate) fn url(&self) -> Option<String> {
         self.port.as_ref().map(|port| format!("https://{}", port.address()))
     }
 }
 
-/// The whole control plane; dropping it kills it.
+/// The whole control plane and the nodes; dropping it kills them.
 pub(crate) struct Plane {
     parts: Vec<Part>,
+    nodes: Nodes,
+    /// Of the nodes' directory, if that is temporary. It must be dropped after them.
+    guard: Option<Guard>,
+    relays: Relays,
+    apiservers: Vec<Server>,
+    pki: Pki,
     kubeconfig: PathBuf,
+    client: Client,
 }
 
 impl Plane {
-    /// Starts it, and returns when all of it serves.
+    /// Starts apiservers and controllers, and returns when all of them serve.
     ///
     /// # Errors
     /// What could not be started, with the end of its log.
-    pub(crate) async fn start(cluster: &Cluster, places: Vec<Place>) -> anyhow::Result<Plane> {
+    pub(crate) async fn start(cluster: &Cluster, places: Vec<Place>, has_nodes: bool) -> anyhow::Result<Plane> {
         let folder = cluster.dir().join("kubernetes");
-        let servers = cluster.client_urls().join(",");
-        let serve = |place: Place| apiserver(cluster, place.name, place.port, &folder, &servers);
-        let mut parts: Vec<Part> = places.into_iter().map(serve).collect();
+        let pki = Pki::open(&folder)?;
+        let apiservers: Vec<Server> =
+            places.iter().map(|place| (place.name.to_owned(), place.port.address().into())).collect();
+        let (mut relays, mut parts) = (Relays::default(), Vec::new());
+        for place in places {
+            let servers = store_urls(cluster, place.name, &mut relays).await?;
+            let mut part = apiserver(cluster, place.name, place.port, &folder, &servers);
+            if has_nodes {
+                part.words.extend(pki.apiserver_flags());
+            }
+            parts.push(part);
+        }
         // The first makes what all share.
         parts[0].spawn()?;
         parts[0].process.ready().await?;
         let kubeconfig = keep_kubeconfig(&folder, "a1")?;
-        for (name, server) in [("c1", 0), ("c2", 1)] {
-            let url = parts[server].url().context("an apiserver has a port")?;
-            parts.push(controllers(cluster, name, &folder, &url));
+        for (index, name) in ["c1", "c2"].into_iter().enumerate() {
+            let url = format!("https://{}", relays.add(name, in_turn(&apiservers, index)).await?);
+            let mut part = controllers(cluster, name, &folder, &url);
+            if has_nodes {
+                part.words.extend(pki.controllers_flags());
+            }
+            parts.push(part);
         }
         for part in &parts[1..] {
             part.spawn()?;
         }
         try_join_all(parts[1..].iter().map(|part| part.process.ready())).await?;
         keep_kubeconfig(&folder, "a2")?;
-        Ok(Plane { parts, kubeconfig })
+        let url = format!("https://{}", relays.add("demo", apiservers.clone()).await?);
+        let client = Client::new(rest::Config::of_component(Some(&kubeconfig), Some(&url))?, Options::default())?;
+        Ok(Plane { parts, nodes: Nodes::default(), guard: None, relays, apiservers, pki, kubeconfig, client })
     }
 
-    /// Its processes: apiservers `a1` and `a2`, managers of controllers `c1` and `c2`.
+    /// Starts `s1` and `s2`, and returns when they stand for election.
+    pub(crate) async fn start_schedulers(&mut self, cluster: &Cluster) -> anyhow::Result<()> {
+        // Schedulers and nodes need the roles that a ready apiserver has.
+        try_join_all(self.apiservers.iter().map(|(_, address)| self.pki.wait_for_apiserver(address.port()))).await?;
+        for (index, name) in ["s1", "s2"].into_iter().enumerate() {
+            let relay = self.relays.add(name, in_turn(&self.apiservers, index)).await?;
+            let words = [vec!["scheduler".into()], self.pki.scheduler_flags(name, relay.port())?].concat();
+            let process = cluster.beside(name, CANDIDATE_READY, READY_WITHIN);
+            let part = Part { process, program: "kube-scheduler", words, port: None };
+            part.spawn()?;
+            self.parts.push(part);
+        }
+        try_join_all(self.parts.iter().map(|part| part.process.ready())).await?;
+        Ok(())
+    }
+
+    /// Starts `w1` and so on, and returns when they can run pods: with whether they have the demo's image.
+    pub(crate) async fn start_nodes(
+        &mut self,
+        cluster: &Cluster,
+        args: &super::Args,
+        runtime: Runtime,
+    ) -> anyhow::Result<bool> {
+        // A temporary one is apart from the cluster's, whose removal does not wait for the nodes.
+        let mut directory = std::path::absolute(cluster.dir())?;
+        if args.keep.is_none() {
+            let (temporary, guard) = Guard::temporary("fairlead-nodes-")?;
+            (directory, self.guard) = (temporary, Some(guard));
+        }
+        let archive = if runtime == Runtime::Containers { image::build(&directory)? } else { None };
+        let waiter = NodeWaiter::new(&self.client).await?;
+        for index in 0..usize::from(args.nodes) {
+            let name = format!("w{}", index + 1);
+            let apiserver = self.relays.add(&name, in_turn(&self.apiservers, index)).await?.port();
+            let mut flags = self.pki.node_flags(&name, &directory.join(&name), apiserver)?;
+            flags.extend(archive.iter().flat_map(|archive| [OsString::from("--image-archive"), archive.into()]));
+            let log = cluster.dir().join(format!("{name}.log"));
+            self.nodes.push(Node::start(node::Settings { name, runtime, apiserver, flags, log }, self.guard.as_ref())?);
+        }
+        self.nodes.ready(&waiter).await?;
+        Ok(archive.is_some())
+    }
+
+    /// Its processes: apiservers `a1` and `a2`, managers of controllers `c1` and `c2`, schedulers `s1` and `s2`.
     pub(crate) fn parts(&self) -> &[Part] {
         &self.parts
+    }
+
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter()
+    }
+
+    pub(crate) fn relays(&self) -> &Relays {
+        &self.relays
+    }
+
+    /// A client with all rights, which fails over between the apiservers.
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
     }
 
     /// The kubeconfig of somebody who may do everything, by way of the first apiserver.
     pub(crate) fn kubeconfig(&self) -> &Path {
         &self.kubeconfig
     }
+}
+
+/// The servers in the order of preference of the client with this index, so that clients spread over them.
+fn in_turn(servers: &[Server], index: usize) -> Vec<Server> {
+    servers.iter().cycle().skip(index).take(servers.len()).cloned().collect()
+}
+
+/// An apiserver's `--etcd-servers`: a relay for each member.
+async fn store_urls(cluster: &Cluster, apiserver: &str, relays: &mut Relays) -> anyhow::Result<String> {
+    let mut urls = Vec::new();
+    for member in cluster.members() {
+        let address: SocketAddr = member.client_url().trim_start_matches("http://").parse()?;
+        urls.push(format!("http://{}", relays.add(apiserver, vec![(member.name().to_owned(), address)]).await?));
+    }
+    Ok(urls.join(","))
 }
 
 /// Each apiserver writes its address into the same file, so what this one has written is kept under its name.
@@ -119,7 +229,12 @@ fn apiserver(cluster: &Cluster, name: &str, port: Port, folder: &Path, servers: 
     words.extend(["--etcd-servers".into(), servers.into()]);
     words.extend(["--bind-address".into(), address.ip().to_string().into()]);
     words.extend(["--secure-port".into(), address.port().to_string().into()]);
-    Part { process: cluster.beside(name, APISERVER_READY, READY_WITHIN), words, port: Some(port) }
+    Part {
+        process: cluster.beside(name, APISERVER_READY, READY_WITHIN),
+        program: "kube-apiserver",
+        words,
+        port: Some(port),
+    }
 }
 
 /// With the apiservers' key, by which they fill secrets with tokens.
@@ -129,35 +244,10 @@ fn controllers(cluster: &Cluster, name: &str, folder: &Path, master: &str) -> Pa
     words.extend(["--master".into(), master.into(), "--secure-port".into(), "0".into()]);
     words.extend(["--root-ca-file".into(), file("ca.crt")]);
     words.extend(["--service-account-private-key-file".into(), file("sa.key")]);
-    Part { process: cluster.beside(name, CONTROLLERS_READY, READY_WITHIN), words, port: None }
-}
-
-/// Whatever can be killed and started again.
-#[derive(Clone, Copy)]
-pub(crate) enum Actor<'a> {
-    /// A member of the store.
-    Member(&'a Member),
-    /// A process of the control plane.
-    Part(&'a Part),
-}
-
-impl<'a> Actor<'a> {
-    /// Its process, whether it runs or not.
-    pub(crate) fn process(self) -> &'a Supervised {
-        match self {
-            Actor::Member(member) => member.process(),
-            Actor::Part(part) => &part.process,
-        }
-    }
-
-    /// Starts it.
-    ///
-    /// # Errors
-    /// When it runs, or cannot be started.
-    pub(crate) fn spawn(self) -> Result<(), Error> {
-        match self {
-            Actor::Member(member) => member.spawn(),
-            Actor::Part(part) => part.spawn(),
-        }
+    Part {
+        process: cluster.beside(name, CANDIDATE_READY, READY_WITHIN),
+        program: "kube-controller-manager",
+        words,
+        port: None,
     }
 }

@@ -8,11 +8,14 @@
 //! On a terminal the live line stays above the prompt, and what is being typed is not disturbed by it.
 
 use std::io::{self, IsTerminal, Write};
+use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
 use super::command;
+use super::editor::Request;
 
-const PROMPT: &str = "demo> ";
+/// Moves up to the live line, and erases it.
+const ERASE_LIVE: &str = "\x1b[1A\x1b[K";
 /// Longer live lines would wrap, and the cursor would no longer find its way.
 const LIVE_COLUMNS_MAX: usize = 79;
 
@@ -22,6 +25,8 @@ pub(crate) struct Screen<W = io::Stdout> {
     colour: bool,
     prompt_shown: bool,
     live: Option<String>,
+    /// While the prompt is shown, output goes through it.
+    editor: Option<SyncSender<Request>>,
 }
 
 impl Screen {
@@ -35,7 +40,11 @@ impl Screen {
 
 impl<W: Write> Screen<W> {
     fn new(out: W, interactive: bool, colour: bool) -> Self {
-        Screen { out, interactive, colour, prompt_shown: false, live: None }
+        Screen { out, interactive, colour, prompt_shown: false, live: None, editor: None }
+    }
+
+    pub(crate) fn use_editor(&mut self, editor: SyncSender<Request>) {
+        self.editor = Some(editor);
     }
 
     pub(crate) fn is_interactive(&self) -> bool {
@@ -89,29 +98,32 @@ impl<W: Write> Screen<W> {
             return self.ok("workload", text, None);
         }
         let text: String = text.chars().take(LIVE_COLUMNS_MAX).collect();
-        if self.prompt_shown && self.live.is_some() {
-            write!(self.out, "\x1b7\x1b[1A\r\x1b[K{text}\x1b8")?;
-            self.live = Some(text);
-            return self.out.flush();
+        let erase = if self.live.is_some() { ERASE_LIVE } else { "" };
+        if self.prompt_shown {
+            self.request(Request::Print(format!("{erase}{text}\n")));
         }
-        self.hide_prompt()?;
         self.live = Some(text);
         self.prompt()
     }
 
-    pub(crate) fn end_live(&mut self) -> io::Result<()> {
-        self.hide_prompt()?;
+    /// To be called while no prompt is shown.
+    pub(crate) fn end_live(&mut self) {
         self.live = None;
-        Ok(())
+    }
+
+    fn request(&self, request: Request) {
+        // A full queue drops it, since the demo must go on; a closed one means that the input has ended.
+        drop(self.editor.as_ref().map(|editor| editor.try_send(request)));
     }
 
     /// Shows the prompt, and the live line above it.
     pub(crate) fn prompt(&mut self) -> io::Result<()> {
-        if self.interactive && !self.prompt_shown {
+        if self.editor.is_some() && !self.prompt_shown {
             if let Some(live) = &self.live {
                 writeln!(self.out, "{live}")?;
             }
-            write!(self.out, "{PROMPT}")?;
+            self.out.flush()?;
+            self.request(Request::Prompt);
             self.prompt_shown = true;
         }
         self.out.flush()
@@ -122,8 +134,9 @@ impl<W: Write> Screen<W> {
         self.prompt_shown = false;
     }
 
-    /// What comes next begins on a line of its own: the terminal may have echoed `^C` behind the prompt.
+    /// What comes next begins on a line of its own.
     pub(crate) fn leave_prompt(&mut self) -> io::Result<()> {
+        self.editor = None;
         if self.prompt_shown {
             writeln!(self.out)?;
             self.prompt_shown = false;
@@ -132,21 +145,12 @@ impl<W: Write> Screen<W> {
     }
 
     fn above_prompt(&mut self, text: &str) -> io::Result<()> {
-        let again = self.prompt_shown;
-        self.hide_prompt()?;
-        writeln!(self.out, "{text}")?;
-        if again { self.prompt() } else { self.out.flush() }
-    }
-
-    fn hide_prompt(&mut self) -> io::Result<()> {
-        if self.prompt_shown {
-            write!(self.out, "\r\x1b[K")?;
-            if self.live.is_some() {
-                write!(self.out, "\x1b[1A\x1b[K")?;
-            }
-            self.prompt_shown = false;
+        match &self.live {
+            _ if !self.prompt_shown => writeln!(self.out, "{text}")?,
+            None => self.request(Request::Print(format!("{text}\n"))),
+            Some(live) => self.request(Request::Print(format!("{ERASE_LIVE}{text}\n{live}\n"))),
         }
-        Ok(())
+        self.out.flush()
     }
 }
 
@@ -177,15 +181,22 @@ mod tests {
 
     #[test]
     fn the_live_line_is_replaced_above_the_prompt() {
+        let (editor, requests) = std::sync::mpsc::sync_channel(8);
         let text = shown(true, false, |screen| {
+            screen.use_editor(editor);
             screen.prompt()?;
             screen.live("one")?;
             screen.live("two")?;
-            screen.ok("event", "three", None)
+            screen.ok("event", "three", None)?;
+            screen.entered();
+            screen.text("four")?;
+            screen.prompt()
         });
-        let expected = "demo> \r\x1b[Kone\ndemo> \x1b7\x1b[1A\r\x1b[Ktwo\x1b8\r\x1b[K\x1b[1A\x1b[K\
-                        ✓ event                         three\ntwo\ndemo> ";
-        assert_eq!(text, expected);
+        let print = |text: &str| Request::Print(text.to_owned());
+        let event = print("\x1b[1A\x1b[K✓ event                         three\ntwo\n");
+        let expected = [Request::Prompt, print("one\n"), print("\x1b[1A\x1b[Ktwo\n"), event, Request::Prompt];
+        assert_eq!(requests.try_iter().collect::<Vec<_>>(), expected);
+        assert_eq!(text, "four\ntwo\n");
     }
 
     #[test]

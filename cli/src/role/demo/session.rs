@@ -3,11 +3,11 @@
 //! One task. A command in progress can be called off only by the end of the demo.
 
 use std::io;
-use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use fairlead_chaos_tests::cluster::process::{Cluster, State, Supervised};
+use fairlead_chaos_tests::cluster::process::Cluster;
+use fairlead_chaos_tests::cluster::proxy::LinkState;
 use futures::StreamExt;
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::FuturesUnordered;
@@ -15,11 +15,15 @@ use tokio::sync::mpsc;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
+use super::actor::Actor;
 use super::command::{Command, parse};
-use super::plane::{Actor, Plane};
+use super::overview::overview;
+use super::plane::Plane;
+use super::relay::Faults;
 use super::screen::Screen;
 use super::status::Clients;
 use super::workload::Workload;
+use super::{editor, partition, prompt};
 
 /// How long a new leader may take before it is called missing.
 const LEADER_WITHIN: Duration = Duration::from_secs(10);
@@ -31,13 +35,14 @@ const LIVE_INTERVAL_ON_PIPE: Duration = Duration::from_secs(5);
 
 /// A process has ended.
 struct Ended<'a> {
-    process: &'a Supervised,
-    status: Option<ExitStatus>,
+    actor: Actor<'a>,
+    status: String,
 }
 
 pub(crate) struct Session<'a> {
     cluster: &'a Cluster,
-    /// Members and processes of the control plane.
+    plane: Option<&'a Plane>,
+    /// Members, processes of the control plane, and nodes.
     actors: Vec<Actor<'a>>,
     clients: Clients,
     screen: &'a mut Screen,
@@ -62,15 +67,16 @@ impl<'a> Session<'a> {
     pub(crate) fn new(cluster: &'a Cluster, plane: Option<&'a Plane>, screen: &'a mut Screen) -> anyhow::Result<Self> {
         let clients = Clients::of(cluster)?;
         let parts = plane.into_iter().flat_map(Plane::parts).map(Actor::Part);
-        let actors: Vec<Actor<'a>> = cluster.members().iter().map(Actor::Member).chain(parts).collect();
-        let exits = actors.iter().map(|actor| until_ended(actor.process())).collect();
-        Ok(Session { cluster, actors, clients, screen, workload: None, exits, killed: Vec::new() })
+        let nodes = plane.into_iter().flat_map(Plane::nodes).map(Actor::Node);
+        let actors: Vec<Actor<'a>> = cluster.members().iter().map(Actor::Member).chain(parts).chain(nodes).collect();
+        let exits = actors.iter().copied().map(until_ended).collect();
+        Ok(Session { cluster, plane, actors, clients, screen, workload: None, exits, killed: Vec::new() })
     }
 
     fn actor(&self, name: &str) -> anyhow::Result<Actor<'a>> {
-        let found = self.actors.iter().find(|actor| actor.process().name() == name).copied();
+        let found = self.actors.iter().find(|actor| actor.name() == name).copied();
         found.with_context(|| {
-            let names: Vec<_> = self.actors.iter().map(|actor| actor.process().name()).collect();
+            let names: Vec<_> = self.actors.iter().map(|actor| actor.name()).collect();
             format!("nothing here is named {name:?}; there are {}", names.join(", "))
         })
     }
@@ -79,11 +85,17 @@ impl<'a> Session<'a> {
     ///
     /// # Errors
     /// When nothing can be shown any more.
-    pub(crate) async fn run(
-        mut self,
-        mut lines: mpsc::Receiver<String>,
-        shutdown: &CancellationToken,
-    ) -> io::Result<()> {
+    pub(crate) async fn run(self, shutdown: &CancellationToken) -> anyhow::Result<()> {
+        if !self.screen.is_interactive() {
+            return Ok(self.read(prompt::lines().context("read standard input")?, shutdown).await?);
+        }
+        let names = self.actors.iter().map(|actor| actor.name().to_owned()).collect();
+        let (requests, lines, _terminal) = editor::start(names).context("set up the terminal")?;
+        self.screen.use_editor(requests);
+        Ok(self.read(lines, shutdown).await?)
+    }
+
+    async fn read(mut self, mut lines: mpsc::Receiver<String>, shutdown: &CancellationToken) -> io::Result<()> {
         let mut live = self.live_interval();
         let mut input_open = true;
         loop {
@@ -134,7 +146,7 @@ impl<'a> Session<'a> {
             Command::Resume(names) => self.each(names, "resume", Self::resume).await?,
             Command::Partition(groups) => self.partition(groups).await?,
             Command::Heal => {
-                self.cluster.heal();
+                self.cut(partition::Partition::default());
                 self.screen.ok("heal", "all links pass", None)?;
                 self.await_leader(None).await?;
             }
@@ -169,56 +181,92 @@ impl<'a> Session<'a> {
         self.await_leader(before.as_deref()).await
     }
 
-    async fn kill(&mut self, actor: Actor<'a>) -> anyhow::Result<&'static str> {
-        let process = actor.process();
-        self.killed.push(process.name());
-        if let Err(error) = process.kill().await {
-            self.killed.retain(|name| *name != process.name());
-            return Err(error.into());
+    /// Tells the relays, as a load balancer's health checks would.
+    fn change_faults(&self, change: impl FnOnce(&mut Faults)) {
+        if let Some(plane) = self.plane {
+            plane.relays().change(change);
         }
-        Ok("kill -9, gone")
+    }
+
+    fn set_stopped(&self, name: &str, is_stopped: bool) {
+        self.change_faults(|faults| {
+            faults.paused.remove(name);
+            if is_stopped {
+                faults.stopped.insert(name.to_owned())
+            } else {
+                faults.stopped.remove(name)
+            };
+        });
+    }
+
+    async fn kill(&mut self, actor: Actor<'a>) -> anyhow::Result<&'static str> {
+        let was_running = !actor.is_stopped();
+        self.set_stopped(actor.name(), true);
+        actor.kill().await?;
+        if was_running {
+            self.killed.push(actor.name());
+        }
+        Ok(match actor {
+            Actor::Node(_) => "kill -9, gone; its containers keep running",
+            _ => "kill -9, gone",
+        })
     }
 
     async fn restart(&mut self, actor: Actor<'a>) -> anyhow::Result<&'static str> {
-        if actor.process().state() != State::Stopped {
+        if !actor.is_stopped() {
             self.kill(actor).await?;
         }
         actor.spawn()?;
-        self.exits.push(until_ended(actor.process()));
-        actor.process().ready().await?;
+        self.exits.push(until_ended(actor));
+        // A member that waits for a majority may get it later.
+        let ready = actor.ready().await;
+        self.set_stopped(actor.name(), actor.is_stopped());
+        ready?;
         Ok(match actor {
             Actor::Member(_) => "serves again, on the data it left",
-            Actor::Part(_) => "runs again",
+            Actor::Part(_) | Actor::Node(_) => "runs again",
         })
     }
 
     async fn pause(&mut self, actor: Actor<'a>) -> anyhow::Result<&'static str> {
-        actor.process().pause()?;
+        actor.set_paused(true)?;
+        self.change_faults(|faults| faults.paused.extend([actor.name().to_owned()]));
         Ok("stands still; `resume` lets it go on")
     }
 
     async fn resume(&mut self, actor: Actor<'a>) -> anyhow::Result<&'static str> {
-        actor.process().resume()?;
+        actor.set_paused(false)?;
+        self.change_faults(|faults| faults.paused.retain(|name| name != actor.name()));
         Ok("goes on")
     }
 
     async fn partition(&mut self, groups: Vec<Vec<String>>) -> io::Result<()> {
         let text = groups.iter().map(|group| group.join(" ")).collect::<Vec<_>>().join(" | ");
-        let groups: Vec<Vec<&str>> = groups.iter().map(|group| group.iter().map(String::as_str).collect()).collect();
-        let groups: Vec<&[&str]> = groups.iter().map(Vec::as_slice).collect();
-        if let Some(error) = groups.iter().copied().flatten().find_map(|name| self.cluster.member(name).err()) {
+        if let Some(error) = groups.iter().flatten().find_map(|name| self.actor(name).err()) {
             return self.screen.fail("partition", &error.to_string());
         }
-        if groups.len() == 1 && groups[0].len() == self.cluster.members().len() {
-            return self.screen.fail("partition", "all on one side is no partition; as in `partition n1 | n2 n3`");
+        let members: Vec<&str> = self.cluster.members().iter().map(|member| member.name()).collect();
+        let links = self.plane.into_iter().flat_map(|plane| plane.relays().links());
+        let links: Vec<_> = links.filter(|(client, _)| self.actor(client).is_ok()).collect();
+        let partition = partition::plan(&groups, &members, &links);
+        if partition.peers.is_empty() && partition.relayed.is_empty() {
+            let why =
+                if groups.len() == 1 { "all on one side is no partition" } else { "there is no link between these" };
+            return self.screen.fail("partition", &format!("{why}; as in `partition n1 | n2 n3`"));
         }
         let before = self.cluster.leader().await;
-        self.cluster.heal();
-        match self.cluster.partition(&groups) {
-            Ok(()) => self.screen.ok("partition", &text, None)?,
-            Err(error) => return self.screen.fail("partition", &error.to_string()),
-        }
+        self.cut(partition);
+        self.screen.ok("partition", &text, None)?;
         self.await_leader(before.as_deref()).await
+    }
+
+    /// Replaces the earlier cut.
+    fn cut(&self, partition: partition::Partition) {
+        self.cluster.heal();
+        for (from, to) in &partition.peers {
+            self.cluster.links().set(from, to, LinkState::Hold);
+        }
+        self.change_faults(|faults| (faults.cut, faults.without_store) = (partition.relayed, partition.without_store));
     }
 
     /// After a fault: waits until a leader is there that can commit, and says if it is another one than `before`.
@@ -251,8 +299,21 @@ impl<'a> Session<'a> {
             }
         }
         match report.verdict() {
-            Ok(verdict) => self.screen.ok("quorum", &verdict, None),
-            Err(verdict) => self.screen.fail("quorum", &verdict),
+            Ok(verdict) => self.screen.ok("quorum", &verdict, None)?,
+            Err(verdict) => self.screen.fail("quorum", &verdict)?,
+        }
+        let Some(plane) = self.plane else { return Ok(()) };
+        let (tables, summary) = overview(plane).await;
+        for table in tables {
+            if !self.screen.is_interactive() {
+                table.lines().try_for_each(|line| self.screen.ok(table.columns[0], &line, None))?;
+            } else if let Some(text) = table.text() {
+                self.screen.text(&text)?;
+            }
+        }
+        match summary {
+            Ok(summary) => self.screen.ok("api", &summary, None),
+            Err(error) => self.screen.fail("api", &error),
         }
     }
 
@@ -272,7 +333,7 @@ impl<'a> Session<'a> {
     }
 
     async fn end_workload(&mut self, workload: Workload) -> io::Result<()> {
-        self.screen.end_live()?;
+        self.screen.end_live();
         let total = workload.stop().await;
         self.screen.ok("workload off", &total, None)
     }
@@ -288,19 +349,19 @@ impl<'a> Session<'a> {
 
     /// Says so when a process has ended that nobody here has killed.
     fn report(&mut self, ended: &Ended<'_>) -> io::Result<()> {
-        let name = ended.process.name();
+        let name = ended.actor.name();
         if let Some(at) = self.killed.iter().position(|killed| *killed == name) {
             self.killed.swap_remove(at);
             return Ok(());
         }
-        let status = ended.status.map_or("nobody knows how".to_owned(), |status| status.to_string());
-        let log = ended.process.log_path().display();
+        self.set_stopped(name, ended.actor.is_stopped());
+        let (status, log) = (&ended.status, ended.actor.log().display());
         self.screen
             .fail(&format!("{name} ended"), &format!("by itself, {status}; log {log}; `restart {name}` starts it"))
     }
 }
 
 /// Its process is up when this is called.
-fn until_ended(process: &Supervised) -> BoxFuture<'_, Ended<'_>> {
-    async move { Ended { process, status: process.gone(Duration::MAX).await.ok() } }.boxed()
+fn until_ended(actor: Actor<'_>) -> BoxFuture<'_, Ended<'_>> {
+    actor.exited().map(move |status| Ended { actor, status }).boxed()
 }

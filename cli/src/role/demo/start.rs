@@ -7,10 +7,11 @@ use anyhow::{Context, bail, ensure};
 use fairlead_chaos_tests::cluster::process::{Cluster, Config, Target};
 use futures::future::try_join_all;
 
-use super::Args;
 use super::plane::{Place, Plane, places};
 use super::screen::Screen;
 use super::status::Clients;
+use super::{Args, image};
+use crate::role::dev::node::Runtime;
 
 /// etcd's port, and the two that its own three-member examples use (etcd `Procfile`).
 const CLIENT_PORTS: [u16; 3] = [2379, 22379, 32379];
@@ -26,6 +27,8 @@ pub(crate) async fn start(args: &Args, screen: &mut Screen) -> anyhow::Result<(C
     if let Some(dir) = &args.keep {
         check_empty(dir)?;
     }
+    let has_nodes = !args.store_only && args.nodes > 0;
+    let runtime = has_nodes.then(|| Runtime::choose(args.runtime)).transpose()?;
     let target = match &args.store_binary {
         Some(program) => Target::Etcd(program.clone()),
         None => Target::Fairlead(std::env::current_exe().context("find this program's own file")?),
@@ -52,19 +55,59 @@ pub(crate) async fn start(args: &Args, screen: &mut Screen) -> anyhow::Result<(C
     let report = Clients::of(&cluster)?.ask(&cluster).await;
     let term = report.leader().map_or(0, |(_, term)| term);
     screen.ok("leader", &format!("{leader} in term {term}"), Some(begun.elapsed()))?;
-    let plane = match args.store_only {
+    let mut plane = match args.store_only {
         true => None,
-        false => Some(control_plane(&cluster, places, screen).await?),
+        false => Some(control_plane(&cluster, places, has_nodes, screen).await?),
     };
+    if let (Some(plane), Some(runtime)) = (&mut plane, runtime) {
+        nodes(args, &cluster, plane, runtime, screen).await?;
+    }
     introduce(args, &cluster, plane.as_ref(), screen)?;
     Ok((cluster, plane))
 }
 
-async fn control_plane(cluster: &Cluster, places: Vec<Place>, screen: &mut Screen) -> anyhow::Result<Plane> {
+async fn control_plane(
+    cluster: &Cluster,
+    places: Vec<Place>,
+    has_nodes: bool,
+    screen: &mut Screen,
+) -> anyhow::Result<Plane> {
     let begun = Instant::now();
-    let plane = Plane::start(cluster, places).await.context("start the control plane; --store-only does without")?;
+    let plane =
+        Plane::start(cluster, places, has_nodes).await.context("start the control plane; --store-only does without")?;
     screen.ok("kubernetes", "apiservers a1, a2 and controllers c1, c2 ready", Some(begun.elapsed()))?;
     Ok(plane)
+}
+
+async fn nodes(
+    args: &Args,
+    cluster: &Cluster,
+    plane: &mut Plane,
+    (runtime, fallback): (Runtime, Option<String>),
+    screen: &mut Screen,
+) -> anyhow::Result<()> {
+    let begun = Instant::now();
+    plane.start_schedulers(cluster).await.context("start the schedulers; --nodes 0 does without")?;
+    screen.ok("schedulers", "s1, s2 ready", Some(begun.elapsed()))?;
+
+    let begun = Instant::now();
+    let has_image =
+        plane.start_nodes(cluster, args, runtime).await.context("start the nodes; --nodes 0 does without")?;
+    let names = plane.nodes().map(|node| node.name()).collect::<Vec<_>>().join(" ");
+    let how = match (runtime, fallback) {
+        (Runtime::Containers, _) => "with containers".to_owned(),
+        (Runtime::Fake, None) => "fake: pods get a status, but no process".to_owned(),
+        (Runtime::Fake, Some(reason)) => format!("fake, because containers cannot run here: {reason}"),
+    };
+    screen.ok("nodes", &format!("{names} ready, {how}"), Some(begun.elapsed()))?;
+    let image = match has_image {
+        true => format!("{} is on every node", image::NAME),
+        false => format!("no {}: there is no statically linked busybox here (Debian: busybox-static)", image::NAME),
+    };
+    if runtime == Runtime::Containers {
+        screen.ok("image", &image, None)?;
+    }
+    Ok(())
 }
 
 /// Peers reach each other through proxies on other ports at each start, so members cannot take up an earlier demo's data.
@@ -124,9 +167,12 @@ fn introduce(args: &Args, cluster: &Cluster, plane: Option<&Plane>, screen: &mut
         None => format!("Fairlead {}", env!("CARGO_PKG_VERSION")),
         Some(program) => program.display().to_string(),
     };
+    let example = match args.nodes {
+        0 => "kubectl get namespaces && kubectl create configmap greeting --from-literal=to=you".to_owned(),
+        _ => format!("kubectl create deployment web --image={} --replicas=3 -- httpd -f", image::NAME),
+    };
     let kubectl = kubectl.map(|kubectl| {
-        format!("  kubectl   {kubectl}\n            kubectl get namespaces && kubectl create configmap greeting --from-literal=to=you\n            \
-             a2.kubeconfig beside it asks the other apiserver\n\n")
+        format!("  kubectl   {kubectl}\n            {example}\n            a2.kubeconfig beside it asks the other apiserver\n\n")
     });
     let kubectl = kubectl.unwrap_or_default();
     screen.text(&format!(

@@ -1,0 +1,33 @@
+//! The demo's image, built from the machine's own busybox so that it needs no registry.
+
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use fairlead_nodeagent::{ArchiveImage, busybox_files, write_archive};
+
+/// Not `latest`, which a node would pull every time.
+pub(crate) const NAME: &str = "busybox:1";
+
+/// A dynamically linked program names its loader (`/lib64/ld-linux-x86-64.so.2`) right after its headers.
+fn is_static(program: &Path) -> bool {
+    let mut head = [0; 4096];
+    let read = std::fs::File::open(program).and_then(|mut file| file.read_exact(&mut head));
+    read.is_ok() && head.starts_with(b"\x7fELF") && !head.windows(4).any(|window| window == b"/ld-")
+}
+
+/// Writes the archive into `directory`. `None` if there is no statically linked busybox in `PATH`.
+pub(crate) fn build(directory: &Path) -> anyhow::Result<Option<PathBuf>> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let Some(busybox) = std::env::split_paths(&path).map(|each| each.join("busybox")).find(|each| is_static(each))
+    else {
+        return Ok(None);
+    };
+    let files = busybox_files(&busybox).with_context(|| format!("read {}", busybox.display()))?;
+    let mut image = ArchiveImage::new(NAME, files);
+    image.command = vec!["sh".to_owned()];
+    image.env = vec!["PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin".to_owned()];
+    let archive = directory.join("busybox.tar");
+    write_archive(&archive, &image).with_context(|| format!("write {}", archive.display()))?;
+    Ok(Some(archive))
+}

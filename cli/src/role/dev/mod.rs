@@ -1,0 +1,250 @@
+//! `fairlead dev`: a whole cluster with one command.
+//!
+//! The control plane and fake nodes run in this process ([`TestCluster`]); a node with containers is a process tree in
+//! namespaces of its own ([`node`]). Ctrl-C, SIGTERM or SIGHUP stops everything and removes every temporary file. If this process
+//! is killed, the nodes and the temporary directory go too, and only the kubeconfig stays.
+
+pub(crate) mod guard;
+mod kubeconfig;
+pub(crate) mod node;
+
+use std::ffi::OsString;
+use std::io::Write as _;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, bail, ensure};
+use fairlead_client::rest::DeleteOptions;
+use fairlead_client::typed::Api;
+use fairlead_testing::{NodeWaiter, TestCluster, node_name};
+use futures::future::try_join_all;
+use tokio_util::sync::CancellationToken;
+
+use super::demo::{Signals, obey_signals};
+use super::process::{complain, logging, raise_open_files_limit};
+use crate::etcd_flags::{LogOutput, Logging};
+use crate::telemetry;
+use guard::Guard;
+use kubeconfig::Installed;
+use node::{Node, Nodes, Runtime};
+
+/// Each is three processes and a copy of its images.
+const CONTAINER_NODES_MAX: usize = 100;
+const AGENT_RESTART_DELAY: Duration = Duration::from_secs(1);
+
+/// A store, an apiserver, controllers, a scheduler and nodes on this machine's loopback, until Ctrl-C or SIGTERM.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Args {
+    /// The number of nodes: at most 100 with containers, 10000 fake ones.
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    nodes: usize,
+    /// What runs pods. Default: containers where they can work, otherwise fake.
+    #[arg(long, value_enum)]
+    runtime: Option<Runtime>,
+    /// Import the images in this OCI or Docker archive into every node. Repeatable.
+    #[arg(long, value_name = "TAR")]
+    image_archive: Vec<PathBuf>,
+    /// Pull from this registry without TLS, as is always allowed for loopback. Repeatable.
+    #[arg(long, value_name = "HOST[:PORT]")]
+    insecure_registry: Vec<String>,
+    /// Add the cluster to this kubeconfig file once it is ready, and remove it at exit.
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: Option<PathBuf>,
+    /// Keep objects, images and logs in this directory for the next run. Default: a temporary directory.
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+}
+
+/// Runs the cluster until a signal.
+pub(crate) fn run(args: &Args) -> ExitCode {
+    match prepare_and_serve(args) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            complain(format_args!("{error:#}"));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// The cluster goes on if its output is no longer read.
+fn say(line: impl std::fmt::Display) {
+    drop(writeln!(std::io::stdout(), "{line}"));
+}
+
+fn prepare_and_serve(args: &Args) -> anyhow::Result<()> {
+    let begun = Instant::now();
+    let (runtime, fallback) = Runtime::choose(args.runtime)?;
+    if let Some(reason) = fallback {
+        say(format_args!(
+            "Containers cannot run here: {reason}. The nodes are fake: pods get a status, but no process."
+        ));
+    }
+    ensure!(
+        runtime == Runtime::Fake || args.nodes <= CONTAINER_NODES_MAX,
+        "--nodes: at most {CONTAINER_NODES_MAX} can run containers; use --runtime fake for more"
+    );
+    let image_flags = image_flags(args)?;
+    args.kubeconfig.as_deref().map(kubeconfig::check).transpose()?;
+
+    let tasks =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
+    let shutdown = CancellationToken::new();
+    let signals = tasks.block_on(async { Signals::listen() })?;
+    tasks.spawn(obey_signals(signals, shutdown.clone()));
+    let (directory, guard) = directory(args)?;
+    prepare_process(&directory)?;
+    let run = Run { args, runtime, image_flags, directory, guard, begun };
+    tasks.block_on(shutdown.run_until_cancelled(run.serve())).unwrap_or(Ok(()))
+}
+
+/// The agent's flags for images.
+fn image_flags(args: &Args) -> anyhow::Result<Vec<OsString>> {
+    let mut flags = Vec::new();
+    for archive in &args.image_archive {
+        let path =
+            archive.canonicalize().with_context(|| format!("--image-archive: cannot read {}", archive.display()))?;
+        flags.extend([OsString::from("--image-archive"), path.into()]);
+    }
+    flags.extend(
+        args.insecure_registry.iter().map(|registry| OsString::from(format!("--insecure-registry={registry}"))),
+    );
+    Ok(flags)
+}
+
+/// The directory for the run, with a guard if it is temporary.
+fn directory(args: &Args) -> anyhow::Result<(PathBuf, Option<Guard>)> {
+    if let Some(directory) = &args.data_dir {
+        let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory);
+        let directory = created
+            .and_then(|()| directory.canonicalize())
+            .with_context(|| format!("--data-dir: cannot create {}", directory.display()))?;
+        return Ok((directory, None));
+    }
+    Guard::temporary("fairlead-dev-").map(|(directory, guard)| (directory, Some(guard)))
+}
+
+fn prepare_process(directory: &Path) -> anyhow::Result<()> {
+    telemetry::start(&Logging { outputs: vec![LogOutput::File(directory.join("dev.log"))], ..logging(0, false) })?;
+    // The log may be gone with the process, so a panic goes to standard error too.
+    let print = std::panic::take_hook();
+    telemetry::abort_on_panic(fairlead_apiserver::filters::is_recovering);
+    let abort = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        print(panic);
+        abort(panic);
+    }));
+    if let Err(error) = raise_open_files_limit() {
+        tracing::warn!(%error, "cannot raise the limit on open files");
+    }
+    // With them each thread's first allocation of a size makes 2 MiB resident.
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+        tracing::warn!(%error, "cannot turn transparent huge pages off");
+    }
+    Ok(())
+}
+
+struct Run<'a> {
+    args: &'a Args,
+    runtime: Runtime,
+    image_flags: Vec<OsString>,
+    directory: PathBuf,
+    guard: Option<Guard>,
+    begun: Instant,
+}
+
+impl Run<'_> {
+    /// Returns only with a failure. Dropping the future undoes every step, in the reverse order.
+    async fn serve(&self) -> anyhow::Result<()> {
+        let count = self.args.nodes;
+        let builder = TestCluster::builder().nodes(if self.runtime == Runtime::Fake { count } else { 0 });
+        let builder = match self.guard {
+            Some(_) => builder.scratch_dir(&self.directory),
+            None => builder.data_dir(&self.directory),
+        };
+        let cluster = builder.start().await?;
+        let waiter = NodeWaiter::new(&cluster.client()).await?;
+        delete_surplus_nodes(&cluster, &waiter, count).await?;
+        let mut nodes = Nodes::default();
+        if self.runtime == Runtime::Containers {
+            for name in (0..count).map(node_name) {
+                nodes.push(self.start_node(&cluster, name)?);
+            }
+            tokio::select! {
+                ready = nodes.ready(&waiter) => ready?,
+                error = cluster.failure() => bail!(error),
+            }
+        }
+        let install = |path| Installed::new(path, cluster.kubeconfig());
+        let _installed = self.args.kubeconfig.as_deref().map(install).transpose()?;
+        self.announce(&cluster)?;
+        tokio::select! {
+            error = cluster.failure() => bail!(error),
+            Err(error) = try_join_all(nodes.iter().map(keep_agent_running)) => Err(error),
+        }
+    }
+
+    fn start_node(&self, cluster: &TestCluster, name: String) -> anyhow::Result<Node> {
+        let directory = self.directory.join("nodes").join(&name);
+        let mut flags = cluster.pki().node_flags(&name, &directory, cluster.port())?;
+        flags.extend_from_slice(&self.image_flags);
+        let log = directory.join("agent.log");
+        let settings = node::Settings { name, runtime: self.runtime, apiserver: cluster.port(), flags, log };
+        Node::start(settings, self.guard.as_ref())
+    }
+
+    fn announce(&self, cluster: &TestCluster) -> anyhow::Result<()> {
+        let (count, took) = (self.args.nodes, self.begun.elapsed().as_millis());
+        let nodes = if count == 1 { "node" } else { "nodes" };
+        let nodes = match self.runtime {
+            Runtime::Fake => format!("{count} fake {nodes}"),
+            Runtime::Containers => format!("{count} {nodes} with containers"),
+        };
+        let kubeconfig = std::path::absolute(self.args.kubeconfig.as_deref().unwrap_or(cluster.kubeconfig()))?;
+        let life = if self.guard.is_some() { "until Ctrl-C or SIGTERM" } else { "and stay there" };
+        say(format_args!(
+            "Ready in {took} ms: https://127.0.0.1:{} and {nodes}.\nData and logs are in {} {life}.\nexport KUBECONFIG={}",
+            cluster.port(),
+            self.directory.display(),
+            shell_word(&kubeconfig.to_string_lossy()),
+        ));
+        Ok(())
+    }
+}
+
+fn shell_word(text: &str) -> String {
+    match text.chars().all(|letter| letter.is_ascii_alphanumeric() || "/._-".contains(letter)) {
+        true => text.to_owned(),
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}
+
+/// Deletes the Nodes of an earlier run that had more. They would look Ready, and attract pods, for most of a minute.
+async fn delete_surplus_nodes(cluster: &TestCluster, waiter: &NodeWaiter, count: usize) -> anyhow::Result<()> {
+    let nodes = Api::<fairlead_typed::core_v1::Node>::new(&cluster.client());
+    for name in waiter.earlier_nodes() {
+        let index = name.rsplit('-').next().and_then(|index| index.parse::<usize>().ok());
+        if index.is_some_and(|index| index >= count && node_name(index) == name) {
+            nodes
+                .delete(name, &DeleteOptions::default())
+                .await
+                .with_context(|| format!("cannot delete node {name}"))?;
+        }
+    }
+    Ok(())
+}
+
+/// Does what systemd does for a kubelet.
+async fn keep_agent_running(node: &Node) -> anyhow::Result<()> {
+    loop {
+        let status = node.exited().await;
+        say(format_args!(
+            "The agent of {} has exited ({status}) and is restarted; see {}",
+            node.name(),
+            node.log().display()
+        ));
+        tokio::time::sleep(AGENT_RESTART_DELAY).await;
+        node.start_agent()?;
+    }
+}

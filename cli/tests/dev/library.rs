@@ -1,0 +1,75 @@
+//! `TestCluster` as a Rust test uses it.
+
+use std::time::{Duration, Instant};
+
+use fairlead_client::rest::{Client, Config, ListOptions, Options};
+use fairlead_client::typed::Api;
+use fairlead_testing::TestCluster;
+use fairlead_typed::apps_v1::{Deployment, DeploymentSpec};
+use fairlead_typed::core_v1::{ConfigMap, Container, Node, Pod, PodSpec, PodTemplateSpec};
+use fairlead_typed::meta_v1::{LabelSelector, ObjectMeta};
+
+use crate::harness::PATIENCE;
+
+async fn run_deployment(client: &Client, replicas: i64) -> Vec<Pod> {
+    let labels = [("app", "web")];
+    let template = PodTemplateSpec::default()
+        .with_metadata(ObjectMeta::default().with_labels(labels))
+        .with_spec(PodSpec::default().with_containers([Container::default().with_name("web").with_image("web:1")]));
+    let selector = LabelSelector::default().with_match_labels(labels);
+    let spec = DeploymentSpec::default().with_replicas(replicas).with_selector(selector).with_template(template);
+    let deployments = Api::<Deployment>::new(client).within("default");
+    deployments.create(&Deployment::named("default", "web").with_spec(spec)).await.unwrap();
+    let deadline = Instant::now() + PATIENCE;
+    while deployments.get("web").await.unwrap().unwrap().status().available_replicas() < replicas {
+        assert!(Instant::now() < deadline, "the Deployment is not available");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    Api::<Pod>::new(client).list(&ListOptions::default()).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_deployment_runs_on_fake_nodes_and_dropping_the_cluster_removes_it() {
+    let cluster = TestCluster::builder().nodes(2).start().await.unwrap();
+    let pods = run_deployment(&cluster.client(), 4).await;
+    for node in Api::<Node>::new(&cluster.client()).list(&ListOptions::default()).await.unwrap() {
+        assert!(node.spec().pod_cidr().starts_with("100.64."), "{node:?}");
+        assert!(pods.iter().any(|pod| pod.spec().node_name() == node.name()), "{} has no pod", node.name());
+    }
+
+    // A node's own credentials are a node's, not an administrator's.
+    let directory = cluster.kubeconfig().ancestors().nth(2).unwrap().to_owned();
+    let config = Config::of_component(Some(&directory.join("nodes/node-0/kubeconfig")), None).unwrap();
+    let nodes = Api::<Node>::new(&Client::new(config, Options::default()).unwrap());
+    let other = Api::<Node>::new(&cluster.client()).get("node-1").await.unwrap().unwrap();
+    let error = nodes.update(&other).await.unwrap_err().to_string();
+    assert!(error.contains("not allowed to modify node"), "{error}");
+
+    let port = cluster.port();
+    drop(cluster);
+    assert!(!directory.exists());
+    assert!(std::net::TcpStream::connect(("127.0.0.1", port)).is_err());
+}
+
+#[tokio::test]
+async fn many_nodes_share_an_agent() {
+    let cluster = TestCluster::builder().nodes(20).start().await.unwrap();
+    let nodes = Api::<Node>::new(&cluster.client()).list(&ListOptions::default()).await.unwrap();
+    assert_eq!(nodes.iter().filter(|node| node.is_ready()).count(), 20);
+    assert_eq!(run_deployment(&cluster.client(), 3).await.len(), 3);
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_data_directory_keeps_objects_and_serves_one_cluster_at_a_time() {
+    let directory = tempfile::tempdir().unwrap();
+    let start = || TestCluster::builder().data_dir(directory.path()).start();
+    let maps = |cluster: &TestCluster| Api::<ConfigMap>::new(&cluster.client()).within("default");
+    let first = start().await.unwrap();
+    let error = start().await.unwrap_err().to_string();
+    assert!(error.starts_with("cannot start the store"), "{error}");
+    maps(&first).create(&ConfigMap::named("default", "kept")).await.unwrap();
+    first.stop().await.unwrap();
+    let second = start().await.unwrap();
+    assert!(maps(&second).get("kept").await.unwrap().is_some());
+}

@@ -1,0 +1,266 @@
+//! Starts the components as tasks, each once the ones that it needs are ready, and stops them in the reverse order.
+
+use std::ffi::OsString;
+use std::net::{Ipv4Addr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairlead_apiserver::admission::check_types;
+use fairlead_apiserver::config::{Command, Settings};
+use fairlead_apiserver::process::Process;
+use fairlead_client::rest::{self, Client, Options};
+use fairlead_controllers::Manager;
+use fairlead_nodeagent::Agent;
+use fairlead_scheduler::Scheduler;
+use fairlead_store::Store;
+use fairlead_store::config::{self as store_config, InitialCluster, Url};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::authority::Authority;
+use crate::pki::{MASTERS, flag, write_private};
+use crate::{Builder, During as _, Error, NodeWaiter, Pki, node_name};
+
+/// Above this, one agent with one identity is all the nodes.
+const SEPARATE_AGENTS_MAX: usize = 10;
+/// A component is then cut short, as when a client keeps a stream open. The store survives that.
+const STOP_WITHIN: Duration = Duration::from_secs(2);
+/// Another process may take a free port before the store has bound it.
+const BIND_ATTEMPTS: usize = 3;
+
+/// What the handle of a started cluster needs.
+pub(crate) struct Started {
+    pub(crate) pki: Arc<Pki>,
+    pub(crate) port: u16,
+    pub(crate) kubeconfig: PathBuf,
+}
+
+pub(crate) struct Components {
+    running: Vec<(CancellationToken, AbortOnDropHandle<()>)>,
+    failed: watch::Sender<Option<Error>>,
+}
+
+pub(crate) fn connect(kubeconfig: &Path) -> Result<Client, Error> {
+    let config = rest::Config::of_component(Some(kubeconfig), None).during("read the kubeconfig")?;
+    Client::new(config, Options { rate: 0.0, ..Options::default() }).during("create a client")
+}
+
+/// For flags that ask for help instead of a component, which ours do not.
+fn not_settings(component: &str) -> Error {
+    Error(format!("the flags of the {component} do not start it"))
+}
+
+/// A single replica, with no rate limit.
+fn unthrottled() -> [OsString; 2] {
+    [flag("leader-elect", "false"), flag("kube-api-qps", "-1")]
+}
+
+impl Components {
+    pub(crate) fn new() -> Components {
+        Components { running: Vec::new(), failed: watch::Sender::new(None) }
+    }
+
+    /// Resolves when a component has ended without being told to.
+    pub(crate) fn failure(&self) -> impl Future<Output = Error> + use<> {
+        let mut failed = self.failed.subscribe();
+        async move {
+            let error = failed.wait_for(Option::is_some).await.ok().and_then(|error| error.clone());
+            error.unwrap_or_else(|| Error("the cluster has stopped".to_owned()))
+        }
+    }
+
+    fn spawn<F, E>(&mut self, name: &'static str, run: impl FnOnce(CancellationToken) -> F)
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: std::error::Error + Send + 'static,
+    {
+        let stop = CancellationToken::new();
+        let task = AbortOnDropHandle::new(tokio::spawn(run(stop.clone())));
+        let (stopped, failed) = (stop.clone(), self.failed.clone());
+        let supervisor = tokio::spawn(async move {
+            let operation = format!("run the {name}");
+            let error = task.await.during(&operation).and_then(|result| result.during(&operation)).err();
+            if !stopped.is_cancelled() {
+                failed.send_replace(Some(error.unwrap_or_else(|| Error(format!("the {name} has exited")))));
+            }
+        });
+        self.running.push((stop, AbortOnDropHandle::new(supervisor)));
+    }
+
+    pub(crate) async fn stop(mut self) {
+        while let Some((stop, task)) = self.running.pop() {
+            stop.cancel();
+            if tokio::time::timeout(STOP_WITHIN, task).await.is_err() {
+                tracing::debug!("a component did not stop in time, and is aborted");
+            }
+        }
+    }
+
+    pub(crate) async fn start(
+        &mut self,
+        builder: &Builder,
+        directory: &Path,
+        stop: &CancellationToken,
+    ) -> Result<Started, Error> {
+        // Not interrupted: a store that is dropped half open aborts the process. Its lock guards the whole directory.
+        let store = self.start_store(directory, builder.is_durable).await?;
+        let started = stop.run_until_cancelled(self.start_kubernetes(builder.nodes, directory, store)).await;
+        started.unwrap_or_else(|| Err(Error("stopped while starting".to_owned())))
+    }
+
+    /// Returns the apiserver's flags for reaching the store. It requires client certificates from a CA of its own, because
+    /// other users of the machine can connect to its ports.
+    async fn start_store(&mut self, directory: &Path, is_durable: bool) -> Result<Vec<OsString>, Error> {
+        // A directory for each run, so that a second cluster on the same data disturbs nothing before it meets the lock.
+        std::fs::create_dir_all(directory).during(format_args!("create {}", directory.display()))?;
+        let keys = tempfile::TempDir::with_prefix_in("store-pki-", directory).during("create a directory")?;
+        let authority = Authority::generate("store-ca")?;
+        let ca = write_private(keys.path(), "ca.crt", &authority.certificate)?;
+        let (certificate, key) = authority.server("store")?.write(keys.path(), "server")?;
+        let (client_certificate, client_key) = authority.client("apiserver", None)?.write(keys.path(), "client")?;
+        let tls = store_config::Tls {
+            cert_file: Some(certificate),
+            key_file: Some(key),
+            trusted_ca_file: Some(ca.clone()),
+            client_cert_auth: true,
+            ..Default::default()
+        };
+        let mut attempts = 1;
+        let (store, url) = loop {
+            let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
+            let url = format!("https://{}", free.during("find a free port")?);
+            let config = store_settings(&url, directory, tls.clone(), is_durable).during("configure the store")?;
+            match Store::build(config).await {
+                Err(fairlead_store::Error::Net(_)) if attempts < BIND_ATTEMPTS => attempts += 1,
+                built => break (built.during("start the store")?, url),
+            }
+        };
+        let ready = store.ready();
+        self.spawn("store", |stop| async move {
+            let _keys = keys;
+            store.run(stop).await
+        });
+        ready.await;
+        Ok(vec![
+            flag("etcd-servers", url),
+            flag("etcd-cafile", ca),
+            flag("etcd-certfile", client_certificate),
+            flag("etcd-keyfile", client_key),
+        ])
+    }
+
+    async fn start_kubernetes(
+        &mut self,
+        nodes: usize,
+        directory: &Path,
+        store: Vec<OsString>,
+    ) -> Result<Started, Error> {
+        let pki = Pki::open(&directory.join("pki"))?;
+        let port = self.start_apiserver(&pki, store)?;
+        let kubeconfig = |user, file| {
+            write_private(&directory.join("pki"), file, &pki.kubeconfig(&pki.authority.client(user, MASTERS)?, port))
+        };
+        let admin = kubeconfig("kubernetes-admin", "dev.kubeconfig")?;
+        let controllers = kubeconfig("system:kube-controller-manager", "controllers.kubeconfig")?;
+        pki.wait_for_apiserver(port).await?;
+        let waiter = NodeWaiter::new(&connect(&admin)?).await?;
+        self.start_controllers(&pki, &controllers)?;
+        self.start_scheduler(&pki, port)?;
+        self.start_nodes(&pki, port, nodes, &directory.join("nodes")).await?;
+        waiter.wait((0..nodes).map(node_name)).await?;
+        Ok(Started { pki: Arc::new(pki), port, kubeconfig: admin })
+    }
+
+    fn start_apiserver(&mut self, pki: &Pki, mut flags: Vec<OsString>) -> Result<u16, Error> {
+        flags.extend(pki.apiserver_flags());
+        flags.extend([flag("bind-address", "127.0.0.1"), flag("secure-port", "0")]);
+        flags.push(flag("service-cluster-ip-range", "10.0.0.0/16"));
+        let Command::Serve(settings) = Settings::parse(flags).during("configure the apiserver")? else {
+            return Err(not_settings("apiserver"));
+        };
+        let process = Process::with_settings(*settings).during("start the apiserver")?;
+        let port = process.address().port();
+        self.spawn("apiserver", |stop| async move {
+            process.run(stop).await;
+            Ok::<_, Error>(())
+        });
+        Ok(port)
+    }
+
+    fn start_controllers(&mut self, pki: &Pki, kubeconfig: &Path) -> Result<(), Error> {
+        use fairlead_controllers::config::{Request, parse_all};
+        let mut flags = pki.controllers_flags();
+        flags.extend([flag("kubeconfig", kubeconfig), flag("secure-port", "0")]);
+        flags.extend(unthrottled());
+        let (Request::Serve(config, _), extended) = parse_all(flags).during("configure the controllers")? else {
+            return Err(not_settings("controller manager"));
+        };
+        let manager = Manager::build_extended(*config, extended).during("start the controllers")?;
+        self.spawn("controller manager", |stop| manager.checking_types(check_types).run(stop));
+        Ok(())
+    }
+
+    fn start_scheduler(&mut self, pki: &Pki, port: u16) -> Result<(), Error> {
+        use fairlead_scheduler::config::{Request, parse};
+        let mut flags = pki.scheduler_flags("scheduler", port)?;
+        flags.extend(unthrottled());
+        let Request::Serve(config, _) = parse(flags).during("configure the scheduler")? else {
+            return Err(not_settings("scheduler"));
+        };
+        let scheduler = Scheduler::build(*config).during("start the scheduler")?;
+        self.spawn("scheduler", |stop| scheduler.run(stop));
+        Ok(())
+    }
+
+    async fn start_nodes(&mut self, pki: &Pki, port: u16, count: usize, directory: &Path) -> Result<(), Error> {
+        if count > SEPARATE_AGENTS_MAX {
+            let identity = pki.authority.client("fake-nodes", MASTERS)?;
+            let mut flags = pki.agent_flags("node", &directory.join("fake"), port, &identity)?;
+            flags.push(flag("fake-nodes", count.to_string()));
+            return self.start_agent(flags).await;
+        }
+        for name in (0..count).map(node_name) {
+            self.start_agent(pki.node_flags(&name, &directory.join(&name), port)?).await?;
+        }
+        Ok(())
+    }
+
+    async fn start_agent(&mut self, mut flags: Vec<OsString>) -> Result<(), Error> {
+        flags.push(flag("runtime", "fake"));
+        let fairlead_nodeagent::Request::Run(config, _) =
+            fairlead_nodeagent::parse(flags).during("configure a node")?
+        else {
+            return Err(not_settings("node agent"));
+        };
+        let agent = Agent::build(*config).await.during("start a node")?;
+        self.spawn("node agent", |stop| agent.run(stop));
+        Ok(())
+    }
+}
+
+fn store_settings(
+    url: &str,
+    directory: &Path,
+    tls: store_config::Tls,
+    is_durable: bool,
+) -> Result<store_config::Config, store_config::Invalid> {
+    // The only member never dials its peer address, which stays the same from run to run.
+    let (clients, peers) = (vec![Url::parse(url)?], vec![Url::parse("https://127.0.0.1:0")?]);
+    let config = store_config::Config {
+        name: "dev".to_owned(),
+        data_dir: directory.join("store"),
+        initial_cluster: InitialCluster::alone("dev", &peers),
+        listen_peer_urls: peers.clone(),
+        initial_advertise_peer_urls: peers,
+        listen_client_urls: clients.clone(),
+        advertise_client_urls: clients,
+        client_tls: tls.clone(),
+        peer_tls: tls,
+        unsafe_no_fsync: !is_durable,
+        ..Default::default()
+    };
+    config.validate()?;
+    Ok(config)
+}

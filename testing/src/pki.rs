@@ -1,0 +1,171 @@
+//! The credentials of a cluster on one machine, and the flags that hand them to its components.
+//!
+//! Certificates are issued directly by the CA that the apiserver keeps in its `--cert-dir`, so no component waits for a CSR.
+
+use std::ffi::{OsStr, OsString};
+use std::fs::{DirBuilder, OpenOptions};
+use std::io::Write as _;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use fairlead_apiserver::certificates::Folder;
+use serde_json::json;
+
+use crate::authority::{Authority, Pair};
+use crate::{During as _, Error};
+
+/// Shared address space (RFC 6598), with room for 16,384 nodes.
+const CLUSTER_CIDR: &str = "100.64.0.0/10";
+pub(crate) const MASTERS: Option<&str> = Some("system:masters");
+
+/// A cluster's CA. Apiservers are named by their ports on 127.0.0.1.
+#[derive(Debug)]
+pub struct Pki {
+    directory: PathBuf,
+    pub(crate) authority: Authority,
+}
+
+pub(crate) fn flag(name: &str, value: impl AsRef<OsStr>) -> OsString {
+    let mut flag = OsString::from(format!("--{name}="));
+    flag.push(value);
+    flag
+}
+
+/// Writes a file that only its owner can read, and returns its path.
+pub(crate) fn write_private(directory: &Path, name: &str, content: &str) -> Result<PathBuf, Error> {
+    let path = directory.join(name);
+    let write = || {
+        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+        OpenOptions::new()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(&path)?
+            .write_all(content.as_bytes())
+    };
+    write().during(format_args!("write {}", path.display()))?;
+    Ok(path)
+}
+
+impl Pair {
+    /// Writes `NAME.crt` and `NAME.key`.
+    pub(crate) fn write(&self, directory: &Path, name: &str) -> Result<(PathBuf, PathBuf), Error> {
+        let certificate = write_private(directory, &format!("{name}.crt"), &self.certificate)?;
+        Ok((certificate, write_private(directory, &format!("{name}.key"), &self.key)?))
+    }
+}
+
+impl Pki {
+    /// Opens the CA in `directory`, and generates it if it is missing.
+    ///
+    /// # Errors
+    /// If the directory or the CA in it cannot be used.
+    pub fn open(directory: &Path) -> Result<Pki, Error> {
+        Folder::open(directory).and_then(|folder| folder.client_ca()).during("open the CA")?;
+        let read = |name| {
+            let path = directory.join(name);
+            std::fs::read_to_string(&path).during(format_args!("read {}", path.display()))
+        };
+        let authority = Authority::from_pem(Pair { certificate: read("ca.crt")?, key: read("ca.key")? })?;
+        Ok(Pki { directory: directory.to_owned(), authority })
+    }
+
+    fn file_flag(&self, name: &str, file: &str) -> OsString {
+        flag(name, self.directory.join(file))
+    }
+
+    /// The apiserver's flags for its certificates, and for restricting and reaching nodes.
+    pub fn apiserver_flags(&self) -> Vec<OsString> {
+        vec![
+            flag("cert-dir", &self.directory),
+            flag("authorization-mode", "Node,RBAC"),
+            flag("enable-admission-plugins", "NodeRestriction"),
+            flag("enable-bootstrap-token-auth", "true"),
+            flag("kubelet-preferred-address-types", "InternalIP"),
+            self.file_flag("kubelet-certificate-authority", "ca.crt"),
+        ]
+    }
+
+    /// The controller manager's flags for signing tokens and certificates, and for allocating pod CIDRs.
+    pub fn controllers_flags(&self) -> Vec<OsString> {
+        vec![
+            self.file_flag("root-ca-file", "ca.crt"),
+            self.file_flag("service-account-private-key-file", "sa.key"),
+            self.file_flag("cluster-signing-cert-file", "ca.crt"),
+            self.file_flag("cluster-signing-key-file", "ca.key"),
+            flag("controllers", "*,bootstrapsigner,tokencleaner"),
+            flag("allocate-node-cidrs", "true"),
+            flag("cluster-cidr", CLUSTER_CIDR),
+        ]
+    }
+
+    /// Writes credentials for the scheduler `name`, and returns its flags.
+    ///
+    /// # Errors
+    /// If a file cannot be written.
+    pub fn scheduler_flags(&self, name: &str, apiserver: u16) -> Result<Vec<OsString>, Error> {
+        let kubeconfig = self.kubeconfig(&self.authority.client("system:kube-scheduler", None)?, apiserver);
+        let kubeconfig = write_private(&self.directory, &format!("{name}.kubeconfig"), &kubeconfig)?;
+        Ok(vec![flag("kubeconfig", kubeconfig), flag("secure-port", "0")])
+    }
+
+    /// Writes credentials for the node `name` into its `directory`, and returns its agent's flags, except for the runtime.
+    /// The node listens on a free port of 127.0.0.1.
+    ///
+    /// # Errors
+    /// If a file cannot be written.
+    pub fn node_flags(&self, name: &str, directory: &Path, apiserver: u16) -> Result<Vec<OsString>, Error> {
+        let identity = self.authority.client(&format!("system:node:{name}"), Some("system:nodes"))?;
+        self.agent_flags(name, directory, apiserver, &identity)
+    }
+
+    pub(crate) fn agent_flags(
+        &self,
+        name: &str,
+        directory: &Path,
+        apiserver: u16,
+        identity: &Pair,
+    ) -> Result<Vec<OsString>, Error> {
+        let (certificate, key) = self.authority.server(name)?.write(directory, "serving")?;
+        Ok(vec![
+            flag("hostname-override", name),
+            flag("kubeconfig", write_private(directory, "kubeconfig", &self.kubeconfig(identity, apiserver))?),
+            flag("root-dir", directory.join("agent")),
+            flag("pod-logs-dir", directory.join("logs")),
+            flag("tls-cert-file", certificate),
+            flag("tls-private-key-file", key),
+            self.file_flag("client-ca-file", "ca.crt"),
+            flag("address", "127.0.0.1"),
+            flag("port", "0"),
+            flag("healthz-port", "0"),
+            flag("kube-api-qps", "0"),
+            // A workstation has swap, and a disk that is mostly full of other things.
+            flag("fail-swap-on", "false"),
+            flag("eviction-hard", "memory.available<100Mi"),
+            flag("image-gc-high-threshold", "100"),
+        ])
+    }
+
+    pub(crate) fn kubeconfig(&self, identity: &Pair, apiserver: u16) -> String {
+        const NAME: &str = "fairlead-dev";
+        let cluster = json!({
+            "server": format!("https://127.0.0.1:{apiserver}"),
+            "certificate-authority-data": BASE64_STANDARD.encode(&self.authority.certificate),
+        });
+        let user = json!({
+            "client-certificate-data": BASE64_STANDARD.encode(&identity.certificate),
+            "client-key-data": BASE64_STANDARD.encode(&identity.key),
+        });
+        let kubeconfig = json!({
+            "apiVersion": "v1",
+            "kind": "Config",
+            "clusters": [{"name": NAME, "cluster": cluster}],
+            "users": [{"name": NAME, "user": user}],
+            "contexts": [{"name": NAME, "context": {"cluster": NAME, "user": NAME}}],
+            "current-context": NAME,
+        });
+        format!("{kubeconfig:#}\n")
+    }
+}
