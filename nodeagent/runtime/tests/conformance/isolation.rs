@@ -18,11 +18,16 @@ pub(crate) fn mount_new(kind: &str, target: impl AsRef<Path>, options: &str) {
     mount(Some(kind), target.as_ref(), Some(kind), MsFlags::empty(), Some(options)).unwrap();
 }
 
+/// containerd reports no usage unless named hierarchies, such as `name=systemd`, are mounted too.
+fn mount_point(hierarchy: &str) -> PathBuf {
+    Path::new(CGROUPS).join(hierarchy.trim_start_matches("name="))
+}
+
 /// The controllers of each v1 hierarchy, and this process's cgroup in it.
 fn hierarchies() -> Vec<(String, String)> {
     let text = fs::read_to_string("/proc/self/cgroup").unwrap();
     let pairs = text.lines().filter_map(|line| line.split_once(':')?.1.split_once(":/"));
-    let mounted = pairs.filter(|(name, _)| !name.is_empty() && Path::new(CGROUPS).join(name).exists());
+    let mounted = pairs.filter(|(name, _)| !name.is_empty() && mount_point(name).exists());
     mounted.map(|(name, path)| (name.to_owned(), path.to_owned())).collect()
 }
 
@@ -31,7 +36,7 @@ fn cgroups(directory: &Path) -> Vec<PathBuf> {
     let parents = if is_unified() {
         vec![PathBuf::from(CGROUPS)]
     } else {
-        hierarchies().iter().map(|(name, path)| Path::new(CGROUPS).join(name).join(path)).collect()
+        hierarchies().iter().map(|(name, path)| mount_point(name).join(path)).collect()
     };
     parents.into_iter().map(|parent| parent.join(directory.file_name().unwrap())).collect()
 }
@@ -96,8 +101,8 @@ pub(crate) fn init(args: &[String]) -> ExitCode {
     umount2(CGROUPS, MntFlags::MNT_DETACH).unwrap();
     mount_new(if is_unified { "cgroup2" } else { "tmpfs" }, CGROUPS, "");
     for (name, _) in hierarchies {
-        fs::create_dir(Path::new(CGROUPS).join(&name)).unwrap();
-        mount_new("cgroup", Path::new(CGROUPS).join(&name), &name);
+        fs::create_dir(mount_point(&name)).unwrap();
+        mount_new("cgroup", mount_point(&name), &name);
     }
     // containerd and CNI write to the first two whatever their configuration is.
     for path in ["/run", "/var/lib", &args[0]] {
