@@ -22,6 +22,8 @@ has_libclang() {
     [ -n "${LIBCLANG_PATH:-}" ] || compgen -G '/usr/lib/llvm-*/lib/libclang*.so*' >/dev/null || ldconfig -p 2>/dev/null | grep -q 'libclang[-.0-9]*\.so'
 }
 
+has_static_busybox() { has busybox && ! ldd "$(command -v busybox)" >/dev/null 2>&1; }
+
 check_rust() {
     has cargo && has rustc || fail "no Rust toolchain found (cargo, rustc): install Rust $rustc_min or newer, see https://rustup.rs"
     local version
@@ -40,7 +42,22 @@ find_missing() {
     has_libclang || need libclang-dev
     has protoc || need protobuf-compiler
     [ -e /usr/include/google/protobuf/descriptor.proto ] || [ -e /usr/local/include/google/protobuf/descriptor.proto ] || need libprotobuf-dev
+    # The embedded container runtime, and the demo's image.
+    has pkg-config || need pkg-config
+    [ -e /usr/include/seccomp.h ] || need libseccomp-dev
+    [ -e /usr/include/libelf.h ] || need libelf-dev
+    [ -e /usr/include/zlib.h ] || need zlib1g-dev
+    has_static_busybox || need busybox-static
     [ "$what" != build ] || return 0
+    # Tests of the node agent compare with containerd, and pull from a registry on loopback.
+    has containerd || need containerd
+    has runc || need runc
+    [ -e /usr/lib/cni/bridge ] || need containernetworking-plugins
+    has ip || need iproute2
+    has iptables || need iptables
+    has catatonit || need catatonit
+    has docker-registry || need docker-registry
+    has skopeo || need skopeo
     # The real etcd and its client: the conformance tests compare with them.
     has etcd || need etcd-server
     has etcdctl || need etcd-client
@@ -84,6 +101,13 @@ install_missing() {
     if [[ " ${missing[*]} " == *' etcd-server '* ]] && has systemctl && systemctl is-active --quiet etcd 2>/dev/null; then
         as_root systemctl disable --now etcd >&2
     fi
+    # Tests start these themselves. Left enabled, they would start at the next boot, the registry on an open port.
+    local service
+    for service in containerd docker-registry; do
+        if [[ " ${missing[*]} " == *" $service "* ]] && has systemctl; then
+            as_root systemctl disable "$service" >&2 || printf 'setup: could not disable the service %s\n' "$service" >&2
+        fi
+    done
 }
 
 # Kubernetes' own programs, which tests compare with. Without micromamba those tests are reported as skipped.
