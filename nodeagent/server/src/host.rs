@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use async_trait::async_trait;
 use fairlead_cri::Runtime;
 use fairlead_typed::Kind as _;
-use fairlead_typed::core_v1::{ContainerStatus, Pod};
+use fairlead_typed::core_v1::{Container, ContainerStatus, Pod};
 
 /// The node that a server presents.
 #[async_trait]
@@ -92,6 +92,12 @@ pub(crate) fn find_pod(host: &dyn Host, namespace: &str, name: &str) -> Option<A
     let matching = host.pods().into_iter().filter(|pod| pod.namespace() == namespace && pod.name() == name);
     // A deleted pod may still be stopping while its replacement of the same name starts.
     matching.max_by_key(|pod| pod.meta().creation_timestamp())
+}
+
+/// A regular, init or ephemeral container.
+pub(crate) fn find_container<'a>(pod: &'a Pod, name: &str) -> Option<&'a Container> {
+    let ephemeral = pod.spec().ephemeral_containers().iter().map(|each| each.as_container());
+    pod.spec().all_containers().chain(ephemeral).find(|each| each.name() == name)
 }
 
 pub(crate) fn container_status<'a>(pod: &'a Pod, name: &str) -> Option<&'a ContainerStatus> {

@@ -117,7 +117,7 @@ impl Node {
         let container = run_container(&runtime, directory.path().display().to_string()).await;
         let pod: Pod = parse(&format!(
             "{{apiVersion: v1, kind: Pod, metadata: {{name: web, namespace: default, uid: u1}},
-              spec: {{containers: [{{name: main}}, {{name: late}}]}},
+              spec: {{containers: [{{name: main}}, {{name: late}}], ephemeralContainers: [{{name: debugger}}]}},
               status: {{containerStatuses: [{{name: main, containerID: 'fake://{container}', state: {{running: {{}}}}}},
                                             {{name: late, state: {{waiting: {{reason: ImagePullBackOff}}}}}}]}}}}"
         ));
@@ -272,6 +272,14 @@ async fn log_options_select_and_format_records() {
 
     node.append("0.log", &"hed\n2020-01-01T00:00:06Z stdout F line ".repeat(10_000));
     assert_eq!(log("tailLines=5000").await.1, "line hed\n".repeat(5000));
+}
+
+#[tokio::test]
+async fn an_ephemeral_container_is_found() {
+    let node = Node::open().await;
+    let (status, body) = node.get("/containerLogs/default/web/debugger").await;
+    assert_eq!(status, 400);
+    assert!(body.contains(r#"container "debugger" in pod "web" is not available"#), "{body}");
 }
 
 #[tokio::test]

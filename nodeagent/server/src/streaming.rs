@@ -14,7 +14,7 @@ use http::Request;
 use hyper::body::Incoming;
 use tokio::sync::mpsc;
 
-use crate::host::find_pod;
+use crate::host::{find_container, find_pod};
 use crate::response::{Failure, Query, Response};
 use crate::{Host, Shared};
 
@@ -74,11 +74,7 @@ pub(crate) async fn command(
     let newest = running.max_by_key(|each| each.created_at);
     let id = newest.ok_or_else(|| Failure::internal(format!("container not found ({container:?})")))?.id;
     // The main process has a terminal or not, whatever the client asks for.
-    let tty = if is_exec {
-        options.tty
-    } else {
-        pod.spec().all_containers().any(|each| each.name() == container && each.tty())
-    };
+    let tty = if is_exec { options.tty } else { find_container(pod, container).is_some_and(|found| found.tty()) };
 
     let (response, idle_timeout) = (server.response(), shared.idle_timeout());
     start(sessions, request, move |io| {

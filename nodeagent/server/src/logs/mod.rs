@@ -13,7 +13,7 @@ use jiff::{SignedDuration, Timestamp};
 use tokio::time::Instant;
 
 use crate::Host;
-use crate::host::{container_status, find_pod};
+use crate::host::{container_status, find_container, find_pod};
 use crate::response::{Failure, Query, Response, TEXT, streamed, whole};
 use format::Decoder;
 use reader::{Following, Reader};
@@ -76,7 +76,7 @@ pub(crate) async fn serve(
     let tail_lines = number(query, "tailLines", 0)?;
     let pod =
         find_pod(host, namespace, name).ok_or_else(|| Failure::not_found(format!("pod {name:?} does not exist")))?;
-    if !pod.spec().all_containers().any(|each| each.name() == container) {
+    if find_container(&pod, container).is_none() {
         return Err(Failure::not_found(format!("container {container:?} not found in pod {name:?}")));
     }
     let full_id = instance(&pod, container, query.is_set("previous")).map_err(Failure::bad_request)?;
