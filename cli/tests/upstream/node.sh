@@ -14,6 +14,7 @@ for place in /var/lib /var/log /opt; do
     mkdir -p "/run/layers$place"/{upper,work}
     mount -t overlay -o "lowerdir=$place,upperdir=/run/layers$place/upper,workdir=/run/layers$place/work" overlay "$place"
 done
+. "$(dirname "$0")/tunables.sh"
 mkdir -p "$folder"/{image/blobs/sha256,rootfs/bin,rootfs/tmp,cni,kubelet,logs}
 
 # Writes standard input as a blob; prints its descriptor.
