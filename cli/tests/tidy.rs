@@ -34,8 +34,9 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("fake", &["cri"]),
     ("remote", &["cri", "streams"]),
     ("image", &[]),
-    ("runtime", &["cri", "image", "fake", "remote"]),
-    ("volume", &["api", "typed", "client", "harness"]),
+    ("tree", &[]),
+    ("runtime", &["cri", "image", "tree", "fake", "remote"]),
+    ("volume", &["api", "typed", "client", "tree", "harness"]),
     ("pods", &["proto", "api", "typed", "client", "cri", "volume", "fake", "harness"]),
     ("server", &["api", "typed", "tls", "client", "component", "streams", "cri", "fake", "harness"]),
     (
@@ -50,6 +51,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("chaos-tests", &["proto", "api", "client", "store", "apiserver"]),
     // Of the apiserver only the maker of certificates.
     ("bench", &["proto", "client", "store", "apiserver", "chaos-tests"]),
+    ("cluster-bench", &["api", "typed", "client"]),
     ("testing", &["typed", "store", "client", "apiserver", "controllers", "scheduler", "nodeagent"]),
     (
         "cli",
@@ -67,6 +69,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "harness",
             "chaos-tests",
             "bench",
+            "cluster-bench",
         ],
     ),
 ];

@@ -2,6 +2,7 @@
 
 pub(crate) mod apiserver;
 pub(crate) mod bench;
+mod bench_cluster;
 pub(crate) mod chaos;
 pub(crate) mod controllers;
 pub(crate) mod demo;
