@@ -310,3 +310,18 @@ async fn a_registry_that_sends_another_layer_is_rejected() {
     assert!(error.to_string().contains("failed to extract layer"), "{error}");
     assert_eq!((stored(&store), store.list().len()), (0, 0));
 }
+
+#[test]
+fn links_cannot_nest_directories_without_end() {
+    let (_directory, store) = store();
+    let steps = ["d"; 40].join("/");
+    let (mut rows, mut base) = (Vec::new(), ".".to_owned());
+    for link in 0..16 {
+        let deeper = format!("{base}/{steps}");
+        base = format!("l{link}");
+        rows.extend([(Directory, deeper.clone(), String::new()), (Symlink, base.clone(), deeper)]);
+    }
+    let entries: Vec<_> = rows.iter().map(|(kind, path, text)| (*kind, path.as_str(), text.as_str())).collect();
+    assert!(add(&store, &layer(&entries)).unwrap_err().to_string().contains("nested too deeply"));
+    assert_eq!(stored(&store), 0);
+}

@@ -120,6 +120,10 @@ fn make_directory(parent: &OwnedFd, name: &OsStr) -> io::Result<()> {
     if before == Existing::Directory {
         return Ok(());
     }
+    // Links let short names nest directories without end, and removing a directory recurses.
+    if std::fs::read_link(format!("/proc/self/fd/{}", parent.as_raw_fd()))?.components().count() > 2 * MAX_DEPTH {
+        return Err(io::Error::other("directories are nested too deeply"));
+    }
     clear(parent, name)?;
     fs::mkdirat(parent, name, Mode::from(0o755))?;
     fs::chmodat(parent, name, Mode::from(0o755), AtFlags::empty())?;

@@ -223,6 +223,14 @@ impl Cgroup {
         if self.has("memory", swap_file) { self.set("memory", swap_file, swap) } else { Ok(()) }
     }
 
+    /// Takes back libcontainer's rule that lets every container create and open the node's console. A privileged container
+    /// has no list of rules, and with v2 they are a program that cannot be changed.
+    pub(crate) fn deny_console(&self) -> Result<()> {
+        const RULE: &str = "c 5:1 rwm";
+        let is_allowed = self.read("devices", "devices.list").lines().any(|rule| rule == RULE);
+        if is_allowed { self.set("devices", "devices.deny", RULE) } else { Ok(()) }
+    }
+
     pub(crate) fn add(&self, pid: u32) -> Result<()> {
         self.directories().into_iter().try_for_each(|directory| write(directory, "cgroup.procs", pid))
     }

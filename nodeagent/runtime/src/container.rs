@@ -94,6 +94,11 @@ impl Container {
         self.status.borrow().clone()
     }
 
+    /// The last status that the shim could write to disk.
+    pub(crate) fn saved_status(&self) -> Status {
+        Status::load(&self.directory.join(STATUS)).unwrap_or_default()
+    }
+
     pub(crate) fn state(&self) -> ContainerState {
         match &*self.status.borrow() {
             status if status.has_exited() => ContainerState::ContainerExited,
@@ -376,7 +381,7 @@ impl Node {
     /// Kills a container whose shim has gone, unless the shim had recorded its exit.
     pub(crate) async fn settle_without_shim(&self, container: &Container) {
         let path = container.directory.join(STATUS);
-        self.advance(container, Status::load(&path).unwrap_or_default());
+        self.advance(container, container.saved_status());
         if let Err(error) = self.release(container).await {
             tracing::warn!(%error, container = container.record.status.id, "failed to kill a container whose shim has exited");
         }

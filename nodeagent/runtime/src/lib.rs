@@ -41,7 +41,7 @@ pub struct Settings {
     pub state_dir: PathBuf,
     /// The directory for sockets, bundles and mount points, which need not survive a reboot.
     pub run_dir: PathBuf,
-    /// The program and leading arguments that lead to [`shim_main`].
+    /// The path of a binary, and the leading arguments that lead to [`shim_main`].
     pub shim_command: Vec<OsString>,
     /// OCI layout or Docker archives to import when the runtime opens. Their images are reported as pinned.
     pub image_archives: Vec<PathBuf>,

@@ -82,3 +82,16 @@ pub(crate) fn change(target: &Path, flags: MsFlags) -> Result<()> {
     mount(None::<&str>, target, None::<&str>, flags, None::<&str>)
         .context(format!("failed to change the mount {}", target.display()))
 }
+
+/// Opens `file` through a read-only mount that is in no mount table. The file `point` stays, so a full disk is no obstacle later.
+pub(crate) fn read_only_view(file: &Path, point: &Path) -> Result<File> {
+    let operation = format!("failed to mount {} read-only", file.display());
+    unmount(point)?;
+    File::create(point).context(&operation)?;
+    let view = mount(Some(file), point, None::<&str>, MsFlags::MS_BIND, None::<&str>)
+        .context(&operation)
+        .and_then(|()| change(point, MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY))
+        .and_then(|()| File::open(point).context(&operation));
+    unmount(point)?;
+    view
+}

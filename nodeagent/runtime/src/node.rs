@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
@@ -31,6 +31,8 @@ pub(crate) struct Node {
     pub(crate) state_dir: PathBuf,
     pub(crate) run_dir: PathBuf,
     shim_command: Vec<OsString>,
+    /// The shim's program, read-only: a container reaches that file through `/proc/self/exe`, and may be its owner.
+    shim_program: fs::File,
     pub(crate) images: Store,
     pub(crate) cgroups: Cgroup,
     pub(crate) events: broadcast::Sender<Event>,
@@ -91,11 +93,14 @@ impl Node {
             fs::File::create(state_dir.join("lock")).context(format!("failed to lock {}", state_dir.display()))?;
         file.try_lock()
             .context(format!("failed to lock {}; another node agent may be using it", state_dir.display()))?;
+        let shim_program =
+            crate::mount::read_only_view(Path::new(&settings.shim_command[0]), &state_dir.join("program"))?;
         let node = Self {
             images: Store::open(&state_dir.join("images"), &settings.insecure_registries)
                 .map_err(crate::images::error)?,
             state_dir,
             run_dir: prepare_directory(&settings.run_dir)?,
+            shim_program,
             shim_command: settings.shim_command.clone(),
             cgroups: Cgroup::root()?,
             events: broadcast::channel(QUEUED_EVENTS).0,
@@ -189,7 +194,9 @@ impl Node {
     /// Starts a helper process with `socket` as its stdin. `label` identifies it in process listings. Returns its PID.
     pub(crate) fn spawn_helper(&self, mode: &str, label: &str, socket: OwnedFd) -> Result<u32> {
         let Some((program, leading)) = self.shim_command.split_first() else { return failed("no shim command is set") };
-        let mut command = tokio::process::Command::from(crate::shim::command(program, leading, mode));
+        let view = format!("/proc/self/fd/{}", self.shim_program.as_raw_fd());
+        let mut command = tokio::process::Command::from(crate::shim::command(view.as_ref(), leading, mode));
+        command.arg0(program);
         let mut child =
             command.arg(label).stdin(socket).spawn().context(format!("failed to start the shim {program:?}"))?;
         let pid = child.id().unwrap_or(0);

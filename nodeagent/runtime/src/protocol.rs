@@ -23,6 +23,8 @@ pub(crate) const MAX_CONNECTIONS: usize = 256;
 pub(crate) const LAUNCH_FILE: &str = "launch.json";
 /// In a container's bundle: the mount point of its root.
 pub(crate) const ROOTFS: &str = "rootfs";
+/// In a container: where libcontainer mounts the volumes, by number.
+pub(crate) const STAGED_VOLUMES: &str = "/dev/.volumes";
 /// In a sandbox's run directory.
 pub(crate) const SOCKET: &str = "shim.sock";
 
@@ -152,8 +154,17 @@ pub(crate) struct Process {
     pub(crate) seccomp: Option<LinuxSeccomp>,
     pub(crate) no_new_privileges: bool,
     pub(crate) oom_score_adj: i64,
-    /// Mount points with the `mount` flags to apply to them.
-    pub(crate) remounts: Vec<(PathBuf, u64)>,
+    /// In the order of their numbers in [`STAGED_VOLUMES`].
+    pub(crate) volumes: Vec<Volume>,
+    pub(crate) readonly_root: bool,
+}
+
+/// Where a staged volume belongs.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Volume {
+    pub(crate) target: PathBuf,
+    /// The `mount` flags that restrict its propagation.
+    pub(crate) propagation: Option<u64>,
 }
 
 pub(crate) fn send(socket: impl AsFd, message: &impl Serialize, descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 
 use fairlead_cri::v1::{self, NamespaceMode};
 use prost::Message;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::RwLock;
@@ -25,6 +26,7 @@ use crate::support::{
 use crate::{cgroup, mount};
 
 const DEFAULT_CGROUP_PARENT: &str = "/fairlead";
+const RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(100);
 const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 #[derive(Clone, Message)]
@@ -97,6 +99,11 @@ fn pod_resources(linux: &v1::LinuxPodSandboxConfig) -> v1::LinuxContainerResourc
 
 fn open_process(pid: u32) -> Option<Arc<OwnedFd>> {
     pidfd_open(Pid::from_raw(pid.try_into().ok()?)?, PidfdFlags::empty()).ok().map(Arc::new)
+}
+
+fn has_exited(process: &OwnedFd) -> bool {
+    let mut events = [PollFd::new(process, PollFlags::IN)];
+    poll(&mut events, Some(&Timespec { tv_sec: 0, tv_nsec: 0 })) == Ok(1)
 }
 
 async fn exit_of(process: &OwnedFd) {
@@ -360,10 +367,19 @@ impl Node {
 
     async fn refresh(&self, sandbox: &Sandbox) {
         for container in self.containers_of(sandbox).into_iter().filter(|container| !container.status().has_exited()) {
-            if let Ok(Response::Status(status)) =
-                sandbox.call(Request::Status { id: container.record.status.id.clone() }).await
-            {
-                self.advance(&container, status);
+            // The shim announces a change only once, so a request that has failed is repeated while the container runs.
+            loop {
+                let request = Request::Status { id: container.record.status.id.clone() };
+                if let Ok(Response::Status(status)) = sandbox.call(request).await {
+                    self.advance(&container, status);
+                    break;
+                }
+                self.advance(&container, container.saved_status());
+                let Ok(shim) = sandbox.require_ready() else { return };
+                if container.status().has_exited() || has_exited(&shim) {
+                    break;
+                }
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
     }

@@ -64,7 +64,7 @@ pub(crate) fn create_private_directory(path: &Path) -> Result<()> {
 }
 
 pub(crate) fn remove_directory(path: &Path) -> Result<()> {
-    match fs::remove_dir_all(path) {
+    match fairlead_tree::remove(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result.context(format!("failed to remove {}", path.display())),
     }

@@ -17,6 +17,9 @@ use crate::atomic::{File, Files};
 use crate::downward;
 use crate::sources::{Sources, retry_forbidden};
 
+/// Of one volume. It bounds items and sources that repeat a large value.
+const SIZE_MAX: usize = 64 << 20;
+const TOO_LARGE: &str = "the volume's files are larger than 64 MiB";
 const TOKEN_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// A pod's tokens and when to replace them, by audience and lifetime.
@@ -31,6 +34,14 @@ pub(crate) struct Renderer<'a> {
 
 fn file(data: Vec<u8>, mode: Option<i64>) -> File {
     File { data, mode: mode.and_then(|mode| u32::try_from(mode).ok()).unwrap_or(0o644), owner: None }
+}
+
+fn check_size(sizes: impl Iterator<Item = usize>) -> Result<(), String> {
+    if sizes.sum::<usize>() > SIZE_MAX { Err(TOO_LARGE.into()) } else { Ok(()) }
+}
+
+fn selected_sizes(data: &BTreeMap<&str, Vec<u8>>, items: List<'_, KeyToPath>) -> impl Iterator<Item = usize> {
+    items.iter().filter_map(|item| data.get(item.key())).map(Vec::len)
 }
 
 /// All of `data`, or the `items` of it. The error is a key that is required and missing.
@@ -84,7 +95,9 @@ impl Renderer<'_> {
     ) -> Result<Files, String> {
         let Some(object) = self.sources.get::<ConfigMap>(name, optional).await? else { return Ok(Files::new()) };
         let text = object.data().iter().map(|(key, value)| (key, value.as_bytes().to_vec()));
-        select(text.chain(object.binary_data().iter()).collect(), items, optional, mode)
+        let data = text.chain(object.binary_data().iter()).collect();
+        check_size(selected_sizes(&data, items))?;
+        select(data, items, optional, mode)
             .map_err(|key| format!("configmap references non-existent config key: {key}"))
     }
 
@@ -96,17 +109,21 @@ impl Renderer<'_> {
         mode: Option<i64>,
     ) -> Result<Files, String> {
         let Some(object) = self.sources.get::<Secret>(name, optional).await? else { return Ok(Files::new()) };
-        select(object.data().iter().collect(), items, optional, mode)
-            .map_err(|key| format!("references non-existent secret key: {key}"))
+        let data = object.data().iter().collect();
+        check_size(selected_sizes(&data, items))?;
+        select(data, items, optional, mode).map_err(|key| format!("references non-existent secret key: {key}"))
     }
 
     fn downward(&self, items: List<'_, DownwardAPIVolumeFile>, mode: Option<i64>) -> Result<Files, String> {
+        let mut size = 0;
         let render = |item: &DownwardAPIVolumeFile| {
             let text = match (item.field_ref(), item.resource_field_ref()) {
                 (Some(field), _) => downward::field(self.pod, field.field_path())?,
                 (_, Some(selector)) => downward::resource(self.pod, None, selector, self.node)?,
                 _ => String::new(),
             };
+            size += text.len();
+            check_size([size].into_iter())?;
             Ok((item.path().into(), file(text.into(), item.mode().or(mode))))
         };
         items.iter().map(render).collect()
@@ -131,6 +148,7 @@ impl Renderer<'_> {
             } else if source.cluster_trust_bundle().is_some() || source.pod_certificate().is_some() {
                 return Err("clusterTrustBundle and podCertificate projections are not supported".into());
             }
+            check_size(files.values().map(|file| file.data.len()))?;
         }
         Ok(files)
     }

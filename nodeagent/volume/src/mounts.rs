@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
+use rustix::mount::{MountFlags, MountPropagationFlags, UnmountFlags, mount, mount_change, unmount};
 
 /// Whether another file system is mounted on a directory.
 pub(crate) fn is_own_file_system(directory: &Path) -> io::Result<bool> {
@@ -54,6 +54,12 @@ pub fn remove_tree(path: &Path) -> io::Result<()> {
         path => path?,
     };
     let mounts = mounts_below(&path)?;
+    // A bind mount is a peer of its source, so unmounting what is below it would unmount the node's own mounts too.
+    for point in &mounts {
+        if let Err(error) = mount_change(point, MountPropagationFlags::PRIVATE) {
+            tracing::debug!(path = %point.display(), %error, "cannot make a mount private");
+        }
+    }
     for point in mounts.iter().rev() {
         if let Err(error) = unmount(point, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW) {
             tracing::debug!(path = %point.display(), %error, "cannot unmount");
@@ -64,5 +70,5 @@ pub fn remove_tree(path: &Path) -> io::Result<()> {
     {
         return Err(io::Error::other(format!("{} is still mounted", point.display())));
     }
-    if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) }
+    fairlead_tree::remove(&path)
 }

@@ -231,3 +231,50 @@ fn sub_paths_stay_inside_and_teardown_keeps_their_data() {
     assert!(!target.exists());
     assert_eq!(read_beneath(&volume, Path::new("a/b/data"), 99).unwrap(), b"kept");
 }
+
+#[test]
+fn teardown_leaves_the_nodes_mounts_below_a_sub_path() {
+    if !in_mount_namespace("teardown_leaves_the_nodes_mounts_below_a_sub_path") {
+        return;
+    }
+    let top = TempDir::new().unwrap();
+    let (volume, pod) = (top.path().join("v"), top.path().join("pod"));
+    fs::create_dir(&volume).unwrap();
+    mounts::mount_tmpfs(&volume, None).unwrap();
+    rustix::mount::mount_change(&volume, rustix::mount::MountPropagationFlags::SHARED).unwrap();
+    bind_sub_path(&volume, Path::new("a"), &pod.join("volume-subpaths/v/c/0")).unwrap();
+    fs::create_dir(volume.join("a/disk")).unwrap();
+    mounts::mount_tmpfs(&volume.join("a/disk"), None).unwrap();
+    fs::write(volume.join("a/disk/data"), "kept").unwrap();
+    assert_eq!(read(pod.join("volume-subpaths/v/c/0/disk/data")), "kept");
+    assert!(fairlead_tree::remove(&volume).is_err(), "it does not enter a mount");
+    tear_down(&pod).unwrap();
+    assert_eq!(read(volume.join("a/disk/data")), "kept");
+    remove_tree(&volume).unwrap();
+}
+
+#[test]
+fn a_deep_tree_is_removed_without_following_links() {
+    use rustix::fs::{Mode, OFlags, mkdirat, open, openat, symlinkat};
+    let top = TempDir::new().unwrap();
+    let (tree, outside) = (top.path().join("tree"), top.path().join("outside"));
+    fs::create_dir_all(tree.join("sibling")).unwrap();
+    fs::create_dir_all(outside.join("kept")).unwrap();
+    let mut level = open(&tree, OFlags::DIRECTORY, Mode::empty()).unwrap();
+    for _ in 0..2000 {
+        mkdirat(&level, "d", Mode::RWXU).unwrap();
+        level = openat(&level, "d", OFlags::DIRECTORY, Mode::empty()).unwrap();
+    }
+    symlinkat(&outside, level, "link").unwrap();
+    let small_stack = std::thread::Builder::new().stack_size(64 << 10);
+    assert!(small_stack.spawn(move || remove_tree(&tree).is_ok() && !tree.exists()).unwrap().join().unwrap());
+    assert!(outside.join("kept").exists());
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeated_items_are_limited_in_size() {
+    let items: Vec<_> = (0..130).map(|index| format!("{{key: a, path: f{index}}}")).collect();
+    let mut f = Fixture::new(&format!("configMap: {{name: m, items: [{}]}}", items.join(", ")), "");
+    f.cluster.create(ConfigMap::named("default", "m").with_data([("a", "x".repeat(512 << 10).as_str())]));
+    assert!(f.sync().await.unwrap_err().ends_with("larger than 64 MiB"));
+}

@@ -22,8 +22,12 @@ pub(super) fn run(socket: &OwnedFd) -> Result<()> {
 
 fn serve(socket: &OwnedFd) -> Result<i32> {
     let (request, descriptors): (Exec, _) = protocol::receive(socket).context("failed to read the request")?;
-    let mut process =
-        Process { command: request.command, remounts: Vec::new(), ..launch::read_launch(&request.bundle)?.process };
+    let mut process = Process {
+        command: request.command,
+        volumes: Vec::new(),
+        readonly_root: false,
+        ..launch::read_launch(&request.bundle)?.process
+    };
     let streams = match <[OwnedFd; 3]>::try_from(descriptors) {
         _ if request.tty => {
             process.env.entry("TERM".into()).or_insert("xterm".into());

@@ -21,10 +21,13 @@ use libcontainer::oci_spec::runtime::Spec;
 use libcontainer::syscall::syscall::{SyscallType, create_syscall};
 use libcontainer::workload::{Executor, ExecutorError, ExecutorSetEnvsError, ExecutorValidationError};
 use nix::mount::MsFlags;
-use rustix::fs::{MemfdFlags, Mode, OFlags, ResolveFlags};
+use nix::unistd::{Gid, Uid, setfsgid, setfsuid};
+use rustix::fs::MemfdFlags;
 use rustix::net::SocketType;
 use serde_json::json;
 
+use super::paths;
+use crate::cgroup::Cgroup;
 use crate::protocol::{self, LAUNCH_FILE, Launch, Process};
 use crate::support::{Context, Result, failed};
 
@@ -62,7 +65,7 @@ pub(super) struct Started {
 }
 
 /// Starts a container's first process, as a child of this one.
-pub(super) fn container(bundle: &Path, process: Process, streams: Streams) -> Result<Started> {
+pub(super) fn container(bundle: &Path, cgroup: &Cgroup, process: Process, streams: Streams) -> Result<Started> {
     start(bundle, process, streams, |builder| {
         let mut container = builder
             .as_init(bundle)
@@ -70,6 +73,7 @@ pub(super) fn container(bundle: &Path, process: Process, streams: Streams) -> Re
             .with_detach(true)
             .build()
             .context("failed to create the container")?;
+        cgroup.deny_console()?;
         container.start().context("failed to start the container")?;
         container.pid().map_or_else(|| failed("the container has no process"), |pid| Ok(pid.as_raw()))
     })
@@ -175,16 +179,21 @@ impl Executor for LastSteps {
 
 fn run_program(process: &Process) -> Result<Infallible> {
     let Some((program, arguments)) = process.command.split_first() else { return failed("no command specified") };
-    enter_directory(&process.working_dir).context(format!("chdir to cwd ({:?})", process.working_dir))?;
-    for (path, flags) in &process.remounts {
-        crate::mount::change(path, MsFlags::from_bits_truncate(*flags as _))?;
-    }
+    // What is created here belongs to root, as with other runtimes.
+    let (uid, gid) = (setfsuid(Uid::from_raw(0)), setfsgid(Gid::from_raw(0)));
     match fs::write("/proc/self/oom_score_adj", process.oom_score_adj.to_string()) {
         // Lowering the score needs CAP_SYS_RESOURCE, which the node itself may lack.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
         result => result.context("failed to set the OOM score")?,
     }
+    paths::place_volumes(&process.volumes)?;
+    paths::enter_directory(&process.working_dir).context(format!("chdir to cwd ({:?})", process.working_dir))?;
+    if process.readonly_root {
+        crate::mount::change(Path::new("/"), MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY)?;
+    }
     own_streams();
+    setfsgid(gid);
+    setfsuid(uid);
     nix::sys::signal::SigSet::empty().thread_set_mask().context("failed to unblock signals")?;
     let mut command = Command::new(program);
     command.args(arguments).env_clear().envs(&process.env);
@@ -197,24 +206,6 @@ fn run_program(process: &Process) -> Result<Infallible> {
         io::ErrorKind::NotFound => failed(format!("exec: {program:?}: no such file or directory")),
         _ => failed(format!("exec: {program:?}: {error}")),
     }
-}
-
-/// Creates and enters a directory. A link in `/proc` could lead to the node's files, so those are not followed.
-fn enter_directory(path: &Path) -> rustix::io::Result<()> {
-    for component in path.components() {
-        let name = component.as_os_str();
-        let open = || {
-            rustix::fs::openat2(
-                rustix::fs::CWD,
-                name,
-                OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC,
-                Mode::empty(),
-                ResolveFlags::NO_MAGICLINKS,
-            )
-        };
-        rustix::process::fchdir(open().or_else(|_| rustix::fs::mkdir(name, Mode::from(0o755)).and_then(|()| open()))?)?;
-    }
-    Ok(())
 }
 
 /// Lets a user other than root open `/dev/stdout` and the like.

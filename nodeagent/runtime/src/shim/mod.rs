@@ -6,6 +6,7 @@ mod exec;
 mod launch;
 pub(crate) mod log;
 mod output;
+mod paths;
 mod pod;
 mod server;
 
@@ -53,6 +54,8 @@ fn detach() -> Result<OwnedFd> {
     let signals = [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT, Signal::SIGTERM, Signal::SIGCHLD];
     SigSet::from_iter(signals).thread_block().context("failed to block signals")?;
     rustix::process::setsid().context("failed to start a session")?;
+    // The process is named after the descriptor that it was started from.
+    rustix::thread::set_name(c"fairlead-shim").context("failed to name the process")?;
     std::env::set_current_dir("/").context("failed to change directory")?;
     rustix::process::umask(rustix::fs::Mode::from(0o022));
     // Where the kernel allows it, the processes that report an out-of-memory kill are not its victims.

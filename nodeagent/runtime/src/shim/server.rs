@@ -187,7 +187,7 @@ impl Container {
             (Streams::Pipes { stdin, stdout, stderr }, input)
         };
         let started_at = now();
-        let started = launch::container(bundle, launch.process, streams);
+        let started = launch::container(bundle, &launch.cgroup, launch.process, streams);
         // The container has its own copy of the mount. Every mount on the node makes later starts slower.
         drop(crate::mount::unmount(&bundle.join(ROOTFS)));
         let started = started?;

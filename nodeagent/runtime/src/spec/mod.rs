@@ -79,7 +79,8 @@ pub(crate) fn build(input: &Input<'_>) -> Result<Bundle> {
         capabilities,
         no_new_privileges: context.no_new_privs,
         oom_score_adj: linux.resources.map_or(0, |resources| resources.oom_score_adj),
-        remounts: mounts.remounts,
+        volumes: mounts.volumes,
+        readonly_root: context.readonly_rootfs,
     };
     let restricted = |requested: &[String], default: &str| match requested {
         _ if context.privileged => Vec::new(),

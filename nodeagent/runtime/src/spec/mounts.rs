@@ -9,13 +9,13 @@ use serde_json::{Value, json};
 
 use super::Input;
 use crate::cgroup::Cgroup;
+use crate::protocol::{ROOTFS, STAGED_VOLUMES, Volume};
 use crate::support::{Context, Result, failed, unsupported};
 
 pub(super) struct Mounts {
     pub(super) list: Vec<Value>,
     pub(super) root_propagation: &'static str,
-    /// What to change once all are mounted.
-    pub(super) remounts: Vec<(PathBuf, u64)>,
+    pub(super) volumes: Vec<Volume>,
 }
 
 fn filesystem(target: &str, kind: &str, options: &str) -> Value {
@@ -79,7 +79,7 @@ fn check_propagation(source: &Path, propagation: MountPropagation) -> Result<()>
     }
 }
 
-fn volume(mount: &v1::Mount) -> Result<Value> {
+fn stage(index: usize, mount: &v1::Mount) -> Result<Value> {
     if mount.image.as_ref().is_some_and(|image| !image.image.is_empty()) {
         return unsupported("image volumes");
     }
@@ -97,42 +97,38 @@ fn volume(mount: &v1::Mount) -> Result<Value> {
         (true, false) => &["ro"],
         (false, false) => &["rw"],
     };
-    Ok(bind(&source, &target(mount).to_string_lossy(), access))
+    Ok(bind(&source, &format!("{STAGED_VOLUMES}/{index}"), access))
 }
 
 fn target(mount: &v1::Mount) -> PathBuf {
     Path::new("/").join(&mount.container_path).components().collect()
 }
 
+fn volume(mount: &v1::Mount) -> Volume {
+    let propagation = match mount.propagation() {
+        MountPropagation::PropagationPrivate => Some(MsFlags::MS_PRIVATE),
+        MountPropagation::PropagationHostToContainer => Some(MsFlags::MS_SLAVE),
+        MountPropagation::PropagationBidirectional => None,
+    };
+    Volume { target: target(mount), propagation: propagation.map(|flag| (flag | MsFlags::MS_REC).bits()) }
+}
+
 pub(super) fn build(input: &Input<'_>, context: &v1::LinuxContainerSecurityContext) -> Result<Mounts> {
+    // libcontainer writes to `dev` before it changes the root, so it would follow a link onto the node.
+    if fs::symlink_metadata(input.bundle.join(ROOTFS).join("dev")).is_ok_and(|found| !found.is_dir()) {
+        return failed("the image's /dev is not a directory");
+    }
     let mut volumes: Vec<_> = input.config.mounts.iter().collect();
     volumes.sort_by_key(|mount| target(mount).components().count());
     let mut list = standard(input, context);
-    let replaces = |volume: &Path, standard: &Path| {
-        volume == standard || (volume == Path::new("/dev") && standard.starts_with(volume))
-    };
     list.retain(|mount| {
-        !volumes
-            .iter()
-            .any(|volume| replaces(&target(volume), Path::new(mount["destination"].as_str().unwrap_or_default())))
+        let destination = Path::new(mount["destination"].as_str().unwrap_or_default());
+        mount["type"] != "bind" || !volumes.iter().any(|volume| target(volume) == destination)
     });
-    let mut remounts = Vec::new();
-    for mount in &volumes {
-        list.push(volume(mount)?);
-        let mut flags = match mount.propagation() {
-            MountPropagation::PropagationPrivate => MsFlags::MS_PRIVATE,
-            MountPropagation::PropagationHostToContainer => MsFlags::MS_SLAVE,
-            MountPropagation::PropagationBidirectional => continue,
-        };
-        // Propagation that is cut off cannot be restored for a volume further down.
-        let keeps_more =
-            |other: &&v1::Mount| other.propagation > mount.propagation && target(other).starts_with(target(mount));
-        flags.set(MsFlags::MS_REC, !volumes.iter().any(keeps_more));
-        remounts.push((target(mount), flags.bits()));
-    }
-    if context.readonly_rootfs {
-        remounts.push(("/".into(), (MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY).bits()));
+    for (index, mount) in volumes.iter().enumerate() {
+        list.push(stage(index, mount)?);
     }
     let is_shared = volumes.iter().any(|mount| mount.propagation() == MountPropagation::PropagationBidirectional);
-    Ok(Mounts { list, root_propagation: if is_shared { "shared" } else { "slave" }, remounts })
+    let root_propagation = if is_shared { "shared" } else { "slave" };
+    Ok(Mounts { list, root_propagation, volumes: volumes.into_iter().map(volume).collect() })
 }

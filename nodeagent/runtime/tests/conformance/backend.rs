@@ -11,6 +11,7 @@ use tokio::process::{Child, Command};
 
 use crate::fixture::eventually;
 
+pub(crate) const STATE: &str = "state, with: odd characters";
 pub(crate) const IMAGE: &str = "fairlead.example/busybox:1";
 const PAUSE_IMAGE: &str = "fairlead.example/pause:1";
 const CNI_PLUGINS: &str = "/usr/lib/cni";
@@ -73,7 +74,7 @@ pub(crate) fn archive(directory: &Path, name: &str, change: impl FnOnce(&mut Arc
 
 pub(crate) async fn open_embedded(directory: &Path) -> Embedded {
     let mut settings = Settings::default();
-    settings.state_dir = directory.join("state, with: odd characters");
+    settings.state_dir = directory.join(STATE);
     // Longer than a socket's address may be.
     settings.run_dir = directory.join("run".repeat(40));
     settings.shim_command = vec![std::env::current_exe().unwrap().into(), "@shim".into()];

@@ -10,12 +10,12 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::io::AsyncWriteExt;
 
-use crate::backend::{archive, open_embedded};
+use crate::backend::{STATE, archive, open_embedded};
 use crate::fixture::{Fixture, IDLE, PATIENCE, context, eventually, pod_context, read_until, shell, streams};
 use crate::isolation::{is_unified, mount_new};
 
 /// The processes in the suite's PID namespace whose command line contains `text`.
-fn processes(text: &str) -> Vec<Pid> {
+pub(crate) fn processes(text: &str) -> Vec<Pid> {
     let pids = fs::read_dir("/proc").unwrap().flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     pids.filter(|pid| fs::read_to_string(format!("/proc/{pid}/cmdline")).is_ok_and(|line| line.contains(text)))
         .map(Pid::from_raw)
@@ -133,6 +133,22 @@ pub(crate) async fn shim_dies_during_a_removal(f: Fixture) {
     assert_eq!(tokio::join!(runtime.remove_container(&id), crash).0, Ok(()));
 }
 
+/// The agent cannot reach the shim when it hears of the exit, as when it has run out of descriptors.
+pub(crate) async fn an_exit_is_noticed_after_a_failed_request(f: Fixture) {
+    let pod = f.pod().await;
+    let id = f.start(&pod, "exec sleep 666").await;
+    eventually("the program", || async { f.exec(&id, "cat /proc/1/cmdline").await.starts_with("sleep") }).await;
+    // The shim responds in order, so the request that followed the start is done after this one.
+    f.runtime().reopen_container_log(&id).await.unwrap();
+    let socket = f.backend.directory.join("run".repeat(40)).join(&pod.id).join("shim.sock");
+    fs::rename(&socket, socket.with_extension("away")).unwrap();
+    kill(processes("sleep\x00666")[0], Signal::SIGKILL).unwrap();
+    let saved = f.backend.directory.join(STATE).join("containers").join(&id).join("status.json");
+    eventually("the shim to record the exit", || async { fs::read_to_string(&saved).unwrap().contains(":137") }).await;
+    assert_eq!(f.exited(&id).await.exit_code, 137);
+    fs::rename(socket.with_extension("away"), &socket).unwrap();
+}
+
 pub(crate) async fn pod_cgroups(f: Fixture) {
     let memory =
         |memory_limit_in_bytes| Some(v1::LinuxContainerResources { memory_limit_in_bytes, ..Default::default() });
@@ -224,7 +240,7 @@ pub(crate) async fn nothing_is_left(f: Fixture) {
         processes("@shim").is_empty() && processes("sleep\x0010000").is_empty()
     })
     .await;
-    let state = directory.join("state, with: odd characters");
+    let state = directory.join(STATE);
     for path in [state.join("sandboxes"), state.join("containers"), directory.join("run".repeat(40))] {
         assert_eq!(fs::read_dir(&path).unwrap().count(), 0, "{path:?}");
     }
