@@ -81,6 +81,11 @@ impl FakeRuntime {
         self.state().start_failures.insert(container.into(), message.map(Into::into));
     }
 
+    /// Makes commands whose first word is `program` fail to start with a message, or start again.
+    pub fn fail_exec(&self, program: &str, message: Option<&str>) {
+        self.state().exec_failures.insert(program.into(), message.map(Into::into));
+    }
+
     /// While unavailable, every call fails with [`Error::Unavailable`].
     pub fn set_available(&self, is_available: bool) {
         self.state().is_available = is_available;

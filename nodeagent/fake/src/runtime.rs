@@ -261,6 +261,9 @@ impl Runtime for FakeRuntime {
     async fn exec_sync(&self, id: &str, command: &[String], _: Duration) -> Result<v1::ExecSyncResponse, Error> {
         let mut state = self.call()?;
         state.running(id)?;
+        if let Some(Some(message)) = command.first().and_then(|program| state.exec_failures.get(program)) {
+            return Err(Error::Failed(message.clone()));
+        }
         Ok(command.first().and_then(|program| state.exec_results.get(program)).cloned().unwrap_or_default())
     }
 

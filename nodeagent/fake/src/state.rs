@@ -52,6 +52,7 @@ pub(crate) struct State {
     pub(crate) sends_events: bool,
     pub(crate) pull_failures: BTreeMap<String, Option<String>>,
     pub(crate) start_failures: BTreeMap<String, Option<String>>,
+    pub(crate) exec_failures: BTreeMap<String, Option<String>>,
     pub(crate) exec_results: BTreeMap<String, v1::ExecSyncResponse>,
     pub(crate) usage: BTreeMap<String, (u64, u64)>,
 }
@@ -71,6 +72,7 @@ impl State {
             sends_events: true,
             pull_failures: BTreeMap::new(),
             start_failures: BTreeMap::new(),
+            exec_failures: BTreeMap::new(),
             exec_results: BTreeMap::new(),
             usage: BTreeMap::new(),
         }

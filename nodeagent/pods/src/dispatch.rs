@@ -10,7 +10,6 @@ use std::time::Duration;
 use fairlead_client::cache::InformerOptions;
 use fairlead_client::rest::Selection;
 use fairlead_client::typed::{Api, Cached, Delta, Informer, Lister};
-use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::Pod;
 use futures::FutureExt as _;
 use tokio::sync::{Notify, watch};
@@ -18,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::relist::Listing;
-use crate::shared::{Desired, ORPHAN, SOURCE, Shared, Slot, Stage, View, lock};
+use crate::shared::{Desired, Shared, Slot, Stage, View, lock};
 use crate::{files, manifest, mirror, report, worker};
 
 struct Dispatcher<'a> {
@@ -150,7 +149,6 @@ impl Dispatcher<'_> {
         if self.shared.slot(uid).is_none() && manifest::is_plain_name(uid) {
             let mut pod = Pod::default();
             pod.set_uid(uid);
-            pod.meta_mut().annotations_mut().insert(SOURCE, ORPHAN);
             pod.spec_mut().set_termination_grace_period_seconds(0);
             self.spawn(pod.into(), false, true);
         }

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -145,7 +146,7 @@ pub(crate) fn save_status(pod_directory: &Path, status: &PodStatus) -> io::Resul
     let mut bytes = Vec::new();
     json::encode_value(&mut bytes, &Value::Map(status.as_map().clone()));
     let staged = pod_directory.join("status.new");
-    fs::create_dir_all(pod_directory)?;
+    fs::DirBuilder::new().recursive(true).mode(0o750).create(pod_directory)?;
     fs::write(&staged, bytes)?;
     fs::rename(staged, pod_directory.join("status.json"))
 }

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::settings::{Dependencies, Settings};
-use crate::shared::{ContainerView, ORPHAN, SOURCE, Shared, Slot, Stage, Verdict, lock};
+use crate::shared::{ContainerView, SOURCE, Shared, Slot, Stage, Verdict, is_orphan, lock};
 use crate::{dispatch, files, relist};
 
 const RELIST_AGE_MAX: Duration = Duration::from_secs(180);
@@ -37,7 +37,9 @@ fn with_local_status(slot: &Slot) -> Option<Arc<Pod>> {
     if let Some(status) = slot.view.borrow().status.as_deref() {
         pod.set_status(PodStatus::clone(status));
     }
-    (pod.annotation(SOURCE) != Some(ORPHAN)).then(|| Arc::new(pod))
+    // Eviction spares static pods, so a pod must not claim its own source.
+    pod.meta_mut().annotations_mut().insert(SOURCE, if slot.is_static { "file" } else { "api" });
+    (!is_orphan(&pod)).then(|| Arc::new(pod))
 }
 
 impl PodManager {

@@ -227,3 +227,85 @@ async fn files_are_written_updated_rotated_and_removed() {
     assert!(node.cluster.find::<Pod>("p").is_none() && !node.settings.pod_directory(&uid).exists());
     assert!(crate::files::entries(&node.settings.pod_logs_dir).is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_cannot_pass_as_static_or_hide() {
+    let node = TestNode::fake();
+    for source in ["file", "orphan"] {
+        node.run_annotated(source, &format!("kubernetes.io/config.source: {source}"), APP).await;
+    }
+    let pods = node.manager.pods();
+    let sources: Vec<_> = pods.iter().map(|pod| pod.annotation("kubernetes.io/config.source")).collect();
+    assert_eq!(sources, [Some("api"); 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_probe_that_cannot_start_kills_nothing() {
+    let node = TestNode::fake();
+    node.runtime.fail_exec("live", Some("no space left on device"));
+    node.run("p", "containers: [{name: c, image: i, livenessProbe: {exec: {command: [live]}, periodSeconds: 1}}]")
+        .await;
+    node.cluster.advance(10).await;
+    assert_eq!((node.state("p", "c").as_str(), node.container("p", "c").restart_count()), ("Running", 0));
+    node.assert_event("Unhealthy: Liveness probe errored and resulted in unknown state: no space left on device");
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeated_values_are_limited_in_size() {
+    let node = TestNode::fake();
+    node.cluster.create(ConfigMap::named("default", "m").with_data([("A", "x".repeat(512 << 10).as_str())]));
+    let source = "{configMapRef: {name: m}}";
+    let (args, sources) = (["'$(A)'"; 9].join(", "), [source; 9].join(", "));
+    node.run("args", &format!("containers: [{{name: c, image: i, envFrom: [{source}], args: [{args}]}}]")).await;
+    node.run("env", &format!("containers: [{{name: c, image: i, envFrom: [{sources}]}}]")).await;
+    node.cluster.advance(1).await;
+    assert_eq!(["args", "env"].map(|pod| node.state(pod, "c")), ["CreateContainerConfigError"; 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_only_volume_gets_the_mount_points_of_nested_ones() {
+    let node = TestNode::with(|_| {});
+    node.cluster.apply("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: m}\ndata: {a: one}");
+    let mounts = "[{name: v, mountPath: /v}, {name: e, mountPath: /v/x/y}, {name: e, mountPath: /v/../escaped}]";
+    let volumes = "[{name: v, configMap: {name: m}}, {name: e, emptyDir: {}}]";
+    node.run("p", &format!("volumes: {volumes}, containers: [{{name: c, image: i, volumeMounts: {mounts}}}]")).await;
+    node.cluster.edit::<ConfigMap>("m", |map| map.set_data([("a", "two")]));
+    moment().await;
+    let volume = std::path::PathBuf::from(&node.config("p", "c").mounts[0].host_path);
+    assert_eq!(fs::read_to_string(volume.join("a")).unwrap(), "two");
+    assert!(volume.join("x/y").is_dir() && !volume.join("../escaped").exists());
+}
+
+/// A file in place of a directory fails every write, as a full disk does.
+#[tokio::test(start_paused = true)]
+async fn a_pod_waits_while_the_disk_takes_no_writes_and_others_go_on() {
+    let node = TestNode::with(|_| {});
+    node.run("old", APP).await;
+    let (pods, away) = (node.settings.root_dir.join("pods"), node.settings.root_dir.join("away"));
+    fs::rename(&pods, &away).unwrap();
+    fs::write(&pods, "").unwrap();
+    node.run("new", APP).await;
+    node.run(
+        "mounts",
+        "volumes: [{name: e}], containers: [{name: c, image: i, volumeMounts: [{name: e, mountPath: /e}]}]",
+    )
+    .await;
+    node.cluster.advance(2).await;
+    node.assert_event("FailedCreatePodSandBox: Failed to create pod sandbox: mkdir ");
+    node.assert_event("FailedMount: MountVolume.SetUp failed for volume \"e\"");
+    let states = || ["old", "new", "mounts"].map(|pod| node.state(pod, "c"));
+    assert_eq!(states(), ["Running", "ContainerCreating", "ContainerCreating"]);
+    fs::remove_file(&pods).unwrap();
+    fs::rename(&away, &pods).unwrap();
+    node.cluster.advance(40).await;
+    assert_eq!(states(), ["Running"; 3]);
+    assert_eq!(node.container("old", "c").restart_count(), 0);
+}
+
+#[test]
+fn a_static_pods_directory_is_closed_to_other_users() {
+    let directory = TempDir::new().unwrap();
+    let pod = directory.path().join("pods/uid");
+    crate::files::save_status(&pod, &Default::default()).unwrap();
+    assert_eq!(std::os::unix::fs::MetadataExt::mode(&fs::metadata(pod).unwrap()) & 0o007, 0);
+}

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::config::env::expand;
+use crate::config::env::expand_all;
 use crate::shared::{Shared, lock, seconds};
 use crate::{handler, plan};
 
@@ -43,6 +43,8 @@ enum Failure {
     Unhealthy(String),
     /// Says nothing about the container, so it does not count.
     Inconclusive(String),
+    /// The command did not start, as on a full disk. It is reported, but does not count either.
+    Errored(String),
 }
 
 fn or_default(value: i64, default: i64) -> i64 {
@@ -110,7 +112,7 @@ impl Target {
             return result.unwrap_or_else(|_| Err("context deadline exceeded".into())).map_err(Failure::Unhealthy);
         };
         let variables = container.env().iter().map(|each| (each.name().to_owned(), each.value().to_owned())).collect();
-        let command: Vec<String> = action.command().iter().map(|word| expand(word, &variables)).collect();
+        let command = expand_all(action.command().iter(), &variables).map_err(Failure::Errored)?;
         match self.shared.runtime.exec_sync(&self.id, &command, limit).await {
             Ok(response) if response.exit_code == 0 => Ok(()),
             Ok(response) => Err(Failure::Unhealthy(output(&response))),
@@ -120,7 +122,7 @@ impl Target {
                 limit.as_secs()
             ))),
             Err(error @ (Error::Unavailable(_) | Error::NotFound(_))) => Err(Failure::Inconclusive(error.to_string())),
-            Err(error) => Err(Failure::Unhealthy(error.to_string())),
+            Err(error) => Err(Failure::Errored(error.to_string())),
         }
     }
 
@@ -150,6 +152,11 @@ impl Target {
                 Err(Failure::Unhealthy(cause)) => {
                     self.shared.warn(&self.pod, "Unhealthy", format!("{kind} probe failed: {cause}"));
                     false
+                }
+                Err(Failure::Errored(cause)) => {
+                    let message = format!("{kind} probe errored and resulted in unknown state: {cause}");
+                    self.shared.warn(&self.pod, "Unhealthy", message);
+                    continue;
                 }
                 Err(Failure::Inconclusive(cause)) => {
                     tracing::debug!(pod = self.pod.name(), container = self.name, kind, cause, "cannot run a probe");

@@ -11,7 +11,6 @@ use fairlead_client::events::{Recorder, Severity};
 use fairlead_client::rest::Client;
 use fairlead_client::typed::{Api, Cached, Informer};
 use fairlead_cri::Runtime;
-use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Node, Pod, PodStatus, Service};
 use fairlead_volume::SourceCache;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -231,11 +230,13 @@ impl Shared {
 
     fn record(&self, pod: &Pod, severity: Severity, reason: &'static str, message: String) {
         tracing::debug!(namespace = pod.namespace(), pod = pod.name(), reason, message);
-        if !self.settings.standalone && pod.annotation(SOURCE) != Some(ORPHAN) {
+        if !self.settings.standalone && !is_orphan(pod) {
             self.recorder.record(&**pod, severity, reason, message);
         }
     }
 }
 
-/// The source of a pod that is known only from what it left on the node.
-pub(crate) const ORPHAN: &str = "orphan";
+/// Whether a pod is known only from what it left on the node.
+pub(crate) fn is_orphan(pod: &Pod) -> bool {
+    pod.name().is_empty()
+}

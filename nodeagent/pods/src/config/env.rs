@@ -37,6 +37,19 @@ pub(crate) fn expand(mut text: &str, variables: &Variables) -> String {
     result + text
 }
 
+/// Expands the words of a command, up to a total size.
+pub(crate) fn expand_all<'a>(
+    words: impl Iterator<Item = &'a str>,
+    variables: &Variables,
+) -> Result<Vec<String>, String> {
+    let mut size = 0;
+    let within_limit = |word: String| {
+        size += word.len();
+        if size > SIZE_MAX { Err("the command is larger than 4 MiB".to_owned()) } else { Ok(word) }
+    };
+    words.map(|word| expand(word, variables)).map(within_limit).collect()
+}
+
 /// The value of a key in a file of `KEY='value'` entries.
 pub(crate) fn from_file(text: &str, key: &str) -> Result<Option<String>, String> {
     let mut rest = text.trim_start_matches('\u{feff}').trim_start();
@@ -183,19 +196,22 @@ impl Environment<'_> {
     /// Service links, overridden by `envFrom`, overridden by `env`.
     pub(crate) async fn variables(&self) -> Result<Variables, String> {
         let mut variables = self.service_links().await?;
-        for source in self.container.env_from() {
-            variables.extend(self.all_of(source).await?);
-        }
         let mut size = 0;
+        let mut count = |bytes: usize| {
+            size += bytes;
+            if size > SIZE_MAX { Err("the environment is larger than 4 MiB".to_owned()) } else { Ok(()) }
+        };
+        for source in self.container.env_from() {
+            let all = self.all_of(source).await?;
+            count(all.iter().map(|(name, value)| name.len() + value.len()).sum())?;
+            variables.extend(all);
+        }
         for variable in self.container.env() {
             let value = match variable.value_from() {
                 Some(source) => self.value(source).await?,
                 None => Some(expand(variable.value(), &variables)),
             };
-            size += value.as_ref().map_or(0, String::len);
-            if size > SIZE_MAX {
-                return Err("the environment is larger than 4 MiB".into());
-            }
+            count(value.as_ref().map_or(0, String::len))?;
             variables.extend(value.map(|value| (variable.name().to_owned(), value)));
         }
         Ok(variables)

@@ -87,7 +87,7 @@ pub(crate) fn container(
     start: &Start,
     image: &v1::Image,
     variables: &env::Variables,
-) -> v1::ContainerConfig {
+) -> Result<v1::ContainerConfig, String> {
     let (attempt, crashes) = (start.attempt.to_string(), start.crashes.to_string());
     let completes = match role {
         Role::Init => Some("init"),
@@ -96,15 +96,15 @@ pub(crate) fn container(
     };
     let annotations =
         [(IMAGE, container.image()), (CRASHES, &crashes), ("io.kubernetes.container.restartCount", &attempt)];
-    v1::ContainerConfig {
+    Ok(v1::ContainerConfig {
         metadata: Some(v1::ContainerMetadata { name: container.name().into(), attempt: start.attempt }),
         image: Some(v1::ImageSpec {
             image: image.id.clone(),
             user_specified_image: container.image().into(),
             ..Default::default()
         }),
-        command: container.command().iter().map(|word| env::expand(word, variables)).collect(),
-        args: container.args().iter().map(|word| env::expand(word, variables)).collect(),
+        command: env::expand_all(container.command().iter(), variables)?,
+        args: env::expand_all(container.args().iter(), variables)?,
         working_dir: container.working_dir().into(),
         envs: variables.iter().map(|(key, value)| v1::KeyValue { key: key.clone(), value: value.clone() }).collect(),
         labels: owned(identity(pod).into_iter().chain([(label::CONTAINER_NAME, container.name())])),
@@ -114,5 +114,5 @@ pub(crate) fn container(
         stdin_once: container.stdin_once(),
         tty: container.tty(),
         ..Default::default()
-    }
+    })
 }

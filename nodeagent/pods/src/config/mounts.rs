@@ -105,6 +105,31 @@ impl Mounts<'_> {
         fs::create_dir_all(self.settings.pod_log_directory(self.pod).join(self.container.name()))
     }
 
+    /// A runtime cannot create a mount point in a read-only volume, so those in the agent's own are created here.
+    fn nested_mount_points(&self, prepared: &[v1::Mount]) -> io::Result<()> {
+        let mounts = self.container.volume_mounts();
+        for outer in mounts.iter().filter(|mount| mount.sub_path().is_empty() && mount.sub_path_expr().is_empty()) {
+            // No container can write to these, so their links are the agent's own.
+            let Some(volume) = self.volumes.get(outer.name()).filter(|it| it.is_managed && it.read_only) else {
+                continue;
+            };
+            let base = Path::new("/").join(outer.mount_path());
+            for inner in prepared {
+                let Ok(relative) = Path::new(&inner.container_path).strip_prefix(&base) else { continue };
+                let point = volume.path.join(relative);
+                if relative.iter().any(|name| name.as_encoded_bytes().starts_with(b"..")) || point.exists() {
+                    continue;
+                }
+                fs::create_dir_all(point.parent().unwrap_or(&point))?;
+                match fs::metadata(&inner.host_path) {
+                    Ok(source) if !source.is_dir() => drop(fs::File::create_new(point)?),
+                    _ => fs::create_dir(point)?,
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Blocks on the file system.
     pub(crate) fn prepare(&self) -> Result<Vec<v1::Mount>, String> {
         if !self.container.volume_devices().is_empty() {
@@ -113,6 +138,8 @@ impl Mounts<'_> {
         let volumes = self.container.volume_mounts().iter().enumerate().map(|(index, mount)| self.volume(index, mount));
         let mut mounts = volumes.collect::<Result<Vec<_>, _>>()?;
         if !self.settings.fake {
+            self.nested_mount_points(&mounts)
+                .map_err(|error| format!("cannot create a nested mount point: {error}"))?;
             self.generated(&mut mounts).map_err(|error| format!("cannot write the container's files: {error}"))?;
         }
         Ok(mounts)

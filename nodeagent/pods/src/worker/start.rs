@@ -204,7 +204,7 @@ impl Launch {
         let environment =
             Environment { shared, pod, container, is_static, sources: &self.sources, volumes: &self.volumes };
         let variables = environment.variables().await?;
-        let mut config = config::container(pod, (container, role), start, image, &variables);
+        let mut config = config::container(pod, (container, role), start, image, &variables)?;
         config.mounts = self.mounts(container, start.attempt, variables, &sandbox.handler).await?;
         for mount in &mut config.mounts {
             (mount.uid_mappings, mount.gid_mappings) =
