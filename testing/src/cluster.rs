@@ -28,6 +28,7 @@ pub struct Builder {
     pub(crate) nodes: usize,
     pub(crate) data_dir: Option<PathBuf>,
     pub(crate) is_durable: bool,
+    pub(crate) waits: bool,
 }
 
 impl Builder {
@@ -47,6 +48,13 @@ impl Builder {
     #[must_use]
     pub fn scratch_dir(self, directory: impl Into<PathBuf>) -> Builder {
         Builder { data_dir: Some(directory.into()), is_durable: false, ..self }
+    }
+
+    /// Makes [`Builder::start`] return once the apiserver is ready, for a caller that adds nodes and then uses a
+    /// [`NodeWaiter`](crate::NodeWaiter).
+    #[must_use]
+    pub fn without_waiting(self) -> Builder {
+        Builder { waits: false, ..self }
     }
 
     /// Starts the cluster, and returns when its nodes can run pods. Dropping the future stops what has started.
@@ -156,7 +164,7 @@ impl TestCluster {
 
     /// For other settings.
     pub fn builder() -> Builder {
-        Builder { nodes: 1, data_dir: None, is_durable: false }
+        Builder { nodes: 1, data_dir: None, is_durable: false, waits: true }
     }
 
     /// A client with all rights and no rate limit.

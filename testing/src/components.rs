@@ -25,8 +25,10 @@ use crate::{Builder, During as _, Error, NodeWaiter, Pki, node_name};
 
 /// Above this, one agent with one identity is all the nodes.
 const SEPARATE_AGENTS_MAX: usize = 10;
-/// A component is then cut short, as when a client keeps a stream open. The store survives that.
+/// A component is then aborted. The store survives that.
 const STOP_WITHIN: Duration = Duration::from_secs(2);
+/// The apiserver's drain waits for clients, even for an idle one whose runtime is blocked in dropping the cluster.
+const DRAIN_WITHIN: Duration = Duration::from_millis(100);
 /// Another process may take a free port before the store has bound it.
 const BIND_ATTEMPTS: usize = 3;
 
@@ -106,7 +108,7 @@ impl Components {
     ) -> Result<Started, Error> {
         // Not interrupted: a store that is dropped half open aborts the process. Its lock guards the whole directory.
         let store = self.start_store(directory, builder.is_durable).await?;
-        let started = stop.run_until_cancelled(self.start_kubernetes(builder.nodes, directory, store)).await;
+        let started = stop.run_until_cancelled(self.start_kubernetes(builder, directory, store)).await;
         started.unwrap_or_else(|| Err(Error("stopped while starting".to_owned())))
     }
 
@@ -153,7 +155,7 @@ impl Components {
 
     async fn start_kubernetes(
         &mut self,
-        nodes: usize,
+        builder: &Builder,
         directory: &Path,
         store: Vec<OsString>,
     ) -> Result<Started, Error> {
@@ -168,8 +170,10 @@ impl Components {
         let waiter = NodeWaiter::new(&connect(&admin)?).await?;
         self.start_controllers(&pki, &controllers)?;
         self.start_scheduler(&pki, port)?;
-        self.start_nodes(&pki, port, nodes, &directory.join("nodes")).await?;
-        waiter.wait((0..nodes).map(node_name)).await?;
+        self.start_nodes(&pki, port, builder.nodes, &directory.join("nodes")).await?;
+        if builder.waits {
+            waiter.wait((0..builder.nodes).map(node_name)).await?;
+        }
         Ok(Started { pki: Arc::new(pki), port, kubeconfig: admin })
     }
 
@@ -183,7 +187,14 @@ impl Components {
         let process = Process::with_settings(*settings).during("start the apiserver")?;
         let port = process.address().port();
         self.spawn("apiserver", |stop| async move {
-            process.run(stop).await;
+            let drained = async {
+                stop.cancelled().await;
+                tokio::time::sleep(DRAIN_WITHIN).await;
+            };
+            tokio::select! {
+                () = process.run(stop.clone()) => {}
+                () = drained => {}
+            }
             Ok::<_, Error>(())
         });
         Ok(port)
@@ -248,7 +259,7 @@ fn store_settings(
 ) -> Result<store_config::Config, store_config::Invalid> {
     // The only member never dials its peer address, which stays the same from run to run.
     let (clients, peers) = (vec![Url::parse(url)?], vec![Url::parse("https://127.0.0.1:0")?]);
-    let config = store_config::Config {
+    let mut config = store_config::Config {
         name: "dev".to_owned(),
         data_dir: directory.join("store"),
         initial_cluster: InitialCluster::alone("dev", &peers),
@@ -261,6 +272,10 @@ fn store_settings(
         unsafe_no_fsync: !is_durable,
         ..Default::default()
     };
+    // Raft's timer is most of what an idle cluster does. A restart waits for that timer, and a first start does not.
+    if !config.data_dir.exists() {
+        (config.heartbeat_interval, config.election_timeout) = (Duration::from_secs(1), Duration::from_secs(5));
+    }
     config.validate()?;
     Ok(config)
 }

@@ -250,3 +250,16 @@ fn fifty_pods_outlive_their_agent_but_not_a_killed_dev() {
     until("nothing is left", || cluster.dev.leftovers().is_empty() && cgroups.iter().all(|cgroup| !cgroup.exists()));
     assert!(processes().iter().all(|(pid, _)| !sleepers.contains(pid)));
 }
+
+#[test]
+fn a_later_run_removes_the_cgroups_of_a_killed_keeper() {
+    let Some(mut killed) = Cluster::start("1") else { return };
+    let cgroups = killed.cgroups();
+    let (keeper, _) = killed.dev.processes().into_iter().find(|(_, each)| each.contains(" dev-node --name ")).unwrap();
+    send(keeper, Signal::KILL);
+    killed.dev.end(Signal::KILL);
+    until("the processes are gone", || killed.dev.processes().is_empty());
+    let mut later = Cluster::start("1").unwrap();
+    assert!(cgroups.iter().all(|cgroup| !cgroup.exists()), "{cgroups:?}");
+    later.dev.stop();
+}

@@ -158,7 +158,10 @@ impl Run<'_> {
     /// Returns only with a failure. Dropping the future undoes every step, in the reverse order.
     async fn serve(&self) -> anyhow::Result<()> {
         let count = self.args.nodes;
-        let builder = TestCluster::builder().nodes(if self.runtime == Runtime::Fake { count } else { 0 });
+        let builder = match self.runtime {
+            Runtime::Fake => TestCluster::builder().nodes(count),
+            Runtime::Containers => TestCluster::builder().nodes(0).without_waiting(),
+        };
         let builder = match self.guard {
             Some(_) => builder.scratch_dir(&self.directory),
             None => builder.data_dir(&self.directory),
