@@ -203,6 +203,12 @@ impl Writer {
             (Write::Delete(options), Err(error))
                 if error.is_not_found() || (error.is_conflict() && options.resource_version.is_empty()) =>
             {
+                // A webhook can respond in the same way, and then the object would be waited for forever.
+                let live = self.read_until_known(&api, object.name()).await?;
+                if let Some(live) = live.filter(|live| live.uid() == object.uid()) {
+                    expect(&|| revision_of(&live));
+                    return Err(error);
+                }
                 expect(&gone);
                 Ok(object.clone())
             }
@@ -252,17 +258,19 @@ impl Writer {
     async fn read_until_known(&self, api: &rest::Api, name: &str) -> Result<Option<Object>, Error> {
         let mut backoff = self.backoff();
         loop {
-            match api.get(name).await {
+            let result = match api.get(name).await {
                 Ok(object) => return Ok(Some(object)),
                 Err(error) if error.is_not_found() => return Ok(None),
-                Err(Error::Unanswered { .. } | Error::Unreachable { .. }) => {}
-                Err(error) if is_server_error(&error) => {}
+                Err(error) if is_transient(&error) => Err(error),
                 // A controller's role may allow it to list a resource, but not to get it.
                 Err(_) => {
                     let fields = format!("metadata.name={name}");
                     let selection = rest::Selection { fields, ..rest::Selection::default() };
-                    return Ok(api.list(&rest::ListOptions { selection, ..Default::default() }).await?.items.pop());
+                    api.list(&rest::ListOptions { selection, ..Default::default() }).await
                 }
+            };
+            if !result.as_ref().is_err_and(is_transient) {
+                return result.map(|mut list| list.items.pop());
             }
             tokio::time::sleep(backoff.failed()).await;
         }
@@ -301,6 +309,11 @@ impl Writer {
 
 fn is_server_error(error: &Error) -> bool {
     error.status().is_some_and(|status| status.code >= 500)
+}
+
+fn is_transient(error: &Error) -> bool {
+    matches!(error, Error::Unanswered { .. } | Error::Unreachable { .. })
+        || error.status().is_some_and(|status| status.code == 429 || status.code >= 500)
 }
 
 /// Whether nothing keeps a terminating object from being removed.

@@ -168,3 +168,14 @@ async fn two_never_act_together_and_nobody_waits_for_ever() {
         assert!(led > 500, "only {led} ticks of 3000 with a leader, seed {seed}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_that_changed_since_the_last_renewal_is_released() {
+    let (server, key) = (Server::new([LEASES]), Key::new("kube-system", "test"));
+    let term = elector(&server.link(), "a").acquire().await;
+    let mut lease = server.get(&LEASES, &key).unwrap();
+    lease.metadata_mut().map_entry("labels").insert("changed", "yes");
+    server.put(lease);
+    term.release().await.unwrap();
+    assert_eq!(record::Record::of(&server.get(&LEASES, &key).unwrap()).holder, "");
+}

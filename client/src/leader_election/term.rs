@@ -164,8 +164,20 @@ impl Term {
             return Ok(());
         }
         self.leadership.0.given_up.store(true, Ordering::Release);
-        Record::of(&self.lease).released(clock::now()).write(&mut self.lease);
-        let written = tokio::time::timeout(self.election.retry_period, self.leases.update(&self.lease)).await;
-        written.map_or(Ok(()), |written| written.map(drop))
+        tokio::time::timeout(self.election.retry_period, self.write_release()).await.unwrap_or(Ok(()))
+    }
+
+    async fn write_release(&mut self) -> Result<(), Error> {
+        loop {
+            Record::of(&self.lease).released(clock::now()).write(&mut self.lease);
+            match self.leases.update(&self.lease).await {
+                // A renewal that was dropped in flight may have taken effect.
+                Err(error) if error.is_conflict() => self.lease = self.leases.get(&self.election.name).await?,
+                written => return written.map(drop),
+            }
+            if Record::of(&self.lease).holder != self.election.identity {
+                return Ok(());
+            }
+        }
     }
 }

@@ -171,3 +171,32 @@ async fn events_of_a_large_set_share_a_reconcile() {
     assert_eq!(cluster.get::<ReplicaSet>("web").status().ready_replicas(), 200);
     assert!(cluster.requests("PUT /status").len() - before <= 25);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_delete_that_a_webhook_rejects_with_a_conflict_is_retried() {
+    use fairlead_api::status::{Reason, Status};
+    let cluster = Cluster::new();
+    cluster.create(parse::<ReplicaSet>(&format!("{{metadata: {{name: web}}, spec: {{replicas: 1, {WEB}}}}}")));
+    let _running = start(&cluster, "replicaset");
+    settle(&cluster, 1).await;
+    cluster.respond("DELETE /pods", Some(Status::failure(Reason::Conflict, "denied", None).to_object()));
+    cluster.edit::<ReplicaSet>("web", |set| set.spec_mut().set_replicas(0));
+    cluster.advance(1).await;
+    cluster.respond("DELETE /pods", None);
+    settle(&cluster, 2).await;
+    assert_eq!(cluster.list::<Pod>().len(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_response_creates_no_second_pod_while_pods_cannot_be_read() {
+    let created = crash_after_every_write(async |cluster| {
+        forbid(cluster, "GET /pods/web-");
+        cluster.respond("GET /default/pods", Some(fairlead_api::status::Status::internal("down").to_object()));
+        cluster.freeze::<Pod>(true);
+        cluster.create(parse::<ReplicaSet>(&format!("{{metadata: {{name: web}}, spec: {{replicas: 1, {WEB}}}}}")));
+        let _running = start(cluster, "replicaset");
+        cluster.advance(10).await;
+        cluster.list::<Pod>().len()
+    });
+    assert_eq!(created.await, 1);
+}
