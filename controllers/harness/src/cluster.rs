@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
 
 use crate::crash::Fault;
-use crate::server::{RESOURCES, is_write};
+use crate::server::{RESOURCES, has_words, is_write};
 use crate::store::Store;
 
 /// Where every cluster's clock starts: 2030-01-01T00:00:00Z.
@@ -38,6 +38,10 @@ pub(crate) struct State {
     pub(crate) store: Store,
     pub(crate) requests: Vec<String>,
     pub(crate) responses: Vec<(String, Object)>,
+    pub(crate) delays: Vec<(String, Duration)>,
+    /// Request lines with their fencing epochs.
+    pub(crate) epochs: Vec<(String, String)>,
+    pub(crate) client_rate: f32,
     pub(crate) frozen: BTreeSet<Resource>,
     pub(crate) watch_delay: Duration,
     pub(crate) writes: usize,
@@ -76,6 +80,9 @@ impl Cluster {
             store: Store::new(clock),
             requests: Vec::new(),
             responses: Vec::new(),
+            delays: Vec::new(),
+            epochs: Vec::new(),
+            client_rate: 0.0,
             frozen: BTreeSet::new(),
             watch_delay: Duration::ZERO,
             writes: 0,
@@ -109,7 +116,7 @@ impl Cluster {
         self.clock.now()
     }
 
-    /// A client without a rate limit.
+    /// A client. It has no rate limit unless [`Cluster::limit_rate`] was called.
     pub fn client(&self) -> Client {
         self.connect(CancellationToken::new())
     }
@@ -241,9 +248,25 @@ impl Cluster {
         responses.extend(response.map(|response| (words.to_owned(), response)));
     }
 
+    /// Holds requests whose `METHOD path` contains all `words` for this long before they take effect.
+    pub fn delay(&self, words: &str, delay: Duration) {
+        self.state().delays.push((words.to_owned(), delay));
+    }
+
+    /// Limits clients that are created after this call to so many requests a second.
+    pub fn limit_rate(&self, rate: f32) {
+        self.state().client_rate = rate;
+    }
+
+    /// The fencing epochs of the requests so far that have one and whose `METHOD path` contains all `words`.
+    pub fn epochs(&self, words: &str) -> Vec<String> {
+        let state = self.state();
+        state.epochs.iter().filter(|(line, _)| has_words(line, words)).map(|(_, epoch)| epoch.clone()).collect()
+    }
+
     /// The requests so far, as `METHOD path`, that contain all `words`.
     pub fn requests(&self, words: &str) -> Vec<String> {
-        self.state().requests.iter().filter(|line| words.split(' ').all(|word| line.contains(word))).cloned().collect()
+        self.state().requests.iter().filter(|line| has_words(line, words)).cloned().collect()
     }
 
     /// The writes so far, as `METHOD path`, without those of Events.

@@ -14,7 +14,7 @@ use fairlead_api::schema::resources;
 use fairlead_api::status::Status;
 use fairlead_client::cache::Key;
 use fairlead_client::chance::Chance;
-use fairlead_client::rest::{Client, Options, Resource};
+use fairlead_client::rest::{Client, FENCE_HEADER, Options, Resource};
 use fairlead_kinds::Part;
 use fairlead_typed::core_v1::{Binding, Pod, PodCondition};
 use fairlead_typed::meta_v1::DeleteOptions;
@@ -93,7 +93,7 @@ impl Cluster {
             tokio::spawn(process.clone().run_until_cancelled_owned(connection));
             Ok(theirs)
         };
-        let options = Options { rate: 0.0, chance: Chance::seeded(seed), ..Options::default() };
+        let options = Options { rate: self.state().client_rate, chance: Chance::seeded(seed), ..Options::default() };
         Client::piped(Arc::new(pipe), options).expect("the default user agent is valid")
     }
 
@@ -102,17 +102,23 @@ impl Cluster {
         let (head, body) = request.into_parts();
         let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
         let line = format!("{} {}", head.method, head.uri.path());
+        let delay = self.state().delays.iter().find(|(words, _)| has_words(&line, words)).map(|(_, delay)| *delay);
+        if let Some(delay) = delay {
+            tokio::time::sleep(delay).await;
+        }
         if process.is_cancelled() {
             return Err(io::Error::other("the client was killed"));
         }
         let canned = {
             let mut state = self.state();
             state.requests.push(line.clone());
+            let epoch = head.headers.get(FENCE_HEADER).and_then(|value| value.to_str().ok());
+            state.epochs.extend(epoch.map(|epoch| (line.clone(), epoch.to_owned())));
             if state.requests.len() > REQUESTS_MAX {
                 state.failure.get_or_insert(format!("more than {REQUESTS_MAX} requests; the last is {line}"));
                 process.cancel();
             }
-            let canned = state.responses.iter().find(|(words, _)| words.split(' ').all(|word| line.contains(word)));
+            let canned = state.responses.iter().find(|(words, _)| has_words(&line, words));
             canned.map(|(_, response)| respond(response))
         };
         let response =
@@ -162,6 +168,11 @@ impl Cluster {
         list.set_resource_version(&state.store.revision().to_string());
         Ok(respond(&list))
     }
+}
+
+/// Whether a request line contains all of the space-separated `words`.
+pub(crate) fn has_words(line: &str, words: &str) -> bool {
+    words.split(' ').all(|word| line.contains(word))
 }
 
 /// Whether a request line changes something other than an Event.
