@@ -32,9 +32,22 @@ impl Actor<'_> {
     pub(super) async fn act(&self) -> Result<(), Error> {
         // A surplus pod must own its claims before it is deleted.
         self.apply_retention_policy().await?;
-        let actions = self.members.actions().into_iter().map(|action| self.perform(action)).collect();
-        let performed = slow_start(actions).await;
+        let actions = self.members.actions();
+        // A pod that got its claims in an earlier reconcile takes them with it, even if the set has grown again since.
+        if claims::deletes_when_scaled(self.set) && actions.iter().any(|action| matches!(action, Action::Delete(_))) {
+            self.confirm_spec().await?;
+        }
+        let performed = slow_start(actions.into_iter().map(|action| self.perform(action)).collect()).await;
         performed.and(self.repair().await)
+    }
+
+    /// Fails unless the server has the cached spec.
+    async fn confirm_spec(&self) -> Result<(), Error> {
+        let live = self.writer.read::<StatefulSet>(self.set.namespace(), self.set.name()).await?;
+        if live.is_none_or(|live| live.uid() != self.set.uid() || live.generation() != self.set.generation()) {
+            return Err(Error::Other(format!("StatefulSet {} has changed since it was cached", self.set.name())));
+        }
+        Ok(())
     }
 
     fn claim(&self, template: &EmbeddedPersistentVolumeClaim, ordinal: i64) -> Option<Cached<PersistentVolumeClaim>> {
@@ -54,13 +67,7 @@ impl Actor<'_> {
             return Ok(());
         }
         // An owner reference decides whether data is deleted, so it must not follow from an outdated spec.
-        let live = self.writer.read::<StatefulSet>(self.set.namespace(), self.set.name()).await?;
-        if live.is_none_or(|live| live.uid() != self.set.uid() || live.generation() != self.set.generation()) {
-            return Err(Error::Other(format!(
-                "StatefulSet {} changed before its claims were updated",
-                self.set.name()
-            )));
-        }
+        self.confirm_spec().await?;
         for (pod, Retention { claim, has_conflict }) in changes {
             if has_conflict {
                 // The misspelling is upstream's.

@@ -18,7 +18,7 @@ pub(super) fn is_named_for(set: &StatefulSet, claim: &str) -> bool {
     template.is_some_and(|name| set.spec().volume_claim_templates().iter().any(|each| each.metadata().name() == name))
 }
 
-fn deletes_when_scaled(set: &StatefulSet) -> bool {
+pub(super) fn deletes_when_scaled(set: &StatefulSet) -> bool {
     set.spec().persistent_volume_claim_retention_policy().is_some_and(|policy| policy.when_scaled() == "Delete")
 }
 

@@ -232,3 +232,19 @@ async fn a_taken_revision_name_raises_the_collision_count() {
     let status = cluster.get::<StatefulSet>("web").status().clone();
     assert_eq!((status.collision_count(), status.ready_replicas()), (Some(1), 1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_scale_down_that_was_taken_back_deletes_no_further_pod_with_its_claim() {
+    let cluster = Cluster::new();
+    let _running = running(&cluster, &format!("replicas: 3, {CLAIMS}, {DELETE_BOTH}")).await;
+    scale(&cluster, 1);
+    cluster.advance(1).await;
+    assert_eq!(claim_owners(&cluster), ["web", "web-1", "web-2"]);
+    cluster.freeze::<StatefulSet>(true);
+    scale(&cluster, 2);
+    settle(&cluster, 2).await;
+    assert_eq!(names(&cluster), ["web-0", "web-1"]);
+    cluster.freeze::<StatefulSet>(false);
+    cluster.advance(1).await;
+    assert_eq!(claim_owners(&cluster), ["web", "web", "web-2"]);
+}
