@@ -249,3 +249,18 @@ async fn an_ephemeral_claim_is_created_once_and_a_foreign_one_is_not_used() {
     .await;
     assert_eq!(outcome, 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_claim_that_is_still_cached_takes_no_volume() {
+    let cluster = Cluster::new();
+    claim(&cluster, "a", 1, "");
+    let _running = start(&cluster, BINDER, &[]);
+    cluster.advance(1).await;
+    cluster.freeze::<PersistentVolumeClaim>(true);
+    cluster.delete::<PersistentVolumeClaim>("a");
+    volume(&cluster, "tmp", 1, "persistentVolumeReclaimPolicy: Delete");
+    cluster.advance(30).await;
+    cluster.freeze::<PersistentVolumeClaim>(false);
+    cluster.advance(30).await;
+    assert_eq!(volumes(&cluster), ["tmp Available"]);
+}

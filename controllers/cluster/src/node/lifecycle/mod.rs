@@ -1,7 +1,6 @@
 //! The node lifecycle controller: detects silent nodes, and keeps taints and pod readiness in line with node conditions.
 //!
-//! A periodic pass over the caches feeds [`Monitor`] and writes nothing, so a slow request cannot delay it. All writes happen
-//! under the key of their node.
+//! A periodic pass over the caches feeds [`Monitor`] and writes nothing. All writes happen under the key of their node.
 
 use std::fmt;
 use std::sync::{Arc, Mutex};

@@ -38,6 +38,13 @@ impl Binder {
     }
 
     async fn bind(&self, old: &PersistentVolume, claim: &PersistentVolumeClaim, writer: &Writer) -> Result<(), Error> {
+        // A volume that goes to a deleted claim is released at once, and its reclaim policy may destroy its data.
+        if old.spec().claim_ref().is_none_or(|target| target.uid().is_empty()) {
+            let live = writer.read::<PersistentVolumeClaim>(claim.namespace(), claim.name()).await?;
+            if live.is_none_or(|live| live.uid() != claim.uid()) {
+                return Ok(());
+            }
+        }
         let volume = save(writer, old, plan::bound_volume(old, claim)).await?;
         if old.spec().claim_ref().is_none() {
             lock(&self.taken).insert(old.name().to_owned(), old.resource_version().to_owned());
@@ -156,13 +163,6 @@ impl Binder {
     async fn check_binding(&self, claim: &PersistentVolumeClaim, writer: &Writer) -> Result<(), Error> {
         let name = claim.spec().volume_name();
         if let Some(volume) = self.volumes.named("", name).filter(|volume| is_intact(claim, volume)) {
-            // The cached claim may have been deleted, and must not take a volume that was freed since.
-            if volume.spec().claim_ref().is_none_or(|target| target.uid().is_empty()) {
-                let live = writer.read::<PersistentVolumeClaim>(claim.namespace(), claim.name()).await?;
-                if live.is_none_or(|live| live.uid() != claim.uid()) {
-                    return Ok(());
-                }
-            }
             return self.bind(&volume, claim, writer).await;
         }
         if claim.status().phase() == "Lost" {
