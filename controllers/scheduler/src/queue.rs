@@ -200,6 +200,14 @@ impl Queue {
         is_waiting
     }
 
+    /// Ends a pod's wait, but makes it sit out a whole back-off.
+    pub(crate) fn wake_after_backoff(&mut self, key: &Key) {
+        if self.get(key).is_some_and(|entry| matches!(entry.place, Place::Waiting { .. })) {
+            self.start_backoff(key, true);
+            self.enqueue(key);
+        }
+    }
+
     pub(crate) fn waiting_for(&self, trigger: Trigger) -> impl Iterator<Item = &Entry> {
         let groups = self.waiting.iter().filter(move |(triggers, _)| **triggers & (1 << trigger as u8) != 0);
         groups.flat_map(|(_, keys)| keys.values()).filter_map(|key| self.entries.get(key))

@@ -1,14 +1,17 @@
 //! The whole scheduler against an API server in memory, with paused time.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use fairlead_api::status::Status;
+use fairlead_client::rest::{self, Client};
+use fairlead_client::typed::Api;
 use fairlead_harness::{Cluster, Running, crash_after_every_write, parse};
 use fairlead_typed::Kind as _;
 use fairlead_typed::coordination_v1::Lease;
 use fairlead_typed::core_v1::{Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod};
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
@@ -363,4 +366,102 @@ async fn only_the_leader_schedules_and_its_successor_starts_from_a_fresh_list() 
     cluster.advance(10).await;
     assert!(why(&cluster, "b").contains("1 Insufficient cpu"));
     assert!(second_metrics.text().unwrap().contains(r#"scheduler_pending_pods{queue="unschedulable"} 1"#));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shared_victim_is_deleted_although_its_first_preemptor_is_gone() {
+    let cluster = Cluster::new();
+    cluster.create(node("n1", "", ""));
+    cluster.create(pod("low", "", "2", "nodeName: n1"));
+    cluster.create(pod("first", "", "1", "priority: 5"));
+    cluster.create(pod("second", "", "1", "priority: 5"));
+    cluster.delay("PATCH /first/status", Duration::from_secs(5));
+    let _running = start(&cluster);
+    cluster.advance(1).await;
+    assert_eq!(cluster.get::<Pod>("second").status().nominated_node_name(), "n1");
+    cluster.force_delete::<Pod>("first");
+    cluster.advance(20).await;
+    assert_eq!(terminating(&cluster), ["low"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn pods_that_wait_for_a_provisioner_do_not_use_up_the_request_rate() {
+    let cluster = Cluster::new();
+    cluster.limit_rate(2.0);
+    storage(&cluster, "example.com", "ReadWriteMany");
+    cluster.edit::<PersistentVolumeClaim>("one", |claim| {
+        claim.metadata_mut().annotations_mut().insert(SELECTED_NODE, "n2");
+    });
+    for index in 0..15 {
+        cluster.create(using(&format!("waiting-{index}"), "one"));
+    }
+    let _running = start(&cluster);
+    cluster.advance(60).await;
+    assert!(cluster.requests("GET /persistentvolumeclaims/one").len() > 100);
+    cluster.create(pod("plain", "", "0", ""));
+    cluster.advance(1).await;
+    assert_ne!(on(&cluster, "plain"), "");
+}
+
+const LEASE: &str = "kube-system/kube-scheduler";
+
+fn stand_for_election(cluster: &Cluster, mut config: Config, stop: CancellationToken) -> JoinHandle<()> {
+    config.serving.port = 0;
+    let scheduler = Scheduler::with_clients(config, |_| Ok(cluster.client())).unwrap();
+    tokio::spawn(async move { scheduler.run(stop).await.unwrap() })
+}
+
+/// Keeps the client that bindings are sent with, as a task does that was paused before its write.
+struct KeepClient(Arc<OnceLock<Client>>);
+
+impl Plugin for KeepClient {
+    fn points(&self) -> &[Point] {
+        &[Point::PostBind]
+    }
+
+    fn post_bind(&self, placement: &Placement) {
+        self.0.get_or_init(|| placement.client.clone());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_carry_the_epoch_and_end_at_the_renew_deadline() {
+    let (cluster, mut config, kept) = (Cluster::new(), Config::default(), Arc::new(OnceLock::new()));
+    let shared = Arc::clone(&kept);
+    config.register("KeepClient", move |_| Ok(KeepClient(Arc::clone(&shared))));
+    cluster.create(node("n1", "", ""));
+    cluster.create(pod("a", "", "1", ""));
+    cluster.create(pod("big", "", "3", ""));
+    let _scheduler = stand_for_election(&cluster, config, CancellationToken::new());
+    cluster.advance(5).await;
+    let epoch = format!("{LEASE}/0");
+    assert_eq!(cluster.epochs("POST /a/binding"), [epoch.as_str()]);
+    assert_eq!(cluster.epochs("PATCH /big/status"), [epoch.as_str()]);
+    assert_eq!(cluster.epochs("POST /default/events"), [epoch.as_str(); 2]);
+
+    cluster.respond("/leases", Some(Status::internal("down").to_object()));
+    cluster.advance(11).await;
+    cluster.create(pod("b", "", "1", ""));
+    let late = Api::<Pod>::new(kept.get().unwrap()).within("default").delete("a", &Default::default()).await;
+    assert!(matches!(late, Err(rest::Error::NotPermitted(_))), "{late:?}");
+    cluster.advance(60).await;
+    assert_eq!(on(&cluster, "b"), "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_lease_is_released_only_after_bindings_in_flight() {
+    let (cluster, stop) = (Cluster::new(), CancellationToken::new());
+    let holder = || cluster.get::<Lease>(LEASE).spec().holder_identity().unwrap_or_default().to_owned();
+    cluster.create(node("n1", "", ""));
+    cluster.create(pod("a", "", "1", ""));
+    // It ends between two renewals of the Lease.
+    cluster.delay("POST /binding", Duration::from_secs(21));
+    let scheduler = stand_for_election(&cluster, Config::default(), stop.clone());
+    cluster.advance(1).await;
+    stop.cancel();
+    cluster.create(pod("b", "", "1", ""));
+    cluster.advance(18).await;
+    assert_ne!(holder(), "");
+    scheduler.await.unwrap();
+    assert_eq!([holder(), on(&cluster, "a"), on(&cluster, "b")], ["", "n1", ""]);
 }

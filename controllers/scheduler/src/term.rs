@@ -251,6 +251,15 @@ impl Term {
         is_new && !is_stopped && !victim.is_preempted
     }
 
+    /// Unmarks a victim that `preemptor` did not delete. Other pods nominated to its node may be waiting for that deletion.
+    fn spare(&mut self, victim: &PodInfo, preemptor: &Key) {
+        self.state.snapshot.evicting.remove(&victim.uid);
+        let Some((node, _)) = self.state.snapshot.pod(&victim.key) else { return };
+        for other in node.nominated.iter().filter(|other| other.key != *preemptor) {
+            self.state.queue.wake_after_backoff(&other.key);
+        }
+    }
+
     fn fail(&mut self, key: &Key, failure: Failure, started: Instant) {
         let (result, reason) =
             if failure.is_error { ("error", "SchedulerError") } else { ("unschedulable", "Unschedulable") };
@@ -292,6 +301,9 @@ impl Term {
     fn settle(&mut self, outcome: Outcome) {
         let (Outcome::Bound(pod) | Outcome::NotBound { pod, .. } | Outcome::Reported { pod, .. }) = &outcome;
         let (key, uid) = (pod.key.clone(), &pod.uid);
+        if let Outcome::Reported { spared, .. } = &outcome {
+            spared.iter().for_each(|victim| self.spare(victim, &key));
+        }
         // The pod's own event may have arrived first, and then there is nothing to settle.
         let entry = self.state.queue.get_mut(&key).filter(|entry| entry.pod.info.uid == *uid);
         match outcome {
@@ -308,10 +320,7 @@ impl Term {
                     self.state.notify(Trigger::Storage, None, None);
                 }
             }
-            Outcome::Reported { is_complete, spared, .. } => {
-                for victim in spared {
-                    self.state.snapshot.evicting.remove(&victim.uid);
-                }
+            Outcome::Reported { is_complete, .. } => {
                 let Some(entry) = entry.filter(|entry| entry.is_reporting) else { return };
                 if !is_complete {
                     // Whatever is in the status, the next attempt must write it again.

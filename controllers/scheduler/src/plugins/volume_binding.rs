@@ -3,7 +3,7 @@
 //! Every write follows a live read and carries its resource version, so a volume is never taken from another claim.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -39,6 +39,8 @@ pub(super) struct Args {
 pub(super) struct VolumeBinding {
     timeout: Duration,
     reservations: Reservations,
+    /// With a rate limit of its own, so that pods that wait for a slow provisioner delay no binding.
+    poller: OnceLock<Client>,
 }
 
 impl VolumeBinding {
@@ -49,6 +51,7 @@ impl VolumeBinding {
         Ok(VolumeBinding {
             timeout: Duration::from_secs(args.bind_timeout_seconds.unwrap_or(600).into()),
             reservations,
+            poller: OnceLock::new(),
         })
     }
 
@@ -118,13 +121,13 @@ async fn is_done(client: &Client, choice: &Choice) -> Result<bool, String> {
     }
 }
 
-async fn bind_all(client: &Client, choices: &[Choice]) -> Result<(), String> {
+async fn bind_all(client: &Client, poller: &Client, choices: &[Choice]) -> Result<(), String> {
     for choice in choices {
         request(client, choice).await?;
     }
     for choice in choices {
         let mut pause = Duration::from_millis(50);
-        while !is_done(client, choice).await? {
+        while !is_done(poller, choice).await? {
             tokio::time::sleep(pause).await;
             pause = POLL_INTERVAL_MAX.min(pause * 2);
         }
@@ -170,7 +173,8 @@ impl Plugin for VolumeBinding {
     async fn pre_bind(&self, placement: &Placement) -> Result<(), String> {
         let choices = self.reservations.lock().get(&placement.pod.info.uid).cloned();
         let Some(choices) = choices else { return Ok(()) };
-        let bound = tokio::time::timeout(self.timeout, bind_all(&placement.client, &choices)).await;
+        let poller = self.poller.get_or_init(|| placement.client.with_own_rate());
+        let bound = tokio::time::timeout(self.timeout, bind_all(&placement.client, poller, &choices)).await;
         bound
             .unwrap_or_else(|_| Err("context deadline exceeded".to_owned()))
             .map_err(|error| format!("binding volumes: {error}"))

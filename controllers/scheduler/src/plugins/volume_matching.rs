@@ -3,6 +3,7 @@
 use fairlead_typed::core_v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use fairlead_typed::storage_v1::StorageClass;
 use fairlead_typed::{Kind as _, Quantity};
+use rustc_hash::FxHashSet;
 
 use crate::cache::Objects;
 use crate::plugin::{Filter, NodeInfo, PodInfo, Rejection};
@@ -119,6 +120,7 @@ fn options<'a>(claim: &'a PersistentVolumeClaim, objects: &'a Objects, reserved:
             && !volume.is_terminating()
     });
     let mut volumes: Vec<&PersistentVolume> = compatible.collect();
+    let taken: FxHashSet<&str> = reserved.iter().filter_map(|choice| choice.volume.as_deref()).collect();
     let is_reserved_in = |choice: &Choice, volume: &PersistentVolume| choice.volume.as_deref() == Some(volume.name());
     match volumes
         .iter()
@@ -131,7 +133,7 @@ fn options<'a>(claim: &'a PersistentVolumeClaim, objects: &'a Objects, reserved:
                 && volume.status().phase() == "Available"
                 && spec.selector().is_none_or(|selector| selector.matches(volume.metadata().labels()))
                 && spec.access_modes().iter().all(|mode| volume.spec().access_modes().contains(mode))
-                && !reserved.iter().any(|choice| is_reserved_in(choice, volume))
+                && !taken.contains(volume.name())
         }),
     }
     volumes.sort_by_cached_key(|volume| capacity(volume).map(|amount| amount.value()));
