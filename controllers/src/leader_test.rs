@@ -89,3 +89,14 @@ async fn queued_work_is_not_written_after_the_renew_deadline() {
     let created = server.list(&resource::<ServiceAccount>()).len();
     assert!((1..=11).contains(&created), "{created} ServiceAccounts");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_with_only_disabled_controllers_keeps_its_lease() {
+    let server = server();
+    let election = server.link();
+    election.set_delay(Duration::from_millis(100));
+    let _manager = start("node-ipam-controller", server.client(1), election.client(2), CancellationToken::new());
+    sleep(Duration::from_secs(30)).await;
+    let requests = server.requests("leases").len();
+    assert!((10..=40).contains(&requests), "{requests} requests for the Lease");
+}

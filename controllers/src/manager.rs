@@ -188,7 +188,8 @@ impl Manager {
             ours.cancel();
             result = result.and(Err(failure));
         }
-        ours.cancel();
+        // Controllers that their flags disable return at once. If all do, the term goes on all the same.
+        ours.cancelled().await;
         context.ended().await;
         result
     }
