@@ -138,6 +138,7 @@ fn credentials_go_only_to_their_registry() {
 #[test]
 fn names_and_files_are_parsed_or_rejected() {
     assert_eq!(image::normalized("localhost:5000/a").unwrap(), "localhost:5000/a:latest");
+    assert!(image::normalized("A b:1").unwrap_err().ends_with("repository name (library/A b) must be lowercase"));
     for name in ["", "a b", "a:", "a//b", "a@sha256:12", "../a/../b", "A"] {
         assert!(image::normalized(name).is_err(), "{name}");
     }

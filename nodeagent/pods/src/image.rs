@@ -29,7 +29,7 @@ fn split(image: &str) -> (&str, Option<&str>, Option<&str>) {
 }
 
 /// A valid image name, with `latest` if it has neither tag nor digest.
-pub(crate) fn normalized(image: &str) -> Result<String, &'static str> {
+pub(crate) fn normalized(image: &str) -> Result<String, String> {
     let (name, tag, digest) = split(image);
     let (registry, path) = split_registry(name);
     let made_of = |text: &str, others: &[u8]| {
@@ -49,10 +49,11 @@ pub(crate) fn normalized(image: &str) -> Result<String, &'static str> {
         && tag.is_none_or(|tag| tag.len() <= 128 && made_of(tag, b"._-") && !tag.starts_with(['.', '-']))
         && digest.is_none_or(is_digest);
     match (tag, digest) {
-        _ if !is_valid => Err("invalid reference format"),
         _ if path.bytes().any(|byte| byte.is_ascii_uppercase()) => {
-            Err("invalid reference format: repository name must be lowercase")
+            let library = if registry.is_none() && !path.contains('/') { "library/" } else { "" };
+            Err(format!("invalid reference format: repository name ({library}{path}) must be lowercase"))
         }
+        _ if !is_valid => Err("invalid reference format".into()),
         (None, None) => Ok(format!("{image}:latest")),
         _ => Ok(image.into()),
     }
