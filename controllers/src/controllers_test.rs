@@ -45,8 +45,17 @@ fn run(root: Client, election: Client) -> Running {
     let folder = tempfile::tempdir().unwrap();
     let ca = folder.path().join("ca.crt");
     std::fs::write(&ca, "CA").unwrap();
-    // The ReplicaSets of these tests are only owners, and have no spec.
-    let controllers = ["-replicaset", "*"].map(str::to_owned).to_vec();
+    // Those of this crate: the server lacks the resources of the others.
+    let controllers = [
+        "serviceaccount",
+        "serviceaccount-token",
+        "root-ca-cert-publisher",
+        "clusterrole-aggregation",
+        "namespace",
+        "garbagecollector",
+        "validatingadmissionpolicy-status",
+    ];
+    let controllers = controllers.map(str::to_owned).to_vec();
     let config = Config { root_ca: Some(Source::File(ca)), controllers, ..Config::default() };
     let stop = CancellationToken::new();
     let manager = Manager::over(config, root, election).run(stop.clone());

@@ -17,7 +17,7 @@ impl Cluster {
     /// Returns when it serves. `store` is a program instead of our own.
     pub(crate) fn start(store: Option<&str>) -> Cluster {
         let mut command = Command::new(env!("CARGO_BIN_EXE_fairlead"));
-        command.arg("demo").stdin(Stdio::null()).stdout(Stdio::piped());
+        command.args(["demo", "--nodes", "0"]).stdin(Stdio::null()).stdout(Stdio::piped());
         if let Some(program) = store {
             command.args(["--store-binary", program]);
         }

@@ -141,7 +141,7 @@ impl Node {
             }
             Ok(())
         };
-        for result in futures::future::join_all(self.sandboxes().into_iter().map(|sandbox| recover(sandbox))).await {
+        for result in futures::future::join_all(self.sandboxes().into_iter().map(recover)).await {
             if let Err(error) = result {
                 tracing::warn!(%error, "failed to clean up after an interrupted call");
             }
