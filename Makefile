@@ -23,17 +23,17 @@ KUBERNETES_BIN := $(CACHE)/kubernetes/bin
 
 # $(call prepare,NEEDS,PROFILE): warns of a first build, installs what is missing, builds RocksDB and points cargo at it.
 define prepare
-[ -d "$(CARGO_TARGET_DIR)/$(2)" ] || echo "make: the first build is long, 20 to 30 minutes on two cores; later ones reuse $(CARGO_TARGET_DIR)"
+[ -d "$(CARGO_TARGET_DIR)/$(2)" ] || echo "make: the first build is long, 20 to 35 minutes on two cores; later ones reuse $(CARGO_TARGET_DIR)"
 scripts/setup.sh $(1)
 . scripts/rocksdb.sh "$(CARGO_TARGET_DIR)"
 endef
 
-.PHONY: help setup demo test lint build verify fix proof fuzz
+.PHONY: help setup demo test conformance lint build verify fix proof fuzz
 
 help: ## this list
-	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 16
+	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 20
 
-demo: ## three members and a prompt to break them with; ARGS="--keep DIR" goes through
+demo: ## a whole cluster and a prompt to break it with; ARGS="--keep DIR" goes through
 	@$(call prepare,build,debug)
 	cargo build $(DEV_BINARY)
 	exec "$(BINARY)" demo $(ARGS)
@@ -42,6 +42,9 @@ test: ## all tests; TEST=words runs those whose names hold them
 	@$(call prepare,test,debug)
 	[ ! -x "$(KUBERNETES_BIN)/kube-apiserver" ] || export FAIRLEAD_KUBERNETES_BIN=$${FAIRLEAD_KUBERNETES_BIN:-$(KUBERNETES_BIN)}
 	cargo test --no-fail-fast $(DEV) -- --show-output $(TEST) 2>&1 | scripts/test-report.sh
+
+conformance: ## one kubectl script on every mix of our components and upstream's, as root; MIXES=names runs some
+	@FAIRLEAD_MIXES=$(or $(MIXES),all) $(MAKE) --no-print-directory test TEST=the_script_gives_upstream_s_results
 
 lint: ## rustfmt's check and clippy, tests included
 	@$(call prepare,build,debug)

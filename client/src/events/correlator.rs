@@ -1,6 +1,6 @@
 //! Makes few events of many notes.
 //!
-//! 1. An object gets [`SPAM_BURST`] events at once and then one in [`SPAM_INTERVAL`]; what is more is dropped.
+//! 1. An object gets [`SPAM_BURST`] events of each type at once and then one in [`SPAM_INTERVAL`]; what is more is dropped.
 //! 2. More than [`SIMILAR_MAX`] notes of one reason that differ only in their words become one, whose words are the last ones.
 //! 3. The same note again counts up the event that it made before.
 //!
@@ -50,7 +50,7 @@ pub(super) struct Correlator {
     component: String,
     /// The node that the component runs on; empty if that does not matter.
     pub(super) host: String,
-    spam: Recent<Reference, Bucket>,
+    spam: Recent<(Reference, Severity), Bucket>,
     similar: Recent<Sort, Similar>,
     sent: Recent<(Sort, String), Object>,
 }
@@ -69,7 +69,7 @@ impl Correlator {
     /// `None` when it is too much.
     pub(super) fn correlate(&mut self, mut note: Note, now: WallInstant) -> Option<Write> {
         let whom = Reference { resource_version: String::new(), ..note.about.clone() };
-        if !self.spam.entry(whom.clone(), || Bucket::every(SPAM_INTERVAL, SPAM_BURST)).try_take() {
+        if !self.spam.entry((whom.clone(), note.severity), || Bucket::every(SPAM_INTERVAL, SPAM_BURST)).try_take() {
             return None;
         }
         let sort = (whom, note.severity, note.reason);
@@ -195,6 +195,7 @@ mod tests {
         let mut correlator = Correlator::new("test");
         let told = (0..100).filter(|_| correlator.correlate(note("x"), NOW).is_some()).count();
         assert_eq!(told, SPAM_BURST as usize);
+        assert!(correlator.correlate(Note { severity: Severity::Warning, ..note("x") }, NOW).is_some());
         tokio::time::advance(SPAM_INTERVAL).await;
         assert!(correlator.correlate(note("x"), NOW).is_some());
     }
