@@ -194,7 +194,7 @@ fn run_program(process: &Process) -> Result<Infallible> {
     own_streams();
     setfsgid(gid);
     setfsuid(uid);
-    nix::sys::signal::SigSet::empty().thread_set_mask().context("failed to unblock signals")?;
+    reset_signals()?;
     let mut command = Command::new(program);
     command.args(arguments).env_clear().envs(&process.env);
     confine(process)?;
@@ -206,6 +206,17 @@ fn run_program(process: &Process) -> Result<Infallible> {
         io::ErrorKind::NotFound => failed(format!("exec: {program:?}: no such file or directory")),
         _ => failed(format!("exec: {program:?}: {error}")),
     }
+}
+
+/// Signals that are blocked or ignored stay so across `exec`, and an agent started by `nohup` or with `&` ignores some.
+fn reset_signals() -> Result<()> {
+    use nix::sys::signal::{SigHandler, SigSet, Signal, signal};
+    for each in Signal::iterator().filter(|each| !matches!(each, Signal::SIGKILL | Signal::SIGSTOP)) {
+        // SAFETY: no handler is installed, and the previous one is not used.
+        #[allow(unsafe_code)]
+        unsafe { signal(each, SigHandler::SigDfl) }.context("failed to reset signals")?;
+    }
+    SigSet::empty().thread_set_mask().context("failed to unblock signals")
 }
 
 /// Lets a user other than root open `/dev/stdout` and the like.

@@ -54,7 +54,9 @@ fn remove_cgroup(path: &Path) {
 }
 
 fn next(stage: &str) -> Command {
-    let mut command = Command::new(std::env::current_exe().unwrap());
+    // As under `nohup … &`. Containers must not inherit that: one case stops on SIGQUIT.
+    let mut command = Command::new("/bin/sh");
+    command.args(["-c", r#"trap '' HUP QUIT; exec "$0" "$@""#]).arg(std::env::current_exe().unwrap());
     command.arg(stage).env_clear().env("PATH", crate::backend::search_path());
     command.envs(std::env::var_os("LD_LIBRARY_PATH").map(|value| ("LD_LIBRARY_PATH", value)));
     command
