@@ -6,6 +6,10 @@ use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
+/// The transcripts are about the apiserver, and write the statuses of workloads themselves.
+const CONTROLLERS: &str = "serviceaccount,serviceaccount-token,root-ca-cert-publisher,clusterrole-aggregation,namespace,\
+                           garbagecollector,validatingadmissionpolicy-status";
+
 /// See above.
 pub(crate) struct Cluster {
     demo: Child,
@@ -17,7 +21,10 @@ impl Cluster {
     /// Returns when it serves. `store` is a program instead of our own.
     pub(crate) fn start(store: Option<&str>) -> Cluster {
         let mut command = Command::new(env!("CARGO_BIN_EXE_fairlead"));
-        command.args(["demo", "--nodes", "0"]).stdin(Stdio::null()).stdout(Stdio::piped());
+        command
+            .args(["demo", "--nodes", "0", "--controllers", CONTROLLERS])
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped());
         if let Some(program) = store {
             command.args(["--store-binary", program]);
         }

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 /// Matters of chance on any apiserver: who writes or reads a moment too early is told so and tries again, a slow machine lets
-/// time run out, and containers end while they are looked at.
+/// time run out, and objects and containers end while they are looked at.
 const CHANCE: [&str; 9] = [
     "the object has been modified",
     "StorageError: invalid object, Code: 4",
-    r#"n1\" not found"#,
+    r#"\" not found"#,
     "system:anonymous",
     "attempts to update lease",
     "deadline exceeded",

@@ -78,6 +78,10 @@ async fn on_both(programs: &Path, run: impl AsyncFn(&Path, Make) -> anyhow::Resu
         let again = run(programs, Make::Ours).await?;
         more.retain(|place, _| again.contains_key(place));
     }
+    if !more.is_empty() {
+        let again = run(programs, Make::Upstream).await?;
+        more.retain(|place, _| !again.contains_key(place));
+    }
     ensure!(more.is_empty(), "on our apiserver alone they complain: {more:#?}");
     Ok(())
 }

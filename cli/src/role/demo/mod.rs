@@ -61,6 +61,9 @@ pub(crate) struct Args {
     /// What runs pods. Default: containers where they can work, otherwise fake.
     #[arg(long, value_enum)]
     runtime: Option<Runtime>,
+    /// The controllers to run, as kube-controller-manager's flag of this name takes them.
+    #[arg(long, value_name = "NAMES", default_value = "*", allow_hyphen_values = true)]
+    controllers: String,
 }
 
 /// Runs the demo to its end. What fails is shown as all else is; nothing is left behind then either.

@@ -98,7 +98,12 @@ impl Plane {
     ///
     /// # Errors
     /// What could not be started, with the end of its log.
-    pub(crate) async fn start(cluster: &Cluster, places: Vec<Place>, has_nodes: bool) -> anyhow::Result<Plane> {
+    pub(crate) async fn start(
+        cluster: &Cluster,
+        places: Vec<Place>,
+        has_nodes: bool,
+        selected: &str,
+    ) -> anyhow::Result<Plane> {
         let folder = cluster.dir().join("kubernetes");
         let pki = Pki::open(&folder)?;
         let apiservers: Vec<Server> =
@@ -119,6 +124,7 @@ impl Plane {
         for (index, name) in ["c1", "c2"].into_iter().enumerate() {
             let url = format!("https://{}", relays.add(name, in_turn(&apiservers, index)).await?);
             let mut part = controllers(cluster, name, &folder, &url);
+            part.words.push(format!("--controllers={selected}").into());
             if has_nodes {
                 part.words.extend(pki.controllers_flags());
             }

@@ -57,7 +57,7 @@ pub(crate) async fn start(args: &Args, screen: &mut Screen) -> anyhow::Result<(C
     screen.ok("leader", &format!("{leader} in term {term}"), Some(begun.elapsed()))?;
     let mut plane = match args.store_only {
         true => None,
-        false => Some(control_plane(&cluster, places, has_nodes, screen).await?),
+        false => Some(control_plane(&cluster, places, has_nodes, &args.controllers, screen).await?),
     };
     if let (Some(plane), Some(runtime)) = (&mut plane, runtime) {
         nodes(args, &cluster, plane, runtime, screen).await?;
@@ -70,11 +70,13 @@ async fn control_plane(
     cluster: &Cluster,
     places: Vec<Place>,
     has_nodes: bool,
+    controllers: &str,
     screen: &mut Screen,
 ) -> anyhow::Result<Plane> {
     let begun = Instant::now();
-    let plane =
-        Plane::start(cluster, places, has_nodes).await.context("start the control plane; --store-only does without")?;
+    let plane = Plane::start(cluster, places, has_nodes, controllers)
+        .await
+        .context("start the control plane; --store-only does without")?;
     screen.ok("kubernetes", "apiservers a1, a2 and controllers c1, c2 ready", Some(begun.elapsed()))?;
     Ok(plane)
 }

@@ -1,6 +1,6 @@
 //! `fairlead bench cluster` without the rest of the binary.
 //!
-//! Run it with `cargo run --package fairlead-cluster-bench --example run -- --fairlead bin/fairlead --kubernetes DIR`.
+//! Run it with `cargo run --package fairlead-cluster-bench --example bench_cluster -- --fairlead bin/fairlead --kubernetes DIR`.
 
 use std::process::ExitCode;
 
