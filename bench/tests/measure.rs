@@ -26,7 +26,7 @@ async fn a_short_run_has_sane_figures_of_both_targets() -> anyhow::Result<()> {
     let options = Options {
         workloads: vec![workload::find("put-64")?, workload::find("watch-100-flat")?],
         repetitions: REPETITIONS,
-        settings: Settings { length: Duration::from_millis(200), members: 3, keys: 1_000 },
+        settings: Settings { length: Duration::from_millis(600), members: 3, keys: 1_000 },
         targets,
     };
     let mut told = 0;

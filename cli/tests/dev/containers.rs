@@ -259,7 +259,9 @@ fn a_later_run_removes_the_cgroups_of_a_killed_keeper() {
     send(keeper, Signal::KILL);
     killed.dev.end(Signal::KILL);
     until("the processes are gone", || killed.dev.processes().is_empty());
-    let mut later = Cluster::start("1").unwrap();
-    assert!(cgroups.iter().all(|cgroup| !cgroup.exists()), "{cgroups:?}");
-    later.dev.stop();
+    // A run skips cgroups that are still emptying, or that another test's run is removing.
+    until("a later run has removed the cgroups", || {
+        Cluster::start("1").unwrap().dev.stop();
+        cgroups.iter().all(|cgroup| !cgroup.exists())
+    });
 }

@@ -124,9 +124,12 @@ impl Plane {
         for (index, name) in ["c1", "c2"].into_iter().enumerate() {
             let url = format!("https://{}", relays.add(name, in_turn(&apiservers, index)).await?);
             let mut part = controllers(cluster, name, &folder, &url);
-            part.words.push(format!("--controllers={selected}").into());
             if has_nodes {
                 part.words.extend(pki.controllers_flags());
+            }
+            if selected != "*" {
+                part.words.retain(|word| !word.to_string_lossy().starts_with("--controllers="));
+                part.words.push(format!("--controllers={selected}").into());
             }
             parts.push(part);
         }

@@ -170,7 +170,8 @@ impl Backend {
         }
         let runtime = self.runtime();
         for sandbox in runtime.list_sandboxes(&Labels::new()).await.unwrap() {
-            runtime.stop_sandbox(&sandbox.id).await.unwrap();
+            // containerd 1.6 fails this if a container exits at the same moment.
+            eventually("the sandbox to stop", || async { runtime.stop_sandbox(&sandbox.id).await.is_ok() }).await;
             runtime.remove_sandbox(&sandbox.id).await.unwrap();
         }
         assert_eq!(runtime.list_containers(&Labels::new()).await.unwrap(), []);

@@ -168,7 +168,8 @@ pub(super) fn sweep() {
                 continue;
             };
             // The process ID covers the moment before the lock is taken, and the lock a keeper in another PID namespace.
-            if !Path::new("/proc").join(keeper).exists()
+            // A keeper that was killed and is not reaped yet has no command line.
+            if fs::read(Path::new("/proc").join(keeper).join("cmdline")).unwrap_or_default().is_empty()
                 && let Ok(lock) = File::open(entry.path())
                 && lock.try_lock().is_ok()
                 && let Err(error) = remove(&entry.path(), deadline)
