@@ -70,6 +70,10 @@ enum Role {
     Chaos(role::chaos::Chaos),
     /// Measure the store beside a real etcd, in one run.
     Bench(role::bench::Args),
+    /// Change the members of a running cluster.
+    Member(role::member::Args),
+    /// Check disks, peers, clocks, ports and certificates, and give a verdict.
+    Doctor(role::doctor::Args),
     /// Inspect and restore what `etcdctl snapshot save` fetched.
     Snapshot(role::snapshot::Snapshot),
 }
@@ -79,6 +83,7 @@ fn main() -> ExitCode {
     let program = words.next().unwrap_or_default();
     match Path::new(&program).file_name().and_then(|name| name.to_str()) {
         Some("etcd") => return role::store::run(words),
+        Some("etcdutl") => return role::etcdutl::run(words),
         Some("kube-apiserver") => return role::apiserver::run(words),
         Some("kube-controller-manager") => return role::controllers::run(words),
         Some("kube-scheduler") => return role::scheduler::run(words),
@@ -99,6 +104,8 @@ fn main() -> ExitCode {
         }),
         Role::Chaos(chaos) => role::chaos::run(&chaos),
         Role::Bench(args) => role::bench::run(&args),
+        Role::Member(args) => role::member::run(&args),
+        Role::Doctor(args) => role::doctor::run(&args),
         Role::Snapshot(snapshot) => role::snapshot::run(&snapshot),
     }
 }

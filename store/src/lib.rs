@@ -4,7 +4,9 @@
 
 pub mod alarm;
 pub mod apply;
+pub mod auth;
 pub mod auto_compaction;
+pub mod backup;
 pub mod config;
 pub mod data_dir;
 pub mod disk;
@@ -18,8 +20,10 @@ pub mod lease;
 pub mod log;
 pub mod member;
 pub mod metrics;
+pub mod migration;
 pub mod mvcc;
 pub mod net;
+mod options;
 pub mod planted;
 pub mod quota;
 pub mod raft;
@@ -31,4 +35,5 @@ pub mod snapshot_file;
 mod store;
 pub mod watch;
 
+pub use options::Options;
 pub use store::{Error, OpenDisk, Seams, Store, rocks_engine};

@@ -34,15 +34,64 @@ pub enum Bug {
     CompactedTooFar,
     /// M-19: the events of a revision are delivered one by one.
     RevisionSplit,
+}
+
+/// A bug that goes by a name and not by a number of the catalogue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum NamedBug {
     /// stale-read-ack: a ReadIndex round accepts the acknowledgement of an earlier round.
     StaleReadAck,
     /// backup-without-hold: a compaction drops files that an open snapshot, such as a backup's, has yet to read.
     BackupWithoutHold,
+    /// learner-counted: a ReadIndex round counts a learner's acknowledgement toward the quorum.
+    LearnerCounted,
+    /// auth-not-reloaded: a member that installs a snapshot keeps the users and permissions that it had before.
+    AuthNotReloaded,
+}
+
+impl NamedBug {
+    /// All of them, by their names.
+    pub const ALL: &[(&str, NamedBug)] = &[
+        ("stale-read-ack", NamedBug::StaleReadAck),
+        ("backup-without-hold", NamedBug::BackupWithoutHold),
+        ("learner-counted", NamedBug::LearnerCounted),
+        ("auth-not-reloaded", NamedBug::AuthNotReloaded),
+    ];
+}
+
+/// A bug of either kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AnyBug {
+    /// One of the catalogue.
+    Numbered(Bug),
+    /// One with a name.
+    Named(NamedBug),
+}
+
+impl AnyBug {
+    /// All bugs, with what switches each on.
+    pub fn all() -> impl Iterator<Item = (&'static str, AnyBug)> {
+        let numbered = Bug::ALL.into_iter().map(|(name, bug)| (name, bug.into()));
+        numbered.chain(NamedBug::ALL.iter().map(|&(name, bug)| (name, bug.into())))
+    }
+}
+
+impl From<Bug> for AnyBug {
+    fn from(bug: Bug) -> AnyBug {
+        AnyBug::Numbered(bug)
+    }
+}
+
+impl From<NamedBug> for AnyBug {
+    fn from(bug: NamedBug) -> AnyBug {
+        AnyBug::Named(bug)
+    }
 }
 
 impl Bug {
     /// All of them, by their numbers in the catalogue.
-    pub const ALL: [(&str, Bug); 15] = [
+    pub const ALL: [(&str, Bug); 13] = [
         ("M-01", Bug::SyncSkipped),
         ("M-02", Bug::SyncErrorIgnored),
         ("M-03", Bug::ReadUnconfirmed),
@@ -56,40 +105,38 @@ impl Bug {
         ("M-17", Bug::AppendAssumed),
         ("M-18", Bug::CompactedTooFar),
         ("M-19", Bug::RevisionSplit),
-        ("stale-read-ack", Bug::StaleReadAck),
-        ("backup-without-hold", Bug::BackupWithoutHold),
     ];
 }
 
 #[cfg(not(feature = "planted"))]
-pub(crate) const fn is(_: Bug) -> bool {
+pub(crate) const fn is(_: impl Into<AnyBug> + Copy) -> bool {
     false
 }
 
 #[cfg(feature = "planted")]
 pub(crate) use on::is;
 #[cfg(feature = "planted")]
-pub use on::{ENVIRONMENT, Unknown, from_environment, on_this_thread};
+pub use on::{ENVIRONMENT, Unknown, any_on_this_thread, from_environment, on_this_thread};
 
 #[cfg(feature = "planted")]
 mod on {
     use std::cell::Cell;
     use std::sync::OnceLock;
 
-    use super::Bug;
+    use super::{AnyBug, Bug};
 
     /// The variable with the number of the bug of a process.
     pub const ENVIRONMENT: &str = "FAIRLEAD_PLANTED";
 
-    static OF_PROCESS: OnceLock<Bug> = OnceLock::new();
+    static OF_PROCESS: OnceLock<AnyBug> = OnceLock::new();
 
     thread_local! {
-        static OF_THREAD: Cell<Option<Bug>> = const { Cell::new(None) };
+        static OF_THREAD: Cell<Option<AnyBug>> = const { Cell::new(None) };
     }
 
     /// The environment names a bug that there is not.
     #[derive(Debug, thiserror::Error)]
-    #[error("{ENVIRONMENT}: there is no planted bug {0:?}; they are {names:?}", names = Bug::ALL.map(|(name, _)| name))]
+    #[error("{ENVIRONMENT}: there is no planted bug {0:?}; they are {names:?}", names = AnyBug::all().map(|(name, _)| name).collect::<Vec<_>>())]
     pub struct Unknown(String);
 
     /// Switches on the bug that the environment names, for the whole process and for good; which.
@@ -98,18 +145,24 @@ mod on {
     /// [`Unknown`].
     pub fn from_environment() -> Result<Option<&'static str>, Unknown> {
         let Ok(wanted) = std::env::var(ENVIRONMENT) else { return Ok(None) };
-        let (name, bug) = Bug::ALL.iter().find(|(name, _)| *name == wanted).ok_or(Unknown(wanted))?;
-        OF_PROCESS.get_or_init(|| *bug);
+        let (name, bug) = AnyBug::all().find(|(name, _)| *name == wanted).ok_or(Unknown(wanted))?;
+        OF_PROCESS.get_or_init(|| bug);
         Ok(Some(name))
     }
 
     /// Switches on a bug for what runs on this thread, or none.
     pub fn on_this_thread(bug: Option<Bug>) {
+        any_on_this_thread(bug.map(AnyBug::from));
+    }
+
+    /// As [`on_this_thread`], for a bug of either kind.
+    pub fn any_on_this_thread(bug: Option<AnyBug>) {
         OF_THREAD.set(bug);
     }
 
     /// Whether this bug is switched on here.
-    pub(crate) fn is(bug: Bug) -> bool {
+    pub(crate) fn is(bug: impl Into<AnyBug>) -> bool {
+        let bug = bug.into();
         OF_THREAD.get() == Some(bug) || OF_PROCESS.get() == Some(&bug)
     }
 }

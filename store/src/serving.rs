@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use crate::config::{ClientPolicy, Config, Url};
 use crate::net::tls::{Server, Side};
 use crate::net::{self, Extras, Fabric, Listener, Network, Options, Shortcut};
+use crate::{http, rpc};
 
 /// Silence on a peer's connection before it is pinged, and the time that it has to respond.
 const PEER_KEEPALIVE: Duration = Duration::from_secs(15);
@@ -46,6 +47,20 @@ pub(crate) struct Routes {
     pub(crate) http: Router,
     /// Metrics and health.
     pub(crate) metrics: Router,
+}
+
+impl Routes {
+    /// The routes of a member; `raft` is what only other members call.
+    pub(crate) fn new(context: &rpc::Context, raft: Router) -> Result<Routes, String> {
+        Ok(Routes {
+            peers: raft.merge(http::router(context)),
+            kv: rpc::kv_shortcut(context),
+            grpc: rpc::services(context),
+            both: rpc::routes(context),
+            http: http::router(context),
+            metrics: http::metrics_router(context),
+        })
+    }
 }
 
 impl Listeners {

@@ -21,6 +21,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::apply::{Command, Tables};
+use crate::auth::Auth;
 use crate::config::{ClientPolicy, ClusterState, Config, Url};
 use crate::data_dir::{self, DataDir};
 use crate::disk::{self, RESERVE_BYTES_DEFAULT, Reserve};
@@ -35,7 +36,7 @@ use crate::raft::{self, Consensus, Handle};
 use crate::rpc;
 use crate::serving::{Listeners, Routes};
 use crate::watch::{self, Hub};
-use crate::{auto_compaction, http, simulated};
+use crate::{Options, auto_compaction, backup, migration, simulated};
 
 /// How long open calls may take to end once the member stops.
 const DRAIN_MAX: Duration = Duration::from_millis(300);
@@ -148,7 +149,19 @@ impl Store {
     /// # Errors
     /// As [`Store::build`].
     pub async fn build_on(config: Config, seams: Seams) -> Result<Store, Error> {
+        Store::build_with(config, Options::default(), seams).await
+    }
+
+    /// Opens everything, on `seams`, with further settings.
+    ///
+    /// # Errors
+    /// As [`Store::build`].
+    pub async fn build_with(config: Config, options: Options, seams: Seams) -> Result<Store, Error> {
         let Seams { disk, engine, mut rng, network, log, end } = seams;
+        let auth = Auth::new(&options.auth, StdRng::from_rng(&mut rng));
+        let auth = auth.map_err(|reason| Error::Task { what: "setting up auth", reason })?;
+        let imported = migration::import_data_dir(&config, &engine).await;
+        imported.map_err(|reason| Error::Task { what: "importing etcd's data directory", reason })?;
         let dir = DataDir::open(&config, rng.random())?;
         let registry = prometheus::Registry::new();
         let listeners = Listeners::bind(&config, &network, &net::Metrics::new(&registry)?)?;
@@ -170,9 +183,11 @@ impl Store {
         };
         let membership = membership(&config, &dir);
         let outside = raft::Outside { dial: dial(&config, &network)?, boot: rng.random(), end };
-        let running = raft::start(&config, &membership, opened, rooms, outside, stop.clone()).await?;
+        let running =
+            raft::start_with(&config, &membership, opened, (rooms, auth.clone()), outside, stop.clone()).await?;
+        let extras = rpc::Extras { options, auth, node: Some(running.handle.clone()) };
         let rooms = Rooms { compactor: mvcc.compactor(), mvcc, hub, tables, reserve };
-        let context = context(&config, &running, &rooms, metrics, StdRng::from_rng(&mut rng), &stop);
+        let context = context(&config, &running, &rooms, metrics, StdRng::from_rng(&mut rng), &stop, extras);
         Ok(Store { config, membership, running, context, rooms, listeners, stop, _dir: dir })
     }
 
@@ -195,14 +210,8 @@ impl Store {
     pub async fn run(self, shutdown: CancellationToken) -> Result<(), Error> {
         let Store { config, membership, running, context, rooms, mut listeners, stop, _dir } = self;
         let mut tasks: JoinSet<Result<(), Error>> = JoinSet::new();
-        let routes = Routes {
-            peers: running.peer_routes(&config).into_axum_router().merge(http::router(&context)),
-            kv: rpc::kv_shortcut(&context),
-            grpc: rpc::services(&context),
-            both: rpc::routes(&context),
-            http: http::router(&context),
-            metrics: http::metrics_router(&context),
-        };
+        let routes = Routes::new(&context, running.peer_routes(&config).into_axum_router());
+        let routes = routes.map_err(|reason| Error::Task { what: "setting up the routes", reason })?;
         // Until it has published itself, which comes behind all that was committed before.
         context.hold_reads();
         listeners.serve_peers(&routes, &mut tasks, &stop);
@@ -210,6 +219,11 @@ impl Store {
         let alarming = context.clone();
         tasks.spawn(async move {
             rpc::disk_alarm::run(alarming).await;
+            Ok(())
+        });
+        let backing_up = context.clone();
+        tasks.spawn(async move {
+            backup::run(backing_up).await;
             Ok(())
         });
         running.go(&membership).await?;
@@ -330,8 +344,9 @@ fn context(
     metrics: Metrics,
     rng: StdRng,
     stop: &CancellationToken,
+    extras: rpc::Extras,
 ) -> rpc::Context {
-    rpc::Context::new(rpc::Parts {
+    let parts = rpc::Parts {
         consensus: Arc::new(running.handle.clone()),
         mvcc: rooms.mvcc.clone(),
         hub: rooms.hub.clone(),
@@ -351,7 +366,8 @@ fn context(
         metrics,
         rng: Mutex::new(rng),
         shutdown: stop.clone(),
-    })
+    };
+    rpc::Context::with_extras(parts, extras)
 }
 
 fn spawn_rooms(

@@ -21,9 +21,9 @@ mod world;
 
 use std::time::Duration;
 
-#[cfg(feature = "planted")]
-pub use run::run_planted;
 pub use run::{Plan, STEPS, run};
+#[cfg(feature = "planted")]
+pub use run::{run_planted, run_with_bug};
 pub use schedule::{Blow, Strike, Whom, draw};
 
 /// How long a member may take to answer what the run itself asks.

@@ -110,6 +110,15 @@ pub fn run_planted(plan: &Plan, history: &Path, bug: Option<fairlead_store::plan
     on_a_thread(plan, history, move || fairlead_store::planted::on_this_thread(bug))
 }
 
+/// As [`run_planted`], for a bug of either kind.
+///
+/// # Errors
+/// As [`run`].
+#[cfg(feature = "planted")]
+pub fn run_with_bug(plan: &Plan, history: &Path, bug: fairlead_store::planted::AnyBug) -> anyhow::Result<Ran> {
+    on_a_thread(plan, history, move || fairlead_store::planted::any_on_this_thread(Some(bug)))
+}
+
 fn on_a_thread(plan: &Plan, history: &Path, begin: impl FnOnce() + Send + 'static) -> anyhow::Result<Ran> {
     let (plan, history) = (plan.clone(), history.to_owned());
     let running = std::thread::Builder::new().name(format!("seed-{}", plan.seed)).spawn(move || {

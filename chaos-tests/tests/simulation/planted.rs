@@ -3,8 +3,8 @@
 use std::time::Instant;
 
 use fairlead_chaos_tests::check::InvariantId;
-use fairlead_chaos_tests::simulation::{Blow, Plan, Strike, Whom, run, run_planted};
-use fairlead_store::planted::Bug;
+use fairlead_chaos_tests::simulation::{Blow, Plan, Strike, Whom, run, run_with_bug};
+use fairlead_store::planted::AnyBug;
 
 use super::{Folder, complaint, uneven};
 
@@ -68,8 +68,8 @@ const HUNTS: [Hunt; 15] = [
     Hunt { name: "backup-without-hold", breaks: &[14], plan: uneven::backups },
 ];
 
-fn bug(name: &str) -> Bug {
-    Bug::ALL.iter().find(|(number, _)| *number == name).map(|(_, bug)| *bug).expect("it is in the catalogue")
+fn bug(name: &str) -> AnyBug {
+    AnyBug::all().find(|(number, _)| *number == name).map(|(_, bug)| bug).expect("it is in the catalogue")
 }
 
 /// The first seed that finds it, the guarantee, and how many seconds all took.
@@ -78,7 +78,7 @@ fn hunt(hunt: &Hunt, folder: &Folder) -> Option<(u64, InvariantId, f64)> {
     for seed in 1..=SEEDS_MAX {
         let file = folder.file(&format!("{}-{seed}", hunt.name));
         // With a bug a cluster may stand still for ever: members that skipped their syncs refuse their damaged logs.
-        let ran = match run_planted(&(hunt.plan)(seed), &file, Some(bug(hunt.name))) {
+        let ran = match run_with_bug(&(hunt.plan)(seed), &file, bug(hunt.name)) {
             Ok(ran) => ran,
             Err(error) => {
                 println!("simulation: {} cannot be judged on seed {seed}: {error:#}", hunt.name);

@@ -17,6 +17,7 @@ mod file;
 mod help;
 mod logging;
 mod notice;
+mod options;
 mod settings;
 mod table;
 mod to_config;
@@ -25,6 +26,7 @@ mod value;
 use std::ffi::OsString;
 use std::path::Path;
 
+use fairlead_store::Options;
 use fairlead_store::config::{ClientPolicy, Config, Invalid};
 
 pub(crate) use help::{usage, version};
@@ -49,6 +51,8 @@ pub(crate) enum Request {
 pub(crate) struct Serve {
     /// The store's settings, valid.
     pub(crate) config: Config,
+    /// Its further settings.
+    pub(crate) options: Options,
     /// What the client listeners require of clients.
     pub(crate) client_policy: ClientPolicy,
     /// Why these settings cannot found a cluster; they can still restart a member that has its data directory.
@@ -103,9 +107,10 @@ pub(crate) fn parse(
     }
     let (config, logging) = settings.to_config().map_err(Error::Setting)?;
     let client_policy = settings.client_policy().map_err(Error::Setting)?;
+    let options = options::read(&settings).map_err(Error::Setting)?;
     let first_start_error = discovery::first_start_error(&settings);
     let notices = settings.into_notices();
-    Ok(Request::Serve(Box::new(Serve { config, client_policy, first_start_error, logging, notices })))
+    Ok(Request::Serve(Box::new(Serve { config, options, client_policy, first_start_error, logging, notices })))
 }
 
 #[cfg(test)]

@@ -133,6 +133,7 @@ pub(crate) const SECTIONS: &[Section] = &[
     Section { title: "Member", flags: MEMBER },
     Section { title: "Clustering", flags: CLUSTERING },
     Section { title: "Limits and compaction", flags: LIMITS },
+    Section { title: "Scheduled backups (not in etcd)", flags: BACKUP },
     Section { title: "Security", flags: SECURITY },
     Section { title: "Auth", flags: AUTH },
     Section { title: "Logging and monitoring", flags: MONITORING },
@@ -157,7 +158,7 @@ const MEMBER: &[Flag] = &[
     ),
     f("heartbeat-interval", Millis, "100", Full, "milliseconds between heartbeats of the leader"),
     f("election-timeout", Millis, "1000", Full, "milliseconds of silence before an election"),
-    f("initial-election-tick-advance", Bool, "true", Later, "shorten the first election"),
+    f("initial-election-tick-advance", Bool, "true", Full, "shorten the first election"),
     f("pre-vote", Bool, "true", Full, "ask before an election whether it could be won"),
     f("snapshot-count", Uint, "10000", Full, "entries between two snapshots"),
     f("snapshot-catchup-entries", Uint, "5000", Full, "entries kept behind a snapshot for followers that lag"),
@@ -167,7 +168,7 @@ const MEMBER: &[Flag] = &[
     f("socket-reuse-port", Bool, "false", Full, "let several processes bind one port"),
     f("socket-reuse-address", Bool, "false", Full, "bind a port that is still in TIME_WAIT (always on here)"),
     f("unsafe-no-fsync", Bool, "false", Full, "never sync files: a power cut loses writes; for tests"),
-    f("force-new-cluster", Bool, "false", Later, "make this member's data a cluster of one"),
+    f("force-new-cluster", Bool, "false", Full, "make this member's data a cluster of one"),
     f("version", Bool, "false", Full, "print the version and exit"),
 ];
 
@@ -183,8 +184,8 @@ const CLUSTERING: &[Flag] = &[
     f("initial-cluster", Cluster, "", Full, "all members at first start, name=url,… (default: this one)"),
     f("initial-cluster-state", Text, "new", Full, "new, or existing when joining a cluster that runs"),
     f("initial-cluster-token", Text, "etcd-cluster", Full, "sets two clusters of one form apart"),
-    f("strict-reconfig-check", Bool, "true", Later, "refuse membership changes that lose the quorum"),
-    f("max-learners", Int, "1", Later, "learners a cluster may have"),
+    f("strict-reconfig-check", Bool, "true", Full, "refuse membership changes that lose the quorum"),
+    f("max-learners", Int, "1", Full, "learners a cluster may have"),
 ];
 
 const LIMITS: &[Flag] = &[
@@ -209,9 +210,15 @@ const LIMITS: &[Flag] = &[
         Obsolete,
         "defragment at start; space comes back by itself here",
     ),
-    f("memory-mlock", Bool, "false", Later, "keep the process in memory"),
+    f("memory-mlock", Bool, "false", Full, "keep the process in memory"),
     f("max-wals", Uint, "5", Obsolete, "log files that etcd keeps"),
     f("max-snapshots", Uint, "5", Obsolete, "snapshot files that etcd keeps"),
+];
+
+const BACKUP: &[Flag] = &[
+    f("backup-dir", Path, "", Full, "directory for scheduled backups; without it none are written"),
+    f("backup-interval", Duration, "12h", Full, "time between two backups"),
+    f("backup-retention", Uint, "5", Full, "backups to keep"),
 ];
 
 const SECURITY: &[Flag] = &[
@@ -246,14 +253,14 @@ const SECURITY: &[Flag] = &[
     f("cipher-suites", List, "", Full, "cipher suites up to TLS 1.2 (default: all that are safe)"),
     f("tls-min-version", Text, "TLS1.2", Full, "TLS1.2 or TLS1.3"),
     f("tls-max-version", Text, "", Full, "TLS1.2 or TLS1.3 (default: the newest)"),
-    f("cors", List, "*", Later, "origins that browsers may call from"),
+    f("cors", List, "*", Full, "origins that browsers may call from"),
     f("host-whitelist", List, "*", Full, "hosts that HTTP requests without TLS may name"),
 ];
 
 const AUTH: &[Flag] = &[
-    f("auth-token", Text, "simple", Later, "simple, or jwt with its options"),
-    f("auth-token-ttl", Uint, "300", Later, "seconds a simple token lives"),
-    f("bcrypt-cost", Uint, "10", Later, "cost of hashing passwords, 4 to 31"),
+    f("auth-token", Text, "simple", Full, "simple, or jwt with its options"),
+    f("auth-token-ttl", Uint, "300", Full, "seconds a simple token lives"),
+    f("bcrypt-cost", Uint, "10", Full, "cost of hashing passwords, 4 to 31"),
 ];
 
 const MONITORING: &[Flag] = &[
@@ -261,8 +268,8 @@ const MONITORING: &[Flag] = &[
     f("log-outputs", List, "default", Full, "stderr, stdout or files"),
     f("log-level", Text, "info", Full, "debug, info, warn, error, panic or fatal"),
     f("log-format", Text, "json", Full, "json or console"),
-    f("enable-log-rotation", Bool, "false", Later, "rotate log files"),
-    f("log-rotation-config-json", Text, "", Later, "how log files are rotated"),
+    f("enable-log-rotation", Bool, "false", Full, "rotate log files"),
+    f("log-rotation-config-json", Text, "", Full, "how log files are rotated"),
     f(
         "listen-metrics-urls",
         Urls,
@@ -271,25 +278,25 @@ const MONITORING: &[Flag] = &[
         "further addresses for /metrics and /health; https uses the client TLS flags",
     ),
     f("metrics", Text, "basic", Full, "basic, or extensive with latency histograms"),
-    f("enable-pprof", Bool, "false", Later, "profiles under /debug/pprof"),
+    f("enable-pprof", Bool, "false", Full, "profiles under /debug/pprof"),
     f("warning-apply-duration", Duration, "100ms", Full, "applying one request for longer is logged"),
     f("warning-unary-request-duration", Duration, "300ms", Full, "a call that takes longer is logged"),
-    f("enable-distributed-tracing", Bool, "false", Later, "send OpenTelemetry traces"),
-    f("distributed-tracing-address", Text, "localhost:4317", Later, "where traces go"),
-    f("distributed-tracing-service-name", Text, "etcd", Later, "name in traces"),
-    f("distributed-tracing-instance-id", Text, "", Later, "instance in traces"),
-    f("distributed-tracing-sampling-rate", Number, "0", Later, "traces out of a million requests"),
+    f("enable-distributed-tracing", Bool, "false", Full, "send OpenTelemetry traces"),
+    f("distributed-tracing-address", Text, "localhost:4317", Full, "where traces go"),
+    f("distributed-tracing-service-name", Text, "etcd", Full, "name in traces"),
+    f("distributed-tracing-instance-id", Text, "", Full, "instance in traces"),
+    f("distributed-tracing-sampling-rate", Number, "0", Full, "traces out of a million requests"),
 ];
 
 const FEATURES: &[Flag] = &[
     f("watch-progress-notify-interval", Duration, "10m", Full, "time between progress notifications of an idle watch"),
-    f("enable-grpc-gateway", Bool, "true", Later, "serve the HTTP gateway under /v3"),
-    f("corrupt-check-time", Duration, "0s", Later, "time between checks that members hold the same"),
-    f("compact-hash-check-time", Duration, "1m", Later, "time between checks of compaction hashes"),
-    f("compact-hash-check-enabled", Bool, "false", Later, "compare hashes after compactions"),
-    f("initial-corrupt-check", Bool, "false", Later, "compare with the other members at start"),
-    f("downgrade-check-time", Duration, "5s", Later, "time between checks for a downgrade"),
-    f("feature-gates", Text, "", Later, "Gate=true|false,…"),
+    f("enable-grpc-gateway", Bool, "true", Full, "serve the HTTP gateway under /v3"),
+    f("corrupt-check-time", Duration, "0s", Full, "time between checks that members hold the same"),
+    f("compact-hash-check-time", Duration, "1m", Full, "time between checks of compaction hashes"),
+    f("compact-hash-check-enabled", Bool, "false", Full, "compare hashes after compactions"),
+    f("initial-corrupt-check", Bool, "false", Full, "compare with the other members at start"),
+    f("downgrade-check-time", Duration, "5s", Full, "time between checks for a downgrade"),
+    f("feature-gates", Text, "", Full, "Gate=true|false,…"),
     f("enable-lease-checkpoint", Bool, "false", Obsolete, "checkpoint leases; always on here"),
     f("enable-lease-checkpoint-persist", Bool, "false", Obsolete, "keep lease checkpoints; always on here"),
     f("stop-grpc-service-on-defrag", Bool, "false", Obsolete, "serving goes on here"),
@@ -297,21 +304,21 @@ const FEATURES: &[Flag] = &[
 ];
 
 const DISCOVERY: &[Flag] = &[
-    f("discovery-token", Text, "", Later, "token of a bootstrap through another cluster"),
-    f("discovery-endpoints", List, "", Later, "that cluster's endpoints"),
-    f("discovery-dial-timeout", Duration, "2s", Later, "how long dialling it may take"),
-    f("discovery-request-timeout", Duration, "5s", Later, "how long a request to it may take"),
-    f("discovery-keepalive-time", Duration, "2s", Later, "time between pings to it"),
-    f("discovery-keepalive-timeout", Duration, "6s", Later, "time it has to answer"),
-    f("discovery-insecure-transport", Bool, "true", Later, "talk to it without TLS"),
-    f("discovery-insecure-skip-tls-verify", Bool, "false", Later, "do not verify its certificate"),
-    f("discovery-cert", Path, "", Later, "certificate shown to it"),
-    f("discovery-key", Path, "", Later, "its key"),
-    f("discovery-cacert", Path, "", Later, "CA of its certificate"),
-    f("discovery-user", Text, "", Later, "user there"),
-    f("discovery-password", Text, "", Later, "password there"),
-    f("discovery-srv", Text, "", Later, "DNS domain to find members by"),
-    f("discovery-srv-name", Text, "", Later, "suffix of the DNS service name"),
+    f("discovery-token", Text, "", Full, "token of a bootstrap through another cluster"),
+    f("discovery-endpoints", List, "", Full, "that cluster's endpoints"),
+    f("discovery-dial-timeout", Duration, "2s", Full, "how long dialling it may take"),
+    f("discovery-request-timeout", Duration, "5s", Full, "how long a request to it may take"),
+    f("discovery-keepalive-time", Duration, "2s", Full, "time between pings to it"),
+    f("discovery-keepalive-timeout", Duration, "6s", Full, "time it has to answer"),
+    f("discovery-insecure-transport", Bool, "true", Full, "talk to it without TLS"),
+    f("discovery-insecure-skip-tls-verify", Bool, "false", Full, "do not verify its certificate"),
+    f("discovery-cert", Path, "", Full, "certificate shown to it"),
+    f("discovery-key", Path, "", Full, "its key"),
+    f("discovery-cacert", Path, "", Full, "CA of its certificate"),
+    f("discovery-user", Text, "", Full, "user there"),
+    f("discovery-password", Text, "", Full, "password there"),
+    f("discovery-srv", Text, "", Full, "DNS domain to find members by"),
+    f("discovery-srv-name", Text, "", Full, "suffix of the DNS service name"),
     f("discovery", Text, "", Obsolete, "URL of the v2 discovery service"),
     f("discovery-proxy", Text, "", Obsolete, "proxy to the v2 discovery service"),
     f("discovery-fallback", Text, "exit", Obsolete, "what to do when v2 discovery fails"),

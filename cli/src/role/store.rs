@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use fairlead_store::config::{ClientPolicy, Config, ETCD_VERSION};
-use fairlead_store::{Store, data_dir};
+use fairlead_store::{Options, Seams, Store, data_dir};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -50,7 +50,7 @@ pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
 }
 
 fn run_server(serve: Serve) -> anyhow::Result<u8> {
-    let Serve { config, client_policy, first_start_error, logging, notices } = serve;
+    let Serve { config, options, client_policy, first_start_error, logging, notices } = serve;
     if let Some(error) = first_start_error.filter(|_| !data_dir::has_member(&config.data_dir)) {
         return Err(error.into());
     }
@@ -74,7 +74,7 @@ fn run_server(serve: Serve) -> anyhow::Result<u8> {
     offer_failpoints()?;
     let runtime = runtime("store")?;
     let shutdown = Shutdown::listen(SHUTDOWN_MAX).context("cannot listen for signals")?;
-    let result = runtime.block_on(serve_store(config, client_policy, shutdown.token()));
+    let result = runtime.block_on(serve_store(config, options, client_policy, shutdown.token()));
     if let Err(error) = &result {
         tracing::error!(error = format!("{error:#}"), "the store ended with an error");
     }
@@ -111,8 +111,13 @@ fn offer_failpoints() -> anyhow::Result<()> {
 }
 
 /// Builds the store and runs it until `shutdown`: the one place where the store is plugged in.
-async fn serve_store(config: Config, policy: ClientPolicy, shutdown: CancellationToken) -> anyhow::Result<()> {
-    let store = Store::build(config).await?.with_client_policy(policy);
+async fn serve_store(
+    config: Config,
+    options: Options,
+    policy: ClientPolicy,
+    shutdown: CancellationToken,
+) -> anyhow::Result<()> {
+    let store = Store::build_with(config, options, Seams::real()).await?.with_client_policy(policy);
     let ready = store.ready();
     let _notifying = AbortOnDropHandle::new(tokio::spawn(async {
         ready.await;

@@ -2,15 +2,20 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers below are part of tests")]
 
+mod auth;
 mod data;
 mod flags;
+mod gateway;
 mod guards;
 mod member;
+mod membership;
+mod migration;
 mod node;
 mod pki;
 mod released;
 mod restore;
 mod tls;
+mod tools;
 mod wire;
 
 use std::net::TcpListener;

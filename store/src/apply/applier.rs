@@ -15,10 +15,12 @@ use fairlead_proto::served::etcdserverpb as pb;
 
 use super::command::{self, BatchId, Command};
 use super::outcome::{Applied, Outcome, Refusal};
+use super::proposal::{Answer, Proposal, Reply};
 use super::tally::{self, Tally};
 use super::{entry, meta};
 use crate::alarm::{self, Alarms};
-use crate::engine::{self, Engine, Family};
+use crate::auth::{self, Auth};
+use crate::engine::{self, Batch, Engine, Family};
 use crate::lease::{self, Lessor};
 use crate::member::{self, Members, version};
 use crate::metrics::Metrics;
@@ -123,6 +125,7 @@ pub struct Applier {
     tally: Tally,
     slow: Duration,
     published: Published,
+    auth: Auth,
 }
 
 /// Called for each member that publishes itself: id and incarnation.
@@ -140,7 +143,12 @@ impl Applier {
         slow: Duration,
         published: Published,
     ) -> Applier {
-        Applier { writer, mvcc, tables, hub, tally: Tally::new(metrics), slow, published }
+        Applier { writer, mvcc, tables, hub, tally: Tally::new(metrics), slow, published, auth: Auth::default() }
+    }
+
+    /// Keeps `auth` equal to the state, from which it is loaded now.
+    pub(crate) fn with_auth(self, auth: Auth, _engine: &dyn Engine) -> Result<Applier, Error> {
+        Ok(Applier { auth, ..self })
     }
 
     pub(crate) fn hub(&self) -> &Hub {
@@ -229,17 +237,31 @@ impl Applying<'_> {
     ///
     /// # Errors
     /// [`Error`]; the member must end.
-    pub fn entry(&mut self, term: u64, index: u64, mut body: Bytes) -> Result<Answers, Error> {
+    pub fn entry(&mut self, term: u64, index: u64, body: Bytes) -> Result<Answers, Error> {
+        let (id, replies) = self.proposals(term, index, body)?;
+        Ok((id, replies.into_iter().filter_map(Reply::into_applied).collect()))
+    }
+
+    /// Applies one entry's proposals.
+    pub(crate) fn proposals(&mut self, term: u64, index: u64, mut body: Bytes) -> Result<(BatchId, Vec<Reply>), Error> {
         fail::fail_point!("beforeApplyOneEntryNormal");
         let bad = |source| Error::Command { term, index, source };
         let (id, count) = command::decode_header(&mut body).map_err(bad)?;
         let mut answers = Vec::with_capacity(count.min(4096) as usize);
         for _ in 0..count {
-            let command = Command::decode(&mut body).map_err(bad)?;
-            let operation = tally::operation(&command);
-            let outcome = self.command(term, command)?;
-            self.tally.took(operation, &outcome, self.watch.lap());
-            answers.push(Applied { revision: self.group.revision(), index, outcome });
+            let answer = match Proposal::decode(&mut body).map_err(bad)? {
+                Proposal::Command(command) => {
+                    let operation = tally::operation(&command);
+                    let outcome = self.command(term, command)?;
+                    self.tally.took(operation, &outcome, self.watch.lap());
+                    Answer::Command(outcome)
+                }
+                Proposal::Auth(_) => Answer::Auth(auth::Answer),
+                Proposal::Cluster(change) => {
+                    Answer::Cluster(member::apply(change, &self.tables.members, self.group.batch()))
+                }
+            };
+            answers.push(Reply { revision: self.group.revision(), index, answer });
         }
         if let Some(raised) = entry::cluster_version(body).map_err(bad)? {
             self.raise_cluster_version(supported(raised)?);
@@ -252,8 +274,14 @@ impl Applying<'_> {
             let record = Bytes::copy_from_slice(&version.to_be_bytes());
             self.group.batch().put(Family::Meta, Bytes::from_static(meta::CLUSTER_VERSION), record);
             self.tables.members.set_cluster_version(version);
+            self.group.cluster_version_raised(version);
             tracing::info!(target: "apply", version, "raised the cluster version");
         }
+    }
+
+    /// The table of members and the group's batch, for what a membership entry changes.
+    pub(crate) fn members(&mut self) -> (&Members, &mut Batch) {
+        (&self.tables.members, self.group.batch())
     }
 
     /// Notes a membership that an entry has set.
@@ -387,12 +415,9 @@ impl Applying<'_> {
 
     fn member_publish(&mut self, member: pb::Member, incarnation: u64) -> Result<Outcome, Refusal> {
         let id = member.id;
-        // The first incarnation of an id is the only one: another data directory under it never takes part.
-        let known = meta::incarnation_key(id);
-        self.group.batch().put(Family::Members, member::key(id), member::record(&member));
-        self.group.batch().put(Family::Meta, known, Bytes::copy_from_slice(&incarnation.to_be_bytes()));
-        self.tables.members.put(member);
-        (self.published)(id, incarnation);
+        if member::publish(member, incarnation, &self.tables.members, self.group.batch()) {
+            (self.published)(id, incarnation);
+        }
         Ok(Outcome::MemberPublish)
     }
 }

@@ -7,7 +7,8 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use super::command::{self, BatchId, Command, decode_header, encode_header};
+use super::command::{self, BatchId, decode_header, encode_header};
+use super::proposal::Proposal;
 use crate::member::version;
 
 /// The kind and the length of the record.
@@ -32,28 +33,12 @@ pub(crate) fn validate(mut entry: Bytes, cluster: u32, bytes_max: usize) -> Resu
     let (_, count) = decode_header(&mut entry)?;
     let mut needed = version::FIRST;
     for _ in 0..count {
-        needed = needed.max(version_needed(&Command::decode(&mut entry)?));
+        needed = needed.max(Proposal::decode(&mut entry)?.version_needed());
     }
     if let Some(raised) = cluster_version(entry)? {
         needed = needed.max(version::VERSION_RECORD).max(raised);
     }
     if needed > cluster { Err(Invalid::NeedsVersion { needed, cluster }) } else { Ok(()) }
-}
-
-/// The cluster version from which a command may be in the log.
-fn version_needed(command: &Command) -> u32 {
-    match command {
-        Command::Put(_)
-        | Command::DeleteRange(_)
-        | Command::Txn(_)
-        | Command::Compact(_)
-        | Command::LeaseGrant(_)
-        | Command::LeaseRevoke(_)
-        | Command::LeaseExpire { .. }
-        | Command::LeaseCheckpoint(_)
-        | Command::Alarm(_)
-        | Command::MemberPublish { .. } => version::FIRST,
-    }
 }
 
 /// An entry without commands that sets the cluster version.

@@ -5,8 +5,10 @@ mod command;
 pub(crate) mod entry;
 pub(crate) mod meta;
 mod outcome;
+mod proposal;
 mod tally;
 
 pub use applier::{Answers, Applier, Applying, Error, Published, Tables};
 pub use command::{BatchId, Command, Error as CommandError, HEADER_BYTES, VERSION, decode_header, encode_header};
 pub use outcome::{Applied, Outcome, Refusal};
+pub(crate) use proposal::{Answer, Proposal, Reply};

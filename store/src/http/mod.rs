@@ -7,6 +7,7 @@ pub mod failpoints;
 mod health;
 mod metrics;
 mod probe;
+mod settings;
 mod version;
 
 use axum::Router;
@@ -14,6 +15,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use http::{Method, StatusCode, header};
 
+pub use self::settings::Settings;
 use crate::rpc::Context;
 
 /// The client port's pages.

@@ -9,5 +9,7 @@ pub(crate) const FIRST: u32 = 1;
 pub(crate) const READ_STREAM: u32 = 2;
 /// From this version on, a member applies the record that sets the cluster version.
 pub(crate) const VERSION_RECORD: u32 = 2;
+/// From this version on, a member applies changes of the members and of auth.
+pub(crate) const OPERATIONS: u32 = 3;
 /// The version of this binary.
-pub(crate) const CURRENT: u32 = 2;
+pub(crate) const CURRENT: u32 = 3;

@@ -123,6 +123,9 @@ impl<'w> Group<'w> {
         &mut self.group.batch
     }
 
+    /// Notes that this group raises the cluster version.
+    pub(crate) fn cluster_version_raised(&mut self, _version: u32) {}
+
     /// Puts a key.
     ///
     /// # Errors

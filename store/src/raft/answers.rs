@@ -8,10 +8,10 @@ use tokio::time::Instant;
 
 use super::consensus::Unserved;
 use super::trace::Progress;
-use crate::apply::{Applied, BatchId};
+use crate::apply::{BatchId, Reply};
 
 /// A client that waits for its command.
-pub(crate) type Waiter = oneshot::Sender<Result<Applied, Unserved>>;
+pub(crate) type Waiter = oneshot::Sender<Result<Reply, Unserved>>;
 
 struct Batch {
     waiters: Vec<Waiter>,
@@ -58,7 +58,7 @@ impl Answers {
     }
 
     /// Hands out the answers of an applied batch, if it is one of ours.
-    pub(crate) fn complete(&self, id: BatchId, answers: Vec<Applied>) {
+    pub(crate) fn complete(&self, id: BatchId, answers: Vec<Reply>) {
         if id.member != self.member || id.boot != self.boot {
             return;
         }
@@ -99,10 +99,10 @@ impl Answers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::apply::Outcome;
+    use crate::apply::{Answer, Outcome};
 
-    fn applied() -> Applied {
-        Applied { revision: 2, index: 1, outcome: Ok(Outcome::LeaseRevoke) }
+    fn applied() -> Reply {
+        Reply { revision: 2, index: 1, answer: Answer::Command(Ok(Outcome::LeaseRevoke)) }
     }
 
     #[tokio::test]

@@ -20,6 +20,7 @@ mod reads;
 mod receiving;
 mod retention;
 mod runtime;
+pub(crate) mod seed;
 mod silence;
 mod snapshot;
 mod start;
@@ -46,6 +47,7 @@ pub use consensus::{Consensus, LeaseTime, MemberId, RaftStatus, Unserved};
 pub use network::{Dial, Failure, InProcess, Way};
 pub use node::{Handle, Node};
 pub use snapshot::Exporter;
+pub(crate) use start::start_with;
 pub use start::{
     End, Error, Membership, Opened, Outside, Rooms, Running, open, open_state, restored_membership, start,
 };

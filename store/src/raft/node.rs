@@ -26,7 +26,7 @@ use super::timing::Timing;
 use super::trace::Trace;
 use super::types::{TypeConfig, Vote};
 use crate::apply::entry::Invalid;
-use crate::apply::{Applied, Command, Tables};
+use crate::apply::{Applied, Command, Proposal, Reply, Tables};
 use crate::lease;
 use crate::metrics::Metrics;
 
@@ -414,6 +414,18 @@ impl Node {
         if command.body_len() > self.parts.request_bytes_max {
             return Err(Unserved::TooLarge);
         }
+        let reply = self.submit(Proposal::Command(command), trace).await?;
+        Ok(reply.into_applied().expect("apply answers a command as a command"))
+    }
+
+    /// The cluster version as this member has applied it.
+    pub(crate) fn cluster_version(&self) -> u32 {
+        self.tables().members.cluster_version()
+    }
+
+    /// Replicates a proposal and waits until this member has applied it. The caller has checked its size, and that the
+    /// cluster version allows it.
+    pub(crate) async fn submit(&self, command: Proposal, trace: &Trace) -> Result<Reply, Unserved> {
         let before = self.named_leader();
         let led = self.parts.leader.borrow().is_some();
         let pending = Pending::new(&self.parts.metrics.server);

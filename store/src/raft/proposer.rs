@@ -22,7 +22,7 @@ use super::node::Node;
 use super::trace::{Progress, Trace};
 use super::types::Payload;
 use crate::apply::entry::{self, Invalid};
-use crate::apply::{Applied, Command, HEADER_BYTES, encode_header};
+use crate::apply::{HEADER_BYTES, Proposal, Reply, encode_header};
 use crate::metrics::Server;
 
 /// An entry is closed when it has this many bytes, so that one entry never starves apply.
@@ -76,9 +76,9 @@ impl Queue {
     /// Queues a command; the receiver gets its answer.
     pub(crate) fn push(
         &self,
-        command: &Command,
+        command: &Proposal,
         trace: &Trace,
-    ) -> Result<oneshot::Receiver<Result<Applied, Unserved>>, Unserved> {
+    ) -> Result<oneshot::Receiver<Result<Reply, Unserved>>, Unserved> {
         let (waiter, answer) = oneshot::channel();
         let mut packs = self.packs.lock().expect("no holder panics");
         let bytes = command.body_len() + 5;

@@ -118,7 +118,7 @@ fn export_is_complete_beside_a_compaction_a_defragmentation_and_an_install() {
 fn planted_backup_without_hold_loses_history() {
     let simulation = std::thread::spawn(|| {
         simulated::this_thread(1);
-        crate::planted::on_this_thread(Some(crate::planted::Bug::BackupWithoutHold));
+        crate::planted::any_on_this_thread(Some(crate::planted::NamedBug::BackupWithoutHold.into()));
         let mut member = Member::new(in_memory());
         member.put(3);
         let backup = Arc::clone(&member.exporter).begin();

@@ -24,6 +24,7 @@ use super::timing::{Timing, openraft_config};
 use super::types::{Peer, StoredMembership, log_id};
 use super::{leader, proposer, transfer, upgrade, watchdog, wire};
 use crate::apply::{Applier, Tables, meta};
+use crate::auth::Auth;
 use crate::config::Config;
 use crate::engine::{self, Family};
 use crate::log::{self, Log};
@@ -192,6 +193,18 @@ pub async fn start(
     outside: Outside,
     shutdown: CancellationToken,
 ) -> Result<Running, Error> {
+    start_with(config, membership, opened, (rooms, Auth::default()), outside, shutdown).await
+}
+
+/// As [`start`], with the auth state that apply keeps.
+pub(crate) async fn start_with(
+    config: &Config,
+    membership: &Membership,
+    opened: Opened,
+    (rooms, auth): (Rooms, Auth),
+    outside: Outside,
+    shutdown: CancellationToken,
+) -> Result<Running, Error> {
     let Outside { dial, boot, end } = outside;
     let timing = Timing::new(config);
     let raft_config = Arc::new(openraft_config(config, timing).map_err(Error::Timing)?);
@@ -214,6 +227,7 @@ pub async fn start(
         Box::new(move |id, incarnation| incarnations.set(id, incarnation))
     };
     let applier = Applier::new(mvcc, writer, tables.clone(), hub, &metrics, config.warning_apply_duration, published);
+    let applier = applier.with_auth(auth, &*opened.state.engine()).map_err(|error| Error::State(error.to_string()))?;
     let answers = Arc::new(Answers::new(member, boot));
     let (machine, applied) =
         StateMachine::new(applier, Arc::clone(&opened.state), Arc::clone(&answers), metrics.clone())

@@ -55,7 +55,7 @@ struct GroupWriter {
 
 /// What a group has done to the state.
 struct Written {
-    answers: Vec<apply::Answers>,
+    answers: Vec<(apply::BatchId, Vec<apply::Reply>)>,
     events: Vec<RevisionEvents>,
     membership: Option<StoredMembership>,
 }
@@ -70,7 +70,7 @@ impl GroupWriter {
             match entry.payload {
                 EntryPayload::Blank => {}
                 EntryPayload::Normal(Payload(batch)) => {
-                    let applied = applying.entry(term_of(&entry.log_id), entry.log_id.index(), batch)?;
+                    let applied = applying.proposals(term_of(&entry.log_id), entry.log_id.index(), batch)?;
                     self.answers.applying(&applied.0, begun);
                     answers.push(applied);
                 }

@@ -15,13 +15,15 @@ use tonic::{Code, Status};
 use super::durations::Durations;
 use super::snapshot_stream::Snapshots;
 use super::status::STOPPED;
+use crate::Options;
 use crate::alarm::Alarms;
+use crate::auth::Auth;
 use crate::disk::Reserve;
 use crate::member::Members;
 use crate::metrics::Metrics;
 use crate::mvcc::{Mvcc, View};
 use crate::quota::Quota;
-use crate::raft::Consensus;
+use crate::raft::{Consensus, Handle};
 use crate::simulated;
 use crate::watch::Hub;
 
@@ -115,8 +117,18 @@ pub struct Parts {
     pub shutdown: CancellationToken,
 }
 
+/// What a member that [`Store`](crate::Store) has built adds to the [`Parts`].
+#[derive(Default)]
+pub(crate) struct Extras {
+    pub(crate) options: Options,
+    pub(crate) auth: Auth,
+    /// `None` in a context that was made from [`Parts`] alone: it changes neither members nor users.
+    pub(crate) node: Option<Handle>,
+}
+
 struct Shared {
     parts: Parts,
+    extras: Extras,
     reads_large: Semaphore,
     raising_no_space: Mutex<()>,
     tasks: TaskTracker,
@@ -137,17 +149,34 @@ impl Context {
     /// Shares `parts`.
     #[must_use]
     pub fn new(parts: Parts) -> Context {
+        Context::with_extras(parts, Extras::default())
+    }
+
+    pub(crate) fn with_extras(parts: Parts, extras: Extras) -> Context {
         let reads_large = Semaphore::new(parts.limits.reads_large_inflight_max);
         let (raising_no_space, tasks, held_until) = (Mutex::new(()), TaskTracker::new(), watch::Sender::new(None));
         let (ready, durations) = (CancellationToken::new(), Durations::new(&parts.metrics));
         Context {
-            shared: Arc::new(Shared { parts, reads_large, raising_no_space, tasks, held_until, ready, durations }),
+            shared: Arc::new(Shared {
+                parts,
+                extras,
+                reads_large,
+                raising_no_space,
+                tasks,
+                held_until,
+                ready,
+                durations,
+            }),
         }
     }
 
     /// Resolves once the member has [`recovered`](Context::recovered).
     pub(crate) fn ready(&self) -> WaitForCancellationFutureOwned {
         self.shared.ready.clone().cancelled_owned()
+    }
+
+    pub(crate) fn extras(&self) -> &Extras {
+        &self.shared.extras
     }
 
     pub(super) fn durations(&self) -> &Durations {

@@ -41,6 +41,7 @@ pub(crate) mod testing;
 pub use admission::growth;
 pub use auth::AuthService;
 pub use cluster::ClusterService;
+pub(crate) use context::Extras;
 pub use context::{Context, Leases, Limits, Parts};
 pub use election::ElectionService;
 #[cfg(any(test, fuzzing))]

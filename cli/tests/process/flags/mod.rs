@@ -13,12 +13,12 @@ use super::node::Node;
 
 /// The flags whose effect a scenario has seen.
 #[derive(Default)]
-struct Seen(BTreeSet<String>);
+pub(crate) struct Seen(pub(crate) BTreeSet<String>);
 
 impl Seen {
     /// Asserts that `flags`, separated by spaces, were given to `node` and had their effect.
     #[track_caller]
-    fn check(&mut self, node: &Node, flags: &str, has_effect: bool) {
+    pub(crate) fn check(&mut self, node: &Node, flags: &str, has_effect: bool) {
         assert!(has_effect, "no effect of {flags}; the member's log:\n{}", node.log());
         for flag in flags.split(' ') {
             let is_given = node.args.iter().any(|arg| arg.split('=').next() == Some(&format!("--{flag}")));
@@ -31,17 +31,18 @@ impl Seen {
 /// Defines a test for each scenario, and `CHECKED` with the flags of all.
 macro_rules! scenarios {
     ($($module:ident::$scenario:ident => $flags:literal;)*) => {
-        const CHECKED: &[&str] = &[$($flags),*];
+        pub(crate) const CHECKED: &[&str] = &[$($flags),*];
         $(
             #[tokio::test]
             async fn $scenario() {
-                let mut seen = Seen::default();
+                let mut seen = crate::flags::Seen::default();
                 $module::$scenario(&mut seen).await;
                 assert_eq!(seen.0, $flags.split_whitespace().map(str::to_owned).collect());
             }
         )*
     };
 }
+pub(crate) use scenarios;
 
 scenarios! {
     member::listeners => "listen-client-urls listen-peer-urls listen-client-http-urls listen-metrics-urls host-whitelist
@@ -71,7 +72,15 @@ fn every_working_flag_has_a_check() {
     let working = entries.filter(|(_, description)| !description.ends_with("[no effect yet]"));
     let working: BTreeSet<&str> =
         working.filter_map(|(flag, _)| flag.strip_prefix("  --")?.split(' ').next()).collect();
-    let checked: BTreeSet<&str> = CHECKED.iter().flat_map(|flags| flags.split_whitespace()).collect();
+    let tables = [
+        CHECKED,
+        crate::auth::CHECKED,
+        crate::gateway::CHECKED,
+        crate::membership::CHECKED,
+        crate::migration::CHECKED,
+        crate::tools::CHECKED,
+    ];
+    let checked: BTreeSet<&str> = tables.into_iter().flatten().flat_map(|flags| flags.split_whitespace()).collect();
     let differing: Vec<_> = working.symmetric_difference(&checked).collect();
     assert!(differing.is_empty(), "marked as working without a check, or the reverse: {differing:?}");
 }

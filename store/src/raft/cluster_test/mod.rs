@@ -65,7 +65,7 @@ async fn a_deposed_leader_serves_no_read_on_delayed_responses_of_version_1_follo
 #[cfg(feature = "planted")]
 #[tokio::test(start_paused = true)]
 async fn the_planted_bug_serves_a_stale_read_on_delayed_responses() {
-    crate::planted::on_this_thread(Some(crate::planted::Bug::StaleReadAck));
+    crate::planted::any_on_this_thread(Some(crate::planted::NamedBug::StaleReadAck.into()));
     assert_eq!(read_at_a_deposed_leader(&[]).await.as_deref(), Some("old"));
 }
 

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::super::types::{StoredMembership, term_of};
 use super::observed::Position;
 use super::{Batch, Proof, Queue, complete};
-use crate::planted::{self, Bug};
+use crate::planted;
 
 /// A round that has taken this long goes to all voters, and the next round may overlap it. Until then it goes only to the
 /// fastest quorum, and new reads gather for the next.
@@ -188,7 +188,7 @@ impl Rounds {
     fn receive(&mut self, now: Instant, event: Event, view: &View) {
         match event {
             Event::Term { peer, round, term } if term == view.term => {
-                self.acknowledge(peer, if planted::is(Bug::StaleReadAck) { self.newest } else { round });
+                self.acknowledge(peer, if planted::is(planted::NamedBug::StaleReadAck) { self.newest } else { round });
             }
             Event::Index { round, index, proved: true, .. } => {
                 self.complete_through(round, Some(Proof { index, led: None }));

@@ -95,7 +95,7 @@ fn a_late_acknowledgement_confirms_no_read_that_began_after_its_request() {
 #[cfg(feature = "planted")]
 #[test]
 fn the_planted_bug_accepts_a_late_acknowledgement() {
-    crate::planted::on_this_thread(Some(crate::planted::Bug::StaleReadAck));
+    crate::planted::any_on_this_thread(Some(crate::planted::NamedBug::StaleReadAck.into()));
     let mut leader = Member::new(1, THREE);
     leader.read();
     leader.pass(TIMEOUT);

@@ -1,0 +1,3 @@
+//! Users, roles, permissions and tokens.
+
+crate::flags::scenarios! {}

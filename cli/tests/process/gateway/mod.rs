@@ -1,0 +1,3 @@
+//! The JSON gateway, CORS, profiles, traces and log rotation.
+
+crate::flags::scenarios! {}

@@ -1,0 +1,3 @@
+//! Changes of the members, and the checks between them.
+
+crate::flags::scenarios! {}

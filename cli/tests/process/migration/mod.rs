@@ -1,0 +1,3 @@
+//! Moving from etcd and back, and scheduled backups.
+
+crate::flags::scenarios! {}

@@ -1,0 +1,3 @@
+//! Discovery, `member replace` and `doctor`.
+
+crate::flags::scenarios! {}

@@ -1,0 +1,17 @@
+//! Settings beyond [`Config`](crate::config::Config), by feature.
+
+use crate::{auth, backup, http, member};
+
+/// Settings for [`Store::build_with`](crate::Store::build_with). The defaults are etcd's.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// Tokens and password hashes.
+    pub auth: auth::Settings,
+    /// Scheduled backups.
+    pub backup: backup::Settings,
+    /// Membership changes and the checks between members.
+    pub cluster: member::Settings,
+    /// The gateway, CORS, profiles and traces.
+    pub http: http::Settings,
+}
