@@ -6,7 +6,9 @@ mod support;
 
 use std::time::Duration;
 
-use fairlead_client::etcd::{Channel, Client, Error, Identity, Lost, Options, Tls, TlsOptions, Update, Watch, kv, pb};
+use fairlead_client::etcd::{
+    Channel, Client, Credentials, Error, Identity, Lost, Options, Tls, TlsOptions, Update, Watch, authpb, kv, pb,
+};
 use support::{Member, Proxy, free_address, options, within};
 use tonic::Code;
 
@@ -345,4 +347,115 @@ async fn tls_shows_a_client_certificate_and_trusts_only_the_given_ca() {
 
     let error = Tls::new(&TlsOptions { ca: b"nonsense".to_vec(), ..Default::default() }).unwrap_err();
     assert_eq!(error.to_string(), "tls: ca");
+}
+
+/// A member with authentication enabled, and a client of its root user. The user `app` may read and write `app/`.
+async fn member_with_auth(flags: &[&str]) -> (Member, Client) {
+    let member = Member::start_with("http", free_address(), &[&["--bcrypt-cost=4"], flags].concat()).await;
+    // This client first finds authentication disabled, and must notice when that changes.
+    let root = member.client().with_credentials(Credentials::new("root", "root-secret"));
+    for user in ["root", "app"] {
+        root.user_add(user, Some(&format!("{user}-secret"))).await.unwrap();
+        root.role_add(user).await.unwrap();
+        root.user_grant_role(user, user).await.unwrap();
+    }
+    root.role_grant_permission("app", authpb::permission::Type::Readwrite, kv::prefix("app/")).await.unwrap();
+    root.auth_enable().await.unwrap();
+    (member, root)
+}
+
+async fn logins(member: &Member, code: &str) -> f64 {
+    let labels = r#"grpc_method="Authenticate",grpc_service="etcdserverpb.Auth",grpc_type="unary""#;
+    member.metric(&format!("grpc_server_handled_total{{grpc_code=\"{code}\",{labels}}}")).await.unwrap()
+}
+
+#[tokio::test]
+async fn concurrent_writes_with_a_stale_token_share_one_login_and_apply_once() {
+    let (member, root) = member_with_auth(&[]).await;
+    let app = member.client().with_credentials(Credentials::new("app", "app-secret"));
+    app.put(kv::put("app/a", "")).await.unwrap();
+    assert_eq!(app.put(kv::put("other", "")).await.unwrap_err().code(), Some(Code::PermissionDenied));
+    assert!(member.client().put(kv::put("app/a", "")).await.is_err());
+    assert!(!format!("{app:?}").contains("secret"));
+
+    // This drops the user's tokens.
+    root.user_change_password("app", "app-secret").await.unwrap();
+    let before = logins(&member, "OK").await;
+    futures::future::try_join_all((0..20).map(|_| app.put(kv::put("app/a", "")))).await.unwrap();
+    assert_eq!(logins(&member, "OK").await - before, 1.0);
+    assert_eq!(app.range(kv::key("app/a")).await.unwrap().kvs[0].version, 21);
+
+    root.auth_disable().await.unwrap();
+    app.put(kv::put("other", "")).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_wrong_password_is_reported_and_tried_again_later() {
+    let (member, root) = member_with_auth(&[]).await;
+    let app = member.client().with_credentials(Credentials::new("app", "next-secret"));
+    for result in futures::future::join_all((0..20).map(|_| app.put(kv::put("app/a", "")))).await {
+        let error = result.unwrap_err();
+        assert!(error.message().contains("authentication failed") && !error.is_outcome_unknown(), "{error}");
+    }
+    assert!(logins(&member, "InvalidArgument").await < 10.0);
+    assert!(app.watch(kv::watch_prefix("app/")).open().await.is_err());
+    root.user_change_password("app", "next-secret").await.unwrap();
+    within("the login succeeds", async || app.put(kv::put("app/a", "")).await.is_ok()).await;
+}
+
+#[tokio::test]
+async fn watches_and_keep_alives_resume_with_a_new_token() {
+    let (member, root) = member_with_auth(&[]).await;
+    let proxy = Proxy::start(member.address).await;
+    let connect = || Client::connect([format!("http://{}", proxy.address)], options()).unwrap();
+    // Two clients, so that neither stream profits from the other's login.
+    let [watcher, holder] = [(); 2].map(|()| connect().with_credentials(Credentials::new("app", "app-secret")));
+    let mut watch = watcher.watch(kv::watch_prefix("app/"));
+    watch.open().await.unwrap();
+    let keep_alive = holder.keep_alive(holder.lease_grant(6, 0).await.unwrap().id).await.unwrap();
+
+    root.user_change_password("app", "app-secret").await.unwrap();
+    proxy.cut();
+    let until = keep_alive.until();
+    root.put(kv::put("app/a", "1")).await.unwrap();
+    assert!(matches!(watch.next().await.unwrap(), Update::Events { events, .. } if events.len() == 1));
+    within("the lease is renewed", async || keep_alive.until() > until).await;
+
+    let error = watcher.watch(kv::watch_prefix("other/")).open().await.unwrap_err();
+    assert!(error.message().ends_with("permission denied"), "{error}");
+}
+
+#[tokio::test]
+async fn a_jwt_of_an_old_auth_revision_is_replaced() {
+    let key = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&key, "a key for this test").unwrap();
+    let flag = format!("--auth-token=jwt,sign-method=HS256,priv-key={}", key.path().display());
+    let (member, root) = member_with_auth(&[&flag]).await;
+    let app = member.client().with_credentials(Credentials::new("app", "app-secret"));
+    app.put(kv::put("app/a", "")).await.unwrap();
+    root.role_add("one").await.unwrap();
+    app.put(kv::put("app/a", "")).await.unwrap();
+    root.role_delete("one").await.unwrap();
+    app.watch(kv::watch_prefix("app/")).open().await.unwrap();
+    assert_eq!(app.range(kv::key("app/a")).await.unwrap().kvs[0].version, 2);
+}
+
+#[tokio::test]
+async fn users_roles_and_members_are_administered() {
+    let (_member, root) = member_with_auth(&[]).await;
+    assert_eq!(root.role_get("app").await.unwrap().perm[0].range_end, "app0");
+    root.role_revoke_permission("app", kv::prefix("app/")).await.unwrap();
+    assert_eq!(root.role_get("app").await.unwrap().perm, []);
+    root.user_revoke_role("app", "app").await.unwrap();
+    assert!(root.user_get("app").await.unwrap().roles.is_empty());
+    root.user_delete("app").await.unwrap();
+    assert_eq!(root.user_list().await.unwrap().users, ["root"]);
+    assert_eq!(root.role_list().await.unwrap().roles, ["app", "root"]);
+
+    let urls = || vec![format!("http://{}", free_address())];
+    let id = root.member_add(urls(), true).await.unwrap().member.unwrap().id;
+    let moved = urls();
+    assert!(root.member_update(id, moved.clone()).await.unwrap().members.iter().any(|each| each.peer_ur_ls == moved));
+    assert_eq!(root.member_promote(id).await.unwrap_err().code(), Some(Code::FailedPrecondition));
+    assert_eq!(root.member_remove(id).await.unwrap().members.len(), 1);
 }

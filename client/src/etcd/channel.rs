@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use fairlead_proto::gather::Gather;
 use futures::future::BoxFuture;
-use http::{Request, Response, Uri};
+use http::{HeaderValue, Request, Response, Uri};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -53,7 +53,10 @@ impl Default for ConnectOptions {
 
 /// A way to one member; cheap to clone, all clones share it.
 #[derive(Clone, Debug)]
-pub struct Channel(BoxCloneSyncService<Request<Body>, Response<Body>, BoxError>);
+pub struct Channel {
+    service: BoxCloneSyncService<Request<Body>, Response<Body>, BoxError>,
+    token: Option<HeaderValue>,
+}
 
 impl Channel {
     /// To `http://host:port`, `https://host:port` or `host:port`. Connects when first used.
@@ -124,7 +127,12 @@ impl Channel {
         B::Error: Into<BoxError>,
     {
         let service = service.map_response(|response: Response<B>| response.map(Body::new)).map_err(Into::into);
-        Channel(BoxCloneSyncService::new(service))
+        Channel { service: BoxCloneSyncService::new(service), token: None }
+    }
+
+    /// The same connection, with this auth token in every request.
+    pub(super) fn with_token(&self, token: Option<HeaderValue>) -> Self {
+        Channel { service: self.service.clone(), token }
     }
 }
 
@@ -134,11 +142,14 @@ impl Service<Request<Body>> for Channel {
     type Future = BoxFuture<'static, Result<Response<Body>, BoxError>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
-        self.0.poll_ready(cx)
+        self.service.poll_ready(cx)
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        self.0.call(request)
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        if let Some(token) = &self.token {
+            request.headers_mut().insert("token", token.clone());
+        }
+        self.service.call(request)
     }
 }
 

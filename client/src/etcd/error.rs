@@ -7,6 +7,8 @@
 
 use tonic::{Code, ConnectError, Status};
 
+use super::login::STALE_TOKEN;
+
 /// A cause of any type.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -207,7 +209,7 @@ const BEFORE_PROPOSAL: [&str; 6] = [
 const AFTER_APPLY: &str = "etcdserver: mvcc: database space exceeded";
 
 fn answered(code: Code, message: &str) -> Fate {
-    if BEFORE_PROPOSAL.contains(&message) {
+    if BEFORE_PROPOSAL.contains(&message) || STALE_TOKEN.contains(&message) {
         return Fate::Refused;
     }
     match code {

@@ -207,9 +207,11 @@ impl Keeper {
     /// Renews until the end-point fails, or leaves a renewal unanswered for so long that another should have a chance.
     async fn renew_at_one_endpoint(&mut self) -> Ended {
         let client = self.client.clone();
+        let Ok(Ok(session)) = timeout_at(self.until(), client.session()).await else { return Ended::CutOff };
         let endpoint = client.endpoint();
-        match self.renew(endpoint.channel.clone()).await {
+        match self.renew(session.channel(&endpoint.channel)).await {
             Ok(ended) => ended,
+            Err(status) if session.discard_if_stale(status.message()) => Ended::CutOff,
             Err(status) => {
                 tracing::debug!(endpoint = endpoint.name, lease = self.id, %status, "keep-alive was cut off");
                 endpoint.failed();

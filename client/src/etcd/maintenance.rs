@@ -2,7 +2,6 @@
 //!
 //! What concerns one member ([`Client::status`], [`Client::hash_kv`], [`Client::snapshot`]) is answered by whichever
 //! member's turn it is: narrow the client down with [`Client::only`] first.
-//! Does not: change the membership yet.
 
 use tonic::Streaming;
 

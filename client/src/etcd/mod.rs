@@ -27,15 +27,21 @@
 //! # }
 //! ```
 //!
-//! Does not: log in (authentication is a later issue), cache, discover members.
+//! [`Client::with_credentials`] adds a user name and password. A call whose token is rejected had no effect, and is sent again
+//! after a new login.
+//!
+//! Does not: cache, discover members.
 
+mod auth;
 mod channel;
 mod endpoints;
 mod error;
 mod health;
 pub mod kv;
 mod lease;
+mod login;
 mod maintenance;
+mod members;
 mod probe;
 mod tls;
 mod watch;
@@ -49,9 +55,10 @@ use tonic::{Code, Response, Status};
 
 pub use channel::{Channel, ConnectOptions};
 pub use error::{BoxError, Error};
-pub use fairlead_proto::etcd::{etcdserverpb as pb, mvccpb};
+pub use fairlead_proto::etcd::{authpb, etcdserverpb as pb, mvccpb};
 pub use kv::RangeStream;
 pub use lease::{KeepAlive, Lost};
+pub use login::Credentials;
 pub use maintenance::SnapshotStream;
 pub use tls::{Identity, Tls, TlsOptions};
 pub use watch::{Update, Watch, WatchOptions};
@@ -59,9 +66,13 @@ pub use watch::{Update, Watch, WatchOptions};
 use endpoints::Endpoints;
 use error::Effect;
 use health::Endpoint;
+use login::{Login, Session};
 
 /// How long a write waits for a member that has failed a probe. It cannot be sent again, so a short pause should not fail it.
 const WRITE_GRACE: Duration = Duration::from_secs(2);
+
+/// Tokens that one call may try. More than two, because each change of users or roles makes every JWT stale.
+const SESSIONS_MAX: usize = 4;
 
 /// How a client behaves.
 #[derive(Clone, Debug)]
@@ -92,6 +103,7 @@ impl Default for Options {
 pub struct Client {
     endpoints: Arc<Endpoints>,
     options: Arc<Options>,
+    login: Option<Arc<Login>>,
 }
 
 impl Client {
@@ -122,7 +134,7 @@ impl Client {
     pub fn over(channels: impl IntoIterator<Item = (String, Channel)>, options: Options) -> Result<Self, Error> {
         let none = || Error::Endpoint { endpoint: String::new(), reason: "none was given".to_owned() };
         let endpoints = Endpoints::new(channels).ok_or_else(none)?;
-        Ok(Client { endpoints: Arc::new(endpoints), options: Arc::new(options) })
+        Ok(Client { endpoints: Arc::new(endpoints), options: Arc::new(options), login: None })
     }
 
     /// The end-points' names, in order.
@@ -134,7 +146,7 @@ impl Client {
     #[must_use]
     pub fn only(&self, endpoint: &str) -> Option<Client> {
         let endpoints = self.endpoints.only(endpoint)?;
-        Some(Client { endpoints: Arc::new(endpoints), options: Arc::clone(&self.options) })
+        Some(Client { endpoints: Arc::new(endpoints), ..self.clone() })
     }
 
     /// Whose turn it is, for a stream.
@@ -159,6 +171,34 @@ impl Client {
         Sent: Future<Output = Result<Response<T>, Status>>,
     {
         let deadline = Instant::now() + self.options.request_timeout;
+        let mut sessions = 0;
+        loop {
+            sessions += 1;
+            // The request has not been sent yet, so even a write is known to have had no effect.
+            let late = |_| Error::no_answer_in_time(Effect::Read, "the login");
+            let session = timeout_at(deadline, self.session()).await.map_err(late)??;
+            match self.send(effect, &request, &send, &session, deadline).await {
+                Err(Error::Refused { message, .. })
+                    if session.discard_if_stale(&message) && sessions < SESSIONS_MAX => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// Sends a request under one session, to as many endpoints as its effect allows.
+    async fn send<R, T, F, Sent>(
+        &self,
+        effect: Effect,
+        request: &R,
+        send: &F,
+        session: &Session,
+        deadline: Instant,
+    ) -> Result<T, Error>
+    where
+        R: Clone,
+        F: Fn(Channel, R) -> Sent,
+        Sent: Future<Output = Result<Response<T>, Status>>,
+    {
         // A lone end-point is asked twice: its old connection may have broken unnoticed.
         let attempts_max = self.endpoints.len().max(2);
         let mut attempts = 0;
@@ -173,7 +213,7 @@ impl Client {
             let grace = if is_last_try { WRITE_GRACE } else { Duration::ZERO };
             let sent = tokio::select! {
                 biased;
-                sent = timeout_at(limit, send(endpoint.channel.clone(), request.clone())) => sent.ok(),
+                sent = timeout_at(limit, send(session.channel(&endpoint.channel), request.clone())) => sent.ok(),
                 () = self.endpoints.abandoned(endpoint, grace) => None,
             };
             let error = match sent {

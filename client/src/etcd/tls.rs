@@ -1,7 +1,7 @@
 //! TLS towards a member: the CA to trust and, where the member asks for one, a client certificate.
 //!
 //! Promises: the member's certificate is checked against the given CA and the name asked for, HTTP/2 is negotiated by
-//! ALPN. Does not: trust the system's CAs, skip checks, reload files.
+//! ALPN. [`Tls::trusting`] takes other CAs, or skips the check. Does not: reload files.
 
 use std::sync::Arc;
 
@@ -44,9 +44,18 @@ impl Tls {
     /// # Errors
     /// [`Error::Tls`] naming the part that cannot be used.
     pub fn new(options: &TlsOptions) -> Result<Self, Error> {
-        let config = client_config(Trust::Authorities(&options.ca), options.identity.as_ref(), &[b"h2"])
+        let tls = Tls::trusting(Trust::Authorities(&options.ca), options.identity.as_ref())?;
+        Ok(Tls { server_name: options.server_name.clone(), ..tls })
+    }
+
+    /// Settings that verify the endpoint's host as `trust` specifies.
+    ///
+    /// # Errors
+    /// As for [`Tls::new`].
+    pub fn trusting(trust: Trust<'_>, identity: Option<&Identity>) -> Result<Self, Error> {
+        let config = client_config(trust, identity, &[b"h2"])
             .map_err(|error| Error::Tls { what: error.what, source: error.source })?;
-        Ok(Tls { connector: TlsConnector::from(Arc::new(config)), server_name: options.server_name.clone() })
+        Ok(Tls { connector: TlsConnector::from(Arc::new(config)), server_name: None })
     }
 
     /// The handshake, for the given host unless another name was set.

@@ -25,6 +25,7 @@ use fairlead_proto::etcd::etcdserverpb::watch_client::WatchClient;
 
 use super::error::{Effect, Error};
 use super::health::Endpoint;
+use super::login::{PERMISSION_DENIED, Session};
 use super::pb::watch_create_request::FilterType;
 use super::pb::watch_request::RequestUnion;
 use super::{Channel, Client, mvccpb, pb};
@@ -119,6 +120,8 @@ pub struct Watch {
     failures: u32,
     /// Times that the watch was created.
     created: u64,
+    /// Whether the last attempt to create the watch was denied.
+    was_denied: bool,
 }
 
 #[derive(Debug)]
@@ -140,6 +143,7 @@ impl Client {
             stream: None,
             failures: 0,
             created: 0,
+            was_denied: false,
         }
     }
 }
@@ -230,8 +234,16 @@ impl Watch {
 
     /// One try at one end-point; `Ok` with the stream still closed when the next one is to be tried.
     async fn create(&mut self) -> Result<(), Error> {
+        let session = match self.client.session().await {
+            Ok(session) => session,
+            Err(error) if error.is_transient() => {
+                self.cut_off();
+                return Ok(());
+            }
+            Err(error) => return Err(error),
+        };
         let endpoint = Arc::clone(self.client.endpoint());
-        let opening = timeout(CREATE_TIMEOUT, self.open_at(Arc::clone(&endpoint)));
+        let opening = timeout(CREATE_TIMEOUT, self.open_at(Arc::clone(&endpoint), &session));
         let opened = tokio::select! {
             biased;
             opened = opening => opened.ok(),
@@ -239,9 +251,17 @@ impl Watch {
         };
         let (stream, first) = match opened.unwrap_or_else(|| Err(Status::unavailable("no answer in time"))) {
             Ok(opened) => opened,
+            Err(status) if session.discard_if_stale(status.message()) => {
+                self.cut_off();
+                return Ok(());
+            }
             Err(status) => return self.failed(&endpoint, status),
         };
         endpoint.answered();
+        if self.needs_login(&session, &first.cancel_reason) {
+            self.cut_off();
+            return Ok(());
+        }
         self.stream = Some(stream);
         self.created += 1;
         match self.accept(first)? {
@@ -251,8 +271,23 @@ impl Watch {
         }
     }
 
+    /// Whether a new token may cure the reason for which the creation was cancelled. Discards the old token if so.
+    fn needs_login(&mut self, session: &Session, reason: &str) -> bool {
+        if !reason.ends_with(PERMISSION_DENIED) {
+            self.was_denied = false;
+            return session.discard_if_stale(reason);
+        }
+        // etcd 3.4 reports a stale token as a missing permission, so only a second denial in a row is final.
+        self.was_denied = !self.was_denied && session.discard();
+        self.was_denied
+    }
+
     /// The stream and its first response.
-    async fn open_at(&self, endpoint: Arc<Endpoint>) -> Result<(OpenStream, pb::WatchResponse), Status> {
+    async fn open_at(
+        &self,
+        endpoint: Arc<Endpoint>,
+        session: &Session,
+    ) -> Result<(OpenStream, pb::WatchResponse), Status> {
         let (requests, outgoing) = mpsc::channel(REQUESTS_BUFFERED_MAX);
         let create = pb::WatchCreateRequest { start_revision: self.next_revision, ..self.options.create.clone() };
         let create = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
@@ -261,7 +296,8 @@ impl Watch {
         if self.options.require_leader {
             request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
         }
-        let mut stub = WatchClient::<Channel>::new(endpoint.channel.clone()).max_decoding_message_size(usize::MAX);
+        let mut stub =
+            WatchClient::<Channel>::new(session.channel(&endpoint.channel)).max_decoding_message_size(usize::MAX);
         let mut responses = stub.watch(request).await?.into_inner();
         let first = responses.message().await?.ok_or_else(|| Status::unavailable("the stream has ended"))?;
         Ok((OpenStream { endpoint, requests, responses }, first))
