@@ -26,7 +26,7 @@ pub const META_MVCC: &[u8] = b"mvcc";
 pub const META_COMPACTION: &[u8] = b"compaction";
 /// Meta: the checksum of the history that the newest compaction removes, a record of `mvcc::compacted_hash`.
 pub(crate) const META_COMPACTED_HASH: &[u8] = b"compacted_hash";
-/// Meta: the revision that the last restore with a revision bump set, i64. That revision has no events.
+/// Meta: the compact revision that the last revision bump or import set, i64. Any of its events may be missing.
 pub(crate) const META_BUMPED: &[u8] = b"bumped";
 /// Meta: the applied log id, a record of `apply`.
 pub const META_APPLIED: &[u8] = b"applied";

@@ -117,7 +117,7 @@ impl Consistency {
         if progress.base > compacted {
             return Err(format!("history is removed up to revision {}, but compacted at {compacted}", progress.base));
         }
-        // A watch may start at the compact revision, so its events stay. A bumped revision has none.
+        // A watch may start at the compact revision, so its events stay. A bumped or imported one may lack any.
         let bumped = meta(schema::META_BUMPED).is_some_and(|record| record[..] == compacted.to_be_bytes());
         let first = if progress.base == compacted && !bumped { compacted } else { progress.base.saturating_add(1) };
         Ok(Consistency {
@@ -207,7 +207,9 @@ impl Consistency {
         let (record, at) = schema::read_latest(value)?;
         let (kv, at) = (KeyValue::read(record)?, Revision::from(at));
         let is_own_row = row.split_first() == Some((&schema::KEY_PREFIX, kv.key));
-        (is_own_row && kv.mod_revision == at.main && at.main <= self.state.revision).then_some(())?;
+        // etcd's revision bump leaves a row without a record, which an import keeps for the sake of HashKV.
+        let is_own_revision = kv.mod_revision == at.main || (record.is_empty() && at.main <= self.progress.base);
+        (is_own_row && is_own_revision && at.main <= self.state.revision).then_some(())?;
         self.keys += 1;
         self.live_bytes = self.live_bytes.saturating_add(row_bytes(record.len()));
         if kv.lease != 0 {

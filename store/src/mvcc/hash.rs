@@ -19,6 +19,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use super::error::Error;
+use super::export::StoredVersion;
 use super::live::stop_at_error;
 use super::record::{KeyValue, kv_offset};
 use super::revision::Revision;
@@ -68,7 +69,7 @@ impl View<'_> {
             let Some(last) = pass.last() else { return Ok(crc) };
             after = last.revision;
             for kept in &pass {
-                (crc, _) = append(crc, kept.revision, false, &kept.kv);
+                (crc, _) = append(crc, kept.revision, false, &kept.bytes);
             }
         }
     }
@@ -90,8 +91,7 @@ impl View<'_> {
     /// Of the versions up to the compact revision that count, those above `after` with the smallest revisions, as many as
     /// the buffer holds, in order.
     fn oldest_kept(&self, after: Revision, compact: i64, at: i64) -> Result<Vec<Kept>, Error> {
-        let mut oldest =
-            Oldest { kept: BinaryHeap::new(), bytes: 0, bytes_max: self.hash_buffer_bytes_max(), ceiling: None };
+        let mut oldest = Oldest::new(self.hash_buffer_bytes_max());
         let mut result = Ok(());
         let prefix = [schema::KEY_PREFIX];
         self.snapshot().scan(
@@ -128,22 +128,27 @@ impl View<'_> {
             stop_at_error(&mut result, offer())
         })?;
         result?;
-        Ok(oldest.kept.into_sorted_vec())
+        Ok(oldest.into_sorted())
     }
 }
 
 /// Appends a row of History to `crc`. Returns the new checksum and the number of bytes appended.
 pub(super) fn append_change(crc: u32, row: &[u8], value: &[u8]) -> Result<(u32, usize), Error> {
+    etcd_row(row, value, |version| append(crc, version.revision, version.tombstone, version.record))
+}
+
+/// Calls `take` with a row of History as etcd stores it.
+pub(super) fn etcd_row<T>(row: &[u8], value: &[u8], take: impl FnOnce(StoredVersion<'_>) -> T) -> Result<T, Error> {
     let damaged = || Error::undecodable(Family::History, row);
-    let revision = schema::read_revision(row).ok_or_else(damaged)?;
+    let revision = schema::read_revision(row).ok_or_else(damaged)?.into();
     let (header, event) = HistoryHeader::decode(value).ok_or_else(damaged)?;
-    let kv = &event[kv_offset(event).ok_or_else(damaged)?..];
+    let record = &event[kv_offset(event).ok_or_else(damaged)?..];
     if !header.delete {
-        return Ok(append(crc, revision.into(), false, kv));
+        return Ok(take(StoredVersion { revision, tombstone: false, record }));
     }
     // etcd's tombstone has the key alone, where the event has the revision too.
-    let key = KeyValue::read(kv).ok_or_else(damaged)?.key;
-    Ok(append(crc, revision.into(), true, &KeyValue { key, ..KeyValue::default() }.encode()))
+    let key = KeyValue::read(record).ok_or_else(damaged)?.key;
+    Ok(take(StoredVersion { revision, tombstone: true, record: &KeyValue { key, ..KeyValue::default() }.encode() }))
 }
 
 fn append(crc: u32, revision: Revision, tombstone: bool, kv: &[u8]) -> (u32, usize) {
@@ -158,13 +163,14 @@ fn append(crc: u32, revision: Revision, tombstone: bool, kv: &[u8]) -> (u32, usi
 
 /// A version that counts, held for its turn.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Kept {
-    revision: Revision,
-    kv: Bytes,
+pub(super) struct Kept {
+    pub revision: Revision,
+    /// Its record for a hash, its key for an export.
+    pub bytes: Bytes,
 }
 
 /// The smallest revisions that fit: the largest goes when there is no room.
-struct Oldest {
+pub(super) struct Oldest {
     kept: BinaryHeap<Kept>,
     bytes: usize,
     bytes_max: usize,
@@ -173,20 +179,33 @@ struct Oldest {
 }
 
 impl Oldest {
+    pub(super) fn new(bytes_max: usize) -> Oldest {
+        Oldest { kept: BinaryHeap::new(), bytes: 0, bytes_max, ceiling: None }
+    }
+
+    /// Whether everything that was offered is held.
+    pub(super) fn is_complete(&self) -> bool {
+        self.ceiling.is_none()
+    }
+
+    pub(super) fn into_sorted(self) -> Vec<Kept> {
+        self.kept.into_sorted_vec()
+    }
+
     fn has_room_for(&self, revision: Revision) -> bool {
         self.ceiling.is_none_or(|ceiling| revision < ceiling)
     }
 
-    fn offer(&mut self, revision: Revision, kv: &[u8]) {
+    pub(super) fn offer(&mut self, revision: Revision, bytes: &[u8]) {
         if !self.has_room_for(revision) {
             return;
         }
-        self.bytes += kv.len() + HELD_BYTES;
-        self.kept.push(Kept { revision, kv: Bytes::copy_from_slice(kv) });
+        self.bytes += bytes.len() + HELD_BYTES;
+        self.kept.push(Kept { revision, bytes: Bytes::copy_from_slice(bytes) });
         // One stays, however large, so that each pass gets on.
         while self.bytes > self.bytes_max && self.kept.len() > 1 {
             let gone = self.kept.pop().expect("more than one is held");
-            self.bytes -= gone.kv.len() + HELD_BYTES;
+            self.bytes -= gone.bytes.len() + HELD_BYTES;
             self.ceiling = Some(gone.revision);
         }
     }

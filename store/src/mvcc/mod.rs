@@ -18,10 +18,12 @@ mod consistency;
 mod count;
 mod error;
 mod events;
+mod export;
 mod fence;
 mod graves;
 mod hash;
 mod header_cache;
+mod import;
 mod key_range;
 mod live;
 mod metrics;
@@ -45,6 +47,8 @@ mod consistency_test;
 #[cfg(test)]
 mod hash_test;
 #[cfg(test)]
+mod import_test;
+#[cfg(test)]
 mod model;
 #[cfg(test)]
 mod model_test;
@@ -57,7 +61,9 @@ pub(crate) use bump::bump_revision;
 pub use compact::{Compactor, Removal, removal_of};
 pub(crate) use consistency::Consistency;
 pub use error::Error;
+pub(crate) use export::{StoredVersion, export};
 pub use hash::Hashed;
+pub(crate) use import::{ImportError, Importer};
 pub use metrics::Metrics;
 pub use range::{Ranged, Spliced};
 pub use revision::{Revision, revision_of};

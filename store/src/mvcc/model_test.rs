@@ -14,6 +14,7 @@ use rand::{Rng, SeedableRng};
 
 use super::compact::{self, Step};
 use super::consistency_test::{check, rows_of};
+use super::import_test::{self, Compacted};
 use super::model::{self, LEASES, Model, in_range};
 use super::{Config, Error, Mvcc, View, Writer};
 use crate::apply::Refusal;
@@ -109,13 +110,17 @@ fn config() -> Config {
     }
 }
 
+fn grant_leases(engine: &dyn Engine) {
+    let mut leases = Batch::default();
+    for (key, value) in LEASES.map(|id| crate::lease::record(id, 60, 0)) {
+        leases.put(Family::Leases, key, value);
+    }
+    engine.write(leases).and_then(|()| engine.flush()).expect("written");
+}
+
 impl<C: Crashing> World<C> {
     fn new(seed: u64, under: C) -> World<C> {
-        let mut leases = Batch::default();
-        for (key, value) in LEASES.map(|id| crate::lease::record(id, 60, 0)) {
-            leases.put(Family::Leases, key, value);
-        }
-        under.engine().write(leases).and_then(|()| under.engine().flush()).expect("written");
+        grant_leases(&*under.engine());
         let (mvcc, writer) = Mvcc::open(under.engine(), config()).expect("opens");
         World { rng: StdRng::seed_from_u64(seed), under, mvcc, writer, log: Vec::new(), model: Model::new() }
     }
@@ -363,9 +368,31 @@ impl<C: Crashing> World<C> {
     }
 
     fn check(&mut self) {
-        assert_eq!(self.mvcc.revision(), self.model.revision);
-        assert_eq!(self.mvcc.compact_revision(), self.model.compact);
-        let in_use = self.mvcc.sizes().in_use - 5 * 4096;
+        self.check_store(&self.mvcc.clone());
+        let exported = self.mvcc.read(import_test::rows_of_view);
+        assert_eq!(exported, import_test::bucket(&self.model, Compacted::KeepingTombstones));
+        let imported = self.import(Compacted::KeepingTombstones);
+        assert_eq!(imported.read(import_test::rows_of_view), exported);
+        if self.rng.random_bool(0.3) {
+            let imported = self.import(Compacted::OnlyScheduled);
+            self.check_store(&imported);
+        }
+    }
+
+    /// A store imported from the bucket that etcd would have.
+    fn import(&self, stage: Compacted) -> Mvcc {
+        let engine = Arc::new(MemEngine::new());
+        grant_leases(&*engine);
+        let revision = import_test::import(&*engine, self.model.compact, &import_test::bucket(&self.model, stage));
+        assert_eq!(revision.expect("imported"), self.model.revision);
+        assert_eq!(check(&rows_of(&*engine.snapshot())), Ok(()));
+        Mvcc::open(engine, config()).expect("opens").0
+    }
+
+    fn check_store(&mut self, mvcc: &Mvcc) {
+        assert_eq!(mvcc.revision(), self.model.revision);
+        assert_eq!(mvcc.compact_revision(), self.model.compact);
+        let in_use = mvcc.sizes().in_use - 5 * 4096;
         assert_eq!(in_use, self.model.in_use(), "size account");
         let first = self.model.compact.max(1);
         let mut asked = Vec::new();
@@ -380,7 +407,7 @@ impl<C: Crashing> World<C> {
             asked.extend((0..4).map(|_| self.range(revision)));
         }
         let model = &self.model;
-        self.mvcc.read(|view| {
+        mvcc.read(|view| {
             for r in &asked {
                 let (kvs, more, count) = model::range(r, &model.at(r.revision));
                 let found = view.range(r).expect("readable");

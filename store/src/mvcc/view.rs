@@ -227,7 +227,7 @@ impl<'a> View<'a> {
         found.ok_or_else(|| Error::missing(Family::History, &from))
     }
 
-    fn history(&self, revision: Revision) -> Result<(schema::HistoryHeader, Bytes), Error> {
+    pub(super) fn history(&self, revision: Revision) -> Result<(schema::HistoryHeader, Bytes), Error> {
         let row = schema::revision(revision.main, revision.sub);
         let value = self.snapshot.get(Family::History, &row)?.ok_or_else(|| Error::missing(Family::History, &row))?;
         let (header, event) =
