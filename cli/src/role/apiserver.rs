@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use fairlead_apiserver::config::{Command, Settings};
 use fairlead_apiserver::process::Process;
 
-use super::process::{complain, logging, print, raise_open_files_limit, runtime};
+use super::process::{exit_code, logging, print, raise_open_files_limit, runtime};
 use crate::shutdown::Shutdown;
 use crate::telemetry;
 
@@ -24,13 +24,7 @@ pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         Ok(Command::Serve(settings)) => serve(*settings),
         Err(invalid) => Err(invalid.into()),
     };
-    match ended {
-        Ok(status) => ExitCode::from(status),
-        Err(error) => {
-            complain(format_args!("{error:#}"));
-            ExitCode::FAILURE
-        }
-    }
+    exit_code(ended)
 }
 
 fn serve(settings: Settings) -> anyhow::Result<u8> {

@@ -11,7 +11,7 @@ use fairlead_apiserver::admission::check_types;
 use fairlead_controllers::Manager;
 use fairlead_controllers::config::{Config, Extended, Request, parse_all, usage};
 
-use super::process::{complain, logging, print, runtime};
+use super::process::{exit_code, logging, print, runtime};
 use crate::shutdown::Shutdown;
 use crate::telemetry;
 
@@ -26,13 +26,7 @@ pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         Ok((Request::Serve(config, notices), extended)) => serve(*config, extended, &notices),
         Err(invalid) => Err(invalid.into()),
     };
-    match ended {
-        Ok(status) => ExitCode::from(status),
-        Err(error) => {
-            complain(format_args!("{error:#}"));
-            ExitCode::FAILURE
-        }
-    }
+    exit_code(ended)
 }
 
 fn serve(config: Config, extended: Extended, notices: &[String]) -> anyhow::Result<u8> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use fairlead_nodeagent::{Agent, Config, Request, parse, shim_main, usage};
 
-use super::process::{complain, logging, print, raise_open_files_limit, runtime};
+use super::process::{exit_code, logging, print, raise_open_files_limit, runtime};
 use crate::shutdown::Shutdown;
 use crate::telemetry;
 
@@ -31,13 +31,7 @@ pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         Ok(Request::Run(config, notices)) => serve(*config, &notices),
         Err(invalid) => Err(invalid.into()),
     };
-    match ended {
-        Ok(status) => ExitCode::from(status),
-        Err(error) => {
-            complain(format_args!("{error:#}"));
-            ExitCode::FAILURE
-        }
-    }
+    exit_code(ended)
 }
 
 fn serve(config: Config, notices: &[String]) -> anyhow::Result<u8> {

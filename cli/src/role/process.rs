@@ -63,3 +63,14 @@ pub(super) fn complain(text: impl Display) {
     // When stderr is gone there is nobody to tell; the exit status says it.
     drop(writeln!(std::io::stderr().lock(), "error: {text}"));
 }
+
+/// The exit code of a role that has ended; an error is printed first.
+pub(super) fn exit_code(ended: anyhow::Result<u8>) -> ExitCode {
+    ended.map_or_else(
+        |error| {
+            complain(format_args!("{error:#}"));
+            ExitCode::FAILURE
+        },
+        ExitCode::from,
+    )
+}

@@ -11,7 +11,7 @@ use anyhow::Context as _;
 use fairlead_scheduler::Scheduler;
 use fairlead_scheduler::config::{Config, Request, parse, usage};
 
-use super::process::{complain, logging, print, runtime};
+use super::process::{exit_code, logging, print, runtime};
 use crate::shutdown::Shutdown;
 use crate::telemetry;
 
@@ -29,13 +29,7 @@ pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         Ok(Request::Serve(config, notices)) => serve(*config, &notices),
         Err(invalid) => Err(invalid.into()),
     };
-    match ended {
-        Ok(status) => ExitCode::from(status),
-        Err(error) => {
-            complain(format_args!("{error:#}"));
-            ExitCode::FAILURE
-        }
-    }
+    exit_code(ended)
 }
 
 fn serve(config: Config, notices: &[String]) -> anyhow::Result<u8> {
