@@ -131,6 +131,11 @@ impl Context {
         informer.clone()
     }
 
+    /// The shared informer of a resource, if a controller has started it.
+    pub fn started_informer(&self, resource: &Resource) -> Option<cache::Informer> {
+        self.informers.lock().unwrap_or_else(PoisonError::into_inner).get(resource).cloned()
+    }
+
     /// A running informer of the selected objects in a namespace, or in all if that is empty. It is not shared.
     pub fn partial_informer<K: ResourceKind>(&self, namespace: &str, selection: Selection) -> Informer<K> {
         let api = Api::<K>::new(&self.client).within(namespace);

@@ -241,7 +241,7 @@ impl Writer {
                 Write::Create => api.create(object).await,
                 Write::Update => api.update(object).await,
                 Write::Patch(patch) => api.patch(object.name(), patch).await,
-                Write::Delete(options) => api.delete(object.name(), options).await.map(|_| object.clone()),
+                Write::Delete(options) => api.delete_unread(object.name(), options).await.map(|()| object.clone()),
             };
             match &result {
                 Err(Error::Unanswered { .. }) => {}

@@ -254,6 +254,12 @@ impl Api {
         Ok(Some(object).filter(|object| object.kind.kind != "Status"))
     }
 
+    /// Like [`Api::delete`], without the cost of decoding the response.
+    pub(crate) async fn delete_unread(&self, name: &str, options: &DeleteOptions) -> Result<(), Error> {
+        let call = self.request(Method::DELETE, name, String::new(), Some((JSON, options.body())));
+        self.client.call(&call).await.map(drop)
+    }
+
     /// Deletes all objects that are selected.
     ///
     /// # Errors

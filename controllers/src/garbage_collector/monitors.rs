@@ -1,4 +1,4 @@
-//! A metadata informer for every resource that can be listed, watched and deleted.
+//! An informer, shared or of metadata only, for every resource that can be listed, watched and deleted.
 //!
 //! Promises: resources that come with a definition are followed soon after it, and those that go are let go; a group whose
 //! server does not answer keeps its informers. Does not: follow events (the kind), which belong to nobody.
@@ -147,7 +147,9 @@ impl Monitors {
     fn monitor(&self, context: &Context, resource: &Resource, handlers: &mut Processor) -> Monitor {
         let stop = context.shutdown.child_token();
         let options = InformerOptions { selection: Selection::default(), trim };
-        let informer = context.metadata_informer(resource, options, stop.clone());
+        // A second watch would have every event decoded twice.
+        let shared = context.typed.started_informer(resource);
+        let informer = shared.unwrap_or_else(|| context.metadata_informer(resource, options, stop.clone()));
         let (changes, relations, known) = (informer.changes(None), self.relations.clone(), Arc::new(resource.clone()));
         let told = changes.synced();
         let offers_changed = DEFINITIONS.contains(&&*resource.name).then(|| Arc::clone(&self.changed));
