@@ -52,12 +52,14 @@ pub(crate) struct Routes {
 impl Routes {
     /// The routes of a member; `raft` is what only other members call.
     pub(crate) fn new(context: &rpc::Context, raft: Router) -> Result<Routes, String> {
+        let grpc = rpc::services(context);
+        let clients = http::ClientRouters::new(context, &grpc, rpc::routes(context));
         Ok(Routes {
             peers: raft.merge(http::router(context)),
             kv: rpc::kv_shortcut(context),
-            grpc: rpc::services(context),
-            both: rpc::routes(context),
-            http: http::router(context),
+            grpc,
+            both: clients.both,
+            http: clients.http,
             metrics: http::metrics_router(context),
         })
     }

@@ -1,21 +1,25 @@
-//! The pages: health, readiness, version and metrics, over plain HTTP.
+//! The pages: health, readiness, version and metrics, over plain HTTP; on client listeners also the JSON gateway and `/debug`.
 //!
 //! Source: etcd `server/etcdserver/api/etcdhttp`.
 
+mod client;
+mod cors;
 #[cfg(feature = "failpoints")]
 pub mod failpoints;
 mod health;
 mod metrics;
 mod probe;
 mod settings;
+mod vars;
 mod version;
 
 use axum::Router;
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
-use http::{Method, StatusCode, header};
+use http::{HeaderMap, Method, StatusCode, header};
 
-pub use self::settings::Settings;
+pub(crate) use self::client::ClientRouters;
+pub use self::settings::{Settings, Tracing};
 use crate::rpc::Context;
 
 /// The client port's pages.
@@ -37,6 +41,10 @@ pub fn metrics_router(ctx: &Context) -> Router {
 fn only_get(method: &Method) -> Option<Response> {
     let refused = (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET")], "Method Not Allowed\n");
     (method != Method::GET).then(|| refused.into_response())
+}
+
+fn is_grpc(headers: &HeaderMap) -> bool {
+    headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
 #[cfg(test)]
