@@ -70,7 +70,7 @@ fn prerequisite(name: &str) -> Option<&'static Prerequisite> {
 }
 
 /// The given flags that are not implemented, whatever their value, and those whose prerequisite is missing. Also the
-/// `--kubelet-*` flags, which a `Config` alone does not carry.
+/// flags that only `Settings` carries.
 pub(super) fn find(given: &Given) -> Vec<&'static str> {
     let lacks_prerequisite = |name| has(given, name) && prerequisite(name).is_some_and(|each| !(each.is_met)(given));
     table::all()

@@ -1,4 +1,4 @@
-//! The `--kubelet-*` flags, and [`Settings`], which carries them beside a [`Config`].
+//! The `--kubelet-*` flags and those of the store's login, and [`Settings`], which carries them beside a [`Config`].
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -49,9 +49,19 @@ fn kubelet(given: &Given) -> Result<Kubelet, Invalid> {
     })
 }
 
-/// Whether a flag sets a field of [`Kubelet`].
+fn etcd_login(given: &Given) -> Result<Option<(String, PathBuf)>, Invalid> {
+    match (given.text("etcd-username"), given.path("etcd-password-file")) {
+        (Some(user), Some(file)) => Ok(Some((user, file))),
+        (None, None) => Ok(None),
+        (Some(_), None) => Err(Invalid::new("--etcd-username", "the password is missing", "--etcd-password-file=FILE")),
+        (None, Some(_)) => Err(Invalid::new("--etcd-password-file", "the user is missing", "--etcd-username=NAME")),
+    }
+}
+
+/// Whether a flag sets a field that [`Settings`] has and [`Config`] lacks.
 pub(super) fn has_flag(name: &str) -> bool {
-    name.starts_with("kubelet-") && table::find(name).is_some_and(|flag| flag.effect == Effect::Full)
+    let is_working = table::find(name).is_some_and(|flag| flag.effect == Effect::Full);
+    is_working && (name.starts_with("kubelet-") || matches!(name, "etcd-username" | "etcd-password-file"))
 }
 
 /// Everything that the flags of an apiserver set.
@@ -62,11 +72,13 @@ pub struct Settings {
     pub config: Config,
     /// How it reaches kubelets.
     pub kubelet: Kubelet,
+    /// The user that logs in to the store, and the file with its password.
+    pub etcd_login: Option<(String, PathBuf)>,
 }
 
 impl From<Config> for Settings {
     fn from(config: Config) -> Settings {
-        Settings { config, kubelet: Kubelet::default() }
+        Settings { config, kubelet: Kubelet::default(), etcd_login: None }
     }
 }
 
@@ -80,7 +92,8 @@ pub enum Command {
 }
 
 impl Settings {
-    /// Reads a command line, without the program's name. [`Config::parse`] does too, but leaves out the `--kubelet-*` flags.
+    /// Reads a command line, without the program's name. [`Config::parse`] does too, but leaves out the `--kubelet-*` flags
+    /// and the store's login.
     ///
     /// # Errors
     /// [`Invalid`] names the flag and the problem.
@@ -92,6 +105,7 @@ impl Settings {
         };
         if let Asked::Settings(given) = Given::parse(args)? {
             settings.kubelet = kubelet(&given)?;
+            settings.etcd_login = etcd_login(&given)?;
             settings.config.without_effect.retain(|name| !has_flag(name));
         }
         Ok(Command::Serve(Box::new(settings)))

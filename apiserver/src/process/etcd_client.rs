@@ -2,15 +2,17 @@
 //!
 //! Guarantees: an endpoint that is used without TLS although TLS files were given is logged.
 
+use std::path::{Path, PathBuf};
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use fairlead_client::etcd::{self, Client, Identity};
+use fairlead_client::etcd::{self, Client, Credentials, Identity};
 
-use super::{Error, read};
+use super::{Error, content, read};
 use crate::config::Etcd;
 
-/// Returns a client that connects on first use.
-pub(super) fn connect(config: &Etcd) -> Result<Client, Error> {
+/// Returns a client that connects on first use. Without `login`, the store takes the certificate's common name for the user.
+pub(super) fn connect(config: &Etcd, login: Option<(String, PathBuf)>) -> Result<Client, Error> {
     for endpoint in unexpectedly_plaintext(config) {
         tracing::warn!(
             endpoint,
@@ -18,7 +20,21 @@ pub(super) fn connect(config: &Etcd) -> Result<Client, Error> {
         );
     }
     let tls = config.servers.iter().any(|server| is_https(server)).then(|| tls(config)).transpose()?;
-    Ok(Client::connect(config.servers.clone(), etcd::Options { tls, ..etcd::Options::default() })?)
+    let client = Client::connect(config.servers.clone(), etcd::Options { tls, ..etcd::Options::default() })?;
+    match login {
+        Some((user, file)) => Ok(client.with_credentials(Credentials::new(user, password(&file)?))),
+        None => Ok(client),
+    }
+}
+
+/// The file's content without a byte order mark and final line ends. Spaces belong to the password.
+fn password(path: &Path) -> Result<String, Error> {
+    const FLAG: &str = "etcd-password-file";
+    let text = String::from_utf8(read(FLAG, path)?).map_err(|_| content(FLAG, path, "the file is not UTF-8"))?;
+    match text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']) {
+        "" => Err(content(FLAG, path, "the file is empty")),
+        password => Ok(password.to_owned()),
+    }
 }
 
 fn is_https(server: &str) -> bool {
@@ -55,6 +71,17 @@ fn system_roots() -> String {
 mod tests {
     use super::*;
     use crate::config::{Config, Request};
+
+    #[test]
+    fn password_files_are_read_as_editors_save_them() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (saved, expected) in
+            [(&b"a b "[..], Some("a b ")), (b"\xef\xbb\xbfa\r\n", Some("a")), (b"\n", None), (b"\xff", None)]
+        {
+            std::fs::write(&file, saved).unwrap();
+            assert_eq!(password(file.path()).ok().as_deref(), expected, "{saved:?}");
+        }
+    }
 
     #[test]
     fn http_endpoints_are_reported_when_tls_files_are_given() {

@@ -141,7 +141,7 @@ impl Process {
     /// # Errors
     /// [`Error`] names the setting that cannot be honoured.
     pub fn with_settings(settings: Settings) -> Result<Process, Error> {
-        let Settings { mut config, kubelet } = settings;
+        let Settings { mut config, kubelet, etcd_login } = settings;
         config::warn_of_ineffective(&config.without_effect);
         let (listener, address, advertised) = listen(&config.serving)?;
         let files = Files::ensure(&mut config, advertised)?;
@@ -149,7 +149,7 @@ impl Process {
         let (registry, lifecycle) = (Registry::new(), Lifecycle::default());
         registry.register(Box::new(ProcessCollector::for_self()))?;
         let metrics = Metrics::new(&registry)?;
-        let (client, mut tasks) = (etcd_client::connect(&config.etcd)?, Tasks::default());
+        let (client, mut tasks) = (etcd_client::connect(&config.etcd, etcd_login)?, Tasks::default());
         let encryption = encryption(&config.etcd, &metrics, &mut tasks)?;
         let stores = stores(&config, &client, &metrics, encryption.clone());
         registry.register(Box::new(Gauges::new(Arc::clone(&stores))))?;
@@ -287,7 +287,8 @@ fn stores(config: &Config, client: &Client, metrics: &Metrics, encryption: Optio
         metrics: metrics.storage.clone(),
         ..registry::Config::default()
     };
-    let (backend, resources) = (Arc::new(etcd::Etcd::new(client.clone())), fairlead_api::schema::Registry::builtin());
+    let backend = Arc::new(etcd::Etcd::new(client.clone()).within(&config.etcd.prefix));
+    let resources = fairlead_api::schema::Registry::builtin();
     runtime_config::warn_of_unknown(&resources, &config.runtime);
     discovery::serve_versions(&resources, &config.runtime);
     Stores::with(backend, resources, settings, Arc::new(Real))

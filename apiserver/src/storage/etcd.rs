@@ -28,6 +28,7 @@ use timeline::Timeline;
 use watch::EtcdWatch;
 
 /// etcd's words, which are part of its contract.
+const PERMISSION_DENIED: &str = "etcdserver: permission denied";
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 const FUTURE: &str = "etcdserver: mvcc: required revision is a future revision";
 const TOO_LARGE: &str = "etcdserver: request is too large";
@@ -44,6 +45,8 @@ pub struct Etcd {
     /// What the members' versions say of progress, once all have been asked.
     is_progress_trusted: OnceLock<bool>,
     timeline: Arc<Timeline>,
+    /// A key that no object has, which is read to learn the store's revision.
+    absent: Key,
 }
 
 impl Etcd {
@@ -56,7 +59,13 @@ impl Etcd {
             rounds: Rounds::default(),
             is_progress_trusted: OnceLock::new(),
             timeline: Arc::default(),
+            absent: Key::new("\0"),
         }
+    }
+
+    /// Reads no key outside `prefix`, so that the store's user needs no permission for any.
+    pub(crate) fn within(self, prefix: &str) -> Self {
+        Etcd { absent: Key::new(format!("{prefix}/\0")), ..self }
     }
 
     /// Reads after a refusal, so that the caller learns how far the store is.
@@ -216,8 +225,7 @@ impl Backend for Etcd {
     }
 
     async fn revision(&self) -> Result<Revision, Error> {
-        // Of a key that nobody has.
-        self.latest(&Key::new("\0")).await.map(|latest| latest.revision)
+        self.latest(&self.absent).await.map(|latest| latest.revision)
     }
 
     async fn compact(&self, revision: Revision) -> Result<(), Error> {
@@ -246,6 +254,13 @@ impl Backend for Etcd {
                             status.version,
                             "progress cannot be trusted: consistent reads go to the store"
                         );
+                    }
+                    return false;
+                }
+                // Some releases of etcd report their status only to root, and asking again would not change that.
+                Err(error) if error.message() == PERMISSION_DENIED => {
+                    if self.is_progress_trusted.set(false).is_ok() {
+                        tracing::info!(endpoint, "may not read the store's version: consistent reads go to the store");
                     }
                     return false;
                 }

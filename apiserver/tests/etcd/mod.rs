@@ -52,7 +52,8 @@ impl Etcd {
         Etcd::start_with(&[])
     }
 
-    fn start_with(flags: &[&str]) -> Etcd {
+    /// Starts one with further flags, which override those of the same name.
+    pub(crate) fn start_with(flags: &[&str]) -> Etcd {
         let (folder, url, peer) = (tempfile::tempdir().unwrap(), free_url(), free_url());
         Etcd { process: spawn(folder.path(), &url, &peer, flags), url, peer, folder }
     }

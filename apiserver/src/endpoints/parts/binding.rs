@@ -95,6 +95,8 @@ fn assign(pod: &mut Object, binding: &Object, now: fairlead_api::time::Instant) 
         return conflict(format!("pod {name} has non-empty .spec.schedulingGates"));
     }
     pod.fields.map_entry("spec").insert("nodeName", text(binding, ["target", "name"]));
+    // Upstream's gate ClearingNominatedNodeNameAfterBinding, on by default since 1.35.
+    pod.fields.map_entry("status").remove("nominatedNodeName");
     for field in ["annotations", "labels"] {
         let added = binding.metadata().and_then(|metadata| metadata.get(field)?.as_map());
         for (key, value) in added.into_iter().flat_map(Map::iter) {
@@ -103,4 +105,19 @@ fn assign(pod: &mut Object, binding: &Object, now: fairlead_api::time::Instant) 
     }
     condition::set(pod, "PodScheduled", "", "", now);
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn binding_clears_the_nominated_node() {
+        let mut pod = Object { kind: GroupVersionKind::of("", "v1", "Pod"), fields: Map::new() };
+        pod.fields.map_entry("status").insert("nominatedNodeName", "hoped-for");
+        let mut binding = Object { kind: BINDING, fields: Map::new() };
+        binding.fields.map_entry("target").insert("name", "chosen");
+        assign(&mut pod, &binding, fairlead_api::time::Instant { seconds: 0, nanos: 0 }).unwrap();
+        assert_eq!((text(&pod, ["spec", "nodeName"]), text(&pod, ["status", "nominatedNodeName"])), ("chosen", ""));
+    }
 }

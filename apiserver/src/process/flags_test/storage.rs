@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use fairlead_client::etcd::authpb::permission::Type::Readwrite;
+use fairlead_client::etcd::{Client, Options, Tls, TlsOptions, kv};
 use tokio::net::TcpListener;
 
+use super::etcd::Etcd;
 use super::harness::Checks;
 use crate::remote::mock::eventually;
 
@@ -42,6 +45,58 @@ pub(super) async fn etcd_connection_flags(checks: &Checks) {
             at_once.iter().any(|response| response.text.contains("took too long"))
         });
         checks.equal(flag, (passes, times_out.await), (true, true));
+    }
+}
+
+/// An apiserver whose user is not root, and may use nothing but the prefix, works by password and by certificate.
+pub(super) async fn etcd_login_flags(checks: &Checks) {
+    let port = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();
+    let url = format!("https://127.0.0.1:{port}");
+    let flags = format!(
+        "--listen-client-urls={url} --advertise-client-urls={url} --cert-file=$/serving.crt --key-file=$/serving.key \
+         --client-cert-auth --trusted-ca-file=$/ca.crt --enable-grpc-gateway=false --bcrypt-cost=4 --unsafe-no-fsync"
+    );
+    let flags: Vec<_> = flags.split(' ').map(|flag| flag.replace("$/", checks.path("").to_str().unwrap())).collect();
+    let _etcd = Etcd::start_with(&flags.iter().map(String::as_str).collect::<Vec<_>>());
+
+    let root = checks.ca.issue("root", &[]);
+    let identity = fairlead_client::etcd::Identity {
+        certificate: root.certificate.pem().into(),
+        key: root.key.serialize_pem().into(),
+    };
+    let tls = Tls::new(&TlsOptions { ca: checks.ca.pem().into(), identity: Some(identity), server_name: None });
+    let root = Client::connect([&url], Options { tls: Some(tls.unwrap()), ..Options::default() }).unwrap();
+    assert!(eventually(async || root.range(kv::key("x")).await.is_ok()).await, "etcd does not respond");
+    for (user, password) in [("root", None), ("by-password", Some("secret")), ("by-certificate", None)] {
+        root.user_add(user, password).await.unwrap();
+        root.role_add(user).await.unwrap();
+        root.user_grant_role(user, user).await.unwrap();
+        root.role_grant_permission(user, Readwrite, kv::prefix(format!("/{user}/"))).await.unwrap();
+    }
+    root.auth_enable().await.unwrap();
+
+    checks.write("password", "secret\n");
+    for (user, name, login) in [
+        ("by-password", "no-such-user", "--etcd-username=by-password --etcd-password-file=$/password"),
+        ("by-certificate", "by-certificate", ""),
+    ] {
+        checks.write_leaf("client", &checks.ca.issue(name, &[]));
+        // With two endpoints the client probes them.
+        let server = checks
+            .start(&format!(
+                "--etcd-servers={url},{url}/ --etcd-prefix=/{user} --etcd-cafile=$/ca.crt --etcd-certfile=$/client.crt \
+                 --etcd-keyfile=$/client.key {login}"
+            ))
+            .await;
+        // This drops the tokens of that user.
+        root.user_change_password("by-password", "secret").await.unwrap();
+        server.create(SECRETS, "{apiVersion: v1, kind: Secret, metadata: {name: a}}").await;
+        // The last of these waits for a revision to come, and so reads the store's revision.
+        let mut codes = Vec::new();
+        for query in ["", "?limit=1", "?resourceVersion=999999&resourceVersionMatch=Exact"] {
+            codes.push(server.get("admin", &format!("{SECRETS}{query}")).await.code);
+        }
+        checks.equal("etcd-username etcd-password-file", codes, [200, 200, 504]);
     }
 }
 
