@@ -1,0 +1,56 @@
+//! The SHA-256 that follows the database in a snapshot file. A copy of `member/snap/db` has none.
+
+use std::io::{self, Read, Seek, SeekFrom, Write};
+
+use sha2::{Digest, Sha256};
+
+use crate::Error;
+
+const DIGEST_BYTES: u64 = 32;
+
+/// Every page size is a multiple of this.
+const SECTOR_BYTES: u64 = 512;
+
+const CHUNK_BYTES: u64 = 1 << 20;
+
+/// Whether a file of this size ends with a digest.
+#[must_use]
+pub fn is_present(file_bytes: u64) -> bool {
+    file_bytes % SECTOR_BYTES == DIGEST_BYTES
+}
+
+/// Appends the digest of everything in `file`.
+///
+/// # Errors
+/// Those of `file`.
+pub fn append(file: &mut (impl Read + Write + Seek)) -> io::Result<()> {
+    let length = file.seek(SeekFrom::End(0))?;
+    let digest = hash_front(file, length, &mut |_| {})?;
+    file.write_all(&digest)
+}
+
+/// Verifies the digest at the end of `file` and returns it. `progress` receives the number of bytes read so far.
+///
+/// # Errors
+/// [`Error::Checksum`], [`Error::Io`].
+pub fn verify(file: &mut (impl Read + Seek), progress: &mut dyn FnMut(u64)) -> Result<[u8; 32], Error> {
+    let length = file.seek(SeekFrom::End(0))?;
+    let computed = hash_front(file, length.saturating_sub(DIGEST_BYTES), progress)?;
+    let mut stored = [0; 32];
+    file.read_exact(&mut stored)?;
+    if stored == computed { Ok(stored) } else { Err(Error::Checksum("SHA-256")) }
+}
+
+fn hash_front(file: &mut (impl Read + Seek), length: u64, progress: &mut dyn FnMut(u64)) -> io::Result<[u8; 32]> {
+    file.rewind()?;
+    let (mut hash, mut done) = (Sha256::new(), 0);
+    let mut buffer = vec![0; length.min(CHUNK_BYTES) as usize];
+    while done < length {
+        let chunk = &mut buffer[..(length - done).min(CHUNK_BYTES) as usize];
+        file.read_exact(chunk)?;
+        hash.update(&*chunk);
+        done += chunk.len() as u64;
+        progress(done);
+    }
+    Ok(hash.finalize().into())
+}
