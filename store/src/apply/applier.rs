@@ -19,13 +19,13 @@ use super::proposal::{Answer, Proposal, Reply};
 use super::tally::{self, Tally};
 use super::{entry, meta};
 use crate::alarm::{self, Alarms};
-use crate::auth::{self, Auth};
+use crate::auth::{self, Auth, Identity};
 use crate::engine::{self, Batch, Engine, Family};
 use crate::lease::{self, Lessor};
 use crate::member::{self, Members, version};
 use crate::metrics::Metrics;
 use crate::mvcc::{self, Group, Mvcc, Writer};
-use crate::planted::{self, Bug};
+use crate::planted::{self, Bug, NamedBug};
 use crate::watch::{Hub, RevisionEvents};
 
 /// What ends the member: the state cannot be written, or an entry cannot be understood.
@@ -107,6 +107,10 @@ fn supported(cluster_version: u32) -> Result<u32, Error> {
     Err(Error::Load { what: "the cluster version", reason })
 }
 
+fn load_auth(auth: &Auth, engine: &dyn Engine) -> Result<(), Error> {
+    auth.reload(&*engine.snapshot()).map_err(|reason| Error::Load { what: "users and roles", reason })
+}
+
 impl crate::rpc::Leases for Tables {
     fn ids_by_expiry(&self) -> Vec<i64> {
         self.lessor.lock().expect("no holder panics").ids_by_expiry()
@@ -147,7 +151,8 @@ impl Applier {
     }
 
     /// Keeps `auth` equal to the state, from which it is loaded now.
-    pub(crate) fn with_auth(self, auth: Auth, _engine: &dyn Engine) -> Result<Applier, Error> {
+    pub(crate) fn with_auth(self, auth: Auth, engine: &dyn Engine) -> Result<Applier, Error> {
+        load_auth(&auth, engine)?;
         Ok(Applier { auth, ..self })
     }
 
@@ -157,9 +162,9 @@ impl Applier {
 
     /// Starts a group of entries that take effect together.
     pub fn begin(&mut self) -> Applying<'_> {
-        let Applier { writer, tables, hub, tally, slow, published, .. } = self;
+        let Applier { writer, tables, hub, tally, slow, published, auth, .. } = self;
         let watch = Stopwatch::start(*slow);
-        Applying { group: writer.begin(), tables, hub, tally, watch, published }
+        Applying { group: writer.begin(), tables, hub, tally, watch, published, auth }
     }
 
     /// Takes over a state that was installed as a snapshot: counters, tables and caches are read from it, and watchers go
@@ -168,6 +173,11 @@ impl Applier {
     /// # Errors
     /// [`Error`]; the member must end.
     pub fn replace_engine(&mut self, engine: Arc<dyn Engine>) -> Result<(), Error> {
+        fail::fail_point!("applyAfterOpenSnapshot");
+        // First, so that the new data is never read with the old permissions.
+        if !planted::is(NamedBug::AuthNotReloaded) {
+            load_auth(&self.auth, &*engine)?;
+        }
         self.mvcc.replace_engine(&mut self.writer, Arc::clone(&engine))?;
         self.tables.reload(&*engine)?;
         for (member, incarnation) in meta::incarnations(&*engine.snapshot())? {
@@ -186,6 +196,7 @@ pub struct Applying<'a> {
     tally: &'a Tally,
     watch: Stopwatch,
     published: &'a Published,
+    auth: &'a Auth,
 }
 
 /// What a group's applying takes.
@@ -250,13 +261,14 @@ impl Applying<'_> {
         let mut answers = Vec::with_capacity(count.min(4096) as usize);
         for _ in 0..count {
             let answer = match Proposal::decode(&mut body).map_err(bad)? {
-                Proposal::Command(command) => {
-                    let operation = tally::operation(&command);
-                    let outcome = self.command(term, command)?;
-                    self.tally.took(operation, &outcome, self.watch.lap());
-                    Answer::Command(outcome)
+                Proposal::Command(command) => self.command_of(None, term, command)?,
+                Proposal::Stamped(identity, command) => self.command_of(Some(identity), term, command)?,
+                Proposal::Auth(change) => {
+                    let operation = change.name();
+                    let answer = self.auth.apply(change, index, self.group.batch());
+                    self.tally.auth_took(operation, answer.is_ok(), self.watch.lap());
+                    Answer::Auth(answer)
                 }
-                Proposal::Auth(_) => Answer::Auth(auth::Answer),
                 Proposal::Cluster(change) => {
                     Answer::Cluster(member::apply(change, &self.tables.members, self.group.batch()))
                 }
@@ -315,6 +327,34 @@ impl Applying<'_> {
         let events = self.group.commit_retrying(retry)?;
         self.watch.stop(self.tally, index);
         Ok(events)
+    }
+
+    /// Applies a command if its user may run it.
+    fn command_of(&mut self, identity: Option<Identity>, term: u64, command: Command) -> Result<Answer, Error> {
+        if let Some(denial) = self.denial(identity, &command)? {
+            return Ok(Answer::Denied(denial));
+        }
+        let operation = tally::operation(&command);
+        let outcome = self.command(term, command)?;
+        self.tally.took(operation, &outcome, self.watch.lap());
+        Ok(Answer::Command(outcome))
+    }
+
+    fn denial(&self, identity: Option<Identity>, command: &Command) -> Result<Option<auth::Error>, Error> {
+        if !self.auth.is_enabled() {
+            return Ok(None);
+        }
+        let access = self.auth.access_of(identity);
+        let leases = match access.command(command) {
+            Ok(leases) => leases,
+            Err(denial) => return Ok(Some(denial)),
+        };
+        for lease in leases {
+            if let Err(denial) = access.write_keys(&self.group.lease_keys(lease)?) {
+                return Ok(Some(denial));
+            }
+        }
+        Ok(None)
     }
 
     fn command(&mut self, term: u64, command: Command) -> Result<Result<Outcome, Refusal>, Error> {

@@ -121,7 +121,7 @@ impl Command {
         match self {
             Command::Put(m) => m.encode_raw(out),
             Command::DeleteRange(m) => m.encode_raw(out),
-            Command::Txn(m) => m.encode_raw(out),
+            Command::Txn(m) => super::txn::encode(m, out),
             Command::Compact(m) => m.encode_raw(out),
             Command::LeaseGrant(m) => m.encode_raw(out),
             Command::LeaseRevoke(m) => m.encode_raw(out),
@@ -158,7 +158,7 @@ impl Command {
         Ok(match kind {
             1 => Command::Put(message(kind, body)?),
             2 => Command::DeleteRange(message(kind, body)?),
-            3 => Command::Txn(message(kind, body)?),
+            3 => Command::Txn(super::txn::decode(body).map_err(|_| Error::Body(kind))?),
             4 => Command::Compact(message(kind, body)?),
             5 => Command::LeaseGrant(message(kind, body)?),
             6 => Command::LeaseRevoke(message(kind, body)?),

@@ -7,6 +7,7 @@ pub(crate) mod meta;
 mod outcome;
 mod proposal;
 mod tally;
+pub(crate) mod txn;
 
 pub use applier::{Answers, Applier, Applying, Error, Published, Tables};
 pub use command::{BatchId, Command, Error as CommandError, HEADER_BYTES, VERSION, decode_header, encode_header};

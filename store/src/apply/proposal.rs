@@ -1,22 +1,29 @@
 //! Everything that an entry can ask for: a [`Command`], or a change of the users or the members.
 //!
 //! Each is encoded as `kind u8 | length u32 | body`. Kinds up to 10 are [`Command`]'s; 11 is the cluster version record.
+//! The body of kind 14 is `auth revision u64 | name length u32 | user name | command`.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
 
 use super::command::{Command, Error};
 use super::outcome::{Applied, Outcome, Refusal};
+use super::txn;
+use crate::auth::Identity;
 use crate::member::version;
 use crate::{auth, member};
 
 const AUTH: u8 = 12;
 const CLUSTER: u8 = 13;
+const STAMPED: u8 = 14;
 
 /// One request in a log entry.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Proposal {
+    /// A command of the store itself, or of a client while auth is off.
     Command(Command),
+    /// A command of an authenticated user.
+    Stamped(Identity, Command),
     Auth(auth::Change),
     Cluster(member::Change),
 }
@@ -25,6 +32,8 @@ pub(crate) enum Proposal {
 #[derive(Debug, PartialEq)]
 pub(crate) enum Answer {
     Command(Result<Outcome, Refusal>),
+    /// A command that its user may not run.
+    Denied(auth::Error),
     Auth(auth::Answer),
     Cluster(member::Answer),
 }
@@ -48,11 +57,20 @@ impl Reply {
 }
 
 impl Proposal {
+    /// A command with the user and auth revision of an entry in etcd's log, where revision 0 stands for no user.
+    pub(crate) fn on_behalf(user: String, revision: u64, command: Command) -> Proposal {
+        match revision {
+            0 => Proposal::Command(command),
+            _ => Proposal::Stamped(Identity { name: user.into(), revision }, command),
+        }
+    }
+
     /// The cluster version from which it may be in the log.
     pub(crate) fn version_needed(&self) -> u32 {
         match self {
+            Proposal::Command(Command::Txn(txn)) if txn::is_deep(txn) => version::OPERATIONS,
             Proposal::Command(_) => version::FIRST,
-            Proposal::Auth(_) | Proposal::Cluster(_) => version::OPERATIONS,
+            Proposal::Stamped(..) | Proposal::Auth(_) | Proposal::Cluster(_) => version::OPERATIONS,
         }
     }
 
@@ -60,6 +78,7 @@ impl Proposal {
     pub(crate) fn body_len(&self) -> usize {
         match self {
             Proposal::Command(command) => command.body_len(),
+            Proposal::Stamped(identity, command) => 12 + identity.name.len() + 5 + command.body_len(),
             Proposal::Auth(change) => change.encoded_len(),
             Proposal::Cluster(change) => change.encoded_len(),
         }
@@ -68,6 +87,14 @@ impl Proposal {
     pub(crate) fn encode(&self, out: &mut BytesMut) {
         match self {
             Proposal::Command(command) => command.encode(out),
+            Proposal::Stamped(identity, command) => {
+                out.put_u8(STAMPED);
+                put_length(self.body_len(), out);
+                out.put_u64(identity.revision);
+                put_length(identity.name.len(), out);
+                out.put_slice(&identity.name);
+                command.encode(out);
+            }
             Proposal::Auth(change) => encode_message(AUTH, change, out),
             Proposal::Cluster(change) => encode_message(CLUSTER, change, out),
         }
@@ -78,6 +105,7 @@ impl Proposal {
         match buf.first() {
             Some(&AUTH) => decode_message(buf).map(Proposal::Auth),
             Some(&CLUSTER) => decode_message(buf).map(Proposal::Cluster),
+            Some(&STAMPED) => decode_stamped(split_body(buf)?.1).ok_or(Error::Body(STAMPED)),
             _ => Command::decode(buf).map(Proposal::Command),
         }
     }
@@ -85,11 +113,28 @@ impl Proposal {
 
 fn encode_message(kind: u8, message: &impl Message, out: &mut BytesMut) {
     out.put_u8(kind);
-    out.put_u32(u32::try_from(message.encoded_len()).expect("requests are bounded far below 4 GiB"));
+    put_length(message.encoded_len(), out);
     message.encode_raw(out);
 }
 
+fn put_length(length: usize, out: &mut BytesMut) {
+    out.put_u32(u32::try_from(length).expect("requests are bounded far below 4 GiB"));
+}
+
+fn decode_stamped(mut body: Bytes) -> Option<Proposal> {
+    let (revision, length) = (body.try_get_u64().ok()?, body.try_get_u32().ok()? as usize);
+    let name = (length <= body.len()).then(|| body.split_to(length))?;
+    let command = Command::decode(&mut body).ok()?;
+    body.is_empty().then_some(Proposal::Stamped(Identity { name, revision }, command))
+}
+
 fn decode_message<M: Message + Default>(buf: &mut Bytes) -> Result<M, Error> {
+    let (kind, body) = split_body(buf)?;
+    M::decode(body).map_err(|_| Error::Body(kind))
+}
+
+/// Takes kind, length and body from the front of `buf`.
+fn split_body(buf: &mut Bytes) -> Result<(u8, Bytes), Error> {
     if buf.remaining() < 5 {
         return Err(Error::Truncated);
     }
@@ -97,5 +142,5 @@ fn decode_message<M: Message + Default>(buf: &mut Bytes) -> Result<M, Error> {
     if buf.remaining() < length {
         return Err(Error::Truncated);
     }
-    M::decode(buf.split_to(length)).map_err(|_| Error::Body(kind))
+    Ok((kind, buf.split_to(length)))
 }

@@ -88,6 +88,12 @@ impl Tally {
         handle.observe(duration.as_secs_f64());
     }
 
+    /// How long an auth change took.
+    pub(super) fn auth_took(&self, operation: &str, success: bool, duration: Duration) {
+        let success = if success { "true" } else { "false" };
+        self.durations.with_label_values(&["v3", operation, success]).observe(duration.as_secs_f64());
+    }
+
     /// A group that took too long.
     pub(super) fn slow(&self) {
         self.slow.inc();

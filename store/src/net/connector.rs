@@ -42,6 +42,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub struct Connector {
     tls: Option<tls::Client>,
+    server_name: Option<String>,
 }
 
 impl Connector {
@@ -53,23 +54,29 @@ impl Connector {
     pub fn new(tls: &Tls, urls: &[Url]) -> Result<Connector, Error> {
         let needed = urls.iter().any(Url::is_tls);
         if !needed && !tls.has_certificate() && tls.trusted_ca_file.is_none() {
-            return Ok(Connector { tls: None });
+            return Ok(Connector { tls: None, server_name: None });
         }
         match tls::Client::new(tls) {
-            Ok(client) => Ok(Connector { tls: Some(client) }),
+            Ok(client) => Ok(Connector { tls: Some(client), server_name: None }),
             Err(error) if needed || tls.trusted_ca_file.is_some() => Err(error.into()),
             Err(error) => {
                 // Nobody to dial by TLS so far; a machine without any CA must not keep such a member from starting.
                 tracing::warn!(error = %error, "no TLS towards other members");
-                Ok(Connector { tls: None })
+                Ok(Connector { tls: None, server_name: None })
             }
         }
+    }
+
+    /// Verifies the certificates of members against `name`, if there is one, instead of the host in their URLs.
+    #[must_use]
+    pub fn with_server_name(self, name: Option<String>) -> Connector {
+        Connector { server_name: name, ..self }
     }
 
     /// What dials `url`, for `Endpoint::connect_with_connector`.
     #[must_use]
     pub fn dial(&self, url: &Url) -> Dial {
-        Dial { url: url.clone(), tls: self.tls.clone(), warned: Arc::default() }
+        Dial { url: url.clone(), tls: self.tls.clone(), server_name: self.server_name.clone(), warned: Arc::default() }
     }
 
     /// An endpoint for `url` with pings, windows and no delay set. The scheme in it is always `http`, since TLS is the
@@ -100,6 +107,7 @@ impl Connector {
 pub struct Dial {
     url: Url,
     tls: Option<tls::Client>,
+    server_name: Option<String>,
     /// When a failed handshake was last logged.
     warned: Arc<Mutex<Option<Instant>>>,
 }
@@ -113,7 +121,7 @@ impl Dial {
     }
 
     async fn connect_unbounded(self) -> Result<Stream, Error> {
-        let Dial { url, tls, warned } = self;
+        let Dial { url, tls, server_name, warned } = self;
         let stream: Stream = if url.is_unix() {
             let stream = UnixStream::connect(url.address()).await;
             Box::new(stream.map_err(|source| Error::Connect { url: url.clone(), source })?)
@@ -129,7 +137,7 @@ impl Dial {
             );
             return Err(Error::Handshake { url, source });
         };
-        let stream = tls.connect(url.host(), stream).await.map_err(|source| {
+        let stream = tls.connect(server_name.as_deref().unwrap_or(url.host()), stream).await.map_err(|source| {
             let mut warned = warned.lock().expect("no holder of the lock panics");
             if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
                 *warned = Some(Instant::now());

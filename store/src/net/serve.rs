@@ -90,14 +90,15 @@ pub(crate) struct Extras {
     pub(crate) shortcut: Option<Shortcut>,
 }
 
-/// A handler for the most frequent requests. It gets them before the router, without request extensions.
+/// A handler for the most frequent requests. It gets them before the router, and the [`Connection`] as an argument
+/// instead of an extension.
 #[derive(Clone)]
 pub(crate) struct Shortcut {
     pub(crate) path_prefix: &'static str,
     pub(crate) handler: Arc<Handler>,
 }
 
-type Handler = dyn Fn(Request<Incoming>, Remote) -> BoxFuture<'static, Result<Response, Infallible>> + Send + Sync;
+type Handler = dyn Fn(Request<Incoming>, &Connection) -> BoxFuture<'static, Result<Response, Infallible>> + Send + Sync;
 
 /// Serves `router` on all sockets of `listener` until `shutdown`, then drains. Every request carries a [`Connection`]
 /// extension, and tonic's `TcpConnectInfo` where it came over TCP.
@@ -345,7 +346,7 @@ async fn serve_http(shared: &Arc<Shared>, stream: Stream, connection: Connection
         if let Some(shortcut) = &extras.shortcut
             && request.uri().path().starts_with(shortcut.path_prefix)
         {
-            return (shortcut.handler)(request, remote);
+            return (shortcut.handler)(request, &connection);
         }
         request.extensions_mut().insert(connection.clone());
         if let Some(tcp) = &tcp {
@@ -359,7 +360,7 @@ async fn serve_http(shared: &Arc<Shared>, stream: Stream, connection: Connection
     };
     let opening_max = Duration::from_secs(shared.options.limits.first_byte_seconds_max);
     let stream = TokioIo::new(Repaired::new(Gather::accepted(stream)).opening_within(opening_max));
-    let serving = shared.http.serve_connection(stream, service);
+    let serving = shared.http.serve_connection_with_upgrades(stream, service);
     let mut serving = std::pin::pin!(serving);
     let ended = tokio::select! {
         biased;

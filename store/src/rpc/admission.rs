@@ -15,6 +15,9 @@ use super::Context;
 use super::status::{NO_SPACE, REQUEST_TOO_LARGE};
 use crate::apply::Command;
 
+/// The longest command that fits in the proposer's queue of 64 MiB, whatever `--max-request-bytes` is.
+const COMMAND_BYTES_MAX: usize = (64 << 20) - 5;
+
 /// Lets a request in that will grow the state by about `cost` bytes; 0 is always let in.
 ///
 /// # Errors
@@ -44,7 +47,7 @@ pub async fn growth(ctx: &Context, cost: i64) -> Result<(), Status> {
 /// # Errors
 /// RequestTooLarge.
 pub(super) fn size(ctx: &Context, command: &Command) -> Result<(), Status> {
-    if command.body_len() > ctx.limits.request_bytes_max {
+    if command.body_len() > ctx.limits.request_bytes_max.min(COMMAND_BYTES_MAX) {
         return Err(REQUEST_TOO_LARGE.into());
     }
     Ok(())

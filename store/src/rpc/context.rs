@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_proto::served::etcdserverpb as pb;
 use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::sync::{Mutex, Semaphore, watch};
@@ -17,11 +18,11 @@ use super::snapshot_stream::Snapshots;
 use super::status::STOPPED;
 use crate::Options;
 use crate::alarm::Alarms;
-use crate::auth::Auth;
+use crate::auth::{self, Access, Auth, Credentials};
 use crate::disk::Reserve;
 use crate::member::Members;
 use crate::metrics::Metrics;
-use crate::mvcc::{Mvcc, View};
+use crate::mvcc::{Mvcc, Ranged, View};
 use crate::quota::Quota;
 use crate::raft::{Consensus, Handle};
 use crate::simulated;
@@ -143,6 +144,8 @@ struct Shared {
 #[derive(Clone)]
 pub struct Context {
     shared: Arc<Shared>,
+    /// Of the call that this clone serves.
+    caller: Credentials,
 }
 
 impl Context {
@@ -167,7 +170,42 @@ impl Context {
                 ready,
                 durations,
             }),
+            caller: Credentials::default(),
         }
+    }
+
+    /// A context whose reads and writes are authorized as the sender of `request`.
+    pub(super) fn for_caller<T>(&self, request: &tonic::Request<T>) -> Context {
+        let caller = Credentials::of(request.metadata().as_ref(), request.extensions());
+        Context { shared: Arc::clone(&self.shared), caller }
+    }
+
+    /// What the caller may do now.
+    pub(super) fn access(&self) -> Result<Access, auth::Error> {
+        self.extras().auth.access(&self.caller)
+    }
+
+    /// As [`read`](Context::read), with the caller's permissions. They are taken after the view, so they are not older.
+    pub(super) async fn read_as_caller<T: Send + 'static>(
+        &self,
+        large: bool,
+        f: impl FnOnce(&View<'_>, &Access) -> Result<T, Status> + Send + 'static,
+    ) -> Result<T, Status> {
+        if !large {
+            let _open = Open::new(&self.metrics);
+            return self.mvcc.read(|view| f(view, &self.access()?));
+        }
+        let ctx = self.clone();
+        self.read(true, move |view| f(view, &ctx.access()?)).await?
+    }
+
+    /// Reads a range that the caller may read; returns the view's revision with it.
+    pub(super) async fn read_range(&self, large: bool, r: pb::RangeRequest) -> Result<(i64, Ranged), Status> {
+        self.read_as_caller(large, move |view, access| {
+            access.read(&r.key, &r.range_end)?;
+            Ok((view.revision(), view.range(&r)?))
+        })
+        .await
     }
 
     /// Resolves once the member has [`recovered`](Context::recovered).

@@ -31,13 +31,13 @@ impl ElectionService {
     }
 
     /// Gives the candidate's key a new value, if it is still the same key. The revision of that.
-    async fn proclaimed(&self, place: &Place, value: Bytes, lease: i64) -> Result<i64, Status> {
+    async fn proclaimed(ctx: &Context, place: &Place, value: Bytes, lease: i64) -> Result<i64, Status> {
         let txn = pb::TxnRequest {
             compare: vec![queue::created_at(&place.key, place.created)],
             success: vec![queue::put(&place.key, value, lease)],
             failure: Vec::new(),
         };
-        let placed = queue::run(&self.ctx, txn).await?;
+        let placed = queue::run(ctx, txn).await?;
         if placed.succeeded { Ok(placed.revision) } else { Err(not_leader()) }
     }
 }
@@ -58,8 +58,8 @@ impl Election for ElectionService {
         &self,
         request: Request<epb::CampaignRequest>,
     ) -> Result<Response<epb::CampaignResponse>, Status> {
+        let ctx = &self.ctx.for_caller(&request);
         let r = request.into_inner();
-        let ctx = &self.ctx;
         let lease = queue::session(ctx, r.lease).await?;
         let (prefix, key) = (queue::prefix(&r.name), queue::key(&r.name, lease));
         let txn = pb::TxnRequest {
@@ -73,7 +73,7 @@ impl Election for ElectionService {
         let place = Place { key: key.clone(), created };
         let abandon = placed.succeeded.then(|| Abandon::new(ctx, place.clone()));
         if earlier.is_some_and(|own| own.value != r.value) {
-            self.proclaimed(&place, r.value, lease).await?;
+            Self::proclaimed(ctx, &place, r.value, lease).await?;
         }
         let turn = queue::wait_for_turn(ctx, &prefix, &place).await?;
         if let Some(abandon) = abandon {
@@ -89,28 +89,30 @@ impl Election for ElectionService {
         &self,
         request: Request<epb::ProclaimRequest>,
     ) -> Result<Response<epb::ProclaimResponse>, Status> {
+        let ctx = &self.ctx.for_caller(&request);
         let r = request.into_inner();
         let leader = r.leader.ok_or_else(leader_missing)?;
-        let lease = queue::session(&self.ctx, leader.lease).await?;
+        let lease = queue::session(ctx, leader.lease).await?;
         let place = Place { key: leader.key, created: leader.rev };
-        let revision = self.proclaimed(&place, r.value, lease).await?;
+        let revision = Self::proclaimed(ctx, &place, r.value, lease).await?;
         Ok(Response::new(epb::ProclaimResponse { header: Some(self.ctx.header(revision)) }))
     }
 
     async fn leader(&self, request: Request<epb::LeaderRequest>) -> Result<Response<epb::LeaderResponse>, Status> {
-        let prefix = queue::prefix(&request.into_inner().name);
-        let (revision, leader) = queue::read(&self.ctx, queue::first(&prefix)).await?;
+        let prefix = queue::prefix(&request.get_ref().name);
+        let (revision, leader) = queue::read(&self.ctx.for_caller(&request), queue::first(&prefix)).await?;
         let leader = leader.ok_or_else(|| Status::unknown("election: no leader"))?;
         let kv = fairlead_proto::encoded::KeyValue(leader.encode_to_vec().into());
         Ok(Response::new(epb::LeaderResponse { header: Some(self.ctx.header(revision)), kv: Some(kv) }))
     }
 
     async fn observe(&self, request: Request<epb::LeaderRequest>) -> Result<Response<Self::ObserveStream>, Status> {
-        let prefix = queue::prefix(&request.into_inner().name);
-        Ok(Response::new(Observing::new(self.ctx.clone(), prefix).into_stream().boxed()))
+        let prefix = queue::prefix(&request.get_ref().name);
+        Ok(Response::new(Observing::new(self.ctx.for_caller(&request), prefix).into_stream().boxed()))
     }
 
     async fn resign(&self, request: Request<epb::ResignRequest>) -> Result<Response<epb::ResignResponse>, Status> {
+        let ctx = &self.ctx.for_caller(&request);
         let leader = request.into_inner().leader.ok_or_else(leader_missing)?;
         // One that does not lead any more has nothing to give up, and that is no error.
         let txn = pb::TxnRequest {
@@ -118,7 +120,7 @@ impl Election for ElectionService {
             success: vec![queue::delete(&leader.key)],
             failure: Vec::new(),
         };
-        let placed = queue::run(&self.ctx, txn).await?;
+        let placed = queue::run(ctx, txn).await?;
         Ok(Response::new(epb::ResignResponse { header: Some(self.ctx.header(placed.revision)) }))
     }
 }

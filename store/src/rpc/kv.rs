@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status};
 use super::phases::{Phase, Phases};
 use super::range_stream::{self, Chunks};
 use super::status::{NOT_SUPPORTED_FOR_LEARNER, STOPPED};
-use super::{Context, admission, spliced, validate};
+use super::{Context, spliced, validate};
 use crate::apply::{Applied, Command, Outcome};
 use crate::mvcc::Ranged;
 use crate::quota;
@@ -36,6 +36,10 @@ impl KvService {
         KvService { ctx }
     }
 
+    fn for_caller<T>(&self, request: Request<T>) -> (KvService, T) {
+        (KvService { ctx: self.ctx.for_caller(&request) }, request.into_inner())
+    }
+
     async fn ranged(&self, r: pb::RangeRequest, phases: &mut Phases) -> Result<Response<pb::RangeResponse>, Status> {
         if r.serializable {
             self.ctx.reads_released().await;
@@ -46,18 +50,19 @@ impl KvService {
         phases.enter(Phase::Read);
         let begun = Instant::now();
         let ranged = if is_large(&r, self.ctx.limits.read_inline_keys_max) {
-            let read = self.ctx.read(true, move |view| (view.revision(), view.range_spliced(&r)));
-            let (revision, ranged) = read.await?;
-            ranged.map_err(Status::from).and_then(|ranged| spliced::range(self.ctx.header(revision), ranged))
+            let read = self.ctx.read_as_caller(true, move |view, access| {
+                access.read(&r.key, &r.range_end)?;
+                Ok((view.revision(), view.range_spliced(&r)?))
+            });
+            read.await.and_then(|(revision, ranged)| spliced::range(self.ctx.header(revision), ranged))
         } else {
-            let (revision, ranged) = self.ctx.read(false, move |view| (view.revision(), view.range(&r))).await?;
-            let answer = |ranged: Ranged| pb::RangeResponse {
+            let answer = |(revision, ranged): (i64, Ranged)| pb::RangeResponse {
                 header: Some(self.ctx.header(revision)),
                 kvs: ranged.kvs,
                 more: ranged.more,
                 count: ranged.count,
             };
-            ranged.map(answer).map(Response::new).map_err(Status::from)
+            self.ctx.read_range(false, r).await.map(answer).map(Response::new)
         };
         self.ctx.durations().read(ranged.is_ok(), begun.elapsed());
         ranged
@@ -74,8 +79,11 @@ impl KvService {
         let keys_max = self.ctx.limits.read_inline_keys_max;
         let large = ranges(&r).any(|range| range.is_some_and(|range| is_large(range, keys_max)))
             || r.compare.iter().any(|compare| !compare.range_end.is_empty());
-        let (revision, response) = self.ctx.read(large, move |view| (view.revision(), view.txn(&r))).await?;
-        let response = response?;
+        let read = self.ctx.read_as_caller(large, move |view, access| {
+            access.txn(&r)?;
+            Ok((view.revision(), view.txn(&r)?))
+        });
+        let (revision, response) = read.await?;
         let mvcc = &self.ctx.metrics.mvcc;
         mvcc.range_total.inc_by(response.responses.len() as u64);
         if response.responses.len() > 1 {
@@ -99,9 +107,8 @@ impl KvService {
     }
 
     async fn write(&self, command: Command, cost: i64, phases: &mut Phases) -> Result<(i64, Outcome), Status> {
-        admission::growth(&self.ctx, cost).await?;
         phases.enter(Phase::Propose);
-        let applied = self.ctx.propose_traced(command, phases.trace()).await?;
+        let applied = self.ctx.write(command, cost, phases.trace()).await?;
         Ok((applied.revision, applied.outcome?))
     }
 }
@@ -110,7 +117,7 @@ impl Context {
     /// Proposes a command that is not too large; a refusal by apply is an error.
     ///
     /// # Errors
-    /// What admission by size, the consensus or apply refuses.
+    /// What auth, admission by size, the consensus or apply refuses.
     ///
     /// # Cancel safety
     /// A dropped call may still be applied.
@@ -126,8 +133,7 @@ impl Context {
     /// # Cancel safety
     /// A dropped call may still be applied.
     pub async fn propose_traced(&self, command: Command, trace: &Trace) -> Result<Applied, Status> {
-        admission::size(self, &command)?;
-        let applied = self.consensus.propose_traced(command, trace).await?;
+        let applied = self.write(command, 0, trace).await?;
         match applied.outcome {
             Err(refusal) => Err(refusal.into()),
             Ok(_) => Ok(applied),
@@ -146,13 +152,13 @@ impl Kv for KvService {
     type RangeStreamStream = BoxStream<'static, Result<pb::RangeStreamResponse, Status>>;
 
     async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
-        let r = request.into_inner();
+        let (call, r) = self.for_caller(request);
         if !r.serializable && self.ctx.consensus.status().learner {
             return Err(NOT_SUPPORTED_FOR_LEARNER.into());
         }
         validate::range(&r)?;
         let mut phases = Phases::start(&self.ctx, "Range", &r.key);
-        let result = self.ranged(r, &mut phases).await;
+        let result = call.ranged(r, &mut phases).await;
         self.ctx.metrics.mvcc.range_total.inc();
         phases.finish(&result);
         result
@@ -162,7 +168,7 @@ impl Kv for KvService {
         &self,
         request: Request<pb::RangeRequest>,
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
-        let r = request.into_inner();
+        let (call, r) = self.for_caller(request);
         validate::range_stream(&r)?;
         if r.serializable {
             self.ctx.reads_released().await;
@@ -170,18 +176,19 @@ impl Kv for KvService {
             self.ctx.consensus.read_barrier().await?;
         }
         self.ctx.metrics.mvcc.range_total.inc();
+        call.ctx.access()?.read(&r.key, &r.range_end)?;
         if !is_natural(&r) {
-            return Ok(Response::new(range_stream::sorted(&self.ctx, r).await?.boxed()));
+            return Ok(Response::new(range_stream::sorted(&call.ctx, r).await?.boxed()));
         }
-        Ok(Response::new(Chunks::new(self.ctx.clone(), r).into_stream().boxed()))
+        Ok(Response::new(Chunks::new(call.ctx, r).into_stream().boxed()))
     }
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
-        let r = request.into_inner();
+        let (call, r) = self.for_caller(request);
         validate::put(&r)?;
         let mut phases = Phases::start(&self.ctx, "Put", &r.key);
         let cost = quota::put_cost(&r);
-        let result = match self.write(Command::Put(r), cost, &mut phases).await {
+        let result = match call.write(Command::Put(r), cost, &mut phases).await {
             Ok((revision, Outcome::Put(response))) => {
                 Ok(pb::PutResponse { header: Some(self.ctx.header(revision)), ..response })
             }
@@ -196,10 +203,10 @@ impl Kv for KvService {
         &self,
         request: Request<pb::DeleteRangeRequest>,
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
-        let r = request.into_inner();
+        let (call, r) = self.for_caller(request);
         validate::delete_range(&r)?;
         let mut phases = Phases::start(&self.ctx, "DeleteRange", &r.key);
-        let result = match self.write(Command::DeleteRange(r), 0, &mut phases).await {
+        let result = match call.write(Command::DeleteRange(r), 0, &mut phases).await {
             Ok((revision, Outcome::DeleteRange(response))) => {
                 Ok(pb::DeleteRangeResponse { header: Some(self.ctx.header(revision)), ..response })
             }
@@ -211,18 +218,18 @@ impl Kv for KvService {
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
-        let r = request.into_inner();
+        let (call, r) = self.for_caller(request);
         validate::txn(&r, self.ctx.limits.txn_ops_max)?;
         let first_key = r.compare.first().map(|compare| compare.key.clone()).unwrap_or_default();
         if is_read_only(&r) {
             let mut phases = Phases::start(&self.ctx, "ReadonlyTxn", &first_key);
-            let result = self.read_txn(r, &mut phases).await;
+            let result = call.read_txn(r, &mut phases).await;
             phases.finish(&result);
             return result.map(Response::new);
         }
         let mut phases = Phases::start(&self.ctx, "Txn", &first_key);
         let cost = quota::txn_cost(&r);
-        let result = match self.write(Command::Txn(r), cost, &mut phases).await {
+        let result = match call.write(Command::Txn(r), cost, &mut phases).await {
             Ok((revision, Outcome::Txn(response))) => {
                 Ok(pb::TxnResponse { header: Some(self.ctx.header(revision)), ..response })
             }

@@ -1,4 +1,4 @@
-//! What holds for every call: its series, the client's metadata, and what a learner serves.
+//! What holds for every call: its series, the client's metadata, authorization by method, and what a learner serves.
 //!
 //! Promises: a call ends at its client's deadline at the latest; a call is counted as started once and as handled once, also when its client gives it up (Canceled) and when
 //! it is refused here; the refusals come before any service sees the call.
@@ -20,6 +20,7 @@ use tonic::{Code, Status};
 use tower::{Layer, Service};
 
 use super::Context;
+use super::authorize::{self, Gate};
 use super::body::{Answered, Asked, code_in};
 use super::read_ahead::ReadAhead;
 use super::status::{DEADLINE_EXCEEDED, INVALID_CLIENT_API_VERSION, NO_LEADER, NOT_SUPPORTED_FOR_LEARNER};
@@ -116,6 +117,7 @@ impl CallLayer {
             return Box::pin(async move { Ok(status.into_http()) });
         }
         let deadline = deadline::given(request.headers()).map(|time| Instant::now() + time);
+        let gate = Gate::of(ctx, authorize::rule(method.method.service, method.method.name), &request);
         let receive_bytes_max = ctx.limits.receive_bytes_max();
         if method.method.shape == Shape::BidiStream && remote.is_some() {
             request = request.map(|body| Body::new(ReadAhead::new(body)));
@@ -126,6 +128,15 @@ impl CallLayer {
         }
         let answer = inner.call(asked);
         Box::pin(async move {
+            // A service does nothing before its future is polled.
+            let answer = async {
+                if let Some(gate) = gate
+                    && let Err(status) = Box::pin(gate.pass()).await
+                {
+                    return Ok(status.into_http());
+                }
+                answer.await.map(IntoResponse::into_response)
+            };
             let answer = match deadline {
                 None => answer.await,
                 Some(at) => match tokio::time::timeout_at(at, answer).await {
@@ -136,7 +147,7 @@ impl CallLayer {
                     }
                 },
             };
-            let response = spliced::restore(answer?.into_response());
+            let response = spliced::restore(answer?);
             match code_in(response.headers()) {
                 Some(code) => {
                     call.end(code);

@@ -4,6 +4,7 @@
 //! Does not: know when a lease ends (`lease::Lessor` on the leader does).
 //! Source: etcd `server/etcdserver/api/v3rpc/lease.go`, `server/etcdserver/v3_server.go`.
 
+use bytes::Bytes;
 use fairlead_proto::served::etcdserverpb as pb;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::BoxStream;
@@ -15,8 +16,9 @@ use super::kv::mismatched;
 use super::leaderless::leaderless;
 use super::phases::{Phase, Phases};
 use super::status::{LEASE_TTL_TOO_LARGE, NO_LEADER, STOPPED};
-use super::{Context, admission};
+use super::Context;
 use crate::apply::{Command, Outcome, Refusal};
+use crate::auth::{self, Access};
 use crate::lease::TTL_MAX;
 use crate::quota;
 
@@ -36,17 +38,20 @@ impl LeaseService {
         LeaseService { ctx }
     }
 
+    fn for_caller<T>(&self, request: &Request<T>) -> LeaseService {
+        LeaseService { ctx: self.ctx.for_caller(request) }
+    }
+
     async fn granted(&self, r: &pb::LeaseGrantRequest, phases: &mut Phases) -> Result<pb::LeaseGrantResponse, Status> {
         if r.ttl > TTL_MAX {
             return Err(LEASE_TTL_TOO_LARGE.into());
         }
-        admission::growth(&self.ctx, quota::lease_cost()).await?;
         phases.enter(Phase::Propose);
         let ttl = r.ttl.max(self.ctx.limits.lease_ttl_min());
         loop {
             let id = if r.id == 0 { self.ctx.lease_id() } else { r.id };
             let grant = pb::LeaseGrantRequest { id, ttl };
-            let applied = self.ctx.consensus.propose_traced(Command::LeaseGrant(grant), phases.trace()).await?;
+            let applied = self.ctx.write(Command::LeaseGrant(grant), quota::lease_cost(), phases.trace()).await?;
             match applied.outcome {
                 // A drawn id that is taken is nobody's fault.
                 Err(Refusal::LeaseExists) if r.id == 0 => {}
@@ -68,6 +73,8 @@ impl LeaseService {
     }
 
     async fn time_to_live(&self, r: pb::LeaseTimeToLiveRequest) -> Result<pb::LeaseTimeToLiveResponse, Status> {
+        self.ctx.access()?.authenticated()?;
+        fail::fail_point!("beforeLookupWhenLeaseTimeToLive");
         let Some(time) = self.ctx.consensus.lease_time(r.id).await? else {
             let header = Some(self.ctx.header(self.ctx.mvcc.revision()));
             return Ok(pb::LeaseTimeToLiveResponse { header, id: r.id, ttl: -1, ..Default::default() });
@@ -76,7 +83,14 @@ impl LeaseService {
         if r.keys {
             // The time is the leader's; the keys are read here, and must not be older.
             self.ctx.consensus.read_barrier().await?;
-            keys = self.ctx.read(true, move |view| view.lease_keys(r.id)).await??;
+            let read = self.ctx.read_as_caller(true, move |view, access| {
+                let keys = view.lease_keys(r.id)?;
+                if access.is_limited() {
+                    access.read_keys(&keys)?;
+                }
+                Ok(keys)
+            });
+            keys = read.await?;
         }
         let header = Some(self.ctx.header(self.ctx.mvcc.revision()));
         Ok(pb::LeaseTimeToLiveResponse { header, id: r.id, ttl: time.remaining, granted_ttl: time.granted, keys })
@@ -92,7 +106,7 @@ impl Lease for LeaseService {
         request: Request<pb::LeaseGrantRequest>,
     ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
         let mut phases = Phases::start(&self.ctx, "LeaseGrant", &[]);
-        let result = self.granted(request.get_ref(), &mut phases).await;
+        let result = self.for_caller(&request).granted(request.get_ref(), &mut phases).await;
         phases.finish(&result);
         result.map(Response::new)
     }
@@ -102,7 +116,7 @@ impl Lease for LeaseService {
         request: Request<pb::LeaseRevokeRequest>,
     ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
         let mut phases = Phases::start(&self.ctx, "LeaseRevoke", &[]);
-        let result = self.revoked(request.get_ref().id, &mut phases).await;
+        let result = self.for_caller(&request).revoked(request.get_ref().id, &mut phases).await;
         phases.finish(&result);
         result.map(Response::new)
     }
@@ -112,7 +126,7 @@ impl Lease for LeaseService {
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let leaderless = leaderless(&self.ctx, request.metadata());
-        let keeping = KeepAlive { ctx: self.ctx.clone(), requests: request.into_inner().boxed(), leaderless };
+        let keeping = KeepAlive { ctx: self.ctx.for_caller(&request), requests: request.into_inner().boxed(), leaderless };
         Ok(Response::new(keeping.into_stream().boxed()))
     }
 
@@ -120,14 +134,16 @@ impl Lease for LeaseService {
         &self,
         request: Request<pb::LeaseTimeToLiveRequest>,
     ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
-        self.time_to_live(request.into_inner()).await.map(Response::new)
+        self.for_caller(&request).time_to_live(request.into_inner()).await.map(Response::new)
     }
 
     async fn lease_leases(
         &self,
-        _request: Request<pb::LeaseLeasesRequest>,
+        request: Request<pb::LeaseLeasesRequest>,
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
-        let leases = self.ctx.leases.ids_by_expiry().into_iter().map(|id| pb::LeaseStatus { id }).collect();
+        let ids = self.ctx.leases.ids_by_expiry();
+        check_keys(&self.ctx.for_caller(&request), &ids, Access::read_keys).await?;
+        let leases = ids.into_iter().map(|id| pb::LeaseStatus { id }).collect();
         let header = Some(self.ctx.header(self.ctx.mvcc.revision()));
         Ok(Response::new(pb::LeaseLeasesResponse { header, leases }))
     }
@@ -173,11 +189,30 @@ impl KeepAlive {
     }
 }
 
+/// Requires a user, and unless it has the root role, that `check` accepts the keys of each lease.
+async fn check_keys(
+    ctx: &Context,
+    leases: &[i64],
+    check: fn(&Access, &[Bytes]) -> Result<(), auth::Error>,
+) -> Result<(), Status> {
+    let access = ctx.access()?;
+    access.authenticated()?;
+    if !access.is_limited() {
+        return Ok(());
+    }
+    let leases = leases.to_vec();
+    ctx.read_as_caller(true, move |view, access| {
+        leases.into_iter().try_for_each(|lease| Ok(check(access, &view.lease_keys(lease)?)?))
+    })
+    .await
+}
+
 async fn renew(
     ctx: &Context,
     request: Result<pb::LeaseKeepAliveRequest, Status>,
 ) -> Result<pb::LeaseKeepAliveResponse, Status> {
     let request = request.inspect_err(|status| ctx.stream_failed("lease-keepalive", status))?;
+    check_keys(ctx, &[request.id], Access::write_keys).await?;
     // The revision before the renewal: what the client reads at it was not deleted by this lease's end.
     let header = Some(ctx.header(ctx.mvcc.revision()));
     let renewed = ctx.consensus.renew_lease(request.id).await?;

@@ -28,10 +28,10 @@ impl LockService {
     }
 
     /// Deletes a key; the revision of that.
-    async fn deleted(&self, key: Bytes) -> Result<i64, Status> {
+    async fn deleted(ctx: &Context, key: Bytes) -> Result<i64, Status> {
         let delete = pb::DeleteRangeRequest { key, ..Default::default() };
         validate::delete_range(&delete)?;
-        let applied = self.ctx.propose(Command::DeleteRange(delete)).await?;
+        let applied = ctx.propose(Command::DeleteRange(delete)).await?;
         match applied.outcome? {
             Outcome::DeleteRange(_) => Ok(applied.revision),
             other => Err(mismatched(&other)),
@@ -42,8 +42,8 @@ impl LockService {
 #[tonic::async_trait]
 impl Lock for LockService {
     async fn lock(&self, request: Request<lockpb::LockRequest>) -> Result<Response<lockpb::LockResponse>, Status> {
+        let ctx = &self.ctx.for_caller(&request);
         let r = request.into_inner();
-        let ctx = &self.ctx;
         let lease = queue::session(ctx, r.lease).await?;
         let (prefix, key) = (queue::prefix(&r.name), queue::key(&r.name, lease));
         let owner = || queue::get(queue::first(&prefix));
@@ -77,7 +77,8 @@ impl Lock for LockService {
         &self,
         request: Request<lockpb::UnlockRequest>,
     ) -> Result<Response<lockpb::UnlockResponse>, Status> {
-        let revision = self.deleted(request.into_inner().key).await.map_err(queue::of_a_client)?;
+        let ctx = self.ctx.for_caller(&request);
+        let revision = Self::deleted(&ctx, request.into_inner().key).await.map_err(queue::of_a_client)?;
         Ok(Response::new(lockpb::UnlockResponse { header: Some(self.ctx.header(revision)) }))
     }
 }

@@ -5,6 +5,7 @@
 
 mod admission;
 mod auth;
+mod authorize;
 mod body;
 mod cluster;
 mod context;
@@ -30,8 +31,10 @@ mod server;
 mod snapshot_stream;
 mod spliced;
 pub mod status;
+mod unary;
 pub mod validate;
 mod watch;
+mod write;
 
 #[cfg(test)]
 mod socket_test;

@@ -18,9 +18,10 @@ use tonic::{Code, Status};
 
 use super::kv::mismatched;
 use super::status::STOPPED;
-use super::{Context, admission};
+use super::Context;
 use crate::apply::{Command, Outcome};
 use crate::quota;
+use crate::raft::Trace;
 use crate::watch::{Delivery, Filters, KeyRange, Output, Spec, Stream};
 
 /// TTL of the lease that is granted to a caller without one, in seconds: etcd's default for a session. Nobody renews it.
@@ -52,10 +53,9 @@ pub(super) async fn session(ctx: &Context, lease: i64) -> Result<i64, Status> {
 }
 
 async fn granted(ctx: &Context) -> Result<i64, Status> {
-    admission::growth(ctx, quota::lease_cost()).await?;
     let id = ctx.lease_id();
     let grant = pb::LeaseGrantRequest { id, ttl: SESSION_TTL.max(ctx.limits.lease_ttl_min()) };
-    match ctx.propose(Command::LeaseGrant(grant)).await?.outcome? {
+    match ctx.write(Command::LeaseGrant(grant), quota::lease_cost(), &Trace::default()).await?.outcome? {
         Outcome::LeaseGrant { id, .. } => Ok(id),
         other => Err(mismatched(&other)),
     }
@@ -137,10 +137,8 @@ pub(super) async fn run(ctx: &Context, txn: pb::TxnRequest) -> Result<Placed, St
 
 async fn placed(ctx: &Context, txn: pb::TxnRequest) -> Result<Placed, Status> {
     super::validate::txn(&txn, ctx.limits.txn_ops_max)?;
-    admission::growth(ctx, quota::txn_cost(&txn)).await?;
-    let command = Command::Txn(txn);
-    admission::size(ctx, &command)?;
-    let applied = ctx.consensus.propose(command).await?;
+    let cost = quota::txn_cost(&txn);
+    let applied = ctx.write(Command::Txn(txn), cost, &Trace::default()).await?;
     let response = match applied.outcome? {
         Outcome::Txn(response) => response,
         other => return Err(mismatched(&other)),
@@ -157,8 +155,8 @@ async fn placed(ctx: &Context, txn: pb::TxnRequest) -> Result<Placed, Status> {
 pub(super) async fn read(ctx: &Context, range: pb::RangeRequest) -> Result<(i64, Option<mvccpb::KeyValue>), Status> {
     ctx.consensus.read_barrier().await.map_err(of_a_client)?;
     let large = !range.range_end.is_empty();
-    let (revision, ranged) = ctx.read(large, move |view| (view.revision(), view.range(&range))).await?;
-    let kv = ranged?.kvs.first().map(|kv| decode(&kv.0)).transpose()?;
+    let (revision, ranged) = ctx.read_range(large, range).await.map_err(of_a_client)?;
+    let kv = ranged.kvs.first().map(|kv| decode(&kv.0)).transpose()?;
     Ok((revision, kv))
 }
 

@@ -51,11 +51,15 @@ impl Chunks {
     }
 
     async fn next(&mut self) -> Result<pb::RangeResponse, Status> {
+        fail::fail_point!("beforeRangeStreamChunk");
         let request = pb::RangeRequest { limit: self.chunk_keys.min(self.wanted), ..self.rest.clone() };
         let keys_max = self.ctx.limits.read_inline_keys_max;
         let large = self.began.is_none() || request.limit > keys_max;
-        let (revision, ranged) = self.ctx.read(large, move |view| (view.revision(), view.range(&request))).await?;
-        let ranged = ranged?;
+        let (revision, ranged) = match self.began {
+            None => self.ctx.read_range(large, request).await?,
+            // Later chunks are of the revision that the first one was authorized for.
+            Some(_) => self.ctx.read(large, move |view| Ok::<_, Status>((view.revision(), view.range(&request)?))).await??,
+        };
         let (began, count) = *self.began.get_or_insert((revision, ranged.count));
         if self.rest.revision <= 0 {
             self.rest.revision = began;
@@ -90,8 +94,7 @@ pub(super) async fn sorted(
     ctx: &Context,
     request: pb::RangeRequest,
 ) -> Result<impl Stream<Item = Result<pb::RangeStreamResponse, Status>> + use<>, Status> {
-    let (revision, ranged) = ctx.read(true, move |view| (view.revision(), view.range(&request))).await?;
-    let ranged = ranged?;
+    let (revision, ranged) = ctx.read_range(true, request).await?;
     let (mut chunks, mut kvs, mut bytes) = (Vec::new(), Vec::new(), 0);
     for kv in ranged.kvs {
         if !kvs.is_empty() && bytes + kv.0.len() > ctx.limits.request_bytes_max {

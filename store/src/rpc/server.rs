@@ -20,6 +20,7 @@ use tonic::server::NamedService;
 use tower::Service;
 
 use super::layer::{CallLayer, is_grpc, unknown_method};
+use super::unary::{with_alarm, with_txn};
 use super::{
     AuthService, ClusterService, Context, ElectionService, HealthService, KvService, LeaseService, LockService,
     MaintenanceService, WatchService,
@@ -37,12 +38,12 @@ pub fn services(ctx: &Context) -> Router {
     let mut router = Router::new();
     // The layer has refused what is too large by then, with the text that clients know.
     let unlimited = usize::MAX;
-    router = add(router, KvServer::new(KvService::new(ctx.clone())).max_decoding_message_size(unlimited));
+    router = add(router, with_txn(KvServer::new(KvService::new(ctx.clone())).max_decoding_message_size(unlimited), ctx));
     router = add(router, WatchServer::new(WatchService::new(ctx.clone())).max_decoding_message_size(unlimited));
     router = add(router, LeaseServer::new(LeaseService::new(ctx.clone())).max_decoding_message_size(unlimited));
     router = add(router, ClusterServer::new(ClusterService::new(ctx.clone())).max_decoding_message_size(unlimited));
     let maintenance = MaintenanceServer::new(MaintenanceService::new(ctx.clone()));
-    router = add(router, maintenance.max_decoding_message_size(unlimited));
+    router = add(router, with_alarm(maintenance.max_decoding_message_size(unlimited), ctx));
     router = add(router, AuthServer::new(AuthService::new(ctx.clone())).max_decoding_message_size(unlimited));
     router = add(router, LockServer::new(LockService::new(ctx.clone())).max_decoding_message_size(unlimited));
     router = add(router, ElectionServer::new(ElectionService::new(ctx.clone())).max_decoding_message_size(unlimited));
@@ -52,11 +53,17 @@ pub fn services(ctx: &Context) -> Router {
 
 /// The KV service as [`services`] serves it, for a listener to call without routing.
 pub(crate) fn kv_shortcut(ctx: &Context) -> Shortcut {
-    let kv = KvServer::new(KvService::new(ctx.clone())).max_decoding_message_size(usize::MAX);
+    let kv = with_txn(KvServer::new(KvService::new(ctx.clone())).max_decoding_message_size(usize::MAX), ctx);
     let layer = CallLayer::new(ctx.clone());
     Shortcut {
         path_prefix: "/etcdserverpb.KV/",
-        handler: Arc::new(move |request, remote| layer.serve(&mut kv.clone(), request.map(Body::new), Some(remote))),
+        handler: Arc::new(move |mut request, connection| {
+            // An extension costs an allocation, and only auth reads this one.
+            if connection.certificate.is_some() {
+                request.extensions_mut().insert(connection.clone());
+            }
+            layer.serve(&mut kv.clone(), request.map(Body::new), Some(connection.remote))
+        }),
     }
 }
 

@@ -7,7 +7,7 @@
 use tonic::{Code, Status};
 
 use crate::apply::Refusal;
-use crate::mvcc;
+use crate::{auth, mvcc};
 use crate::raft::Unserved;
 
 /// A refusal with a fixed code and text.
@@ -114,6 +114,37 @@ impl From<Refusal> for Status {
 impl From<Unserved> for Status {
     fn from(unserved: Unserved) -> Status {
         Known::from(unserved).into()
+    }
+}
+
+impl From<auth::Error> for Status {
+    fn from(error: auth::Error) -> Status {
+        use Code::{FailedPrecondition, InvalidArgument};
+        use auth::Error as E;
+        let (code, text) = match error {
+            E::RootUserMissing => (FailedPrecondition, "root user does not exist"),
+            E::RootRoleMissing => (FailedPrecondition, "root user does not have root role"),
+            E::UserExists => (FailedPrecondition, "user name already exists"),
+            E::UserNotFound => (FailedPrecondition, "user name not found"),
+            E::RoleExists => (FailedPrecondition, "role name already exists"),
+            E::RoleNotFound => (FailedPrecondition, "role name not found"),
+            E::RoleNotGranted => (FailedPrecondition, "role is not granted to the user"),
+            E::PermissionNotGranted => (FailedPrecondition, "permission is not granted to the role"),
+            E::UserEmpty => (InvalidArgument, "user name is empty"),
+            E::RoleEmpty => (InvalidArgument, "role name is empty"),
+            E::AuthFailed => (InvalidArgument, "authentication failed, invalid user ID or password"),
+            E::PermissionNotGiven => (InvalidArgument, "permission not given"),
+            E::InvalidManagement => (InvalidArgument, "invalid auth management"),
+            E::OldRevision => (InvalidArgument, "revision of auth store is old"),
+            E::PermissionDenied => (Code::PermissionDenied, "permission denied"),
+            E::InvalidToken => (Code::Unauthenticated, "invalid auth token"),
+            E::NotEnabled => return AUTH_NOT_ENABLED.into(),
+            E::Busy => return TOO_MANY_REQUESTS.into(),
+            E::NoPasswordUser | E::VerifyOnly | E::Signing | E::PasswordTooLong => {
+                return Status::unknown(error.to_string());
+            }
+        };
+        Status::new(code, format!("etcdserver: {text}"))
     }
 }
 

@@ -64,7 +64,7 @@ impl Watch for WatchService {
         request: Request<Streaming<pb::WatchRequest>>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         let leaderless = leaderless(&self.ctx, request.metadata());
-        let session = Session::new(self.ctx.clone(), request.into_inner().boxed(), leaderless);
+        let session = Session::new(self.ctx.for_caller(&request), request.into_inner().boxed(), leaderless);
         Ok(Response::new(session.into_stream().boxed()))
     }
 }
@@ -207,6 +207,13 @@ impl Session {
     fn create(&mut self, r: pb::WatchCreateRequest) -> pb::WatchResponse {
         if r.start_revision < 0 {
             return self.refused(Refused::NegativeStart.to_string());
+        }
+        // An empty key stands for the smallest one.
+        let key = if r.key.is_empty() { &b"\0"[..] } else { &r.key };
+        if let Err(denial) = self.ctx.access().and_then(|access| access.read(key, &r.range_end)) {
+            // Go's rendering of a status, which etcd's client matches to renew its token.
+            let status = Status::from(denial);
+            return self.refused(format!("rpc error: code = {:?} desc = {}", status.code(), status.message()));
         }
         let Some(range) = KeyRange::from_wire(r.key, r.range_end) else { return self.refused(EMPTY_RANGE.to_owned()) };
         let drops = |kind: FilterType| r.filters.contains(&(kind as i32));

@@ -1,10 +1,17 @@
 //! The flags of tokens and password hashes.
 
+use std::time::Duration;
+
 use fairlead_store::auth;
 use fairlead_store::config::Invalid;
 
-use crate::etcd_flags::settings::Settings;
+use crate::etcdflags::settings::Settings;
 
 pub(super) fn read(_flags: &Settings) -> Result<auth::Settings, Invalid> {
-    Ok(auth::Settings::default())
+    let mut settings = auth::Settings::default();
+    settings.token = flags.text("auth-token").to_owned();
+    settings.token_ttl = Duration::from_secs(flags.unsigned("auth-token-ttl")?);
+    settings.bcrypt_cost = u32::try_from(flags.unsigned("bcrypt-cost")?).unwrap_or(u32::MAX);
+    settings.common_name_is_user = flags.flag("client-cert-auth")?;
+    Ok(settings)
 }

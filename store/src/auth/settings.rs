@@ -1,0 +1,73 @@
+//! Settings of tokens and password hashes, and the syntax of `--auth-token`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::jwt::Keys;
+use super::passwords::{COST_DEFAULT, COSTS};
+
+pub(super) const TTL_DEFAULT: Duration = Duration::from_secs(300);
+
+/// A hundred years: keeps deadlines from overflowing.
+const TTL_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
+
+/// Settings of tokens and password hashes.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Settings {
+    /// `--auth-token`: `simple` (the default), `jwt,sign-method=…,priv-key=…,pub-key=…,ttl=…`, or empty for no tokens.
+    pub token: String,
+    /// `--auth-token-ttl`: how long a simple token is valid after its last use. Zero means the default, 300 s.
+    pub token_ttl: Duration,
+    /// `--bcrypt-cost`. A value outside 4 to 31 means the default, 10.
+    pub bcrypt_cost: u32,
+    /// Whether the common name of a client certificate is the user of a request without a token (`--client-cert-auth`).
+    pub common_name_is_user: bool,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        let token = "simple".to_owned();
+        Settings { token, token_ttl: TTL_DEFAULT, bcrypt_cost: COST_DEFAULT, common_name_is_user: false }
+    }
+}
+
+/// The kind of tokens that a member issues and accepts.
+pub(super) enum Provider {
+    None,
+    Simple,
+    Jwt(Arc<Keys>),
+}
+
+impl Settings {
+    pub(super) fn provider(&self) -> Result<Provider, String> {
+        let mut parts = self.token.split(',');
+        let kind = parts.next().unwrap_or_default();
+        let mut options = BTreeMap::new();
+        for part in parts {
+            let (name, value) = part.split_once('=').ok_or_else(|| format!("{part:?} is not of the form name=value"))?;
+            if options.insert(name, value).is_some() {
+                return Err(format!("the option {name} is given twice"));
+            }
+        }
+        match kind {
+            "" => Ok(Provider::None),
+            "simple" => Ok(Provider::Simple),
+            "jwt" => Ok(Provider::Jwt(Arc::new(Keys::from_options(options)?))),
+            other => Err(format!("unknown token type {other:?}; use simple or jwt")),
+        }
+    }
+
+    pub(super) fn effective_ttl(&self) -> Duration {
+        if self.token_ttl.is_zero() { TTL_DEFAULT } else { self.token_ttl.min(TTL_MAX) }
+    }
+
+    pub(super) fn effective_cost(&self) -> u32 {
+        if COSTS.contains(&self.bcrypt_cost) {
+            return self.bcrypt_cost;
+        }
+        tracing::warn!(target: "auth", given = self.bcrypt_cost, "--bcrypt-cost is not within 4 to 31; using {COST_DEFAULT}");
+        COST_DEFAULT
+    }
+}

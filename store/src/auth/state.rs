@@ -1,0 +1,175 @@
+//! The replicated auth state in memory, and its records in the meta family.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use fairlead_proto::served::authpb::{self, permission::Type};
+use prost::Message;
+
+use super::Error;
+use super::ranges::Ranges;
+use crate::engine::{Batch, Direction, Family, Snapshot};
+
+/// The name of the user that enabling auth needs, and of the role that permits everything.
+pub(super) const ROOT: &str = "root";
+
+const ENABLED: &[u8] = b"auth/enabled";
+const REVISION: &[u8] = b"auth/revision";
+const USER: &[u8] = b"auth/user/";
+const ROLE: &[u8] = b"auth/role/";
+
+/// Users and roles as of one point in the log.
+#[derive(Clone)]
+pub(crate) struct State {
+    pub(crate) enabled: bool,
+    pub(crate) revision: u64,
+    users: BTreeMap<Bytes, Arc<User>>,
+    roles: BTreeMap<Bytes, Arc<authpb::Role>>,
+}
+
+pub(super) struct User {
+    pub(super) record: authpb::User,
+    /// Computed at first use; a change of one of the user's roles replaces the user.
+    grants: OnceLock<Grants>,
+}
+
+/// The permissions of all of a user's roles.
+pub(super) struct Grants {
+    pub(super) read: Ranges,
+    pub(super) write: Ranges,
+}
+
+impl User {
+    fn new(record: authpb::User) -> Arc<User> {
+        Arc::new(User { record, grants: OnceLock::new() })
+    }
+
+    pub(super) fn has_role(&self, role: &[u8]) -> bool {
+        self.record.roles.iter().any(|held| held.as_bytes() == role)
+    }
+
+    pub(super) fn is_root(&self) -> bool {
+        self.has_role(ROOT.as_bytes())
+    }
+
+    pub(super) fn has_password(&self) -> bool {
+        !self.record.options.is_some_and(|options| options.no_password)
+    }
+}
+
+impl Default for State {
+    fn default() -> State {
+        State { enabled: false, revision: 1, users: BTreeMap::new(), roles: BTreeMap::new() }
+    }
+}
+
+impl State {
+    pub(super) fn load(snapshot: &dyn Snapshot) -> Result<State, String> {
+        let (mut state, mut malformed) = (State::default(), None);
+        let scanned = snapshot.scan(Family::Meta, b"auth/", Some(b"auth0"), Direction::Ascending, &mut |key, value| {
+            if state.read_record(key, value).is_some() {
+                return ControlFlow::Continue(());
+            }
+            malformed = Some(format!("the record {} is malformed", key.escape_ascii()));
+            ControlFlow::Break(())
+        });
+        scanned.map_err(|error| error.to_string())?;
+        malformed.map_or(Ok(state), Err)
+    }
+
+    fn read_record(&mut self, key: &[u8], value: &[u8]) -> Option<()> {
+        if let Some(name) = key.strip_prefix(USER) {
+            self.users.insert(Bytes::copy_from_slice(name), User::new(authpb::User::decode(value).ok()?));
+        } else if let Some(name) = key.strip_prefix(ROLE) {
+            self.roles.insert(Bytes::copy_from_slice(name), Arc::new(authpb::Role::decode(value).ok()?));
+        } else if key == REVISION {
+            self.revision = u64::from_be_bytes(value.try_into().ok()?).max(1);
+        } else if key == ENABLED {
+            self.enabled = (value == [1]).then_some(true)?;
+        }
+        Some(())
+    }
+
+    pub(super) fn user(&self, name: &[u8]) -> Result<&User, Error> {
+        self.users.get(name).map(Arc::as_ref).ok_or(Error::UserNotFound)
+    }
+
+    pub(crate) fn role(&self, name: &[u8]) -> Result<&authpb::Role, Error> {
+        self.roles.get(name).map(Arc::as_ref).ok_or(Error::RoleNotFound)
+    }
+
+    pub(crate) fn roles_of(&self, name: &[u8]) -> Result<Vec<String>, Error> {
+        Ok(self.user(name)?.record.roles.clone())
+    }
+
+    pub(crate) fn user_names(&self) -> Vec<String> {
+        self.users.keys().map(|name| String::from_utf8_lossy(name).into_owned()).collect()
+    }
+
+    pub(crate) fn role_names(&self) -> Vec<String> {
+        self.roles.keys().map(|name| String::from_utf8_lossy(name).into_owned()).collect()
+    }
+
+    /// The hash that a login as `name` is verified against.
+    pub(super) fn password_hash(&self, name: &[u8]) -> Result<Bytes, Error> {
+        match self.user(name) {
+            _ if !self.enabled => Err(Error::NotEnabled),
+            Ok(user) if user.has_password() => Ok(user.record.password.clone()),
+            Ok(_) => Err(Error::NoPasswordUser),
+            Err(_) => Err(Error::AuthFailed),
+        }
+    }
+
+    pub(super) fn grants<'a>(&self, user: &'a User) -> &'a Grants {
+        user.grants.get_or_init(|| {
+            let of_type = |wanted: Type| {
+                let roles = user.record.roles.iter().filter_map(|name| self.role(name.as_bytes()).ok());
+                let permissions = roles.flat_map(|role| &role.key_permission);
+                let matching = permissions.filter(|p| [wanted as i32, Type::Readwrite as i32].contains(&p.perm_type));
+                Ranges::union(matching.map(|permission| (&permission.key, &permission.range_end)))
+            };
+            Grants { read: of_type(Type::Read), write: of_type(Type::Write) }
+        })
+    }
+
+    pub(super) fn set_enabled(&mut self, enabled: bool, batch: &mut Batch) {
+        self.enabled = enabled;
+        if enabled { batch.put(Family::Meta, ENABLED, vec![1]) } else { batch.delete(Family::Meta, ENABLED) }
+    }
+
+    pub(super) fn next_revision(&mut self, batch: &mut Batch) {
+        self.revision += 1;
+        batch.put(Family::Meta, REVISION, self.revision.to_be_bytes().to_vec());
+    }
+
+    pub(super) fn put_user(&mut self, user: authpb::User, batch: &mut Batch) {
+        batch.put(Family::Meta, [USER, &user.name].concat(), user.encode_to_vec());
+        self.users.insert(user.name.clone(), User::new(user));
+    }
+
+    pub(super) fn delete_user(&mut self, name: &[u8], batch: &mut Batch) {
+        batch.delete(Family::Meta, [USER, name].concat());
+        self.users.remove(name);
+    }
+
+    pub(super) fn put_role(&mut self, role: authpb::Role, batch: &mut Batch) {
+        batch.put(Family::Meta, [ROLE, &role.name].concat(), role.encode_to_vec());
+        for user in self.users.values_mut().filter(|user| user.has_role(&role.name)) {
+            *user = User::new(user.record.clone());
+        }
+        self.roles.insert(role.name.clone(), Arc::new(role));
+    }
+
+    /// Also takes the role from its users.
+    pub(super) fn delete_role(&mut self, name: &[u8], batch: &mut Batch) {
+        batch.delete(Family::Meta, [ROLE, name].concat());
+        self.roles.remove(name);
+        let holders = self.users.values().filter(|user| user.has_role(name));
+        for mut user in holders.map(|user| user.record.clone()).collect::<Vec<_>>() {
+            user.roles.retain(|role| role.as_bytes() != name);
+            self.put_user(user, batch);
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! A client's command on its way into the log: checked, stamped with its user, proposed.
+//!
+//! The check here only keeps denied requests out of the log. Apply repeats it, and its decision counts.
+
+use std::time::Duration;
+
+use tonic::Status;
+
+use super::{Context, admission};
+use crate::apply::{Answer, Applied, Command, Proposal, Reply};
+use crate::auth::{self, Identity};
+use crate::member::version;
+use crate::raft::{Handle, Trace};
+
+/// Between two looks at the cluster version.
+const VERSION_POLL: Duration = Duration::from_millis(20);
+
+/// How long a request waits for a new cluster to raise its version.
+const VERSION_WAIT_MAX: Duration = Duration::from_secs(3);
+
+impl Context {
+    /// Authorizes and proposes a command that grows the state by about `cost` bytes.
+    pub(super) async fn write(&self, command: Command, cost: i64, trace: &Trace) -> Result<Applied, Status> {
+        let identity = self.authorized(|| self.stamp(&command)).await?;
+        admission::growth(self, cost).await?;
+        admission::size(self, &command)?;
+        let node = self.extras().node.as_ref();
+        let Some(node) = node.filter(|_| needs_permission(&command)) else {
+            return Ok(self.consensus.propose_traced(command, trace).await?);
+        };
+        let proposal = match identity {
+            Some(identity) => Proposal::Stamped(identity, command),
+            None => Proposal::Command(command),
+        };
+        let Reply { revision, index, answer } = self.submit(node, proposal, trace).await?;
+        match answer {
+            Answer::Command(outcome) => Ok(Applied { revision, index, outcome }),
+            Answer::Denied(error) => Err(error.into()),
+            other => Err(Status::internal(format!("apply answered a command with {other:?}"))),
+        }
+    }
+
+    /// Runs `check`, and before a rejection runs it again on a state that is up to date.
+    pub(super) async fn authorized<T>(&self, check: impl Fn() -> Result<T, auth::Error>) -> Result<T, Status> {
+        if let Ok(passed) = check() {
+            return Ok(passed);
+        }
+        self.consensus.read_barrier().await?;
+        Ok(check()?)
+    }
+
+    fn stamp(&self, command: &Command) -> Result<Option<Identity>, auth::Error> {
+        if !needs_permission(command) && !matches!(command, Command::LeaseGrant(_)) {
+            return Ok(None);
+        }
+        let access = self.access()?;
+        if matches!(command, Command::LeaseGrant(_) | Command::LeaseRevoke(_)) {
+            access.authenticated()?;
+        }
+        // The keys of leases are left to apply.
+        access.command(command)?;
+        Ok(access.into_identity())
+    }
+
+    /// Proposes something that every member must be able to apply.
+    pub(super) async fn submit(&self, node: &Handle, proposal: Proposal, trace: &Trace) -> Result<Reply, Status> {
+        let needed = proposal.version_needed();
+        if needed > version::FIRST && node.cluster_version() < needed {
+            self.wait_for_version(node, needed).await?;
+        }
+        Ok(node.submit(proposal, trace).await?)
+    }
+
+    async fn wait_for_version(&self, node: &Handle, needed: u32) -> Result<(), Status> {
+        self.consensus.read_barrier().await?;
+        let raised = async {
+            while node.cluster_version() < needed {
+                tokio::time::sleep(VERSION_POLL).await;
+            }
+        };
+        tokio::time::timeout(VERSION_WAIT_MAX, raised).await.map_err(|_| {
+            Status::failed_precondition(format!(
+                "fairlead: this request needs cluster version {needed} and the cluster has {}; upgrade and start every member",
+                node.cluster_version()
+            ))
+        })
+    }
+}
+
+/// Whether apply checks the command against its user's permissions.
+fn needs_permission(command: &Command) -> bool {
+    matches!(command, Command::Put(_) | Command::DeleteRange(_) | Command::Txn(_) | Command::LeaseRevoke(_))
+}
