@@ -13,12 +13,15 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// Every failpoint of this crate.
 pub const NAMES: &[&str] = &[
     "afterCommit",
+    "applyAfterOpenSnapshot",
     "applyBeforeOpenSnapshot",
     "beforeApplyGroup",
     "beforeApplyOneConfChange",
     "beforeApplyOneEntryNormal",
     "beforeCheckpointInLeaseRenew",
     "beforeCommit",
+    "beforeLookupWhenLeaseTimeToLive",
+    "beforeRangeStreamChunk",
     "beforeSendWatchResponse",
     "beforeSyncWatchers",
     "compactAfterCommitBatch",

@@ -1,8 +1,8 @@
-//! A new member's data directory from a snapshot file: the state of the old cluster under the membership of a new one.
+//! A new member's data directory from a snapshot, in etcd's form or ours: the old cluster's state under a new membership.
 //!
 //! Every member of the new cluster is restored from the same file with the same `--initial-cluster`, and so starts with
-//! the same state, at the same log position. Promises: keys, revisions, leases and compaction are as in the snapshot; old
-//! members, their alarms and the old raft position are gone; a directory that holds anything is never touched, and a failed
+//! the same state, at the same log position. Promises: keys, revisions, leases, compaction and auth are as in the snapshot;
+//! old members, removed ids, alarms and the old raft position are gone; a directory that holds anything is never touched, and a failed
 //! restore leaves nothing behind. Source: etcd `etcdutl/snapshot/v3_snapshot.go`.
 
 use std::fs;
@@ -15,11 +15,12 @@ use bytes::Bytes;
 use crate::apply::meta;
 use crate::config::Config;
 use crate::data_dir::{self, DataDir};
-use crate::engine::{self, Batch, Family};
+use crate::engine::{self, Batch, Engine, Family};
 use crate::log::{self, Log, LogId, RealDisk};
-use crate::mvcc;
+use crate::migration::{self, Digest, Progress};
 use crate::raft::{self, OpenEngine};
 use crate::snapshot_file::{self, Scope, Summary};
+use crate::{backup, mvcc};
 
 /// Why nothing was restored.
 #[derive(Debug, thiserror::Error)]
@@ -57,8 +58,22 @@ pub struct Options {
     /// Added to the snapshot's revision. Above 0, the new revision is also marked as compacted and no history is restored.
     pub bump_revision: u64,
     /// Accepts a file whose final SHA-256 is wrong or absent; its other checksums and its contents are still verified. Together
-    /// with a bump, also accepts an incomplete history, since none of it is restored.
+    /// with a bump, also accepts an incomplete history in our own form, since none of it is restored.
     pub skip_hash_check: bool,
+    /// Receives the progress of reading a file in etcd's form.
+    pub progress: Option<Progress>,
+}
+
+/// The highest revision that a bump may reach; the rest of the range is left for writes.
+const BUMPED_REVISION_MAX: i64 = i64::MAX / 2;
+
+/// The keys of `Family::Meta`, as [from, to), that describe the old cluster's members.
+const REMOVED_IDS: (&[u8], &[u8]) = (b"removed/", b"removed0");
+
+/// The form of a verified file.
+enum Form {
+    Etcd(Summary),
+    Fairlead,
 }
 
 /// Fills the data directory that `config` names (`data_dir`, `name`, `initial_cluster`, token) from the file at `snapshot`.
@@ -80,15 +95,14 @@ pub fn restore_with(snapshot: &Path, config: &Config, engine: OpenEngine, option
     }
     let targets = || std::iter::once(&config.data_dir).chain(&config.wal_dir);
     targets().try_for_each(|directory| require_empty(directory))?;
-    let history = options.bump_revision == 0 || !options.skip_hash_check;
-    snapshot_file::verify_scope(snapshot, Scope { digest: !options.skip_hash_check, history })?;
+    let form = verify(snapshot, options)?;
     // Again, because verifying takes long and what is in these directories is removed after a failure.
     targets().try_for_each(|directory| require_empty(directory))?;
     let existed: Vec<bool> = targets().map(|directory| directory.exists()).collect();
     if !data_dir::reserve(&config.data_dir)? {
         return Err(Error::Exists(config.data_dir.display().to_string()));
     }
-    let restored = fill(snapshot, config, engine, options);
+    let restored = fill(snapshot, form, config, engine, options);
     if restored.is_err() {
         for (directory, existed) in targets().zip(existed) {
             // An existing directory may be a mount point, or have an owner and a mode that the operator chose.
@@ -101,6 +115,41 @@ pub fn restore_with(snapshot: &Path, config: &Config, engine: OpenEngine, option
         }
     }
     restored
+}
+
+fn verify(snapshot: &Path, options: Options) -> Result<Form, snapshot_file::Error> {
+    if migration::is_database(snapshot) {
+        let digest = if options.skip_hash_check { Digest::Ignored } else { Digest::Required };
+        let inspected = migration::inspect(snapshot, digest, options.progress).map_err(backup::unusable(snapshot))?;
+        return Ok(Form::Etcd(inspected.summary));
+    }
+    let history = options.bump_revision == 0 || !options.skip_hash_check;
+    snapshot_file::verify_scope(snapshot, Scope { digest: !options.skip_hash_check, history })?;
+    Ok(Form::Fairlead)
+}
+
+/// Loads the file and bumps the revision.
+fn load(snapshot: &Path, form: Form, engine: &dyn Engine, options: Options) -> Result<Summary, Error> {
+    let Options { bump_revision: bump, skip_hash_check, progress } = options;
+    let Form::Etcd(summary) = form else {
+        let summary =
+            snapshot_file::load_scope(snapshot, engine, Scope { digest: !skip_hash_check, history: bump == 0 })?;
+        if bump > 0 {
+            let mut batch = Batch::default();
+            mvcc::bump_revision(engine, bump, &mut batch)?;
+            engine.write(batch)?;
+        }
+        return Ok(summary);
+    };
+    let revision = summary.header.revision;
+    let Some(bumped) = revision.checked_add_unsigned(bump).filter(|sum| bump == 0 || *sum <= BUMPED_REVISION_MAX)
+    else {
+        let reason = format!("revision {revision} plus {bump} is above {BUMPED_REVISION_MAX}");
+        return Err(engine::Error::Io { operation: "revision bump", reason }.into());
+    };
+    let compact_at = (bump > 0).then_some(bumped);
+    migration::load_snapshot(snapshot, engine, compact_at, progress).map_err(backup::unusable(snapshot))?;
+    Ok(summary)
 }
 
 fn require_empty(directory: &Path) -> Result<(), Error> {
@@ -133,11 +182,10 @@ fn found_log(folder: &Path, index: u64) -> Result<(), Error> {
     })
 }
 
-fn fill(snapshot: &Path, config: &Config, engine: OpenEngine, options: Options) -> Result<Summary, Error> {
+fn fill(snapshot: &Path, form: Form, config: &Config, engine: OpenEngine, options: Options) -> Result<Summary, Error> {
     let dir = DataDir::open(config, rand::random())?;
     let engine = raft::open_state(&dir.state, engine)?;
-    let scope = Scope { digest: !options.skip_hash_check, history: options.bump_revision == 0 };
-    let summary = snapshot_file::load_scope(snapshot, &*engine, scope)?;
+    let summary = load(snapshot, form, &*engine, options)?;
     let members = data_dir::initial_ids(config).into_iter().map(|(_, id, urls)| (id, urls)).collect();
     let index = summary.header.applied.map_or(0, |applied| applied.index);
     let mut batch = Batch::default();
@@ -145,12 +193,10 @@ fn fill(snapshot: &Path, config: &Config, engine: OpenEngine, options: Options) 
     batch.delete_range(Family::Alarms, Bytes::new(), Bytes::from_static(&[0xff; 13]));
     let (from, to) = meta::incarnation_range();
     batch.delete_range(Family::Meta, from, to);
+    batch.delete_range(Family::Meta, REMOVED_IDS.0, REMOVED_IDS.1);
     // Term 0 is below every term that the new cluster will elect.
     batch.put(Family::Meta, Bytes::from_static(meta::APPLIED), meta::encode_applied(0, index));
     batch.put(Family::Meta, Bytes::from_static(meta::MEMBERSHIP), raft::restored_membership(index, members));
-    if options.bump_revision > 0 {
-        mvcc::bump_revision(&*engine, options.bump_revision, &mut batch)?;
-    }
     engine.write(batch)?;
     engine.flush()?;
     found_log(&dir.log, index)?;

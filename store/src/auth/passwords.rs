@@ -49,7 +49,8 @@ impl Hasher {
         // A waiting login holds no more of its password than bcrypt reads.
         let significant: Vec<u8> = password.bytes().take(PASSWORD_BYTES_MAX).collect();
         drop(password);
-        let matches = move || str::from_utf8(&hash).is_ok_and(|hash| bcrypt::verify(significant, hash).unwrap_or(false));
+        let matches =
+            move || str::from_utf8(&hash).is_ok_and(|hash| bcrypt::verify(significant, hash).unwrap_or(false));
         if self.run(matches).await? { Ok(()) } else { Err(Error::AuthFailed) }
     }
 

@@ -46,7 +46,8 @@ impl Settings {
         let kind = parts.next().unwrap_or_default();
         let mut options = BTreeMap::new();
         for part in parts {
-            let (name, value) = part.split_once('=').ok_or_else(|| format!("{part:?} is not of the form name=value"))?;
+            let (name, value) =
+                part.split_once('=').ok_or_else(|| format!("{part:?} is not of the form name=value"))?;
             if options.insert(name, value).is_some() {
                 return Err(format!("the option {name} is given twice"));
             }

@@ -1,11 +1,30 @@
-//! Scheduled backups.
+//! Backups: verifying and loading a file, and writing them on a schedule.
 
-use crate::rpc::Context;
+mod directory;
+mod file;
+mod schedule;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+pub use file::{Status, load, status, verify};
+pub(crate) use file::{load_with, unusable};
+pub(crate) use schedule::run;
 
 /// Where and how often backups are written.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Settings {}
+pub struct Settings {
+    /// `--backup-dir`. Without it no backups are written.
+    pub directory: Option<PathBuf>,
+    /// `--backup-interval`: the time from the start of one backup to the start of the next. At least a second.
+    pub interval: Duration,
+    /// `--backup-retention`: how many of this member's backups are kept. At least 1.
+    pub retention: usize,
+}
 
-/// Runs until the member stops.
-pub(crate) async fn run(_ctx: Context) {}
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings { directory: None, interval: Duration::from_secs(12 * 60 * 60), retention: 5 }
+    }
+}

@@ -1,9 +1,65 @@
 //! Moving from etcd and back: its snapshots and data directories.
+//!
+//! ```text
+//! state ──export──▶ bbolt file ──inspect──▶ status           data directory ──directory──▶ state and log
+//!                        └───────load─────▶ state
+//! ```
+//! `fairlead_etcdfile` reads the file formats; this module knows what etcd keeps in them. Memory does not grow with the number
+//! of keys.
+
+mod backend;
+mod buckets;
+mod export;
+mod inspect;
+mod load;
+mod offline;
+mod progress;
+
+#[cfg(test)]
+mod snapshot_test;
+
+use std::io;
+
+pub(crate) use backend::is_database;
+pub(crate) use export::export;
+pub use inspect::DatabaseStatus;
+pub(crate) use inspect::{Digest, inspect};
+pub(crate) use load::load_snapshot;
+pub use offline::{defragment, hash_kv};
+pub use progress::Progress;
 
 use crate::config::Config;
 use crate::raft::OpenEngine;
+use crate::{engine, mvcc};
 
 /// Imports the data directory if it is etcd's; does nothing otherwise.
 pub(crate) async fn import_data_dir(_config: &Config, _engine: &OpenEngine) -> Result<(), String> {
     Ok(())
+}
+
+/// Why one of etcd's files cannot be used. The caller adds the file's name.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error(transparent)]
+    File(#[from] fairlead_etcdfile::Error),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Engine(#[from] engine::Error),
+    #[error("its history is damaged: {0}")]
+    History(#[from] mvcc::ImportError),
+    #[error("{0}")]
+    Invalid(String),
+}
+
+impl Error {
+    fn malformed(bucket: &str, key: &[u8]) -> Error {
+        Error::Invalid(format!("record \"{}\" of bucket {bucket} is malformed", key.escape_ascii()))
+    }
+}
+
+/// The message of `error`, followed by those of its causes.
+pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
+    let messages = std::iter::successors(Some(error), |error| error.source()).map(ToString::to_string);
+    messages.collect::<Vec<_>>().join(": ")
 }

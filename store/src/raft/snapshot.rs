@@ -21,6 +21,7 @@ use crate::apply::meta;
 use crate::data_dir::INCOMING_PREFIX;
 use crate::engine;
 use crate::metrics::{Disk, Metrics};
+use crate::migration;
 use crate::rpc::Snapshots;
 use crate::simulated;
 use crate::snapshot_file::{self, AppliedId, Header};
@@ -100,6 +101,19 @@ impl Snapshots for Exporter {
             Some(snapshot) => Box::new(move || self.write_file(&*snapshot)),
             None => Box::new(move || self.create()),
         }
+    }
+
+    /// etcd's form: a bbolt database and its SHA-256.
+    fn begin_backup(self: Arc<Self>, into: Option<File>) -> Box<dyn FnOnce() -> io::Result<File> + Send> {
+        let shared = self.state.engine().shared_snapshot();
+        Box::new(move || {
+            let mut file = into.map_or_else(|| tempfile::tempfile_in(&self.folder), Ok)?;
+            match shared {
+                Some(snapshot) => migration::export(&*snapshot, &mut file)?,
+                None => migration::export(&*self.state.engine().snapshot(), &mut file)?,
+            }
+            Ok(file)
+        })
     }
 }
 

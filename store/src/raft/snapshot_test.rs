@@ -99,6 +99,7 @@ fn export_is_complete_beside_a_compaction_a_defragmentation_and_an_install() {
         member.put(10);
         let exporter = Arc::clone(&member.exporter);
         let backup = Arc::clone(&exporter).begin();
+        let for_client = Arc::clone(&exporter).begin_backup(None);
         let beside = || {
             member.put(1);
             member.compact();
@@ -110,6 +111,10 @@ fn export_is_complete_beside_a_compaction_a_defragmentation_and_an_install() {
         for summary in [verify(Cursor::new(for_peer.bytes)).unwrap(), verify(backup().unwrap()).unwrap()] {
             assert_eq!((summary.header.revision, summary.records_of(Family::History)), (11, 10));
         }
+        let mut saved = tempfile::NamedTempFile::new().unwrap();
+        io::copy(&mut for_client().unwrap(), &mut saved).unwrap();
+        let summary = crate::backup::verify(saved.path()).unwrap();
+        assert_eq!((summary.header.revision, summary.records_of(Family::History)), (11, 10));
     }
 }
 

@@ -12,11 +12,11 @@ use futures::{FutureExt, Stream as Items, StreamExt, TryStreamExt, stream};
 use pb::lease_server::Lease;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::Context;
 use super::kv::mismatched;
 use super::leaderless::leaderless;
 use super::phases::{Phase, Phases};
 use super::status::{LEASE_TTL_TOO_LARGE, NO_LEADER, STOPPED};
-use super::Context;
 use crate::apply::{Command, Outcome, Refusal};
 use crate::auth::{self, Access};
 use crate::lease::TTL_MAX;
@@ -126,7 +126,8 @@ impl Lease for LeaseService {
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let leaderless = leaderless(&self.ctx, request.metadata());
-        let keeping = KeepAlive { ctx: self.ctx.for_caller(&request), requests: request.into_inner().boxed(), leaderless };
+        let keeping =
+            KeepAlive { ctx: self.ctx.for_caller(&request), requests: request.into_inner().boxed(), leaderless };
         Ok(Response::new(keeping.into_stream().boxed()))
     }
 

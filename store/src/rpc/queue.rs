@@ -16,9 +16,9 @@ use pb::response_op::Response as Answer;
 use prost::Message;
 use tonic::{Code, Status};
 
+use super::Context;
 use super::kv::mismatched;
 use super::status::STOPPED;
-use super::Context;
 use crate::apply::{Command, Outcome};
 use crate::quota;
 use crate::raft::Trace;

@@ -58,7 +58,9 @@ impl Chunks {
         let (revision, ranged) = match self.began {
             None => self.ctx.read_range(large, request).await?,
             // Later chunks are of the revision that the first one was authorized for.
-            Some(_) => self.ctx.read(large, move |view| Ok::<_, Status>((view.revision(), view.range(&request)?))).await??,
+            Some(_) => {
+                self.ctx.read(large, move |view| Ok::<_, Status>((view.revision(), view.range(&request)?))).await??
+            }
         };
         let (began, count) = *self.began.get_or_insert((revision, ranged.count));
         if self.rest.revision <= 0 {

@@ -38,7 +38,8 @@ pub fn services(ctx: &Context) -> Router {
     let mut router = Router::new();
     // The layer has refused what is too large by then, with the text that clients know.
     let unlimited = usize::MAX;
-    router = add(router, with_txn(KvServer::new(KvService::new(ctx.clone())).max_decoding_message_size(unlimited), ctx));
+    router =
+        add(router, with_txn(KvServer::new(KvService::new(ctx.clone())).max_decoding_message_size(unlimited), ctx));
     router = add(router, WatchServer::new(WatchService::new(ctx.clone())).max_decoding_message_size(unlimited));
     router = add(router, LeaseServer::new(LeaseService::new(ctx.clone())).max_decoding_message_size(unlimited));
     router = add(router, ClusterServer::new(ClusterService::new(ctx.clone())).max_decoding_message_size(unlimited));

@@ -5,7 +5,7 @@
 //! Source: etcd `server/etcdserver/api/v3rpc/maintenance.go` (32 KiB blobs, `remaining_bytes` counting down to 0).
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, Read, Seek};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,6 +44,17 @@ pub trait Snapshots: Send + Sync + 'static {
     fn begin(self: Arc<Self>) -> Box<dyn FnOnce() -> io::Result<File> + Send> {
         Box::new(move || self.create())
     }
+
+    /// Like [`Snapshots::begin`], in the form that clients receive. With `into`, that empty file is filled and returned.
+    fn begin_backup(self: Arc<Self>, into: Option<File>) -> Box<dyn FnOnce() -> io::Result<File> + Send> {
+        let create = self.begin();
+        let Some(mut into) = into else { return create };
+        Box::new(move || {
+            io::copy(&mut create()?, &mut into)?;
+            into.rewind()?;
+            Ok(into)
+        })
+    }
 }
 
 struct Sending {
@@ -63,7 +74,7 @@ pub(super) async fn open(
     ctx: &Context,
 ) -> Result<impl Stream<Item = Result<pb::SnapshotResponse, Status>> + use<>, Status> {
     let begun = Instant::now();
-    let write = ctx.snapshots.clone().begin();
+    let write = ctx.snapshots.clone().begin_backup(None);
     if simulated::here() {
         tokio::time::sleep(Duration::from_millis(simulated::number() % SIMULATED_WRITE_MS_MAX)).await;
     }

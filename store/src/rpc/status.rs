@@ -7,8 +7,8 @@
 use tonic::{Code, Status};
 
 use crate::apply::Refusal;
-use crate::{auth, mvcc};
 use crate::raft::Unserved;
+use crate::{auth, mvcc};
 
 /// A refusal with a fixed code and text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,10 +1,28 @@
 //! The flags of scheduled backups.
 
+use std::time::Duration;
+
 use fairlead_store::backup;
 use fairlead_store::config::Invalid;
 
 use crate::etcd_flags::settings::Settings;
 
-pub(super) fn read(_flags: &Settings) -> Result<backup::Settings, Invalid> {
-    Ok(backup::Settings::default())
+pub(super) fn read(flags: &Settings) -> Result<backup::Settings, Invalid> {
+    let rejected =
+        |name, why, remedy| Invalid::new(format!("{:?}", flags.text(name)), why, remedy).at(flags.place(name));
+    let mut settings = backup::Settings::default();
+    settings.directory = Some(flags.text("backup-dir")).filter(|path| !path.is_empty()).map(Into::into);
+    settings.interval = flags.time("backup-interval")?;
+    if settings.interval < Duration::from_secs(1) {
+        return Err(rejected("backup-interval", "the shortest interval is 1s", "12h"));
+    }
+    settings.retention = usize::try_from(flags.unsigned("backup-retention")?).unwrap_or(usize::MAX);
+    if settings.retention == 0 {
+        return Err(rejected(
+            "backup-retention",
+            "at least one backup is kept",
+            "5, or no --backup-dir for no backups",
+        ));
+    }
+    Ok(settings)
 }

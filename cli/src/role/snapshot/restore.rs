@@ -16,6 +16,7 @@ use fairlead_store::restore::{Options, restore_with};
 
 /// Flags.
 #[derive(Debug, clap::Args)]
+#[command(args_override_self = true)]
 pub(crate) struct Restore {
     /// The snapshot file.
     file: PathBuf,
@@ -44,10 +45,13 @@ pub(crate) struct Restore {
     #[arg(long, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true)]
     #[arg(default_value_t = false, default_missing_value = "true")]
     mark_compacted: bool,
-    /// Ignore the SHA-256 at the end of the file. With --mark-compacted, also accept an incomplete history.
+    /// Ignore the SHA-256 at the end of the file. Required for a copy of etcd's member/snap/db.
     #[arg(long, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true)]
     #[arg(default_value_t = false, default_missing_value = "true")]
     skip_hash_check: bool,
+    /// Accepted for etcdutl's sake; the state is not memory-mapped.
+    #[arg(long = "initial-memory-map-size", value_name = "BYTES")]
+    _initial_memory_map_size: Option<u64>,
 }
 
 /// A list of URLs as one flag; a `Vec` would make clap expect the flag several times.
@@ -72,6 +76,7 @@ pub(crate) fn run(flags: &Restore, out: &mut impl Write) -> Result<()> {
     config.validate_bootstrap()?;
     let mut options = Options::default();
     (options.bump_revision, options.skip_hash_check) = (flags.bump_revision, flags.skip_hash_check);
+    options.progress = Some(super::report_progress);
     let summary = restore_with(&flags.file, &config, Arc::new(open_engine), options)
         .with_context(|| format!("cannot restore {}", flags.file.display()))?;
     let ids = initial_ids(&config);

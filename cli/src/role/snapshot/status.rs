@@ -1,40 +1,46 @@
 //! `fairlead snapshot status FILE [-w simple|fields|json|table]`.
 //!
-//! Reads the whole file and prints nothing unless its checksums match and the state in it is complete. Columns and field names are etcdutl's, so that scripts
-//! go on; json has ours beside them. The version is that of the file's form.
+//! Reads the whole file and prints nothing unless its checksums match and the state in it is complete. For etcd's form the output
+//! is that of the etcdutl of the file's version. For our own form, json has further fields, and the version is that of the form.
 
 use std::io::Write;
 use std::path::PathBuf;
 
 use anyhow::Result;
-use fairlead_store::snapshot_file::{self, Summary, VERSION};
+use fairlead_store::backup;
+use fairlead_store::migration::DatabaseStatus;
+use fairlead_store::snapshot_file::{Summary, VERSION};
 use serde_json::json;
+
+use super::output::{self, Column, Form};
 
 /// Flags.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Status {
     /// The snapshot file.
     file: PathBuf,
-    /// How to print it.
-    #[arg(short, long, value_enum, default_value_t = Form::Simple)]
-    write_out: Form,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Form {
-    Simple,
-    Fields,
-    Json,
-    Table,
 }
 
 /// Prints the status of a snapshot file.
 ///
 /// # Errors
 /// Where the file is not a sound snapshot, or `out` fails.
-pub(crate) fn run(status: &Status, out: &mut impl Write) -> Result<()> {
-    let summary = snapshot_file::verify_contents(&status.file)?;
-    print(&summary, status.write_out, out)
+pub(crate) fn run(status: &Status, form: Form, out: &mut impl Write) -> Result<()> {
+    match backup::status(&status.file, Some(super::report_progress))? {
+        backup::Status::Etcd(status) => Ok(output::print(&columns(status), form, out)?),
+        backup::Status::Fairlead(summary) => print(&summary, form, out),
+    }
+}
+
+fn columns(status: DatabaseStatus) -> Vec<Column> {
+    let mut columns = vec![
+        Column::new("HASH", "Hash", "hash", status.hash).shown_as(format!("{:x}", status.hash)),
+        Column::new("REVISION", "Revision", "revision", status.revision),
+        Column::new("TOTAL KEYS", "Keys", "totalKey", status.total_keys),
+        Column::new("TOTAL SIZE", "Size", "totalSize", status.total_size).shown_as(human_bytes(status.total_size)),
+    ];
+    columns.extend(status.version.map(|version| Column::new("VERSION", "Version", "version", version)));
+    columns
 }
 
 fn print(summary: &Summary, form: Form, out: &mut impl Write) -> Result<()> {
@@ -78,7 +84,7 @@ fn json(summary: &Summary, version: &str) -> serde_json::Value {
 }
 
 /// One row under its titles, numbers to the right, as etcdutl draws it.
-fn table(titles: &[&str], row: &[&str], out: &mut impl Write) -> std::io::Result<()> {
+pub(super) fn table(titles: &[&str], row: &[&str], out: &mut impl Write) -> std::io::Result<()> {
     let widths: Vec<usize> = titles.iter().zip(row).map(|(title, cell)| title.len().max(cell.len())).collect();
     let line: String = widths.iter().map(|width| format!("+{}", "-".repeat(width + 2))).collect();
     writeln!(out, "{line}+")?;
@@ -183,7 +189,7 @@ mod tests {
         let file = folder.path().join("x.snap");
         std::fs::write(&file, b"not a snapshot, whatever its name says").expect("written");
         let mut out = Vec::new();
-        let error = run(&Status { file, write_out: Form::Simple }, &mut out).expect_err("refused");
+        let error = run(&Status { file }, Form::Simple, &mut out).expect_err("refused");
         assert!(error.to_string().contains("is not a Fairlead snapshot"), "{error}");
         assert!(out.is_empty());
     }

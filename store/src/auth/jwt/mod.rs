@@ -75,7 +75,8 @@ impl Keys {
     pub(super) fn verify(&self, token: &[u8]) -> Option<Identity> {
         let (message, signature) = str::from_utf8(token).ok()?.rsplit_once('.')?;
         let (header, claims) = message.split_once('.')?;
-        if decode::<Header>(header.as_bytes())?.alg != self.name || !self.method.verifies(message.as_bytes(), signature) {
+        if decode::<Header>(header.as_bytes())?.alg != self.name || !self.method.verifies(message.as_bytes(), signature)
+        {
             return None;
         }
         let Claims { username, revision, exp, nbf, iat } = decode(claims.as_bytes())?;

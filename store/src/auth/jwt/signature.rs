@@ -43,7 +43,8 @@ impl Method {
         }
         if let Some(hmac @ (Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512)) = algorithm {
             // The whole file is the secret, a final newline included, as in etcd.
-            let secret = private.filter(|secret| !secret.is_empty()).ok_or("HMAC needs a priv-key that is not empty")?;
+            let secret =
+                private.filter(|secret| !secret.is_empty()).ok_or("HMAC needs a priv-key that is not empty")?;
             let signer = Some(Signer::Hmac(hmac, EncodingKey::from_secret(secret)));
             return Ok(Method { verifier: Verifier::Other(hmac, DecodingKey::from_secret(secret)), signer });
         }
@@ -65,7 +66,9 @@ impl Method {
             (PublicKey::Rsa { modulus, .. }, false) if modulus.len() < 256 => {
                 return Err("an RSA key needs at least 2048 bits".to_owned());
             }
-            (PublicKey::Rsa { modulus, exponent, .. }, false) => DecodingKey::from_rsa_raw_components(modulus, exponent),
+            (PublicKey::Rsa { modulus, exponent, .. }, false) => {
+                DecodingKey::from_rsa_raw_components(modulus, exponent)
+            }
             _ => return Err(unsuitable()),
         };
         let signer = private.map(|text| signer(text, scheme).ok_or_else(unsuitable)).transpose()?;
@@ -117,6 +120,9 @@ fn public_key(text: &[u8]) -> Option<PublicKey> {
         let der = &block.bytes[..];
         let in_certificate = || Certificate::from_der(der).ok()?.public_key().ok();
         let pkcs1 = || RSAPublicKey::from_der(der).ok().map(|(_, key)| PublicKey::rsa(key.modulus, key.exponent));
-        PublicKey::from_der(der).ok().or_else(in_certificate).or_else(|| (block.label == "RSA PUBLIC KEY").then(pkcs1)?)
+        PublicKey::from_der(der)
+            .ok()
+            .or_else(in_certificate)
+            .or_else(|| (block.label == "RSA PUBLIC KEY").then(pkcs1)?)
     })
 }

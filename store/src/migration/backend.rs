@@ -1,0 +1,129 @@
+//! An open etcd database: its buckets by name, and what the bucket `meta` says.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+
+use bytes::Bytes;
+use fairlead_etcdfile::bolt::{self, Bucket, Database};
+
+use super::progress::Meter;
+use super::{Error, buckets};
+
+/// The newest storage version, as (major, minor), whose buckets are known.
+const STORAGE_VERSION_MAX: (u32, u32) = (3, 8);
+
+pub(super) struct Backend {
+    database: Database<File>,
+    pub(super) buckets: Vec<Bucket>,
+    /// The index of the last log entry that has been applied, or 0.
+    pub(super) consistent_index: u64,
+    /// The term of that entry; 0 before etcd 3.5.
+    pub(super) term: u64,
+    /// The newest compaction, finished or not; -1 if there was none.
+    pub(super) compact_revision: i64,
+    /// From etcd 3.6 on.
+    pub(super) storage_version: Option<String>,
+}
+
+/// Whether the file at `path` is a bbolt database, intact or not.
+pub(crate) fn is_database(path: &Path) -> bool {
+    let Some(mut file) = path.is_file().then(|| File::open(path).ok()).flatten() else { return false };
+    let mut front = [0; 32];
+    if file.read_exact(&mut front).is_err() || front.starts_with(b"fairlead") {
+        return false;
+    }
+    bolt::has_magic(&front) || Database::open(file).is_ok()
+}
+
+impl Backend {
+    pub(super) fn open(path: &Path) -> Result<Backend, Error> {
+        let mut database = Database::open(File::open(path)?)?;
+        let buckets = database.buckets()?;
+        let mut backend =
+            Backend { database, buckets, consistent_index: 0, term: 0, compact_revision: -1, storage_version: None };
+        if let Some(name) = [buckets::KEY, buckets::META].into_iter().find(|name| backend.bucket(name).is_none()) {
+            return Err(Error::Invalid(format!("it is a bbolt database, but not etcd's: it has no bucket {name:?}")));
+        }
+        backend.read_meta()?;
+        Ok(backend)
+    }
+
+    /// The size of all pages.
+    pub(super) fn size(&self) -> u64 {
+        self.database.size()
+    }
+
+    fn bucket(&self, name: &str) -> Option<Bucket> {
+        self.buckets.iter().find(|bucket| bucket.name == name).cloned()
+    }
+
+    /// Visits the records of the bucket `name`. A bucket that does not exist is empty.
+    pub(super) fn scan(
+        &mut self,
+        name: &str,
+        mut visit: impl FnMut(Bytes, Bytes) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        self.scan_metered(name, &mut Meter::new(None, "", 0), &mut visit)
+    }
+
+    pub(super) fn scan_metered(
+        &mut self,
+        name: &str,
+        meter: &mut Meter,
+        visit: &mut dyn FnMut(Bytes, Bytes) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        self.bucket(name).map_or(Ok(()), |bucket| self.scan_bucket(&bucket, meter, visit))
+    }
+
+    pub(super) fn scan_bucket(
+        &mut self,
+        bucket: &Bucket,
+        meter: &mut Meter,
+        visit: &mut dyn FnMut(Bytes, Bytes) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let mut records = self.database.records(bucket);
+        let before = records.bytes_read();
+        while let Some((key, value)) = records.next().transpose()? {
+            visit(key, value)?;
+            meter.update(records.bytes_read() - before);
+        }
+        Ok(())
+    }
+
+    fn read_meta(&mut self) -> Result<(), Error> {
+        let (mut index, mut term, mut compacted, mut version) = (0, 0, -1, None);
+        self.scan(buckets::META, |key, value| {
+            let malformed = || Error::malformed(buckets::META, &key);
+            let number = || value[..].try_into().map(u64::from_be_bytes).map_err(|_| malformed());
+            match &key[..] {
+                buckets::CONSISTENT_INDEX => index = number()?,
+                buckets::TERM => term = number()?,
+                buckets::FINISHED_COMPACTION | buckets::SCHEDULED_COMPACTION => {
+                    compacted = compacted.max(buckets::parse_revision_key(&value).ok_or_else(malformed)?.0.main);
+                }
+                buckets::STORAGE_VERSION if !value.is_empty() => version = Some(known_version(&value)?),
+                _ => {}
+            }
+            Ok(())
+        })?;
+        if index > u64::MAX / 2 {
+            return Err(Error::malformed(buckets::META, buckets::CONSISTENT_INDEX));
+        }
+        (self.consistent_index, self.term, self.compact_revision) = (index, term, compacted);
+        self.storage_version = version;
+        Ok(())
+    }
+}
+
+fn known_version(value: &[u8]) -> Result<String, Error> {
+    let version = String::from_utf8_lossy(value).into_owned();
+    let mut parts = version.split('.').map(|part| part.parse::<u32>().ok());
+    match parts.next().flatten().zip(parts.next().flatten()) {
+        Some(found) if found <= STORAGE_VERSION_MAX => Ok(version),
+        _ => {
+            let (major, minor) = STORAGE_VERSION_MAX;
+            Err(Error::Invalid(format!("it has storage version {version:?}; this binary reads up to {major}.{minor}")))
+        }
+    }
+}

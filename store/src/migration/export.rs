@@ -1,0 +1,154 @@
+//! Writes a state as an etcd snapshot: a bbolt database followed by its SHA-256.
+//!
+//! The database has the layout of etcd 3.5 and names no storage or cluster version, so that 3.4 and later versions accept it too.
+
+use std::fs::File;
+use std::io::{self, BufWriter, Seek};
+use std::ops::ControlFlow;
+
+use fairlead_etcdfile::bolt::{BucketWriter, Writer};
+use fairlead_etcdfile::digest;
+use prost::Message;
+
+use super::buckets::{self, ours};
+use crate::alarm::Alarms;
+use crate::apply::meta;
+use crate::engine::{Direction, Family, Snapshot};
+use crate::lease;
+use crate::member::Members;
+use crate::mvcc::{self, Revision};
+use crate::raft::seed;
+
+const BUFFER_BYTES: usize = 1 << 20;
+
+type Bucket<'a, 'f> = BucketWriter<'a, BufWriter<&'f mut File>>;
+
+/// Writes `state` into the empty `file`, and rewinds it.
+pub(crate) fn export(state: &dyn Snapshot, file: &mut File) -> io::Result<()> {
+    let members = members(state)?;
+    let mut compacted = -1;
+    let mut database = Writer::new(BufWriter::with_capacity(BUFFER_BYTES, &mut *file))?;
+    database.bucket(buckets::ALARM.as_bytes(), |out| write_alarms(state, out))?;
+    database.bucket(buckets::AUTH.as_bytes(), |out| write_auth(state, out))?;
+    for (name, prefix) in [(buckets::AUTH_ROLES, ours::ROLE), (buckets::AUTH_USERS, ours::USER)] {
+        database.bucket(name.as_bytes(), |out| scan_prefix(state, prefix, |name, value| out.put(name, value)))?;
+    }
+    database.bucket(buckets::CLUSTER.as_bytes(), |_| Ok(()))?;
+    database.bucket(buckets::KEY.as_bytes(), |out| write_versions(state, out).map(|found| compacted = found))?;
+    database.bucket(buckets::LEASE.as_bytes(), |out| write_leases(state, out))?;
+    database.bucket(buckets::MEMBERS.as_bytes(), |out| {
+        let record = |member: &buckets::Member| Ok((format!("{:x}", member.id).into(), serde_json::to_vec(member)?));
+        write_sorted(members.iter().map(record).collect::<io::Result<_>>()?, out)
+    })?;
+    database.bucket(buckets::MEMBERS_REMOVED.as_bytes(), |out| write_removed(state, out))?;
+    database.bucket(buckets::META.as_bytes(), |out| write_meta(state, &members, compacted, out))?;
+    drop(database.finish()?);
+    digest::append(file)?;
+    file.rewind()
+}
+
+fn write_sorted(mut records: Vec<(Vec<u8>, Vec<u8>)>, out: &mut Bucket<'_, '_>) -> io::Result<()> {
+    records.sort();
+    records.iter().try_for_each(|(key, value)| out.put(key, value))
+}
+
+/// Visits the records of `Family::Meta` under `prefix`, with the rest of their keys.
+fn scan_prefix(
+    state: &dyn Snapshot,
+    prefix: &[u8],
+    mut visit: impl FnMut(&[u8], &[u8]) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut result = Ok(());
+    let scanned = state.scan(Family::Meta, prefix, None, Direction::Ascending, &mut |key, value| {
+        let Some(rest) = key.strip_prefix(prefix) else { return ControlFlow::Break(()) };
+        result = visit(rest, value);
+        flow(&result)
+    });
+    scanned.map_err(io::Error::other).and(result)
+}
+
+fn flow(result: &io::Result<()>) -> ControlFlow<()> {
+    if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+}
+
+fn write_alarms(state: &dyn Snapshot, out: &mut Bucket<'_, '_>) -> io::Result<()> {
+    let alarms = Alarms::load(state).map_err(io::Error::other)?.list();
+    let keys = alarms.iter().map(Message::encode_to_vec).filter(|key| !key.is_empty());
+    write_sorted(keys.map(|key| (key, Vec::new())).collect(), out)
+}
+
+fn write_auth(state: &dyn Snapshot, out: &mut Bucket<'_, '_>) -> io::Result<()> {
+    for (theirs, ours) in [(buckets::AUTH_ENABLED, ours::AUTH_ENABLED), (buckets::AUTH_REVISION, ours::AUTH_REVISION)] {
+        if let Some(value) = state.get(Family::Meta, ours).map_err(io::Error::other)? {
+            out.put(theirs, &value)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the compact revision.
+fn write_versions(state: &dyn Snapshot, out: &mut Bucket<'_, '_>) -> io::Result<i64> {
+    let (mut result, mut last, mut has_empty_key) = (Ok(()), 1, false);
+    let exported = mvcc::export(state, &mut |version| {
+        last = version.revision.main;
+        has_empty_key |= version.record.is_empty();
+        result = out.put(&buckets::revision_key(version.revision, version.tombstone), version.record);
+        flow(&result)
+    });
+    let exported = exported.map_err(io::Error::other)?;
+    result?;
+    // etcdutl takes the revision from the last record, both to report and to bump it, and after a bump no version has that
+    // revision. A tombstone of the empty key states it, and is neither served nor hashed.
+    if last < exported.revision && !has_empty_key {
+        out.put(&buckets::revision_key(Revision { main: exported.revision, sub: 0 }, true), &[])?;
+    }
+    Ok(exported.compact_revision)
+}
+
+fn write_leases(state: &dyn Snapshot, out: &mut Bucket<'_, '_>) -> io::Result<()> {
+    for lease::Record { id, granted, remaining } in lease::load(state).map_err(io::Error::other)? {
+        out.put(&id.to_be_bytes(), &buckets::Lease { id, granted, remaining }.encode_to_vec())?;
+    }
+    Ok(())
+}
+
+fn write_removed(state: &dyn Snapshot, out: &mut Bucket<'_, '_>) -> io::Result<()> {
+    let mut records = Vec::new();
+    scan_prefix(state, ours::REMOVED, |id, _| {
+        let id = u64::from_be_bytes(id.try_into().map_err(io::Error::other)?);
+        records.push((format!("{id:x}").into(), b"removed".to_vec()));
+        Ok(())
+    })?;
+    write_sorted(records, out)
+}
+
+/// Raft's membership, with what each member has published.
+fn members(state: &dyn Snapshot) -> io::Result<Vec<buckets::Member>> {
+    let published = Members::load(state).map_err(io::Error::other)?;
+    let Some(record) = meta::membership(state).map_err(io::Error::other)? else { return Ok(Vec::new()) };
+    let member = |seed::Node { id, peer_urls, is_learner }| {
+        let published = published.get(id).unwrap_or_default();
+        buckets::Member { id, peer_urls, is_learner, name: published.name, client_urls: published.client_ur_ls }
+    };
+    Ok(seed::nodes(record).map_err(io::Error::other)?.into_iter().map(member).collect())
+}
+
+fn write_meta(
+    state: &dyn Snapshot,
+    members: &[buckets::Member],
+    compacted: i64,
+    out: &mut Bucket<'_, '_>,
+) -> io::Result<()> {
+    let ids = |learners| members.iter().filter(|it| it.is_learner == learners).map(|it| it.id).collect::<Vec<_>>();
+    let conf_state = serde_json::json!({ "voters": ids(false), "learners": ids(true), "auto_leave": false });
+    out.put(buckets::CONF_STATE, conf_state.to_string().as_bytes())?;
+    // etcd counts log entries from 1.
+    let (term, index) = meta::applied(state).map_err(io::Error::other)?.map_or((0, 0), |(term, at)| (term, at + 1));
+    out.put(buckets::CONSISTENT_INDEX, &index.to_be_bytes())?;
+    if compacted >= 0 {
+        let revision = buckets::revision_key(Revision { main: compacted, sub: 0 }, false);
+        out.put(buckets::FINISHED_COMPACTION, &revision)?;
+        out.put(buckets::SCHEDULED_COMPACTION, &revision)?;
+    }
+    out.put(buckets::TERM, &term.to_be_bytes())
+}

@@ -1,0 +1,138 @@
+//! Fills an empty engine from an etcd database: keys, history, leases and auth. Members and alarms are left to the caller.
+
+use std::mem;
+use std::ops::ControlFlow;
+use std::path::Path;
+
+use bytes::Bytes;
+use fairlead_proto::served::authpb;
+use prost::Message;
+
+use super::backend::Backend;
+use super::buckets::{self, ours};
+use super::progress::Meter;
+use super::{Error, Progress};
+use crate::apply::meta;
+use crate::engine::{Batch, Direction, Engine, Family, schema};
+use crate::lease;
+use crate::member::version;
+use crate::mvcc::{Importer, StoredVersion};
+
+/// Records of leases, users and roles in one batch.
+const BATCH_RECORDS_MAX: usize = 4096;
+
+/// Loads the file at `path`, which has been inspected. With `compact_at`, that becomes the revision and all history is dropped.
+pub(crate) fn load_snapshot(
+    path: &Path,
+    engine: &dyn Engine,
+    compact_at: Option<i64>,
+    progress: Option<Progress>,
+) -> Result<(), Error> {
+    let mut backend = Backend::open(path)?;
+    backend.compact_revision = compact_at.unwrap_or(backend.compact_revision);
+    load(&mut backend, engine, Checkpoints::Kept, progress)
+}
+
+/// Whether the remaining TTLs of leases are loaded.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Checkpoints {
+    Kept,
+    Dropped,
+}
+
+pub(super) fn load(
+    backend: &mut Backend,
+    engine: &dyn Engine,
+    checkpoints: Checkpoints,
+    progress: Option<Progress>,
+) -> Result<(), Error> {
+    let mut importer = Importer::new(engine, backend.compact_revision)?;
+    let mut out = Output { engine, batch: Batch::default() };
+    // Auth records need this version, and it must not depend on what one member's database happens to hold.
+    out.put(Family::Meta, meta::CLUSTER_VERSION, version::OPERATIONS.to_be_bytes().to_vec())?;
+    out.write()?;
+    let (compacted, mut meter) = (backend.compact_revision, Meter::new(progress, "loading the keys", backend.size()));
+    backend.scan_metered(buckets::KEY, &mut meter, &mut |key, record| {
+        let parsed = buckets::parse_revision_key(&key);
+        let (revision, tombstone) = parsed.ok_or_else(|| Error::malformed(buckets::KEY, &key))?;
+        // See `export`: this record only states the revision.
+        if tombstone && record.is_empty() && revision.main <= compacted {
+            return Ok(());
+        }
+        Ok(importer.push(StoredVersion { revision, tombstone, record: &record })?)
+    })?;
+    importer.finish()?;
+    load_leases(backend, &mut out, checkpoints)?;
+    load_auth(backend, &mut out)?;
+    out.write()?;
+    grant_missing_leases(&mut out)?;
+    out.write()
+}
+
+struct Output<'a> {
+    engine: &'a dyn Engine,
+    batch: Batch,
+}
+
+impl Output<'_> {
+    fn put(&mut self, family: Family, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<(), Error> {
+        self.batch.put(family, key, value);
+        if self.batch.ops.len() >= BATCH_RECORDS_MAX { self.write() } else { Ok(()) }
+    }
+
+    fn write(&mut self) -> Result<(), Error> {
+        Ok(self.engine.write(mem::take(&mut self.batch))?)
+    }
+}
+
+fn load_leases(backend: &mut Backend, out: &mut Output<'_>, checkpoints: Checkpoints) -> Result<(), Error> {
+    backend.scan(buckets::LEASE, |key, value| {
+        let is_valid = |found: &buckets::Lease| lease::key(found.id) == key && found.granted <= lease::TTL_MAX;
+        let found = buckets::Lease::decode(value).ok().filter(is_valid);
+        let found = found.ok_or_else(|| Error::malformed(buckets::LEASE, &key))?;
+        let remaining = if checkpoints == Checkpoints::Kept { found.remaining.clamp(0, lease::TTL_MAX) } else { 0 };
+        let (key, value) = lease::record(found.id, found.granted.max(1), remaining);
+        out.put(Family::Leases, key, value)
+    })
+}
+
+/// etcd serves a key whose lease it has lost, and never deletes it. Here every such key needs its lease, so it gets the longest.
+fn grant_missing_leases(out: &mut Output<'_>) -> Result<(), Error> {
+    let snapshot = out.engine.snapshot();
+    let mut from = Some([0; 8]);
+    while let Some(start) = from.take() {
+        let mut attached = None;
+        snapshot.scan(Family::LeaseKeys, &start, None, Direction::Ascending, &mut |row, _| {
+            attached = row.first_chunk().copied().map(i64::from_be_bytes);
+            ControlFlow::Break(())
+        })?;
+        let Some(id) = attached else { break };
+        if snapshot.get(Family::Leases, &lease::key(id))?.is_none() {
+            tracing::warn!(target: "migration", lease = format!("{id:016x}"), "keys have a lease that does not exist; granting it with the longest TTL");
+            let (key, value) = lease::record(id, lease::TTL_MAX, 0);
+            out.put(Family::Leases, key, value)?;
+        }
+        from = schema::lease_key_range(id).1;
+    }
+    Ok(())
+}
+
+fn load_auth(backend: &mut Backend, out: &mut Output<'_>) -> Result<(), Error> {
+    backend.scan(buckets::AUTH, |key, value| match (&key[..], &value[..]) {
+        (buckets::AUTH_ENABLED, [0]) => Ok(()),
+        (buckets::AUTH_ENABLED, [1]) => out.put(Family::Meta, ours::AUTH_ENABLED, value),
+        (buckets::AUTH_REVISION, revision) if revision.len() == 8 => out.put(Family::Meta, ours::AUTH_REVISION, value),
+        // Reading it as "disabled" would open the store to everyone.
+        _ => Err(Error::malformed(buckets::AUTH, &key)),
+    })?;
+    backend.scan(buckets::AUTH_USERS, |name, value| {
+        let user = authpb::User::decode(value).ok().filter(|user| user.name == name);
+        let user = user.ok_or_else(|| Error::malformed(buckets::AUTH_USERS, &name))?;
+        out.put(Family::Meta, [ours::USER, &name].concat(), user.encode_to_vec())
+    })?;
+    backend.scan(buckets::AUTH_ROLES, |name, value| {
+        let role = authpb::Role::decode(value).ok().filter(|role| role.name == name);
+        let role = role.ok_or_else(|| Error::malformed(buckets::AUTH_ROLES, &name))?;
+        out.put(Family::Meta, [ours::ROLE, &name].concat(), role.encode_to_vec())
+    })
+}
