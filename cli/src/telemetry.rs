@@ -4,7 +4,10 @@
 //! with tabs between. Other crates' events are logged from warn up; the variable `FAIRLEAD_LOG` (`openraft=debug,…`)
 //! replaces all levels, for developers.
 //! Also here: the hook that logs a panic and ends the process, because a store that has lost a task must not go on.
-//! Does not: rotate files, speak to the journal. Source: etcd `server/embed/config_logging.go`, `pkg/logutil/zap.go`.
+//! Does not: speak to the journal. Source: etcd `server/embed/config_logging.go`, `pkg/logutil/zap.go`.
+
+#[path = "telemetry/rotation.rs"]
+mod rotation;
 
 use std::fmt::Write as _;
 use std::fs::{File, OpenOptions};
@@ -21,6 +24,8 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
 
+use self::rotation::RotatingFile;
+pub(crate) use self::rotation::Rotation;
 use crate::etcd_flags::{LogFormat, LogLevel, LogOutput, Logging};
 
 /// Libraries whose own tale is told only from warnings on; `FAIRLEAD_LOG` changes that.
@@ -77,6 +82,7 @@ enum Sink {
     Stderr,
     Stdout,
     File(File),
+    Rotating(RotatingFile),
 }
 
 impl Sink {
@@ -92,6 +98,10 @@ impl Sink {
                     )
                 })?)
             }
+            LogOutput::Rotated(path, rotation) => Sink::Rotating(
+                RotatingFile::open(path, *rotation)
+                    .with_context(|| format!("--log-outputs: cannot open {} for rotation", path.display()))?,
+            ),
         })
     }
 
@@ -104,6 +114,7 @@ impl Sink {
                 stdout.flush()
             }
             Sink::File(file) => file.write_all(line),
+            Sink::Rotating(file) => file.write(line),
         }
     }
 }

@@ -52,11 +52,12 @@ pub(crate) struct Routes {
 impl Routes {
     /// The routes of a member; `raft` is what only other members call.
     pub(crate) fn new(context: &rpc::Context, raft: Router) -> Result<Routes, String> {
-        let grpc = rpc::services(context);
-        let clients = http::ClientRouters::new(context, &grpc, rpc::routes(context));
+        let traces = http::Traces::start(context)?;
+        let grpc = traces.router(rpc::services(context));
+        let clients = http::ClientRouters::new(context, &grpc, traces.router(rpc::routes(context)));
         Ok(Routes {
             peers: raft.merge(http::router(context)),
-            kv: rpc::kv_shortcut(context),
+            kv: traces.shortcut(rpc::kv_shortcut(context)),
             grpc,
             both: clients.both,
             http: clients.http,

@@ -1,10 +1,12 @@
 //! The settings of logging, typed. Source: etcd `server/embed/config_logging.go`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use fairlead_store::config::Invalid;
 
 use super::settings::Settings;
+use crate::telemetry::Rotation;
 
 /// Where logs go and how they look.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,6 +38,7 @@ pub(crate) enum LogOutput {
     Stderr,
     Stdout,
     File(PathBuf),
+    Rotated(PathBuf, Rotation),
 }
 
 impl Logging {
@@ -89,6 +92,54 @@ impl Logging {
         if outputs.is_empty() {
             outputs.push(LogOutput::Stderr);
         }
+        if settings.flag("enable-log-rotation")? {
+            rotate(&mut outputs, settings.read("log-rotation-config-json", rotation)?)?;
+        }
         Ok(Logging { level, format, outputs })
     }
+}
+
+/// Makes the only file among `outputs` a rotated one.
+fn rotate(outputs: &mut [LogOutput], rotation: Rotation) -> Result<(), Invalid> {
+    let mut files = outputs.iter_mut().filter(|output| matches!(output, LogOutput::File(_)));
+    if let (Some(output), None) = (files.next(), files.next())
+        && let LogOutput::File(path) = output
+    {
+        *output = LogOutput::Rotated(std::mem::take(path), rotation);
+        return Ok(());
+    }
+    Err(Invalid::new(
+        "--log-outputs requires a single file path when --enable-log-rotation is set",
+        "exactly one file is rotated",
+        "--log-outputs=stderr,/var/log/etcd.log",
+    ))
+}
+
+/// As in etcd, keys match in any case, unknown keys are ignored, and 0 means the default size or no limit.
+fn rotation(json: &str) -> Result<Rotation, Invalid> {
+    let invalid = |what: &str, why: String| {
+        let example = r#"{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#;
+        Invalid::new(format!("{what} log rotation config"), why, example)
+    };
+    let json = if json.trim().is_empty() { "{}" } else { json };
+    let fields: serde_json::Map<String, serde_json::Value> =
+        serde_json::from_str(json).map_err(|error| invalid("improperly formatted", error.to_string()))?;
+    let field = |name: &str| {
+        fields.iter().find(|(key, value)| key.eq_ignore_ascii_case(name) && !value.is_null()).map(|(_, value)| value)
+    };
+    let limit = |name: &str| match field(name).map_or(Some(0), serde_json::Value::as_u64) {
+        Some(number) => Ok(Some(number).filter(|number| *number > 0)),
+        None => Err(invalid("invalid", format!("{name} must be a whole number, 0 or more"))),
+    };
+    let switch = |name: &str| {
+        let value = field(name).map_or(Some(false), serde_json::Value::as_bool);
+        value.ok_or_else(|| invalid("invalid", format!("{name} must be true or false")))
+    };
+    Ok(Rotation {
+        bytes_max: limit("maxsize")?.unwrap_or(100).saturating_mul(1 << 20),
+        age_max: limit("maxage")?.map(|days| Duration::from_secs(days.saturating_mul(86_400))),
+        backups_max: limit("maxbackups")?.and_then(|count| usize::try_from(count).ok()),
+        local_time: switch("localtime")?,
+        compress: switch("compress")?,
+    })
 }

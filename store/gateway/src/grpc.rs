@@ -42,7 +42,7 @@ fn metadata(headers: &HeaderMap) -> Result<HeaderMap, Error> {
             "grpc-timeout" if !is_timeout(value.as_bytes()) => {
                 return Err(Error::invalid(format!("invalid grpc-timeout: {}", value.as_bytes().escape_ascii())));
             }
-            "authorization" | "grpc-timeout" | "traceparent" | "tracestate" => Some(name.as_str()),
+            "authorization" | "grpc-timeout" | "host" | "traceparent" | "tracestate" => Some(name.as_str()),
             // `grpc-*` would change how our own messages are read.
             other => other.strip_prefix("grpc-metadata-").filter(|name| !name.starts_with("grpc-")),
         };

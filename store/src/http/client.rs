@@ -5,7 +5,7 @@ use axum::routing::any;
 use fairlead_gateway::Gateway;
 use http::StatusCode;
 
-use super::{cors, vars};
+use super::{cors, pprof, vars};
 use crate::rpc::Context;
 
 /// The routers of the client listeners that speak plain HTTP.
@@ -23,6 +23,9 @@ impl ClientRouters {
         let mut added = Router::new().route("/debug/vars", any(vars::show)).with_state(ctx.clone());
         if settings.gateway {
             added = added.merge(gateway(ctx, services.clone()));
+        }
+        if settings.pprof {
+            added = added.merge(pprof::routes(ctx));
         }
         let not_found = async || (StatusCode::NOT_FOUND, "404 page not found\n");
         ClientRouters {

@@ -8,8 +8,10 @@ mod cors;
 pub mod failpoints;
 mod health;
 mod metrics;
+mod pprof;
 mod probe;
 mod settings;
+mod traces;
 mod vars;
 mod version;
 
@@ -20,6 +22,7 @@ use http::{HeaderMap, Method, StatusCode, header};
 
 pub(crate) use self::client::ClientRouters;
 pub use self::settings::{Settings, Tracing};
+pub(crate) use self::traces::Traces;
 use crate::rpc::Context;
 
 /// The client port's pages.

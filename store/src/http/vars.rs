@@ -16,15 +16,19 @@ pub(super) async fn show(State(ctx): State<Context>, method: Method) -> Response
     if let Some(rejected) = only_get(&method) {
         return rejected;
     }
-    let arguments = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
     let vars = [
-        ("cmdline", json!(without_secrets(arguments))),
+        ("cmdline", json!(command_line())),
         ("file_descriptor_limit", json!(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX))),
         ("raft.status", raft_status(&ctx.consensus.status())),
     ];
     // One variable per line, as in etcd: runbooks grep this page.
     let lines = vars.map(|(name, value)| format!("\"{name}\": {value}")).join(",\n");
     ([(header::CONTENT_TYPE, "application/json; charset=utf-8")], format!("{{\n{lines}\n}}\n")).into_response()
+}
+
+/// The process's arguments, without secrets.
+pub(super) fn command_line() -> Vec<String> {
+    without_secrets(std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()))
 }
 
 fn raft_status(status: &RaftStatus) -> Value {
