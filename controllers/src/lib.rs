@@ -55,4 +55,6 @@ pub use reconcile::{Next, Reconciler, work};
 #[cfg(test)]
 mod controllers_test;
 #[cfg(test)]
+mod crash_test;
+#[cfg(test)]
 mod leader_test;

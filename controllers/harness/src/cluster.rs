@@ -211,8 +211,9 @@ impl Cluster {
         self.delete_with::<K>(name, &DeleteOptions::default().with_grace_period_seconds(0));
     }
 
+    /// Deletes an object with any options.
     #[track_caller]
-    fn delete_with<K: ResourceKind>(&self, name: &str, options: &DeleteOptions) {
+    pub fn delete_with<K: ResourceKind>(&self, name: &str, options: &DeleteOptions) {
         self.change(|store| store.delete(&resource::<K>(), &key::<K>(name), options)).expect("the object exists");
     }
 
@@ -256,6 +257,11 @@ impl Cluster {
     /// Limits clients that are created after this call to so many requests a second.
     pub fn limit_rate(&self, rate: f32) {
         self.state().client_rate = rate;
+    }
+
+    /// From now on a foreground or orphaning deletion adds its finalizer, which only a garbage collector removes.
+    pub fn enable_garbage_collection(&self) {
+        self.state().store.has_garbage_collector = true;
     }
 
     /// The fencing epochs of the requests so far that have one and whose `METHOD path` contains all `words`.

@@ -152,8 +152,7 @@ impl Cluster {
         if !key.name().is_empty() {
             return self.state().store.get(&resource, &key).map(|object| respond(&object));
         }
-        let query: HashMap<_, _> =
-            form_urlencoded::parse(head.uri.query().unwrap_or("").as_bytes()).into_owned().collect();
+        let query = query(head);
         let selection = Selection::parse(key.namespace(), &query)?;
         if query.contains_key("watch") {
             let events = watch::events(self.clone(), resource, selection, &query);
@@ -189,6 +188,7 @@ fn write(store: &mut Store, target: &Target, head: &Parts, body: &[u8]) -> Resul
     let part = || match subresource.as_str() {
         "" => Ok(Part::Main),
         "status" => Ok(Part::Status),
+        "finalize" => Ok(Part::Finalize),
         "approval" => Ok(Part::Approval),
         "ephemeralcontainers" => Ok(Part::EphemeralContainers),
         _ => Err(Status::no_such_resource()),
@@ -199,17 +199,38 @@ fn write(store: &mut Store, target: &Target, head: &Parts, body: &[u8]) -> Resul
         ("PUT", _) => store.update(resource, part()?, decoded()?),
         ("PATCH", _) => {
             let media_type = head.headers.get("content-type").and_then(|value| value.to_str().ok()).unwrap_or("");
-            let kind = patch::Kind::of(media_type, &[patch::Kind::Json, patch::Kind::Merge, patch::Kind::Strategic])?;
+            let kind = match patch::Kind::of(media_type, &patch::Kind::ALL)? {
+                patch::Kind::Apply => patch::Kind::Merge,
+                kind => kind,
+            };
             let patched = patch::patch(kind, &store.get(resource, key)?, body, Strictness::Ignore)?;
             store.update(resource, part()?, patched.object)
         }
         ("DELETE", "") => {
             let options =
                 json::decode_free(body, Unknown::Ignore).map_err(|error| Status::bad_request(error.to_string()))?;
-            store.delete(resource, key, DeleteOptions::from_map(&options.fields))
+            let options = DeleteOptions::from_map(&options.fields);
+            if key.name().is_empty() {
+                delete_all(store, target, head, options)
+            } else {
+                store.delete(resource, key, options)
+            }
         }
         _ => Err(Status::method_not_allowed(&resource.group_resource(), head.method.as_str())),
     }
+}
+
+fn query(head: &Parts) -> HashMap<String, String> {
+    form_urlencoded::parse(head.uri.query().unwrap_or("").as_bytes()).into_owned().collect()
+}
+
+fn delete_all(store: &mut Store, target: &Target, head: &Parts, options: &DeleteOptions) -> Result<Object, Status> {
+    let selection = Selection::parse(target.key.namespace(), &query(head))?;
+    let keys: Vec<Key> = store.list(&target.resource).filter(|object| selection.matches(object)).map(Key::of).collect();
+    for key in keys {
+        store.delete(&target.resource, &key, options)?;
+    }
+    Ok(Status::success(None).to_object())
 }
 
 fn bind(store: &mut Store, Target { resource, key, .. }: &Target, binding: &Binding) -> Result<Object, Status> {

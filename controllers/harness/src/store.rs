@@ -28,11 +28,13 @@ pub(crate) struct Store {
     objects: BTreeMap<Resource, BTreeMap<Key, Object>>,
     /// The change at index `i` has revision `i + 2`.
     history: Vec<Change>,
+    /// Whether a propagation policy adds its finalizer.
+    pub(crate) has_garbage_collector: bool,
 }
 
 impl Store {
     pub(crate) fn new(clock: Clock) -> Store {
-        Store { clock, objects: BTreeMap::new(), history: Vec::new() }
+        Store { clock, objects: BTreeMap::new(), history: Vec::new(), has_garbage_collector: false }
     }
 
     pub(crate) fn revision(&self) -> usize {
@@ -56,6 +58,7 @@ impl Store {
     pub(crate) fn commit(&mut self, resource: &Resource, mut object: Object) -> Object {
         let is_deletion = object.deletion_timestamp().is_some()
             && object.finalizers().next().is_none()
+            && !is_held_namespace(&object)
             && object.deletion_grace_period_seconds().unwrap_or(0) == 0;
         object.set_resource_version(&(self.revision() + 1).to_string());
         let objects = self.objects.entry(resource.clone()).or_default();
@@ -133,8 +136,29 @@ impl Store {
         }
         object.set_deletion_timestamp(Some(self.clock.now().plus_seconds(seconds)));
         object.set_deletion_grace_period_seconds(Some(seconds));
+        if object.kind.kind == "Namespace" {
+            object.fields.map_entry("status").insert("phase", "Terminating");
+        }
+        if self.has_garbage_collector {
+            add_propagation_finalizer(&mut object, options);
+        }
         Ok(self.commit(resource, object))
     }
+}
+
+fn is_held_namespace(object: &Object) -> bool {
+    object.kind.kind == "Namespace" && object.fields.map("spec").is_some_and(|spec| !spec.list("finalizers").is_empty())
+}
+
+fn add_propagation_finalizer(object: &mut Object, options: &DeleteOptions) {
+    let finalizer = match options.propagation_policy() {
+        Some("Foreground") => "foregroundDeletion",
+        Some("Orphan") => "orphan",
+        _ => return,
+    };
+    let others = object.finalizers().filter(|each| *each != finalizer);
+    let finalizers: Vec<String> = others.chain([finalizer]).map(str::to_owned).collect();
+    object.set_finalizers(finalizers);
 }
 
 fn differs(precondition: &str, actual: &str) -> bool {

@@ -80,6 +80,7 @@ pub(super) fn status(policy: &Object, warnings: Vec<Warning>) -> Object {
     }
     let mut status = Object { kind: policy.kind.clone(), fields: Map::new() };
     status.set_name(policy.name());
+    status.set_uid(policy.uid());
     let said = status.fields.map_entry("status");
     said.insert("observedGeneration", policy.generation());
     said.insert("typeChecking", types);

@@ -19,7 +19,7 @@ use crate::reconcile::{Next, Reconciler, work};
 use crate::resources::{SECRETS, SERVICE_ACCOUNTS};
 use crate::root_ca;
 use jwt::Signer;
-use plan::{TYPE, account_of, plan};
+use plan::{TYPE, account_of, is_for, plan};
 
 const BY_ACCOUNT: &str = "account";
 
@@ -86,7 +86,7 @@ impl Tokens {
     /// The account that a secret names; what the informer does not know is asked for.
     async fn account(&self, secret: &Object) -> Result<Option<Arc<Object>>, Error> {
         let Some(key) = account_of(secret) else { return Ok(None) };
-        if let Some(known) = self.accounts.get(&key) {
+        if let Some(known) = self.accounts.get(&key).filter(|known| is_for(secret, known)) {
             return Ok(Some(known));
         }
         match self.client.api(&SERVICE_ACCOUNTS).within(key.namespace()).get(key.name()).await {

@@ -25,6 +25,11 @@ pub(super) fn account_of(secret: &Object) -> Option<Key> {
     (!name.is_empty()).then(|| Key::new(secret.namespace(), name))
 }
 
+/// Whether the secret is for this account, and not for another one of the same name.
+pub(super) fn is_for(secret: &Object, account: &Object) -> bool {
+    ["", account.uid()].contains(&annotation(secret, ACCOUNT_UID))
+}
+
 /// `account` is the one that the secret names, if there is one.
 ///
 /// # Errors
@@ -35,8 +40,7 @@ pub(super) fn plan(
     ca: Option<&str>,
     signer: &Signer,
 ) -> Result<Vec<Action>, String> {
-    let meant = annotation(secret, ACCOUNT_UID);
-    let account = account.filter(|account| meant.is_empty() || meant == account.uid());
+    let account = account.filter(|account| is_for(secret, account));
     let Some(account) = account else {
         return Ok(vec![Action::Delete(secret.clone(), Propagation::Background)]);
     };
