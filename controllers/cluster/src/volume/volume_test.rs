@@ -142,7 +142,7 @@ async fn released_volumes_follow_their_policy_through_crashes() {
             volume(cluster, name, 1, &format!("persistentVolumeReclaimPolicy: {policy}, {target}"));
         }
         let _running = start(cluster, BINDER, &[]);
-        cluster.advance(10).await;
+        cluster.advance(30).await;
         let released = volumes(cluster);
         let scrubber = cluster.get::<Pod>("recycler-for-recycled");
         assert_eq!(scrubber.spec().volumes().first().unwrap().host_path().unwrap().path(), "/data");
@@ -154,6 +154,33 @@ async fn released_volumes_follow_their_policy_through_crashes() {
     })
     .await;
     assert_eq!(outcome, ["failing Failed", "recycled Released", "retained Released"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_controllers_own_unchanged_pod_recycles_a_volume() {
+    const NAME: &str = "recycler-for-v";
+    let cluster = Cluster::new();
+    cluster.create(parse::<Pod>(
+        "metadata: {name: recycler-for-v, annotations: {fairlead.io/recycled-claim-uid: gone}}
+spec: {containers: [{name: c, image: i}]}
+status: {phase: Succeeded}",
+    ));
+    let target = "claimRef: {namespace: default, name: a, uid: gone}";
+    volume(&cluster, "v", 1, &format!("persistentVolumeReclaimPolicy: Recycle, {target}"));
+    let _running = start(&cluster, BINDER, &[]);
+    cluster.advance(30).await;
+    assert_eq!(volumes(&cluster), ["v Released"]);
+
+    let succeed = || cluster.edit_status::<Pod>(NAME, |pod| pod.status_mut().set_phase("Succeeded"));
+    cluster.edit::<Pod>(NAME, |pod| pod.spec_mut().containers_mut().iter_mut().for_each(|it| it.set_image("other")));
+    succeed();
+    cluster.advance(30).await;
+    assert_eq!(volumes(&cluster), ["v Released"]);
+
+    succeed();
+    cluster.advance(30).await;
+    assert_eq!(volumes(&cluster), ["v Available"]);
+    assert_eq!(cluster.get::<PersistentVolume>("v").annotation("fairlead.io/recycler-pod"), None);
 }
 
 #[tokio::test(start_paused = true)]

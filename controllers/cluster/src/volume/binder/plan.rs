@@ -131,6 +131,7 @@ pub(super) fn bound_volume(volume: &PersistentVolume, claim: &PersistentVolumeCl
 /// A reservation by a user outlives the binding.
 pub(super) fn unbound_volume(volume: &PersistentVolume) -> PersistentVolume {
     let mut unbound = volume.clone();
+    unbound.metadata_mut().annotations_mut().remove(super::recycler::POD_ANNOTATION);
     if volume.annotation(BOUND_BY_CONTROLLER).is_some() {
         unbound.metadata_mut().annotations_mut().remove(BOUND_BY_CONTROLLER);
         unbound.spec_mut().clear_claim_ref();

@@ -1,7 +1,8 @@
 //! The `Recycle` policy: a pod empties a hostPath or NFS volume, which then becomes available again.
 //!
 //! The pod's name follows from the volume's. An annotation ties it to one released claim, so that the success of an earlier pod
-//! never hands a later claim's data to the next user.
+//! never hands a later claim's data to the next user. Any user of the namespace can create such a pod or change its image, so
+//! only the UID and generation that the controller has noted on the volume are trusted. Other pods are replaced.
 
 use fairlead_api::body::{self, Form};
 use fairlead_api::json::Unknown;
@@ -19,6 +20,7 @@ use crate::volume::pods_using;
 
 const PREFIX: &str = "recycler-for-";
 const CLAIM_ANNOTATION: &str = "fairlead.io/recycled-claim-uid";
+pub(super) const POD_ANNOTATION: &str = "fairlead.io/recycler-pod";
 const FAILED: &str = "VolumeFailedRecycle";
 const IMAGE: &str = "registry.k8s.io/build-image/debian-base:bookworm-v1.0.6";
 const SCRIPT: &str = r#"test -e /scrub && find /scrub -mindepth 1 -delete && test -z "$(ls -A /scrub)" || exit 1"#;
@@ -28,9 +30,17 @@ pub(super) fn volume_of(pod: &Pod) -> Option<&str> {
     pod.name().strip_prefix(PREFIX).filter(|_| pod.annotation(CLAIM_ANNOTATION).is_some())
 }
 
-/// Whether the pod is for the claim that the volume was last bound to.
+/// Changes when the pod is replaced, or its spec is edited.
+fn identity(pod: &Pod) -> String {
+    format!("{}/{}", pod.uid(), pod.generation())
+}
+
+/// Whether the pod is the one that was created for the claim that the volume was last bound to.
 pub(super) fn is_current(pod: &Pod, volume: Option<&PersistentVolume>) -> bool {
-    pod.annotation(CLAIM_ANNOTATION) == volume.and_then(|volume| volume.spec().claim_ref()).map(|target| target.uid())
+    volume.is_some_and(|volume| {
+        pod.annotation(CLAIM_ANNOTATION) == volume.spec().claim_ref().map(|target| target.uid())
+            && volume.annotation(POD_ANNOTATION) == Some(&identity(pod))
+    })
 }
 
 struct Template {
@@ -149,7 +159,10 @@ impl Binder {
         }
         let live = writer.read::<PersistentVolume>("", volume.name()).await?;
         if live.is_some_and(|live| live.resource_version() == volume.resource_version()) {
-            writer.create(pod).await?;
+            let created = writer.create(pod).await?;
+            let mut noted = volume.clone();
+            noted.metadata_mut().annotations_mut().insert(POD_ANNOTATION, identity(&created));
+            writer.update(&noted).await?;
         }
         Ok(())
     }
