@@ -1,0 +1,7 @@
+//! A registry's `WWW-Authenticate` header. No bytes cause a panic.
+
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+
+fuzz_target!(|bytes: &[u8]| fairlead_image::parse_challenge(bytes));
