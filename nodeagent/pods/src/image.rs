@@ -6,6 +6,7 @@ use fairlead_volume::Sources;
 use serde_json::Value;
 use tokio::time::Instant;
 
+use crate::pull_records::{Access, Credential};
 use crate::shared::Shared;
 
 pub(crate) const PULL_FAILED: &str = "ErrImagePull";
@@ -102,13 +103,14 @@ pub(crate) fn credentials_in(config: &[u8], image: &str) -> Vec<v1::AuthConfig> 
     entries.into_iter().map(credential).collect()
 }
 
-async fn credentials(shared: &Shared, pod: &Pod, sources: &Sources, image: &str) -> Vec<v1::AuthConfig> {
+async fn credentials(shared: &Shared, pod: &Pod, sources: &Sources, image: &str) -> Vec<Credential> {
     let (mut found, mut missing) = (Vec::new(), Vec::new());
     for reference in pod.spec().image_pull_secrets() {
         match sources.get::<Secret>(reference.name(), None).await {
             Ok(Some(secret)) => {
                 let config = secret.data().get(".dockerconfigjson").or_else(|| secret.data().get(".dockercfg"));
-                found.extend(credentials_in(&config.unwrap_or_default(), image));
+                let credential = |auth| Credential { secret_uid: secret.uid().into(), auth };
+                found.extend(credentials_in(&config.unwrap_or_default(), image).into_iter().map(credential));
             }
             _ => missing.push(reference.name()),
         }
@@ -123,18 +125,40 @@ async fn credentials(shared: &Shared, pod: &Pod, sources: &Sources, image: &str)
     found
 }
 
-async fn pull(shared: &Shared, image: &str, credentials: &[v1::AuthConfig]) -> Result<v1::Image, Error> {
-    let mut pulled = shared.runtime.pull_image(image, credentials.first()).await;
+/// Tries each credential in turn, or none if there is none. Returns the image, and the credential that was accepted.
+async fn pull_with_any<'a>(
+    shared: &Shared,
+    image: &str,
+    credentials: &'a [Credential],
+) -> Result<(v1::Image, Option<&'a Credential>), Error> {
+    let mut used = credentials.first();
+    let mut pulled = shared.runtime.pull_image(image, used.map(|credential| &credential.auth)).await;
     for credential in credentials.iter().skip(1) {
         if pulled.is_err() {
-            pulled = shared.runtime.pull_image(image, Some(credential)).await;
+            (used, pulled) = (Some(credential), shared.runtime.pull_image(image, Some(&credential.auth)).await);
         }
     }
-    shared
-        .runtime
-        .image_status(&pulled?)
-        .await?
-        .ok_or_else(|| Error::NotFound("the image was removed after its pull".into()))
+    let found = shared.runtime.image_status(&pulled?).await?;
+    Ok((found.ok_or_else(|| Error::NotFound("the image was removed after its pull".into()))?, used))
+}
+
+async fn pull(shared: &Shared, image: &str, credentials: &[Credential]) -> Result<v1::Image, Error> {
+    let begun = shared.pull_records.begin(image, !credentials.is_empty()).await?;
+    let result = pull_with_any(shared, image, credentials).await;
+    let pulled = result.as_ref().ok().map(|(pulled, credential)| (pulled.id.as_str(), *credential));
+    if let Err(error) = shared.pull_records.finish(begun, image, pulled).await {
+        tracing::warn!(image, %error, "cannot record an image pull");
+    }
+    result.map(|(pulled, _)| pulled)
+}
+
+/// The node's copy of an image, if there is one and the pod may use it.
+async fn usable(shared: &Shared, pod: &Pod, sources: &Sources, image: &str) -> Result<Option<v1::Image>, Error> {
+    let Some(present) = shared.runtime.image_status(image).await? else { return Ok(None) };
+    let access = shared.pull_records.access(&present).await?;
+    let is_allowed =
+        access == Access::Open || access.allows(&present.id, &credentials(shared, pod, sources, image).await);
+    Ok(is_allowed.then_some(present))
 }
 
 /// Returns a container's image, pulling it if its policy says so. The error is a reason and a message for its status.
@@ -156,7 +180,7 @@ pub(crate) async fn ensure(
     })?;
     let policy = container.image_pull_policy();
     if policy != "Always" && !(policy.is_empty() && image.ends_with(":latest")) {
-        let present = shared.runtime.image_status(&image).await;
+        let present = usable(shared, pod, sources, &image).await;
         let present = present.map_err(|error| {
             fail("InspectFailed", "ImageInspectError", format!("Failed to inspect image {name:?}: {error}"))
         })?;

@@ -21,6 +21,7 @@ mod mirror;
 mod observed;
 mod plan;
 mod probe;
+mod pull_records;
 mod relist;
 mod report;
 mod settings;
@@ -43,6 +44,7 @@ pub fn parse_everything(bytes: &[u8]) {
     drop(config::env::expand(&text, &[("A".to_owned(), "$(A)".to_owned())].into()));
     drop(config::env::from_file(&text, "A"));
     drop(config::network::parse_resolv_conf(&text));
+    drop(config::security::dotted(&text));
     drop(files::log_tail(&text));
 }
 
@@ -52,5 +54,7 @@ mod config_test;
 mod lifecycle_test;
 #[cfg(test)]
 mod node_test;
+#[cfg(test)]
+mod pull_test;
 #[cfg(test)]
 mod testing;

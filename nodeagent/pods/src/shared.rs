@@ -16,6 +16,7 @@ use fairlead_volume::SourceCache;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
 
+use crate::pull_records::PullRecords;
 use crate::settings::{Dependencies, Settings};
 
 /// The annotation that says where a pod comes from: `file` or `api`.
@@ -161,6 +162,7 @@ pub(crate) struct Shared {
     /// Held from choosing a range of user IDs until a sandbox has it.
     pub(crate) mapping_users: tokio::sync::Mutex<()>,
     pub(crate) pulls: Semaphore,
+    pub(crate) pull_records: PullRecords,
     pub(crate) pod_added: Notify,
 }
 
@@ -173,6 +175,7 @@ impl Shared {
         Shared {
             services: watches_services.then(|| Informer::new(&Api::new(&client), InformerOptions::default())),
             sources: SourceCache::new(client.clone()),
+            pull_records: PullRecords::new(&settings, runtime.clone()),
             settings,
             client,
             clock,
