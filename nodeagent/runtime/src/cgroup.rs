@@ -9,8 +9,8 @@ use fairlead_cri::v1;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 
-use crate::mount;
 use crate::support::{Context, Result, failed, now, unsupported};
+use crate::{device_filter, mount};
 
 const ROOT: &str = "/sys/fs/cgroup";
 const CONTROLLERS: [&str; 12] = [
@@ -223,12 +223,12 @@ impl Cgroup {
         if self.has("memory", swap_file) { self.set("memory", swap_file, swap) } else { Ok(()) }
     }
 
-    /// Takes back libcontainer's rule that lets every container create and open the node's console. A privileged container
-    /// has no list of rules, and with v2 they are a program that cannot be changed.
+    /// Takes back libcontainer's rule that lets every container open the node's console.
     pub(crate) fn deny_console(&self) -> Result<()> {
-        const RULE: &str = "c 5:1 rwm";
-        let is_allowed = self.read("devices", "devices.list").lines().any(|rule| rule == RULE);
-        if is_allowed { self.set("devices", "devices.deny", RULE) } else { Ok(()) }
+        match self {
+            Self::V1(_) => self.set("devices", "devices.deny", "c 5:1 rwm"),
+            Self::V2(directory) => device_filter::deny(directory, 5, 1).context("failed to attach the device filter"),
+        }
     }
 
     pub(crate) fn add(&self, pid: u32) -> Result<()> {

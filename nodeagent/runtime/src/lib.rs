@@ -7,10 +7,15 @@
 //! A setting that cannot be enforced is an [`Unsupported`](fairlead_cri::Error::Unsupported) error. Traffic is not routed
 //! between nodes or masqueraded.
 
+mod adopt;
 mod cgroup;
 mod channel;
 mod container;
+mod device_filter;
 mod embedded;
+#[cfg(any(fuzzing, test))]
+#[doc(hidden)]
+pub mod fuzzing;
 mod images;
 mod mount;
 mod network;

@@ -22,20 +22,30 @@ pub(crate) struct MountInfo {
 
 pub(crate) fn table() -> Result<Vec<MountInfo>> {
     let bytes = fs::read("/proc/self/mountinfo").context("failed to read the mount table")?;
+    Ok(parse_table(&bytes))
+}
+
+pub(crate) fn parse_table(bytes: &[u8]) -> Vec<MountInfo> {
     let parse = |line: &str| {
         let (mount, filesystem) = line.split_once(" - ")?;
         let (mount, filesystem): (Vec<_>, Vec<_>) = (mount.split(' ').collect(), filesystem.split(' ').collect());
         let tagged = |tag: &str| mount.iter().skip(6).any(|field| field.starts_with(tag));
         Some(MountInfo {
             root: mount.get(3)?.to_string(),
-            point: mount.get(4)?.replace("\\040", " ").into(),
+            point: mount
+                .get(4)?
+                .replace("\\040", " ")
+                .replace("\\011", "\t")
+                .replace("\\012", "\n")
+                .replace("\\134", "\\")
+                .into(),
             shared: tagged("shared:"),
             slave: tagged("master:"),
             kind: filesystem.first()?.to_string(),
             options: filesystem.get(2)?.to_string(),
         })
     };
-    Ok(String::from_utf8_lossy(&bytes).lines().filter_map(parse).collect())
+    String::from_utf8_lossy(bytes).lines().filter_map(parse).collect()
 }
 
 /// Mounts `layers` (topmost first) at `target`, with `upper` and `work` created in `directory`.

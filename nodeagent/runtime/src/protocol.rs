@@ -157,6 +157,8 @@ pub(crate) struct Process {
     /// In the order of their numbers in [`STAGED_VOLUMES`].
     pub(crate) volumes: Vec<Volume>,
     pub(crate) readonly_root: bool,
+    #[serde(default)]
+    pub(crate) privileged: bool,
 }
 
 /// Where a staged volume belongs.

@@ -26,7 +26,7 @@ use crate::support::{
 use crate::{cgroup, mount};
 
 const DEFAULT_CGROUP_PARENT: &str = "/fairlead";
-const RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(100);
+pub(crate) const RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(100);
 const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 #[derive(Clone, Message)]
@@ -39,7 +39,7 @@ pub(crate) struct Record {
     #[prost(string, repeated, tag = 3)]
     addresses: Vec<String>,
     #[prost(uint32, tag = 4)]
-    shim_pid: u32,
+    pub(crate) shim_pid: u32,
     #[prost(uint32, tag = 5)]
     pub(crate) pause_pid: u32,
     #[prost(bool, tag = 6)]
@@ -54,7 +54,7 @@ pub(crate) struct Sandbox {
     pub(crate) cgroup_parent: String,
     pub(crate) record: Mutex<Record>,
     /// The pidfd of the shim while it runs.
-    shim: Mutex<Option<Arc<OwnedFd>>>,
+    pub(crate) shim: Mutex<Option<Arc<OwnedFd>>>,
     /// Held while what the shim has left is cleaned up.
     cleaning: tokio::sync::Mutex<()>,
     /// Shared by changes to containers; exclusive while the sandbox itself changes.
@@ -101,7 +101,7 @@ fn open_process(pid: u32) -> Option<Arc<OwnedFd>> {
     pidfd_open(Pid::from_raw(pid.try_into().ok()?)?, PidfdFlags::empty()).ok().map(Arc::new)
 }
 
-fn has_exited(process: &OwnedFd) -> bool {
+pub(crate) fn has_exited(process: &OwnedFd) -> bool {
     let mut events = [PollFd::new(process, PollFlags::IN)];
     poll(&mut events, Some(&Timespec { tv_sec: 0, tv_nsec: 0 })) == Ok(1)
 }
@@ -337,24 +337,7 @@ impl Node {
         sandbox.update(|record| (record.pause_pid, record.complete) = (pause, true))
     }
 
-    /// Takes over the shim of a sandbox from disk, or records that it has gone.
-    pub(crate) async fn adopt(self: &Arc<Self>, sandbox: &Arc<Sandbox>) {
-        // Only the shim holds the listening socket. If connecting succeeds afterwards, the PID had not been reused.
-        let process = open_process(lock(&sandbox.record).shim_pid);
-        let socket = protocol::connect(&sandbox.run_dir)
-            .ok()
-            .filter(|socket| protocol::send(socket, &Request::Watch, &[]).is_ok());
-        let (Some(process), Some(Ok(channel))) = (process, socket.map(Channel::new)) else {
-            return self.clean_up_shim(sandbox).await;
-        };
-        *lock(&sandbox.shim) = Some(process);
-        if tokio::time::timeout(SHUTDOWN_TIMEOUT, self.refresh(sandbox)).await.is_err() {
-            tracing::warn!(sandbox = sandbox.id, "the pod's shim does not respond; using the statuses on disk");
-        }
-        self.watch(sandbox, channel);
-    }
-
-    fn watch(self: &Arc<Self>, sandbox: &Arc<Sandbox>, channel: Channel) {
+    pub(crate) fn watch(self: &Arc<Self>, sandbox: &Arc<Sandbox>, channel: Channel) {
         let (node, sandbox) = (self.clone(), sandbox.clone());
         tokio::spawn(self.closed.clone().run_until_cancelled_owned(async move {
             while let Ok(Some(_)) = channel.receive().await {
@@ -365,7 +348,7 @@ impl Node {
         }));
     }
 
-    async fn refresh(&self, sandbox: &Sandbox) {
+    pub(crate) async fn refresh(&self, sandbox: &Sandbox) {
         for container in self.containers_of(sandbox).into_iter().filter(|container| !container.status().has_exited()) {
             // The shim announces a change only once, so a request that has failed is repeated while the container runs.
             loop {
@@ -385,7 +368,7 @@ impl Node {
     }
 
     /// Makes sure that the shim and all of the pod's processes are gone, and records the exits that the shim has not.
-    async fn clean_up_shim(&self, sandbox: &Sandbox) {
+    pub(crate) async fn clean_up_shim(&self, sandbox: &Sandbox) {
         let _guard = sandbox.cleaning.lock().await;
         let process = lock(&sandbox.shim).take();
         let was_ready = process.is_some();

@@ -1,7 +1,7 @@
 //! Errors, time and files, as the agent's side and the shim both use them.
 
 use std::fmt::Display;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -72,20 +72,7 @@ pub(crate) fn remove_directory(path: &Path) -> Result<()> {
 
 /// The space and inodes used below `root`. What disappears during the walk is left out.
 pub(crate) fn disk_usage(root: &Path) -> v1::FilesystemUsage {
-    let (mut bytes, mut inodes, mut pending) = (0, 0, vec![root.to_owned()]);
-    let mut linked = std::collections::HashSet::new();
-    while let Some(directory) = pending.pop() {
-        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
-            let Ok(metadata) = entry.metadata() else { continue };
-            if metadata.is_dir() {
-                pending.push(entry.path());
-            } else if metadata.nlink() > 1 && !linked.insert(metadata.ino()) {
-                continue;
-            }
-            bytes += metadata.blocks() * 512;
-            inodes += 1;
-        }
-    }
+    let fairlead_tree::Size { bytes, inodes, .. } = fairlead_tree::measure(root);
     v1::FilesystemUsage {
         timestamp: now(),
         fs_id: Some(v1::FilesystemIdentifier { mountpoint: root.display().to_string() }),

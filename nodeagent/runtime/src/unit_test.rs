@@ -174,3 +174,26 @@ fn cgroup_v2_files_are_written_and_read() {
     );
     assert!(cgroup.was_oom_killed());
 }
+
+const MOUNT: &[u8] = br"36 35 98:0 /root /a\040b\011c\134040 rw shared:1 - cgroup none rw,cpu";
+
+#[test]
+fn mount_points_are_unescaped() {
+    let table = crate::mount::parse_table(MOUNT);
+    assert_eq!((table[0].point.to_str(), table[0].shared, &*table[0].options), (Some("/a b\tc\\040"), true, "rw,cpu"));
+}
+
+#[test]
+fn the_fuzz_targets_hold_for_every_change_of_one_byte() {
+    let check = |target: fn(&[u8]), valid: &[u8]| {
+        for position in 0..valid.len() {
+            target(&valid[..position]);
+            for byte in *b"\0\n ./:-9\\\xff" {
+                target(&[&valid[..position], &[byte], &valid[position + 1..]].concat());
+            }
+        }
+    };
+    check(crate::fuzzing::mountinfo, MOUNT);
+    check(crate::fuzzing::passwd, b"web:logs\0web:x:1147483647:2::/srv:/bin/sh\n\0logs:x:7:web\n");
+    check(crate::fuzzing::sysctl, b"net./a.conf.eth0/1.rp_filter");
+}

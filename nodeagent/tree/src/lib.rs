@@ -1,7 +1,9 @@
-//! Removes directory trees that a container has written.
+//! Measures and removes directory trees that a container has written.
 //!
 //! [`std::fs::remove_dir_all`] recurses and holds a descriptor for each level, so a deep tree overflows the stack or can never
 //! be removed. The tests are with the callers, `fairlead-volume` and `fairlead-runtime`.
+
+mod measure;
 
 use std::ffi::CString;
 use std::io;
@@ -10,6 +12,8 @@ use std::path::Path;
 
 use rustix::fs::{self, AtFlags, Dir, Mode, OFlags, ResolveFlags, Stat};
 use rustix::io::Errno;
+
+pub use measure::{Size, measure};
 
 const DIRECTORY: OFlags = OFlags::DIRECTORY.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 

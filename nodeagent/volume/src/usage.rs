@@ -1,8 +1,7 @@
 //! Measures the space that directories use.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use crate::mounts::is_own_file_system;
@@ -21,22 +20,8 @@ pub struct Usage {
 
 /// The usage of a directory, without other file systems below it. What cannot be read counts as nothing.
 pub fn directory_usage(directory: &Path) -> Usage {
-    let mut usage = Usage::default();
-    let Ok(top) = fs::metadata(directory) else { return usage };
-    let (mut pending, mut linked) = (vec![directory.to_owned()], HashSet::new());
-    while let Some(path) = pending.pop() {
-        let Some(metadata) = fs::symlink_metadata(&path).ok().filter(|found| found.dev() == top.dev()) else {
-            continue;
-        };
-        if metadata.is_dir() {
-            pending.extend(fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path()));
-        } else if metadata.nlink() > 1 && !linked.insert(metadata.ino()) {
-            continue;
-        }
-        usage.bytes += metadata.blocks() * 512;
-        usage.inodes += 1;
-    }
-    usage
+    let size = fairlead_tree::measure(directory);
+    Usage { bytes: size.bytes, inodes: size.inodes, in_memory: false }
 }
 
 /// The usage of the volumes in a pod's directory, by name.

@@ -278,3 +278,22 @@ async fn repeated_items_are_limited_in_size() {
     f.cluster.create(ConfigMap::named("default", "m").with_data([("a", "x".repeat(512 << 10).as_str())]));
     assert!(f.sync().await.unwrap_err().ends_with("larger than 64 MiB"));
 }
+
+#[test]
+fn files_below_the_longest_path_are_measured_once() {
+    use rustix::fs::{AtFlags, Mode, OFlags, linkat, mkdirat, open, openat, symlinkat};
+    let (top, outside) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    fs::write(outside.path().join("file"), vec![1; 1 << 20]).unwrap();
+    let (name, mut level) = ("d".repeat(200), open(top.path(), OFlags::DIRECTORY, Mode::empty()).unwrap());
+    for _ in 0..50 {
+        ["before", &name, "after"].into_iter().for_each(|name| mkdirat(&level, name, Mode::RWXU).unwrap());
+        level = openat(&level, &name, OFlags::DIRECTORY, Mode::empty()).unwrap();
+    }
+    let empty = crate::directory_usage(top.path());
+    let file = openat(&level, "file", OFlags::CREATE | OFlags::WRONLY, Mode::RWXU).unwrap();
+    std::io::Write::write_all(&mut fs::File::from(file), &vec![1; 1 << 20]).unwrap();
+    linkat(&level, "file", &level, "hard", AtFlags::empty()).unwrap();
+    symlinkat(outside.path(), &level, "link").unwrap();
+    let filled = crate::directory_usage(top.path());
+    assert_eq!((empty.inodes, filled.inodes, (filled.bytes - empty.bytes) >> 20), (151, 153, 1));
+}

@@ -66,6 +66,7 @@ pub(super) struct Started {
 
 /// Starts a container's first process, as a child of this one.
 pub(super) fn container(bundle: &Path, cgroup: &Cgroup, process: Process, streams: Streams) -> Result<Started> {
+    let privileged = process.privileged;
     start(bundle, process, streams, |builder| {
         let mut container = builder
             .as_init(bundle)
@@ -73,7 +74,9 @@ pub(super) fn container(bundle: &Path, cgroup: &Cgroup, process: Process, stream
             .with_detach(true)
             .build()
             .context("failed to create the container")?;
-        cgroup.deny_console()?;
+        if !privileged {
+            cgroup.deny_console()?;
+        }
         container.start().context("failed to start the container")?;
         container.pid().map_or_else(|| failed("the container has no process"), |pid| Ok(pid.as_raw()))
     })

@@ -81,6 +81,7 @@ pub(crate) fn build(input: &Input<'_>) -> Result<Bundle> {
         oom_score_adj: linux.resources.map_or(0, |resources| resources.oom_score_adj),
         volumes: mounts.volumes,
         readonly_root: context.readonly_rootfs,
+        privileged: context.privileged,
     };
     let restricted = |requested: &[String], default: &str| match requested {
         _ if context.privileged => Vec::new(),

@@ -94,9 +94,8 @@ pub(crate) async fn the_nodes_console_is_denied(f: Fixture) {
     assert!(rules.contains("c 1:3 rwm") && !rules.contains("c 5:1 "), "{rules}");
 }
 
-pub(crate) async fn a_deep_writable_layer_is_removed(f: Fixture) {
-    let id = f.start(&f.pod().await, "true").await;
-    f.exited(&id).await;
+pub(crate) async fn a_deep_writable_layer_is_measured_and_removed(f: Fixture) {
+    let id = f.start(&f.pod().await, IDLE).await;
     let directory = f.backend.directory.join(STATE).join("containers").join(&id);
     let mut level = rustix::fs::open(directory.join("upper"), OFlags::DIRECTORY, Mode::empty()).unwrap();
     for _ in 0..30_000 {
@@ -104,6 +103,8 @@ pub(crate) async fn a_deep_writable_layer_is_removed(f: Fixture) {
         level = rustix::fs::openat(&level, "d", OFlags::DIRECTORY, Mode::empty()).unwrap();
     }
     drop(level);
+    let stats = f.runtime().container_stats().await.unwrap();
+    assert!(stats[0].writable_layer.as_ref().unwrap().inodes_used.unwrap().value > 30_000);
     f.runtime().remove_container(&id).await.unwrap();
     assert!(!directory.exists());
 }

@@ -149,6 +149,23 @@ pub(crate) async fn an_exit_is_noticed_after_a_failed_request(f: Fixture) {
     fs::rename(socket.with_extension("away"), &socket).unwrap();
 }
 
+/// The agent cannot connect to the shim when it starts.
+pub(crate) async fn an_unreachable_shim_keeps_its_pod(f: Fixture) {
+    let pod = f.pod().await;
+    let id = f.start(&pod, "exec sleep 777").await;
+    eventually("the program", || async { !processes("sleep\x00777").is_empty() }).await;
+    f.backend.close();
+    let socket = f.backend.directory.join("run".repeat(40)).join(&pod.id).join("shim.sock");
+    fs::rename(&socket, socket.with_extension("away")).unwrap();
+    f.backend.open().await;
+    let state = f.runtime().sandbox_status(&pod.id).await.unwrap().state();
+    fs::rename(socket.with_extension("away"), &socket).unwrap();
+    assert_eq!(state, PodSandboxState::SandboxReady);
+    assert_eq!(f.exec(&id, "echo alive").await, "alive");
+    kill(processes("sleep\x00777")[0], Signal::SIGKILL).unwrap();
+    assert_eq!(f.exited(&id).await.exit_code, 137);
+}
+
 pub(crate) async fn pod_cgroups(f: Fixture) {
     let memory =
         |memory_limit_in_bytes| Some(v1::LinuxContainerResources { memory_limit_in_bytes, ..Default::default() });
