@@ -169,6 +169,22 @@ async fn a_new_pod_of_the_same_name_gets_no_status_and_no_delete_of_the_old() {
     assert_eq!((node.outcome("p").as_str(), node.sandboxes().await.len()), ("Running", 1));
 }
 
+/// Rule 5.
+#[tokio::test(start_paused = true)]
+async fn a_new_pod_of_the_same_name_survives_a_delete_in_flight() {
+    let node = TestNode::fake();
+    node.run("p", APP).await;
+    node.cluster.delay("DELETE", std::time::Duration::from_secs(10));
+    node.cluster.delete::<Pod>("p");
+    node.cluster.advance(5).await;
+    node.cluster.freeze::<Pod>(true);
+    node.cluster.force_delete::<Pod>("p");
+    node.run("p", APP).await;
+    node.cluster.advance(30).await;
+    assert!(!node.cluster.requests("DELETE").is_empty());
+    assert!(node.cluster.find::<Pod>("p").is_some_and(|pod| !pod.is_terminating()));
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_runtime_without_events_is_relisted_and_an_outage_is_survived() {
     let node = TestNode::fake();
