@@ -5,9 +5,9 @@ use std::time::Duration;
 use fairlead_store::auth;
 use fairlead_store::config::Invalid;
 
-use crate::etcdflags::settings::Settings;
+use crate::etcd_flags::settings::Settings;
 
-pub(super) fn read(_flags: &Settings) -> Result<auth::Settings, Invalid> {
+pub(super) fn read(flags: &Settings) -> Result<auth::Settings, Invalid> {
     let mut settings = auth::Settings::default();
     settings.token = flags.text("auth-token").to_owned();
     settings.token_ttl = Duration::from_secs(flags.unsigned("auth-token-ttl")?);
