@@ -15,6 +15,7 @@ pub mod fault;
 pub mod history;
 pub mod model;
 pub mod nemesis;
+mod operate;
 pub mod page;
 pub mod record;
 pub mod report;

@@ -36,7 +36,9 @@ fn without_a_log_what_is_not_known_is_never_called_wrong() {
 fn every_guarantee_is_looked_at_in_a_generated_history() {
     let history = generate(&Plan::mixed(3));
     // The generator makes no backups and no round trips; `backup_test` and `steady_test` write those histories by hand.
-    for judged in judge(&history).into_iter().filter(|judged| !["backup", "steady delay"].contains(&judged.checker)) {
+    // Nor does it make an operator's changes, which `operations_test` covers.
+    let by_hand = [14, 15, 16, 17, 18, 44, 48, 49];
+    for judged in judge(&history).into_iter().filter(|judged| !by_hand.contains(&judged.invariant.0)) {
         let Verdict::Valid { judged: facts, .. } = judged.verdict else {
             panic!("{} {}", judged.invariant, judged.verdict)
         };

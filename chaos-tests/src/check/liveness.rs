@@ -126,7 +126,7 @@ enum Lag {
 /// Whether all members were at one applied index in time after the traffic stopped.
 fn converged(evidence: &Evidence<'_>, healed: Mark, within: u64) -> Result<(), Lag> {
     let quiet = evidence.phase(Phase::End).map_or(healed.at, |end| end.at);
-    let members = &evidence.history.header().members;
+    let members = evidence.registers.final_members();
     let mut last: BTreeMap<u64, (Mark, u64)> = BTreeMap::new();
     let mut were_level = false;
     for (mark, member) in evidence.members.iter().filter(|(mark, _)| *mark >= healed) {

@@ -11,15 +11,20 @@ mod compacted;
 mod coverage;
 mod cycles;
 mod durable;
+mod epochs;
 mod evidence;
 mod hash;
 mod key_versions;
 mod lease;
+mod listings;
 mod liveness;
 mod lock;
+mod membership;
 mod old_reads;
 mod once;
 mod panics;
+mod permissions;
+mod restore;
 mod revision_order;
 mod revisions;
 mod serializable;
@@ -107,6 +112,24 @@ const CHECKERS: &[Checker] = &[
         "under a steady round trip alone the term stays and requests are served in time",
         steady::check,
     ),
+    checker(
+        16,
+        "permissions",
+        "no request is served after its permission's revocation, and none is denied that was permitted throughout",
+        permissions::check,
+    ),
+    checker(
+        17,
+        "auth state",
+        "users and roles follow the acknowledged changes, and end the same on all members",
+        listings::auth,
+    ),
+    checker(
+        18,
+        "restore",
+        "a restored cluster starts with the history's keys at its backup's revision",
+        restore::check,
+    ),
     checker(20, "ordered", "a watch's revisions never step back", watch::ordered::check),
     checker(21, "unique", "a watch has no event twice, nor has one that goes on for it", watch::unique::check),
     checker(22, "atomic", "a revision's events are in one response", watch::atomic::check),
@@ -153,7 +176,15 @@ const CHECKERS: &[Checker] = &[
         "how long two clients took themselves for the holder (measured, not promised)",
         lock::overlap::check,
     ),
+    checker(44, "learner", "a learner does not count toward a quorum", membership::learner),
     checker(47, "terms", "a member's term never steps back, over restarts and power cuts neither", terms::check),
+    checker(
+        48,
+        "member lists",
+        "member lists follow the acknowledged changes, and end the same on all members",
+        listings::members,
+    ),
+    checker(49, "removed", "a removed or wiped member serves no write and no linearizable read", membership::removed),
 ];
 
 /// The first guarantee that is about watches; those below it are about keys and members.
@@ -176,6 +207,10 @@ pub fn judge(history: &History) -> Vec<Judged> {
 /// Whether a history breaks a guarantee at the same record and in the same way as `broken`, numbers aside. Where that is one
 /// of keys, no other of keys may be broken by a checker that is not among `known`.
 pub(crate) fn breaks_so(history: &History, broken: &Judged, known: &BTreeSet<&'static str>) -> bool {
+    epochs::split(history).is_ok_and(|epochs| epochs.iter().any(|epoch| epoch_breaks_so(epoch, broken, known)))
+}
+
+fn epoch_breaks_so(history: &History, broken: &Judged, known: &BTreeSet<&'static str>) -> bool {
     let evidence = Evidence::gather(history);
     let (Some(own), Some(was)) = (
         CHECKERS.iter().find(|it| it.invariant == broken.invariant && it.name == broken.checker),
@@ -209,6 +244,22 @@ fn without_numbers(text: &str) -> String {
 /// core has some of them.
 #[must_use]
 pub fn judge_timed(history: &History) -> Vec<(Judged, Duration)> {
+    let epochs = match epochs::split(history) {
+        Ok(epochs) => epochs,
+        Err(error) => {
+            let verdict = Verdict::Unknown { why: format!("the history cannot be divided at its restores: {error}") };
+            let unknown = |it: &Checker| Judged { invariant: it.invariant, checker: it.name, verdict: verdict.clone() };
+            return CHECKERS.iter().map(|checker| (unknown(checker), Duration::ZERO)).collect();
+        }
+    };
+    let both = |((earlier, before), (later, took)): ((Judged, Duration), (Judged, Duration))| {
+        (Judged { verdict: earlier.verdict.and(later.verdict), ..earlier }, before + took)
+    };
+    let each = epochs.iter().map(|epoch| judge_epoch(epoch));
+    each.reduce(|earlier, later| earlier.into_iter().zip(later).map(both).collect()).unwrap_or_default()
+}
+
+fn judge_epoch(history: &History) -> Vec<(Judged, Duration)> {
     let (evidence, next) = (Evidence::gather(history), AtomicUsize::new(0));
     let work = || {
         let mut done = Vec::new();
@@ -243,6 +294,8 @@ pub fn guarantees() -> impl Iterator<Item = (InvariantId, &'static str, &'static
 mod backup_test;
 #[cfg(test)]
 mod check_test;
+#[cfg(test)]
+mod operations_test;
 #[cfg(test)]
 mod steady_test;
 #[cfg(test)]

@@ -94,6 +94,17 @@ impl Verdict {
         matches!(self, Verdict::Valid { .. })
     }
 
+    /// The verdict over two epochs: the worse one, or the earlier of two that are equally bad.
+    pub(super) fn and(self, later: Verdict) -> Verdict {
+        match (self, later) {
+            (Verdict::Valid { judged, .. }, Verdict::Valid { judged: more, note }) => {
+                Verdict::Valid { judged: judged + more, note }
+            }
+            (Verdict::Valid { .. }, worse) | (Verdict::Unknown { .. }, worse @ Verdict::Invalid(_)) => worse,
+            (earlier, _) => earlier,
+        }
+    }
+
     /// How it was broken, if it was.
     #[must_use]
     pub fn violation(&self) -> Option<&Violation> {

@@ -77,7 +77,8 @@ impl Fault for Backup {
                 // Another fault may have taken the member down.
                 Err(error) => self.last_error = format!("{error:#}"),
             }
-            source = (source + 1) % seats.len();
+            let mut onward = (1..=seats.len()).map(|step| (source + step) % seats.len());
+            source = onward.find(|at| seats[*at].standing.is_voter()).unwrap_or(source);
         }
         Ok(figures([("ballast_values", ballast)]))
     }

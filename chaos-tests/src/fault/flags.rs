@@ -86,7 +86,7 @@ impl Flags {
 #[tonic::async_trait]
 impl Fault for Flags {
     async fn apply(&mut self, ground: &Ground, on: &[String]) -> Result<Figures, Error> {
-        let leader = ground.cluster.leader().await;
+        let leader = ground.leader().await;
         for name in on {
             self.on.push(name.clone());
             ground.cluster.member(name)?.set_flags(self.flags.arguments());

@@ -7,17 +7,21 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use fairlead_client::etcd::{Client, ConnectOptions, Options};
+use futures::future::join_all;
 use tokio::time::timeout;
 
 use super::activity::Activity;
 use super::ledger::{Ledger, Undo};
 use super::{ELECTION_MS_DEFAULT, Error};
-use crate::cluster::process::{Cluster, Member, State, Target};
+use crate::cluster::process::{Cluster, State, Target};
 use crate::history::MemberStep;
+use crate::operate::Operator;
 use crate::page::Page;
 use crate::record::Recorder;
+use crate::run::Plan;
+use crate::run::committed::Logs;
 use crate::traffic::etcd::backup::Saved;
-use crate::traffic::etcd::{Lull, Seat, Session};
+use crate::traffic::etcd::{Lull, Seat, Session, Stage, Standing};
 
 /// How long a member may take to answer what the run itself asks.
 const ASK_WITHIN: Duration = Duration::from_secs(3);
@@ -35,6 +39,11 @@ pub(crate) struct Ground {
     pub(crate) program: Target,
     pub(crate) activity: Activity,
     pub(crate) lull: Lull,
+    pub(crate) operator: Operator,
+    /// The committed entries that were read so far; `None` if the run does without them.
+    pub(crate) logs: Mutex<Option<Logs>>,
+    /// All members past their proxies, spares included.
+    seats: Vec<Seat>,
     /// The election timeouts that faults have set, by member.
     election_ms: Mutex<HashMap<String, u64>>,
     backups: Mutex<Vec<Saved>>,
@@ -45,7 +54,7 @@ pub(crate) struct Ground {
 }
 
 impl Ground {
-    /// Around a cluster, started or not.
+    /// Around a cluster, started or not, whose members beyond the plan's are spares.
     ///
     /// # Errors
     /// When a member's address cannot be used.
@@ -54,26 +63,38 @@ impl Ground {
         recorder: Arc<Recorder>,
         ledger: Ledger,
         program: Target,
+        plan: &Plan,
     ) -> Result<Ground, Error> {
         let connect = ConnectOptions { timeout: STATUS_WITHIN, ..ConnectOptions::default() };
         let options =
             Options { connect, request_timeout: ASK_WITHIN, read_attempt_timeout: ASK_WITHIN, ..Options::default() };
-        let admin = |member: &Member| {
+        let seats: Vec<Seat> = (1..).zip(cluster.client_urls()).map(|(member, url)| Seat::at(member, url)).collect();
+        seats.iter().skip(plan.members).for_each(|seat| seat.standing.set(Stage::Spare));
+        let admin = |seat: &Seat| {
             let refused = |error: fairlead_client::etcd::Error| Error::Member {
-                member: member.name().to_owned(),
+                member: format!("n{}", seat.member),
                 what: "have a usable address",
                 why: error.to_string(),
             };
-            Client::connect([member.client_url()], options.clone()).map_err(refused)
+            Client::over([(seat.url.clone(), seat.channel(connect).map_err(refused)?)], options.clone())
+                .map_err(refused)
         };
-        let admins = cluster.members().iter().map(admin).collect::<Result<_, _>>()?;
+        let admins = seats.iter().map(admin).collect::<Result<_, _>>()?;
+        let lull = Lull::default();
+        let operator =
+            Operator::new(Arc::clone(&recorder), seats.clone(), lull.clone(), plan.seed, cluster.dir().to_owned());
+        // A put that is refused for want of space is in the log all the same: what it says there is not what happened.
+        let logged = matches!(program, Target::Fairlead(_)) && !plan.may_run_full();
         Ok(Ground {
             cluster,
             recorder,
             ledger,
             program,
             activity: Activity::default(),
-            lull: Lull::default(),
+            lull,
+            operator,
+            logs: Mutex::new(logged.then(Logs::default)),
+            seats,
             election_ms: Mutex::default(),
             backups: Mutex::default(),
             admins,
@@ -87,9 +108,41 @@ impl Ground {
         at.map_or(0, |at| at as u64 + 1)
     }
 
-    /// Names and numbers of all members.
+    /// The names of all members, spares and removed ones included.
     pub(crate) fn names(&self) -> Vec<String> {
         self.cluster.members().iter().map(|member| member.name().to_owned()).collect()
+    }
+
+    /// Where a member is in its life in the cluster.
+    pub(crate) fn standing(&self, name: &str) -> &Standing {
+        &self.seats[self.index(name)].standing
+    }
+
+    /// The names of the present voters.
+    pub(crate) fn voters(&self) -> Vec<String> {
+        self.names().into_iter().filter(|name| self.standing(name).is_voter()).collect()
+    }
+
+    /// The voter that says that it leads, in the newest term.
+    pub(crate) async fn leader(&self) -> Option<String> {
+        let voters = self.voters();
+        let statuses = join_all(voters.iter().map(|name| self.status(name))).await;
+        let leading = voters.into_iter().zip(statuses).filter_map(|(name, status)| {
+            status
+                .filter(|it| it.header.is_some_and(|header| header.member_id == it.leader))
+                .map(|it| (it.raft_term, name))
+        });
+        leading.max().map(|(_, name)| name)
+    }
+
+    /// Reads the committed log of a member that has stopped, if the run uses logs.
+    pub(crate) fn read_log(&self, name: &str) -> std::io::Result<()> {
+        let data_dir = self.cluster.members()[self.index(name)].data_dir();
+        let outside = self.cluster.disks().map(|disks| disks.from_outside(data_dir));
+        match &mut *self.logs.lock().unwrap_or_else(PoisonError::into_inner) {
+            Some(logs) => logs.read_directory(outside.as_deref().unwrap_or(data_dir), self.number(name)),
+            None => Ok(()),
+        }
     }
 
     /// A way to ask a member past its proxy.
@@ -110,7 +163,7 @@ impl Ground {
 
     /// The members' addresses that bypass the proxies.
     pub(crate) fn seats(&self) -> Vec<Seat> {
-        (1..).zip(self.cluster.client_urls()).map(|(member, url)| Seat::at(member, url)).collect()
+        self.seats.clone()
     }
 
     /// Each member's election timeout in milliseconds, in the cluster's order.
@@ -127,7 +180,7 @@ impl Ground {
     /// The members that have not been upgraded to the program under test yet.
     pub(crate) fn outdated(&self) -> Vec<String> {
         let outdated = self.cluster.members().iter().filter(|member| member.program() != self.program);
-        outdated.map(|member| member.name().to_owned()).collect()
+        outdated.map(|member| member.name().to_owned()).filter(|name| self.standing(name).is_voter()).collect()
     }
 
     /// Keeps a backup for the end of the run.
@@ -189,11 +242,17 @@ impl Ground {
         self.recorder.member(self.number(name), step);
     }
 
-    /// Starts a member that is down and waits until it serves; nothing if it runs.
+    /// Starts a member that is down and should run, and waits until it serves if it is a voter; nothing if it runs.
     pub(crate) async fn start(&self, name: &str) -> Result<(), Error> {
-        self.spawn(name)?;
-        self.cluster.member(name)?.ready().await?;
-        self.recorder.member(self.number(name), MemberStep::Ready);
+        self.resume(name)?;
+        if self.standing(name).is_voter() {
+            match self.cluster.member(name)?.ready().await {
+                Ok(()) => self.recorder.member(self.number(name), MemberStep::Ready),
+                Err(error) if self.standing(name).is_voter() => return Err(error.into()),
+                // It was removed meanwhile.
+                Err(_) => {}
+            }
+        }
         self.told.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
         Ok(())
     }
@@ -201,7 +260,7 @@ impl Ground {
     /// Starts members at once, and waits until all of them serve.
     pub(crate) async fn start_together(&self, names: &[String]) -> Result<(), Error> {
         for name in names {
-            self.spawn(name)?;
+            self.resume(name)?;
         }
         for name in names {
             self.start(name).await?;
@@ -209,8 +268,12 @@ impl Ground {
         Ok(())
     }
 
+    fn resume(&self, name: &str) -> Result<(), Error> {
+        if self.standing(name).should_run() { self.spawn(name) } else { Ok(()) }
+    }
+
     /// Starts a member that is down, without waiting.
-    fn spawn(&self, name: &str) -> Result<(), Error> {
+    pub(super) fn spawn(&self, name: &str) -> Result<(), Error> {
         let member = self.cluster.member(name)?;
         if member.state() == State::Stopped {
             member.spawn()?;

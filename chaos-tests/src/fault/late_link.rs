@@ -28,7 +28,7 @@ impl LateLink {
 
     /// Holds the link between a member and one of its peers, in place of the link held before.
     fn hold(&mut self, ground: &Ground, member: &str) -> Result<(), Error> {
-        let peers: Vec<String> = ground.names().into_iter().filter(|name| name != member).collect();
+        let peers: Vec<String> = ground.voters().into_iter().filter(|name| name != member).collect();
         let peer = peers.get(self.number as usize % peers.len().max(1));
         let peer = peer.ok_or_else(|| Error::NoEffect("a cluster of one has no link".to_owned()))?.as_str();
         let (from, to) = if self.inbound { (peer, member) } else { (member, peer) };
@@ -56,7 +56,7 @@ impl Fault for LateLink {
             return Ok(figures([("connections_held", waiting)]));
         }
         // A link between two followers may be idle: move on to a link of the new leader.
-        if let Some(leader) = ground.cluster.leader().await.filter(|leader| *leader != member) {
+        if let Some(leader) = ground.leader().await.filter(|leader| *leader != member) {
             self.hold(ground, &leader)?;
         }
         Err(Error::NoEffect("nothing was sent over the held link".to_owned()))

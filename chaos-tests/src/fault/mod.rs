@@ -24,8 +24,10 @@ mod lag;
 mod late_link;
 pub(crate) mod leadership;
 pub mod ledger;
+mod machines;
 mod no_space;
 mod one_way;
+mod operation;
 mod partition;
 mod pause;
 mod power_cut;
@@ -48,6 +50,7 @@ pub use error::Error;
 pub(crate) use flags::ELECTION_MS_DEFAULT;
 pub use flags::MemberFlags;
 pub(crate) use ground::Ground;
+pub use operation::Operation;
 pub use spec::{Damage, NAMES, Spec};
 
 use crate::history::Figures;

@@ -41,7 +41,7 @@ fn links(names: &[String], first: usize) -> Vec<(String, String)> {
 #[tonic::async_trait]
 impl Fault for Ring {
     async fn apply(&mut self, ground: &Ground, on: &[String]) -> Result<Figures, Error> {
-        let names = ground.names();
+        let names = ground.voters();
         let first = on.first().and_then(|leader| names.iter().position(|name| name == leader)).unwrap_or(0);
         Ok(self.cut.impose(ground, links(&names, first), LinkState::Hold))
     }

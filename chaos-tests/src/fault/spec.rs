@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Fault, MemberFlags, backup, bandwidth, clock, compaction, corrupt, delay, disk_full, fail_fsync, figures, flags,
-    half_open, kill, lag, late_link, no_space, one_way, partition, pause, power_cut, reset, ring, round_trip,
-    slow_fsync, stale_replies, terminate, transfer, upgrade,
+    Fault, MemberFlags, Operation, backup, bandwidth, clock, compaction, corrupt, delay, disk_full, fail_fsync,
+    figures, flags, half_open, kill, lag, late_link, no_space, one_way, partition, pause, power_cut, reset, ring,
+    round_trip, slow_fsync, stale_replies, terminate, transfer, upgrade,
 };
 use crate::history::Figures;
 
@@ -107,18 +107,14 @@ pub enum Spec {
         /// Whether writes stop meanwhile, so that leadership rests on heartbeats alone.
         idle: bool,
     },
-    /// Backups are saved beside compactions, and restored at the end of the run.
-    Backup {
-        /// Data to write first, which makes a backup take longer.
-        ballast_mib: u32,
-        /// How many backups, each from the next member.
-        count: u32,
-    },
     /// The members, which began the run on an older binary, restart on the target's.
     Upgrade {
         /// The older binary.
         from: PathBuf,
     },
+    /// An operator's work. Further faults go there, because this enum is exhaustive.
+    #[serde(untagged)]
+    Operation(Operation),
 }
 
 /// What happens to a file.
@@ -154,12 +150,15 @@ pub const NAMES: &[(&str, &str)] = &[
     ("F-61", "flipped bit"),
     ("F-62", "torn write"),
     ("F-70", "leader transfers"),
+    ("F-71", "membership change"),
     ("F-72", "compactions"),
     ("F-73", "lag to a snapshot"),
     ("F-74", "no space"),
     ("F-75", "rolling upgrade"),
     ("F-76", "different flags"),
     ("F-77", "backup and restore"),
+    ("F-78", "auth changes"),
+    ("F-79", "cluster restored from a backup"),
 ];
 
 impl Spec {
@@ -192,7 +191,7 @@ impl Spec {
             Spec::RoundTrip { .. } => "F-37",
             Spec::Upgrade { .. } => "F-75",
             Spec::Flags(_) => "F-76",
-            Spec::Backup { .. } => "F-77",
+            Spec::Operation(operation) => operation.id(),
         }
     }
 
@@ -209,7 +208,7 @@ impl Spec {
             Spec::Flags(flags) => flags.figures(),
             Spec::LateLink { inbound } => figures([("inbound", u64::from(*inbound))]),
             Spec::RoundTrip { ms, idle } => figures([("round_trip_ms", *ms), ("idle", u64::from(*idle))]),
-            Spec::Backup { ballast_mib, .. } => figures([("ballast_mib", u64::from(*ballast_mib))]),
+            Spec::Operation(operation) => operation.figures(),
             _ => Figures::new(),
         }
     }
@@ -233,9 +232,14 @@ impl Spec {
         )
     }
 
-    /// The fault itself, under its number in the run.
-    pub(crate) fn build(&self, number: u64) -> Box<dyn Fault> {
-        match self {
+    /// The operator's work, if it is that.
+    pub(crate) fn operation(&self) -> Option<Operation> {
+        if let Spec::Operation(operation) = self { Some(*operation) } else { None }
+    }
+
+    /// The fault itself, under its number in the run; `None` if a script of [`crate::operate`] carries it out.
+    pub(crate) fn build(&self, number: u64) -> Option<Box<dyn Fault>> {
+        Some(match self {
             Spec::Kill => Box::new(kill::Kill::default()),
             Spec::Terminate => Box::new(terminate::Terminate::default()),
             Spec::Pause => Box::new(pause::Pause::default()),
@@ -261,9 +265,12 @@ impl Spec {
             Spec::LateLink { inbound } => Box::new(late_link::LateLink::new(number, *inbound)),
             Spec::StaleReplies { must_depose } => Box::new(stale_replies::StaleReplies::new(number, *must_depose)),
             Spec::RoundTrip { ms, idle } => Box::new(round_trip::RoundTrip::new(number, *ms, *idle)),
-            Spec::Backup { ballast_mib, count } => Box::new(backup::Backup::new(number, *ballast_mib, *count)),
+            Spec::Operation(Operation::Backup { ballast_mib, count }) => {
+                Box::new(backup::Backup::new(number, *ballast_mib, *count))
+            }
+            Spec::Operation(_) => return None,
             Spec::Upgrade { .. } => Box::new(upgrade::Upgrade::default()),
-        }
+        })
     }
 }
 
@@ -300,11 +307,15 @@ mod tests {
             Spec::LateLink { inbound: true },
             Spec::StaleReplies { must_depose: true },
             Spec::RoundTrip { ms: 1, idle: true },
-            Spec::Backup { ballast_mib: 1, count: 1 },
+            Spec::Operation(Operation::Backup { ballast_mib: 1, count: 1 }),
+            Spec::Operation(Operation::AddVoter),
+            Spec::Operation(Operation::Auth),
+            Spec::Operation(Operation::Restore { bump: true }),
             Spec::Upgrade { from: PathBuf::new() },
         ];
         for spec in specs {
             assert!(NAMES.iter().any(|(id, _)| *id == spec.id()), "{spec:?}");
+            assert_eq!(serde_json::from_value::<Spec>(serde_json::to_value(&spec).unwrap()).unwrap(), spec);
         }
     }
 }

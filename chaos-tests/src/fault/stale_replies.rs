@@ -202,7 +202,7 @@ impl Fault for StaleReplies {
                 break;
             }
             sleep(Duration::from_secs(2)).await;
-            let Some(leader) = ground.cluster.leader().await else { continue };
+            let Some(leader) = ground.leader().await else { continue };
             self.attempt(ground, &leader).await?;
         }
         Ok(Figures::new())

@@ -57,7 +57,7 @@ async fn hand_on(admins: &[Client], seen: &Seen) {
 #[tonic::async_trait]
 impl Fault for Transfer {
     async fn apply(&mut self, ground: &Ground, _: &[String]) -> Result<Figures, Error> {
-        let admins: Vec<Client> = ground.names().iter().map(|name| ground.admin(name).clone()).collect();
+        let admins: Vec<Client> = ground.voters().iter().map(|name| ground.admin(name).clone()).collect();
         let (every, seen) = (self.every, Arc::clone(&self.seen));
         self.task = Some(tokio::spawn(async move {
             loop {

@@ -234,7 +234,7 @@ pub enum Change {
         /// The term in which the proposer led.
         term: u64,
     },
-    /// A client's that was refused when it was applied, for want of space.
+    /// A client's that was refused when it was applied, for want of space or of a permission.
     Refused(Request),
     /// Anything that changes neither keys nor leases: a blank entry, a membership, a checkpoint.
     Other(String),

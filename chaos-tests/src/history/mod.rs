@@ -10,6 +10,7 @@
 //! history that is built has matching invocations and returns, sequential clients, and no client that goes on after an
 //! unknown result. Does not: judge ([`crate::check`]), know a clock, keep values longer than [`TEXT_BYTES_MAX`].
 
+pub(crate) mod admin;
 mod answer;
 mod event;
 mod file;
@@ -40,7 +41,7 @@ pub const TEXT_BYTES_MAX: usize = 256;
 /// The target of a run in one process, whose members answer to a simulated network.
 pub(crate) const SIMULATION: &str = "simulation";
 
-/// Members with this id or a higher one were restored from backups; they are no part of the cluster.
+/// Members from this id up to [`admin::ADMIN_FROM`] were restored from backups; they are no part of the cluster.
 pub(crate) const RESTORED_FROM: u64 = 1_000;
 
 /// A line of the file: the header is line 1.

@@ -67,11 +67,11 @@ async fn one(ground: &Ground, planned: &Planned, begun: Instant, exclusive: &Sem
         false => None,
     };
     // These look for bugs that the older binary of an upgrade is known to have.
-    if matches!(planned.fault, Spec::Backup { .. } | Spec::RoundTrip { .. }) && !ground.outdated().is_empty() {
+    if matches!(planned.fault, Spec::Operation(_) | Spec::RoundTrip { .. }) && !ground.outdated().is_empty() {
         drop(exclusive.acquire().await);
     }
     let _active = ground.activity.begin(planned.number);
-    let mut fault = planned.fault.build(planned.number);
+    let Some(mut fault) = planned.fault.build(planned.number) else { return operate(ground, planned).await };
     let applied = match cast(ground, planned).await {
         Ok(on) => {
             let applied = within("applying", APPLY_WITHIN, fault.apply(ground, &on)).await;
@@ -114,6 +114,16 @@ async fn one(ground: &Ground, planned: &Planned, begun: Instant, exclusive: &Sem
     }
 }
 
+/// Runs an operator's script. One that is not completed may leave the cluster in the middle of a change.
+async fn operate(ground: &Ground, planned: &Planned) -> End {
+    let (number, time) = (planned.number, Duration::from_millis(planned.for_ms));
+    let operation = planned.fault.operation().expect("only an operation has no fault to build");
+    match ground.operator.perform(ground, number, operation, time).await {
+        Ok(()) => End::Witnessed,
+        Err(why) => End::Stuck(format!("fault {number} ({}): {why}", operation.id())),
+    }
+}
+
 /// Looks again while the fault is in force: an effect may need traffic to be seen, and none passes where another fault holds it or
 /// has cut the member off, whose own deadlines bound that.
 async fn witness(ground: &Ground, number: u64, on: &[String], fault: &mut dyn Fault) -> Result<Figures, Error> {
@@ -133,10 +143,10 @@ async fn witness(ground: &Ground, number: u64, on: &[String], fault: &mut dyn Fa
 /// The members that play a role now; waits until somebody does.
 async fn cast(ground: &Ground, planned: &Planned) -> Result<Vec<String>, Error> {
     let until = Instant::now() + ROLE_WITHIN;
-    let all = ground.names();
     loop {
+        let all: Vec<String> = ground.names().into_iter().filter(|name| ground.standing(name).is_target()).collect();
         let mut up = Vec::new();
-        for member in ground.cluster.members() {
+        for member in ground.cluster.members().iter().filter(|member| ground.standing(member.name()).is_target()) {
             if member.state() == State::Running && !ground.was_told(member.name()) {
                 up.push(member.name().to_owned());
             }
@@ -144,7 +154,7 @@ async fn cast(ground: &Ground, planned: &Planned) -> Result<Vec<String>, Error> 
         let leader = match planned.on {
             // Needs nobody to lead, and may have to meet a cluster without a leader.
             Role::All => None,
-            _ => ground.cluster.leader().await,
+            _ => ground.leader().await,
         };
         let cast = planned.on.resolve(&all, &up, leader.as_deref());
         let enough = match planned.on {

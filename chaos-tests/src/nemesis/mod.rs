@@ -7,10 +7,12 @@
 
 mod execute;
 mod expand;
+mod operations;
 mod role;
 
 pub(crate) use execute::{Done, execute};
 pub use expand::{Menu, expand};
+pub(crate) use operations::draw_operations;
 pub use role::Role;
 
 use serde::{Deserialize, Serialize};

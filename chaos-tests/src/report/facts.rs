@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::words;
 use crate::check::{Op, Run, operations, runs};
+use crate::history::admin::ADMIN_FROM;
 use crate::history::{
     Code, Event, Fault, FaultStep, HashKv, History, Member, MemberStep, Outcome, Panic, Phase, Request,
 };
@@ -118,7 +119,7 @@ impl<'h> Facts<'h> {
         let last = records.iter().rev().find(|record| shown(&record.event)).map_or(1, |record| record.at.max(1));
         let mut facts = Facts {
             history,
-            ops: operations(history),
+            ops: operations(history).into_iter().filter(|op| op.member < ADMIN_FROM).collect(),
             watches: runs(history),
             faults: Vec::new(),
             phases: Vec::new(),

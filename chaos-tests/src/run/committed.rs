@@ -1,12 +1,13 @@
-//! A member's committed log as the history has it: our own form read from the data directory of a member that has ended.
+//! The members' committed logs as the history has them: our own form, read from the disks of members.
 //!
 //! Purged entries are among them while their segment is there: plans make segments larger than what a run writes.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
 use fairlead_proto::served::etcdserverpb as pb;
-use fairlead_store::apply::{Command, VERSION, decode_header};
+use fairlead_store::apply::{Command, LogReader, Logged, VERSION};
 use fairlead_store::log::{self, Disk, RealDisk};
 use pb::compare::{CompareResult, TargetUnion};
 use pb::request_op::Request as Union;
@@ -18,37 +19,70 @@ use crate::history::{
 /// Where the log is in a data directory.
 const LOG: &str = "member/log";
 
-/// The committed entries of a member.
-///
-/// # Errors
-/// When the log cannot be read, or holds what this binary does not know.
-pub(super) fn committed(data_dir: &Path, member: u64) -> io::Result<Vec<Entry>> {
-    committed_on(&RealDisk::buffered(false), &data_dir.join(LOG), member)
+/// The committed entries that were seen. They are decoded together, since the earlier entries decide which commands of a later
+/// one were denied, and a member's log may begin anywhere.
+#[derive(Debug, Default)]
+pub(crate) struct Logs {
+    /// By index: each entry that was seen there, which is one in a sound cluster, and the members that had it.
+    seen: BTreeMap<u64, Vec<(log::Entry, BTreeSet<u64>)>>,
 }
 
-/// The same from a log on a disk.
-///
-/// # Errors
-/// As [`committed`].
-pub(crate) fn committed_on(disk: &dyn Disk, log: &Path, member: u64) -> io::Result<Vec<Entry>> {
-    let entries = log::committed(disk, log).map_err(io::Error::other)?;
-    let entries = entries.ok_or_else(|| io::Error::other("there is no log"))?;
-    let entry = |entry: log::Entry| {
-        let changes = changes(entry.payload).map_err(io::Error::other)?;
-        Ok(Entry { member, index: entry.id.index, term: entry.id.term, revision: None, changes })
-    };
-    entries.into_iter().map(entry).collect()
-}
-
-type Undecodable = Box<dyn std::error::Error + Send + Sync>;
-
-fn changes(mut payload: bytes::Bytes) -> Result<Vec<Change>, Undecodable> {
-    if payload.first() != Some(&VERSION) {
-        return Ok(vec![Change::Other("blank or membership".to_owned())]);
+impl Logs {
+    /// Reads the log in the data directory of a member that has stopped.
+    ///
+    /// # Errors
+    /// When there is no log, or it cannot be read.
+    pub(crate) fn read_directory(&mut self, data_dir: &Path, member: u64) -> io::Result<()> {
+        self.read(&RealDisk::buffered(false), &data_dir.join(LOG), member)
     }
-    let (_, count) = decode_header(&mut payload)?;
-    let each = (0..count).map(|_| Ok(change(Command::decode(&mut payload)?)));
-    each.collect()
+
+    /// Reads a log on a disk.
+    ///
+    /// # Errors
+    /// As [`Logs::read_directory`].
+    pub(crate) fn read(&mut self, disk: &dyn Disk, log: &Path, member: u64) -> io::Result<()> {
+        let entries = log::committed(disk, log).map_err(io::Error::other)?;
+        for entry in entries.ok_or_else(|| io::Error::other("there is no log"))? {
+            let known = self.seen.entry(entry.id.index).or_default();
+            match known.iter_mut().find(|(other, _)| *other == entry) {
+                Some((_, members)) => _ = members.insert(member),
+                None => known.push((entry, BTreeSet::from([member]))),
+            }
+        }
+        Ok(())
+    }
+
+    /// Every member's entries, in the order of their indexes.
+    ///
+    /// # Errors
+    /// When an entry holds what this binary does not know.
+    pub(crate) fn into_entries(self) -> io::Result<Vec<Entry>> {
+        let (mut reader, mut entries) = (LogReader::default(), Vec::new());
+        for (log::Entry { id, payload }, members) in self.seen.into_values().flatten() {
+            let changes = match payload.first() {
+                Some(&VERSION) => {
+                    reader.read(id.index, payload).map_err(io::Error::other)?.into_iter().map(logged).collect()
+                }
+                _ => vec![Change::Other("blank or membership".to_owned())],
+            };
+            let entry =
+                |member| Entry { member, index: id.index, term: id.term, revision: None, changes: changes.clone() };
+            entries.extend(members.into_iter().map(entry));
+        }
+        Ok(entries)
+    }
+}
+
+fn logged(logged: Logged) -> Change {
+    match logged {
+        Logged::Permitted(command) => change(command),
+        Logged::Denied(command) => match change(command) {
+            Change::Apply(request) => Change::Refused(request),
+            other => other,
+        },
+        Logged::Auth => Change::Other("auth".to_owned()),
+        _ => Change::Other("cluster".to_owned()),
+    }
 }
 
 fn change(command: Command) -> Change {

@@ -16,7 +16,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// Waits until all members have applied the same and records how far each is; the highest revision.
 pub(super) async fn converge(ground: &Ground, within: Duration) -> i64 {
-    let (names, until) = (ground.names(), Instant::now() + within);
+    let (names, until) = (ground.voters(), Instant::now() + within);
     loop {
         let statuses = join_all(names.iter().map(|name| ground.status(name))).await;
         let mut applied = Vec::new();
@@ -62,7 +62,7 @@ async fn boundary(ground: &Ground, from: &str) -> Option<String> {
         keys_only: true,
         ..Default::default()
     };
-    for name in ground.names() {
+    for name in ground.voters() {
         if let Ok(answer) = ground.admin(&name).range(request.clone()).await {
             let next = answer.kvs.get(usize::try_from(KEYS_MAX).ok()?)?;
             return Some(String::from_utf8_lossy(&next.key).into_owned());
@@ -73,7 +73,7 @@ async fn boundary(ground: &Ground, from: &str) -> Option<String> {
 
 /// Records each member's hash at one revision.
 pub(super) async fn hashes(ground: &Ground, revision: i64) {
-    for name in ground.names() {
+    for name in ground.voters() {
         match ground.admin(&name).hash_kv(revision).await {
             Ok(answer) => ground.recorder.record(&Event::HashKv(HashKv {
                 member: ground.number(&name),

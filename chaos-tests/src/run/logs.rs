@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 
+use crate::cluster::process::Target;
 use crate::fault::Ground;
 use crate::history::{Event, Panic, text};
 
@@ -14,9 +15,12 @@ const MARKS: [&str; 5] = ["panicked at", "panic: ", "\"level\":\"panic\"", "\"le
 const TOLD_MAX: usize = 20;
 
 /// Records every panic; `expected` when disks failed under the members.
-pub(super) fn scan(ground: &Ground, expected: bool) -> io::Result<usize> {
+pub(super) fn scan(ground: &Ground, founders: usize, expected: bool) -> io::Result<usize> {
     let mut found = 0;
-    for member in ground.cluster.members() {
+    for member in ground.cluster.members().iter().filter(|member| member.log_path().exists()) {
+        // etcd panics or logs a fatal error where it cannot join, was removed or has lost its data.
+        let expected =
+            expected || matches!(ground.program, Target::Etcd(_)) && has_changed(ground, member.name(), founders);
         for line in panics(member.log_path())? {
             found += 1;
             if found <= TOLD_MAX {
@@ -26,6 +30,11 @@ pub(super) fn scan(ground: &Ground, expected: bool) -> io::Result<usize> {
         }
     }
     Ok(found)
+}
+
+/// Whether a member has joined or left during the run.
+fn has_changed(ground: &Ground, name: &str, founders: usize) -> bool {
+    ground.index(name) >= founders || !ground.standing(name).is_voter()
 }
 
 fn panics(log: &Path) -> io::Result<Vec<String>> {

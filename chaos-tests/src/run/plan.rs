@@ -56,6 +56,11 @@ impl Plan {
         })
     }
 
+    /// The operator's work in it.
+    pub(crate) fn operations(&self) -> impl Iterator<Item = crate::fault::Operation> {
+        self.schedule.iter().filter_map(|planned| planned.fault.operation())
+    }
+
     /// Whether writes may be refused when they are applied, for want of space.
     pub(crate) fn may_run_full(&self) -> bool {
         use crate::fault::Spec;

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use tokio::task::JoinHandle;
@@ -11,12 +11,13 @@ use tokio::time::{Instant, sleep};
 
 use super::outcome::{is_logged, judge_history};
 use super::target::Candidate;
-use super::{Error, Plan, Ran, committed, finals, left, logs, restore, watcher};
-use crate::cluster::process::{Cluster, Config, Target};
+use super::{Error, Plan, Ran, finals, left, logs, restore, watcher};
+use crate::cluster::process::{Cluster, Config, State, Target};
 use crate::fault::ledger::{Ledger, Process, Undo, undo_abandoned};
-use crate::fault::{self, Ground, Spec};
+use crate::fault::{self, Ground, Operation};
 use crate::history::{Event, Header, MemberStep, Phase, SCHEMA};
-use crate::nemesis::{Done, execute};
+use crate::nemesis::{Done, Planned, execute};
+use crate::operate::{Epoch, epochs};
 use crate::record::Recorder;
 use crate::report::{self, Files};
 use crate::traffic::etcd::{Scribes, Seat, Traffic};
@@ -71,14 +72,11 @@ pub async fn run(plan: &Plan, candidate: &Candidate, options: &Options) -> Resul
         let entered = ledger.enter(Undo::Folder(dir.clone()));
         entered.map_err(|source| Error::File { path: options.ledgers.clone(), source })?;
     }
-    let ground = Arc::new(Ground::new(cluster, Arc::clone(&recorder), ledger, candidate.program.clone())?);
-    let mut playing = Playing::start(plan, &ground)?;
-    let played = playing.play(plan).await;
-    let processes = playing.end().await;
-    let mut doubts = played?;
-    // A put that is refused for want of space is in the log all the same: what it says there is not what happened.
-    let logged = candidate.is_ours() && !plan.may_run_full();
-    doubts.extend(stop(logged, ground, options).await?);
+    let ground = Arc::new(Ground::new(cluster, Arc::clone(&recorder), ledger, candidate.program.clone(), plan)?);
+    let mut processes = HashSet::new();
+    let doubts = play_epochs(plan, &ground, &mut processes).await?;
+    close(ground, options).await?;
+    let processes: Vec<Process> = processes.into_iter().collect();
     let left = left::left(&processes, &dir, dir_stays);
     if !left.is_empty() {
         return Err(Error::Left { left });
@@ -130,8 +128,18 @@ fn recorder(plan: &Plan, candidate: &Candidate, options: &Options) -> Result<Rec
 /// The program that the members start on; an error if the plan needs something that is missing.
 fn first_program(plan: &Plan, candidate: &Candidate) -> Result<Target, Error> {
     let missing = |what: String| Err(Error::Precondition { what: format!("{}: {what}", plan.scenario) });
-    if !candidate.is_ours() && plan.schedule.iter().any(|planned| matches!(planned.fault, Spec::Backup { .. })) {
-        return missing("only backups of fairlead can be restored here".to_owned());
+    if !candidate.is_ours() && plan.operations().any(|operation| matches!(operation, Operation::Backup { .. })) {
+        return missing("only backups of fairlead can be compared with the history".to_owned());
+    }
+    let tool = restore::restore_tool(&candidate.program);
+    for operation in plan.operations() {
+        match (operation, &tool) {
+            (Operation::Restore { .. }, None) => return missing("etcdutl or etcdctl has to be beside etcd".to_owned()),
+            (Operation::Restore { bump: true }, Some(tool)) if tool.ends_with("etcdctl") => {
+                return missing("--bump-revision needs etcdutl beside etcd".to_owned());
+            }
+            _ => {}
+        }
     }
     let Some(from) = plan.upgrade_from() else { return Ok(candidate.program.clone()) };
     if from.as_os_str().is_empty() {
@@ -152,7 +160,7 @@ async fn start(plan: &Plan, program: Target, options: &Options) -> Result<Cluste
     config.args = plan.flags.clone();
     config.disk_mib = plan.disk_mib;
     config.dir = options.keep.clone();
-    let cluster = if plan.clocks {
+    if plan.clocks {
         // The members' clock files lie in the cluster's folder, which has to be known before.
         let dir = match &config.dir {
             Some(dir) => dir.clone(),
@@ -164,16 +172,46 @@ async fn start(plan: &Plan, program: Target, options: &Options) -> Result<Cluste
         };
         config.env = fault::clock_environment(&dir);
         config.dir = Some(dir);
-        Cluster::start(config).await
-    } else {
-        Cluster::start(config).await
-    };
-    match cluster {
+    }
+    match Cluster::start_with_spares(config, plan.operations().map(Operation::spares).sum()).await {
         Err(error @ crate::cluster::process::Error::Disk { .. }) => {
             Err(Error::Precondition { what: error.to_string() })
         }
         other => Ok(other?),
     }
+}
+
+/// Plays one epoch after the other, with a restore between two; what is doubtful about them.
+async fn play_epochs(
+    plan: &Plan,
+    ground: &Arc<Ground>,
+    processes: &mut HashSet<Process>,
+) -> Result<Vec<String>, Error> {
+    let mut doubts = Vec::new();
+    for number in 1..=plan.members as u64 {
+        ground.recorder.member(number, MemberStep::Started);
+        ground.recorder.member(number, MemberStep::Ready);
+    }
+    let describe = |planned: &Planned| (planned.at_ms, planned.for_ms, planned.fault.operation());
+    for (number, epoch) in epochs(&plan.schedule, plan.safety_ms, describe).iter().enumerate() {
+        let mut playing = Playing::start(ground)?;
+        let played = playing.play(plan, number, epoch).await;
+        processes.extend(playing.end().await);
+        doubts.extend(played?);
+        if ground.logs.lock().unwrap_or_else(PoisonError::into_inner).is_some() || epoch.restore.is_some() {
+            stop_members(ground).await?;
+        }
+        record_logs(ground, &mut doubts);
+        if let Some(bump) = epoch.restore
+            && !restore::replace_cluster(ground, number, bump).await
+        {
+            doubt(&ground.recorder, &mut doubts, "the run ended at a restore".to_owned());
+            break;
+        }
+    }
+    let scanned = logs::scan(ground, plan.members, plan.may_end());
+    scanned.map_err(|source| Error::File { path: ground.cluster.dir().to_owned(), source })?;
+    Ok(doubts)
 }
 
 /// What goes on beside the schedule.
@@ -187,13 +225,9 @@ struct Playing {
 }
 
 impl Playing {
-    fn start(plan: &Plan, ground: &Arc<Ground>) -> Result<Playing, Error> {
-        for number in 1..=plan.members as u64 {
-            ground.recorder.member(number, MemberStep::Started);
-            ground.recorder.member(number, MemberStep::Ready);
-        }
-        let seats: Vec<Seat> =
-            (1..).zip(ground.cluster.members()).map(|(member, it)| Seat::at(member, it.client_proxy_url())).collect();
+    fn start(ground: &Arc<Ground>) -> Result<Playing, Error> {
+        let proxied = ground.seats().into_iter().zip(ground.cluster.members());
+        let seats: Vec<Seat> = proxied.map(|(seat, member)| Seat { url: member.client_proxy_url(), ..seat }).collect();
         let mut playing = Playing {
             ground: Arc::clone(ground),
             watcher: tokio::spawn(watcher::watch(Arc::clone(ground))),
@@ -221,19 +255,21 @@ impl Playing {
         self.processes.extend(pids.filter_map(Process::of));
     }
 
-    /// All phases; what is doubtful about them.
-    async fn play(&mut self, plan: &Plan) -> Result<Vec<String>, Error> {
+    /// All phases of an epoch; what is doubtful about them.
+    async fn play(&mut self, plan: &Plan, number: usize, epoch: &Epoch<Planned>) -> Result<Vec<String>, Error> {
         let ground = Arc::clone(&self.ground);
         let recorder = &ground.recorder;
         let timeout = Duration::from_millis(plan.request_ms);
-        let traffic = Traffic::start(&plan.crowds, plan.seed, timeout, &self.seats, recorder, &ground.lull)?;
+        let traffic = Traffic::start(&plan.crowds, number, plan.seed, timeout, &self.seats, recorder, &ground.lull)?;
         up_to_speed(recorder, plan.limits.rate_floor).await;
         recorder.phase(Phase::WarmUp);
         sleep(Duration::from_millis(plan.warm_up_ms)).await;
 
         recorder.phase(Phase::Safety);
-        let until = Instant::now() + Duration::from_millis(plan.safety_ms);
-        let Done { missed, stuck, .. } = execute(&ground, &plan.schedule).await;
+        let until = Instant::now() + Duration::from_millis(epoch.span.end - epoch.span.start);
+        let shifted = |planned: &Planned| Planned { at_ms: planned.at_ms - epoch.span.start, ..planned.clone() };
+        let schedule: Vec<Planned> = epoch.faults.iter().map(shifted).collect();
+        let Done { missed, stuck, .. } = execute(&ground, &schedule).await;
         tokio::time::sleep_until(until).await;
 
         recorder.phase(Phase::Heal);
@@ -247,9 +283,11 @@ impl Playing {
             stuck.into_iter().for_each(|what| doubt(recorder, &mut doubts, format!("the harness is stuck: {what}")));
         }
         traffic.stop().await;
+        ground.operator.stop_clients().await;
         sleep(DRAIN).await;
 
         recorder.phase(Phase::End);
+        ground.operator.audit().await;
         let revision = finals::converge(&ground, Duration::from_millis(plan.limits.converge_ms)).await;
         if !finals::read_all(&ground).await? {
             doubt(recorder, &mut doubts, "a final read failed".to_owned());
@@ -262,19 +300,15 @@ impl Playing {
             }
             scribes.stop().await;
         }
-        restore::restore_all(&ground).await?;
+        restore::restore_all(&ground, number).await?;
         self.note_processes();
-        let scanned = logs::scan(&ground, plan.may_end());
-        scanned.map_err(|source| Error::File { path: ground.cluster.dir().to_owned(), source })?;
         Ok(doubts)
     }
 
     /// Opens every link and starts whoever is down.
     async fn heal(&mut self) -> Result<(), Error> {
         self.ground.cluster.heal();
-        for name in self.ground.names() {
-            self.ground.start(&name).await?;
-        }
+        self.ground.start_together(&self.ground.voters()).await?;
         self.note_processes();
         Ok(())
     }
@@ -299,30 +333,40 @@ fn doubt(recorder: &Recorder, doubts: &mut Vec<String>, what: String) {
     doubts.push(what);
 }
 
-/// Ends the members, reads their logs, closes the ledger; what is doubtful.
-async fn stop(logged: bool, ground: Arc<Ground>, options: &Options) -> Result<Vec<String>, Error> {
-    let mut doubts = Vec::new();
-    let Some(ground) = Arc::into_inner(ground) else {
-        return Err(Error::Left { left: vec!["a task of the run".to_owned()] });
-    };
-    let Ground { cluster, recorder, ledger, .. } = ground;
-    if logged {
-        for (number, member) in (1..).zip(cluster.members()) {
-            if member.state() != crate::cluster::process::State::Stopped {
-                // In order, if it can: a killed member's log does not say yet that its last entries are committed.
-                if member.terminate(END_WITHIN).await.is_err() {
-                    member.kill().await?;
-                }
-            }
-            let outside = cluster.disks().map(|disks| disks.from_outside(member.data_dir()));
-            match committed::committed(outside.as_deref().unwrap_or(member.data_dir()), number) {
-                Ok(entries) => entries.into_iter().for_each(|entry| recorder.record(&Event::Entry(entry))),
-                Err(error) => doubt(&recorder, &mut doubts, format!("the log of {}: {error}", member.name())),
-            }
+/// Ends the members in order, if they can: a killed member's log does not say yet that its last entries are committed.
+async fn stop_members(ground: &Ground) -> Result<(), Error> {
+    for member in ground.cluster.members().iter().filter(|member| member.state() != State::Stopped) {
+        if member.terminate(END_WITHIN).await.is_err() {
+            member.kill().await?;
         }
     }
+    Ok(())
+}
+
+/// Records the committed logs of the epoch, if the run uses them.
+fn record_logs(ground: &Ground, doubts: &mut Vec<String>) {
+    for name in ground.voters() {
+        if let Err(error) = ground.read_log(&name) {
+            doubt(&ground.recorder, doubts, format!("the log of {name}: {error}"));
+        }
+    }
+    for member in ground.cluster.members().iter().filter(|member| !ground.standing(member.name()).is_voter()) {
+        // It may never have had a log. Its data is moved, so that no later epoch takes this log for its own.
+        ground.read_log(member.name()).ok();
+        fs::rename(member.data_dir(), member.data_dir().with_extension("removed")).ok();
+    }
+    let logs = ground.logs.lock().unwrap_or_else(PoisonError::into_inner).as_mut().map(std::mem::take);
+    match logs.unwrap_or_default().into_entries() {
+        Ok(entries) => entries.into_iter().for_each(|entry| ground.recorder.record(&Event::Entry(entry))),
+        Err(error) => doubt(&ground.recorder, doubts, format!("the members' logs: {error}")),
+    }
+}
+
+/// Ends the members that still run, and closes the ledger.
+async fn close(ground: Arc<Ground>, options: &Options) -> Result<(), Error> {
+    let Some(Ground { cluster, ledger, .. }) = Arc::into_inner(ground) else {
+        return Err(Error::Left { left: vec!["a task of the run".to_owned()] });
+    };
     cluster.shutdown().await?;
-    let closed = ledger.close();
-    closed.map_err(|source| Error::File { path: options.ledgers.clone(), source })?;
-    Ok(doubts)
+    ledger.close().map(drop).map_err(|source| Error::File { path: options.ledgers.clone(), source })
 }

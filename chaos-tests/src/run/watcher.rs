@@ -27,6 +27,7 @@ pub(super) async fn watch(ground: Arc<Ground>) {
             unexpected_end(&ground, name, &mut ended);
         }
         if look.is_multiple_of(STATUS_EVERY) {
+            let names: Vec<_> = names.iter().filter(|name| ground.standing(name).should_run()).collect();
             let statuses = join_all(names.iter().map(|name| ground.status(name))).await;
             for (name, status) in names.iter().zip(statuses) {
                 let Some(status) = status else { continue };
@@ -54,6 +55,6 @@ fn unexpected_end(ground: &Ground, name: &str, ended: &mut HashMap<String, u32>)
         return;
     }
     ended.insert(name.to_owned(), pid);
-    let step = MemberStep::Ended { expected: false, status: status.to_string() };
+    let step = MemberStep::Ended { expected: !ground.standing(name).is_voter(), status: status.to_string() };
     ground.recorder.member(ground.number(name), step);
 }

@@ -1,6 +1,6 @@
 //! What plans have in common: crowds, flags, limits, and short ways to write a schedule.
 
-use crate::fault::{ELECTION_MS_DEFAULT, Spec};
+use crate::fault::{ELECTION_MS_DEFAULT, Operation, Spec};
 use crate::history::Limits;
 use crate::nemesis::{Planned, Role};
 use crate::run::Plan;
@@ -35,7 +35,12 @@ const SUBJECTS: &[(&str, &[u8])] = &[
     ("S-14", &[32, 33]),
     ("S-15", &[34]),
     ("S-17", &[6]),
+    ("S-18", &[16, 17]),
     ("S-19", &[7, 29]),
+    ("S-28", &[18, 48, 49]),
+    ("members", &[44, 48, 49]),
+    ("auth", &[16, 17]),
+    ("restore", &[18]),
     ("clocks", &[30]),
     ("backup", &[14]),
     ("distance", &[15]),
@@ -111,7 +116,7 @@ fn election_ms(planned: &Planned) -> u64 {
 /// The large values that a fault writes to the log, in MiB.
 fn bulk_mib(planned: &Planned) -> u32 {
     match &planned.fault {
-        Spec::Backup { ballast_mib, .. } => *ballast_mib,
+        Spec::Operation(Operation::Backup { ballast_mib, .. }) => *ballast_mib,
         Spec::Flags(flags) => flags.large_put_bytes().div_ceil(1 << 20),
         _ => 0,
     }

@@ -47,6 +47,8 @@ pub static PROFILES: &[Profile] = &[
             "stale-read",
             "distance",
             "backup",
+            "S-18",
+            "S-28",
         ],
         is_control: false,
     },
@@ -54,6 +56,12 @@ pub static PROFILES: &[Profile] = &[
         name: "rest",
         about: "before a release: what `pr` leaves out; at most 12 minutes",
         scenarios: &["S-06", "S-09", "S-12", "S-14", "S-19", "S-22", "S-25", "S-29", "failover", "no-space", "clocks"],
+        is_control: false,
+    },
+    Profile {
+        name: "operator",
+        about: "before a release: membership changes, auth and restores; at most 6 minutes",
+        scenarios: &["members", "auth", "restore", "operations"],
         is_control: false,
     },
     Profile {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::build::{Setting, crowd, everybody, lag, plan, schedule, snapshots_often, some};
-use super::{How, Scenario, uneven};
+use super::{How, Scenario, operations, uneven};
 use crate::fault::{Damage, Spec};
 use crate::model::random::Random;
 use crate::nemesis::{Menu, Planned, Role, expand};
@@ -47,10 +47,10 @@ pub static ALL: &[Scenario] = &[
     planned("S-15", "a lock outlives its lease; a paused holder (etcd#11408, Jepsen)", paused_holders),
     planned("S-16", "a write that took effect is sent again (jetcd 2024, etcd#14890)", lost_answers),
     planned("S-17", "an old read inside a Txn over a compaction makes members differ (etcd#18667)", old_reads_in_txns),
-    not(
+    planned(
         "S-18",
         "a member recovers from a snapshot without the auth state (etcd#14571)",
-        "ours has no authentication yet; it comes with that issue",
+        operations::auth_over_snapshot,
     ),
     planned("S-19", "two snapshot installs close together, with compactions (etcd#18055, #20650)", two_snapshots),
     planned("S-20", "one follower cannot hear the leader, the others can (Cloudflare 2020)", half_dead_switch),
@@ -65,10 +65,10 @@ pub static ALL: &[Scenario] = &[
         "the raft library's own: commits without a quorum, purges under replication, stranded responders",
         "they need orders of events that only simulation can force; its seeds look for those that three voters and a log that can be read allow",
     ),
-    not(
+    planned(
         "S-28",
-        "a wiped member returns under its old id",
-        "the harness gives no member's address to another process; the store's tests start one on a wiped folder",
+        "a wiped member returns under its old id and is replaced; then the cluster is restored",
+        operations::wiped,
     ),
     planned("S-29", "a restarted leader leads on with a state that was not synced", leader_power_cut),
     planned("mixed", "faults drawn from the seed, one to three at a time, under all traffic", mixed),
@@ -83,6 +83,14 @@ pub static ALL: &[Scenario] = &[
     planned("backup", "backups beside compactions are restored and compared with the history", uneven::backup),
     planned("upgrade", "a rolling upgrade under load and faults; needs --upgrade-from", uneven::upgrade),
     planned("uneven", "distance, other flags, late replies and a backup, each once and briefly", uneven::uneven),
+    planned("members", "1, 3, 5 and 3 members under load, until none of the first three is left", operations::members),
+    planned("auth", "users and permissions change under partitions, kills and pauses", operations::auth),
+    planned("restore", "the cluster is restored from a backup, then again with --bump-revision", operations::restore),
+    planned(
+        "operations",
+        "membership changes, auth changes or a restore, drawn from the seed beside other faults",
+        operations::drawn,
+    ),
 ];
 
 fn ack_before_sync(setting: &Setting) -> Plan {

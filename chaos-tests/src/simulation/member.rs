@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::ensure;
-use fairlead_store::config::{Config, InitialCluster, Url};
-use fairlead_store::log::{self, Disk, MemDisk, RealDisk};
+use anyhow::{Context as _, ensure};
+use fairlead_store::config::{ClusterState, Config, InitialCluster, Url};
+use fairlead_store::log::{self, Log, MemDisk, RealDisk};
 use fairlead_store::net::{self, Fabric, Served};
-use fairlead_store::{Seams, Store};
+use fairlead_store::{Options, Seams, Store, restore};
 use futures::future::BoxFuture;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -47,8 +47,6 @@ pub(crate) struct Member {
     ended: watch::Receiver<Option<String>>,
     /// Its disk fails by our own will: it may end.
     pub(crate) may_end: bool,
-    /// It was restored from a backup, which puts its log into real files.
-    is_restored: bool,
 }
 
 /// Where clients find a member.
@@ -56,26 +54,32 @@ pub(crate) fn client_url(host: Host) -> String {
     format!("http://10.0.0.{}:2379", host + 1)
 }
 
-fn peer_url(host: Host) -> String {
+pub(crate) fn peer_url(host: Host) -> String {
     format!("http://10.0.0.{}:2380", host + 1)
 }
 
-/// Members without power, with their folders in `folder`.
+/// Another name of [`peer_url`].
+pub(crate) fn second_peer_url(host: Host) -> String {
+    format!("http://10.0.1.{}:2380", host + 1)
+}
+
+/// Members without power, with their folders in `folder`: `count` that form a cluster, and `spares`.
 pub(crate) fn members(
     world: &World,
     store: &Config,
-    count: usize,
+    (count, spares): (usize, usize),
     folder: &Path,
     seed: u64,
 ) -> anyhow::Result<Vec<Member>> {
     let mut chance = StdRng::seed_from_u64(seed);
     let cluster: Vec<String> = (0..count).map(|host| format!("n{}={}", host + 1, peer_url(host))).collect();
     let cluster = InitialCluster::parse(&cluster.join(","))?;
-    (0..count)
+    (0..count + spares)
         .map(|host| {
             let (client, peer) = (Url::parse(&client_url(host))?, Url::parse(&peer_url(host))?);
             world.network.name(&client.to_string(), host);
             world.network.name(&peer.to_string(), host);
+            world.network.alias(&second_peer_url(host), &peer_url(host));
             let name = format!("n{}", host + 1);
             let config = Config {
                 data_dir: folder.join(&name),
@@ -96,7 +100,6 @@ pub(crate) fn members(
                 plug: None,
                 ended: watch::channel(None).1,
                 may_end: false,
-                is_restored: false,
             })
         })
         .collect()
@@ -133,9 +136,11 @@ impl Member {
         let config = self.config.clone();
         drop(runtime.spawn(async move {
             // Nobody asks it to end: its life is cut off.
-            let run = async { Store::build_on(config, seams).await?.run(CancellationToken::new()).await };
+            let mut options = Options::default();
+            options.auth.bcrypt_cost = 4;
+            let run = async { Store::build_with(config, options, seams).await?.run(CancellationToken::new()).await };
             let reason = run.await.err().map(|error| format!("{:#}", anyhow::Error::from(error)));
-            tell(reason.unwrap_or_else(|| "it was asked to".to_owned()));
+            tell(reason.unwrap_or_else(|| "it has shut down".to_owned()));
         }));
         (self.plug, self.ended, self.may_end) = (Some(plug), ended, false);
         Ok(())
@@ -145,25 +150,70 @@ impl Member {
         let matter = Matter { disk: self.disk.clone(), engines: self.engines.clone(), plug: Arc::clone(plug) };
         let log = log::Config { drive: log::Drive::Task, ..log::Config::default() };
         let addresses = Addresses { network: network.clone(), sender: network.sender(self.host) };
-        let mut seams = seams::seams(
+        seams::seams(
             matter,
             StdRng::from_rng(&mut self.chance),
             net::Network::InProcess(Arc::new(addresses)),
             log,
             tell,
-        );
-        if self.is_restored {
-            seams.disk = Arc::new(|_, _| Ok(Arc::new(RealDisk::buffered(false)) as Arc<dyn Disk>));
-        }
-        seams
+        )
     }
 
-    /// Fills the data directory of a member that has never run from a backup.
-    pub(crate) fn restore(&mut self, backup: &Path) -> anyhow::Result<()> {
-        let (engines, plug) = (self.engines.clone(), Plug::new(StdRng::from_rng(&mut self.chance)));
-        fairlead_store::restore::restore(backup, &self.config, Arc::new(move |folder| engines.open(folder, &plug)))?;
-        self.is_restored = true;
+    /// Makes later starts join an existing cluster, under the peer URL of `address`.
+    pub(crate) fn prepare_join(
+        &mut self,
+        network: &Network,
+        address: Host,
+        initial_cluster: &str,
+    ) -> anyhow::Result<()> {
+        let url = vec![Url::parse(&peer_url(address))?];
+        network.name(&peer_url(address), self.host);
+        (self.config.listen_peer_urls, self.config.initial_advertise_peer_urls) = (url.clone(), url);
+        self.config.initial_cluster = InitialCluster::parse(initial_cluster)?;
+        self.config.initial_cluster_state = ClusterState::Existing;
         Ok(())
+    }
+
+    /// Its entry in `--initial-cluster`.
+    pub(crate) fn as_peer(&self) -> String {
+        format!("{}={}", self.config.name, self.config.listen_peer_urls[0])
+    }
+
+    /// Makes later starts and restores those of a member of a new cluster.
+    pub(crate) fn prepare_new_cluster(&mut self, network: &Network, peers: &str, token: &str) -> anyhow::Result<()> {
+        network.name(&self.config.listen_peer_urls[0].to_string(), self.host);
+        self.config.initial_cluster = InitialCluster::parse(peers)?;
+        self.config.initial_cluster_state = ClusterState::New;
+        token.clone_into(&mut self.config.initial_cluster_token);
+        Ok(())
+    }
+
+    /// Deletes all data of a member without power.
+    pub(crate) fn wipe(&mut self) -> anyhow::Result<()> {
+        (self.engines, self.disk) = (Engines::default(), MemDisk::new(true));
+        if self.config.data_dir.exists() {
+            std::fs::remove_dir_all(&self.config.data_dir)?;
+        }
+        Ok(())
+    }
+
+    /// Fills the empty data directory from a backup.
+    pub(crate) fn restore(&mut self, backup: &Path, bump: u64) -> anyhow::Result<()> {
+        let (engines, plug) = (self.engines.clone(), Plug::new(StdRng::from_rng(&mut self.chance)));
+        let mut options = restore::Options::default();
+        options.bump_revision = bump;
+        restore::restore_with(backup, &self.config, Arc::new(move |folder| engines.open(folder, &plug)), options)?;
+        // A restore writes its empty log into real files. The disk in memory gets one that begins at the same entry.
+        let (_, directory) = self.log();
+        let written = log::inspect(&RealDisk::buffered(false), &directory)?;
+        let start = written.and_then(|log| log.state.purged).context("the restore has written no log")?;
+        let config = log::Config { segment_bytes: self.config.log_segment_bytes, ..log::Config::default() };
+        let log = Log::open(&directory, Arc::new(self.disk.clone()), config, log::Metrics::default())?;
+        tokio::runtime::Builder::new_current_thread().build()?.block_on(async {
+            log.reset(start).await?;
+            log.close().await;
+            Ok(())
+        })
     }
 
     /// Holds the reason once the member has ended by itself.

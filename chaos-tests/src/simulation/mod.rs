@@ -6,9 +6,10 @@
 //! The store runs whole (`rpc`, `raft`, `apply`, `mvcc`, `lease`, `watch`, `log`), over its own seams: calls go over a network
 //! in memory in place of sockets and HTTP/2, the log lies on a disk that forgets, the state in an engine that falls back to its
 //! last flush, time is a paused clock for each machine, and all chance is the seed's. Promises: the same plan and the same
-//! program give the same history, byte for byte. Does not: simulate RocksDB, HTTP/2, TLS or a slow core; membership changes.
+//! program give the same history, byte for byte. Does not: simulate RocksDB, HTTP/2, TLS or a slow core.
 
 mod call;
+mod machines;
 mod member;
 mod network;
 mod restore;

@@ -127,6 +127,8 @@ struct Inner {
     links: BTreeMap<(Host, Host), Link>,
     stations: Vec<Station>,
     addresses: BTreeMap<String, Host>,
+    /// Second names of URLs.
+    aliases: BTreeMap<String, String>,
     calls: BTreeMap<u64, Call>,
     /// Calls of a host that has lost power: reset when it is back.
     orphans: BTreeMap<Host, BTreeSet<u64>>,
@@ -147,6 +149,7 @@ impl Network {
             links: BTreeMap::new(),
             stations: (0..hosts).map(|_| Station::default()).collect(),
             addresses: BTreeMap::new(),
+            aliases: BTreeMap::new(),
             calls: BTreeMap::new(),
             orphans: BTreeMap::new(),
         })))
@@ -159,6 +162,11 @@ impl Network {
     /// From now on `url` leads to `host`.
     pub(crate) fn name(&self, url: &str, host: Host) {
         self.lock().addresses.insert(url.to_owned(), host);
+    }
+
+    /// From now on a call to `alias` is one to `url`.
+    pub(crate) fn alias(&self, alias: &str, url: &str) {
+        self.lock().aliases.insert(alias.to_owned(), url.to_owned());
     }
 
     /// A host begins a life on a runtime.
@@ -209,7 +217,8 @@ impl Network {
     /// Opens a call to `url`; `None` where no host has that name.
     pub(crate) fn open(&self, from: Host, url: &str) -> Option<Opened> {
         let mut inner = self.lock();
-        let to = *inner.addresses.get(url)?;
+        let url = inner.aliases.get(url).map_or(url, String::as_str).to_owned();
+        let to = *inner.addresses.get(&url)?;
         let id = inner.number();
         let (up, body) = mpsc::channel(PIECES_MAX);
         let (down, received) = mpsc::channel(PIECES_MAX);
@@ -218,7 +227,7 @@ impl Network {
         let call = Call {
             from,
             to,
-            url: url.to_owned(),
+            url,
             up,
             body: Some(body),
             head: Some(head),

@@ -1,4 +1,5 @@
-//! Restores each backup of a simulated run into a cluster of one on the first machine, and reads it back.
+//! Restores the backups of a simulated run: each into a cluster of one on the first machine that is read back, or one in place
+//! of the whole cluster.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -19,14 +20,15 @@ const READY_WITHIN: Duration = Duration::from_secs(10);
 const STEPS_MAX: u64 = 1_000_000;
 
 /// Restores all backups, after the cluster's members have ended.
-pub(super) fn restore_all(stage: &mut Stage, store: &Config, seed: u64) -> anyhow::Result<()> {
+pub(super) fn restore_all(stage: &mut Stage, store: &Config, seed: u64, epoch: usize) -> anyhow::Result<()> {
     let backups = std::mem::take(&mut *stage.backups.lock().unwrap_or_else(PoisonError::into_inner));
     for (index, saved) in backups.into_iter().enumerate() {
         let id = restored_id(index);
-        let folder = stage.folder.join(format!("restored-{id}"));
-        let mut member = members(&stage.world, store, 1, &folder, seed ^ id)?.pop().context("one member was made")?;
+        let folder = stage.folder.join(format!("restored-{epoch}-{id}"));
+        let mut member =
+            members(&stage.world, store, (1, 0), &folder, seed ^ id)?.pop().context("one member was made")?;
         stage.record(&Event::Member(MemberEvent { id, step: MemberStep::Started }));
-        let failure = match member.restore(&saved.file) {
+        let failure = match member.restore(&saved.file, 0) {
             Ok(()) => serve(stage, &mut member, id, saved)?,
             Err(error) => Some(format!("snapshot restore failed: {error:#}")),
         };
@@ -36,6 +38,17 @@ pub(super) fn restore_all(stage: &mut Stage, store: &Config, seed: u64) -> anyho
         stage.record(&Event::Member(MemberEvent { id, step: MemberStep::Ended { expected, status } }));
     }
     Ok(())
+}
+
+/// Replaces the cluster, whose members have ended, by one restored from the epoch's backup. Returns whether the run can go on.
+pub(super) fn replace_cluster(stage: &mut Stage, epoch: usize, bump: bool) -> anyhow::Result<bool> {
+    let operator = Arc::clone(&stage.operator);
+    let Some(restore) = stage.until_done(STEPS_MAX, async move { operator.begin_restore(bump).await })? else {
+        return Ok(false);
+    };
+    let started = stage.restore(&restore, &format!("restored-{epoch}"));
+    let started = started.map_err(|error| format!("{error:#}").replace(&*stage.folder.to_string_lossy(), "…"));
+    stage.until_done(STEPS_MAX, restore.finish(started))
 }
 
 /// Starts a restored member and reads it back. Returns why the member failed, if it did.

@@ -16,17 +16,19 @@ use fairlead_client::etcd::Client;
 use fairlead_store::config;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
+use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use super::restore::restore_all;
+use super::restore::{replace_cluster, restore_all};
 use super::schedule::{Blow, Strike, draw};
 use super::stage::Stage;
-use super::strike;
-use super::{ASK_WITHIN, STATUS_WITHIN};
+use super::{ASK_WITHIN, STATUS_WITHIN, scripted, strike};
+use crate::fault::Operation;
 use crate::history::{Event, HashKv, Header, Limits, MemberStep, Phase, Range, Request, SCHEMA, SIMULATION};
+use crate::operate::{Epoch, epochs};
 use crate::record::Recorder;
 use crate::run::{Ran, judge_history};
-use crate::traffic::etcd::{Crowd, Kind, Scribes, Session, Traffic};
+use crate::traffic::etcd::{Crowd, Kind, Scribes, Session, Standing, Traffic};
 
 /// Steps of a run that is not told otherwise.
 pub const STEPS: u64 = 20_000;
@@ -37,6 +39,8 @@ const LIVENESS_STEPS: u64 = 2_000;
 const ELECTION_MS: u64 = 500;
 /// Within which every part of the end has to come about.
 const END_STEPS_MAX: u64 = 40_000;
+/// More than the deadlines of an operator's scripts together.
+const SCRIPTS_STEPS_MAX: u64 = 1_000_000;
 /// Patience of clients.
 const REQUEST_WITHIN: Duration = Duration::from_millis(400);
 /// Calls under way when the traffic stops are over after this.
@@ -154,8 +158,9 @@ fn simulate(plan: &Plan, history: PathBuf) -> anyhow::Result<Ran> {
         plan: Some(serde_json::to_value(plan)?),
     };
     let make = || Ok(Recorder::create(&history, &header)?);
-    let mut stage = Stage::build(plan.members, &store(), folder.path(), plan.seed, make)?;
-    let doubts = play(plan, &mut stage)?;
+    let spares = plan.schedule.iter().filter_map(|strike| strike.blow.script()).map(Operation::spares).sum();
+    let mut stage = Stage::build((plan.members, spares), &store(), folder.path(), plan.seed, make)?;
+    let doubts = play_epochs(plan, &mut stage)?;
     let recorder = Arc::clone(&stage.recorder);
     drop(stage);
     recorder.finish()?;
@@ -185,21 +190,40 @@ fn store() -> config::Config {
         log_segment_bytes: 64 << 10,
         compaction_batch_limit: 20,
         compaction_sleep_interval: Duration::from_millis(4),
+        // The strict check would hold most changes of the members back until the other faults are over.
+        strict_reconfig_check: false,
         ..config::Config::default()
     }
 }
 
-/// All phases; what is doubtful about them.
-fn play(plan: &Plan, stage: &mut Stage) -> anyhow::Result<Vec<String>> {
-    plan.schedule.iter().for_each(|it| strike::plan(stage, it));
+/// Plays one epoch after the other, with a restore between two; what is doubtful about them.
+fn play_epochs(plan: &Plan, stage: &mut Stage) -> anyhow::Result<Vec<String>> {
+    let (mut doubts, safety) = (Vec::new(), plan.steps.saturating_sub(WARM_UP_STEPS + LIVENESS_STEPS));
+    let describe = |strike: &Strike| (strike.at_ms, strike.for_ms, strike.blow.script());
+    for (number, epoch) in epochs(&plan.schedule, safety, describe).iter().enumerate() {
+        doubts.extend(play(plan, number, epoch, stage)?);
+        restore_all(stage, &store(), plan.seed, number)?;
+        if let Some(bump) = epoch.restore
+            && !replace_cluster(stage, number, bump)?
+        {
+            doubts.push("the run ended at a restore".to_owned());
+            break;
+        }
+    }
+    Ok(doubts)
+}
+
+/// All phases of an epoch; what is doubtful about them.
+fn play(plan: &Plan, number: usize, epoch: &Epoch<Strike>, stage: &mut Stage) -> anyhow::Result<Vec<String>> {
+    epoch.faults.iter().for_each(|it| strike::plan(stage, it));
     let seats = Arc::new(stage.seats());
-    let clients =
-        (0..plan.members).map(|host| stage.client(host, STATUS_WITHIN)).collect::<anyhow::Result<Vec<_>>>()?;
+    let client = |host| Ok((stage.standing(host).clone(), stage.client(host, STATUS_WITHIN)?));
+    let clients = (0..stage.count()).map(client).collect::<anyhow::Result<Vec<_>>>()?;
     let leader = Arc::new(AtomicUsize::new(0));
     let recorder = Arc::clone(&stage.recorder);
     let (looking, traffic, scribes) = stage.as_clients(|| {
         let looking = tokio::spawn(look(clients, Arc::clone(&recorder), Arc::clone(&leader)));
-        let traffic = Traffic::start(&plan.crowds, plan.seed, REQUEST_WITHIN, &seats, &recorder, &stage.lull);
+        let traffic = Traffic::start(&plan.crowds, number, plan.seed, REQUEST_WITHIN, &seats, &recorder, &stage.lull);
         Ok::<_, anyhow::Error>((looking, traffic?, Scribes::start(&recorder, &seats)?))
     })?;
     // Until there is a leader, nobody is served.
@@ -208,27 +232,40 @@ fn play(plan: &Plan, stage: &mut Stage) -> anyhow::Result<Vec<String>> {
     stage.steps(WARM_UP_STEPS - WARM_UP_STEPS / 3)?;
 
     stage.record(&Event::Phase(Phase::Safety));
-    let until = plan.steps.saturating_sub(LIVENESS_STEPS);
-    suffer(&plan.schedule, stage, &leader, until)?;
+    let scripts = suffer(epoch, stage, &leader)?;
 
     stage.record(&Event::Phase(Phase::Heal));
+    if !scripts.is_empty() {
+        // A script that fails has recorded its fault as missed.
+        stage.until_done(SCRIPTS_STEPS_MAX, join_all(scripts))?;
+    }
     stage.record(&Event::Phase(Phase::Liveness));
     stage.steps(LIVENESS_STEPS + 2 * (plan.election_ms_max() - ELECTION_MS))?;
-    stage.until_done(END_STEPS_MAX, traffic.stop())?;
+    let operator = Arc::clone(&stage.operator);
+    stage.until_done(END_STEPS_MAX, async move {
+        traffic.stop().await;
+        operator.stop_clients().await;
+    })?;
     stage.steps(DRAIN_STEPS)?;
     // The last word of each member is that of the end, when all are asked together.
     looking.abort();
-    end(plan, stage, scribes)
+    end(stage, scribes)
 }
 
-/// Carries out the schedule until `until`.
-fn suffer(schedule: &[Strike], stage: &mut Stage, leader: &AtomicUsize, until: u64) -> anyhow::Result<()> {
-    let begun = stage.world.steps();
-    let mut strikes = schedule.iter().copied().peekable();
-    let mut in_force = BTreeMap::new();
-    while stage.world.steps() < until {
-        let now = stage.world.steps() - begun;
+/// Carries out the faults of an epoch. Returns the operator's scripts, which may still run.
+fn suffer(
+    epoch: &Epoch<Strike>,
+    stage: &mut Stage,
+    leader: &AtomicUsize,
+) -> anyhow::Result<Vec<JoinHandle<Result<(), String>>>> {
+    let mut strikes = epoch.faults.iter().copied().peekable();
+    let (mut in_force, mut scripts) = (BTreeMap::new(), Vec::new());
+    for now in epoch.span.clone() {
         while let Some(strike) = strikes.next_if(|strike| strike.at_ms <= now) {
+            if let Some(operation) = strike.blow.script() {
+                scripts.push(scripted::operate(stage, strike.number, operation, strike.for_ms));
+                continue;
+            }
             let force = strike::apply(stage, strike, leader.load(Ordering::Relaxed))?;
             in_force.insert((strike.at_ms + strike.for_ms, strike.number), force);
         }
@@ -237,14 +274,19 @@ fn suffer(schedule: &[Strike], stage: &mut Stage, leader: &AtomicUsize, until: u
         }
         stage.step()?;
     }
-    in_force.into_values().try_for_each(|force| force.undo(stage))
+    in_force.into_values().try_for_each(|force| force.undo(stage))?;
+    Ok(scripts)
 }
 
 /// Everybody at the same index, the final reads, the hashes, the watches, the logs.
-fn end(plan: &Plan, stage: &mut Stage, mut scribes: Scribes) -> anyhow::Result<Vec<String>> {
+fn end(stage: &mut Stage, mut scribes: Scribes) -> anyhow::Result<Vec<String>> {
     stage.record(&Event::Phase(Phase::End));
     let mut doubts = Vec::new();
-    let clients = (0..plan.members).map(|host| stage.client(host, ASK_WITHIN)).collect::<anyhow::Result<Vec<_>>>()?;
+    let operator = Arc::clone(&stage.operator);
+    stage.until_done(SCRIPTS_STEPS_MAX, async move { operator.audit().await })?;
+    let voters = (0..stage.count()).filter(|host| stage.standing(*host).is_voter());
+    let clients = voters.map(|host| Ok((host as u64 + 1, stage.client(host, ASK_WITHIN)?)));
+    let clients = clients.collect::<anyhow::Result<Vec<_>>>()?;
     let (recorder, seats) = (Arc::clone(&stage.recorder), stage.seats());
     let within = Duration::from_secs(20);
     let ended = stage.until_done(END_STEPS_MAX, async move {
@@ -252,11 +294,11 @@ fn end(plan: &Plan, stage: &mut Stage, mut scribes: Scribes) -> anyhow::Result<V
         let mut session = Session::open(&recorder, &seats, 0, false, ASK_WITHIN)?;
         let everything = Range { key: "\0".to_owned(), end: Some("\0".to_owned()), ..Range::default() };
         let read = session.ask(Request::Range(everything)).await.ok().is_some();
-        for (number, client) in (1..).zip(&clients) {
+        for (number, client) in &clients {
             // Not recorded, it is missed by the checker.
             let Ok(answer) = client.hash_kv(revision).await else { continue };
             let (compact_revision, hash) = (answer.compact_revision, answer.hash);
-            recorder.record(&Event::HashKv(HashKv { member: number, revision, compact_revision, hash }));
+            recorder.record(&Event::HashKv(HashKv { member: *number, revision, compact_revision, hash }));
         }
         let late = scribes.reach(revision, Duration::from_secs(10)).await;
         scribes.stop().await;
@@ -271,24 +313,23 @@ fn end(plan: &Plan, stage: &mut Stage, mut scribes: Scribes) -> anyhow::Result<V
     }
     // What was committed last is marked so in the logs once they are idle.
     stage.steps(MARK_STEPS)?;
-    stage.close();
-    restore_all(stage, &store(), plan.seed)?;
+    stage.close()?;
     Ok(doubts)
 }
 
 /// Waits until all members have applied the same, and records how far each is; the highest revision.
-async fn converge(clients: &[Client], recorder: &Recorder, within: Duration) -> i64 {
+async fn converge(clients: &[(u64, Client)], recorder: &Recorder, within: Duration) -> i64 {
     let until = tokio::time::Instant::now() + within;
     loop {
-        let statuses = join_all(clients.iter().map(Client::status)).await;
+        let statuses = join_all(clients.iter().map(|(_, client)| client.status())).await;
         let (mut applied, mut revisions) = (Vec::new(), Vec::new());
-        for (number, status) in (1..).zip(&statuses) {
+        for ((number, _), status) in clients.iter().zip(&statuses) {
             let Ok(status) = status else { continue };
             let revision = status.header.as_ref().map_or(0, |header| header.revision);
             applied.push(status.raft_applied_index);
             revisions.push(revision);
             let step = MemberStep::Status { applied: status.raft_applied_index, revision, term: status.raft_term };
-            recorder.member(number, step);
+            recorder.member(*number, step);
         }
         let same = applied.len() == clients.len() && applied.iter().min() == applied.iter().max();
         if same || tokio::time::Instant::now() > until {
@@ -299,11 +340,12 @@ async fn converge(clients: &[Client], recorder: &Recorder, within: Duration) -> 
 }
 
 /// Looks who leads and how far each member is, until it is dropped.
-async fn look(clients: Vec<Client>, recorder: Arc<Recorder>, leader: Arc<AtomicUsize>) {
+async fn look(clients: Vec<(Standing, Client)>, recorder: Arc<Recorder>, leader: Arc<AtomicUsize>) {
     let mut leading = (0, 0);
     for look in 0u32.. {
-        let statuses = join_all(clients.iter().map(Client::status)).await;
-        for (number, status) in (1..).zip(statuses) {
+        let running: Vec<_> = (1..).zip(&clients).filter(|(_, (standing, _))| standing.should_run()).collect();
+        let statuses = join_all(running.iter().map(|(_, (_, client))| client.status())).await;
+        for ((number, _), status) in running.into_iter().zip(statuses) {
             let Ok(status) = status else { continue };
             let header = status.header.unwrap_or_default();
             if look.is_multiple_of(STATUS_EVERY) {

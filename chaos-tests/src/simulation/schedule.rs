@@ -2,8 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::fault::MemberFlags;
+use crate::fault::{MemberFlags, Operation};
 use crate::model::random::Random;
+use crate::nemesis::draw_operations;
 
 /// Faults begin this far apart, milliseconds.
 const GAP_MS: (u64, u64) = (150, 1_500);
@@ -82,8 +83,9 @@ pub enum Blow {
         /// Whether writes stop meanwhile, so that leadership rests on heartbeats alone.
         idle: bool,
     },
-    /// A backup of it is saved beside compactions, and restored at the end of the run.
-    Backup,
+    /// An operator's work. Further faults go there, because this enum is exhaustive.
+    #[serde(untagged)]
+    Operation(Operation),
 }
 
 impl Blow {
@@ -108,8 +110,13 @@ impl Blow {
             Blow::StaleReplies => "F-36",
             Blow::RoundTrip { .. } => "F-37",
             Blow::Flags(_) => "F-76",
-            Blow::Backup => "F-77",
+            Blow::Operation(operation) => operation.id(),
         }
+    }
+
+    /// The work that a script of [`crate::operate`] carries out, if it is that.
+    pub(super) fn script(self) -> Option<Operation> {
+        if let Blow::Operation(operation) = self { Some(operation).filter(|it| it.is_scripted()) } else { None }
     }
 }
 
@@ -143,7 +150,7 @@ pub fn draw(seed: u64, safety_ms: u64) -> Vec<Strike> {
         let lasts = match blow {
             _ if is_steady => STEADY_MS,
             Blow::StaleReplies => random.between(2_200, 3_200),
-            Blow::Backup => random.between(800, 1_500),
+            Blow::Operation(_) => random.between(800, 1_500),
             Blow::Flags(_) => random.between(LASTS_MS.0, SHORT_MS_MAX),
             Blow::Lag => random.between(1_200, 2_600),
             Blow::SyncsFail => random.between(100, 400),
@@ -155,6 +162,11 @@ pub fn draw(seed: u64, safety_ms: u64) -> Vec<Strike> {
         // Most overlap the one before; some leave time to recover.
         at_ms += random.between(GAP_MS.0, GAP_MS.1) + if is_steady { for_ms } else { 0 };
     }
+    for (at_ms, for_ms, operation) in draw_operations(seed, safety_ms) {
+        let (number, blow) = (strikes.len() as u64 + 1, Blow::Operation(operation));
+        strikes.push(Strike { number, at_ms, for_ms, on: Whom::Leader, blow });
+    }
+    strikes.sort_by_key(|strike| strike.at_ms);
     strikes
 }
 
@@ -179,7 +191,7 @@ fn blow(random: &mut Random) -> Blow {
         24 => Blow::LateLink { inbound: random.chance(500) },
         25 => Blow::StaleReplies,
         26 => Blow::RoundTrip { ms: random.between(50, 300), idle: random.chance(250) },
-        _ => Blow::Backup,
+        _ => Blow::Operation(Operation::Backup { ballast_mib: 0, count: 1 }),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Faults that run as a task on the clients' machine: stale replies to a deposed leader, and backups.
+//! Faults that run as a task on the clients' machine: stale replies to a deposed leader, backups, and an operator's scripts.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -10,9 +10,9 @@ use super::ASK_WITHIN;
 use super::network::{Host, Network};
 use super::stage::Stage;
 use super::world::STEP;
-use crate::fault::figures;
 use crate::fault::leadership::{move_leadership, slowest_to_step_down};
 use crate::fault::stale_replies::{PeerLinks, Schedule, play};
+use crate::fault::{Operation, figures};
 use crate::history::Figures;
 use crate::traffic::etcd::backup::save;
 
@@ -88,6 +88,13 @@ pub(super) fn stale_replies(stage: &Stage, number: u64, mut leader: Host) -> any
         let schedule = Schedule { recorder: &recorder, seats: &seats, leader, number, elect_within, releases_max };
         play(schedule, &cuts).await.unwrap_or_default().figures()
     }))
+}
+
+/// Starts an operator's script, which records its fault itself and may outlast its time.
+pub(super) fn operate(stage: &Stage, number: u64, operation: Operation, for_ms: u64) -> JoinHandle<Result<(), String>> {
+    let (operator, machines) = (Arc::clone(&stage.operator), stage.machines.clone());
+    let script = async move { operator.perform(&machines, number, operation, Duration::from_millis(for_ms)).await };
+    stage.as_clients(|| tokio::spawn(script))
 }
 
 /// Starts a backup of a member; the end of the run restores it.

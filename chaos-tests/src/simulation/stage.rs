@@ -1,6 +1,5 @@
 //! The stage of a run: the world with its members on it, who records what happens, and who is looked after.
 
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -10,15 +9,17 @@ use fairlead_client::etcd::{Channel, Client, ConnectOptions, Options};
 use fairlead_store::config::Config;
 
 use super::call::Caller;
+use super::machines::{Order, Simulated};
 use super::member::{End, Member, client_url, members};
 use super::network::Host;
 use super::world::World;
 use crate::fault::MemberFlags;
-use crate::history::{Entry, Event, Member as MemberEvent, MemberStep, Panic};
+use crate::history::{Event, Member as MemberEvent, MemberStep, Panic};
+use crate::operate::{Operator, Restore};
 use crate::record::Recorder;
-use crate::run::committed::committed_on;
+use crate::run::committed::Logs;
 use crate::traffic::etcd::backup::Saved;
-use crate::traffic::etcd::{Lull, Seat};
+use crate::traffic::etcd::{self, Lull, Seat, Standing};
 
 /// Steps between two looks at the logs: fewer than it takes to write and purge a segment.
 const LOG_LOOK_STEPS: u64 = 200;
@@ -31,8 +32,6 @@ struct Looked {
     /// How many faults want it down.
     down: u32,
     unexpected_ends: u32,
-    /// Committed entries that were seen in its log.
-    logged: BTreeMap<u64, Entry>,
 }
 
 /// The stage.
@@ -44,43 +43,66 @@ pub(super) struct Stage {
     pub(super) lull: Lull,
     /// The backups saved so far.
     pub(super) backups: Arc<Mutex<Vec<Saved>>>,
+    pub(super) operator: Arc<Operator>,
+    pub(super) machines: Simulated,
     members: Vec<Looked>,
+    seats: Vec<Seat>,
+    /// Committed entries that were seen in the members' logs in this epoch.
+    logs: Logs,
 }
 
 impl Stage {
     /// Members that have just been started, and clients that can reach them; `recorder` makes the recorder, by the clients' clock.
     pub(super) fn build(
-        count: usize,
+        (founders, spares): (usize, usize),
         store: &Config,
         folder: &Path,
         seed: u64,
         recorder: impl FnOnce() -> anyhow::Result<Recorder>,
     ) -> anyhow::Result<Stage> {
+        let count = founders + spares;
         let mut world = World::new(count + 1, seed);
-        let members = members(&world, store, count, folder, seed ^ 0x6d65_6d62_6572)?;
+        let members = members(&world, store, (founders, spares), folder, seed ^ 0x6d65_6d62_6572)?;
         let (runtime, _) = world.power_on(count)?;
         let recorder = {
             let _here = runtime.enter();
             Arc::new(recorder()?)
         };
-        let looked = |member| Looked { member, down: 0, unexpected_ends: 0, logged: BTreeMap::new() };
+        let looked = |member| Looked { member, down: 0, unexpected_ends: 0 };
+        let seat = |host: Host| {
+            let (network, from, url) = (world.network.clone(), world.network.sender(count), client_url(host));
+            let way = Some(Channel::service(Caller { network, from, url: url.clone() }));
+            let standing = Standing::new(if host < founders { etcd::Stage::Voter } else { etcd::Stage::Spare });
+            Seat { way, standing, ..Seat::at(host as u64 + 1, url) }
+        };
+        let (seats, lull): (Vec<Seat>, _) = ((0..count).map(seat).collect(), Lull::default());
+        let operator = Operator::new(Arc::clone(&recorder), seats.clone(), lull.clone(), seed, folder.to_owned());
         let mut stage = Stage {
+            machines: Simulated::new(world.network.clone(), count),
+            operator: Arc::new(operator),
+            seats,
+            logs: Logs::default(),
             world,
             recorder,
             folder: folder.to_owned(),
-            lull: Lull::default(),
+            lull,
             backups: Arc::default(),
             members: members.into_iter().map(looked).collect(),
         };
-        for host in 0..count {
+        for host in 0..founders {
             stage.start(host)?;
         }
         Ok(stage)
     }
 
-    /// How many members there are.
+    /// How many members there are, spares and removed ones included.
     pub(super) fn count(&self) -> usize {
         self.members.len()
+    }
+
+    /// Where a member is in its life in the cluster.
+    pub(super) fn standing(&self, host: Host) -> &Standing {
+        &self.seats[host].standing
     }
 
     /// Each member's election timeout in milliseconds.
@@ -114,16 +136,9 @@ impl Stage {
         self.record(&Event::Member(MemberEvent { id: host as u64 + 1, step }));
     }
 
-    /// A way to a member for clients.
-    pub(super) fn channel(&self, host: Host) -> Channel {
-        let from = self.world.network.sender(self.clients());
-        Channel::service(Caller { network: self.world.network.clone(), from, url: client_url(host) })
-    }
-
     /// The members as clients see them.
     pub(super) fn seats(&self) -> Vec<Seat> {
-        let seat = |host| Seat { member: host as u64 + 1, url: client_url(host), way: Some(self.channel(host)) };
-        (0..self.count()).map(seat).collect()
+        self.seats.clone()
     }
 
     /// A client of one member, with as much patience.
@@ -131,12 +146,13 @@ impl Stage {
         let connect = ConnectOptions::default();
         let options =
             Options { connect, request_timeout: patience, read_attempt_timeout: patience, ..Options::default() };
-        Ok(Client::over([(client_url(host), self.channel(host))], options)?)
+        Ok(Client::over([(client_url(host), self.seats[host].channel(connect)?)], options)?)
     }
 
     /// Takes a step, and looks after members that have ended.
     pub(super) fn step(&mut self) -> anyhow::Result<()> {
         self.world.step();
+        self.machines.take_orders().into_iter().try_for_each(|(host, order)| self.carry_out(host, order))?;
         for host in 0..self.count() {
             if let Some(reason) = self.members[host].member.has_ended() {
                 self.has_ended(host, reason)?;
@@ -171,8 +187,36 @@ impl Stage {
         Ok(runtime.block_on(doing)?)
     }
 
+    fn carry_out(&mut self, host: Host, order: Order) -> anyhow::Result<()> {
+        let looked = &mut self.members[host];
+        let has_power = looked.member.has_power();
+        match order {
+            Order::PrepareJoin { address, initial_cluster } => {
+                looked.member.prepare_join(&self.world.network, address, &initial_cluster)?;
+            }
+            Order::Start if looked.down == 0 && !has_power && looked.unexpected_ends < UNEXPECTED_ENDS_MAX => {
+                self.start(host)?;
+            }
+            Order::Start => {}
+            Order::Stop(was_running) => {
+                self.end(host, End::Kill, "killed");
+                // After a power cut its calls would hang for good.
+                self.world.power_off(host, false);
+                // The script may have timed out.
+                was_running.send(has_power).ok();
+            }
+            Order::Wipe => looked.member.wipe()?,
+        }
+        Ok(())
+    }
+
     fn has_ended(&mut self, host: Host, reason: String) -> anyhow::Result<()> {
         let expected = self.members[host].member.may_end;
+        // A member that joins, was removed or was wiped may exit; its script decides whether it starts again.
+        if !expected && !self.standing(host).is_voter() && !reason.contains("panic") && !reason.contains("is dead") {
+            self.end(host, End::Kill, &reason);
+            return Ok(());
+        }
         if !expected {
             self.members[host].unexpected_ends += 1;
             tracing::warn!(member = host + 1, reason, "a simulated member has ended by itself");
@@ -183,11 +227,11 @@ impl Stage {
             }
         }
         self.end(host, End::Power, &reason);
-        let looked = &self.members[host];
-        if looked.down == 0 && looked.unexpected_ends < UNEXPECTED_ENDS_MAX {
-            self.start(host)?;
-        }
-        Ok(())
+        self.start_unless_down(host)
+    }
+
+    fn start_unless_down(&mut self, host: Host) -> anyhow::Result<()> {
+        if self.standing(host).should_run() { self.carry_out(host, Order::Start) } else { Ok(()) }
     }
 
     fn start(&mut self, host: Host) -> anyhow::Result<()> {
@@ -231,20 +275,29 @@ impl Stage {
     pub(super) fn let_up(&mut self, host: Host) -> anyhow::Result<()> {
         let looked = &mut self.members[host];
         looked.down = looked.down.saturating_sub(1);
-        if looked.down == 0 && !looked.member.has_power() && looked.unexpected_ends < UNEXPECTED_ENDS_MAX {
-            self.start(host)?;
-        }
-        Ok(())
+        self.start_unless_down(host)
     }
 
     /// Every member ends, and what is committed by its log goes into the history.
-    pub(super) fn close(&mut self) {
-        for host in 0..self.count() {
-            self.end(host, End::Kill, "the run is over");
-            for entry in std::mem::take(&mut self.members[host].logged).into_values() {
-                self.record(&Event::Entry(entry));
-            }
+    pub(super) fn close(&mut self) -> anyhow::Result<()> {
+        (0..self.count()).for_each(|host| self.end(host, End::Kill, "the run is over"));
+        let entries = std::mem::take(&mut self.logs).into_entries()?;
+        entries.into_iter().for_each(|entry| self.record(&Event::Entry(entry)));
+        Ok(())
+    }
+
+    /// Restores and starts the members of a new cluster, after [`Stage::close`].
+    pub(super) fn restore(&mut self, restore: &Restore, token: &str) -> anyhow::Result<()> {
+        let hosts: Vec<Host> = restore.seats.iter().map(|seat| seat.member as usize - 1).collect();
+        let peers: Vec<String> = hosts.iter().map(|host| self.members[*host].member.as_peer()).collect();
+        for host in hosts {
+            let member = &mut self.members[host].member;
+            member.wipe()?;
+            member.prepare_new_cluster(&self.world.network, &peers.join(","), token)?;
+            member.restore(restore.file(), restore.bump)?;
+            self.start(host)?;
         }
+        Ok(())
     }
 
     fn look_at_logs(&mut self) {
@@ -257,19 +310,8 @@ impl Stage {
 
     /// Notes what is committed by a member's log, before it is purged.
     fn look_at_log(&mut self, host: Host) {
-        let looked = &mut self.members[host];
-        let (disk, folder) = looked.member.log();
+        let (disk, folder) = self.members[host].member.log();
         // Where its disk fails there is nothing to see.
-        let entries = committed_on(disk, &folder, host as u64 + 1).unwrap_or_default();
-        let mut changed = Vec::new();
-        for entry in entries {
-            match looked.logged.get(&entry.index) {
-                None => _ = looked.logged.insert(entry.index, entry),
-                Some(known) if *known == entry => {}
-                // It is for the checkers to say what that means.
-                Some(_) => changed.push(entry),
-            }
-        }
-        changed.into_iter().for_each(|entry| self.record(&Event::Entry(entry)));
+        self.logs.read(disk, &folder, host as u64 + 1).ok();
     }
 }

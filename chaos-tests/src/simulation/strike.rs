@@ -39,13 +39,17 @@ pub(super) fn plan(stage: &Stage, strike: &Strike) {
     stage.record(&Event::Fault(Fault { id: strike.number, step }));
 }
 
-/// Brings a fault into force.
+/// Brings a fault into force, unless it has a [`Blow::script`].
 pub(super) fn apply(stage: &mut Stage, strike: Strike, leader: Host) -> anyhow::Result<InForce> {
-    let count = stage.count();
+    let onward = (1..stage.count()).map(|step| (leader + step) % stage.count());
+    let followers: Vec<Host> = onward.filter(|host| stage.standing(*host).is_target()).collect();
     let host = match strike.on {
-        _ if strike.blow == Blow::StaleReplies => leader,
-        Whom::Leader => leader,
-        Whom::Follower(number) => (leader + 1 + usize::from(number) % (count - 1)) % count,
+        Whom::Follower(number) if strike.blow != Blow::StaleReplies && !followers.is_empty() => {
+            // Of more than two followers, the fault's number chooses among all.
+            let turn = usize::from(number) + if followers.len() > 2 { strike.number as usize } else { 0 };
+            followers[turn % followers.len()]
+        }
+        _ => leader,
     };
     let applied = match strike.blow {
         Blow::RoundTrip { ms, .. } => {
@@ -73,7 +77,9 @@ impl InForce {
 
     fn strike_with(&mut self, stage: &mut Stage) -> anyhow::Result<()> {
         let (host, count) = (self.host, stage.count());
-        let others: Vec<Host> = (0..count).filter(|other| *other != host).collect();
+        let mut others: Vec<Host> = (0..count).filter(|other| *other != host).collect();
+        // Faults that need one peer take the first.
+        others.sort_by_key(|other| !stage.standing(*other).is_voter());
         match self.strike.blow {
             Blow::Kill => self.keep_down(stage, &[host], End::Kill),
             Blow::PowerCut => self.keep_down(stage, &[host], End::Power),
@@ -126,7 +132,7 @@ impl InForce {
                 self.probes = Some(stage.as_clients(start)?);
             }
             Blow::StaleReplies => self.script = Some(scripted::stale_replies(stage, self.strike.number, host)?),
-            Blow::Backup => self.script = Some(scripted::backup(stage, self.strike.number, host)),
+            Blow::Operation(_) => self.script = Some(scripted::backup(stage, self.strike.number, host)),
             Blow::Pause => stage.world.hold(host, false),
             Blow::ClockStop => stage.world.hold(host, true),
             Blow::Reset => {
@@ -194,7 +200,7 @@ impl InForce {
                 self.probes = None;
                 self.links.iter().for_each(|(from, to)| stage.world.network.add_latency(*from, *to, -one_way_us(ms)));
             }
-            Blow::StaleReplies | Blow::Backup => {
+            Blow::StaleReplies | Blow::Operation(_) => {
                 self.figures = self.script.take().map(Scripted::stop).unwrap_or_default()
             }
             Blow::Pause | Blow::ClockStop => stage.world.release(self.host),

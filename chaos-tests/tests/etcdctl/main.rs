@@ -11,7 +11,7 @@ use fairlead_chaos_tests::cluster::process::{Cluster, Config, Target};
 use player::{Step, play};
 
 /// Patient elections: the script names the leader.
-const ARGS: [&str; 2] = ["--heartbeat-interval=300", "--election-timeout=3000"];
+const ARGS: [&str; 3] = ["--heartbeat-interval=300", "--election-timeout=3000", "--bcrypt-cost=4"];
 
 async fn cluster(target: Target) -> anyhow::Result<Cluster> {
     let args = ARGS.iter().map(|arg| (*arg).to_owned()).collect();
@@ -50,6 +50,16 @@ async fn etcdctl_says_the_same_of_leases_locks_and_elections() -> anyhow::Result
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn etcdctl_says_the_same_of_members_and_maintenance() -> anyhow::Result<()> {
     compare(script::maintenance).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn etcdctl_says_the_same_of_membership_changes() -> anyhow::Result<()> {
+    compare(script::membership).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn etcdctl_says_the_same_of_users_roles_and_auth() -> anyhow::Result<()> {
+    compare(script::auth).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

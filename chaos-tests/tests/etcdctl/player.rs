@@ -9,7 +9,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use fairlead_chaos_tests::cluster::process::Cluster;
+use fairlead_chaos_tests::cluster::process::{Cluster, Port};
 use fairlead_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use fairlead_proto::etcd::etcdserverpb::{MoveLeaderRequest, StatusRequest};
 use rustix::process::{Pid, Signal, kill_process};
@@ -132,6 +132,8 @@ struct Player<'a> {
     level: Level,
     ids: HashMap<String, u64>,
     dir: PathBuf,
+    /// Reserved ports where nothing listens.
+    spares: [Port; 3],
     background: HashMap<String, Background>,
 }
 
@@ -167,7 +169,11 @@ impl Player<'_> {
             level.name(format!("{:x}", status.1), "CLUSTER");
             ids.insert(name.to_owned(), status.0);
         }
-        Ok(Player { cluster, level, ids, dir: dir.to_owned(), background: HashMap::new() })
+        let spares = [Port::reserve()?, Port::reserve()?, Port::reserve()?];
+        for (number, port) in (1..).zip(&spares) {
+            level.name(port.address().to_string(), format!("SPARE-{number}"));
+        }
+        Ok(Player { cluster, level, ids, spares, dir: dir.to_owned(), background: HashMap::new() })
     }
 
     async fn step(&mut self, step: &Step) -> anyhow::Result<String> {
@@ -176,6 +182,9 @@ impl Player<'_> {
                 let (code, said) = self.run(step).await?;
                 if step.line.starts_with("lease grant") {
                     self.level.note_lease(&said);
+                }
+                if step.line.starts_with("member add") {
+                    self.note_added(&said);
                 }
                 Ok(match step.line.starts_with("check perf") {
                     true => throughput(&said)?,
@@ -198,8 +207,25 @@ impl Player<'_> {
         }
     }
 
+    /// Names the member that a `member add` reports.
+    fn note_added(&mut self, said: &str) {
+        let id = said.strip_prefix("Member ").and_then(|rest| rest.split_whitespace().next());
+        if let Some(id) = id.and_then(|id| u64::from_str_radix(id, 16).ok()) {
+            self.level.name(format!("{id:x}"), "ID-n4");
+            self.ids.insert("added".to_owned(), id);
+        }
+    }
+
     fn levelled(&mut self, line: &str, said: &str) -> String {
         let levelled = self.level.level(said);
+        if line.starts_with("member") && !line.starts_with("member list") {
+            // Ids are padded to 16 columns, and the members of `ETCD_INITIAL_CLUSTER` are in the order of their ids.
+            let mut parts: Vec<_> = levelled.split([' ', '\n', ',', '"']).filter(|part| !part.is_empty()).collect();
+            let is_peer = |part: &&str| part.starts_with('n') && part.contains('=');
+            let mut peers: Vec<_> = parts.extract_if(.., |part| is_peer(part)).collect();
+            peers.sort_unstable();
+            return [parts, peers].concat().join(" ");
+        }
         let is_of_all = line.contains("--cluster") || line.starts_with("member list");
         if !is_of_all || levelled.starts_with(['[', '{']) {
             return levelled;
@@ -216,7 +242,7 @@ impl Player<'_> {
         let url = match self.cluster.member(&step.member) {
             Ok(member) => member.client_url(),
             // A port where nobody listens.
-            Err(_) => "http://127.0.0.1:9".to_owned(),
+            Err(_) => format!("http://{}", self.spares[0].address()),
         };
         let mut command = Command::new("etcdctl");
         command.env("ETCDCTL_API", "3").env("ETCDCTL_ENDPOINTS", url).kill_on_drop(true);
@@ -232,7 +258,13 @@ impl Player<'_> {
         for member in self.cluster.members() {
             filled =
                 filled.replace(&format!("{{{}}}", member.name()), member.client_url().trim_start_matches("http://"));
-            filled = filled.replace(&format!("{{id:{}}}", member.name()), &format!("{:x}", self.ids[member.name()]));
+            filled = filled.replace(&format!("{{peer:{}}}", member.name()), &member.peer_url());
+        }
+        for (number, port) in (1..).zip(&self.spares) {
+            filled = filled.replace(&format!("{{spare:{number}}}"), &format!("http://{}", port.address()));
+        }
+        for (name, id) in &self.ids {
+            filled = filled.replace(&format!("{{id:{name}}}"), &format!("{id:x}"));
         }
         if let Some((before, rest)) = filled.split_once("{lease:") {
             let (number, after) = rest.split_once('}').context("{lease:…")?;

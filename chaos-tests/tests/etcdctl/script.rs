@@ -1,6 +1,7 @@
-//! The scripts: Debian's etcdctl, every command of the v3 API that does not change the membership.
+//! The scripts: Debian's etcdctl, every command of the v3 API.
 //!
-//! `{n1}` is a member's client URL, `{id:n1}` its id, `{lease:1}` the first lease granted, `{dir}` a folder for files.
+//! `{n1}` is a member's client URL, `{id:n1}` its id, `{peer:n1}` its peer URL, `{spare:1}` a URL on a reserved port,
+//! `{id:added}` the id of the member added last, `{lease:1}` the first lease granted, `{dir}` a folder for files.
 
 use crate::player::{Step, etcdctl, lead, start};
 
@@ -322,6 +323,107 @@ pub(crate) fn maintenance() -> Vec<Step> {
     steps.push(etcdctl("alarm list -w json").newer("3.5: the answer has a header", header));
     steps.push(etcdctl("get a").at("nowhere"));
     steps.push(etcdctl("endpoint health").at("nowhere"));
+    steps
+}
+
+/// Member add, update, promote and remove. The added member is never started, and nothing listens at its URLs.
+pub(crate) fn membership() -> Vec<Step> {
+    let lines = [
+        "member add",
+        "member add n4",
+        "member add n4 --peer-urls=bogus",
+        "member add n4 --learner --peer-urls={spare:1}",
+        "member list",
+        "member list -w table",
+        "member add n5 --peer-urls={spare:1}",
+        "member add n5 --learner --peer-urls={spare:2}",
+        "member promote {id:added}",
+        "member promote {id:n2}",
+        "member promote 1234",
+        "member update {id:added} --peer-urls={spare:2}",
+        "member update 1234 --peer-urls={spare:3}",
+        "member update {id:n2} --peer-urls={spare:2}",
+        "member list",
+        "member remove {id:added}",
+        "member remove {id:added}",
+        "member remove 1234",
+        "member remove bogus",
+        "member remove {id:n3}",
+        "member list",
+        "put a 1",
+    ];
+    // etcd rejects changes until the members have been connected for five seconds; a duplicate changes nothing.
+    let mut steps = vec![lead("n1"), Step::until("member add n2 --peer-urls={peer:n2}", "Peer URLs already exists")];
+    steps.extend(lines.into_iter().map(etcdctl));
+    steps
+}
+
+/// User, role and auth.
+pub(crate) fn auth() -> Vec<Step> {
+    let lines = [
+        "auth enable",
+        "user list",
+        "user add root:secret",
+        "user add root:other",
+        "user add alice:first",
+        "user add robot --no-password",
+        "user add :nameless",
+        "role add reader",
+        "role add reader",
+        "role grant-permission reader read --prefix a/",
+        "role grant-permission reader readwrite own",
+        "role grant-permission reader write k1 k5",
+        "role grant-permission reader read --from-key z",
+        "role grant-permission nobody read a",
+        "role get reader",
+        "role get nobody",
+        "user grant-role alice reader",
+        "user grant-role alice nobody",
+        "user grant-role nobody reader",
+        "user get alice",
+        "user get alice --detail",
+        "user get nobody",
+        "user list",
+        "role list",
+        "put a/1 one",
+        "get a/1 --user=alice:first",
+        "auth enable",
+        "get a/1",
+        "get a/1 --user=alice:first",
+        "get a/1 --user=alice:wrong",
+        "get a/1 --user=nobody:first",
+        "get --prefix a --user=alice:first",
+        "put a/1 two --user=alice:first",
+        "put own 1 --user=alice:first",
+        "put k2 1 --user=alice:first",
+        "get k2 --user=alice:first",
+        "user list --user=alice:first",
+        "user get alice --user=alice:first",
+        "auth disable --user=alice:first",
+        "user delete root --user=root:secret",
+        "user revoke-role root root --user=root:secret",
+        "role revoke-permission reader own --user=root:secret",
+        "role revoke-permission reader own --user=root:secret",
+        "put own 2 --user=alice:first",
+    ];
+    let later = [
+        "get a/1 --user=alice:first",
+        "get a/1 --user=alice:second",
+        "user revoke-role alice reader --user=root:secret",
+        "user revoke-role alice reader --user=root:secret",
+        "get a/1 --user=alice:second",
+        "role delete reader --user=root:secret",
+        "user delete alice --user=root:secret",
+        "user delete alice --user=root:secret",
+        "get a/1 --user=alice:second",
+        "auth disable --user=root:secret",
+        "get a/1",
+        "user list",
+        "role list",
+    ];
+    let mut steps: Vec<Step> = lines.into_iter().map(etcdctl).collect();
+    steps.push(etcdctl("user passwd alice --interactive=false --user=root:secret").input("second\n"));
+    steps.extend(later.into_iter().map(|line| etcdctl(line).at("n2")));
     steps
 }
 

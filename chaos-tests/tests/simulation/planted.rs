@@ -6,7 +6,7 @@ use fairlead_chaos_tests::check::InvariantId;
 use fairlead_chaos_tests::simulation::{Blow, Plan, Strike, Whom, run, run_with_bug};
 use fairlead_store::planted::AnyBug;
 
-use super::{Folder, complaint, uneven};
+use super::{Folder, complaint, operations, uneven};
 
 /// A bug and how it is looked for.
 struct Hunt {
@@ -34,7 +34,7 @@ const LEADER: Whom = Whom::Leader;
 const FOLLOWER: Whom = Whom::Follower(0);
 const OTHER: Whom = Whom::Follower(1);
 
-const HUNTS: [Hunt; 15] = [
+const HUNTS: [Hunt; 17] = [
     Hunt { name: "M-01", breaks: &[1, 4, 9], plan: |seed| often(seed, 1_500, 200, &[(LEADER, Blow::PowerCutOfAll)]) },
     Hunt { name: "M-02", breaks: &[1, 4, 9], plan: |seed| often(seed, 1_500, 400, &[(LEADER, Blow::SyncsFail)]) },
     Hunt { name: "M-03", breaks: &[1], plan: |seed| often(seed, 2_500, 1_500, &[(LEADER, Blow::Partition)]) },
@@ -66,6 +66,8 @@ const HUNTS: [Hunt; 15] = [
     Hunt { name: "M-19", breaks: &[22], plan: |seed| often(seed, 900, 300, &[(FOLLOWER, Blow::Delay { ms: 40 })]) },
     Hunt { name: "stale-read-ack", breaks: &[1], plan: uneven::stale_replies },
     Hunt { name: "backup-without-hold", breaks: &[14], plan: uneven::backups },
+    Hunt { name: "learner-counted", breaks: &[44], plan: operations::isolated_learner },
+    Hunt { name: "auth-not-reloaded", breaks: &[16], plan: operations::auth_over_snapshot },
 ];
 
 fn bug(name: &str) -> AnyBug {

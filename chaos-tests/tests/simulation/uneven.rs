@@ -1,7 +1,7 @@
 //! Simulated runs that aim at one fault each: distance, stale replies, backups. Each asserts that its fault took effect.
 
 use fairlead_chaos_tests::check::Verdict;
-use fairlead_chaos_tests::fault::MemberFlags;
+use fairlead_chaos_tests::fault::{MemberFlags, Operation};
 use fairlead_chaos_tests::history::{Event, FaultStep};
 use fairlead_chaos_tests::run::{Ran, judge_history};
 use fairlead_chaos_tests::simulation::{Blow, Plan, Strike, Whom, run};
@@ -12,7 +12,7 @@ use super::{Folder, complaint};
 const OTHER_STEPS: u64 = 3_500;
 
 /// A plan from (at, for, on, blow).
-fn plan(seed: u64, rows: &[(u64, u64, Whom, Blow)]) -> Plan {
+pub(super) fn plan(seed: u64, rows: &[(u64, u64, Whom, Blow)]) -> Plan {
     let end = rows.iter().map(|(at_ms, for_ms, ..)| at_ms + for_ms).max().unwrap_or(0);
     let strike = |(number, &(at_ms, for_ms, on, blow))| Strike { number, at_ms, for_ms, on, blow };
     Plan { schedule: (1..).zip(rows).map(strike).collect(), ..Plan::of(seed, end + 100 + OTHER_STEPS) }
@@ -27,18 +27,18 @@ pub(super) fn stale_replies(seed: u64) -> Plan {
 
 /// A backup of each member.
 pub(super) fn backups(seed: u64) -> Plan {
-    let backup = |at_ms, on| (at_ms, 1_000, on, Blow::Backup);
+    let backup = |at_ms, on| (at_ms, 1_000, on, Blow::Operation(Operation::Backup { ballast_mib: 0, count: 1 }));
     plan(seed, &[backup(100, Whom::Leader), backup(1_200, Whom::Follower(0)), backup(2_300, Whom::Follower(1))])
 }
 
-fn passes(plan: &Plan, folder: &Folder, name: &str) -> Ran {
+pub(super) fn passes(plan: &Plan, folder: &Folder, name: &str) -> Ran {
     let ran = run(plan, &folder.file(name)).expect("it runs");
     assert_eq!(complaint(&ran), None, "{name}");
     ran
 }
 
 /// How many facts a checker has checked.
-fn checked(ran: &Ran, checker: &str) -> u64 {
+pub(super) fn checked(ran: &Ran, checker: &str) -> u64 {
     match ran.judged.iter().find(|judged| judged.checker == checker).map(|judged| &judged.verdict) {
         Some(Verdict::Valid { judged, .. }) => *judged,
         other => panic!("{checker}: {other:?}"),
@@ -46,7 +46,7 @@ fn checked(ran: &Ran, checker: &str) -> u64 {
 }
 
 /// The sum of a witnessed figure over all faults.
-fn witnessed(ran: &Ran, figure: &str) -> i64 {
+pub(super) fn witnessed(ran: &Ran, figure: &str) -> i64 {
     let (history, _) = judge_history(&ran.history).expect("it was written");
     let figures = history.records().iter().filter_map(|record| match &record.event {
         Event::Fault(fault) => match &fault.step {

@@ -3,6 +3,7 @@
 mod applier;
 mod command;
 pub(crate) mod entry;
+mod log_reader;
 pub(crate) mod meta;
 mod outcome;
 mod proposal;
@@ -11,5 +12,6 @@ pub(crate) mod txn;
 
 pub use applier::{Answers, Applier, Applying, Error, Published, Tables};
 pub use command::{BatchId, Command, Error as CommandError, HEADER_BYTES, VERSION, decode_header, encode_header};
+pub use log_reader::{LogReader, Logged};
 pub use outcome::{Applied, Outcome, Refusal};
 pub(crate) use proposal::{Answer, Proposal, Reply};

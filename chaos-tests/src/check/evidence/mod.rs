@@ -5,16 +5,19 @@
 
 mod log;
 mod ops;
+mod registers;
 mod settle;
 mod watches;
 
+use crate::history::admin::ADMIN_FROM;
 use crate::history::{
     Event, Fault, FaultStep, Figures, HashKv, History, Line, Member, Panic, Phase, RESTORED_FROM, Request,
 };
 
 pub(crate) use log::Log;
 pub(crate) use ops::{Op, operations};
-pub(crate) use settle::{Cause, Disagreement, Fate, Settled, Sort};
+pub(crate) use registers::Registers;
+pub(crate) use settle::{Cause, Disagreement, Fate, REVISION_BUMP, Settled, Sort};
 pub(crate) use watches::{Run, runs};
 
 /// When and where a record is.
@@ -74,6 +77,8 @@ pub(crate) struct Evidence<'h> {
     /// What the harness failed at.
     pub(crate) doubts: Vec<&'h str>,
     pub(crate) restored: Restored<'h>,
+    /// Changes and listings of members and of auth.
+    pub(crate) registers: Registers<'h>,
     pub(crate) log: Log<'h>,
     pub(crate) settled: Settled,
     /// When compactions were asked, with the highest revision up to then.
@@ -85,8 +90,9 @@ pub(crate) struct Evidence<'h> {
 impl<'h> Evidence<'h> {
     /// Puts a history in order.
     pub(crate) fn gather(history: &'h History) -> Self {
-        let (ops, restored_ops): (Vec<_>, _) =
-            operations(history).into_iter().partition(|op| op.member < RESTORED_FROM);
+        let (ops, admin_ops): (Vec<_>, Vec<_>) = operations(history).into_iter().partition(|op| op.member < ADMIN_FROM);
+        let admin_ops = admin_ops.into_iter().map(|op| Op { member: op.member - ADMIN_FROM, ..op }).collect();
+        let (ops, restored_ops): (Vec<_>, _) = ops.into_iter().partition(|op| op.member < RESTORED_FROM);
         let (watches, restored_watches): (Vec<_>, _) =
             runs(history).into_iter().partition(|run| run.open.member < RESTORED_FROM);
         let log = Log::merge(history);
@@ -95,6 +101,7 @@ impl<'h> Evidence<'h> {
             history,
             watches,
             restored: Restored { ops: restored_ops, watches: restored_watches, members: Vec::new() },
+            registers: Registers::new(admin_ops, &history.header().members),
             log,
             settled,
             phases: Vec::new(),

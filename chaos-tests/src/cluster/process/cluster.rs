@@ -87,11 +87,17 @@ impl Cluster {
     /// # Errors
     /// When ports, folder, processes or proxies cannot be had, or a member does not get ready.
     pub async fn start(config: Config) -> Result<Cluster, Error> {
-        let cluster = Cluster::prepare(config).await?;
-        for member in &cluster.members {
+        Cluster::start_with_spares(config, 0).await
+    }
+
+    /// As [`start`](Self::start), with further members that have addresses and proxies, and are not part of the cluster yet.
+    pub(crate) async fn start_with_spares(config: Config, spares: usize) -> Result<Cluster, Error> {
+        let founders = config.members;
+        let cluster = Cluster::prepare_with_spares(config, spares).await?;
+        for member in &cluster.members[..founders] {
             member.spawn()?;
         }
-        try_join_all(cluster.members.iter().map(Member::ready)).await?;
+        try_join_all(cluster.members[..founders].iter().map(Member::ready)).await?;
         Ok(cluster)
     }
 
@@ -100,12 +106,16 @@ impl Cluster {
     /// # Errors
     /// When ports, folder or proxies cannot be had.
     pub async fn prepare(config: Config) -> Result<Cluster, Error> {
+        Cluster::prepare_with_spares(config, 0).await
+    }
+
+    async fn prepare_with_spares(config: Config, spares: usize) -> Result<Cluster, Error> {
         let (dir, temporary) = folder(config.dir.as_deref(), config.target.name())?;
         let guard = Arc::new(Guard::start(temporary.then_some(dir.as_path()))?);
         let links = Links::default();
         let roster = Roster::default();
         let mut members = Vec::new();
-        let names: Vec<String> = (1..=config.members).map(|number| format!("n{number}")).collect();
+        let names: Vec<String> = (1..=config.members + spares).map(|number| format!("n{number}")).collect();
         let disks = config.disk_mib.map(|mib| Disks::mount(&dir, &names, mib)).transpose()?;
         let mut wrapper = disks.as_ref().map(Disks::inside).unwrap_or_default();
         wrapper.extend(config.wrapper);
@@ -137,7 +147,8 @@ impl Cluster {
             }));
         }
         let token = format!("{}-{}", config.target.name(), dir.display());
-        let peers: Vec<_> = members.iter().map(|member| format!("{}={}", member.name(), member.peer_url())).collect();
+        let peers: Vec<_> =
+            members[..config.members].iter().map(|member| format!("{}={}", member.name(), member.peer_url())).collect();
         for member in &mut members {
             member.args = arguments(member, &peers.join(","), &token, &config.args);
         }

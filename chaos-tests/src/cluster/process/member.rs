@@ -26,6 +26,8 @@ pub struct Member {
     pub(super) args: Vec<OsString>,
     /// Flags that override `args`.
     own_flags: Mutex<Vec<String>>,
+    /// Flags that override the cluster that `args` names.
+    cluster_flags: Mutex<Vec<String>>,
     pub(super) env: Vec<(String, String)>,
     pub(super) data_dir: PathBuf,
     pub(super) client: Port,
@@ -63,6 +65,7 @@ impl Member {
             target: Mutex::new(parts.target),
             args: Vec::new(),
             own_flags: Mutex::default(),
+            cluster_flags: Mutex::default(),
             env: parts.env,
             client: parts.client,
             peer: parts.peer,
@@ -138,6 +141,12 @@ impl Member {
         *self.own_flags.lock().unwrap_or_else(PoisonError::into_inner) = flags;
     }
 
+    /// Sets `--initial-cluster` and `--initial-cluster-state` of every later start.
+    pub(crate) fn set_cluster(&self, initial_cluster: &str, state: &str) {
+        let flags = vec![format!("--initial-cluster={initial_cluster}"), format!("--initial-cluster-state={state}")];
+        *self.cluster_flags.lock().unwrap_or_else(PoisonError::into_inner) = flags;
+    }
+
     /// Starts the process and returns at once; [`ready`](Self::ready) waits.
     ///
     /// # Errors
@@ -152,7 +161,8 @@ impl Member {
     /// As [`spawn`](Self::spawn).
     pub fn spawn_with(&self, flags: &[&str]) -> Result<(), Error> {
         let mut command = self.program().command(&self.wrapper);
-        command.args(&self.args).args(&*self.own_flags.lock().unwrap_or_else(PoisonError::into_inner)).args(flags);
+        command.args(&self.args).args(&*self.cluster_flags.lock().unwrap_or_else(PoisonError::into_inner));
+        command.args(&*self.own_flags.lock().unwrap_or_else(PoisonError::into_inner)).args(flags);
         command.envs(self.env.iter().map(|(name, value)| (name, value.replace("{name}", self.name()))));
         let (roster, name) = (self.roster.clone(), self.name().to_owned());
         self.process.spawn(command, |pid| self.roster.enter(self.name(), pid), move || roster.leave(&name))

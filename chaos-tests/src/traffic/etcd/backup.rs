@@ -12,13 +12,14 @@ use std::time::Duration;
 use anyhow::Context as _;
 use fairlead_client::etcd::{Channel, ConnectOptions, Error};
 use fairlead_proto::etcd::etcdserverpb as pb;
-use fairlead_store::snapshot_file;
+use fairlead_store::{backup, snapshot_file};
 use pb::kv_client::KvClient;
 use pb::maintenance_client::MaintenanceClient;
 use tokio::time::{sleep, timeout};
 
 use super::{Seat, Session, watch};
 use crate::history::{Compact, MemberStep, RESTORED_FROM, Range, Request};
+use crate::operate::until_serving;
 use crate::record::Recorder;
 
 /// The prefix of ballast keys. It sorts after every key of the traffic.
@@ -47,9 +48,11 @@ pub(crate) struct Saved {
 }
 
 impl Saved {
-    /// The revision that a member restored from this backup has to serve. A restore reports an unreadable header.
-    fn revision(&self) -> i64 {
-        snapshot_file::read_header(&self.file).map_or(0, |header| header.revision).max(self.at_least)
+    /// The revision that a member restored from this backup has to serve. A restore reports an unreadable file.
+    pub(crate) fn revision(&self) -> i64 {
+        // The earlier form has a header, which is readable even if the rest is damaged; a bbolt file has to be read whole.
+        let header = snapshot_file::read_header(&self.file).or_else(|_| backup::verify(&self.file).map(|it| it.header));
+        header.map_or(0, |header| header.revision).max(self.at_least)
     }
 }
 
@@ -108,6 +111,8 @@ pub(crate) fn restored_id(index: usize) -> u64 {
 /// When the member's URL cannot be used.
 pub(crate) async fn read_back(recorder: &Arc<Recorder>, seat: &Seat, saved: &Saved) -> Result<(), Error> {
     let revision = saved.revision();
+    // Logs in, if the backup has auth enabled. The reads below report a member that does not serve.
+    timeout(RESTORED_TIMEOUT, until_serving(seat)).await.ok();
     recorder.member(seat.member, MemberStep::Status { applied: 0, revision, term: 0 });
     let mut session = Session::open(recorder, std::slice::from_ref(seat), 0, true, RESTORED_TIMEOUT)?;
     let read = |end: &str, revision| {

@@ -17,7 +17,7 @@ impl Lull {
     }
 
     /// Waits until the traffic is not suspended.
-    pub(super) async fn over(&self) {
+    pub(crate) async fn over(&self) {
         if *self.0.borrow() > 0 {
             // The sender is `self`, so the wait cannot fail.
             self.0.subscribe().wait_for(|count| *count == 0).await.ok();

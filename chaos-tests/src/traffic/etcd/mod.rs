@@ -13,6 +13,8 @@ mod lull;
 pub(crate) mod probe;
 mod register;
 mod session;
+mod standing;
+pub(crate) mod token;
 mod txn;
 mod watch;
 mod wire;
@@ -27,6 +29,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use lull::Lull;
 pub(crate) use session::{Seat, Session, Told};
+pub(crate) use standing::{Stage, Standing};
 pub(crate) use watch::Scribes;
 
 use crate::model::random::Random;
@@ -124,12 +127,13 @@ pub(crate) struct Traffic {
 }
 
 impl Traffic {
-    /// Starts the crowds. Of each, two in three are loyal to a member.
+    /// Starts the crowds. Of each, two in three are loyal to a member. The workers of each `epoch` have values of their own.
     ///
     /// # Errors
     /// When a member's URL cannot be used.
     pub(crate) fn start(
         crowds: &[Crowd],
+        epoch: usize,
         seed: u64,
         timeout: Duration,
         seats: &Arc<Vec<Seat>>,
@@ -138,7 +142,7 @@ impl Traffic {
     ) -> Result<Traffic, Error> {
         let mut traffic = Traffic { stop: CancellationToken::new(), tasks: JoinSet::new() };
         let all = crowds.iter().flat_map(|crowd| (0..crowd.clients as usize).map(move |place| (crowd, place)));
-        for (index, (crowd, place)) in all.enumerate() {
+        for (index, (crowd, place)) in (epoch * all.clone().count()..).zip(all) {
             let worker = Worker {
                 session: Session::open(recorder, seats, place, place % 3 != 2, timeout)?,
                 random: Random::new(seed ^ (index as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15)),

@@ -42,7 +42,7 @@ impl Probes {
     ) -> Result<Probes, Error> {
         let skipped_puts = usize::from(idle.is_some());
         let mut tasks = JoinSet::new();
-        for seat in seats {
+        for seat in seats.iter().filter(|seat| seat.standing.is_voter()) {
             let mut session = Session::open(recorder, std::slice::from_ref(seat), 0, true, TIMEOUT)?;
             let key = format!("{}{}", prefix(fault), seat.member);
             tasks.spawn(async move {

@@ -2,7 +2,7 @@
 //!
 //! Promises: one operation at a time; nothing is sent twice; after an unknown result it goes on under a new number, for it
 //! may still happen. A loyal client stays with its member whatever happens, which is how a stale member is caught; another
-//! goes to the next member after a failure.
+//! goes to the next member after a failure. Both kinds skip members that have not joined yet or are gone.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -16,7 +16,8 @@ use futures::stream;
 use pb::lease_client::LeaseClient;
 use tonic::{Code as GrpcCode, Status};
 
-use super::wire;
+use super::token::Token;
+use super::{Stage, Standing, wire};
 use crate::history::{
     Answer, Answered, Campaign, Code, Failure, Grant, Granted, Held, KeptAlive, Lock, Outcome, Put, Request, TtlLeft,
     text,
@@ -35,12 +36,15 @@ pub(crate) struct Seat {
     pub(crate) url: String,
     /// How they get there, where not by a connection of their own.
     pub(crate) way: Option<Channel>,
+    pub(crate) standing: Standing,
+    /// What its clients authenticate with.
+    pub(crate) token: Token,
 }
 
 impl Seat {
     /// A member that is reached by a connection.
     pub(crate) fn at(member: u64, url: String) -> Seat {
-        Seat { member, url, way: None }
+        Seat { member, url, way: None, standing: Standing::new(Stage::Voter), token: Token::root() }
     }
 
     /// A channel for one client.
@@ -48,7 +52,8 @@ impl Seat {
     /// # Errors
     /// When the URL cannot be used.
     pub(crate) fn channel(&self, connect: ConnectOptions) -> Result<Channel, Error> {
-        self.way.clone().map_or_else(|| Channel::to(&self.url, None, connect), Ok)
+        let channel = self.way.clone().map_or_else(|| Channel::to(&self.url, None, connect), Ok)?;
+        Ok(self.token.attach(channel))
     }
 }
 
@@ -58,6 +63,7 @@ struct Line {
     member: u64,
     client: Client,
     channel: Channel,
+    standing: Standing,
 }
 
 /// One client.
@@ -114,7 +120,7 @@ impl Session {
         let line = |seat: &Seat| {
             let channel = seat.channel(connect)?;
             let client = Client::over([(seat.url.clone(), channel.clone())], options.clone())?;
-            Ok(Line { member: seat.member, client, channel })
+            Ok(Line { member: seat.member, client, channel, standing: seat.standing.clone() })
         };
         let lines = seats.iter().map(line).collect::<Result<Vec<_>, Error>>()?;
         let at = first % lines.len().max(1);
@@ -138,6 +144,8 @@ impl Session {
 
     /// Asks a lock or a campaign, which may wait for another holder.
     pub(crate) async fn ask_within(&mut self, request: Request, timeout: Duration) -> Told {
+        let mut onward = (self.at..self.lines.len()).chain(0..self.at);
+        self.at = onward.find(|at| self.lines[*at].standing.has_clients()).unwrap_or(self.at);
         let line = self.lines[self.at].clone();
         let op = self.recorder.invoke(self.number, line.member, recorded(&request));
         let outcome = tokio::time::timeout(timeout, send(&line, &request)).await;

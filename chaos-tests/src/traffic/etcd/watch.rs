@@ -20,7 +20,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status, Streaming};
 
-use super::{Seat, Worker, wire};
+use super::{Seat, Standing, Worker, wire};
 use crate::history::{Batch, Canceled, CloseCause, Closed, Created, Open, Progress, Range, Request, WatchStep};
 use crate::record::Recorder;
 
@@ -194,11 +194,15 @@ impl Drop for Following {
     }
 }
 
+fn pick_seat(worker: &mut Worker) -> Option<Seat> {
+    let seats: Vec<&Seat> = worker.seats.iter().filter(|seat| seat.standing.has_clients()).collect();
+    worker.random.pick(&seats).map(|seat| (*seat).clone())
+}
+
 /// The swarm's worker.
 pub(super) async fn work(worker: &mut Worker) {
     loop {
-        let seats = Arc::clone(&worker.seats);
-        let Some(seat) = worker.random.pick(&seats).cloned() else { return };
+        let Some(seat) = pick_seat(worker) else { return };
         let Ok(channel) = channel(&seat) else { return };
         let now = Request::Range(Range { key: "r/0".into(), serializable: true, ..Range::default() });
         let now = worker.session.ask(now).await.revision().unwrap_or(0);
@@ -225,9 +229,8 @@ pub(super) async fn work(worker: &mut Worker) {
 
 /// Watches everything from a revision for a moment, at some member.
 pub(super) async fn look_from(worker: &mut Worker, from: i64) {
-    let seats = Arc::clone(&worker.seats);
-    let Some(seat) = worker.random.pick(&seats) else { return };
-    let Ok(channel) = channel(seat) else { return };
+    let Some(seat) = pick_seat(worker) else { return };
+    let Ok(channel) = channel(&seat) else { return };
     let (client, member) = (worker.session.number(), seat.member);
     let everything = Open { client, member, key: "\0".to_owned(), end: Some("\0".to_owned()), from, ..Open::default() };
     if let Some(mut following) = open(&worker.recorder, channel, everything, CREATED_WITHIN).await {
@@ -303,6 +306,7 @@ fn draw(worker: &mut Worker, member: u64, now: i64) -> Open {
 pub(crate) struct Scribe {
     /// Its member.
     pub(crate) member: u64,
+    standing: Standing,
     revision: watch::Receiver<i64>,
 }
 
@@ -323,12 +327,12 @@ impl Scribes {
         let mut scribes = Scribes { each: Vec::new(), stop: CancellationToken::new(), tasks: JoinSet::new() };
         for seat in seats {
             let (sender, revision) = watch::channel(0);
-            scribes.each.push(Scribe { member: seat.member, revision });
-            let (recorder, member, channel, stop) =
-                (Arc::clone(recorder), seat.member, channel(seat)?, scribes.stop.clone());
+            scribes.each.push(Scribe { member: seat.member, standing: seat.standing.clone(), revision });
+            let (recorder, seat, channel, stop) =
+                (Arc::clone(recorder), seat.clone(), channel(seat)?, scribes.stop.clone());
             scribes.tasks.spawn(async move {
                 // `None`: it was stopped, which is how it ends.
-                stop.run_until_cancelled(write_down(&recorder, member, channel, &sender)).await.unwrap_or_default();
+                stop.run_until_cancelled(write_down(&recorder, &seat, channel, &sender)).await.unwrap_or_default();
             });
         }
         Ok(scribes)
@@ -338,7 +342,7 @@ impl Scribes {
     pub(crate) async fn reach(&mut self, revision: i64, limit: Duration) -> Vec<u64> {
         let until = Instant::now() + limit;
         let mut late = Vec::new();
-        for scribe in &mut self.each {
+        for scribe in self.each.iter_mut().filter(|scribe| scribe.standing.is_voter()) {
             let reached = timeout_at(until, scribe.revision.wait_for(|seen| *seen >= revision)).await;
             if !matches!(reached, Ok(Ok(_))) {
                 late.push(scribe.member);
@@ -353,12 +357,13 @@ impl Scribes {
     }
 }
 
-async fn write_down(recorder: &Arc<Recorder>, member: u64, channel: Channel, seen: &watch::Sender<i64>) {
+async fn write_down(recorder: &Arc<Recorder>, seat: &Seat, channel: Channel, seen: &watch::Sender<i64>) {
     let (next, mut resumes, mut compacted) = (AtomicI64::new(1), None, false);
     loop {
+        seat.standing.until_it_has_clients().await;
         let open_as = Open {
             client: recorder.client(),
-            member,
+            member: seat.member,
             key: "\0".to_owned(),
             end: Some("\0".to_owned()),
             // Behind a compaction that it has missed, it begins anew at the present.

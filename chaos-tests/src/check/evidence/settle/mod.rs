@@ -17,6 +17,9 @@ use super::watches::Run;
 use crate::history::{Answer, Line, Request};
 use crate::model::Store;
 
+/// The change of a log entry that raises the revision to the entry's own, as a restore with `--bump-revision` does.
+pub(crate) const REVISION_BUMP: &str = "revision bump";
+
 /// What became of an operation that could change keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {

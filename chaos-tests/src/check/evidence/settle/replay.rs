@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use super::{Cause, Disagreement, Fate, Settled, Sort, touched};
+use super::{Cause, Disagreement, Fate, REVISION_BUMP, Settled, Sort, touched};
 use crate::check::evidence::Mark;
 use crate::check::evidence::log::Log;
 use crate::check::evidence::ops::Op;
@@ -64,6 +64,10 @@ fn replay<'h>(settled: &mut Settled, log: &Log<'h>) -> Vec<Slot<'h>> {
                             claimed: None,
                         });
                     }
+                    continue;
+                }
+                Change::Other(what) if what == REVISION_BUMP => {
+                    settled.store.skip_to(logged.entry.revision.unwrap_or(0).saturating_add(1));
                     continue;
                 }
                 Change::Refused(_) | Change::Other(_) => continue,

@@ -1,0 +1,57 @@
+//! Reads a log from its beginning for tools that check it, and says which commands were denied when they were applied.
+//!
+//! It keeps the auth state and no keys. So a command that also needs permission for the keys of a lease counts as denied.
+
+use bytes::Bytes;
+
+use super::command::{Command, Error, decode_header};
+use super::proposal::Proposal;
+use crate::auth::{Auth, Identity};
+use crate::engine::Batch;
+
+/// One request of a log entry.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum Logged {
+    /// A command that was run.
+    Permitted(Command),
+    /// A command that had no effect, because its user lacked the permission.
+    Denied(Command),
+    /// A change of users, roles or whether auth is enabled.
+    Auth,
+    /// A change of the cluster's own tables.
+    Cluster,
+}
+
+/// Follows a log that began without auth.
+#[derive(Default)]
+pub struct LogReader {
+    auth: Auth,
+}
+
+impl LogReader {
+    /// The requests of the next entry that has commands.
+    ///
+    /// # Errors
+    /// When the entry is malformed.
+    pub fn read(&mut self, index: u64, mut entry: Bytes) -> Result<Vec<Logged>, Error> {
+        let (_, count) = decode_header(&mut entry)?;
+        let logged = |proposal| match proposal {
+            Proposal::Command(command) => self.command(None, command),
+            Proposal::Stamped(identity, command) => self.command(Some(identity), command),
+            Proposal::Auth(change) => {
+                // A rejected change leaves the state as it is.
+                self.auth.apply(change, index, &mut Batch::default()).ok();
+                Logged::Auth
+            }
+            Proposal::Cluster(_) => Logged::Cluster,
+        };
+        (0..count).map(|_| Proposal::decode(&mut entry).map(logged)).collect()
+    }
+
+    fn command(&self, identity: Option<Identity>, command: Command) -> Logged {
+        let is_permitted = !self.auth.is_enabled()
+            || self.auth.access_of(identity).command(&command).is_ok_and(|leases| leases.is_empty());
+        if is_permitted { Logged::Permitted(command) } else { Logged::Denied(command) }
+    }
+}
