@@ -15,8 +15,8 @@ use std::collections::{HashMap, HashSet};
 use super::evidence::{Evidence, Mark, Op, REVISION_BUMP};
 use crate::history::admin::{self, ADMIN_FROM, BACKUP, RESTORE_BUMP, RESTORE_MEMBERS};
 use crate::history::{
-    Answer, Answered, Change, Compact, Entry, Event, Header, History, Invoke, Line, Malformed, Outcome, Record,
-    Request, Return,
+    Answer, Answered, Change, CloseCause, Closed, Compact, Entry, Event, Header, History, Invoke, Line, Malformed,
+    Open, Outcome, Record, Request, Return, Watch, WatchStep,
 };
 
 /// Ids from here on are not the recorder's.
@@ -58,6 +58,9 @@ fn continued(before: &Evidence<'_>, own: &[Record], bump: i64) -> Vec<Record> {
         return own.to_vec();
     };
     let mut records = surviving_operations(before, backup, saved.revision);
+    if !before.log.usable() {
+        records.extend(surviving_watches(before, backup, saved.revision));
+    }
     let (at, line) = (own[0].at, own[0].line);
     let mut log = surviving_log(before, saved.revision);
     if bump > 0 {
@@ -114,6 +117,30 @@ fn surviving_operations(before: &Evidence<'_>, backup: &Op<'_>, revision: i64) -
         _ => None,
     };
     before.history.records().iter().filter_map(survivor).collect()
+}
+
+/// What watches had delivered up to `revision`; without a log they show what became of unknown operations and of leases.
+fn surviving_watches(before: &Evidence<'_>, backup: &Op<'_>, revision: i64) -> Vec<Record> {
+    let mut records = Vec::new();
+    for run in &before.watches {
+        let survives = |(mark, step): &&(Mark, &WatchStep)| match step {
+            _ if *mark > backup.shown_at() => false,
+            WatchStep::Created(created) => created.revision <= revision,
+            WatchStep::Events(batch) => batch.revision <= revision,
+            WatchStep::Progress(progress) => progress.revision <= revision,
+            WatchStep::Open(_) | WatchStep::Canceled(_) | WatchStep::Closed(_) => false,
+        };
+        let items: Vec<_> =
+            run.items.iter().take_while(survives).map(|(mark, step)| (*mark, (*step).clone())).collect();
+        let Some(&(last, _)) = items.last() else { continue };
+        let opened = (run.opened, WatchStep::Open(Open { resumes: None, ..run.open.clone() }));
+        let closed = (last, WatchStep::Closed(Closed { by: CloseCause::Client, reason: String::new() }));
+        let steps = [opened].into_iter().chain(items).chain([closed]);
+        let record =
+            |(Mark { at, line }, step)| Record { at, line, event: Event::Watch(Watch { watch: run.watch, step }) };
+        records.extend(steps.map(record));
+    }
+    records
 }
 
 /// The merged log up to the entry that goes beyond `revision`.
