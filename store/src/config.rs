@@ -29,6 +29,7 @@ pub use initial_cluster::InitialCluster;
 pub use limits::Limits;
 pub use tls::{Tls, TlsVersion};
 pub use url::{Scheme, Url};
+pub(crate) use validate::same_addresses;
 
 /// The etcd version whose contract is served; what `--version`, `/version` and `Status` report.
 pub const ETCD_VERSION: &str = "3.7.1";

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::{Config, Invalid};
 use crate::member::{cluster_id, member_id};
+use crate::raft::Joined;
 
 /// The form of IDENTITY that this binary writes.
 const FORMAT: u32 = 1;
@@ -97,7 +98,8 @@ pub struct DataDir {
 /// Whether `data_dir` already belongs to a member, so that a start on it founds no cluster.
 #[must_use]
 pub fn has_member(data_dir: &Path) -> bool {
-    data_dir.join("member").join("IDENTITY").exists()
+    // The others are etcd's member, and one whose import was interrupted.
+    ["member/IDENTITY", "member/snap/db", "member.etcd"].iter().any(|path| data_dir.join(path).exists())
 }
 
 /// Ids of the initial cluster's members, by name.
@@ -121,11 +123,16 @@ impl DataDir {
     /// # Errors
     /// [`Error`]; nothing on disk has changed but, at most, empty folders.
     pub fn open(config: &Config, incarnation: u64) -> Result<DataDir, Error> {
+        DataDir::open_joined(config, incarnation, None)
+    }
+
+    /// As [`DataDir::open`]; a new directory gets the ids of `joined`, if any, and not those that follow from the flags.
+    pub(crate) fn open_joined(config: &Config, incarnation: u64, joined: Option<Joined>) -> Result<DataDir, Error> {
         let root = &config.data_dir;
         let member = root.join("member");
         let refused = |reason: String, remedy| Error::Refused { path: root.clone(), reason, remedy };
         if member.join("wal").exists() || member.join("snap").join("db").exists() {
-            let remedy = "start with an empty directory; importing etcd's data will be a command of its own";
+            let remedy = "start the store on it, which imports it, or give an empty directory";
             return Err(refused("it holds an etcd member".to_owned(), remedy));
         }
         make(&member)?;
@@ -158,7 +165,10 @@ impl DataDir {
             None => {
                 // Only now: a directory that has a member ignores the initial flags, as etcd does.
                 config.validate_bootstrap()?;
-                let identity = new_identity(config, incarnation);
+                let mut identity = new_identity(config, incarnation);
+                if let Some(Joined { cluster, member }) = joined {
+                    identity = Identity { cluster, member, ..identity };
+                }
                 claim(&member.join("IDENTITY"), &identity)?;
                 identity
             }
@@ -277,6 +287,8 @@ fn check(identity: &Identity, config: &Config, root: &Path) -> Result<(), Error>
     let advertised = member_id(&urls, &identity.token);
     if advertised != identity.member
         && cluster_of(&founders) == identity.cluster
+        // Not so for a member that has replaced a founder under its name and URLs.
+        && founders.iter().any(|(_, id, _)| *id == identity.member)
         && founders.iter().any(|(name, id, _)| *name == config.name && *id == advertised)
     {
         return Err(Error::Refused {

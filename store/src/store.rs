@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use fairlead_proto::served::etcdserverpb as pb;
+use futures::FutureExt as _;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
@@ -29,6 +30,7 @@ use crate::engine::Engine;
 use crate::engine::rocks::{self, RocksEngine};
 use crate::lease::{self, Lessor};
 use crate::log::{self, Log, RealDisk};
+use crate::member::{cluster_id, corruption};
 use crate::metrics::Metrics;
 use crate::mvcc::{self, Mvcc};
 use crate::net::{self, Network};
@@ -40,6 +42,9 @@ use crate::{Options, auto_compaction, backup, migration, simulated};
 
 /// How long open calls may take to end once the member stops.
 const DRAIN_MAX: Duration = Duration::from_millis(300);
+
+/// How long a removed member goes on, so that the request that removed it gets its response.
+const REMOVAL_GRACE: Duration = Duration::from_millis(500);
 
 /// Why a member could not start, or ended by itself.
 #[derive(Debug, thiserror::Error)]
@@ -162,7 +167,8 @@ impl Store {
         let auth = auth.map_err(|reason| Error::Task { what: "setting up auth", reason })?;
         let imported = migration::import_data_dir(&config, &engine).await;
         imported.map_err(|reason| Error::Task { what: "importing etcd's data directory", reason })?;
-        let dir = DataDir::open(&config, rng.random())?;
+        let joined = join(&config, &options, &network).await?;
+        let dir = DataDir::open_joined(&config, rng.random(), joined)?;
         let registry = prometheus::Registry::new();
         let listeners = Listeners::bind(&config, &network, &net::Metrics::new(&registry)?)?;
         let metrics = Metrics::at_level(registry, config.metrics)?;
@@ -171,6 +177,10 @@ impl Store {
 
         let log = open_log(&dir, (&config, log), disk, &reserve, &metrics).await?;
         let opened = raft::open(log, dir.state.clone(), engine).await?;
+        if options.cluster.force_new_cluster {
+            let urls = config.initial_advertise_peer_urls.iter().map(ToString::to_string).collect();
+            opened.force_new_cluster(dir.identity.member, urls).await?;
+        }
         let (mvcc, writer) = Mvcc::open(opened.engine(), mvcc_config(&config, &metrics))?;
         let tables = Tables::load(&*opened.engine(), Lessor::default())?;
         let hub = Hub::new(Arc::new(mvcc.clone()), watch_config(&config), StdRng::from_rng(&mut rng));
@@ -182,7 +192,7 @@ impl Store {
             metrics: metrics.clone(),
         };
         let membership = membership(&config, &dir);
-        let outside = raft::Outside { dial: dial(&config, &network)?, boot: rng.random(), end };
+        let outside = raft::Outside { dial: dial(&config, &options, &network)?, boot: rng.random(), end };
         let running =
             raft::start_with(&config, &membership, opened, (rooms, auth.clone()), outside, stop.clone()).await?;
         let extras = rpc::Extras { options, auth, node: Some(running.handle.clone()) };
@@ -203,14 +213,15 @@ impl Store {
         self.context.ready()
     }
 
-    /// Serves until `shutdown`, or until the member has to end.
+    /// Serves until `shutdown`, until the member is removed from its cluster, or until it has to end.
     ///
     /// # Errors
     /// Why the member had to end.
     pub async fn run(self, shutdown: CancellationToken) -> Result<(), Error> {
-        let Store { config, membership, running, context, rooms, mut listeners, stop, _dir } = self;
+        let Store { config, membership, mut running, context, rooms, mut listeners, stop, _dir } = self;
         let mut tasks: JoinSet<Result<(), Error>> = JoinSet::new();
-        let routes = Routes::new(&context, running.peer_routes(&config).into_axum_router());
+        let members = rpc::ClusterService::new(context.clone()).peer_routes();
+        let routes = Routes::new(&context, running.peer_routes(&config).into_axum_router().merge(members));
         let routes = routes.map_err(|reason| Error::Task { what: "setting up the routes", reason })?;
         // Until it has published itself, which comes behind all that was committed before.
         context.hold_reads();
@@ -226,21 +237,32 @@ impl Store {
             backup::run(backing_up).await;
             Ok(())
         });
-        running.go(&membership).await?;
-        listeners.serve_clients(&routes, &mut tasks, &stop);
-        tasks.spawn(publish(config, membership, running.handle.clone(), context.clone()));
-
-        let ended = loop {
-            tokio::select! {
-                biased;
-                () = shutdown.cancelled() => break Ok(()),
-                // Only the member itself cancels `stop` before the end.
-                () = stop.cancelled() => break Err(ended(&running.handle)),
-                Some(task) = tasks.join_next() => match finished(task) {
-                    Ok(()) => {}
-                    Err(error) => break Err(error),
-                }
+        let handle = running.handle.clone();
+        let serving = async {
+            let settings = &context.extras().options.cluster;
+            if settings.initial_corrupt_check {
+                let checked = corruption::check_at_start(&context, &handle).await;
+                checked.map_err(|reason| Error::Task { what: "the initial corruption check", reason })?;
             }
+            running.go(&membership).await?;
+            if settings.election_tick_advance {
+                running.advance_first_election();
+            }
+            listeners.serve_clients(&routes, &mut tasks, &stop);
+            tasks.spawn(publish(config, membership, handle.clone(), context.clone()));
+            tasks.spawn(corruption::run(context.clone(), handle.clone()).map(Ok));
+            while let Some(task) = tasks.join_next().await {
+                finished(task)?;
+            }
+            Ok(())
+        };
+        let ended = tokio::select! {
+            biased;
+            () = shutdown.cancelled() => Ok(()),
+            // Only the member itself cancels `stop` before the end.
+            () = stop.cancelled() => Err(ended(&handle)),
+            () = removal(&handle) => Ok(()),
+            ended = serving => ended,
         };
         tracing::info!(target: "store", "stopping");
         running.step_down().await;
@@ -260,6 +282,24 @@ impl Store {
     }
 }
 
+/// Resolves shortly after this member has learnt of its removal.
+async fn removal(handle: &Handle) {
+    handle.removed().await;
+    tracing::warn!(target: "store", "the member has been permanently removed from the cluster");
+    tracing::warn!(target: "store", "data-dir used by this member must be removed");
+    tokio::time::sleep(REMOVAL_GRACE).await;
+}
+
+/// The ids for a new data directory in a cluster that exists.
+async fn join(config: &Config, options: &Options, network: &Network) -> Result<Option<raft::Joined>, Error> {
+    if config.initial_cluster_state == ClusterState::New || data_dir::has_member(&config.data_dir) {
+        return Ok(None);
+    }
+    config.validate_bootstrap().map_err(data_dir::Error::from)?;
+    let joined = raft::join(config, &dial(config, options, network)?).await;
+    joined.map_err(|reason| Error::Task { what: "joining the cluster", reason })
+}
+
 fn ended(handle: &Handle) -> Error {
     let reason = handle.fatal_reason().unwrap_or_else(|| "the member was stopped from inside".to_owned());
     Error::Raft(raft::Error::Ended(reason))
@@ -270,16 +310,17 @@ fn finished(task: Result<Result<(), Error>, tokio::task::JoinError>) -> Result<(
 }
 
 /// How other members are called.
-fn dial(config: &Config, network: &Network) -> Result<raft::Dial, Error> {
+fn dial(config: &Config, options: &Options, network: &Network) -> Result<raft::Dial, Error> {
     if let Network::InProcess(fabric) = network {
         let fabric = Arc::clone(fabric);
         return Ok(Arc::new(move |url| raft::Way::InProcess(fabric.way(url))));
     }
     let connector = net::Connector::new(&config.peer_tls, &config.listen_peer_urls)?;
+    let connector = connector.with_server_name(options.cluster.peer_server_name.clone());
     Ok(Arc::new(move |url| {
         raft::Way::Connection(match Url::parse(url) {
             Ok(url) => connector.channel(&url),
-            // Every URL in the membership was checked when its cluster was founded; one that is none is never reached.
+            // Every URL in the membership was checked before it got there; one that is none is never reached.
             Err(_) => connector.channel(&Url::localhost(0)),
         })
     }))
@@ -332,8 +373,11 @@ fn watch_config(config: &Config) -> watch::Config {
 
 fn membership(config: &Config, dir: &DataDir) -> raft::Membership {
     let data_dir::Identity { cluster, member, incarnation, .. } = dir.identity;
-    let initial = dir.initial_ids(config).into_iter().map(|(_, id, urls)| (id, urls)).collect();
-    let founds = config.initial_cluster_state == ClusterState::New;
+    let initial: Vec<_> = dir.initial_ids(config).into_iter().map(|(_, id, urls)| (id, urls)).collect();
+    let ids: Vec<u64> = initial.iter().map(|(id, _)| *id).collect();
+    // A member that has joined and received nothing yet must not found a cluster, whatever its flags are now.
+    let founds =
+        config.initial_cluster_state == ClusterState::New && ids.contains(&member) && cluster_id(&ids) == cluster;
     raft::Membership { cluster, member, incarnation, initial: founds.then_some(initial) }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! They ride in the same batch as the data, so that after a crash the data and the applied id agree.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -16,6 +16,29 @@ pub(crate) const MEMBERSHIP: &[u8] = b"membership";
 
 /// Key of the cluster version: u32, big-endian.
 pub(crate) const CLUSTER_VERSION: &[u8] = b"cluster-version";
+
+/// Key of the membership change that is decided and not yet in raft's membership: a `member::Step`.
+pub(crate) const MEMBER_CHANGE: &[u8] = b"member-change";
+/// Key of the target of the downgrade that is enabled, as text.
+pub(crate) const DOWNGRADE: &[u8] = b"downgrade";
+
+/// Front of the keys of removed members; the member id follows, big-endian. The value is empty.
+const REMOVED: &[u8] = b"removed/";
+
+/// The key that marks a member as removed.
+pub(crate) fn removed_key(member: u64) -> Bytes {
+    [REMOVED, &member.to_be_bytes()].concat().into()
+}
+
+/// The ids of all removed members.
+pub(crate) fn removed(snapshot: &dyn Snapshot) -> Result<BTreeSet<u64>, engine::Error> {
+    let (mut found, to) = (BTreeSet::new(), [REMOVED, &[0xff; 9]].concat());
+    snapshot.scan(Family::Meta, REMOVED, Some(&to), Direction::Ascending, &mut |key, _| {
+        found.extend(<[u8; 8]>::try_from(&key[REMOVED.len()..]).ok().map(u64::from_be_bytes));
+        ControlFlow::Continue(())
+    })?;
+    Ok(found)
+}
 
 /// Front of the keys of members' incarnations; the member id follows, big-endian. The value is the incarnation, likewise.
 const INCARNATION: &[u8] = b"incarnation/";

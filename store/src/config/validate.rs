@@ -198,7 +198,7 @@ impl Config {
 }
 
 /// Equal as texts, or after resolving every name.
-fn same_addresses(left: &[Url], right: &[Url]) -> bool {
+pub(crate) fn same_addresses(left: &[Url], right: &[Url]) -> bool {
     let texts = |urls: &[Url]| urls.iter().cloned().collect::<BTreeSet<_>>();
     if texts(left) == texts(right) {
         return true;

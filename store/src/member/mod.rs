@@ -1,15 +1,26 @@
 //! Members by id: names, URLs, and whether they learn.
 //!
 //! Membership is raft's; attributes are here, in `Family::Members`, written by apply in the entry's own batch.
+//!
+//! ```text
+//! request ─▶ rules ─▶ entry with a Step ─▶ Roster::pending ─▶ the leader appends the membership ─▶ Roster::seats
+//! ```
+//! A change is decided by an ordinary entry, which the old quorum commits. Whichever member leads then appends the raft
+//! membership that follows from it (`raft::reconfigure`). Only one step is pending at a time.
 
 mod change;
+pub(crate) mod corruption;
 mod id;
+mod listing;
+mod roster;
+pub(crate) mod rules;
 mod settings;
 mod table;
 pub(crate) mod version;
 
-pub(crate) use change::{Answer, Change, apply, publish};
+pub(crate) use change::{Answer, Change, apply, membership_applied, publish};
 pub use id::{cluster_id, member_id};
+pub(crate) use listing::Listed;
+pub(crate) use roster::{Roster, Seat, Seats, Step};
 pub use settings::Settings;
-pub(crate) use table::Seat;
 pub use table::{Error, Members, key, record};

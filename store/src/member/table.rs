@@ -12,9 +12,12 @@ use std::sync::{Arc, RwLock};
 use bytes::Bytes;
 use fairlead_proto::served::etcdserverpb as pb;
 use prost::Message;
+use tokio::sync::watch;
 
-use super::version;
+use super::{Roster, Seat, Seats, Step, version};
+use crate::apply::meta;
 use crate::engine::{self, Direction, Family, Snapshot};
+use crate::raft::wire;
 
 /// Why the family could not be loaded.
 #[derive(Debug, thiserror::Error)]
@@ -42,22 +45,15 @@ pub fn record(member: &pb::Member) -> Bytes {
     member.encode_to_vec().into()
 }
 
-/// A member as raft's membership has it, whether it has published itself or not.
-#[derive(Clone, Debug)]
-pub(crate) struct Seat {
-    pub(crate) id: u64,
-    /// Its name in `--initial-cluster`, or empty.
-    pub(crate) initial_name: String,
-    pub(crate) peer_urls: Vec<String>,
-    pub(crate) learner: bool,
-}
-
 /// All members, shared. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Members {
     table: Arc<RwLock<BTreeMap<u64, pb::Member>>>,
-    /// By id; empty until raft has a membership.
-    membership: Arc<RwLock<Vec<Seat>>>,
+    roster: Arc<watch::Sender<Roster>>,
+    /// The newest membership in the log. It is listed until one has been applied.
+    effective: Arc<RwLock<Seats>>,
+    /// The names in `--initial-cluster`, for founders that have not published themselves.
+    initial_names: Arc<RwLock<BTreeMap<u64, String>>>,
     /// 0 where the state records none.
     cluster_version: Arc<AtomicU32>,
 }
@@ -96,7 +92,9 @@ impl Members {
         if let Some(key) = malformed {
             return Err(Error::Malformed { key });
         }
+        let roster = load_roster(snapshot)?;
         *self.table.write().expect("no holder of the lock panics") = loaded;
+        self.roster.send_replace(roster);
         Ok(())
     }
 
@@ -120,26 +118,62 @@ impl Members {
     /// published itself has no client URLs.
     #[must_use]
     pub fn list(&self) -> Vec<pb::Member> {
+        let mut seats = self.roster.borrow().decided();
+        if seats.is_empty() {
+            seats = self.effective.read().expect("no holder of the lock panics").clone();
+        }
         let table = self.table.read().expect("no holder of the lock panics");
-        let membership = self.membership.read().expect("no holder of the lock panics");
-        if membership.is_empty() {
+        if seats.is_empty() {
             return table.values().cloned().collect();
         }
-        let row = |seat: &Seat| {
-            let published = table.get(&seat.id);
+        let names = self.initial_names.read().expect("no holder of the lock panics");
+        let row = |(id, seat): (u64, Seat)| {
+            let published = table.get(&id);
+            let name = published.map(|member| &member.name).filter(|name| !name.is_empty());
             pb::Member {
-                id: seat.id,
-                name: published.map_or(&seat.initial_name, |member| &member.name).clone(),
-                peer_ur_ls: seat.peer_urls.clone(),
+                id,
+                name: name.or(names.get(&id)).cloned().unwrap_or_default(),
+                peer_ur_ls: seat.peer_urls,
                 client_ur_ls: published.map(|member| member.client_ur_ls.clone()).unwrap_or_default(),
                 is_learner: seat.learner,
             }
         };
-        membership.iter().map(row).collect()
+        seats.into_iter().map(row).collect()
     }
 
-    pub(crate) fn set_membership(&self, seats: Vec<Seat>) {
-        *self.membership.write().expect("no holder of the lock panics") = seats;
+    pub(crate) fn set_effective(&self, seats: Seats) {
+        *self.effective.write().expect("no holder of the lock panics") = seats;
+    }
+
+    pub(crate) fn set_initial_names(&self, names: BTreeMap<u64, String>) {
+        *self.initial_names.write().expect("no holder of the lock panics") = names;
+    }
+
+    pub(crate) fn roster(&self) -> Roster {
+        self.roster.borrow().clone()
+    }
+
+    pub(crate) fn watch_roster(&self) -> watch::Receiver<Roster> {
+        self.roster.subscribe()
+    }
+
+    /// Runs `change`, which returns whether it has changed anything, and returns that.
+    pub(super) fn change_roster(&self, change: impl FnOnce(&mut Roster) -> bool) -> bool {
+        self.roster.send_if_modified(change)
+    }
+
+    /// Whether `id` is in the applied membership.
+    pub(crate) fn is_seated(&self, id: u64) -> bool {
+        self.roster.borrow().seats.contains_key(&id)
+    }
+
+    pub(crate) fn is_removed(&self, id: u64) -> bool {
+        self.roster.borrow().removed.contains(&id)
+    }
+
+    /// The version that the cluster is being downgraded to, such as `3.6.0`.
+    pub(crate) fn downgrade_target(&self) -> Option<String> {
+        self.roster.borrow().downgrade.clone()
     }
 
     /// The cluster version that this member has applied.
@@ -150,6 +184,27 @@ impl Members {
     pub(crate) fn set_cluster_version(&self, version: u32) {
         self.cluster_version.store(version, Ordering::Release);
     }
+}
+
+fn load_roster(snapshot: &dyn Snapshot) -> Result<Roster, engine::Error> {
+    let malformed = |what, error: &dyn std::fmt::Display| engine::Error::Io {
+        operation: "read",
+        reason: format!("the record of the {what} is malformed: {error}"),
+    };
+    let stored = meta::membership(snapshot)?.map(wire::decode_stored_membership).transpose();
+    let stored = stored.map_err(|error| malformed("membership", &error))?.unwrap_or_default();
+    let log_id = wire::membership_log_id(&stored);
+    let step = snapshot.get(Family::Meta, meta::MEMBER_CHANGE)?.map(Step::decode).transpose();
+    let step = step.map_err(|error| malformed("membership change", &error))?;
+    let downgrade = snapshot.get(Family::Meta, meta::DOWNGRADE)?;
+    Ok(Roster {
+        log_id,
+        seats: wire::seats(stored.membership()),
+        // A restore replaces the membership that a step was made for.
+        pending: step.filter(|step| step.base() == log_id),
+        removed: meta::removed(snapshot)?,
+        downgrade: downgrade.map(|target| String::from_utf8_lossy(&target).into_owned()),
+    })
 }
 
 #[cfg(test)]
@@ -175,8 +230,8 @@ mod tests {
         let (peer_ur_ls, client_ur_ls) = (urls("http://flag"), urls("http://client"));
         let published = pb::Member { id: 1, name: "renamed".into(), peer_ur_ls, client_ur_ls, is_learner: false };
         members.put(published.clone());
-        let seat = |id| Seat { id, initial_name: format!("n{id}"), peer_urls: urls("http://peer"), learner: false };
-        members.set_membership(vec![seat(1), seat(2)]);
+        members.set_effective([1, 2].map(|id| (id, Seat { peer_urls: urls("http://peer"), learner: false })).into());
+        members.set_initial_names([1, 2].map(|id| (id, format!("n{id}"))).into());
         let unpublished = pb::Member { id: 2, name: "n2".into(), ..Default::default() };
         let expected = [published, unpublished].map(|row| pb::Member { peer_ur_ls: urls("http://peer"), ..row });
         assert_eq!(members.list(), expected);

@@ -41,6 +41,11 @@ impl Heard {
         }
     }
 
+    /// Whether a leader has been heard since the start.
+    pub(super) fn ever(&self) -> bool {
+        self.at().is_some()
+    }
+
     fn at(&self) -> Option<Instant> {
         let at = self.at.load(Ordering::Acquire);
         (at > 0).then(|| self.start + Duration::from_millis(at))
@@ -59,7 +64,7 @@ fn believe(node: &Node) -> Belief {
     let me = node.identity().member;
     let proof = match metrics.state {
         // A lone voter needs no quorum but its own.
-        ServerState::Leader if metrics.membership_config.voter_ids().count() <= 1 => {
+        ServerState::Leader if metrics.membership_config.voter_ids().all(|voter| voter == me) => {
             return Belief { leader: Some(me), until: None };
         }
         ServerState::Leader => metrics.last_quorum_acked.map(|acked| Instant::now() - acked.elapsed()),
@@ -86,7 +91,7 @@ pub(crate) struct Followed {
 fn silent(node: &Node, led_since: Option<Instant>) -> (bool, Option<Instant>) {
     let (Some(led_since), metrics) = (led_since, node.raft().metrics()) else { return (false, None) };
     let metrics = metrics.borrow_watched();
-    if metrics.membership_config.voter_ids().count() <= 1 {
+    if metrics.membership_config.voter_ids().all(|voter| voter == node.identity().member) {
         return (false, None);
     }
     let answered_ago =

@@ -10,6 +10,9 @@
 
 mod answers;
 mod consensus;
+mod first_election;
+mod force;
+mod join;
 mod leader;
 mod leases;
 mod log_store;
@@ -18,6 +21,7 @@ mod node;
 mod proposer;
 mod reads;
 mod receiving;
+mod reconfigure;
 mod retention;
 mod runtime;
 pub(crate) mod seed;
@@ -44,6 +48,8 @@ mod peer_test;
 mod suite_test;
 
 pub use consensus::{Consensus, LeaseTime, MemberId, RaftStatus, Unserved};
+pub(crate) use join::{Joined, REPLACE_ADVICE, join};
+pub(crate) use network::{CLUSTER_ID_HEADER, MEMBERS_PATH, put_version};
 pub use network::{Dial, Failure, InProcess, Way};
 pub use node::{Handle, Node};
 pub use snapshot::Exporter;

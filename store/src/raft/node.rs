@@ -53,6 +53,7 @@ pub(super) struct Parts {
     pub(super) timing: Timing,
     pub(super) request_bytes_max: usize,
     pub(super) inflight_bytes_max: usize,
+    pub(super) strict_reconfig_check: bool,
     pub(super) metrics: Metrics,
     pub(super) shutdown: CancellationToken,
 }
@@ -117,14 +118,26 @@ impl Node {
         *self.parts.applied.borrow()
     }
 
-    /// Whether `id` is in the effective or the committed membership.
+    /// Whether `id` is in the applied, the committed or the effective membership.
     pub(super) fn is_member(&self, id: u64) -> bool {
+        let seated = self.tables().members.is_seated(id);
         let metrics = self.raft().server_metrics();
         let metrics = metrics.borrow_watched();
         if metrics.membership_config.nodes().next().is_none() {
-            return self.parts.initial_members.contains(&id);
+            return seated || self.parts.initial_members.contains(&id);
         }
-        metrics.membership_config.get_node(&id).or(metrics.committed_membership_config.get_node(&id)).is_some()
+        seated
+            || metrics.membership_config.get_node(&id).or(metrics.committed_membership_config.get_node(&id)).is_some()
+    }
+
+    /// The leader, if it has been heard within its lease.
+    pub(super) fn live_leader(&self) -> Option<u64> {
+        self.parts.leader.borrow().map(|leader| leader.0)
+    }
+
+    /// `--strict-reconfig-check`.
+    pub(crate) fn strict_reconfig_check(&self) -> bool {
+        self.parts.strict_reconfig_check
     }
 
     pub(super) fn heard(&self) -> &Heard {
@@ -154,7 +167,7 @@ impl Node {
 
     /// Ends the member: the cluster knows another data directory under its id.
     pub(super) fn replaced(&self, reason: &str) {
-        let advice = "restore the disk, or remove this member from the cluster and add it anew";
+        let advice = format!("restore the disk, or {}", super::REPLACE_ADVICE);
         *self.fatal.lock().expect("no holder panics") = Some(format!("{reason}; {advice}"));
         self.parts.shutdown.cancel();
     }
@@ -415,7 +428,7 @@ impl Node {
             return Err(Unserved::TooLarge);
         }
         let reply = self.submit(Proposal::Command(command), trace).await?;
-        Ok(reply.into_applied().expect("apply answers a command as a command"))
+        reply.into_applied().ok_or(Unserved::Timeout)
     }
 
     /// The cluster version as this member has applied it.

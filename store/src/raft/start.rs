@@ -22,12 +22,13 @@ use super::state_dir::StateDir;
 use super::state_machine::StateMachine;
 use super::timing::{Timing, openraft_config};
 use super::types::{Peer, StoredMembership, log_id};
-use super::{leader, proposer, transfer, upgrade, watchdog, wire};
+use super::{first_election, force, leader, proposer, reconfigure, transfer, upgrade, watchdog, wire};
 use crate::apply::{Applier, Tables, meta};
 use crate::auth::Auth;
 use crate::config::Config;
 use crate::engine::{self, Family};
 use crate::log::{self, Log};
+use crate::member::Members;
 use crate::metrics::Metrics;
 use crate::mvcc::{Mvcc, Writer};
 use crate::simulated;
@@ -130,6 +131,12 @@ impl Opened {
     #[must_use]
     pub fn engine(&self) -> Arc<dyn crate::engine::Engine> {
         self.state.engine()
+    }
+
+    /// Makes `member` the only member of its cluster. `urls` are its peer URLs, unless the cluster knows others.
+    pub(crate) async fn force_new_cluster(&self, member: u64, urls: Vec<String>) -> Result<(), Error> {
+        let members = Members::load(&*self.engine().snapshot()).map_err(|error| Error::State(with_cause(&error)))?;
+        force::force_new_cluster(&self.log, members.roster(), member, urls).await
     }
 }
 
@@ -268,6 +275,7 @@ pub(crate) async fn start_with(
         timing,
         request_bytes_max,
         inflight_bytes_max: proposer::INFLIGHT_BYTES_MAX,
+        strict_reconfig_check: config.strict_reconfig_check,
         metrics,
         shutdown: shutdown.clone(),
     };
@@ -276,7 +284,11 @@ pub(crate) async fn start_with(
     let followed = leader::Followed { leader, leading, silent };
     tasks.spawn(leader::follow(Arc::clone(&node), followed, shutdown.clone()));
     let members = node.tables().members.clone();
-    tasks.spawn(network::members::follow(node.peers().clone(), members, names, node.raft().clone(), shutdown.clone()));
+    members.set_initial_names(names);
+    // For the calls that are made before raft runs.
+    node.peers().learn(&members.roster().seats);
+    tasks.spawn(reconfigure::run(Arc::clone(&node), shutdown.clone()));
+    tasks.spawn(network::members::follow(node.peers().clone(), members, node.raft().clone(), shutdown.clone()));
     tasks.spawn(network::probe::run(node.peers().clone(), shutdown.clone()));
     tasks.spawn(proposer::run(Arc::clone(&node), shutdown.clone()));
     tasks.spawn(reads::run(Arc::clone(&node), shutdown.clone()));
@@ -322,6 +334,14 @@ impl Running {
             }
         }
         Ok(())
+    }
+
+    /// Shortens the first election after a restart. Call after [`Running::go`].
+    pub(crate) fn advance_first_election(&mut self) {
+        let node = self.handle.clone();
+        self.tasks.spawn(async move {
+            node.shutdown().run_until_cancelled(first_election::advance(&node)).await;
+        });
     }
 
     /// Hands over leadership, ends openraft and the log. Call before cancelling the token of `start`.

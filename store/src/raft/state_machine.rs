@@ -21,8 +21,8 @@ use super::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership, TypeCo
 use super::wire;
 use crate::apply::{self, Applier, meta};
 use crate::metrics::Metrics;
-use crate::simulated;
 use crate::watch::{Hub, RevisionEvents};
+use crate::{member, simulated};
 
 type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotData>;
 
@@ -78,6 +78,9 @@ impl GroupWriter {
                     fail::fail_point!("beforeApplyOneConfChange");
                     let stored = changed.insert(StoredMembership::new(Some(entry.log_id), membership));
                     applying.membership(wire::encode_stored_membership(stored));
+                    let (id, seats) = (wire::membership_log_id(stored), wire::seats(stored.membership()));
+                    let (members, batch) = applying.members();
+                    member::membership_applied(id, seats, members, batch);
                 }
             }
         }

@@ -1,7 +1,7 @@
 //! openraft's type parameters, as this store chooses them.
 //!
 //! A leader id is a term (`leader_id_std`), so that `raft_term` names one leader and a log id is (term, index). A node in the
-//! membership is its peer URLs only, all from `--initial-cluster`: every member initialises with the same entry 0.
+//! membership is its peer URLs only, at first those of `--initial-cluster`: every founder initialises with the same entry 0.
 
 use std::fmt;
 
@@ -39,7 +39,7 @@ impl fmt::Display for Payload {
 /// Where a member is reached by the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Peer {
-    /// In the order of `--initial-cluster`.
+    /// Sorted.
     pub(crate) urls: Vec<String>,
 }
 

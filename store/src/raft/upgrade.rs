@@ -23,21 +23,40 @@ pub(super) async fn run(node: Arc<Node>, shutdown: CancellationToken) {
             if node.tables().members.cluster_version() >= version::CURRENT {
                 return;
             }
-            if all_members_are_current(&node).await {
-                // Batches of clients are numbered from 1.
-                let entry = entry::with_cluster_version(node.answers().id(0), version::CURRENT);
-                // The next check shows whether it was applied.
-                tokio::time::timeout(node.budget(), proposer::append_unchecked(&node, entry)).await.ok();
-            }
+            raise(&node, None).await;
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     };
     shutdown.run_until_cancelled(raising).await;
 }
 
-async fn all_members_are_current(node: &Node) -> bool {
+impl Node {
+    /// On the leader: raises the cluster version without waiting for `member`, if that is down. It is about to be removed.
+    pub(crate) async fn upgrade_without(&self, member: u64) {
+        if self.cluster_version() < version::CURRENT
+            && self.peers().probe(member, self.timing().election).await.is_none()
+        {
+            raise(self, Some(member)).await;
+        }
+    }
+}
+
+async fn raise(node: &Node, except: Option<u64>) {
+    if all_members_are_current(node, except).await {
+        // Batches of clients are numbered from 1.
+        let entry = entry::with_cluster_version(node.answers().id(0), version::CURRENT);
+        // The cluster version shows whether it was applied.
+        tokio::time::timeout(node.budget(), proposer::append_unchecked(node, entry)).await.ok();
+    }
+}
+
+async fn all_members_are_current(node: &Node, except: Option<u64>) -> bool {
     let membership = Arc::clone(&node.raft().server_metrics().borrow_watched().membership_config);
-    let others: Vec<u64> = membership.nodes().map(|(id, _)| *id).filter(|id| *id != node.identity().member).collect();
+    let others: Vec<u64> = membership
+        .nodes()
+        .map(|(id, _)| *id)
+        .filter(|id| *id != node.identity().member && Some(*id) != except)
+        .collect();
     if others.iter().any(|id| node.peers().last_version(*id) < version::CURRENT) {
         return false;
     }

@@ -19,6 +19,7 @@ use super::types::{
     StreamAppendError, StreamAppendResult, TransferError, TransferRequest, TransferResponse, Vote, VoteRequest,
     VoteResponse, log_id, term_of,
 };
+use crate::member::{Seat, Seats};
 
 const BLANK: u8 = 0;
 const MEMBERSHIP: u8 = 254;
@@ -134,6 +135,25 @@ fn get_membership(buf: &mut Bytes) -> Result<Membership> {
         nodes.insert(id, Peer { urls });
     }
     Membership::new(configs, nodes).map_err(|error| Error::Membership(error.to_string()))
+}
+
+/// A membership without openraft's types.
+pub(crate) fn seats(membership: &Membership) -> Seats {
+    let voters: BTreeSet<u64> = membership.voter_ids().collect();
+    let seat = |(id, peer): (&u64, &Peer)| (*id, Seat { peer_urls: peer.urls.clone(), learner: !voters.contains(id) });
+    membership.nodes().map(seat).collect()
+}
+
+/// The inverse of [`seats`].
+pub(crate) fn membership(seats: &Seats) -> Result<Membership> {
+    let voters = seats.iter().filter(|(_, seat)| !seat.learner).map(|(id, _)| *id).collect();
+    let nodes: BTreeMap<_, _> = seats.iter().map(|(id, seat)| (*id, Peer { urls: seat.peer_urls.clone() })).collect();
+    Membership::new(vec![voters], nodes).map_err(|error| Error::Membership(error.to_string()))
+}
+
+/// Term and index of the entry that set a membership.
+pub(crate) fn membership_log_id(stored: &StoredMembership) -> Option<(u64, u64)> {
+    stored.log_id().as_ref().map(|id| (term_of(id), id.index()))
 }
 
 /// A membership and the entry that set it.

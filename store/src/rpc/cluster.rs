@@ -1,13 +1,25 @@
-//! Cluster: who the members are.
+//! Cluster: who the members are, and changes of that.
 //!
-//! The header's revision is 0, as etcd's is. Changes of membership are a later issue and say so.
-//! Source: etcd `server/etcdserver/api/v3rpc/member.go`.
+//! The header's revision is 0, as etcd's is.
+
+mod change;
+mod peer;
+mod rejection;
 
 use fairlead_proto::served::etcdserverpb as pb;
 use pb::cluster_server::Cluster;
 use tonic::{Request, Response, Status};
 
+pub(super) use self::change::{node, require_version};
 use super::Context;
+use crate::config::Url;
+use crate::member::Seat;
+use crate::member::rules::Request as Wanted;
+
+/// Peer URLs of one member.
+const PEER_URLS_MAX: usize = 32;
+/// Bytes of one peer URL.
+const PEER_URL_BYTES_MAX: usize = 1024;
 
 /// The service.
 #[derive(Clone)]
@@ -21,10 +33,29 @@ impl ClusterService {
     pub fn new(ctx: Context) -> ClusterService {
         ClusterService { ctx }
     }
+
+    /// The `/members` paths of the peer port.
+    pub(crate) fn peer_routes(self) -> axum::Router {
+        peer::routes(self.ctx)
+    }
+
+    fn header(&self) -> Option<pb::ResponseHeader> {
+        Some(self.ctx.header(0))
+    }
 }
 
-fn fixed() -> Status {
-    Status::unimplemented("fairlead: members cannot be changed yet: this version serves the cluster it was started as")
+/// Valid peer URLs, sorted.
+fn peer_urls(urls: &[String]) -> Result<Vec<String>, Status> {
+    let valid = |url: &String| {
+        // `--initial-cluster` could not name one with a comma.
+        let parsed = Url::parse(url).ok().filter(|_| url.len() <= PEER_URL_BYTES_MAX && !url.contains(','));
+        parsed.map(|url| url.to_string())
+    };
+    let parsed: Option<Vec<String>> = urls.iter().map(valid).collect();
+    let mut parsed = parsed.filter(|urls| (1..=PEER_URLS_MAX).contains(&urls.len())).ok_or(rejection::BAD_URLS)?;
+    parsed.sort();
+    parsed.dedup();
+    Ok(parsed)
 }
 
 #[tonic::async_trait]
@@ -36,32 +67,46 @@ impl Cluster for ClusterService {
         if request.into_inner().linearizable {
             self.ctx.consensus.read_barrier().await?;
         }
-        let header = Some(self.ctx.header(0));
-        Ok(Response::new(pb::MemberListResponse { header, members: self.ctx.members.list() }))
+        Ok(Response::new(pb::MemberListResponse { header: self.header(), members: self.ctx.members.list() }))
     }
 
-    async fn member_add(&self, _: Request<pb::MemberAddRequest>) -> Result<Response<pb::MemberAddResponse>, Status> {
-        Err(fixed())
+    async fn member_add(
+        &self,
+        request: Request<pb::MemberAddRequest>,
+    ) -> Result<Response<pb::MemberAddResponse>, Status> {
+        let request = request.into_inner();
+        let seat = Seat { peer_urls: peer_urls(&request.peer_ur_ls)?, learner: request.is_learner };
+        let id = change::make(&self.ctx, &Wanted::Add(seat.clone())).await?;
+        let member = pb::Member { id, peer_ur_ls: seat.peer_urls, is_learner: seat.learner, ..pb::Member::default() };
+        let (member, members) = (Some(member), self.ctx.members.list());
+        Ok(Response::new(pb::MemberAddResponse { header: self.header(), member, members }))
     }
 
     async fn member_remove(
         &self,
-        _: Request<pb::MemberRemoveRequest>,
+        request: Request<pb::MemberRemoveRequest>,
     ) -> Result<Response<pb::MemberRemoveResponse>, Status> {
-        Err(fixed())
+        let id = change::make(&self.ctx, &Wanted::Remove(request.into_inner().id)).await?;
+        let mut members = self.ctx.members.list();
+        // A member that removes itself may never apply that.
+        members.retain(|member| member.id != id);
+        Ok(Response::new(pb::MemberRemoveResponse { header: self.header(), members }))
     }
 
     async fn member_update(
         &self,
-        _: Request<pb::MemberUpdateRequest>,
+        request: Request<pb::MemberUpdateRequest>,
     ) -> Result<Response<pb::MemberUpdateResponse>, Status> {
-        Err(fixed())
+        let request = request.into_inner();
+        change::make(&self.ctx, &Wanted::Update(request.id, peer_urls(&request.peer_ur_ls)?)).await?;
+        Ok(Response::new(pb::MemberUpdateResponse { header: self.header(), members: self.ctx.members.list() }))
     }
 
     async fn member_promote(
         &self,
-        _: Request<pb::MemberPromoteRequest>,
+        request: Request<pb::MemberPromoteRequest>,
     ) -> Result<Response<pb::MemberPromoteResponse>, Status> {
-        Err(fixed())
+        change::promote(&self.ctx, request.into_inner().id).await?;
+        Ok(Response::new(pb::MemberPromoteResponse { header: self.header(), members: self.ctx.members.list() }))
     }
 }

@@ -1,22 +1,21 @@
 //! Maintenance: what operators ask of one member.
 //!
 //! Answers about this member as it is (Status, HashKV, Hash, Snapshot) pass no barrier. Defragment returns at once: space
-//! comes back by itself, and the account only drops what is dead. A downgrade can be asked about and not made.
-//! Source: etcd `server/etcdserver/api/v3rpc/maintenance.go`, `server/etcdserver/v3_server.go` (downgrade).
+//! comes back by itself, and the account only drops what is dead.
+//! Source: etcd `server/etcdserver/api/v3rpc/maintenance.go`.
+
+mod downgrade;
 
 use fairlead_proto::served::etcdserverpb as pb;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use pb::alarm_request::AlarmAction;
-use pb::downgrade_request::DowngradeAction;
 use pb::maintenance_server::Maintenance;
 use tokio::time::Instant;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 use super::kv::mismatched;
-use super::status::{
-    INVALID_DOWNGRADE_TARGET_VERSION, NO_INFLIGHT_DOWNGRADE, NO_LEADER, NOT_LEADER, WRONG_DOWNGRADE_VERSION_FORMAT,
-};
+use super::status::{NO_LEADER, NOT_LEADER};
 use super::{CLUSTER_VERSION, Context, SERVER_VERSION, snapshot_stream};
 use crate::apply::{Command, Outcome};
 use crate::mvcc;
@@ -86,9 +85,9 @@ impl Maintenance for MaintenanceService {
             errors: no_leader.into_iter().chain(alarms).collect(),
             db_size_in_use: sizes.in_use,
             is_learner: raft.learner,
-            storage_version: CLUSTER_VERSION.into(),
+            storage_version: ctx.cluster_version(),
             db_size_quota: ctx.quota.bytes().unwrap_or(-1),
-            downgrade_info: Some(pb::DowngradeInfo::default()),
+            downgrade_info: Some(downgrade::info(ctx)),
         }))
     }
 
@@ -97,6 +96,7 @@ impl Maintenance for MaintenanceService {
         let before = self.ctx.mvcc.sizes();
         fail::fail_point!("defragBeforeCopy");
         self.ctx.mvcc.defragmented();
+        fail::fail_point!("defragBeforeRename");
         let after = self.ctx.mvcc.sizes();
         self.ctx.metrics.disk.backend_defrag_duration_seconds.observe(begun.elapsed().as_secs_f64());
         tracing::info!(before = before.total, after = after.total, in_use = after.in_use, "finished defragment");
@@ -142,40 +142,14 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<pb::DowngradeRequest>,
     ) -> Result<Response<pb::DowngradeResponse>, Status> {
-        let r = request.into_inner();
-        match DowngradeAction::try_from(r.action) {
-            Ok(DowngradeAction::Validate) => {
-                downgrade_target(&r.version)?;
-                let header = Some(self.ctx.header(self.ctx.mvcc.revision()));
-                Ok(Response::new(pb::DowngradeResponse { header, version: cluster_minor().into() }))
-            }
-            Ok(DowngradeAction::Enable) => {
-                downgrade_target(&r.version)?;
-                Err(Status::unimplemented("fairlead: there is no older version whose form of data it could go back to"))
-            }
-            Ok(DowngradeAction::Cancel) => Err(NO_INFLIGHT_DOWNGRADE.into()),
-            Err(_) => Err(Status::new(Code::Unknown, "etcdserver: unknown method")),
-        }
+        let version = downgrade::serve(&self.ctx, request.get_ref()).await?;
+        Ok(Response::new(pb::DowngradeResponse { header: Some(self.ctx.header(self.ctx.mvcc.revision())), version }))
     }
 }
 
 /// The cluster's version as etcd shows it to operators: major and minor.
 pub(crate) fn cluster_minor() -> &'static str {
     CLUSTER_VERSION.rsplit_once('.').map_or(CLUSTER_VERSION, |(minor, _)| minor)
-}
-
-/// Checks that `target` (`3.6` or `3.6.0`) is one minor version below the cluster's.
-fn downgrade_target(target: &str) -> Result<(), Status> {
-    let minor = |version: &str| -> Option<(u64, u64)> {
-        let numbers: Option<Vec<u64>> = version.split('.').map(|number| number.parse().ok()).collect();
-        match numbers?[..] {
-            [major, minor] | [major, minor, _] => Some((major, minor)),
-            _ => None,
-        }
-    };
-    let target = minor(target).ok_or(WRONG_DOWNGRADE_VERSION_FORMAT)?;
-    let cluster = minor(CLUSTER_VERSION).expect("the constant is a version");
-    if target == (cluster.0, cluster.1 - 1) { Ok(()) } else { Err(INVALID_DOWNGRADE_TARGET_VERSION.into()) }
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use pb::cluster_server::Cluster;
 use pb::kv_server::Kv;
 use prost::Message;
 use sha2::{Digest, Sha256};
+use tonic::Code;
 
 use super::*;
 use crate::raft::Unserved;
@@ -140,7 +141,7 @@ async fn hash_kv_at_the_compact_revision_is_the_hash_from_before_the_compaction(
 }
 
 #[tokio::test]
-async fn a_downgrade_can_be_asked_about_and_not_made() {
+async fn a_downgrade_target_is_validated() {
     let (ctx, _) = context();
     let maintenance = MaintenanceService::new(ctx);
     let ask = |action: i32, version: &str| {
@@ -201,7 +202,7 @@ async fn members_are_listed_behind_a_barrier_or_without() {
     assert_eq!(list(false).await.unwrap().into_inner().members.len(), 1);
     assert_refused(list(true).await, Code::Unavailable, "etcdserver: request timed out");
     let add = cluster.member_add(Request::new(pb::MemberAddRequest::default())).await;
-    assert_eq!(add.unwrap_err().code(), Code::Unimplemented);
+    assert_refused(add, Code::InvalidArgument, "etcdserver: given member URLs are invalid");
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use fairlead_proto::etcd::etcdserverpb as pb;
 use futures::future::BoxFuture;
 use http::{Request, Response};
 use http_body_util::{BodyExt, StreamBody};
+use pb::cluster_client::ClusterClient;
 use pb::kv_client::KvClient;
 use pb::maintenance_client::MaintenanceClient;
 use rand::SeedableRng;
@@ -22,12 +24,12 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::ServiceExt;
 
-use crate::config::{Config, InitialCluster, Url};
+use crate::config::{ClusterState, Config, InitialCluster, Url};
 use crate::engine::Engine;
 use crate::engine::mem::MemEngine;
 use crate::net::{Fabric, Network, Served};
 use crate::raft::{Failure, InProcess};
-use crate::{Seams, Store, log, simulated};
+use crate::{Options, Seams, Store, log, simulated};
 
 /// The host of clients. Its links are never delayed or held.
 const CLIENT: usize = usize::MAX;
@@ -129,6 +131,12 @@ impl Fabric for Host {
 pub(super) struct Member {
     pub(super) config: Config,
     pub(super) engine: Arc<dyn Engine>,
+    pub(super) options: Options,
+    /// Known in advance only for a founder.
+    id: Option<u64>,
+    disk: Arc<log::MemDisk>,
+    /// By directory. The first is `engine`; each installed snapshot has another.
+    generations: Arc<Mutex<BTreeMap<PathBuf, Arc<dyn Engine>>>>,
     stop: CancellationToken,
     task: Option<JoinHandle<Result<(), crate::Error>>>,
 }
@@ -136,7 +144,7 @@ pub(super) struct Member {
 pub(super) struct Cluster {
     pub(super) members: Vec<Member>,
     links: Arc<Mutex<Links>>,
-    _directory: TempDir,
+    directory: TempDir,
 }
 
 pub(super) fn peer_url(member: usize) -> String {
@@ -145,6 +153,26 @@ pub(super) fn peer_url(member: usize) -> String {
 
 fn client_url(member: usize) -> String {
     format!("http://client:100{member}")
+}
+
+impl Member {
+    fn new(n: usize, directory: &Path, initial: &[String]) -> Member {
+        let [peer, client] = [peer_url(n), client_url(n)].map(|url| vec![Url::parse(&url).unwrap()]);
+        let config = Config {
+            name: format!("n{n}"),
+            data_dir: directory.join(format!("n{n}")),
+            listen_client_urls: client.clone(),
+            advertise_client_urls: client,
+            listen_peer_urls: peer.clone(),
+            initial_advertise_peer_urls: peer,
+            initial_cluster: InitialCluster::parse(&initial.join(",")).unwrap(),
+            log_segment_bytes: 1 << 20,
+            ..Config::default()
+        };
+        let (options, id, generations, stop, task) = Default::default();
+        let (engine, disk) = (Arc::new(MemEngine::new()), Arc::new(log::MemDisk::new(true)));
+        Member { config, engine, options, id, disk, generations, stop, task }
+    }
 }
 
 impl Cluster {
@@ -158,51 +186,83 @@ impl Cluster {
     pub(super) fn new(count: usize) -> Cluster {
         let directory = tempfile::tempdir().unwrap();
         let initial: Vec<String> = (0..count).map(|n| format!("n{n}={}", peer_url(n))).collect();
-        let member = |n| {
-            let [peer, client] = [peer_url(n), client_url(n)].map(|url| vec![Url::parse(&url).unwrap()]);
-            let config = Config {
-                name: format!("n{n}"),
-                data_dir: directory.path().join(format!("n{n}")),
-                listen_client_urls: client.clone(),
-                advertise_client_urls: client,
-                listen_peer_urls: peer.clone(),
-                initial_advertise_peer_urls: peer,
-                initial_cluster: InitialCluster::parse(&initial.join(",")).unwrap(),
-                log_segment_bytes: 1 << 20,
-                ..Config::default()
-            };
-            Member { config, engine: Arc::new(MemEngine::new()), stop: CancellationToken::new(), task: None }
-        };
-        let members = (0..count).map(member).collect();
-        Cluster { members, links: Arc::default(), _directory: directory }
+        let members = (0..count).map(|n| Member::new(n, directory.path(), &initial)).collect();
+        Cluster { members, links: Arc::default(), directory }
+    }
+
+    /// Adds the next member through `via`, and prepares its flags as `etcdctl member add` prints them.
+    pub(super) async fn add(&mut self, via: usize, is_learner: bool) -> Result<usize, Status> {
+        let n = self.members.len();
+        let request = pb::MemberAddRequest { peer_ur_ls: vec![peer_url(n)], is_learner };
+        let added = self.admin(via).member_add(request).await?.into_inner();
+        let id = added.member.unwrap().id;
+        let name = |member: &pb::Member| if member.id == id { format!("n{n}") } else { format!("{:x}", member.id) };
+        let initial: Vec<_> = added.members.iter().map(|it| format!("{}={}", name(it), it.peer_ur_ls[0])).collect();
+        let mut member = Member::new(n, self.directory.path(), &initial);
+        member.config.initial_cluster_state = ClusterState::Existing;
+        member.id = Some(id);
+        self.members.push(member);
+        Ok(n)
+    }
+
+    pub(super) fn admin(&self, member: usize) -> ClusterClient<InProcess> {
+        ClusterClient::new(self.client(member))
+    }
+
+    /// Holds everything between the members of `side` and the others.
+    pub(super) fn cut_off(&self, side: &[usize]) {
+        let others = || (0..self.members.len() + 3).filter(|other| !side.contains(other));
+        self.links().held.extend(side.iter().flat_map(|n| others().flat_map(|other| [(*n, other), (other, *n)])));
     }
 
     pub(super) fn links(&self) -> MutexGuard<'_, Links> {
         self.links.lock().unwrap()
     }
 
-    /// Starts these members, once each, and returns their leader when all of them serve writes.
+    /// Starts a member, or starts it again, without waiting for it to serve.
+    pub(super) async fn launch(&mut self, n: usize) -> Result<(), crate::Error> {
+        let member = &mut self.members[n];
+        let (first, generations) = (Arc::clone(&member.engine), Arc::clone(&member.generations));
+        let engine = move |directory: &Path| {
+            let mut all = generations.lock().unwrap();
+            let new = if all.is_empty() { Arc::clone(&first) } else { Arc::new(MemEngine::new()) };
+            Ok(Arc::clone(all.entry(directory.to_owned()).or_insert(new)))
+        };
+        let disk = Arc::clone(&member.disk);
+        // The default aborts the process, and so all other tests, when this one fails.
+        let fatal = Arc::new(|error: &log::Error| eprintln!("the log failed: {error}"));
+        let seams = Seams {
+            disk: Arc::new(move |directory, _| {
+                // The data directory's check for a lost log looks at real files.
+                std::fs::write(directory.join("in-memory"), "")?;
+                Ok(Arc::clone(&disk) as Arc<dyn log::Disk>)
+            }),
+            engine: Arc::new(engine),
+            rng: StdRng::seed_from_u64(simulated::number() ^ n as u64),
+            network: Network::InProcess(Arc::new(Host(n, Arc::clone(&self.links)))),
+            log: log::Config { drive: log::Drive::Task, fatal, ..log::Config::default() },
+            end: Arc::new(|reason| panic!("a member ended: {reason}")),
+        };
+        let store = Store::build_with(member.config.clone(), member.options.clone(), seams).await?;
+        member.stop = CancellationToken::new();
+        member.task = Some(tokio::spawn(store.run(member.stop.clone())));
+        Ok(())
+    }
+
+    /// Waits until a member ends by itself.
+    pub(super) async fn exit(&mut self, member: usize) -> Result<(), crate::Error> {
+        timeout(PATIENCE, self.members[member].task.take().unwrap()).await.expect("the member ends").unwrap()
+    }
+
+    /// Starts these members, and returns their leader when all of them serve writes.
     pub(super) async fn start(&mut self, members: std::ops::Range<usize>) -> usize {
         for n in members.clone() {
-            let member = &mut self.members[n];
-            let engine = Arc::clone(&member.engine);
-            // The default aborts the process, and so all other tests, when this one fails.
-            let fatal = Arc::new(|error: &log::Error| eprintln!("the log failed: {error}"));
-            let seams = Seams {
-                disk: Arc::new(|_, fsync| Ok(Arc::new(log::MemDisk::new(fsync)))),
-                engine: Arc::new(move |_| Ok(Arc::clone(&engine))),
-                rng: StdRng::seed_from_u64(n as u64),
-                network: Network::InProcess(Arc::new(Host(n, Arc::clone(&self.links)))),
-                log: log::Config { drive: log::Drive::Task, fatal, ..log::Config::default() },
-                end: Arc::new(|reason| panic!("a member ended: {reason}")),
-            };
-            let store = Store::build_on(member.config.clone(), seams).await.unwrap();
-            member.task = Some(tokio::spawn(store.run(member.stop.clone())));
+            self.launch(n).await.unwrap();
         }
         for n in members.clone() {
             self.until("a write", async || self.put(n, "started", "").await.ok()).await;
         }
-        self.leader(0..members.end).await.0
+        self.leader(0..self.members.len()).await.0
     }
 
     /// Stops a member as SIGTERM does.
@@ -238,6 +298,9 @@ impl Cluster {
     }
 
     pub(super) fn id(&self, member: usize) -> u64 {
+        if let Some(id) = self.members[member].id {
+            return id;
+        }
         let ids = crate::data_dir::initial_ids(&self.members[member].config);
         ids.into_iter().find(|(name, ..)| *name == format!("n{member}")).unwrap().1
     }

@@ -1,7 +1,9 @@
 //! Clusters whose members differ in flags, version or distance, on a paused clock.
 
 mod apply;
+mod checks;
 mod harness;
+mod membership;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -154,6 +156,7 @@ async fn the_leader_rejects_non_members_and_entries_that_cannot_be_applied() {
         move |mut request: Request<()>| {
             let value = BinaryMetadataValue::from_bytes(&hello.encode_to_vec());
             request.metadata_mut().insert_bin("fairlead-hello-bin", value);
+            request.metadata_mut().insert("fairlead-version", crate::member::version::CURRENT.into());
             Ok(request)
         }
     };
@@ -248,5 +251,5 @@ async fn the_cluster_version_rises_when_the_last_member_is_upgraded() {
     assert_eq!(versions(&cluster), [None; 5]);
     cluster.links().first_version.clear();
     sleep(1_000 * MS).await;
-    assert_eq!(versions(&cluster), [Some(2); 5]);
+    assert_eq!(versions(&cluster), [Some(crate::member::version::CURRENT); 5]);
 }

@@ -6,18 +6,61 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::future::Either;
-use http::{Request, Response};
+use http::{HeaderMap, Request, Response};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::server::NamedService;
 use tower::Service;
 
 use super::super::node::Node;
-use super::hello;
+use super::hello::{self, Refused, Standing};
+use crate::member::version;
 
 /// The member id of an admitted caller, in the extensions of its request.
 #[derive(Clone, Copy)]
 pub(super) struct Caller(pub(super) u64);
+
+impl Node {
+    /// The id of the member that sent a call with these headers, if it may be served.
+    pub(crate) fn admit(&self, headers: &HeaderMap) -> Result<u64, Refused> {
+        let standing = |id| self.standing(id, headers);
+        let caller = hello::check(&hello::of(headers), self.identity(), self.incarnations(), standing);
+        let admitted = caller.and_then(|member| {
+            let (theirs, cluster) = (hello::version(headers), self.cluster_version());
+            // Below that version a member may be rolled back.
+            let too_old = cluster >= version::OPERATIONS && theirs < cluster;
+            if too_old { Err(Refused::TooOld { member, theirs, cluster }) } else { Ok(member) }
+        });
+        admitted.inspect_err(|refused| {
+            tracing::warn!(target: "raft", reason = %refused, "peer call refused");
+            if matches!(refused, Refused::WeAreReplaced { .. }) {
+                self.replaced(&refused.to_string());
+            }
+        })
+    }
+
+    fn standing(&self, id: u64, headers: &HeaderMap) -> Standing {
+        if self.tables().members.is_removed(id) {
+            Standing::Removed
+        } else if self.is_member(id) || self.may_have_missed(id, headers) {
+            Standing::Member
+        } else {
+            Standing::Unknown
+        }
+    }
+
+    /// Whether `id` may have been added in entries that this member lacks, and could get from no other leader. The only voter
+    /// lacks none: after `--force-new-cluster`, a caller with a newer membership is from the old cluster.
+    fn may_have_missed(&self, id: u64, headers: &HeaderMap) -> bool {
+        let me = self.identity().member;
+        let roster = self.tables().members.roster();
+        let alone = roster.seats.iter().filter(|(_, seat)| !seat.learner).map(|(id, _)| *id).eq([me])
+            && self.effective_log_id() <= roster.log_id;
+        !alone
+            && hello::membership(headers) > self.effective_log_id()
+            && self.live_leader().is_none_or(|leader| leader == id)
+    }
+}
 
 /// A peer service that only members of this cluster reach.
 #[derive(Clone)]
@@ -43,19 +86,12 @@ where
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        let (node, hello) = (&self.node, hello::of(request.headers()));
-        match hello::check(&hello, node.identity(), node.incarnations(), |id| node.is_member(id)) {
+        match self.node.admit(request.headers()) {
             Ok(caller) => {
                 request.extensions_mut().insert(Caller(caller));
                 Either::Left(self.service.call(request))
             }
-            Err(refused) => {
-                tracing::warn!(target: "raft", reason = %refused, "peer call refused");
-                if matches!(refused, hello::Refused::WeAreReplaced { .. }) {
-                    node.replaced(&refused.to_string());
-                }
-                Either::Right(ready(Ok(Status::from(refused).into_http())))
-            }
+            Err(refused) => Either::Right(ready(Ok(Status::from(refused).into_http()))),
         }
     }
 }

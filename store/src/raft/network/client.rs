@@ -1,6 +1,6 @@
 //! The calling side: openraft's network traits over gRPC channels.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,7 +12,8 @@ use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable}
 use openraft::network::{Backoff, RPCOption, stream_append_sequential};
 use openraft::raft::{SnapshotResponse, TransferLeaderResponse};
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
+use tonic::metadata::AsciiMetadataValue;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Status};
 
@@ -30,6 +31,7 @@ use super::hello::{self, Identity, Incarnations};
 use super::metered::Called;
 use super::way::Way;
 use super::{append, snapshot};
+use crate::member::Seats;
 
 /// Heartbeat intervals after which a heartbeat is late: this member is too busy to send it in time. etcd's measure.
 const LATE_INTERVALS: u32 = 2;
@@ -43,11 +45,18 @@ pub(crate) struct Greeter {
     me: Identity,
     target: u64,
     incarnations: Incarnations,
+    membership: Announced,
 }
+
+/// The log id of this member's effective membership, as calls carry it.
+type Announced = Arc<Mutex<Option<AsciiMetadataValue>>>;
 
 impl tonic::service::Interceptor for Greeter {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         hello::put(request.metadata_mut(), self.me, self.target, &self.incarnations);
+        if let Some(membership) = self.membership.lock().expect("no holder panics").clone() {
+            request.metadata_mut().insert(hello::MEMBERSHIP_KEY, membership);
+        }
         Ok(request)
     }
 }
@@ -56,19 +65,23 @@ pub(crate) type Greeted = InterceptedService<Called, Greeter>;
 
 /// The channels to one peer. Separate, so that a snapshot or a flood of forwarded writes never delays a heartbeat.
 /// Each has one way per URL.
+#[derive(Default)]
 struct Channels {
-    urls: Vec<String>,
-    raft: Vec<Way>,
-    snapshot: Vec<Way>,
-    forward: Vec<Way>,
-    reads: Vec<Way>,
+    urls: Mutex<Option<Vec<String>>>,
+    raft: Ways,
+    snapshot: Ways,
+    forward: Ways,
+    reads: Ways,
 }
+
+type Ways = watch::Sender<Vec<Way>>;
 
 /// All peers: who we are, how to call them.
 #[derive(Clone)]
 pub(crate) struct Peers {
     me: Identity,
     incarnations: Incarnations,
+    membership: Announced,
     dial: Dial,
     channels: Arc<Mutex<BTreeMap<u64, Arc<Channels>>>>,
     added: Arc<Notify>,
@@ -85,7 +98,8 @@ impl Peers {
         contacts: Contacts,
         message_bytes_max: usize,
     ) -> Self {
-        Self { me, incarnations, dial, channels: Arc::default(), added: Arc::default(), contacts, message_bytes_max }
+        let (membership, channels, added) = Default::default();
+        Self { me, incarnations, membership, dial, channels, added, contacts, message_bytes_max }
     }
 
     pub(super) fn contacts(&self) -> &Contacts {
@@ -93,7 +107,7 @@ impl Peers {
     }
 
     /// The members that this one can call, by their ids.
-    pub(super) fn known(&self) -> Vec<u64> {
+    pub(crate) fn known(&self) -> Vec<u64> {
         self.channels.lock().expect("no holder panics").keys().copied().collect()
     }
 
@@ -109,26 +123,32 @@ impl Peers {
 
     fn channels(&self, target: u64, urls: &[String]) -> Arc<Channels> {
         let mut all = self.channels.lock().expect("no holder panics");
-        if let Some(known) = all.get(&target).filter(|known| known.urls == urls) {
-            return Arc::clone(known);
+        let channels = Arc::clone(all.entry(target).or_default());
+        let before = channels.urls.lock().expect("no holder panics").replace(urls.to_vec());
+        if before.as_deref() != Some(urls) {
+            // A peer without a URL gets a way that is never reached.
+            let dialled = || urls.iter().map(String::as_str).chain(urls.is_empty().then_some(""));
+            for ways in [&channels.raft, &channels.snapshot, &channels.forward, &channels.reads] {
+                ways.send_replace(dialled().map(|url| (self.dial)(url)).collect());
+            }
+            self.added.notify_one();
         }
-        // A peer without a URL gets a way that is never reached.
-        let dialled = || urls.iter().map(String::as_str).chain(urls.is_empty().then_some(""));
-        let dial = || dialled().map(|url| (self.dial)(url)).collect();
-        let fresh = Channels { urls: urls.to_vec(), raft: dial(), snapshot: dial(), forward: dial(), reads: dial() };
-        let fresh = Arc::new(fresh);
-        all.insert(target, Arc::clone(&fresh));
-        self.added.notify_one();
-        fresh
+        channels
     }
 
     fn known_channels(&self, target: u64) -> Option<Arc<Channels>> {
         self.channels.lock().expect("no holder panics").get(&target).cloned()
     }
 
-    fn greet(&self, target: u64, ways: &[Way]) -> Greeted {
-        let greeter = Greeter { me: self.me, target, incarnations: self.incarnations.clone() };
-        InterceptedService::new(Called::new(ways.to_vec(), self.contacts.to(target)), greeter)
+    fn greet(&self, target: u64, ways: &Ways) -> Greeted {
+        let (incarnations, membership) = (self.incarnations.clone(), Arc::clone(&self.membership));
+        let greeter = Greeter { me: self.me, target, incarnations, membership };
+        InterceptedService::new(Called::new(ways.subscribe(), self.contacts.to(target)), greeter)
+    }
+
+    /// The way for plain HTTP calls to `target`.
+    pub(super) fn http(&self, target: u64) -> Option<Greeted> {
+        Some(self.greet(target, &self.known_channels(target)?.forward))
     }
 
     /// The client for requests that only `target` can serve; `None` where its address is not known yet.
@@ -141,7 +161,8 @@ impl Peers {
     /// One client for each URL of `target`, in their order.
     pub(super) fn forward_by_url(&self, target: u64) -> Vec<ForwardClient<Greeted>> {
         let Some(channels) = self.known_channels(target) else { return Vec::new() };
-        channels.forward.chunks(1).map(|way| ForwardClient::new(self.greet(target, way))).collect()
+        let ways = channels.forward.borrow().clone();
+        ways.into_iter().map(|way| ForwardClient::new(self.greet(target, &Ways::new(vec![way])))).collect()
     }
 
     /// The client for the stream of read rounds.
@@ -155,12 +176,29 @@ impl Peers {
     }
 
     /// Makes the channels of all members known before openraft first needs them.
-    pub(crate) fn learn<'a>(&self, members: impl IntoIterator<Item = (&'a u64, &'a Peer)>) {
-        for (id, peer) in members {
-            if *id != self.me.member && !peer.urls.is_empty() {
-                self.channels(*id, &peer.urls);
+    pub(crate) fn learn(&self, members: &Seats) {
+        for (id, seat) in members {
+            if *id != self.me.member && !seat.peer_urls.is_empty() {
+                self.channels(*id, &seat.peer_urls);
             }
         }
+    }
+
+    /// Closes the channels to removed members.
+    pub(super) fn forget(&self, removed: &BTreeSet<u64>) {
+        self.channels.lock().expect("no holder panics").retain(|id, _| !removed.contains(id));
+        self.contacts.forget(removed);
+    }
+
+    /// Sets the log id of the membership that calls carry.
+    pub(super) fn announce(&self, membership: Option<(u64, u64)>) {
+        let value = membership.and_then(|(term, index)| format!("{term}.{index}").parse().ok());
+        *self.membership.lock().expect("no holder panics") = value;
+    }
+
+    /// Resolves once a peer has responded that this member is removed.
+    pub(crate) async fn reported_removed(&self) {
+        self.contacts.removed.cancelled().await;
     }
 
     pub(super) fn client(&self, target: u64, peer: &Peer, unary: bool) -> Client {

@@ -4,7 +4,7 @@
 //! Labels are member ids in hexadecimal, as etcd writes them, and only members have any.
 //! Source: etcd `server/etcdserver/api/rafthttp/metrics.go`, `peer_status.go`.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,6 +12,7 @@ use std::time::Duration;
 use prometheus::{Histogram, IntCounter, IntGauge};
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::member::version;
 use crate::metrics;
@@ -35,10 +36,14 @@ pub(crate) struct Contact {
     url: AtomicUsize,
     /// A call to that URL has failed, and there are others.
     pub(super) url_failed: Notify,
+    /// Since when it has responded to every probe.
+    connected: Mutex<Option<Instant>>,
+    /// Cancelled when a peer responds that this member has been removed. Shared by all contacts.
+    pub(super) removed: CancellationToken,
 }
 
 impl Contact {
-    fn new(families: &metrics::Network, me: u64, peer: u64) -> Contact {
+    fn new(families: &metrics::Network, me: u64, peer: u64, removed: CancellationToken) -> Contact {
         let (local, remote) = (format!("{me:x}"), format!("{peer:x}"));
         families.known_peers.with_label_values(&[&local, &remote]).set(1);
         Contact {
@@ -55,7 +60,19 @@ impl Contact {
             version: AtomicU32::new(version::FIRST),
             url: AtomicUsize::new(0),
             url_failed: Notify::new(),
+            connected: Mutex::new(None),
+            removed,
         }
+    }
+
+    /// Records the result of a probe.
+    pub(super) fn probed(&self, responded: bool) {
+        let mut since = self.connected.lock().expect("no holder panics");
+        *since = responded.then(|| since.unwrap_or_else(Instant::now));
+    }
+
+    pub(super) fn connected_for(&self) -> Duration {
+        self.connected.lock().expect("no holder panics").map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     pub(super) fn version(&self) -> u32 {
@@ -108,6 +125,7 @@ pub(crate) struct Contacts {
     me: u64,
     families: metrics::Network,
     all: Arc<Mutex<HashMap<u64, Arc<Contact>>>>,
+    pub(super) removed: CancellationToken,
 }
 
 impl Contacts {
@@ -115,13 +133,35 @@ impl Contacts {
         // As in etcd, a member is one of its own known peers.
         let local = format!("{me:x}");
         families.known_peers.with_label_values(&[&local, &local]).set(1);
-        Contacts { me, families, all: Arc::default() }
+        Contacts { me, families, all: Arc::default(), removed: CancellationToken::new() }
     }
 
     /// The way to a member.
     pub(super) fn to(&self, member: u64) -> Arc<Contact> {
         let mut all = self.all.lock().expect("no holder panics");
-        Arc::clone(all.entry(member).or_insert_with(|| Arc::new(Contact::new(&self.families, self.me, member))))
+        let new = || Arc::new(Contact::new(&self.families, self.me, member, self.removed.clone()));
+        Arc::clone(all.entry(member).or_insert_with(new))
+    }
+
+    /// Drops these members and their series.
+    pub(super) fn forget(&self, members: &BTreeSet<u64>) {
+        let (mut all, families) = (self.all.lock().expect("no holder panics"), &self.families);
+        for member in members.iter().filter(|member| all.remove(member).is_some()) {
+            let (local, remote) = (format!("{:x}", self.me), format!("{member:x}"));
+            // An error means that there is no such series.
+            for counters in [
+                &families.peer_sent_bytes_total,
+                &families.peer_received_bytes_total,
+                &families.peer_sent_failures_total,
+                &families.peer_received_failures_total,
+            ] {
+                counters.remove_label_values(&[&remote]).ok();
+            }
+            families.peer_round_trip_time_seconds.remove_label_values(&[&remote]).ok();
+            families.known_peers.remove_label_values(&[&local, &remote]).ok();
+            families.active_peers.remove_label_values(&[&local, &remote]).ok();
+            families.disconnected_peers_total.remove_label_values(&[&local, &remote]).ok();
+        }
     }
 }
 

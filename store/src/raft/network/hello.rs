@@ -4,7 +4,8 @@
 //! whose incarnation differs from the applied one lives in another directory: its disk was emptied or copied, and what it
 //! once acknowledged may be gone. It must not vote or acknowledge again under the old id.
 //!
-//! Beside the hello, every call and every response carries the sender's version (`member::version`).
+//! Beside the hello, every call and every response carries the sender's version (`member::version`). A call also carries the
+//! log id of the caller's membership, by which a member that lags recognises a caller that was added meanwhile.
 
 use std::collections::HashMap;
 use std::sync::{Arc, RwLock};
@@ -12,13 +13,16 @@ use std::sync::{Arc, RwLock};
 use fairlead_proto::peer::Hello;
 use http::{HeaderMap, HeaderName};
 use prost::Message;
-use tonic::metadata::{BinaryMetadataValue, MetadataMap};
+use tonic::metadata::{AsciiMetadataValue, BinaryMetadataValue, MetadataMap};
 use tonic::{Code, Status};
 
 use crate::member::version;
 
 const KEY: &str = "fairlead-hello-bin";
 const VERSION_KEY: HeaderName = HeaderName::from_static("fairlead-version");
+pub(super) const MEMBERSHIP_KEY: &str = "fairlead-membership";
+/// In the response to a caller that has been removed.
+pub(super) const REMOVED_KEY: &str = "fairlead-removed";
 
 /// This member, as its peers must know it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,13 +72,27 @@ pub(super) fn of(headers: &HeaderMap) -> MetadataMap {
 }
 
 /// Adds this binary's version to a call or a response.
-pub(super) fn put_version(headers: &mut HeaderMap) {
+pub(crate) fn put_version(headers: &mut HeaderMap) {
     headers.insert(VERSION_KEY, version::CURRENT.into());
 }
 
 /// The version of the sender of a call or a response.
 pub(super) fn version(headers: &HeaderMap) -> u32 {
     headers.get(VERSION_KEY).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(version::FIRST)
+}
+
+/// Term and index of the caller's membership.
+pub(super) fn membership(headers: &HeaderMap) -> Option<(u64, u64)> {
+    let (term, index) = headers.get(MEMBERSHIP_KEY)?.to_str().ok()?.split_once('.')?;
+    Some((term.parse().ok()?, index.parse().ok()?))
+}
+
+/// What the callee knows of a caller's id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Standing {
+    Member,
+    Unknown,
+    Removed,
 }
 
 /// Why a caller is turned away.
@@ -90,6 +108,12 @@ pub(crate) enum Refused {
     Self_(u64),
     #[error("caller {0:x} is not a member of this cluster")]
     NotMember(u64),
+    #[error("caller {0:x} has been permanently removed from the cluster")]
+    Removed(u64),
+    #[error(
+        "caller {member:x} has version {theirs} and the cluster has version {cluster}: start it with a newer binary"
+    )]
+    TooOld { member: u64, theirs: u32, cluster: u32 },
     #[error(
         "member {member:x} calls from another data directory than the one the cluster knows: its disk was emptied or copied"
     )]
@@ -102,7 +126,11 @@ pub(crate) enum Refused {
 
 impl From<Refused> for Status {
     fn from(refused: Refused) -> Self {
-        Status::new(Code::FailedPrecondition, refused.to_string())
+        let mut status = Status::new(Code::FailedPrecondition, refused.to_string());
+        if matches!(refused, Refused::Removed(_)) {
+            status.metadata_mut().insert(REMOVED_KEY, AsciiMetadataValue::from_static("true"));
+        }
+        status
     }
 }
 
@@ -111,12 +139,17 @@ pub(crate) fn check(
     metadata: &MetadataMap,
     me: Identity,
     incarnations: &Incarnations,
-    is_member: impl Fn(u64) -> bool,
+    standing: impl FnOnce(u64) -> Standing,
 ) -> Result<u64, Refused> {
     let bytes = metadata.get_bin(KEY).and_then(|value| value.to_bytes().ok()).ok_or(Refused::Stranger)?;
     let hello = Hello::decode(bytes).map_err(|_| Refused::Stranger)?;
     if hello.cluster_id != me.cluster {
         return Err(Refused::Cluster { theirs: hello.cluster_id, ours: me.cluster });
+    }
+    // Before the callee's id: the address that a removed member calls may belong to a successor by now.
+    let standing = standing(hello.from);
+    if standing == Standing::Removed {
+        return Err(Refused::Removed(hello.from));
     }
     if hello.to != me.member {
         return Err(Refused::Misdirected { wanted: hello.to, ours: me.member });
@@ -124,7 +157,7 @@ pub(crate) fn check(
     if hello.from == me.member {
         return Err(Refused::Self_(me.member));
     }
-    if !is_member(hello.from) {
+    if standing == Standing::Unknown {
         return Err(Refused::NotMember(hello.from));
     }
     if incarnations.of(hello.from).is_some_and(|known| known != hello.incarnation) {
@@ -153,7 +186,13 @@ mod tests {
         let known = Incarnations::default();
         known.set(4, 5);
         known.set(2, 3);
-        let check = |metadata: &MetadataMap, me, known: &Incarnations| check(metadata, me, known, |id| id == 4);
+        let standing = |id| match id {
+            4 => Standing::Member,
+            8 => Standing::Removed,
+            _ => Standing::Unknown,
+        };
+        let check = |metadata: &MetadataMap, me, known: &Incarnations| check(metadata, me, known, standing);
+        assert_eq!(check(&call(Identity { member: 8, ..peer }, 7, &known), me, &known), Err(Refused::Removed(8)));
         assert_eq!(check(&call(Identity { member: 9, ..peer }, 2, &known), me, &known), Err(Refused::NotMember(9)));
         assert_eq!(check(&call(peer, 2, &known), me, &known), Ok(4));
         assert_eq!(check(&MetadataMap::new(), me, &known), Err(Refused::Stranger));

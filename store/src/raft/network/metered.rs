@@ -14,6 +14,7 @@ use bytes::Bytes;
 use http::{Request, Response};
 use http_body::{Frame, SizeHint};
 use prometheus::IntCounter;
+use tokio::sync::watch;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::server::NamedService;
@@ -29,14 +30,17 @@ use super::way::{Failure, Way};
 pub(crate) struct Called {
     /// One per URL; not empty.
     ways: Vec<Way>,
+    /// Replaces them when the member's URLs are updated: openraft keeps its clients.
+    updates: watch::Receiver<Vec<Way>>,
     /// The one that was last polled for readiness.
     url: usize,
     contact: Arc<Contact>,
 }
 
 impl Called {
-    pub(super) fn new(ways: Vec<Way>, contact: Arc<Contact>) -> Called {
-        Called { ways, url: 0, contact }
+    pub(super) fn new(mut updates: watch::Receiver<Vec<Way>>, contact: Arc<Contact>) -> Called {
+        let ways = updates.borrow_and_update().clone();
+        Called { ways, updates, url: 0, contact }
     }
 }
 
@@ -46,6 +50,9 @@ impl Service<Request<Body>> for Called {
     type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, Failure>> + Send>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Failure>> {
+        if self.updates.has_changed().unwrap_or(false) {
+            self.ways = self.updates.borrow_and_update().clone();
+        }
         self.url = self.contact.url() % self.ways.len();
         let ready = ready!(self.ways[self.url].poll_ready(cx));
         if ready.is_err() {
@@ -68,6 +75,9 @@ impl Service<Request<Body>> for Called {
                 Ok(response) => {
                     contact.answered();
                     contact.set_version(hello::version(response.headers()));
+                    if response.headers().contains_key(hello::REMOVED_KEY) {
+                        contact.removed.cancel();
+                    }
                     let received = contact.received_bytes.clone();
                     Ok(response.map(|body| Counted::wrap(body, received, Some(Arc::clone(&contact)))))
                 }

@@ -17,6 +17,8 @@ use super::{Peers, hello};
 
 /// Between two probes of a peer, and the longest wait for its answer: etcd's.
 const PROBE_INTERVAL: Duration = Duration::from_secs(4);
+/// Between two probes of a peer that did not respond.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The selected URL is tried this long before the others, and a URL that has failed is tried again after this long.
 const URL_DELAY: Duration = Duration::from_millis(100);
 
@@ -30,28 +32,31 @@ pub(crate) async fn run(peers: Peers, shutdown: CancellationToken) {
             biased;
             () = shutdown.cancelled() => return,
             () = peers.added() => {}
-            Some(()) = loops.next() => {}
+            Some(forgotten) = loops.next() => drop(probed.remove(&forgotten)),
         }
     }
 }
 
-async fn keep_probing(peers: &Peers, member: u64) {
-    let contact = peers.contacts().to(member);
-    loop {
-        let next = Instant::now() + PROBE_INTERVAL;
-        peers.probe(member, PROBE_INTERVAL).await;
+/// Returns `member` once it is no longer known.
+async fn keep_probing(peers: &Peers, member: u64) -> u64 {
+    while peers.known().contains(&member) {
+        let (contact, began) = (peers.contacts().to(member), Instant::now());
+        let responded = peers.probe(member, PROBE_INTERVAL).await.is_some();
+        let next = began + if responded { PROBE_INTERVAL } else { RETRY_INTERVAL };
         tokio::select! {
             biased;
             () = contact.url_failed.notified() => {}
             () = sleep_until(next) => {}
         }
     }
+    member
 }
 
 impl Peers {
     /// Returns the version of `member`, if it responds within `deadline` at any of its URLs.
     pub(crate) async fn probe(&self, member: u64, deadline: Duration) -> Option<u32> {
-        let (contact, clients) = (&self.contacts().to(member), self.forward_by_url(member));
+        let clients = Some(self.forward_by_url(member)).filter(|clients| !clients.is_empty())?;
+        let contact = &self.contacts().to(member);
         let several = clients.len() > 1;
         let attempts = clients.into_iter().enumerate().map(|(url, mut client)| async move {
             if several && url != contact.url() {
@@ -71,6 +76,14 @@ impl Peers {
                 sleep(URL_DELAY).await;
             }
         });
-        timeout(deadline, attempts.collect::<FuturesUnordered<_>>().next()).await.ok()??
+        let version =
+            timeout(deadline, attempts.collect::<FuturesUnordered<_>>().next()).await.ok().flatten().flatten();
+        contact.probed(version.is_some());
+        version
+    }
+
+    /// For how long `member` has responded to every probe.
+    pub(crate) fn connected_for(&self, member: u64) -> Duration {
+        self.contacts().to(member).connected_for()
     }
 }

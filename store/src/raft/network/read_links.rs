@@ -59,6 +59,11 @@ impl ReadLinks {
 
 impl Transport for ReadLinks {
     fn send(&mut self, peer: u64, request: ReadRequest) -> bool {
+        if !self.links.contains_key(&peer) {
+            // Dropping the link to a removed member ends its stream.
+            let known = self.peers.known();
+            self.links.retain(|id, _| known.contains(id));
+        }
         let link = self.links.entry(peer).or_insert_with(|| Link {
             contact: self.peers.contacts().to(peer),
             stream: None,

@@ -7,7 +7,7 @@
 //! acknowledgement: where the two are a quorum, the leader responds at once. A leader of version 1 returns an index
 //! without a reliable proof; the follower then collects the quorum itself.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -74,8 +74,16 @@ impl View {
     /// Whether this member and the peers that `agree` are a majority of each configuration.
     fn is_quorum(&self, agree: impl Fn(u64) -> bool) -> bool {
         let configs = self.membership.get_joint_config();
-        !configs.is_empty()
-            && configs.iter().all(|ids| 2 * ids.iter().filter(|id| **id == self.me || agree(**id)).count() > ids.len())
+        let learners = self.miscounted_learners().filter(|id| agree(*id)).count();
+        let count = |ids: &BTreeSet<u64>| learners + ids.iter().filter(|id| **id == self.me || agree(**id)).count();
+        !configs.is_empty() && configs.iter().all(|ids| 2 * count(ids) > ids.len())
+    }
+
+    /// None, unless the bug is planted.
+    fn miscounted_learners(&self) -> impl Iterator<Item = u64> {
+        let learners =
+            planted::is(planted::NamedBug::LearnerCounted).then(|| self.membership.membership().learner_ids());
+        learners.into_iter().flatten()
     }
 
     /// The read index for a follower in `term`, if that follower and this leader are a quorum.
@@ -237,12 +245,13 @@ impl Rounds {
         let Some(oldest) = self.in_flight.front().filter(|round| round.index.is_some()) else { return };
         let overdue = oldest.began + OVERDUE <= now;
         let request = ReadRequest { round: self.newest, term: view.term, wants_index: false };
-        for id in view.membership.get_joint_config().iter().flatten().filter(|id| **id != view.me) {
-            let voter = self.voters.entry(*id).or_default();
+        let voters = view.membership.get_joint_config().iter().flatten().copied();
+        for id in voters.chain(view.miscounted_learners()).filter(|id| *id != view.me) {
+            let voter = self.voters.entry(id).or_default();
             let due = voter
                 .sent
                 .is_none_or(|(round, at)| at + RESEND <= now || (round < self.newest && (voter.fastest || overdue)));
-            if due && voter.acknowledged < self.newest && transport.send(*id, request) {
+            if due && voter.acknowledged < self.newest && transport.send(id, request) {
                 voter.sent = Some((self.newest, now));
             }
         }
