@@ -135,6 +135,7 @@ pub const AIMS: &[Aim] = &[
     at_most("footprint", Figure::Written, 0.6),
     ours_at_most("footprint", Figure::Disk, 1.6),
     at_most("footprint", Figure::Restart, 0.3),
+    at_most("written-create", Figure::Written, 0.9),
     at_most("restart-one", Figure::Restart, 0.3),
     ours_at_most("api-lease-64", Figure::Cpu, 140.0),
     ours_at_most("api-get-pod", Figure::Cpu, 80.0),

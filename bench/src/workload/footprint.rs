@@ -31,8 +31,8 @@ use crate::values::{Random, value};
 /// The set that is filled.
 pub(super) const SET: &str = "footprint";
 /// Bytes of a value.
-const VALUE_BYTES: usize = 1024;
-const CLIENTS: usize = 64;
+pub(super) const VALUE_BYTES: usize = 1024;
+pub(super) const CLIENTS: usize = 64;
 /// One key of so many is overwritten.
 const OVERWRITTEN: u64 = 4;
 /// When files have not changed in size for so long, what goes on in the background is over.
@@ -122,7 +122,7 @@ async fn restart_follower(running: &Running) -> Result<Duration, Error> {
 }
 
 /// Waits until the members' files stay as they are; their bytes. Files cannot be subscribed to across processes.
-async fn settle(running: &Running) -> Result<u64, Error> {
+pub(super) async fn settle(running: &Running) -> Result<u64, Error> {
     let bytes = || -> Result<u64, Error> {
         let members = running.cluster()?.members();
         members.iter().map(|member| disk_bytes(member.data_dir()).map_err(Error::files("a member's data"))).sum()

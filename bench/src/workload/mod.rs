@@ -16,6 +16,7 @@ mod restart;
 mod slow_disk;
 mod txn;
 mod watch;
+mod written;
 
 use std::slice;
 use std::time::Duration;
@@ -27,6 +28,7 @@ use crate::sample::Sample;
 use crate::target::{Running, Target};
 use range::Way;
 use watch::{FanOut, Pace};
+use written::Puts;
 
 /// How large and how long.
 #[derive(Clone, Copy, Debug)]
@@ -71,6 +73,7 @@ enum How {
     ReadUnderWrites,
     SlowDisk,
     Footprint,
+    Written(Puts),
     RestartOne,
     Kube(Ask),
 }
@@ -126,6 +129,9 @@ pub const ALL: &[Workload] = &[
     workload("get-under-puts", "get", How::ReadUnderWrites, "linearizable gets of 4 clients while 40 others put"),
     workload("put-slow-disk", "put", How::SlowDisk, "puts of 256 B, 256 clients, each fdatasync held 10 ms"),
     workload("footprint", "put", How::Footprint, "memory, bytes written, disk, and a follower's restart, 1 KiB a key"),
+    workload("written-create", "put", How::Written(Puts::Creates), "bytes written: new keys of 1 KiB, scattered"),
+    workload("written-update", "put", How::Written(Puts::Updates(10)), "bytes written: ten updates of each key"),
+    workload("written-first-update", "put", How::Written(Puts::Updates(1)), "bytes written: one update of each key"),
     workload("restart-one", "put", How::RestartOne, "kill -9 to serving of a cluster of one member"),
     api("api-lease-64", "renewal", Ask::RenewLease { clients: 64 }, "64 clients that renew a Lease each"),
     api("api-get-pod", "get", Ask::GetPod { clients: 16 }, "gets of a pod, 16 clients"),
@@ -177,7 +183,7 @@ impl Workload {
     pub(crate) fn needs_own(&self) -> bool {
         match self.how {
             How::Kube(ask) => ask.needs_own(),
-            how => matches!(how, How::SlowDisk | How::Footprint | How::RestartOne),
+            how => matches!(how, How::SlowDisk | How::Footprint | How::Written(_) | How::RestartOne),
         }
     }
 
@@ -198,7 +204,7 @@ impl Workload {
             How::Mix => mix::measure(target, window).await,
             How::ReadUnderWrites => read_under_writes::measure(target, window).await,
             How::Kube(ask) => ask.on_shared(target, settings).await,
-            How::SlowDisk | How::Footprint | How::RestartOne => {
+            How::SlowDisk | How::Footprint | How::Written(_) | How::RestartOne => {
                 Err(Error::Unable("it starts members of its own".to_owned()))
             }
         }
@@ -212,6 +218,7 @@ impl Workload {
         match self.how {
             How::SlowDisk => slow_disk::measure(target, settings).await,
             How::Footprint => footprint::measure(target, settings).await,
+            How::Written(puts) => written::measure(target, settings, puts).await,
             How::RestartOne => restart::measure(target, settings).await,
             How::Kube(ask) => ask.on_own(target, settings).await,
             _ => Err(Error::Unable("it runs on shared members".to_owned())),

@@ -130,7 +130,10 @@ impl Engine for MemEngine {
         Ok(keys.iter().map(|key| state.now[family as usize].get(key).cloned()).collect())
     }
 
-    fn write(&self, batch: Batch) -> Result<(), Error> {
+    fn write(&self, mut batch: Batch) -> Result<(), Error> {
+        if batch.ops.iter().any(schema::needs_format_2) {
+            batch.put(Family::Meta, schema::META_FORMAT, schema::FORMAT_2);
+        }
         let mut state = self.lock();
         for op in batch.ops {
             match op {

@@ -200,6 +200,14 @@ pub trait Engine: Send + Sync + 'static {
     /// [`Error::NoSpace`] or [`Error::Io`]; the state is then unknown and the process must end, or wait for space.
     fn write(&self, batch: Batch) -> Result<(), Error>;
 
+    /// Like [`Engine::write`], for a caller that may have to repeat the write.
+    ///
+    /// # Errors
+    /// As [`Engine::write`].
+    fn write_borrowed(&self, batch: &Batch) -> Result<(), Error> {
+        self.write(batch.clone())
+    }
+
     /// Makes everything written so far durable, all families together. Blocks.
     ///
     /// # Errors

@@ -17,9 +17,9 @@ use std::thread::JoinHandle;
 use bytes::Bytes;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBCompressionType,
-    DataBlockIndexType, FlushOptions, Options, ReadOptions, ReadTier, SnapshotWithThreadMode, WriteBatch, WriteOptions,
-    properties,
+    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB,
+    DBCompressionType, DataBlockIndexType, FlushOptions, Options, ReadOptions, ReadTier, SnapshotWithThreadMode,
+    WriteBatch, WriteOptions, properties,
 };
 
 use super::holds::{Hold, Holds};
@@ -27,7 +27,7 @@ use super::{Batch, Direction, Engine, Error, Family, Op, SharedSnapshot, Snapsho
 
 /// Data blocks, bytes: larger than RocksDB's 4 KiB because lists are scans (−17 to −30 % CPU measured).
 const BLOCK_BYTES: usize = 16 << 10;
-/// Entries of a file's index from one whole key to the next; those between are differences. Indexes stay in memory.
+/// Entries of a file's index from one whole key to the next; those between are differences.
 const INDEX_RESTART_ENTRIES: i32 = 8;
 /// Bits a key of the whole-key Bloom filters: about 1 % false positives, so that "no such key" costs no block.
 const BLOOM_BITS: f64 = 10.0;
@@ -37,7 +37,7 @@ const WISHES_MAX: usize = 64;
 const INFO_LOGS_MAX: usize = 4;
 
 /// The families that hold values.
-const BULKY: [Family; 2] = [Family::Latest, Family::History];
+const BULKY: [Family; 3] = [Family::Latest, Family::History, Family::Base];
 /// How old a file of these must be before RocksDB may rewrite it only because a snapshot was released, seconds. At once, its
 /// default, every file of `history` was written a second time, for nothing: rows there go by whole files or by ranges.
 const BOTTOMMOST_REWRITE_DELAY_SECONDS: u32 = 3_600;
@@ -45,7 +45,7 @@ const BOTTOMMOST_REWRITE_DELAY_SECONDS: u32 = 3_600;
 /// What a machine gives to the engine.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Blocks kept in memory, bytes, all families together. Default 64 MiB: the page cache holds the rest.
+    /// Blocks kept in memory with their indexes and filters, bytes, all families together. Default 64 MiB: the page cache holds the rest.
     pub block_cache_bytes: usize,
     /// One family's memtable, bytes; twice that for all together. A full one flushes all, so this bounds what is replayed
     /// after a crash. Default 16 MiB: about 40 k small puts, a quarter of a second.
@@ -135,11 +135,11 @@ impl RocksEngine {
                 engine.write(stamp)?;
                 engine.flush()?;
             }
-            Some(found) if found[..] == schema::FORMAT[..] => {}
+            Some(found) if schema::is_known_format(&found) => {}
             Some(found) => {
                 return Err(refused(format!(
-                    "its form is {found:?} and this binary knows {:?}; start the binary that wrote it",
-                    schema::FORMAT
+                    "its form is {found:?} and this binary knows up to {:?}; start the binary that wrote it",
+                    Bytes::from_static(schema::FORMAT_2)
                 )));
             }
         }
@@ -194,14 +194,21 @@ impl Engine for RocksEngine {
     }
 
     fn write(&self, batch: Batch) -> Result<(), Error> {
+        self.write_borrowed(&batch)
+    }
+
+    fn write_borrowed(&self, batch: &Batch) -> Result<(), Error> {
         let handles = Family::ALL.map(|family| self.family(family));
         let mut out = WriteBatch::default();
-        for op in batch.ops {
+        for op in &batch.ops {
             match op {
-                Op::Put(family, key, value) => out.put_cf(handles[family as usize], key, value),
-                Op::Delete(family, key) => out.delete_cf(handles[family as usize], key),
-                Op::DeleteRange(family, from, to) => out.delete_range_cf(handles[family as usize], from, to),
+                Op::Put(family, key, value) => out.put_cf(handles[*family as usize], key, value),
+                Op::Delete(family, key) => out.delete_cf(handles[*family as usize], key),
+                Op::DeleteRange(family, from, to) => out.delete_range_cf(handles[*family as usize], from, to),
             }
+        }
+        if batch.ops.iter().any(schema::needs_format_2) {
+            out.put_cf(handles[Family::Meta as usize], schema::META_FORMAT, schema::FORMAT_2);
         }
         self.db.write_opt(out, &self.no_log).map_err(|e| error("write", e))
     }
@@ -386,8 +393,12 @@ fn family_options(family: Family, cache: &Cache, config: &Config) -> Options {
         blocks.set_bloom_filter(BLOOM_BITS, false);
         blocks.set_whole_key_filtering(true);
     }
-    // In a small cache they push each other out: 35 µs a get at a million keys, 7 with them outside.
-    blocks.set_cache_index_and_filter_blocks(false);
+    // Indexes and filters grow with the keys, so they share the block cache. Whole, they would push each other out of it.
+    blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    blocks.set_partition_filters(true);
+    blocks.set_cache_index_and_filter_blocks(true);
+    blocks.set_pin_top_level_index_and_filter(true);
+    blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
     blocks.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
     let mut options = Options::default();
     options.set_block_based_table_factory(&blocks);

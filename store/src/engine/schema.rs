@@ -16,9 +16,19 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// The form of everything below, under [`META_FORMAT`]; another one is refused at start.
+use super::{Error, Family, Op};
+
+/// The format of a new state, under [`META_FORMAT`]. Every release reads it.
 pub const FORMAT: &[u8] = b"fairlead state 1";
-/// Meta: [`FORMAT`].
+/// The format of a state from cluster version 3 on: History may have stubs. Releases before that version reject it.
+pub(crate) const FORMAT_2: &[u8] = b"fairlead state 2";
+/// The cluster version from which a state has [`FORMAT_2`].
+pub(crate) const FORMAT_2_CLUSTER_VERSION: u32 = 3;
+/// Meta: the cluster version, a record of `apply`.
+const META_CLUSTER_VERSION: &[u8] = b"cluster-version";
+/// Meta: the revision from which History has stubs, a record of `mvcc::deferred`.
+pub(crate) const META_DEFERRED: &[u8] = b"deferred";
+/// Meta: the state's format. An unknown one is rejected at start.
 pub const META_FORMAT: &[u8] = b"format";
 /// Meta: revision, compact revision and sizes, in one record of `mvcc::revision`.
 pub const META_MVCC: &[u8] = b"mvcc";
@@ -45,6 +55,36 @@ pub const HISTORY_HEADER_BYTES: usize = 1 + REVISION_BYTES + 8 + 8;
 const FLAG_DELETE: u8 = 1;
 const FLAG_CREATED: u8 = 2;
 const FLAG_PREVIOUS: u8 = 4;
+/// History: the event has no value; the record is in Latest or in Base.
+pub(crate) const FLAG_STUB: u8 = 8;
+/// History: the change replaced a version whose row is a stub, and moved its record to Base.
+pub(crate) const FLAG_MOVED: u8 = 16;
+
+/// Whether a value of History has `flag`.
+pub(crate) fn has_flag(value: &[u8], flag: u8) -> bool {
+    value.first().is_some_and(|flags| flags & flag != 0)
+}
+
+/// Whether this binary reads a state of `format`.
+pub(crate) fn is_known_format(format: &[u8]) -> bool {
+    format == FORMAT || format == FORMAT_2
+}
+
+/// Whether `op` sets a cluster version that needs [`FORMAT_2`]. Engines then write that format in the same batch, so that no
+/// writer of a state (apply, a restore, an import) can leave one that an older release would open and misread.
+pub(super) fn needs_format_2(op: &Op) -> bool {
+    matches!(op, Op::Put(Family::Meta, key, version) if key == META_CLUSTER_VERSION && is_format_2_version(version))
+}
+
+/// Whether the state whose records `meta` returns has [`FORMAT_2`], or a cluster version that needs it.
+pub(crate) fn allows_format_2(meta: impl Fn(&[u8]) -> Result<Option<Bytes>, Error>) -> Result<bool, Error> {
+    Ok(meta(META_FORMAT)?.is_some_and(|format| format == FORMAT_2)
+        || meta(META_CLUSTER_VERSION)?.is_some_and(|version| is_format_2_version(&version)))
+}
+
+fn is_format_2_version(record: &[u8]) -> bool {
+    record.try_into().is_ok_and(|version| u32::from_be_bytes(version) >= FORMAT_2_CLUSTER_VERSION)
+}
 
 /// (main, sub) in a key's order.
 #[must_use]

@@ -5,6 +5,7 @@
 //! put       put      delete if dug put       put of the version before, if it     moved
 //! delete    delete   put           put       is at or below the compact revision  deleted
 //! ```
+//! A deferred version (`deferred`) has a stub in History, and goes to Base when it is replaced, whatever its revision.
 //! Promises: what a member writes does not depend on how far it has removed compacted rows: a grave at or below the compact
 //! revision counts as gone whether or not it is.
 
@@ -12,6 +13,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
+use super::deferred;
 use super::error::Error;
 use super::header_cache::Head;
 use super::key_range::KeyRange;
@@ -23,7 +25,7 @@ use super::size::row_bytes;
 use super::view::{read_grave, read_latest};
 use super::writer::Group;
 use crate::engine::schema::HistoryHeader;
-use crate::engine::{Direction, Family, schema};
+use crate::engine::{Direction, Family, Op, schema};
 use crate::watch::{Event, Kind};
 
 /// Keys of one DeleteRange that are deleted in Latest one by one; more are one range tombstone, which costs a read that
@@ -64,10 +66,9 @@ impl Group<'_> {
                 None => Prior::Dead(Some(version.revision)),
             });
         }
-        let compact = self.compact_revision();
         if !with_kv
             && let Some(head) = self.headers.get(key)
-            && head.revision.main > compact
+            && !self.must_keep(&head)
         {
             return Ok(Prior::Live(head, None));
         }
@@ -100,14 +101,22 @@ impl Group<'_> {
         self.state_mut().count(i64::from(is_new));
         let header =
             HistoryHeader { delete: false, created: is_new, previous: previous.map(Into::into), written, live };
-        let change = Change::new(&kv, at, header);
-        match prior {
-            Prior::Live(head, before) => self.keep_in_base(&head, before),
-            Prior::Dead(Some(_)) => self.group.batch.delete(Family::Graves, change.key_row.clone()),
-            Prior::Dead(None) => {}
+        let had_grave = matches!(prior, Prior::Dead(Some(_)));
+        let flags = match prior {
+            Prior::Live(head, before) => self.keep_replaced(&head, before),
+            Prior::Dead(_) => 0,
+        };
+        let change = Change::with_flags(&kv, at, header, flags);
+        if had_grave {
+            self.group.batch.delete(Family::Graves, change.key_row.clone());
         }
+        let history_value = if self.group.deferral.covers(at, version, row) {
+            deferred::stub(&change.history_value, &kv, &change.kv)
+        } else {
+            change.history_value.clone()
+        };
         self.group.batch.put(Family::Latest, change.key_row.clone(), change.key_value.clone());
-        self.group.batch.put(Family::History, change.history_key.clone(), change.history_value.clone());
+        self.group.batch.put(Family::History, change.history_key.clone(), history_value);
         self.move_lease(key, lease_before, lease);
         let head = Head { revision: at, create_revision: created, version, lease, row_bytes: row };
         self.headers_are_ahead = true;
@@ -130,12 +139,11 @@ impl Group<'_> {
 
     /// Deletes every key of a range; the records before it where asked for.
     pub(crate) fn delete_span(&mut self, keys: &KeyRange, with_kv: bool) -> Result<Vec<Option<Bytes>>, Error> {
-        let compact = self.compact_revision();
         let mut doomed = Vec::new();
         let before = self.overlaid();
         before.visit(keys, before.revision(), Direction::Ascending, &mut |row| {
             let head = head_of(&row.read()?, row.revision, row.kv);
-            let kept = with_kv || row.revision.main <= compact;
+            let kept = with_kv || self.must_keep(&head);
             let kv = kept.then(|| Bytes::copy_from_slice(row.kv));
             doomed.push(Doomed { key: Bytes::copy_from_slice(row.key), head, kv });
             Ok(ControlFlow::Continue(()))
@@ -165,8 +173,8 @@ impl Group<'_> {
         self.state_mut().count(-1);
         let previous = Some(head.revision);
         let header = HistoryHeader { delete: true, created: false, previous: previous.map(Into::into), written, live };
-        let change = Change::new(&tombstone, at, header);
-        self.keep_in_base(&head, kv);
+        let flags = self.keep_replaced(&head, kv);
+        let change = Change::with_flags(&tombstone, at, header, flags);
         self.group.batch.put(Family::Graves, change.key_row.clone(), change.key_value.clone());
         self.group.batch.put(Family::History, change.history_key.clone(), change.history_value.clone());
         self.move_lease(&key, head.lease, 0);
@@ -185,13 +193,39 @@ impl Group<'_> {
         grave.filter(|grave| grave.main > self.compact_revision())
     }
 
-    /// A version at or below the compact revision is in nobody's way until its key changes: then Base keeps it.
-    fn keep_in_base(&mut self, head: &Head, kv: Option<Bytes>) {
-        if head.revision.main <= self.compact_revision() {
-            let kv = kv.expect("a version at or below the compact revision is read before it is replaced");
-            let row = schema::revision(head.revision.main, head.revision.sub);
-            self.group.batch.put(Family::Base, Bytes::copy_from_slice(&row), kv);
+    /// Whether Latest may have the only copy of a version: History has a stub for it, or is compacted there.
+    fn must_keep(&self, head: &Head) -> bool {
+        head.revision.main <= self.compact_revision() || self.is_deferred(head)
+    }
+
+    fn is_deferred(&self, head: &Head) -> bool {
+        self.group.deferral.covers(head.revision, head.version, head.row_bytes)
+    }
+
+    /// Keeps the version that a change replaces, if it must. Returns the flags for that change's row of History.
+    fn keep_replaced(&mut self, head: &Head, kv: Option<Bytes>) -> u8 {
+        if !self.must_keep(head) {
+            return 0;
         }
+        let kv = kv.expect("a version that must be kept is read before it is replaced");
+        let row = schema::revision(head.revision.main, head.revision.sub);
+        if head.revision.main > self.revision() {
+            self.expand_stub(&row, &kv);
+            return 0;
+        }
+        self.group.batch.put(Family::Base, Bytes::copy_from_slice(&row), kv);
+        if self.is_deferred(head) { schema::FLAG_MOVED } else { 0 }
+    }
+
+    /// Gives a stub of the open revision its record. A compaction at this revision keeps the event but would take the record
+    /// from Base, since it is replaced within the revision.
+    fn expand_stub(&mut self, row: &[u8], record: &[u8]) {
+        let stub = self.group.batch.ops.iter_mut().rev().find_map(|op| match op {
+            Op::Put(Family::History, key, value) if key == row => Some(value),
+            _ => None,
+        });
+        let stub = stub.expect("the rows of the open revision are in the batch");
+        *stub = deferred::expand(stub, record).into();
     }
 
     fn move_lease(&mut self, key: &[u8], from: i64, to: i64) {

@@ -338,11 +338,12 @@ impl Sorted {
         let damaged = || Error::undecodable(Family::History, &row);
         let (header, event) = HistoryHeader::decode(value).ok_or_else(damaged)?;
         if let Some(checksum) = &mut self.checksum {
-            checksum.add(running, at, value)?;
+            checksum.add(view, running, at, value)?;
         }
         let previous = header.previous.map(Revision::from);
+        let moved = schema::has_flag(value, schema::FLAG_MOVED);
         if at.main > running.revision {
-            let needed = previous.filter(|p| progress.base < p.main && p.main <= running.revision);
+            let needed = previous.filter(|p| !moved && progress.base < p.main && p.main <= running.revision);
             if let Some(needed) = needed
                 && let Some(kv) = view.version(needed)?
             {
@@ -353,7 +354,7 @@ impl Sorted {
         let replaces = at.main > progress.base && previous.is_some();
         let ends = header.delete && at.main < running.revision;
         self.removed += u64::from(replaces) + u64::from(ends);
-        if let Some(stale) = previous.filter(|p| p.main <= running.prior) {
+        if let Some(stale) = previous.filter(|p| moved || p.main <= running.prior) {
             self.batch.delete(Family::Base, base_row(stale));
         }
         if ends {

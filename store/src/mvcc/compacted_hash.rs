@@ -9,6 +9,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
+use super::compact::Progress;
 use super::error::Error;
 use super::hash::{Hashed, append_change};
 use super::revision::{Compaction, Revision};
@@ -42,9 +43,15 @@ impl HistoryChecksum {
     }
 
     /// Adds a row of History if `compaction` is the one that removes it from the hash.
-    pub(super) fn add(&mut self, compaction: &Compaction, at: Revision, value: &[u8]) -> Result<(), Error> {
+    pub(super) fn add(
+        &mut self,
+        view: &View<'_>,
+        compaction: &Compaction,
+        at: Revision,
+        value: &[u8],
+    ) -> Result<(), Error> {
         if compaction.prior < at.main && at.main <= compaction.revision {
-            let (crc, bytes) = append_change(self.crc, &schema::revision(at.main, at.sub), value)?;
+            let (crc, bytes) = append_change(view, self.crc, &schema::revision(at.main, at.sub), value)?;
             self.crc = crc;
             self.bytes += bytes as u64;
         }
@@ -79,15 +86,23 @@ impl View<'_> {
         if revision <= 0 || revision != compacted {
             return self.hash_kv(revision);
         }
-        let hash = if self.base()? < compacted {
-            self.hash_history(self.hash_kept(prior, revision)?, prior, revision)?
-        } else if let Some(history) = HistoryChecksum::load(self.snapshot(), compacted, None)?
-            && let Ok(bytes) = usize::try_from(history.bytes)
-        {
-            crc32c::crc32c_combine(self.hash_kept(prior, revision)?, history.crc, bytes)
-        } else {
+        // The history that the compactor has passed may have lost its deferred values, so its checksum is used for that part.
+        let progress = Progress::load(|key| self.snapshot().get(Family::Meta, key))?;
+        let is_done = progress.base >= compacted;
+        let next = progress.running.filter(|running| running.revision == compacted).map(|_| progress.next);
+        let passed =
+            if is_done || next.is_some() { HistoryChecksum::load(self.snapshot(), compacted, next)? } else { None };
+        if is_done && passed.is_none() {
             return self.hash_kv(revision);
-        };
+        }
+        let (mut hash, mut rest) = (self.hash_kept(prior, revision)?, Revision::after(prior));
+        if let Some(passed) = passed {
+            let bytes = usize::try_from(passed.bytes)
+                .map_err(|_| Error::undecodable(Family::Meta, schema::META_COMPACTED_HASH))?;
+            hash = crc32c::crc32c_combine(hash, passed.crc, bytes);
+            rest = rest.max(next.unwrap_or(Revision::after(revision)));
+        }
+        let hash = self.hash_history(hash, rest, revision)?;
         Ok(Hashed { hash, compact_revision: prior, hash_revision: revision })
     }
 }

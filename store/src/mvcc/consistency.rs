@@ -12,6 +12,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use bytes::Bytes;
 
 use super::compact::Progress;
+use super::deferred::{Deferral, Digest};
 use super::record::{KeyValue, kv_offset};
 use super::revision::{FIRST_REVISION, Revision, State};
 use super::size::row_bytes;
@@ -30,6 +31,7 @@ const KEY_BYTES_SHOWN_MAX: usize = 80;
 pub(crate) struct Consistency {
     state: State,
     progress: Progress,
+    deferral: Deferral,
     /// Whether History, Graves and Base are checked.
     with_history: bool,
     /// The first revision that History must have.
@@ -48,6 +50,10 @@ pub(crate) struct Consistency {
     deletes: Balance,
     /// Versions in Base. Each is referenced by the event that replaced it.
     base_versions: Balance,
+    /// Deferred records above the base revision, in Latest or in Base. Each is referenced by its stub.
+    deferred: Balance,
+    /// Their digests, except while a compaction is removing some of them.
+    digests: Balance,
     /// Rows of LeaseKeys. Each is referenced by its key in Latest.
     attachments: Balance,
     /// Lease ids in key order.
@@ -100,7 +106,8 @@ fn shown(key: &[u8]) -> impl std::fmt::Display {
 
 impl Consistency {
     /// The records of `meta` that [`Consistency::new`] reads.
-    pub(crate) const RECORDS: [&'static [u8]; 3] = [schema::META_MVCC, schema::META_COMPACTION, schema::META_BUMPED];
+    pub(crate) const RECORDS: [&'static [u8]; 4] =
+        [schema::META_MVCC, schema::META_COMPACTION, schema::META_BUMPED, schema::META_DEFERRED];
 
     /// Starts the check of a state at `revision` whose records `meta` returns. The error describes the problem.
     pub(crate) fn new(
@@ -110,6 +117,7 @@ impl Consistency {
     ) -> Result<Consistency, String> {
         let state = read_state(|key| Ok(meta(key))).map_err(|_| "the revision record does not decode")?;
         let progress = Progress::load(|key| Ok(meta(key))).map_err(|_| "the compaction record does not decode")?;
+        let deferral = Deferral::load(|key| Ok(meta(key))).map_err(|_| "the deferral record does not decode")?;
         if state.revision != revision {
             return Err(format!("the header has revision {revision}, the state has revision {}", state.revision));
         }
@@ -123,6 +131,7 @@ impl Consistency {
         Ok(Consistency {
             state,
             progress,
+            deferral,
             with_history,
             first: first.max(FIRST_REVISION + 1),
             last: None,
@@ -133,6 +142,8 @@ impl Consistency {
             puts: Balance::default(),
             deletes: Balance::default(),
             base_versions: Balance::default(),
+            deferred: Balance::default(),
+            digests: Balance::default(),
             attachments: Balance::default(),
             leases: Vec::new(),
             last_lease: None,
@@ -199,6 +210,7 @@ impl Consistency {
             self.puts.problem("put events", "live keys and later events"),
             self.deletes.problem("delete events", "tombstones and later events"),
             self.base_versions.problem("versions at the compact revision", "events"),
+            self.deferred.problem("first versions", "events").or(self.digests.problem("first values", "events")),
         ];
         problems.into_iter().flatten().for_each(|problem| self.report(problem));
     }
@@ -217,11 +229,28 @@ impl Consistency {
         }
         if self.with_history && at.main > self.progress.base {
             self.puts.reference(kv.key, at);
-            if self.values.len() < VALUES_COMPARED_MAX {
+            if !self.deferred_record(&kv, at, record) && self.values.len() < VALUES_COMPARED_MAX {
                 self.values.insert(at, crc32c::crc32c(record));
             }
         }
         Some(())
+    }
+
+    /// Counts a record of Latest or Base above the base revision if it is deferred, and returns whether it is.
+    fn deferred_record(&mut self, kv: &KeyValue<'_>, at: Revision, record: &[u8]) -> bool {
+        let is_deferred = self.deferral.covers(at, kv.version, row_bytes(record.len()));
+        if is_deferred {
+            self.deferred.row(kv.key, at);
+            if !self.may_be_removed(at) {
+                self.digests.row(kv.key, (at, Digest::of(record)));
+            }
+        }
+        is_deferred
+    }
+
+    /// Whether the running compaction may have removed the deferred record of the change `at`.
+    fn may_be_removed(&self, at: Revision) -> bool {
+        self.progress.running.is_some_and(|running| at.main <= running.revision)
     }
 
     fn history(&mut self, row: &[u8], value: &[u8]) -> Option<()> {
@@ -233,13 +262,20 @@ impl Consistency {
         let record = &event[kv_offset(event)?..];
         let kv = KeyValue::read(record)?;
         (kv.mod_revision == at.main && at.main <= self.state.revision).then_some(())?;
-        self.check_sequence(at, header, row_bytes(record.len()));
+        let digest = if schema::has_flag(value, schema::FLAG_STUB) { Some(Digest::read(kv.value)?) } else { None };
+        self.check_sequence(at, header, row_bytes(digest.map_or(record.len(), |digest| digest.record_bytes as usize)));
         let compacted = self.state.compaction.revision;
         if at.main == compacted {
             self.account_at_compaction = Some((header.written, header.live));
         }
         if at.main <= self.progress.base {
             return Some(());
+        }
+        if let Some(digest) = digest {
+            self.deferred.reference(kv.key, at);
+            if !self.may_be_removed(at) {
+                self.digests.reference(kv.key, (at, digest));
+            }
         }
         if !header.delete {
             self.puts.row(kv.key, at);
@@ -256,6 +292,9 @@ impl Consistency {
             }
         } else if previous.main > self.progress.base {
             self.puts.reference(kv.key, previous);
+            if schema::has_flag(value, schema::FLAG_MOVED) && self.is_compacted_already(at) {
+                self.deferred.row(kv.key, previous);
+            }
         } else if !self.is_compacted_already(at) {
             self.base_versions.reference(kv.key, previous);
         }
@@ -298,9 +337,11 @@ impl Consistency {
 
     fn base(&mut self, row: &[u8], value: &[u8]) -> Option<()> {
         let (at, kv) = (Revision::from(schema::read_revision(row)?), KeyValue::read(value)?);
-        // Above the base revision History has the version too, and Base may or may not have it yet.
+        // Above the base revision History has the version too, unless it is deferred, and Base may or may not have it yet.
         if at.main <= self.progress.base {
             self.base_versions.row(kv.key, at);
+        } else {
+            self.deferred_record(&kv, at, value);
         }
         (kv.mod_revision == at.main).then_some(())
     }

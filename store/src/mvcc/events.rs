@@ -30,7 +30,8 @@ impl View<'_> {
         let from = schema::revision(from.max(0), 0);
         let mut result = Ok(());
         self.snapshot().scan(Family::History, &from, None, Direction::Ascending, &mut |row, value| {
-            let step = read_event(row, value).map(|(revision, event)| {
+            let step = self.whole_row(row, value).and_then(|value| read_event(row, &value));
+            let step = step.map(|(revision, event)| {
                 let continues = all.last().is_some_and(|last| last.revision == revision);
                 if !continues && (all.len() >= revisions_max.max(1) || (bytes >= bytes_max && !all.is_empty())) {
                     return ControlFlow::Break(());
@@ -38,8 +39,8 @@ impl View<'_> {
                 if !continues {
                     all.push(RevisionEvents { revision, events: Vec::new() });
                 }
+                bytes += schema::HISTORY_HEADER_BYTES + event.encoded.len();
                 all.last_mut().expect("one is there or was just added").events.push(event);
-                bytes += value.len();
                 ControlFlow::Continue(())
             });
             stop_at_error(&mut result, step)

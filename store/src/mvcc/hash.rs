@@ -56,7 +56,7 @@ impl View<'_> {
             return Err(Error::FutureRevision);
         }
         let at = if revision <= 0 { self.revision() } else { revision };
-        let hash = self.hash_history(self.hash_kept(compact, at)?, compact, at)?;
+        let hash = self.hash_history(self.hash_kept(compact, at)?, Revision::after(compact), at)?;
         Ok(Hashed { hash, compact_revision: compact, hash_revision: at })
     }
 
@@ -74,12 +74,12 @@ impl View<'_> {
         }
     }
 
-    /// Changes in (compact, at].
-    pub(super) fn hash_history(&self, mut crc: u32, compact: i64, at: i64) -> Result<u32, Error> {
-        let (from, to) = (schema::revision(compact.max(0) + 1, 0), schema::revision(at + 1, 0));
+    /// Changes from `first` up to revision `at`.
+    pub(super) fn hash_history(&self, mut crc: u32, first: Revision, at: i64) -> Result<u32, Error> {
+        let (from, to) = (schema::revision(first.main, first.sub), schema::revision(at + 1, 0));
         let mut result = Ok(());
         self.snapshot().scan(Family::History, &from, Some(&to), Direction::Ascending, &mut |row, value| {
-            let step = append_change(crc, row, value).map(|(appended, _)| {
+            let step = append_change(self, crc, row, value).map(|(appended, _)| {
                 crc = appended;
                 ControlFlow::Continue(())
             });
@@ -133,11 +133,13 @@ impl View<'_> {
 }
 
 /// Appends a row of History to `crc`. Returns the new checksum and the number of bytes appended.
-pub(super) fn append_change(crc: u32, row: &[u8], value: &[u8]) -> Result<(u32, usize), Error> {
-    etcd_row(row, value, |version| append(crc, version.revision, version.tombstone, version.record))
+pub(super) fn append_change(view: &View<'_>, crc: u32, row: &[u8], value: &[u8]) -> Result<(u32, usize), Error> {
+    etcd_row(row, &view.whole_row(row, value)?, |version| {
+        append(crc, version.revision, version.tombstone, version.record)
+    })
 }
 
-/// Calls `take` with a row of History as etcd stores it.
+/// Calls `take` with a row of History, which is no stub, as etcd stores it.
 pub(super) fn etcd_row<T>(row: &[u8], value: &[u8], take: impl FnOnce(StoredVersion<'_>) -> T) -> Result<T, Error> {
     let damaged = || Error::undecodable(Family::History, row);
     let revision = schema::read_revision(row).ok_or_else(damaged)?.into();

@@ -16,6 +16,7 @@ mod compact;
 mod compacted_hash;
 mod consistency;
 mod count;
+mod deferred;
 mod error;
 mod events;
 mod export;
@@ -44,6 +45,8 @@ mod writer;
 mod compact_test;
 #[cfg(test)]
 mod consistency_test;
+#[cfg(test)]
+mod deferred_test;
 #[cfg(test)]
 mod hash_test;
 #[cfg(test)]

@@ -168,7 +168,8 @@ impl Model {
             let header = |revision| Some(pb::ResponseHeader { revision, ..Default::default() });
             responses.push(match op.request.as_ref().expect("tests send no empty operation") {
                 Request::RequestPut(put) => {
-                    let response = self.put(put)?;
+                    // A put that keeps the value or lease of a key which the transaction has deleted does nothing.
+                    let response = self.put(put).unwrap_or_default();
                     Response::ResponsePut(pb::PutResponse { header: header(self.revision + 1), ..response })
                 }
                 Request::RequestDeleteRange(delete) => {

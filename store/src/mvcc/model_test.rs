@@ -1,5 +1,5 @@
 //! Random histories against the naive model: every answer at every readable revision, through compactions that stop half
-//! way, crashes that go back to the last flush, and replay.
+//! way, crashes that go back to the last flush, replay, and an upgrade to format 2 at a random point.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use rand::{Rng, SeedableRng};
 
 use super::compact::{self, Step};
 use super::consistency_test::{check, rows_of};
+use super::deferred_test::stubs;
 use super::import_test::{self, Compacted};
 use super::model::{self, LEASES, Model, in_range};
 use super::{Config, Error, Mvcc, View, Writer};
@@ -31,6 +32,7 @@ enum Came {
     Txn(Result<pb::TxnResponse, Refusal>),
     Revoke(i64),
     Compact(Result<(), Refusal>),
+    Upgrade,
 }
 
 #[derive(Clone, Debug)]
@@ -40,6 +42,8 @@ enum Do {
     Txn(pb::TxnRequest),
     Revoke(i64),
     Compact(i64),
+    /// Raises the cluster version to the one that defers values.
+    Upgrade,
 }
 
 /// An engine that can be crashed.
@@ -139,7 +143,11 @@ impl<C: Crashing> World<C> {
     }
 
     fn put(&mut self) -> pb::PutRequest {
-        let value = vec![b'x'; self.rng.random_range(0..40)];
+        let value = if self.rng.random_bool(0.6) {
+            vec![self.rng.random(); self.rng.random_range(170..220)]
+        } else {
+            vec![b'x'; self.rng.random_range(0..40)]
+        };
         let lease = if self.rng.random_bool(0.3) { [7, -3, i64::MAX, 99][self.rng.random_range(0..4)] } else { 0 };
         let mut put = pb::PutRequest { key: self.key(), value: value.into(), lease, ..Default::default() };
         put.prev_kv = self.rng.random_bool(0.3);
@@ -234,10 +242,8 @@ impl<C: Crashing> World<C> {
                     };
                     Request::RequestRange(self.range(revision))
                 }
-                _ if depth > 0 && puts.is_empty() && deletes.is_empty() => {
-                    let inner = self.txn(depth - 1);
-                    return vec![pb::RequestOp { request: Some(Request::RequestTxn(inner)) }];
-                }
+                // It may change a key that its neighbours change, so that a key changes twice in one revision.
+                _ if depth > 0 => Request::RequestTxn(self.txn(depth - 1)),
                 _ => continue,
             };
             ops.push(pb::RequestOp { request: Some(request) });
@@ -246,6 +252,9 @@ impl<C: Crashing> World<C> {
     }
 
     fn command(&mut self) -> Do {
+        if self.rng.random_bool(0.02) {
+            return Do::Upgrade;
+        }
         match self.rng.random_range(0..20) {
             0..9 => Do::Put(self.put()),
             9..12 => Do::Delete(self.delete()),
@@ -263,6 +272,7 @@ impl<C: Crashing> World<C> {
             Do::Txn(r) => Came::Txn(self.model.txn(r)),
             Do::Revoke(lease) => Came::Revoke(self.model.revoke(*lease)),
             Do::Compact(revision) => Came::Compact(self.model.compact(*revision)),
+            Do::Upgrade => Came::Upgrade,
         };
         self.model.close();
         came
@@ -279,6 +289,10 @@ impl<C: Crashing> World<C> {
                 Do::Txn(r) => Came::Txn(group.txn(r, &exists).expect("applied")),
                 Do::Revoke(lease) => Came::Revoke(group.revoke(*lease).expect("applied")),
                 Do::Compact(revision) => Came::Compact(group.compact(*revision).expect("applied")),
+                Do::Upgrade => {
+                    group.cluster_version_raised(schema::FORMAT_2_CLUSTER_VERSION);
+                    Came::Upgrade
+                }
             };
             assert_eq!(&came, expected, "{command:?}");
         }
@@ -329,7 +343,10 @@ impl<C: Crashing> World<C> {
 
     /// A backup of this moment passes the consistency check, and HashKV at the compact revision is the one from before.
     fn check_backup(&self, is_replayed: bool) {
-        assert_eq!(check(&rows_of(&*self.under.engine().snapshot())), Ok(()));
+        let rows = rows_of(&*self.under.engine().snapshot());
+        assert_eq!(check(&rows), Ok(()));
+        let format = &rows[&(Family::Meta, Bytes::from_static(schema::META_FORMAT))];
+        assert!(format == schema::FORMAT_2 || stubs(&rows) == 0, "an older release would misread this state");
         if is_replayed && self.model.compact > 0 {
             let compactions = self.log.iter().flatten().filter_map(|done| match done {
                 (Do::Compact(revision), Came::Compact(Ok(()))) => Some(*revision),

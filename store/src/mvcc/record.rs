@@ -104,6 +104,12 @@ fn write_number(tag: u8, number: i64, out: &mut BytesMut) {
     }
 }
 
+/// Appends what comes before a record of `record_bytes` in the event of a put.
+pub(super) fn write_put_event(record_bytes: usize, out: &mut BytesMut) {
+    out.put_u8(EVENT_KV);
+    encode_varint(record_bytes as u64, out);
+}
+
 /// The `KeyValue` within an encoded `Event`: where it begins.
 pub(crate) fn kv_offset(event: &[u8]) -> Option<usize> {
     let mut at = event;
@@ -134,6 +140,11 @@ pub(crate) struct Change {
 impl Change {
     /// Lays out a change of `kv` at `at`.
     pub(crate) fn new(kv: &KeyValue<'_>, at: Revision, header: HistoryHeader) -> Change {
+        Change::with_flags(kv, at, header, 0)
+    }
+
+    /// Like [`Change::new`], with further `flags` in its row of History.
+    pub(crate) fn with_flags(kv: &KeyValue<'_>, at: Revision, header: HistoryHeader, flags: u8) -> Change {
         let kv_len = kv.encoded_len();
         let event_head = usize::from(header.delete) * 2 + 1 + encoded_len_varint(kv_len as u64);
         let key_row = 1 + kv.key.len();
@@ -147,6 +158,7 @@ impl Change {
         out.put_slice(kv.key);
         out.put_slice(&at);
         header.encode(&mut out);
+        out[history] |= flags;
         if header.delete {
             out.put_slice(&[EVENT_TYPE, EVENT_DELETE]);
         }

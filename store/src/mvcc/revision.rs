@@ -23,6 +23,13 @@ pub struct Revision {
     pub sub: i64,
 }
 
+impl Revision {
+    /// The first change after the revision `main`.
+    pub(super) fn after(main: i64) -> Revision {
+        Revision { main: main.max(0) + 1, sub: 0 }
+    }
+}
+
 impl From<(i64, i64)> for Revision {
     fn from((main, sub): (i64, i64)) -> Self {
         Revision { main, sub }

@@ -11,6 +11,7 @@ use tokio::sync::{Notify, watch};
 
 use super::compact::Progress;
 use super::count::Remaining;
+use super::deferred::Deferral;
 use super::error::Error;
 use super::fence::Fenced;
 use super::header_cache::HeaderCache;
@@ -157,7 +158,8 @@ impl Mvcc {
             remaining: Remaining::default(),
             removed: watch::Sender::new(removed),
         });
-        let writer = Writer { shared: shared.clone(), engine, state, headers };
+        let deferral = Deferral::open(&*engine, state.revision)?;
+        let writer = Writer { shared: shared.clone(), engine, state, headers, deferral };
         Ok((Mvcc { shared }, writer))
     }
 
@@ -193,7 +195,9 @@ impl Mvcc {
     /// Gives back what is not in use, on this member only and without blocking anything: in the account at once, and on
     /// disk in the background, where values that were overwritten wait for the engine's next compaction.
     pub fn defragmented(&self) {
-        self.shared.published().engine.compact_soon(Family::Latest, &[], &[u8::MAX]);
+        for family in [Family::Latest, Family::Base] {
+            self.shared.published().engine.compact_soon(family, &[], &[u8::MAX]);
+        }
         // The engine waits for open snapshots, and on an idle store nothing else would close the cached one.
         self.shared.reads.invalidate();
         let mut local = self.shared.lock_sizes();
@@ -209,6 +213,7 @@ impl Mvcc {
     pub fn replace_engine(&self, writer: &mut Writer, engine: Arc<dyn Engine>) -> Result<(), Error> {
         let state = load_state(&*engine)?;
         let removed = Progress::load(|key| engine.get(Family::Meta, key))?.removed;
+        writer.deferral = Deferral::open(&*engine, state.revision)?;
         let _gate = self.shared.gate.lock().unwrap_or_else(PoisonError::into_inner);
         writer.engine = engine.clone();
         writer.state = state;

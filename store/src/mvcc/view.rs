@@ -189,16 +189,23 @@ impl<'a> View<'a> {
         read_grave(&row, &value).map(Some)
     }
 
-    /// The record that the change at `revision` made, where it is still kept and was no delete.
+    /// The record that the change at `revision` made, where it is still kept and was no delete. Its key has changed since.
     pub(crate) fn version(&self, revision: Revision) -> Result<Option<Bytes>, Error> {
         let row = schema::revision(revision.main, revision.sub);
         if revision.main <= self.base()? {
             return Ok(self.snapshot.get(Family::Base, &row)?);
         }
-        let (header, event) = self.history(revision)?;
+        let (header, value) = self.history(revision)?;
         if header.delete {
             return Ok(None);
         }
+        if schema::has_flag(&value, schema::FLAG_STUB) {
+            // A running compaction takes it from Base if it was replaced by the compact revision.
+            let moved = self.snapshot.get(Family::Base, &row)?;
+            let is_lost = moved.is_none() && revision.main >= self.compact_revision();
+            return if is_lost { Err(Error::missing(Family::Base, &row)) } else { Ok(moved) };
+        }
+        let event = value.slice(schema::HISTORY_HEADER_BYTES..);
         let at = kv_offset(&event).ok_or_else(|| Error::undecodable(Family::History, &row))?;
         Ok(Some(event.slice(at..)))
     }
@@ -227,12 +234,13 @@ impl<'a> View<'a> {
         found.ok_or_else(|| Error::missing(Family::History, &from))
     }
 
+    /// A row of History: its header, and its whole value.
     pub(super) fn history(&self, revision: Revision) -> Result<(schema::HistoryHeader, Bytes), Error> {
         let row = schema::revision(revision.main, revision.sub);
         let value = self.snapshot.get(Family::History, &row)?.ok_or_else(|| Error::missing(Family::History, &row))?;
-        let (header, event) =
+        let (header, _) =
             schema::HistoryHeader::decode(&value).ok_or_else(|| Error::undecodable(Family::History, &row))?;
-        Ok((header, value.slice_ref(event)))
+        Ok((header, value))
     }
 
     fn visit_current(&self, range: &KeyRange, direction: Direction, visit: &mut VisitRow<'_>) -> Result<(), Error> {

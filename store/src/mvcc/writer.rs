@@ -18,6 +18,7 @@ use fairlead_proto::served::etcdserverpb as pb;
 use fairlead_proto::served::etcdserverpb::request_op::Request;
 use fairlead_proto::served::etcdserverpb::response_op::Response;
 
+use super::deferred::Deferral;
 use super::error::Error;
 use super::fence::{Fenced, count_change};
 use super::header_cache::HeaderCache;
@@ -44,6 +45,7 @@ pub struct Writer {
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) state: State,
     pub(crate) headers: HeaderCache,
+    pub(crate) deferral: Deferral,
 }
 
 impl Writer {
@@ -56,7 +58,8 @@ impl Writer {
             committed: &mut self.state,
             headers: &mut self.headers,
             headers_are_ahead: false,
-            group: Changes::default(),
+            group: Changes { deferral: self.deferral, ..Changes::default() },
+            committed_deferral: &mut self.deferral,
         }
         .started()
     }
@@ -74,6 +77,7 @@ pub(crate) struct Changes {
     pub batch: Batch,
     pub overlay: Overlay,
     pub state: Option<State>,
+    pub deferral: Deferral,
     /// Closed revisions.
     pub events: Vec<RevisionEvents>,
     /// (written, live) of the size account after each of them.
@@ -88,6 +92,7 @@ pub struct Group<'w> {
     pub(crate) engine: &'w dyn Engine,
     pub(crate) snapshot: OnceCell<Box<dyn Snapshot + 'w>>,
     pub(crate) committed: &'w mut State,
+    committed_deferral: &'w mut Deferral,
     pub(crate) headers: &'w mut HeaderCache,
     /// The cache knows changes that are not committed.
     pub(crate) headers_are_ahead: bool,
@@ -124,7 +129,12 @@ impl<'w> Group<'w> {
     }
 
     /// Notes that this group raises the cluster version.
-    pub(crate) fn cluster_version_raised(&mut self, _version: u32) {}
+    pub(crate) fn cluster_version_raised(&mut self, version: u32) {
+        if version >= schema::FORMAT_2_CLUSTER_VERSION && !self.group.deferral.is_on() {
+            self.group.deferral = Deferral::since(self.revision() + 1);
+            self.group.deferral.save(&mut self.group.batch);
+        }
+    }
 
     /// Puts a key.
     ///
@@ -246,7 +256,7 @@ impl<'w> Group<'w> {
             batch.put(Family::Meta, schema::META_MVCC, state.encode());
         }
         if !batch.ops.is_empty() {
-            while let Err(error) = self.write(batch.clone(), state.revision) {
+            while let Err(error) = self.write(&batch, state.revision) {
                 if !matches!(error, engine::Error::NoSpace { .. }) || !retry() {
                     return Err(error);
                 }
@@ -260,6 +270,7 @@ impl<'w> Group<'w> {
         );
         let compacted = state.compaction != self.committed.compaction;
         *self.committed = state;
+        *self.committed_deferral = self.group.deferral;
         self.headers_are_ahead = false;
         self.shared.publish(&state, compacted);
         if compacted {
@@ -269,7 +280,7 @@ impl<'w> Group<'w> {
     }
 
     /// Writes the batch, measured: some tens of nanoseconds for a group.
-    fn write(&self, batch: Batch, revision: i64) -> Result<(), engine::Error> {
+    fn write(&self, batch: &Batch, revision: i64) -> Result<(), engine::Error> {
         let metrics = &self.shared.config.metrics;
         let begun = Instant::now();
         // Against removal's look at a grave before it takes it, and against new fences; readers never touch this.
@@ -280,9 +291,9 @@ impl<'w> Group<'w> {
             self.shared.reads.invalidate();
         }
         if planted::is(Bug::AppliedApart) {
-            write_in_two(self.engine, batch)?;
+            write_in_two(self.engine, batch.clone())?;
         } else {
-            self.engine.write(batch)?;
+            self.engine.write_borrowed(batch)?;
         }
         let written = Instant::now();
         self.keep_fences(revision)?;

@@ -2,6 +2,8 @@
 //!
 //! openraft counts entries, for its snapshots and for what it keeps behind them; but an entry of ours is a whole batch, so
 //! five thousand may be 5 MB or 500. Its own purging is off, since two that purge can contradict each other (decision 0022).
+//! This also bounds what is replayed after a crash, which is the log behind the last snapshot: in bytes by the log's own bound,
+//! and in entries by [`REPLAYED_ENTRIES_MAX`], whatever `--snapshot-count` says.
 //! Promises: the log is purged only behind a snapshot, that is behind what is flushed, and by openraft, which spares what a
 //! live stream still sends. Does not: shorten a log whose entries are not applied.
 
@@ -20,6 +22,9 @@ use crate::log::Log;
 const KEPT: u64 = 2;
 /// A purge that is due by count alone waits until it removes so many entries: each is a record that has to be durable.
 const ENTRIES_A_PURGE: u64 = 256;
+/// Applied entries after which a snapshot is taken. etcd's users set `--snapshot-count` to 100,000 and more, as snapshots are
+/// costly there; here one is a flush.
+const REPLAYED_ENTRIES_MAX: u64 = 20_000;
 
 /// How long the log may become.
 pub(super) struct Retention {
@@ -39,8 +44,13 @@ impl Retention {
         let mut metrics = node.raft().metrics();
         let purging = async {
             while metrics.changed().await.is_ok() {
-                let surplus = self.surplus(&Reach::of(&metrics.borrow_and_update()));
-                if let Some(upto) = surplus
+                let reach = Reach::of(&metrics.borrow_and_update());
+                if let Some(upto) = reach.overdue_snapshot()
+                    && !snapshot(&node, upto).await
+                {
+                    return;
+                }
+                if let Some(upto) = self.surplus(&reach)
                     && !purge(&node, upto).await
                 {
                     return;
@@ -80,6 +90,11 @@ impl Reach {
         }
     }
 
+    /// The entry that the next snapshot must reach, if too many have been applied since the last one.
+    fn overdue_snapshot(self) -> Option<u64> {
+        self.applied.filter(|applied| applied.saturating_sub(self.snapshot.unwrap_or(0)) >= REPLAYED_ENTRIES_MAX)
+    }
+
     /// The last entry that is not among the `kept` newest of the snapshot, where a purge up to it is worth its while.
     fn behind_snapshot(self, kept: u64) -> Option<u64> {
         let upto = self.snapshot?.checked_sub(kept)?;
@@ -92,21 +107,34 @@ impl Reach {
 /// `false`: openraft has ended, which the watchdog sees to.
 async fn purge(node: &Node, upto: u64) -> bool {
     let mut metrics = node.raft().metrics();
-    let (mut asked_behind, mut asked_purge) = (None, false);
+    let mut asked = false;
+    while Reach::of(&metrics.borrow_and_update()).purged < Some(upto) {
+        if !std::mem::replace(&mut asked, true)
+            && (!snapshot(node, upto).await || node.raft().trigger().purge_log(upto).await.is_err())
+        {
+            return false;
+        }
+        if metrics.changed().await.is_err() {
+            return false;
+        }
+    }
+    true
+}
+
+/// Returns once a snapshot reaches the applied entry `upto`. `false`: openraft has ended.
+async fn snapshot(node: &Node, upto: u64) -> bool {
+    let mut metrics = node.raft().metrics();
+    let mut asked_behind = None;
     loop {
-        let Reach { snapshot, purged, .. } = Reach::of(&metrics.borrow_and_update());
-        if purged >= Some(upto) {
+        let reached = Reach::of(&metrics.borrow_and_update()).snapshot;
+        if reached >= Some(upto) {
             return true;
         }
-        let asked = if snapshot >= Some(upto) {
-            if std::mem::replace(&mut asked_purge, true) { Ok(()) } else { node.raft().trigger().purge_log(upto).await }
-        } else if asked_behind.replace(snapshot) == Some(snapshot) {
-            Ok(())
-        } else {
-            // One that was under way may end before `upto`: then it is asked for again.
-            node.raft().trigger().snapshot().await
-        };
-        if asked.is_err() || metrics.changed().await.is_err() {
+        // One that was under way may end before `upto`: then it is asked for again.
+        if asked_behind.replace(reached) != Some(reached) && node.raft().trigger().snapshot().await.is_err() {
+            return false;
+        }
+        if metrics.changed().await.is_err() {
             return false;
         }
     }
@@ -125,5 +153,14 @@ mod tests {
         assert_eq!(reach(4_000, None).behind_snapshot(5_000), None, "all are kept");
         assert_eq!(reach(20_000, Some(14_900)).behind_snapshot(5_000), None);
         assert_eq!(reach(20_000, Some(5_000)).behind_snapshot(5_000), Some(15_000));
+    }
+
+    #[test]
+    fn a_snapshot_is_due_once_a_crash_would_replay_too_many_entries() {
+        let due = |applied, snapshot| Reach { applied: Some(applied), snapshot, purged: None }.overdue_snapshot();
+        assert_eq!(Reach::default().overdue_snapshot(), None);
+        assert_eq!((due(19_999, None), due(20_000, None)), (None, Some(20_000)));
+        assert_eq!((due(49_999, Some(30_000)), due(50_001, Some(30_000))), (None, Some(50_001)));
+        assert_eq!(due(5, Some(30_000)), None, "a snapshot that is being installed");
     }
 }

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use super::{Block, Error, Reader, Scope, Summary};
-use crate::engine::schema::{FORMAT, META_FORMAT};
+use crate::engine::schema::{FORMAT_2, META_FORMAT, is_known_format};
 use crate::engine::{Batch, Direction, Engine, Family};
 
 /// Loads the snapshot at `path` into `engine`, which must hold nothing but the stamp of its form, and returns once all of it is
@@ -62,10 +62,10 @@ pub(super) fn refuse_other_form(path: &Path, block: &Block) -> Result<(), Error>
         return Ok(());
     }
     match block.records.iter().find(|(key, _)| key == META_FORMAT) {
-        Some((_, form)) if form != FORMAT => Err(Error::StateForm {
+        Some((_, form)) if !is_known_format(form) => Err(Error::StateForm {
             file: path.display().to_string(),
             found: String::from_utf8_lossy(form).into_owned(),
-            known: String::from_utf8_lossy(FORMAT).into_owned(),
+            known: String::from_utf8_lossy(FORMAT_2).into_owned(),
         }),
         _ => Ok(()),
     }
