@@ -67,7 +67,10 @@ pub struct Options {
 /// The highest revision that a bump may reach; the rest of the range is left for writes.
 const BUMPED_REVISION_MAX: i64 = i64::MAX / 2;
 
-/// The keys of `Family::Meta`, as [from, to), that describe the old cluster's members.
+/// The keys of `Family::Meta` for a downgrade and a change of members that the old cluster had begun.
+const UNFINISHED_CHANGES: [&str; 2] = ["downgrade", "member-change"];
+
+/// The keys of `Family::Meta`, as [from, to), for the members that the old cluster had removed.
 const REMOVED_IDS: (&[u8], &[u8]) = (b"removed/", b"removed0");
 
 /// The form of a verified file.
@@ -194,6 +197,7 @@ fn fill(snapshot: &Path, form: Form, config: &Config, engine: OpenEngine, option
     let (from, to) = meta::incarnation_range();
     batch.delete_range(Family::Meta, from, to);
     batch.delete_range(Family::Meta, REMOVED_IDS.0, REMOVED_IDS.1);
+    UNFINISHED_CHANGES.into_iter().for_each(|key| batch.delete(Family::Meta, key));
     // Term 0 is below every term that the new cluster will elect.
     batch.put(Family::Meta, Bytes::from_static(meta::APPLIED), meta::encode_applied(0, index));
     batch.put(Family::Meta, Bytes::from_static(meta::MEMBERSHIP), raft::restored_membership(index, members));

@@ -9,11 +9,16 @@
 
 mod backend;
 mod buckets;
+mod directory;
+mod entries;
 mod export;
 mod inspect;
+mod layout;
 mod load;
 mod offline;
 mod progress;
+mod roster;
+mod source;
 
 #[cfg(test)]
 mod snapshot_test;
@@ -21,6 +26,7 @@ mod snapshot_test;
 use std::io;
 
 pub(crate) use backend::is_database;
+pub(crate) use directory::import_data_dir;
 pub(crate) use export::export;
 pub use inspect::DatabaseStatus;
 pub(crate) use inspect::{Digest, inspect};
@@ -28,14 +34,7 @@ pub(crate) use load::load_snapshot;
 pub use offline::{defragment, hash_kv};
 pub use progress::Progress;
 
-use crate::config::Config;
-use crate::raft::OpenEngine;
 use crate::{engine, mvcc};
-
-/// Imports the data directory if it is etcd's; does nothing otherwise.
-pub(crate) async fn import_data_dir(_config: &Config, _engine: &OpenEngine) -> Result<(), String> {
-    Ok(())
-}
 
 /// Why one of etcd's files cannot be used. The caller adds the file's name.
 #[derive(Debug, thiserror::Error)]

@@ -47,6 +47,8 @@ pub(crate) fn print(columns: &[Column], form: Form, out: &mut impl Write) -> io:
             let members: Vec<String> = columns.iter().map(|it| format!("\"{}\":{}", it.json, it.value)).collect();
             writeln!(out, "{{{}}}", members.join(","))
         }
-        Form::Table => super::status::table(&columns.iter().map(|it| it.title).collect::<Vec<_>>(), &shown, out),
+        Form::Table => {
+            super::status::table(&columns.iter().map(|it| it.title).collect::<Vec<_>>(), &shown, |_| true, out)
+        }
     }
 }

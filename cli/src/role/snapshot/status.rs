@@ -59,7 +59,7 @@ fn print(summary: &Summary, form: Form, out: &mut impl Write) -> Result<()> {
         Form::Json => writeln!(out, "{}", json(summary, &version))?,
         Form::Table => {
             let titles = ["HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"];
-            table(&titles, &[&hash, &revision, &keys, &size, &version], out)?;
+            table(&titles, &[&hash, &revision, &keys, &size, &version], is_number, out)?;
         }
     }
     Ok(())
@@ -83,8 +83,17 @@ fn json(summary: &Summary, version: &str) -> serde_json::Value {
     })
 }
 
-/// One row under its titles, numbers to the right, as etcdutl draws it.
-pub(super) fn table(titles: &[&str], row: &[&str], out: &mut impl Write) -> std::io::Result<()> {
+fn is_number(cell: &str) -> bool {
+    cell.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// One row under its titles, as etcdutl draws it.
+pub(super) fn table(
+    titles: &[&str],
+    row: &[&str],
+    aligns_right: fn(&str) -> bool,
+    out: &mut impl Write,
+) -> std::io::Result<()> {
     let widths: Vec<usize> = titles.iter().zip(row).map(|(title, cell)| title.len().max(cell.len())).collect();
     let line: String = widths.iter().map(|width| format!("+{}", "-".repeat(width + 2))).collect();
     writeln!(out, "{line}+")?;
@@ -93,7 +102,7 @@ pub(super) fn table(titles: &[&str], row: &[&str], out: &mut impl Write) -> std:
     }
     writeln!(out, "|\n{line}+")?;
     for (cell, width) in row.iter().zip(&widths) {
-        if cell.bytes().all(|byte| byte.is_ascii_digit()) {
+        if aligns_right(cell) {
             write!(out, "| {cell:>width$} ")?;
         } else {
             write!(out, "| {cell:<width$} ")?;

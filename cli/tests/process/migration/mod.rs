@@ -1,3 +1,11 @@
-//! Moving from etcd and back, and scheduled backups.
+//! Moving from etcd and back, and scheduled backups. etcd is the one in `FAIRLEAD_ETCD_BIN`, or else on the `PATH`.
 
-crate::flags::scenarios! {}
+mod backups;
+mod directories;
+mod harness;
+mod kubernetes;
+mod snapshots;
+
+crate::flags::scenarios! {
+    backups::scheduled_backups => "backup-dir backup-interval backup-retention";
+}

@@ -1,0 +1,132 @@
+//! The cluster of upstream's kube-apiserver moves from etcd to Fairlead and back by snapshot, and in again by data directory.
+
+use std::fs::{self, File};
+use std::path::PathBuf;
+
+use fairlead_chaos_tests::cluster::process::Port;
+use fairlead_client::etcd::kv;
+use fairlead_proto::etcd::etcdserverpb as pb;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+
+use super::harness::{Server, fairlead, output, real_etcd};
+use crate::node::eventually;
+
+const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
+const SECRETS: &str = "/api/v1/namespaces/default/secrets";
+const EVENTS: &str = "/api/v1/namespaces/default/events";
+
+/// The lists that are compared. Events have a lease.
+const LISTS: [&str; 6] = [
+    CONFIG_MAPS,
+    SECRETS,
+    EVENTS,
+    "/api/v1/namespaces",
+    "/api/v1/services",
+    "/apis/rbac.authorization.k8s.io/v1/clusterroles",
+];
+
+struct Apiserver {
+    programs: PathBuf,
+    directory: TempDir,
+    port: Port,
+}
+
+impl Apiserver {
+    fn new(programs: PathBuf) -> Apiserver {
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("key"), rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
+        fs::write(directory.path().join("tokens"), "token,admin,1,system:masters\n").unwrap();
+        Apiserver { programs, directory, port: Port::reserve().unwrap() }
+    }
+
+    async fn start(&self, store: &Server) -> Child {
+        let flags = format!(
+            "--etcd-servers={} --bind-address=127.0.0.1 --advertise-address=127.0.0.1 --secure-port={} --cert-dir=certs \
+             --endpoint-reconciler-type=none --service-cluster-ip-range=10.96.0.0/24 --token-auth-file=tokens \
+             --authorization-mode=RBAC --service-account-issuer=test --service-account-key-file=key \
+             --service-account-signing-key-file=key --etcd-compaction-interval=0",
+            store.url(),
+            self.port.address().port()
+        );
+        let (mut command, log) =
+            (Command::new(self.programs.join("kube-apiserver")), self.directory.path().join("log"));
+        command.args(flags.split_whitespace()).current_dir(self.directory.path()).kill_on_drop(true);
+        let process = command.stderr(File::create(&log).unwrap()).spawn().unwrap();
+        let ready = eventually(async || {
+            tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+            self.kubectl("get --raw /readyz").await.is_ok()
+        });
+        assert!(ready.await, "{}", fs::read_to_string(log).unwrap());
+        process
+    }
+
+    async fn kubectl(&self, args: &str) -> Result<String, String> {
+        let mut command = Command::new(self.programs.join("kubectl"));
+        command.arg(format!("--server=https://{}", self.port.address()));
+        command.args(["--token=token", "--insecure-skip-tls-verify", "--kubeconfig=/dev/null"]);
+        output(command.args(args.split_whitespace()).current_dir(self.directory.path())).await
+    }
+
+    /// Creates objects with `name`, and one that it deletes again.
+    async fn write(&self, name: &str) {
+        for (path, name, mut object) in [
+            (CONFIG_MAPS, name, json!({ "data": { "k": name } })),
+            (CONFIG_MAPS, "deleted", json!({})),
+            (SECRETS, name, json!({ "stringData": { "k": name } })),
+            (EVENTS, name, json!({ "involvedObject": { "namespace": "default", "name": name } })),
+        ] {
+            object["metadata"] = json!({ "name": name });
+            fs::write(self.directory.path().join("object"), object.to_string()).unwrap();
+            self.kubectl(&format!("create --raw {path} -f object")).await.unwrap();
+        }
+        self.kubectl(&format!("delete --raw {CONFIG_MAPS}/deleted")).await.unwrap();
+    }
+
+    async fn objects(&self) -> Vec<Value> {
+        let mut objects = Vec::new();
+        for path in LISTS {
+            let list: Value = serde_json::from_str(&self.kubectl(&format!("get --raw {path}")).await.unwrap()).unwrap();
+            objects.extend_from_slice(list["items"].as_array().unwrap());
+        }
+        objects
+    }
+}
+
+#[tokio::test]
+async fn cluster_of_kube_apiserver_keeps_its_hash_and_objects_through_every_move() {
+    let Some(programs) = std::env::var_os("FAIRLEAD_KUBERNETES_BIN") else {
+        return println!("skipped: set FAIRLEAD_KUBERNETES_BIN to a directory with kube-apiserver and kubectl");
+    };
+    let Some(etcd) = real_etcd() else { return };
+    let (api, mut store) = (Apiserver::new(programs.into()), Server::alone());
+    store.start(&etcd).await;
+    let mut process = api.start(&store).await;
+    for (name, target, by_snapshot) in [("in", fairlead(), true), ("out", etcd, true), ("directory", fairlead(), false)]
+    {
+        api.write(name).await;
+        let objects = api.objects().await;
+        assert!(objects.len() > 50 && objects.iter().any(|object| object["metadata"]["name"] == name));
+        process.kill().await.unwrap();
+        // Leases may expire during the move, so the hashes are those of a fixed revision.
+        let client = store.client();
+        let revision = client.range(kv::key("/")).await.unwrap().header.unwrap().revision;
+        client.compact(pb::CompactionRequest { revision: revision - 2, physical: true }).await.unwrap();
+        let hash = client.hash_kv(revision).await.unwrap().hash;
+        if by_snapshot {
+            store.save("").await;
+            store = Server::restored(&target, &store.path("saved.db"), "").await;
+        } else {
+            store.stop(Signal::KILL).await;
+            store.start(&target).await;
+        }
+        assert_eq!(store.client().hash_kv(revision).await.unwrap().hash, hash, "{name}");
+        process = api.start(&store).await;
+        let found = api.objects().await;
+        let differing: Vec<_> = objects.iter().filter(|object| !found.contains(object)).collect();
+        assert!(differing.is_empty() && found.len() == objects.len(), "{name}: {differing:?}");
+    }
+    api.write("last").await;
+}

@@ -1,0 +1,221 @@
+//! Imports the data directory of a stopped etcd member.
+//!
+//! The database becomes our state. Every entry of the WAL after it, committed or not, becomes an entry of our log with the same
+//! term and position, and the term and vote carry over. So the member is the same Raft node as before, and the next election
+//! settles the tail, however the members' databases and commit indexes differ. Our indexes count from 0 where etcd's count
+//! from 1, and clients are shown one more.
+
+use std::fs::File;
+use std::mem;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fairlead_etcdfile::wal;
+use fairlead_proto::served::etcdserverpb as pb;
+use prost::Message;
+use rustix::fs::{FlockOperation, fcntl_lock};
+use tokio::sync::oneshot;
+
+use super::buckets::{self, ours};
+use super::entries::Converter;
+use super::layout::{Layout, Pending};
+use super::load::{Checkpoints, load};
+use super::offline::lock;
+use super::roster::Roster;
+use super::source::{Source, about};
+use super::{Error, with_causes};
+use crate::apply::meta;
+use crate::config::Config;
+use crate::data_dir::Identity;
+use crate::engine::{Batch, Engine, Family};
+use crate::log::{self, Log, LogId, RealDisk};
+use crate::raft::{self, OpenEngine, seed};
+use crate::{alarm, lease, member, simulated};
+
+/// Bytes of entries that are appended to the log at once.
+const APPEND_BYTES_MAX: usize = 4 << 20;
+
+/// What an entry costs in memory beside its payload.
+const ENTRY_OVERHEAD_BYTES: usize = 128;
+
+/// Imports the data directory if it is etcd's, or finishes an import that was interrupted; does nothing otherwise.
+pub(crate) async fn import_data_dir(config: &Config, engine: &OpenEngine) -> Result<(), String> {
+    let layout = Layout::new(&config.data_dir, config.wal_dir.as_deref());
+    if layout.pending().is_none() {
+        return Ok(());
+    }
+    let (config, engine) = (config.clone(), Arc::clone(engine));
+    let imported = simulated::blocking(move || import(&layout, &config, engine)).await;
+    imported.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+}
+
+fn import(layout: &Layout, config: &Config, engine: OpenEngine) -> Result<(), Error> {
+    let _against_other_imports = lock(&layout.root)?;
+    match layout.pending() {
+        None => return Ok(()),
+        Some(Pending::Renames) => tracing::info!(target: "migration", "finishing an interrupted import"),
+        Some(Pending::Import) => {
+            let _against_etcd = lock(&layout.member.join("snap/db"))?;
+            let wal_dir = find_wal(layout)?;
+            layout.prepare()?;
+            tracing::info!(target: "migration", data_dir = %layout.root.display(), "importing etcd's data directory");
+            if let Err(error) = stage(layout, &wal_dir, config, engine).and_then(|()| layout.commit()) {
+                // The next attempt removes what is left.
+                layout.discard().ok();
+                return Err(Error::Invalid(format!("{error}; etcd's files are unchanged")));
+            }
+        }
+    }
+    layout.finish()?;
+    tracing::info!(target: "migration", original = %layout.original.display(), "imported etcd's data directory");
+    Ok(())
+}
+
+/// The directory with etcd's WAL. etcd holds a lock on the newest file while it runs.
+fn find_wal(layout: &Layout) -> Result<PathBuf, Error> {
+    let default = layout.member.join("wal");
+    for directory in layout.wal_dir.iter().chain([&default]).filter(|directory| directory.exists()) {
+        let files = wal::files(directory).map_err(|error| about(directory)(error.into()))?;
+        let Some((_, newest)) = files.last() else { continue };
+        let opened = File::open(newest).map_err(|error| about(newest)(error.into()))?;
+        if let Err(error) = fcntl_lock(&opened, FlockOperation::NonBlockingLockShared) {
+            return Err(Error::Invalid(format!("cannot lock {}: {error}; stop etcd first", newest.display())));
+        }
+        return Ok(directory.clone());
+    }
+    let searched = layout.wal_dir.as_ref().unwrap_or(&default).display();
+    let remedy =
+        "give the --wal-dir that etcd had, or restore member/snap/db with `snapshot restore --skip-hash-check`";
+    Err(Error::Invalid(format!("{searched} has no WAL files; {remedy}")))
+}
+
+fn report(step: &str, percent: u64) {
+    tracing::info!(target: "migration", step, percent, "the import is in progress");
+}
+
+fn failed(error: impl std::error::Error) -> Error {
+    Error::Invalid(with_causes(&error))
+}
+
+/// Builds a complete member directory beside etcd's.
+fn stage(layout: &Layout, wal_dir: &Path, config: &Config, engine: OpenEngine) -> Result<(), Error> {
+    let snap_dir = layout.member.join("snap");
+    let mut source = Source::open(&snap_dir, wal_dir, Some(report))?;
+    // From 3.6 on the limit is a flag, and the members come from the database.
+    let learners_max = if source.backend.storage_version.is_some() { usize::MAX } else { 1 };
+    let ttl_min = lease::ttl_min(config.election_timeout);
+    let mut converter = Converter { roster: Roster::default(), learners_max, ttl_min };
+    source.find_members(&snap_dir, &mut converter)?;
+    let (mut roster, owner) = (converter.roster.clone(), source.wal.owner);
+    if roster.removed.contains(&owner.member) {
+        return Err(Error::Invalid(format!("member {:x} has been removed from its cluster", owner.member)));
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().build()?;
+    let last_index = runtime.block_on(write_log(&source, &mut converter, &layout.staged_log(), config))?;
+    // A publication has no entry of ours, so it takes effect now. Every member publishes again at its start.
+    converter.roster.members.into_values().for_each(|member| roster.publish(member));
+    if converter.roster.has_v2_keys {
+        tracing::warn!(target: "migration", "etcd has keys of the v2 API; they are not imported");
+    }
+
+    let engine = raft::open_state(&layout.staged.join("state"), engine).map_err(failed)?;
+    // Most versions of etcd do not save checkpoints, so the members would disagree about them.
+    load(&mut source.backend, &*engine, Checkpoints::Dropped, Some(report))?;
+    write_cluster(&mut source, roster, &*engine)?;
+    engine.flush()?;
+
+    let (name, token) = (config.name.clone(), config.initial_cluster_token.clone());
+    let identity =
+        Identity { format: 1, cluster: owner.cluster, member: owner.member, incarnation: rand::random(), name, token };
+    raft::replace_file(&layout.staged.join("IDENTITY"), &serde_json::to_vec_pretty(&identity).map_err(failed)?)?;
+    tracing::info!(
+        target: "migration",
+        cluster_id = format!("{:x}", owner.cluster),
+        local_member_id = format!("{:x}", owner.member),
+        consistent_index = source.applied.index,
+        commit_index = source.wal.hard_state.commit,
+        last_index,
+        torn_tail = source.wal.torn,
+        "converted etcd's database and WAL"
+    );
+    Ok(())
+}
+
+/// Our id of the last entry in the database.
+fn applied_id(source: &Source) -> Option<LogId> {
+    source.applied.index.checked_sub(1).map(|index| LogId { term: source.applied.term, index })
+}
+
+/// Writes the members, the alarms and the position in the log.
+fn write_cluster(source: &mut Source, roster: Roster, engine: &dyn Engine) -> Result<(), Error> {
+    let mut batch = Batch::default();
+    if let Some(applied) = applied_id(source) {
+        batch.put(Family::Meta, meta::APPLIED, meta::encode_applied(applied.term, applied.index));
+        batch.put(Family::Meta, meta::MEMBERSHIP, seed::membership_record(applied, roster.nodes()).map_err(failed)?);
+    }
+    for id in roster.removed {
+        batch.put(Family::Meta, [ours::REMOVED, &id.to_be_bytes()].concat(), Bytes::new());
+    }
+    for (id, found) in roster.members {
+        batch.put(Family::Members, member::key(id), member::record(&found.into()));
+    }
+    source.backend.scan(buckets::ALARM, |key, _| {
+        let raised = pb::AlarmMember::decode(key.clone()).map_err(|_| Error::malformed(buckets::ALARM, &key))?;
+        if raised.alarm() != pb::AlarmType::None {
+            batch.put(Family::Alarms, alarm::key(raised.member_id, raised.alarm()), Bytes::new());
+        }
+        Ok(())
+    })?;
+    Ok(engine.write(batch)?)
+}
+
+/// Returns etcd's index of the last entry.
+async fn write_log(source: &Source, converter: &mut Converter, path: &Path, config: &Config) -> Result<u64, Error> {
+    let settings = log::Config { segment_bytes: config.log_segment_bytes, ..log::Config::default() };
+    let log =
+        Log::open(path, Arc::new(RealDisk::new(path, true)?), settings, log::Metrics::default()).map_err(failed)?;
+    let written = fill_log(&log, source, converter).await;
+    log.close().await;
+    written
+}
+
+async fn fill_log(log: &Log, source: &Source, converter: &mut Converter) -> Result<u64, Error> {
+    if let Some(applied) = applied_id(source) {
+        log.reset(applied).await.map_err(failed)?;
+    }
+    let (state, mut last) = (source.wal.hard_state, source.applied);
+    let (mut pending, mut pending_bytes, mut committed) = (Vec::new(), 0, None);
+    for entry in source.wal.entries_after(last.index)?.take_while(|_| source.has_tail) {
+        let entry = entry?;
+        if entry.term < last.term {
+            return Err(Error::Invalid(format!(
+                "entry {} of the WAL has a lower term than the one before",
+                entry.index
+            )));
+        }
+        last = wal::Position { index: entry.index, term: entry.term };
+        let (id, payload) = (LogId { term: entry.term, index: entry.index - 1 }, converter.convert(&entry)?);
+        committed = Some(id).filter(|_| entry.index <= state.commit).or(committed);
+        pending_bytes += payload.len() + ENTRY_OVERHEAD_BYTES;
+        pending.push(log::Entry { id, payload });
+        if pending_bytes >= APPEND_BYTES_MAX {
+            append(log, mem::take(&mut pending)).await?;
+            pending_bytes = 0;
+        }
+    }
+    if !pending.is_empty() {
+        append(log, pending).await?;
+    }
+    committed.into_iter().for_each(|id| log.save_committed(id));
+    // etcd writes entries before the term that came with them, and votes only after both.
+    let vote = if state.term >= last.term { seed::vote(state.term, state.vote) } else { seed::vote(last.term, 0) };
+    log.save_vote(vote).await.map_err(failed)?;
+    Ok(last.index)
+}
+
+async fn append(log: &Log, entries: Vec<log::Entry>) -> Result<(), Error> {
+    let (done, durable) = oneshot::channel();
+    log.append(entries, Box::new(move |result| drop(done.send(result))));
+    durable.await.map_err(failed)?.map_err(failed)
+}

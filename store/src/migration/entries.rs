@@ -1,0 +1,199 @@
+//! Converts the entries of etcd's log into ours, one for one.
+//!
+//! The result depends only on the entry, on the members before it and on settings that are equal across a cluster. So two
+//! members whose logs agreed under etcd have logs that agree here.
+
+use bytes::{Bytes, BytesMut};
+use fairlead_etcdfile::raftpb::{self, ConfChange, Entry};
+use fairlead_proto::served::etcdserverpb as pb;
+use prost::Message;
+
+use super::Error;
+use super::buckets::Member;
+use super::roster::{Roster, parse_json};
+use crate::apply::{self, BatchId, Command, Proposal};
+use crate::raft::seed;
+use crate::{auth, lease};
+
+/// No member has the id 0, so none waits for the results.
+const NO_PROPOSER: BatchId = BatchId { member: 0, boot: 0, batch: 0 };
+
+/// etcd's `InternalRaftRequest`, without the requests of auth and those that have no effect here: reads, lease checkpoints and
+/// etcd's own cluster version.
+#[derive(Message)]
+struct Request {
+    #[prost(message, optional, tag = "100")]
+    header: Option<Header>,
+    #[prost(message, optional, tag = "4")]
+    put: Option<pb::PutRequest>,
+    #[prost(message, optional, tag = "5")]
+    delete_range: Option<pb::DeleteRangeRequest>,
+    /// Encoded, because it may be nested more deeply than prost allows.
+    #[prost(bytes = "bytes", optional, tag = "6")]
+    txn: Option<Bytes>,
+    #[prost(message, optional, tag = "7")]
+    compaction: Option<pb::CompactionRequest>,
+    #[prost(message, optional, tag = "8")]
+    lease_grant: Option<pb::LeaseGrantRequest>,
+    #[prost(message, optional, tag = "9")]
+    lease_revoke: Option<pb::LeaseRevokeRequest>,
+    #[prost(message, optional, tag = "10")]
+    alarm: Option<pb::AlarmRequest>,
+    #[prost(message, optional, tag = "1301")]
+    publication: Option<Publication>,
+}
+
+#[derive(Message)]
+struct Header {
+    #[prost(string, tag = "2")]
+    user: String,
+    #[prost(uint64, tag = "3")]
+    auth_revision: u64,
+}
+
+#[derive(Message)]
+struct Publication {
+    #[prost(uint64, tag = "1")]
+    member: u64,
+    #[prost(message, optional, tag = "2")]
+    attributes: Option<Attributes>,
+}
+
+#[derive(Message)]
+struct Attributes {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(string, repeated, tag = "2")]
+    client_urls: Vec<String>,
+}
+
+/// A request of the v2 API, by which members up to 3.5 also publish their attributes. Any other request decodes without a method.
+#[derive(Message)]
+struct V2Request {
+    #[prost(bytes = "bytes", tag = "2")]
+    method: Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    path: Bytes,
+    #[prost(bytes = "bytes", tag = "4")]
+    value: Bytes,
+}
+
+pub(super) struct Converter {
+    /// The members after the last entry.
+    pub(super) roster: Roster,
+    pub(super) learners_max: usize,
+    /// etcd raises a shorter TTL to this when it applies a grant; we do so before we propose it.
+    pub(super) ttl_min: i64,
+}
+
+impl Converter {
+    /// Follows an entry whose effect is in the database already.
+    pub(super) fn skip(&mut self, entry: &Entry) -> Result<(), Error> {
+        match entry.kind {
+            raftpb::ENTRY_NORMAL => self.request(entry).map(drop),
+            _ => self.change_members(entry).map(drop),
+        }
+    }
+
+    /// The payload of our entry at the same position.
+    pub(super) fn convert(&mut self, entry: &Entry) -> Result<Bytes, Error> {
+        if entry.kind != raftpb::ENTRY_NORMAL {
+            if !self.change_members(entry)? {
+                return Ok(seed::blank_entry());
+            }
+            return seed::membership_entry(self.roster.nodes()).map_err(invalid(entry));
+        }
+        let Some(request) = self.request(entry)? else { return Ok(seed::blank_entry()) };
+        let proposal = match auth::Change::from_etcd(entry.data.clone()).map_err(invalid(entry))? {
+            Some(change) => Some(Proposal::Auth(change)),
+            None => self.proposal(request).map_err(invalid(entry))?,
+        };
+        let Some(proposal) = proposal else { return Ok(seed::blank_entry()) };
+        let mut payload = BytesMut::new();
+        apply::encode_header(NO_PROPOSER, 1, &mut payload);
+        proposal.encode(&mut payload);
+        Ok(payload.freeze())
+    }
+
+    fn change_members(&mut self, entry: &Entry) -> Result<bool, Error> {
+        if entry.kind != raftpb::ENTRY_CONF_CHANGE {
+            return Err(invalid(entry)(format!("it has the unknown type {}", entry.kind)));
+        }
+        let change = ConfChange::decode(entry.data.clone()).map_err(invalid(entry))?;
+        self.roster.change(&change, self.learners_max).map_err(invalid(entry))
+    }
+
+    /// The entry's request, unless it is of the v2 API. Notes published attributes in the roster.
+    fn request(&mut self, entry: &Entry) -> Result<Option<Request>, Error> {
+        let v2 = V2Request::decode(entry.data.clone()).map_err(invalid(entry))?;
+        if !v2.method.is_empty() {
+            let path = String::from_utf8_lossy(&v2.path);
+            let id = path.strip_prefix("/0/members/").and_then(|rest| rest.strip_suffix("/attributes"));
+            if let Some(id) = id.and_then(|id| u64::from_str_radix(id, 16).ok()) {
+                self.roster.publish(Member { id, ..parse_json(&v2.value).map_err(invalid(entry))? });
+            }
+            self.roster.has_v2_keys |= path.starts_with("/1/") && matches!(&v2.method[..], b"PUT" | b"POST");
+            return Ok(None);
+        }
+        let mut request = Request::decode(entry.data.clone()).map_err(invalid(entry))?;
+        if let Some(Publication { member: id, attributes }) = request.publication.take() {
+            let Attributes { name, client_urls } = attributes.unwrap_or_default();
+            self.roster.publish(Member { id, name, client_urls, ..Member::default() });
+        }
+        Ok(Some(request))
+    }
+
+    fn proposal(&self, request: Request) -> Result<Option<Proposal>, apply::txn::Error> {
+        let Request { header, put, delete_range, txn, compaction, lease_grant, lease_revoke, alarm, .. } = request;
+        let grant = lease_grant.filter(|grant| grant.id != 0 && grant.ttl <= lease::TTL_MAX);
+        let grant = grant.map(|grant| pb::LeaseGrantRequest { ttl: grant.ttl.max(self.ttl_min), ..grant });
+        let alarm = alarm.filter(|alarm| alarm.alarm() != pb::AlarmType::None);
+        // etcd checks no permission when it applies these.
+        let unchecked = [compaction.map(Command::Compact), grant.map(Command::LeaseGrant), alarm.map(Command::Alarm)];
+        let checked = [
+            put.map(Command::Put),
+            delete_range.map(Command::DeleteRange),
+            txn.map(apply::txn::decode).transpose()?.map(Command::Txn),
+            lease_revoke.map(Command::LeaseRevoke),
+        ];
+        let Header { user, auth_revision } = header.unwrap_or_default();
+        let checked = checked.into_iter().flatten().next().map(|it| Proposal::on_behalf(user, auth_revision, it));
+        Ok(checked.or(unchecked.into_iter().flatten().next().map(Proposal::Command)))
+    }
+}
+
+fn invalid<E: std::fmt::Display>(entry: &Entry) -> impl FnOnce(E) -> Error + use<E> {
+    let index = entry.index;
+    move |error| Error::Invalid(format!("entry {index} of the WAL cannot be converted: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn convert(data: Vec<u8>) -> Result<Option<Proposal>, Error> {
+        let mut converter = Converter { roster: Roster::default(), learners_max: 1, ttl_min: 2 };
+        let mut payload = converter.convert(&Entry { kind: 0, term: 1, index: 9, data: data.into() })?;
+        Ok(apply::decode_header(&mut payload).ok().map(|_| Proposal::decode(&mut payload).unwrap()))
+    }
+
+    #[test]
+    fn grants_get_the_ttl_that_etcd_gives_them() {
+        let grant = |ttl| pb::LeaseGrantRequest { id: 5, ttl };
+        let converted = |ttl| convert(Request { lease_grant: Some(grant(ttl)), ..Default::default() }.encode_to_vec());
+        assert_eq!(converted(1).unwrap(), Some(Proposal::Command(Command::LeaseGrant(grant(2)))));
+        assert_eq!(converted(lease::TTL_MAX + 1).unwrap(), None);
+    }
+
+    #[test]
+    fn writes_keep_their_user_and_other_entries_are_blank_or_errors() {
+        let put = pb::PutRequest { key: "k".into(), ..Default::default() };
+        let header = Some(Header { user: "u".into(), auth_revision: 3 });
+        let request = Request { header, put: Some(put.clone()), ..Default::default() }.encode_to_vec();
+        assert_eq!(convert(request.clone()).unwrap(), Some(Proposal::on_behalf("u".into(), 3, Command::Put(put))));
+        // Its value has the field number of a put.
+        let v2 = V2Request { method: "PUT".into(), path: "/1/k".into(), value: "\n\x01k".into() };
+        assert_eq!((convert(v2.encode_to_vec()).unwrap(), convert(Vec::new()).unwrap()), (None, None));
+        assert!(convert(request[..request.len() - 1].to_vec()).unwrap_err().to_string().contains("entry 9"));
+    }
+}
