@@ -3,7 +3,8 @@
 #
 # Each need is found by what is used (a program, a header), so that other ways of installing count too. Installs with apt
 # as root, or through a password-less sudo; otherwise says what is missing. Never installs a Rust toolchain: that choice
-# is yours. Usage: scripts/setup.sh [build|test|proof]   (test, the default, includes build; proof includes both)
+# is yours. Usage: scripts/setup.sh [build|test|proof|patroni]   (test, the default, includes build; proof includes both;
+# patroni is what scripts/patroni.sh runs, and nothing else)
 set -euo pipefail
 
 readonly what=${1:-test}
@@ -73,6 +74,13 @@ find_missing() {
     has strace || need strace
 }
 
+find_missing_for_patroni() {
+    has "${PATRONI:-patroni}" || need patroni python3-etcd
+    compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || need postgresql
+    has curl || need curl
+    has python3 || need python3
+}
+
 as_root() {
     if [ "$(id -u)" = 0 ]; then "$@"; else sudo -n "$@"; fi
 }
@@ -103,7 +111,7 @@ install_missing() {
     fi
     # Tests start these themselves. Left enabled, they would start at the next boot, the registry on an open port.
     local service
-    for service in containerd docker-registry; do
+    for service in containerd docker-registry patroni postgresql; do
         if [[ " ${missing[*]} " == *" $service "* ]] && has systemctl; then
             as_root systemctl disable "$service" >&2 || printf 'setup: could not disable the service %s\n' "$service" >&2
         fi
@@ -120,6 +128,11 @@ install_kubernetes() {
         fail "micromamba could not install Kubernetes $kubernetes_version; FAIRLEAD_KUBERNETES_BIN can name another copy"
 }
 
+if [ "$what" = patroni ]; then
+    find_missing_for_patroni
+    [ ${#missing[@]} -eq 0 ] || install_missing
+    exit
+fi
 check_rust
 find_missing
 [ ${#missing[@]} -eq 0 ] || install_missing

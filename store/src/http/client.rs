@@ -1,11 +1,15 @@
 //! What the client listeners serve over plain HTTP beyond the pages that every listener has.
 
 use axum::Router;
+use axum::extract::{Request, State};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use fairlead_gateway::Gateway;
 use http::StatusCode;
 
 use super::{cors, pprof, vars};
+use crate::net::Connection;
 use crate::rpc::Context;
 
 /// The routers of the client listeners that speak plain HTTP.
@@ -36,5 +40,16 @@ impl ClientRouters {
 }
 
 fn gateway(ctx: &Context, services: Router) -> Router {
-    Gateway::new(services, ctx.limits.receive_bytes_max(), ctx.tasks().clone(), ctx.shutdown.clone()).into_router()
+    let gateway = Gateway::new(services, ctx.limits.receive_bytes_max(), ctx.tasks().clone(), ctx.shutdown.clone());
+    gateway.into_router().route_layer(from_fn_with_state(ctx.clone(), reject_common_name))
+}
+
+/// As in etcd, a certificate does not name the user of a gateway request, and a client that may expect it to is rejected.
+async fn reject_common_name(State(ctx): State<Context>, request: Request, next: Next) -> Response {
+    let certificate = request.extensions().get::<Connection>().and_then(|connection| connection.certificate.as_deref());
+    if ctx.extras().auth.rejects_at_gateway(certificate) {
+        let text = "CommonName of client sending a request against gateway will be ignored and not used as expected\n";
+        return (StatusCode::BAD_REQUEST, text).into_response();
+    }
+    next.run(request).await
 }

@@ -56,6 +56,6 @@ fn refresh(ctx: &Context) {
     mvcc.watcher_total.set(count(watch.watchers));
     mvcc.slow_watcher_total.set(count(watch.slow_watchers));
     mvcc.pending_events_total.set(count(watch.pending_responses));
-    ctx.metrics.lease.auth_revision.set(1);
+    ctx.metrics.lease.auth_revision.set(signed(ctx.extras().auth.revision()));
     ctx.metrics.process.refresh();
 }
