@@ -13,6 +13,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// Every failpoint of this crate.
 pub const NAMES: &[&str] = &[
     "afterCommit",
+    "afterStartDBTxn",
+    "afterWritebackBuf",
     "applyAfterOpenSnapshot",
     "applyBeforeOpenSnapshot",
     "beforeAppendConfChange",
@@ -24,7 +26,11 @@ pub const NAMES: &[&str] = &[
     "beforeLookupWhenLeaseTimeToLive",
     "beforeRangeStreamChunk",
     "beforeSendWatchResponse",
+    "beforeStartDBTxn",
     "beforeSyncWatchers",
+    "beforeWritebackBuf",
+    "commitAfterPreCommitHook",
+    "commitBeforePreCommitHook",
     "compactAfterCommitBatch",
     "compactAfterCommitScheduledCompact",
     "compactAfterSetFinishedCompact",
@@ -38,6 +44,7 @@ pub const NAMES: &[&str] = &[
     "raftAfterApplySnap",
     "raftAfterSave",
     "raftAfterSaveSnap",
+    "raftAfterWALRelease",
     "raftBeforeApplySnap",
     "raftBeforeFollowerSend",
     "raftBeforeLeaderSend",
@@ -48,6 +55,8 @@ pub const NAMES: &[&str] = &[
     "snapshot_file::before_rename",
     "snapshot_file::block_loaded",
     "snapshot_file::block_written",
+    "walAfterSync",
+    "walBeforeSync",
 ];
 
 /// Why a failpoint was left as it was.

@@ -77,7 +77,16 @@ fn a_crash_at_each_failpoint_loses_no_revision_and_changes_no_hash() {
             drop(writer);
         }
     }
-    for (point, revision) in [("beforeCommit", 2), ("afterCommit", 3)] {
+    for (point, revision) in [
+        ("beforeStartDBTxn", 2),
+        ("afterStartDBTxn", 2),
+        ("beforeCommit", 2),
+        ("commitBeforePreCommitHook", 2),
+        ("commitAfterPreCommitHook", 2),
+        ("afterCommit", 3),
+        ("beforeWritebackBuf", 3),
+        ("afterWritebackBuf", 3),
+    ] {
         let engine = Arc::new(MemEngine::new());
         let (_, mut writer) = Mvcc::open(engine.clone(), Config::default()).expect("opens");
         put(&mut writer, "a".to_owned());

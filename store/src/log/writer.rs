@@ -82,7 +82,9 @@ impl Writer {
             self.put_committed(id).await?;
         }
         self.write_out()?;
+        fail::fail_point!("walBeforeSync");
         self.sync()?;
+        fail::fail_point!("walAfterSync");
         fail::fail_point!("raftAfterSave");
         Ok(())
     }
@@ -127,6 +129,7 @@ impl Writer {
                 _ => self.disk.unlink(&path).map_err(Error::io("remove", &path))?,
             }
         }
+        fail::fail_point!("raftAfterWALRelease");
         Ok(())
     }
 

@@ -200,6 +200,7 @@ impl Mvcc {
         }
         // The engine waits for open snapshots, and on an idle store nothing else would close the cached one.
         self.shared.reads.invalidate();
+        fail::fail_point!("defragBeforeRename");
         let mut local = self.shared.lock_sizes();
         local.sizes.total = local.sizes.in_use;
         local.defragmented = true;

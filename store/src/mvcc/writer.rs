@@ -51,6 +51,7 @@ pub struct Writer {
 impl Writer {
     /// Begins a group. One dropped without a commit leaves no trace.
     pub fn begin(&mut self) -> Group<'_> {
+        fail::fail_point!("beforeStartDBTxn");
         Group {
             shared: &self.shared,
             engine: &*self.engine,
@@ -102,6 +103,7 @@ pub struct Group<'w> {
 impl<'w> Group<'w> {
     fn started(mut self) -> Self {
         self.group.state = Some(*self.committed);
+        fail::fail_point!("afterStartDBTxn");
         self
     }
 
@@ -252,9 +254,11 @@ impl<'w> Group<'w> {
         }
         let state = *state;
         let mut batch = mem::take(&mut self.group.batch);
+        fail::fail_point!("commitBeforePreCommitHook");
         if state != *self.committed {
             batch.put(Family::Meta, schema::META_MVCC, state.encode());
         }
+        fail::fail_point!("commitAfterPreCommitHook");
         if !batch.ops.is_empty() {
             while let Err(error) = self.write(&batch, state.revision) {
                 if !matches!(error, engine::Error::NoSpace { .. }) || !retry() {
@@ -272,7 +276,9 @@ impl<'w> Group<'w> {
         *self.committed = state;
         *self.committed_deferral = self.group.deferral;
         self.headers_are_ahead = false;
+        fail::fail_point!("beforeWritebackBuf");
         self.shared.publish(&state, compacted);
+        fail::fail_point!("afterWritebackBuf");
         if compacted {
             fail::fail_point!("compactAfterCommitScheduledCompact");
         }
