@@ -27,7 +27,7 @@ use crate::rpc::Context;
 
 /// The client port's pages.
 pub fn router(ctx: &Context) -> Router {
-    metrics_router(ctx).merge(Router::new().route("/version", any(version::show)))
+    metrics_router(ctx).merge(Router::new().route("/version", any(version::show)).with_state(ctx.clone()))
 }
 
 /// The pages of `--listen-metrics-urls`.

@@ -1,18 +1,18 @@
 //! `/version`. Source: etcd `server/etcdserver/api/etcdhttp/version.go`.
 
+use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{Method, header};
 
 use super::only_get;
-use crate::rpc::{CLUSTER_VERSION, SERVER_VERSION};
+use crate::rpc::{Context, SERVER_VERSION};
 
-pub(super) async fn show(method: Method) -> Response {
+pub(super) async fn show(State(ctx): State<Context>, method: Method) -> Response {
     if let Some(refused) = only_get(&method) {
         return refused;
     }
+    let cluster = ctx.cluster_version();
     // By hand: the fields' order is etcd's, and the versions need no escaping.
-    let body = format!(
-        r#"{{"etcdserver":"{SERVER_VERSION}","etcdcluster":"{CLUSTER_VERSION}","storage":"{CLUSTER_VERSION}"}}"#
-    );
+    let body = format!(r#"{{"etcdserver":"{SERVER_VERSION}","etcdcluster":"{cluster}","storage":"{cluster}"}}"#);
     ([(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
