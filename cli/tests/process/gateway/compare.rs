@@ -83,7 +83,7 @@ keys lease/timetolive {"ID":7,"keys":true}
 = lease/revoke {"ID":7}
 keys cluster/member/list
 keys maintenance/status
-= maintenance/alarm {"action":"GET"}
+new = maintenance/alarm {"action":"GET"}
 keys maintenance/defragment
 keys maintenance/hash
 new keys maintenance/hashkv
