@@ -2,7 +2,8 @@
 # Runs the long proofs (or those named) on the release build and keeps what they print under docs/proof, a file each that
 # names the commit they ran on.
 #
-# Most are the tests of `make test`, told by FAIRLEAD_PROOF=1 to do all their rounds; `chaos`, `control` and `soak` are runs
+# Most are the tests of `make test`, told by FAIRLEAD_PROOF=1 to do all their rounds (CAPACITY_KEYS: the upper size of
+# `capacity`, 10 million by default); `chaos`, `control` and `soak` are runs
 # of `fairlead chaos` (CHAOS_SEEDS, CHAOS_JOBS, CHAOS_SOAK: how many, how many at once, how long), whose histories lie in
 # target/chaos; `performance` and `apiserver` are `fairlead bench`, whose tables go into docs/performance.md (BENCH_ARGS reaches it, say to name another
 # etcd; KUBE_APISERVER is a real kube-apiserver to stand beside ours, which is measured alone where none is named); `upstream` takes the folder of
