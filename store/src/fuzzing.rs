@@ -7,10 +7,9 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use fairlead_proto::served::etcdserverpb as pb;
 use prost::Message;
 
-use crate::apply::{Command, decode_header, encode_header, meta};
+use crate::apply::{Proposal, decode_header, encode_header, meta};
 use crate::engine::schema;
 use crate::raft::wire;
 use crate::rpc::validate;
@@ -28,11 +27,11 @@ pub fn entry(data: &[u8]) {
     encode_header(id, count, &mut again);
     assert_eq!(again[..], data[..again.len()], "a header comes back as it was");
     for _ in 0..count {
-        let Ok(command) = Command::decode(&mut rest) else { return assert!(!valid) };
+        let Ok(command) = Proposal::decode(&mut rest) else { return assert!(!valid) };
         let mut encoded = BytesMut::new();
         command.encode(&mut encoded);
         let mut encoded = encoded.freeze();
-        assert_eq!(Command::decode(&mut encoded), Ok(command), "what was accepted survives the round trip");
+        assert_eq!(Proposal::decode(&mut encoded), Ok(command), "what was accepted survives the round trip");
         assert!(encoded.is_empty(), "and nothing more is written than is read");
     }
 }
@@ -97,11 +96,20 @@ pub fn state(data: &[u8]) {
 
 /// A transaction, as a client sends it: decoded, checked, and sent back as it came.
 pub fn txn(data: &[u8]) {
-    let Ok(request) = pb::TxnRequest::decode(data) else { return };
+    let decode = |bytes: &[u8]| crate::apply::txn::decode(Bytes::copy_from_slice(bytes));
+    let Ok(request) = decode(data) else { return };
     let checked = validate::txn(&request, TXN_OPS_MAX);
-    let again = pb::TxnRequest::decode(&request.encode_to_vec()[..]).expect("what was encoded decodes");
+    let mut encoded = Vec::new();
+    crate::apply::txn::encode(&request, &mut encoded);
+    assert_eq!(encoded, request.encode_to_vec(), "the encoding is prost's");
+    let again = decode(&encoded).expect("what was encoded decodes");
     assert_eq!(again, request, "a request survives the round trip");
     assert_eq!(validate::txn(&again, TXN_OPS_MAX).is_ok(), checked.is_ok(), "checks do not depend on the encoding");
+}
+
+/// A token of either kind, as a client sends it.
+pub fn token(data: &[u8]) {
+    crate::auth::fuzz_token(data);
 }
 
 /// A client's bytes, as HTTP/2 frames and as a request body with gzip messages.
@@ -123,7 +131,7 @@ mod tests {
     proptest! {
         #[test]
         fn no_target_panics_on_any_bytes(data in proptest::collection::vec(any::<u8>(), 0..300)) {
-            for target in [entry, peer, log_record, log_open, state, txn, connection, snapshot_file] {
+            for target in [entry, peer, log_record, log_open, state, txn, token, connection, snapshot_file] {
                 target(&data);
             }
         }
@@ -134,7 +142,7 @@ mod tests {
         }
 
         #[test]
-        fn entries_of_many_kinds_are_tried(kind in 0_u8..12, body in proptest::collection::vec(any::<u8>(), 0..60)) {
+        fn entries_of_many_kinds_are_tried(kind in 0_u8..16, body in proptest::collection::vec(any::<u8>(), 0..60)) {
             let mut data = vec![1; 25];
             data.extend(1_u32.to_be_bytes());
             data.push(kind);

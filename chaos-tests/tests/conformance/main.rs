@@ -8,6 +8,7 @@ mod env;
 mod errors;
 mod lease;
 mod lock;
+mod nesting;
 mod progress;
 mod put;
 mod quota;

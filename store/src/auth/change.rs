@@ -103,6 +103,11 @@ impl Change {
         Ok(Some(change))
     }
 
+    /// The name of its operation.
+    pub(crate) fn name(&self) -> &'static str {
+        self.operation.as_ref().map_or("unknown", Operation::name)
+    }
+
     pub(super) fn identity(&self) -> Option<Identity> {
         self.header.as_ref().map(|header| Identity { name: header.user.clone(), revision: header.revision })
     }
@@ -125,13 +130,6 @@ impl Operation {
             Operation::RoleRevokePermission(_) => "AuthRoleRevokePermission",
             Operation::Login(_) => "Authenticate",
         }
-    }
-}
-
-impl Change {
-    /// The name of its operation.
-    pub(crate) fn name(&self) -> &'static str {
-        self.operation.as_ref().map_or("unknown", Operation::name)
     }
 }
 

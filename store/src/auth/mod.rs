@@ -71,6 +71,13 @@ pub(crate) enum Grant {
     Pending(Secret, Login),
 }
 
+/// Parses `data` as a token of either kind.
+#[cfg(any(test, fuzzing))]
+pub(crate) fn fuzz_token(data: &[u8]) {
+    assert!(Tokens::new(settings::TTL_DEFAULT).user(data).is_none());
+    jwt::fuzz(data);
+}
+
 impl Default for Auth {
     fn default() -> Auth {
         Auth::new(&Settings::default(), StdRng::from_os_rng()).expect("the default settings name no file")

@@ -201,8 +201,9 @@ async fn check_keys(
     if !access.is_limited() {
         return Ok(());
     }
-    let leases = leases.to_vec();
-    ctx.read_as_caller(true, move |view, access| {
+    // A renewal must not queue behind large reads: its lease could expire meanwhile.
+    let (large, leases) = (leases.len() > 1, leases.to_vec());
+    ctx.read_as_caller(large, move |view, access| {
         leases.into_iter().try_for_each(|lease| Ok(check(access, &view.lease_keys(lease)?)?))
     })
     .await

@@ -38,11 +38,20 @@ impl Observing {
                     return Ok(Some((response, observing)));
                 }
                 match observing.leader.take() {
-                    None => observing.find().await?,
+                    None => match observing.find().await {
+                        // etcd ends the stream of an unauthorized observer without an error.
+                        Err(_) if !observing.is_authorized() => return Ok(None),
+                        found => found?,
+                    },
                     Some(stream) => observing.follow(stream).await?,
                 }
             }
         })
+    }
+
+    fn is_authorized(&self) -> bool {
+        let candidates = queue::first(&self.prefix);
+        self.ctx.access().and_then(|access| access.read(&candidates.key, &candidates.range_end)).is_ok()
     }
 
     /// Finds the leader, or waits for one.

@@ -285,3 +285,9 @@ pub(crate) async fn settle() {
 pub(crate) fn context() -> (Context, Arc<Single>) {
     context_with(|_| {})
 }
+
+/// Runs a Txn through the KV service.
+pub(crate) async fn txn(ctx: &Context, txn: pb::TxnRequest) -> pb::TxnResponse {
+    let service = super::KvService::new(ctx.clone());
+    pb::kv_server::Kv::txn(&service, tonic::Request::new(txn)).await.unwrap().into_inner()
+}

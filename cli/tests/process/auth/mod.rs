@@ -1,3 +1,13 @@
 //! Users, roles, permissions and tokens.
 
-crate::flags::scenarios! {}
+mod cluster;
+mod jwt;
+mod management;
+mod matrix;
+mod message;
+mod session;
+mod settings;
+
+crate::flags::scenarios! {
+    settings::tokens_and_hashes => "auth-token auth-token-ttl bcrypt-cost";
+}

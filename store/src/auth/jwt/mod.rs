@@ -86,6 +86,19 @@ impl Keys {
     }
 }
 
+/// Parses `data` as a token, and as the claims of one with a valid signature.
+#[cfg(any(test, fuzzing))]
+pub(super) fn fuzz(data: &[u8]) {
+    let method = Method::new("HS256", Some(b"secret"), None).expect("HMAC takes any secret");
+    let keys = Keys { name: "HS256".to_owned(), method, ttl: TTL_DEFAULT };
+    assert!(keys.verify(data).is_none(), "a token was forged");
+    let message = [br#"{"alg":"HS256"}"#, data].map(|part| URL_SAFE_NO_PAD.encode(part)).join(".");
+    let token = format!("{message}.{}", keys.method.sign(message.as_bytes()).expect("HMAC cannot fail"));
+    if let Some(identity) = keys.verify(token.as_bytes()) {
+        assert_eq!(claimed_revision(token.as_bytes()), Some(identity.revision));
+    }
+}
+
 /// The auth revision in a token, without verifying it.
 pub(super) fn claimed_revision(token: &[u8]) -> Option<u64> {
     decode::<Claims>(token.split(|byte| *byte == b'.').nth(1)?).map(|claims| claims.revision as u64)
