@@ -152,8 +152,28 @@ async fn a_write_is_decided_at_its_place_in_the_entry() {
 async fn a_login_that_races_a_password_change_gives_no_token() {
     let mut machine = Machine::enabled();
     let (login, credentials) = machine.login().await;
-    assert_eq!(machine.apply(&[machine.change("root", change_password()), login]), [None, Some(Error::AuthFailed)]);
+    assert_eq!(machine.apply(&[machine.change("root", change_password()), login]), [None, Some(Error::OldRevision)]);
     assert_eq!(machine.auth.access(&credentials).err(), Some(Error::InvalidToken));
+}
+
+#[tokio::test]
+async fn a_login_is_applied_whatever_the_local_salt_and_not_when_it_is_replayed_after_its_expiry() {
+    let rehash = |machine: &mut Machine, salt| {
+        let hashed_password =
+            base64::engine::general_purpose::STANDARD.encode(passwords::hash("secret", 4, [salt; 16]));
+        let request = pb::AuthUserChangePasswordRequest { name: "alice".into(), hashed_password, ..Default::default() };
+        machine.apply(&[machine.change("root", Operation::UserChangePassword(request))]);
+    };
+    for (age, is_valid) in [(0, true), (3600, false)] {
+        let (mut issuer, mut other) = (Machine::enabled(), Machine::enabled());
+        rehash(&mut issuer, 1);
+        rehash(&mut other, 2);
+        let (Proposal::Auth(mut change), credentials) = issuer.login().await else { panic!() };
+        let Some(Operation::Login(login)) = &mut change.operation else { panic!() };
+        login.issued -= age;
+        assert_eq!(other.apply(&[Proposal::Auth(change)]), [None]);
+        assert_eq!(other.auth.access(&credentials).is_ok(), is_valid);
+    }
 }
 
 /// Whether a token still works after a snapshot in which its user's password has changed.

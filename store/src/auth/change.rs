@@ -72,9 +72,12 @@ pub(crate) struct Login {
     /// SHA-256 of the token's secret part.
     #[prost(bytes = "bytes", tag = "2")]
     pub(super) token_digest: Bytes,
-    /// The hash that the password was verified against. The login fails if the user has another one by now.
-    #[prost(bytes = "bytes", tag = "3")]
-    pub(super) password_hash: Bytes,
+    /// The auth revision at which the password was valid. Not its hash: members imported from etcd 3.4 differ in the salt.
+    #[prost(uint64, tag = "4")]
+    pub(super) revision: u64,
+    /// Seconds since 1970, or 0. Decides only whether a member adds the token to its table in memory.
+    #[prost(uint64, tag = "5")]
+    pub(super) issued: u64,
 }
 
 impl Change {

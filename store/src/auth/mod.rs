@@ -170,18 +170,18 @@ impl Auth {
         let hash = self.state().password_hash(name.as_bytes())?;
         self.0.hasher.verify(password, hash.clone()).await?;
         let name = Bytes::copy_from_slice(name.as_bytes());
+        let state = self.state();
+        if state.password_hash(&name)? != hash {
+            return Err(Error::OldRevision);
+        }
         match &self.0.provider {
             Provider::None => Err(Error::AuthFailed),
             Provider::Simple => {
-                let secret = Secret::generate(&mut self.rng());
-                let login = Login { name, token_digest: secret.digest(), password_hash: hash };
+                let (secret, issued) = (Secret::generate(&mut self.rng()), tokens::wall_clock());
+                let login = Login { name, token_digest: secret.digest(), revision: state.revision, issued };
                 Ok(Grant::Pending(secret, login))
             }
             Provider::Jwt(keys) => {
-                let state = self.state();
-                if state.password_hash(&name)? != hash {
-                    return Err(Error::AuthFailed);
-                }
                 let (keys, identity) = (Arc::clone(keys), Identity { name, revision: state.revision });
                 let signed = crate::simulated::blocking(move || keys.sign(&identity)).await;
                 signed.map_err(|_| Error::Signing)?.map(Grant::Signed)
@@ -194,8 +194,8 @@ impl Auth {
         let identity = change.identity();
         let operation = change.operation.ok_or(Error::InvalidManagement)?;
         if let Operation::Login(login) = operation {
-            if self.state().password_hash(&login.name)? != login.password_hash {
-                return Err(Error::AuthFailed);
+            if self.revision() != login.revision {
+                return Err(Error::OldRevision);
             }
             self.tokens().insert(&login, index);
             return Ok(());

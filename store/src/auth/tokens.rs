@@ -3,7 +3,7 @@
 //! The log and this table hold only the SHA-256 of the letters. The table is in memory, and each member expires its own copy.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use rand::Rng;
@@ -18,6 +18,9 @@ pub(super) const TOKENS_MAX: usize = 100_000;
 
 /// Added to a deadline when it moves, so that a busy token is not reordered by every request.
 const SLACK: Duration = Duration::from_millis(250);
+
+/// How far the clocks of two members may differ without one of them dropping the other's new tokens.
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
 
 const LETTERS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 const SECRET_LETTERS: usize = 16;
@@ -47,6 +50,14 @@ pub(super) fn index(token: &[u8]) -> Option<u64> {
     std::str::from_utf8(token.get(SECRET_LETTERS..)?.strip_prefix(b".")?).ok()?.parse().ok()
 }
 
+/// Seconds since 1970; 0 in a simulation, whose log must depend on its seed alone.
+pub(super) fn wall_clock() -> u64 {
+    if crate::simulated::here() {
+        return 0;
+    }
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+}
+
 struct Token {
     user: Bytes,
     index: u64,
@@ -66,6 +77,11 @@ impl Tokens {
 
     pub(super) fn insert(&mut self, login: &Login, index: u64) {
         let Ok(digest) = Digest::try_from(&login.token_digest[..]) else { return };
+        // Replaying the log must not bring an expired token back.
+        let age = Duration::from_secs(wall_clock().saturating_sub(login.issued));
+        if login.issued != 0 && age > self.ttl + CLOCK_SKEW_MAX {
+            return;
+        }
         let now = Instant::now();
         while let Some(&(deadline, oldest)) = self.by_deadline.first()
             && (deadline <= now || self.by_deadline.len() >= TOKENS_MAX)

@@ -18,6 +18,9 @@ use crate::raft::Trace;
 /// The longest name of a user or role: the longest key of bbolt, in which etcd's snapshots store it.
 const NAME_BYTES_MAX: usize = 32_768;
 
+/// A login that overlaps a change of auth is repeated, at most so often.
+const LOGIN_ATTEMPTS_MAX: usize = 16;
+
 type Header = Option<pb::ResponseHeader>;
 
 /// The service.
@@ -83,6 +86,23 @@ impl AuthService {
         Ok(Response::new(read(request.into_inner(), &ctx.access()?, &state, header)?))
     }
 
+    async fn login(&self, name: &str, password: &str) -> Result<pb::AuthenticateResponse, Status> {
+        let grant = self.ctx.extras().auth.authenticate(name, password.to_owned()).await.inspect_err(|error| {
+            if matches!(error, auth::Error::AuthFailed | auth::Error::NoPasswordUser) {
+                let user: String = name.chars().take(256).collect();
+                tracing::warn!(target: "auth", ?user, %error, "rejected a login");
+            }
+        })?;
+        let (header, token) = match grant {
+            Grant::Signed(token) => (Some(self.ctx.header(self.ctx.mvcc.revision())), token),
+            Grant::Pending(secret, login) => {
+                let (header, index) = self.propose(None, Operation::Login(login)).await?;
+                (header, secret.into_token(index))
+            }
+        };
+        Ok(pb::AuthenticateResponse { header, token })
+    }
+
     async fn hashed(&self, password: String) -> Result<String, Status> {
         Ok(STANDARD.encode(self.ctx.extras().auth.hash(password).await?))
     }
@@ -122,20 +142,14 @@ service! {
     ) -> Result<Response<pb::AuthenticateResponse>, Status> {
         let pb::AuthenticateRequest { name, password } = request.into_inner();
         self.ctx.consensus.read_barrier().await?;
-        let grant = self.ctx.extras().auth.authenticate(&name, password).await.inspect_err(|error| {
-            if matches!(error, auth::Error::AuthFailed | auth::Error::NoPasswordUser) {
-                let user: String = name.chars().take(256).collect();
-                tracing::warn!(target: "auth", ?user, %error, "rejected a login");
+        let outdated = Status::from(auth::Error::OldRevision);
+        for _ in 0..LOGIN_ATTEMPTS_MAX {
+            match self.login(&name, &password).await {
+                Err(status) if status.message() == outdated.message() => {}
+                result => return result.map(Response::new),
             }
-        })?;
-        let (header, token) = match grant {
-            Grant::Signed(token) => (Some(self.ctx.header(self.ctx.mvcc.revision())), token),
-            Grant::Pending(secret, login) => {
-                let (header, index) = self.propose(None, Operation::Login(login)).await?;
-                (header, secret.into_token(index))
-            }
-        };
-        Ok(Response::new(pb::AuthenticateResponse { header, token }))
+        }
+        Err(outdated)
     }
 
     async fn user_add(

@@ -15,8 +15,11 @@ pub(super) enum Rule {
     /// The service decides, by the keys or names in the request.
     ByRequest,
     AnyUser,
+    /// The root role, for a method that may change the cluster.
     Root,
-    /// As `Root`, but a rejection has the code Unknown and etcd's internal text.
+    /// The root role, for a method that must work without a quorum.
+    RootLocal,
+    /// As `RootLocal`, but a rejection has the code Unknown and etcd's internal text.
     RootUntranslated,
 }
 
@@ -32,6 +35,7 @@ pub(super) fn rule(service: &str, method: &str) -> Rule {
         // `unary::alarm` requires root for a change.
         ("etcdserverpb.Cluster", "MemberList") | ("etcdserverpb.Maintenance", "Alarm") => Rule::AnyUser,
         ("etcdserverpb.Maintenance", "Defragment" | "Snapshot" | "Hash" | "HashKV") => Rule::RootUntranslated,
+        ("etcdserverpb.Maintenance", "Status") => Rule::RootLocal,
         _ => Rule::Root,
     }
 }
@@ -61,11 +65,14 @@ impl Gate {
             // Waiting for the token's own index would let a forged one wait for ever.
             self.ctx.consensus.read_barrier().await?;
         }
+        if self.rule == Rule::Root {
+            self.ctx.confirm_auth_state().await?;
+        }
         let access = || self.ctx.extras().auth.access(&self.credentials);
         match self.rule {
             Rule::Public | Rule::ByRequest => Ok(()),
             Rule::AnyUser => Ok(access()?.authenticated()?),
-            Rule::Root => Ok(access()?.administer()?),
+            Rule::Root | Rule::RootLocal => Ok(access()?.administer()?),
             Rule::RootUntranslated => {
                 access().and_then(|access| access.administer()).map_err(|error| Status::unknown(error.to_string()))
             }

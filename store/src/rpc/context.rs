@@ -180,6 +180,15 @@ impl Context {
         Context { shared: Arc::clone(&self.shared), caller }
     }
 
+    /// On a member that is still starting, catches up before auth is taken to be off.
+    pub(super) async fn confirm_auth_state(&self) -> Result<(), Status> {
+        let Extras { auth, node, .. } = self.extras();
+        if node.is_some() && !auth.is_enabled() && !self.shared.ready.is_cancelled() {
+            self.consensus.read_barrier().await?;
+        }
+        Ok(())
+    }
+
     /// What the caller may do now.
     pub(super) fn access(&self) -> Result<Access, auth::Error> {
         self.extras().auth.access(&self.caller)

@@ -24,18 +24,21 @@ pub(super) struct Observing {
     /// A watch on the leader's key, while one is known.
     leader: Option<Stream>,
     ready: VecDeque<epb::LeaderResponse>,
+    /// Auth was off when the leader was last looked up.
+    is_unchecked: bool,
 }
 
 impl Observing {
     pub(super) fn new(ctx: Context, prefix: Bytes) -> Observing {
-        Observing { ctx, prefix, leader: None, ready: VecDeque::new() }
+        Observing { ctx, prefix, leader: None, ready: VecDeque::new(), is_unchecked: true }
     }
 
     pub(super) fn into_stream(self) -> impl Items<Item = Result<epb::LeaderResponse, Status>> {
         stream::try_unfold(self, |mut observing| async move {
             loop {
                 if let Some(response) = observing.ready.pop_front() {
-                    return Ok(Some((response, observing)));
+                    let is_denied = observing.is_unchecked && !observing.is_authorized();
+                    return Ok((!is_denied).then_some((response, observing)));
                 }
                 match observing.leader.take() {
                     None => match observing.find().await {
@@ -56,6 +59,7 @@ impl Observing {
 
     /// Finds the leader, or waits for one.
     async fn find(&mut self) -> Result<(), Status> {
+        self.is_unchecked = !self.ctx.extras().auth.is_enabled();
         let (revision, leader) = queue::read(&self.ctx, queue::first(&self.prefix)).await?;
         let found = match leader {
             Some(leader) => Some((revision, leader)),

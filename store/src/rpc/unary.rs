@@ -47,6 +47,7 @@ pub(super) fn with_alarm<S>(service: S, ctx: &Context) -> Overridden<S> {
 
 async fn alarm(ctx: Context, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
     if request.get_ref().action != AlarmAction::Get as i32 {
+        ctx.confirm_auth_state().await?;
         ctx.for_caller(&request).access()?.administer()?;
     }
     MaintenanceService::new(ctx).alarm(request).await

@@ -10,8 +10,9 @@
 //! Does not: match, order or queue events (the hub does). A client that half-closes goes on receiving, as with etcd.
 //! Source: etcd `server/etcdserver/api/v3rpc/watch.go`.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
+use bytes::Bytes;
 use fairlead_proto::encoded;
 use fairlead_proto::served::etcdserverpb as pb;
 use futures::future::BoxFuture;
@@ -64,6 +65,8 @@ impl Watch for WatchService {
         request: Request<Streaming<pb::WatchRequest>>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         let leaderless = leaderless(&self.ctx, request.metadata());
+        // A member that is catching up may not know yet that auth is on.
+        self.ctx.reads_released().await;
         let session = Session::new(self.ctx.for_caller(&request), request.into_inner().boxed(), leaderless);
         Ok(Response::new(session.into_stream().boxed()))
     }
@@ -76,6 +79,8 @@ struct Session {
     /// The client has said that it has no more requests.
     half_closed: bool,
     watchers: Stream,
+    /// Key and range end of the watchers that were created while auth was off on this member.
+    unchecked: BTreeMap<i64, (Bytes, Bytes)>,
     ticks: Interval,
     leaderless: BoxFuture<'static, ()>,
     /// Made and not yet taken.
@@ -112,6 +117,7 @@ impl Session {
             requests,
             half_closed: false,
             watchers,
+            unchecked: BTreeMap::new(),
             ticks,
             leaderless,
             ready: VecDeque::new(),
@@ -156,7 +162,9 @@ impl Session {
                         tokio::task::yield_now().await;
                     }
                     let begun = Instant::now();
-                    self.came(output).await?;
+                    if self.authorize_late(&output) {
+                        self.came(output).await?;
+                    }
                     let events = self.ready.iter().map(|response| response.events.len()).sum();
                     self.sending = Some((Sending::Watcher { events }, begun));
                 }
@@ -198,6 +206,7 @@ impl Session {
 
     /// A cancel without a watcher has no answer.
     fn cancel(&mut self, watch_id: i64) {
+        self.unchecked.remove(&watch_id);
         if self.watchers.cancel(watch_id) {
             let header = Some(self.ctx.header(self.watchers.revision()));
             self.ready.push_back(pb::WatchResponse { header, watch_id, canceled: true, ..Default::default() });
@@ -208,12 +217,9 @@ impl Session {
         if r.start_revision < 0 {
             return self.refused(Refused::NegativeStart.to_string());
         }
-        // An empty key stands for the smallest one.
-        let key = if r.key.is_empty() { &b"\0"[..] } else { &r.key };
-        if let Err(denial) = self.ctx.access().and_then(|access| access.read(key, &r.range_end)) {
-            // Go's rendering of a status, which etcd's client matches to renew its token.
-            let status = Status::from(denial);
-            return self.refused(format!("rpc error: code = {:?} desc = {}", status.code(), status.message()));
+        let unchecked = (!self.ctx.extras().auth.is_enabled()).then(|| (r.key.clone(), r.range_end.clone()));
+        if let Some(reason) = self.denial(&r.key, &r.range_end) {
+            return self.refused(reason);
         }
         let Some(range) = KeyRange::from_wire(r.key, r.range_end) else { return self.refused(EMPTY_RANGE.to_owned()) };
         let drops = |kind: FilterType| r.filters.contains(&(kind as i32));
@@ -226,14 +232,46 @@ impl Session {
             start_revision: r.start_revision,
         };
         match self.watchers.create(r.watch_id, spec) {
-            Ok(made) => pb::WatchResponse {
-                header: Some(self.ctx.header(made.revision)),
-                watch_id: made.watch_id,
-                created: true,
-                ..Default::default()
-            },
+            Ok(made) => {
+                self.unchecked.extend(unchecked.map(|range| (made.watch_id, range)));
+                let header = Some(self.ctx.header(made.revision));
+                pb::WatchResponse { header, watch_id: made.watch_id, created: true, ..Default::default() }
+            }
             Err(refused) => self.refused(refused.to_string()),
         }
+    }
+
+    /// Authorizes the watcher of `output` if auth has been enabled since it was created. Cancels it and returns `false` if
+    /// it is denied.
+    fn authorize_late(&mut self, output: &Output) -> bool {
+        let watch_id = match output {
+            Output::Events(delivery) if self.ctx.extras().auth.is_enabled() => delivery.watch_id(),
+            Output::Events(_) | Output::Progress { .. } => return true,
+            Output::Compacted { watch_id, .. } => {
+                self.unchecked.remove(watch_id);
+                return true;
+            }
+        };
+        let Some((key, range_end)) = self.unchecked.remove(&watch_id) else { return true };
+        let Some(cancel_reason) = self.denial(&key, &range_end) else { return true };
+        self.watchers.cancel(watch_id);
+        let header = Some(self.ctx.header(self.watchers.revision()));
+        self.ready.push_back(pb::WatchResponse {
+            header,
+            watch_id,
+            canceled: true,
+            cancel_reason,
+            ..Default::default()
+        });
+        false
+    }
+
+    /// Why the client may not watch a range, in Go's rendering of a status, which etcd's client matches to renew its token.
+    fn denial(&self, key: &[u8], range_end: &[u8]) -> Option<String> {
+        // An empty key stands for the smallest one.
+        let key = if key.is_empty() { b"\0" } else { key };
+        let status = Status::from(self.ctx.access().and_then(|access| access.read(key, range_end)).err()?);
+        Some(format!("rpc error: code = {:?} desc = {}", status.code(), status.message()))
     }
 
     /// A watcher that was not made is told as created and canceled in one, and the stream goes on.

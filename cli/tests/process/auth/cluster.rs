@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use fairlead_chaos_tests::cluster::process::{Cluster, Target};
 use fairlead_chaos_tests::page::Page;
 
-use super::message::{fields, grant_permission, key, message, name, password, range, role};
+use super::message::{base64, fields, grant_permission, key, message, name, password, range, role};
 use super::session::{
     AUTH_FAILED, BAD_TOKEN, DENIED, NO_USER, OK, OLD_REVISION, ROOT_PASSWORD, Session, USER_PASSWORD, start,
 };
@@ -60,11 +60,11 @@ async fn a_token_is_valid_on_every_member_until_it_is_invalidated_and_no_secret_
         member.kill().await.unwrap();
     }
     let member = &cluster.members()[0];
-    assert!(contains(member.data_dir(), "$2a$04$") && contains(member.log_path(), "rejected a login"));
+    assert!(contains(member.data_dir(), &base64(b"$2a$04")) && contains(member.log_path(), "rejected a login"));
     for secret in [ROOT_PASSWORD, USER_PASSWORD, changed, secret] {
         assert!(!contains(member.data_dir(), secret) && !contains(member.log_path(), secret), "{secret}");
     }
-    assert!(!contains(member.log_path(), "$2a$"));
+    assert!(!contains(member.log_path(), "$2a$") && !contains(member.log_path(), &base64(b"$2a$04")));
 }
 
 #[tokio::test]
@@ -172,4 +172,21 @@ async fn watch_denied_leaves_the_stream_open_and_leases_expire() {
             "put, then delete"
         );
     }
+}
+
+/// This is also what a member sees that has not yet applied the entry that enables auth.
+#[tokio::test]
+async fn anonymous_streams_get_nothing_that_is_written_after_auth_is_enabled() {
+    let cluster = start(Target::fairlead().unwrap(), 1, &[]).await;
+    let anonymous = Session::new(&cluster.client_urls()[0]);
+    anonymous.must("KV/Put", key("vote/1")).await;
+    let create = message().nested(1, "create_request", range("\0", "\0"));
+    let mut watch = anonymous.stream("Watch/Watch", &[create]).await.unwrap();
+    let mut observe = anonymous.stream("Election/Observe", &[name("vote")]).await.unwrap();
+    assert!(watch.message().await.unwrap().is_some() && observe.message().await.unwrap().is_some());
+    anonymous.enable().await;
+    anonymous.root().await.must("KV/Put", key("vote/1")).await;
+    let canceled = watch.message().await.unwrap().unwrap();
+    assert!(fields(&canceled, 6)[0].ends_with(b"user name is empty") && fields(&canceled, 11).is_empty());
+    assert_eq!(observe.message().await.unwrap(), None);
 }

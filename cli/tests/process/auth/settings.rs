@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::jwt::options;
-use super::message::{key, message};
+use super::message::{base64, key, message};
 use super::session::{BAD_TOKEN, NO_USER, OK, ROOT_PASSWORD, Session};
 use crate::flags::Seen;
 use crate::node::{Node, PATIENCE};
@@ -43,7 +43,7 @@ pub(super) async fn tokens_and_hashes(seen: &mut Seen) {
     };
     let (with_simple, with_jwt) = tokio::join!(login(&simple), login(&jwt));
     seen.check(&simple, "auth-token-ttl", with_simple == (2, true));
-    seen.check(&simple, "bcrypt-cost", contains(&simple.path("data"), "$2a$05$"));
+    seen.check(&simple, "bcrypt-cost", contains(&simple.path("data"), &base64(b"$2a$05")));
     seen.check(&jwt, "auth-token", with_jwt == (3, true));
     assert_eq!(simple.metrics().await.sum("etcd_debugging_auth_revision"), 7.0);
     let stderr = Node::new("http", "").fails_with("--auth-token=jwt,sign-method=RS256,priv-key=missing.pem").await;
