@@ -10,6 +10,11 @@ use std::time::Duration;
 /// How long a full socket is waited for.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Whether this process belongs to a unit of `Type=notify`.
+pub(crate) fn is_supervising() -> bool {
+    std::env::var_os("NOTIFY_SOCKET").is_some_and(|socket| !socket.is_empty())
+}
+
 /// Sends `READY=1` to the socket in `NOTIFY_SOCKET`, if that is set. A failure is logged.
 pub(crate) async fn notify_ready() {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()) else { return };

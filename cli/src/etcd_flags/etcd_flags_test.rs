@@ -53,7 +53,12 @@ fn sample(flag: &table::Flag) -> &'static str {
         "log-format" => "console",
         "logger" => "zap",
         "metrics" => "extensive",
-        "feature-gates" => "LeaseCheckpoint=true",
+        "feature-gates" => "InitialCorruptCheck=true",
+        "auth-token" => "jwt,sign-method=HS256,priv-key=a-file",
+        "bcrypt-cost" | "distributed-tracing-sampling-rate" => "5",
+        "cors" => "https://a.test",
+        "distributed-tracing-address" => "a.test:1",
+        "log-rotation-config-json" => r#"{"maxsize":7}"#,
         "election-timeout" => "2000",
         "heartbeat-interval" => "50",
         "listen-client-urls" | "listen-peer-urls" => "http://127.0.0.1:77,http://127.0.0.1:78",
@@ -88,6 +93,15 @@ fn companions(name: &str) -> &'static [&'static str] {
             &["peer-trusted-ca-file"]
         }
         "listen-client-urls" => &["advertise-client-urls"],
+        "compact-hash-check-time" => &["compact-hash-check-enabled"],
+        "enable-log-rotation" => &["log-outputs"],
+        "log-rotation-config-json" => &["enable-log-rotation", "log-outputs"],
+        "backup-interval" | "backup-retention" => &["backup-dir"],
+        "discovery-srv-name" => &["discovery-srv"],
+        "discovery-srv" | "discovery-token" | "discovery-endpoints" | "discovery-proxy" | "discovery-fallback" => &[],
+        "discovery-password" => &["discovery-user", "discovery-token", "discovery-endpoints"],
+        name if name.starts_with("discovery-") => &["discovery-token", "discovery-endpoints"],
+        name if name.starts_with("distributed-tracing-") => &["enable-distributed-tracing"],
         _ => &[],
     }
 }
@@ -98,6 +112,11 @@ fn flags() -> impl Iterator<Item = &'static table::Flag> {
         .iter()
         .flat_map(|section| section.flags)
         .filter(|flag| !matches!(flag.name, "version" | "config-file" | "config"))
+}
+
+/// Everything that the settings decide.
+fn outcome(Serve { config, options, client_policy, discovery, lock_memory, logging, .. }: &Serve) -> String {
+    format!("{config:?} {options:?} {client_policy:?} {discovery:?} {lock_memory} {logging:?}")
 }
 
 #[test]
@@ -129,26 +148,24 @@ fn every_flag_parses_in_every_form_and_all_forms_mean_the_same() {
         let variables: Vec<_> = group.iter().map(|(name, value)| (environment::variable(name), *value)).collect();
         let variables: Vec<_> = variables.iter().map(|(name, value)| (name.as_str(), *value)).collect();
         configs.push((format!("{variables:?}"), serve(&[], &variables, "")));
-        let lines: String = group.iter().map(|(name, value)| format!("{name}: \"{value}\"\n")).collect();
+        let lines: String = group.iter().map(|(name, value)| format!("{name}: '{value}'\n")).collect();
         configs.push((lines.clone(), serve(&[], &[], &lines)));
         let (_, first) = &configs[0];
         for (form, serve) in &configs {
-            assert_eq!(serve.config, first.config, "{form}");
-            assert_eq!(serve.logging, first.logging, "{form}");
-            assert_eq!(serve.client_policy, first.client_policy, "{form}");
+            assert_eq!(outcome(serve), outcome(first), "{form}");
         }
-        let nothing = serve(&[], &[], "");
-        let changed = first.config != nothing.config
-            || first.logging != nothing.logging
-            || first.client_policy != nothing.client_policy;
+        let without = parse_all(&[], &variables[1..], "");
+        let changed = !matches!(without, Ok(Request::Serve(without)) if outcome(&without) == outcome(first));
+        // An outcome does not show a secret; the process tests check the password's effect.
+        let changed = changed || flag.is_secret();
         let noted = first
             .notices
             .iter()
             .any(|n| matches!(n, Notice::WithoutEffect { spelt, .. } if spelt == &format!("--{}", flag.name)));
         // Each flag either does something or says that it does not.
         let always_on = matches!(flag.name, "logger" | "socket-reuse-address" | "auto-compaction-mode");
-        let kept_for_later = matches!(flag.name, "client-cert-file" | "client-key-file" | "strict-reconfig-check");
-        assert_eq!((changed || always_on) && !kept_for_later, flag.effect == Effect::Full, "{}", flag.name);
+        let only_checked = matches!(flag.name, "client-cert-file" | "client-key-file" | "discovery");
+        assert_eq!((changed || always_on) && !only_checked, flag.effect == Effect::Full, "{}", flag.name);
         assert_eq!(noted, flag.effect != Effect::Full, "{}", flag.name);
     }
 }
@@ -160,7 +177,7 @@ fn old_names_mean_the_new_ones_and_say_so() {
         let old = format!("--experimental-{base}={}", sample(flag));
         let new = format!("--{base}={}", sample(flag));
         let (old, new) = (serve(&[&old], &[], ""), serve(&[&new], &[], ""));
-        assert_eq!(old.config, new.config);
+        assert_eq!(outcome(&old), outcome(&new));
         assert!(old.notices.iter().any(|n| matches!(n, Notice::OldName { name, .. } if name == base)), "{base}");
     }
     let variable = serve(&[], &[("ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL", "5s")], "");
@@ -273,17 +290,36 @@ fn of_a_flag_given_twice_the_last_counts() {
 }
 
 #[test]
-fn discovery_without_initial_cluster_cannot_found_a_cluster() {
-    let error = |args: &[&str], environment, file| serve(args, environment, file).first_start_error.map(|e| e.what);
-    for name in ["discovery", "discovery-srv", "discovery-srv-name", "discovery-token", "discovery-endpoints"] {
-        let flag = format!("--{name}=x");
-        assert_eq!(error(&[&flag], &[], ""), Some(format!("--{name} without --initial-cluster")));
-        assert_eq!(error(&[&flag, "--initial-cluster=default=http://localhost:2380"], &[], ""), None);
+fn discovery_needs_one_complete_method_and_yields_to_initial_cluster() {
+    for (line, expected) in [
+        ("--discovery=x", "--discovery without --initial-cluster"),
+        ("--discovery-srv-name=x", "without --discovery-srv"),
+        ("--discovery-token=x", "both --discovery-token and --discovery-endpoints"),
+        ("--discovery-endpoints=x", "both --discovery-token and --discovery-endpoints"),
+        ("--discovery-srv=x --discovery-token=x --discovery-endpoints=x", "multiple discovery or bootstrap flags"),
+        ("--discovery-token=x --discovery-endpoints=x --initial-cluster-state=existing", "joining an existing cluster"),
+        ("--discovery-token=x --discovery-endpoints=x --discovery-key=x", "only one of"),
+    ] {
+        let mut args: Vec<_> = line.split(' ').collect();
+        assert!(serve(&args, &[], "").discovery.unwrap_err().what.contains(expected), "{line}");
+        args.push("--initial-cluster=default=http://localhost:2380");
+        let listed = serve(&args, &[], "");
+        assert!(listed.discovery.unwrap().is_none() && !listed.notices.is_empty(), "{line}");
     }
-    assert!(error(&["--initial-cluster="], &[("ETCD_DISCOVERY_SRV", "x")], "").is_some());
-    assert!(error(&[], &[], "discovery-srv: x\n").is_some());
+    let by_variable = serve(&["--initial-cluster="], &[("ETCD_DISCOVERY_SRV", "x")], "");
+    assert!(matches!(by_variable.discovery, Ok(Some(Discovery::Srv { .. }))));
+    let file = "discovery-config: {token: t, client: {endpoints: [a:1], secure: {cacert: ca}, auth: {username: u}}}";
+    let Ok(Some(Discovery::Registry { connection, .. })) = serve(&[], &[], file).discovery else { panic!("{file}") };
+    assert_eq!((connection.urls(), connection.credentials.is_some()), (vec!["https://a:1".to_owned()], true));
     // As in etcd's sample config file.
-    assert_eq!(error(&[], &[], "discovery:\ndiscovery-fallback: proxy\ndiscovery-srv:\ninitial-cluster:\n"), None);
+    let sample = serve(&[], &[], "discovery:\ndiscovery-fallback: proxy\ndiscovery-srv:\ninitial-cluster:\n");
+    assert!(sample.discovery.unwrap().is_none());
+}
+
+#[test]
+fn feature_gates_without_a_meaning_are_reported() {
+    let notices = serve(&["--feature-gates=InitialCorruptCheck=true, LeaseCheckpointPersist=true"], &[], "").notices;
+    assert!(matches!(&notices[..], [Notice::WithoutEffect { spelt, .. }] if spelt.ends_with("LeaseCheckpointPersist")));
 }
 
 #[test]

@@ -32,11 +32,22 @@ const BLOCK_KEYS: [(&str, &str, &str); 11] = [
     ("skip-client-san-verification", "", "peer-skip-client-san-verification"),
 ];
 /// Keys of the other blocks with the flags they stand for.
-const OTHER_NESTED_KEYS: [(&str, &str); 4] = [
+const OTHER_NESTED_KEYS: [(&str, &str); 15] = [
     ("socket-options.reuse-address", "socket-reuse-address"),
     ("socket-options.reuse-port", "socket-reuse-port"),
     ("discovery-config.token", "discovery-token"),
     ("discovery-config.client.endpoints", "discovery-endpoints"),
+    ("discovery-config.client.request-timeout", "discovery-request-timeout"),
+    ("discovery-config.client.dial-timeout", "discovery-dial-timeout"),
+    ("discovery-config.client.keepalive-time", "discovery-keepalive-time"),
+    ("discovery-config.client.keepalive-timeout", "discovery-keepalive-timeout"),
+    ("discovery-config.client.secure.cert", "discovery-cert"),
+    ("discovery-config.client.secure.key", "discovery-key"),
+    ("discovery-config.client.secure.cacert", "discovery-cacert"),
+    ("discovery-config.client.secure.insecure-transport", "discovery-insecure-transport"),
+    ("discovery-config.client.secure.insecure-skip-tls-verify", "discovery-insecure-skip-tls-verify"),
+    ("discovery-config.client.auth.username", "discovery-user"),
+    ("discovery-config.client.auth.password", "discovery-password"),
 ];
 
 /// Reads the file at `path` into `settings`.

@@ -35,7 +35,10 @@ pub(crate) fn usage() -> String {
         put(&mut text, format_args!("\n{}:\n", section.title));
         for flag in section.flags {
             let default = if flag.default.is_empty() { String::new() } else { format!(" '{}'", flag.default) };
-            let effect = if flag.effect == Effect::Full { "" } else { " [no effect yet]" };
+            let effect = match flag.effect {
+                Effect::Full => String::new(),
+                Effect::Inert(reason) => format!(" [no meaning here: {reason}]"),
+            };
             put(&mut text, format_args!("  --{}{default}\n    {}{effect}\n", flag.name, flag.help));
         }
     }

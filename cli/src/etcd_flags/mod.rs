@@ -11,6 +11,7 @@
 //! Source: etcd `server/etcdmain/{config,help}.go`, `pkg/flags`; Go `flag`.
 
 mod args;
+mod connection;
 mod discovery;
 mod environment;
 mod file;
@@ -29,6 +30,8 @@ use std::path::Path;
 use fairlead_store::Options;
 use fairlead_store::config::{ClientPolicy, Config, Invalid};
 
+pub(crate) use connection::Connection;
+pub(crate) use discovery::Discovery;
 pub(crate) use help::{usage, version};
 pub(crate) use logging::{LogFormat, LogLevel, LogOutput, Logging};
 pub(crate) use notice::Notice;
@@ -55,8 +58,10 @@ pub(crate) struct Serve {
     pub(crate) options: Options,
     /// What the client listeners require of clients.
     pub(crate) client_policy: ClientPolicy,
-    /// Why these settings cannot found a cluster; they can still restart a member that has its data directory.
-    pub(crate) first_start_error: Option<Invalid>,
+    /// How a first start finds the other members. An error does not prevent the restart of a member that has its data directory.
+    pub(crate) discovery: Result<Option<Discovery>, Invalid>,
+    /// Whether the process's memory is kept out of swap.
+    pub(crate) lock_memory: bool,
     /// Where logs go.
     pub(crate) logging: Logging,
     /// What must be logged once logging works.
@@ -108,9 +113,11 @@ pub(crate) fn parse(
     let (config, logging) = settings.to_config().map_err(Error::Setting)?;
     let client_policy = settings.client_policy().map_err(Error::Setting)?;
     let options = options::read(&settings).map_err(Error::Setting)?;
-    let first_start_error = discovery::first_start_error(&settings);
+    let lock_memory = settings.flag("memory-mlock").map_err(Error::Setting)?;
+    let discovery = discovery::read(&settings);
+    discovery::note_unused(&mut settings);
     let notices = settings.into_notices();
-    Ok(Request::Serve(Box::new(Serve { config, options, client_policy, first_start_error, logging, notices })))
+    Ok(Request::Serve(Box::new(Serve { config, options, client_policy, discovery, lock_memory, logging, notices })))
 }
 
 #[cfg(test)]

@@ -21,6 +21,8 @@ pub(crate) enum Notice {
     OldName { spelt: String, name: &'static str },
     /// A setting that does nothing here.
     WithoutEffect { spelt: String, origin: Origin, reason: &'static str },
+    /// A setting that other settings leave unused.
+    Unused { spelt: String, reason: &'static str },
 }
 
 impl Notice {
@@ -45,8 +47,9 @@ impl Notice {
             }
             Notice::OldName { spelt, name } => tracing::info!(setting = spelt, name, "old name of a setting"),
             Notice::WithoutEffect { spelt, origin, reason } => {
-                tracing::warn!(setting = spelt, origin = origin.as_str(), reason, "accepted, no effect yet")
+                tracing::warn!(setting = spelt, origin = origin.as_str(), reason, "accepted, has no meaning here")
             }
+            Notice::Unused { spelt, reason } => tracing::warn!(setting = spelt, reason, "accepted, has no effect"),
         }
     }
 }

@@ -141,16 +141,19 @@ impl Settings {
     /// All lines to log: overrides and warnings first, then names that are old and flags that do nothing.
     pub(super) fn into_notices(self) -> Vec<Notice> {
         let Settings { values, mut notices } = self;
-        for Setting { flag, origin, spelt, .. } in values.into_values() {
+        for Setting { flag, origin, spelt, text } in values.into_values() {
             if spelt.trim_start_matches('-').starts_with("experimental-") {
                 notices.push(Notice::OldName { spelt: spelt.clone(), name: flag.name });
             }
-            let reason = match flag.effect {
-                Effect::Full => continue,
-                Effect::Later => "not implemented yet",
-                Effect::Obsolete => "obsolete, or always on here",
-            };
-            notices.push(Notice::WithoutEffect { spelt, origin, reason });
+            if flag.name == "feature-gates" {
+                let is_given = |gate| text.split(',').any(|each| each.split('=').next().map(str::trim) == Some(gate));
+                for (gate, reason) in table::INERT_GATES.iter().filter(|(gate, _)| is_given(*gate)) {
+                    notices.push(Notice::WithoutEffect { spelt: format!("{spelt} {gate}"), origin, reason });
+                }
+            }
+            if let Effect::Inert(reason) = flag.effect {
+                notices.push(Notice::WithoutEffect { spelt, origin, reason });
+            }
         }
         notices
     }

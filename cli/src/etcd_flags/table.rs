@@ -2,7 +2,7 @@
 //!
 //! Source: etcd `server/embed/config.go` `AddFlags`, `server/etcdmain/config.go`, of versions 3.4 to 3.7.
 
-use Effect::{Full, Later, Obsolete};
+use Effect::{Full, Inert};
 use Kind::{Bool, Bytes, Cluster, Duration, Ignored, Int, List, Millis, Number, Path, Text, Uint, Urls};
 
 /// How a flag's value reads.
@@ -34,11 +34,18 @@ pub(crate) enum Kind {
 pub(crate) enum Effect {
     /// What it does in etcd.
     Full,
-    /// Nothing yet.
-    Later,
-    /// Nothing, ever: etcd dropped it, or it tunes a part we do not have.
-    Obsolete,
+    /// Nothing, for this reason.
+    Inert(&'static str),
 }
+
+const NO_BBOLT: Effect = Inert("the state is kept in RocksDB, not in bbolt");
+const NO_V2: Effect = Inert("the v2 API and its proxy do not exist, as in etcd 3.6");
+const NO_V2_DISCOVERY: Effect = Inert("v2 discovery does not exist, as in etcd 3.7");
+const PEER_PINGS: Effect = Inert("peer connections are checked by HTTP/2 pings");
+const IN_PROCESS: Effect = Inert("the gateway calls the services in process, without a connection");
+const CHECKPOINTS: &str = "lease checkpoints are always written and kept";
+const DEFRAGMENT: &str = "defragmenting does not block requests";
+const ETCD_IGNORES: Effect = Inert("etcd ignores it too");
 
 /// One flag.
 #[derive(Debug)]
@@ -128,6 +135,17 @@ pub(crate) const FEATURE_GATES: &[&str] = &[
     "PriorityRequest",
 ];
 
+/// Feature gates that have no meaning here, with the reason.
+pub(crate) const INERT_GATES: &[(&str, &str)] = &[
+    ("StopGRPCServiceOnDefrag", DEFRAGMENT),
+    ("TxnModeWriteWithSharedBuffer", "the state is kept in RocksDB, not in bbolt"),
+    ("LeaseCheckpoint", CHECKPOINTS),
+    ("LeaseCheckpointPersist", CHECKPOINTS),
+    ("SetMemberLocalAddr", "the routing table selects the source address of peer connections"),
+    ("FastLeaseKeepAlive", "there is one way to renew a lease"),
+    ("PriorityRequest", "requests are limited by bytes in flight, not by the backlog of entries"),
+];
+
 /// Every flag.
 pub(crate) const SECTIONS: &[Section] = &[
     Section { title: "Member", flags: MEMBER },
@@ -138,7 +156,7 @@ pub(crate) const SECTIONS: &[Section] = &[
     Section { title: "Auth", flags: AUTH },
     Section { title: "Logging and monitoring", flags: MONITORING },
     Section { title: "Checks and features", flags: FEATURES },
-    Section { title: "Discovery (a first start needs --initial-cluster)", flags: DISCOVERY },
+    Section { title: "Discovery (at a first start without --initial-cluster)", flags: DISCOVERY },
     Section { title: "Accepted for the sake of old command lines", flags: OLD },
 ];
 
@@ -163,8 +181,8 @@ const MEMBER: &[Flag] = &[
     f("snapshot-count", Uint, "10000", Full, "entries between two snapshots"),
     f("snapshot-catchup-entries", Uint, "5000", Full, "entries kept behind a snapshot for followers that lag"),
     f("log-segment-bytes", Bytes, "8MiB", Full, "size of one file of the log, which is given back as a whole"),
-    f("raft-read-timeout", Duration, "5s", Obsolete, "read timeout of a peer connection"),
-    f("raft-write-timeout", Duration, "5s", Obsolete, "write timeout of a peer connection"),
+    f("raft-read-timeout", Duration, "5s", PEER_PINGS, "read timeout of a peer connection"),
+    f("raft-write-timeout", Duration, "5s", PEER_PINGS, "write timeout of a peer connection"),
     f("socket-reuse-port", Bool, "false", Full, "let several processes bind one port"),
     f("socket-reuse-address", Bool, "false", Full, "bind a port that is still in TIME_WAIT (always on here)"),
     f("unsafe-no-fsync", Bool, "false", Full, "never sync files: a power cut loses writes; for tests"),
@@ -200,19 +218,31 @@ const LIMITS: &[Flag] = &[
     f("auto-compaction-retention", Text, "0", Full, "history kept: hours, a duration, or revisions; 0 is off"),
     f("compaction-batch-limit", Uint, "1000", Full, "revisions removed in one step of a compaction"),
     f("compaction-sleep-interval", Duration, "10ms", Full, "pause between two steps of a compaction"),
-    f("backend-batch-interval", Duration, "0s", Obsolete, "time between commits of etcd's backend"),
-    f("backend-batch-limit", Int, "0", Obsolete, "operations in a commit of etcd's backend"),
-    f("backend-bbolt-freelist-type", Text, "map", Obsolete, "free list of etcd's backend"),
+    f("backend-batch-interval", Duration, "0s", NO_BBOLT, "time between commits of etcd's backend"),
+    f("backend-batch-limit", Int, "0", NO_BBOLT, "operations in a commit of etcd's backend"),
+    f("backend-bbolt-freelist-type", Text, "map", NO_BBOLT, "free list of etcd's backend"),
     f(
         "bootstrap-defrag-threshold-megabytes",
         Uint,
         "0",
-        Obsolete,
-        "defragment at start; space comes back by itself here",
+        Inert("space is reclaimed while the member runs"),
+        "free megabytes above which etcd defragments at start",
     ),
-    f("memory-mlock", Bool, "false", Full, "keep the process in memory"),
-    f("max-wals", Uint, "5", Obsolete, "log files that etcd keeps"),
-    f("max-snapshots", Uint, "5", Obsolete, "snapshot files that etcd keeps"),
+    f(
+        "memory-mlock",
+        Bool,
+        "false",
+        Full,
+        "keep the process's memory out of swap; needs CAP_IPC_LOCK or no limit on locked memory",
+    ),
+    f("max-wals", Uint, "5", Inert("log files are deleted once a snapshot covers them"), "log files that etcd keeps"),
+    f(
+        "max-snapshots",
+        Uint,
+        "5",
+        Inert("the state itself is the snapshot, so no snapshot files are kept"),
+        "snapshot files that etcd keeps",
+    ),
 ];
 
 const BACKUP: &[Flag] = &[
@@ -224,8 +254,8 @@ const BACKUP: &[Flag] = &[
 const SECURITY: &[Flag] = &[
     f("cert-file", Path, "", Full, "certificate of the client listeners, PEM"),
     f("key-file", Path, "", Full, "its key"),
-    f("client-cert-file", Path, "", Later, "certificate this member shows to itself as a client"),
-    f("client-key-file", Path, "", Later, "its key"),
+    f("client-cert-file", Path, "", IN_PROCESS, "certificate with which etcd's gateway calls its own member"),
+    f("client-key-file", Path, "", IN_PROCESS, "key of --client-cert-file"),
     f("client-cert-auth", Bool, "false", Full, "demand a certificate from clients"),
     f("trusted-ca-file", Path, "", Full, "CA that client certificates must be signed by; demands one"),
     f("client-crl-file", Path, "", Full, "revoked client certificates"),
@@ -295,59 +325,71 @@ const FEATURES: &[Flag] = &[
     f("compact-hash-check-time", Duration, "1m", Full, "time between checks of compaction hashes"),
     f("compact-hash-check-enabled", Bool, "false", Full, "compare hashes after compactions"),
     f("initial-corrupt-check", Bool, "false", Full, "compare with the other members at start"),
-    f("downgrade-check-time", Duration, "5s", Full, "time between checks for a downgrade"),
-    f("feature-gates", Text, "", Full, "Gate=true|false,…"),
-    f("enable-lease-checkpoint", Bool, "false", Obsolete, "checkpoint leases; always on here"),
-    f("enable-lease-checkpoint-persist", Bool, "false", Obsolete, "keep lease checkpoints; always on here"),
-    f("stop-grpc-service-on-defrag", Bool, "false", Obsolete, "serving goes on here"),
-    f("txn-mode-write-with-shared-buffer", Bool, "true", Obsolete, "tunes etcd's backend"),
+    f(
+        "downgrade-check-time",
+        Duration,
+        "5s",
+        Inert("no member ever runs the target version, so there is nothing to poll for"),
+        "time between checks for a downgrade",
+    ),
+    f("feature-gates", Text, "", Full, "Gate=true|false,…; InitialCorruptCheck and CompactHashCheck have an effect"),
+    f("enable-lease-checkpoint", Bool, "false", Inert(CHECKPOINTS), "checkpoint leases"),
+    f("enable-lease-checkpoint-persist", Bool, "false", Inert(CHECKPOINTS), "keep lease checkpoints"),
+    f("stop-grpc-service-on-defrag", Bool, "false", Inert(DEFRAGMENT), "report NOT_SERVING while defragmenting"),
+    f("txn-mode-write-with-shared-buffer", Bool, "true", NO_BBOLT, "tunes etcd's backend"),
 ];
 
-const DISCOVERY: &[Flag] = &[
-    f("discovery-token", Text, "", Full, "token of a bootstrap through another cluster"),
-    f("discovery-endpoints", List, "", Full, "that cluster's endpoints"),
-    f("discovery-dial-timeout", Duration, "2s", Full, "how long dialling it may take"),
-    f("discovery-request-timeout", Duration, "5s", Full, "how long a request to it may take"),
-    f("discovery-keepalive-time", Duration, "2s", Full, "time between pings to it"),
-    f("discovery-keepalive-timeout", Duration, "6s", Full, "time it has to answer"),
-    f("discovery-insecure-transport", Bool, "true", Full, "talk to it without TLS"),
-    f("discovery-insecure-skip-tls-verify", Bool, "false", Full, "do not verify its certificate"),
-    f("discovery-cert", Path, "", Full, "certificate shown to it"),
-    f("discovery-key", Path, "", Full, "its key"),
-    f("discovery-cacert", Path, "", Full, "CA of its certificate"),
-    f("discovery-user", Text, "", Full, "user there"),
-    f("discovery-password", Text, "", Full, "password there"),
-    f("discovery-srv", Text, "", Full, "DNS domain to find members by"),
-    f("discovery-srv-name", Text, "", Full, "suffix of the DNS service name"),
-    f("discovery", Text, "", Obsolete, "URL of the v2 discovery service"),
-    f("discovery-proxy", Text, "", Obsolete, "proxy to the v2 discovery service"),
-    f("discovery-fallback", Text, "exit", Obsolete, "what to do when v2 discovery fails"),
+pub(crate) const DISCOVERY: &[Flag] = &[
+    f("discovery-token", Text, "", Full, "name of the new cluster in the discovery service"),
+    f("discovery-endpoints", List, "", Full, "endpoints of the discovery service, which is another cluster"),
+    f("discovery-dial-timeout", Duration, "2s", Full, "time limit for connecting to the discovery service"),
+    f("discovery-request-timeout", Duration, "5s", Full, "time limit of a request to the discovery service"),
+    f(
+        "discovery-keepalive-time",
+        Duration,
+        "10s",
+        Full,
+        "time between pings to the discovery service (etcd: 2s, which gRPC raises to 10s)",
+    ),
+    f("discovery-keepalive-timeout", Duration, "6s", Full, "time limit of a ping to the discovery service"),
+    f("discovery-insecure-transport", Bool, "true", Full, "use no TLS for discovery endpoints without a scheme"),
+    f("discovery-insecure-skip-tls-verify", Bool, "false", Full, "do not verify the discovery service's certificate"),
+    f("discovery-cert", Path, "", Full, "client certificate for the discovery service"),
+    f("discovery-key", Path, "", Full, "key of --discovery-cert"),
+    f("discovery-cacert", Path, "", Full, "CA of the discovery service's certificate (default: the system's)"),
+    f("discovery-user", Text, "", Full, "user that logs in to the discovery service"),
+    f("discovery-password", Text, "", Full, "password of --discovery-user"),
+    f("discovery-srv", Text, "", Full, "DNS domain whose SRV records list the members"),
+    f("discovery-srv-name", Text, "", Full, "suffix of the SRV service name, as in _etcd-server-SUFFIX"),
+    f("discovery", Text, "", NO_V2_DISCOVERY, "URL of the v2 discovery service"),
+    f("discovery-proxy", Text, "", NO_V2_DISCOVERY, "proxy to the v2 discovery service"),
+    f("discovery-fallback", Text, "exit", NO_V2_DISCOVERY, "what to do when v2 discovery fails"),
 ];
 
 const OLD: &[Flag] = &[
-    f("enable-v2", Bool, "false", Obsolete, "the v2 API"),
-    f("v2-deprecation", Text, "write-only", Obsolete, "phase of the v2 API's end"),
-    f("proxy", Text, "off", Obsolete, "v2 proxy mode"),
-    f("proxy-failure-wait", Uint, "5000", Obsolete, "v2 proxy"),
-    f("proxy-refresh-interval", Uint, "30000", Obsolete, "v2 proxy"),
-    f("proxy-dial-timeout", Uint, "1000", Obsolete, "v2 proxy"),
-    f("proxy-write-timeout", Uint, "5000", Obsolete, "v2 proxy"),
-    f("proxy-read-timeout", Uint, "0", Obsolete, "v2 proxy"),
-    f("debug", Bool, "false", Obsolete, "log-level debug"),
-    f("log-package-levels", Text, "", Obsolete, "levels of etcd's old logger"),
-    f("cluster-active-size", Ignored, "", Obsolete, "of etcd 0.4"),
-    f("cluster-remove-delay", Ignored, "", Obsolete, "of etcd 0.4"),
-    f("cluster-sync-interval", Ignored, "", Obsolete, "of etcd 0.4"),
-    f("config", Ignored, "", Obsolete, "of etcd 0.4"),
-    f("force", Ignored, "", Obsolete, "of etcd 0.4"),
-    f("max-result-buffer", Ignored, "", Obsolete, "of etcd 0.4"),
-    f("max-retry-attempts", Ignored, "", Obsolete, "of etcd 0.4"),
-    f("peer-heartbeat-interval", Ignored, "", Obsolete, "of etcd 0.4"),
-    f("peer-election-timeout", Ignored, "", Obsolete, "of etcd 0.4"),
-    f("retry-interval", Ignored, "", Obsolete, "of etcd 0.4"),
-    f("snapshot", Ignored, "", Obsolete, "of etcd 0.4"),
-    f("v", Ignored, "", Obsolete, "of etcd 0.4"),
-    f("vv", Ignored, "", Obsolete, "of etcd 0.4"),
-    f("test.coverprofile", Ignored, "", Obsolete, "of Go's test binaries"),
-    f("test.outputdir", Ignored, "", Obsolete, "of Go's test binaries"),
+    f("enable-v2", Bool, "false", NO_V2, "the v2 API"),
+    f("v2-deprecation", Text, "write-only", NO_V2, "phase of the v2 API's end"),
+    f("proxy", Text, "off", NO_V2, "v2 proxy mode"),
+    f("proxy-failure-wait", Uint, "5000", NO_V2, "v2 proxy"),
+    f("proxy-refresh-interval", Uint, "30000", NO_V2, "v2 proxy"),
+    f("proxy-dial-timeout", Uint, "1000", NO_V2, "v2 proxy"),
+    f("proxy-write-timeout", Uint, "5000", NO_V2, "v2 proxy"),
+    f("proxy-read-timeout", Uint, "0", NO_V2, "v2 proxy"),
+    f("debug", Bool, "false", Inert("--log-level replaces it, as in etcd 3.5"), "log-level debug"),
+    f("log-package-levels", Text, "", Inert("--log-level replaces it, as in etcd 3.5"), "levels of etcd's old logger"),
+    f("cluster-active-size", Ignored, "", ETCD_IGNORES, "of etcd 0.4"),
+    f("cluster-remove-delay", Ignored, "", ETCD_IGNORES, "of etcd 0.4"),
+    f("cluster-sync-interval", Ignored, "", ETCD_IGNORES, "of etcd 0.4"),
+    f("config", Ignored, "", ETCD_IGNORES, "of etcd 0.4"),
+    f("force", Ignored, "", ETCD_IGNORES, "of etcd 0.4"),
+    f("max-result-buffer", Ignored, "", ETCD_IGNORES, "of etcd 0.4"),
+    f("max-retry-attempts", Ignored, "", ETCD_IGNORES, "of etcd 0.4"),
+    f("peer-heartbeat-interval", Ignored, "", ETCD_IGNORES, "of etcd 0.4"),
+    f("peer-election-timeout", Ignored, "", ETCD_IGNORES, "of etcd 0.4"),
+    f("retry-interval", Ignored, "", ETCD_IGNORES, "of etcd 0.4"),
+    f("snapshot", Ignored, "", ETCD_IGNORES, "of etcd 0.4"),
+    f("v", Ignored, "", ETCD_IGNORES, "of etcd 0.4"),
+    f("vv", Ignored, "", ETCD_IGNORES, "of etcd 0.4"),
+    f("test.coverprofile", Ignored, "", ETCD_IGNORES, "of Go's test binaries"),
+    f("test.outputdir", Ignored, "", ETCD_IGNORES, "of Go's test binaries"),
 ];

@@ -1,10 +1,14 @@
 //! `fairlead store`, and the binary under the name `etcd`: settings, logs, signals and a runtime around the store.
 //!
 //! Developers' variables, which are no settings: `FAIRLEAD_RUNTIME_WORKERS` (threads of the runtime; 1 runs all on the
-//! main thread), `FAIRLEAD_LOG` (see `telemetry`), and gofail's in builds with failpoints: `GOFAIL_HTTP` (a loopback address
+//! main thread), `FAIRLEAD_LOG` (see `telemetry`), `FAIRLEAD_DNS_SERVER` (see `bootstrap`),
+//! and gofail's in builds with failpoints: `GOFAIL_HTTP` (a loopback address
 //! where they can be armed) and `GOFAIL_FAILPOINTS`.
 //! Exit status: 0 after `--help` and `--version`, 2 for a wrong command line, 1 for a wrong setting or a failure,
-//! 143 or 130 after a signal.
+//! 143 or 130 after a signal. Under systemd it is 0 after a signal, because a unit written for etcd counts 143 as a failure.
+
+mod bootstrap;
+mod memory_lock;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -17,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::process::{complain, print, raise_open_files_limit, runtime};
-use crate::etcd_flags::{self, Request, Serve};
+use crate::etcd_flags::{self, Discovery, Request, Serve};
 use crate::shutdown::Shutdown;
 use crate::{systemd, telemetry};
 
@@ -50,10 +54,11 @@ pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
 }
 
 fn run_server(serve: Serve) -> anyhow::Result<u8> {
-    let Serve { config, options, client_policy, first_start_error, logging, notices } = serve;
-    if let Some(error) = first_start_error.filter(|_| !data_dir::has_member(&config.data_dir)) {
-        return Err(error.into());
-    }
+    let Serve { config, options, client_policy, discovery, lock_memory, logging, notices } = serve;
+    let discovery = match discovery {
+        Err(_) if data_dir::has_member(&config.data_dir) => None,
+        discovery => discovery?,
+    };
     telemetry::start(&logging)?;
     telemetry::abort_on_panic(|| false);
     tracing::info!(
@@ -71,16 +76,20 @@ fn run_server(serve: Serve) -> anyhow::Result<u8> {
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
         tracing::warn!(error = &error as &dyn std::error::Error, "cannot turn transparent huge pages off");
     }
+    if lock_memory && let Err(error) = memory_lock::lock() {
+        let advice = "set LimitMEMLOCK=infinity, or grant CAP_IPC_LOCK";
+        tracing::warn!(error = format!("{error:#}"), advice, "--memory-mlock failed; memory can be swapped out");
+    }
     offer_failpoints()?;
     let runtime = runtime("store")?;
     let shutdown = Shutdown::listen(SHUTDOWN_MAX).context("cannot listen for signals")?;
-    let result = runtime.block_on(serve_store(config, options, client_policy, shutdown.token()));
+    let result = runtime.block_on(serve_store(config, options, client_policy, discovery, shutdown.token()));
     if let Err(error) = &result {
         tracing::error!(error = format!("{error:#}"), "the store ended with an error");
     }
     // Blocking tasks that are still under way must not hold up the exit; what they do is crash-safe.
     runtime.shutdown_background();
-    result.map(|()| shutdown.exit_status())
+    result.map(|()| if systemd::is_supervising() { 0 } else { shutdown.exit_status() })
 }
 
 /// Arms what gofail's variables ask for, and opens its door; switches on the planted bug that is asked for.
@@ -112,11 +121,17 @@ fn offer_failpoints() -> anyhow::Result<()> {
 
 /// Builds the store and runs it until `shutdown`: the one place where the store is plugged in.
 async fn serve_store(
-    config: Config,
-    options: Options,
+    mut config: Config,
+    mut options: Options,
     policy: ClientPolicy,
+    discovery: Option<Discovery>,
     shutdown: CancellationToken,
 ) -> anyhow::Result<()> {
+    if let Some(discovery) = discovery {
+        let discovered = shutdown.run_until_cancelled(bootstrap::discover(&discovery, &mut config, &mut options)).await;
+        let Some(discovered) = discovered else { return Ok(()) };
+        discovered?;
+    }
     let store = Store::build_with(config, options, Seams::real()).await?.with_client_policy(policy);
     let ready = store.ready();
     let _notifying = AbortOnDropHandle::new(tokio::spawn(async {

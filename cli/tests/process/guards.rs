@@ -9,19 +9,19 @@ use super::node::{Node, PATIENCE, ports};
 use super::pki::{self, Pki};
 
 #[tokio::test]
-async fn discovery_is_rejected_only_where_it_would_found_a_cluster() {
+async fn v2_discovery_is_rejected_only_where_it_would_found_a_cluster() {
     let mut node = Node::new("http", "--data-dir=data");
-    let stderr = node.fails_with("--discovery-srv=etcd.test").await;
-    assert!(stderr.contains("--discovery-srv without --initial-cluster"), "{stderr}");
+    let stderr = node.fails_with("--discovery=token").await;
+    assert!(stderr.contains("--discovery without --initial-cluster"), "{stderr}");
     assert!(!node.path("data").exists());
 
-    node.add(&format!("--discovery-srv=etcd.test --initial-cluster=default=http://127.0.0.1:{}", node.peer_port));
+    node.add(&format!("--discovery=token --initial-cluster=default=http://127.0.0.1:{}", node.peer_port));
     node.start().await;
-    assert!(node.logs(&["--discovery-srv", "no effect"]).await);
+    assert!(node.logs(&["--discovery", "no meaning"]).await);
 
     node.args.pop();
     node.start().await;
-    assert!(node.logs(&["--discovery-srv", "no effect"]).await);
+    assert!(node.logs(&["--discovery", "no meaning"]).await);
 }
 
 #[tokio::test]

@@ -1,3 +1,82 @@
-//! Discovery, `member replace` and `doctor`.
+//! Discovery, `member replace`, `doctor`, `--memory-mlock`, and the start under Debian's systemd unit.
 
-crate::flags::scenarios! {}
+mod discovery;
+mod doctor;
+mod memory;
+mod replace;
+mod systemd;
+
+use std::process::Stdio;
+
+use tokio::process::{Child, Command};
+
+use crate::node::{Node, PATIENCE, eventually, ports};
+
+crate::flags::scenarios! {
+    memory::locked_memory => "memory-mlock";
+    discovery::srv_records => "discovery-srv discovery-srv-name";
+    discovery::registry_in_etcd => "discovery-token discovery-endpoints";
+    discovery::secured_registry => "discovery-cacert discovery-cert discovery-key discovery-user discovery-password
+        discovery-insecure-skip-tls-verify";
+    discovery::silent_registry => "discovery-insecure-transport discovery-dial-timeout discovery-request-timeout
+        discovery-keepalive-time discovery-keepalive-timeout";
+}
+
+fn url(port: u16) -> String {
+    format!("http://127.0.0.1:{port}")
+}
+
+/// What a program has printed, and its exit status.
+#[derive(Debug)]
+struct Finished {
+    status: Option<i32>,
+    stdout: String,
+    stderr: String,
+}
+
+async fn finish(command: &mut Command) -> Finished {
+    let output = tokio::time::timeout(PATIENCE, command.kill_on_drop(true).output()).await.expect("it exits").unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    Finished { status: output.status.code(), stdout: text(output.stdout), stderr: text(output.stderr) }
+}
+
+/// The binary with the arguments of `line`, in the directory of `node`.
+fn fairlead(node: &Node, line: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_fairlead"));
+    command.args(line.split_whitespace()).env_clear().current_dir(node.path("")).kill_on_drop(true);
+    command
+}
+
+/// Runs etcdctl until it succeeds, and returns its output.
+async fn etcdctl(line: &str) -> String {
+    let mut last = None;
+    let succeeds = eventually(async || {
+        last.insert(finish(Command::new("etcdctl").args(line.split_whitespace())).await).status == Some(0)
+    });
+    assert!(succeeds.await, "etcdctl {line}: {last:?}");
+    last.unwrap().stdout
+}
+
+/// Starts a real etcd with the URLs and the directory of `node`.
+fn real_etcd(node: &Node) -> Child {
+    let args = node.args.iter().filter(|arg| !arg.starts_with("--log-outputs"));
+    let mut command = Command::new(std::env::var("FAIRLEAD_ETCD_BIN").unwrap_or_else(|_| "etcd".to_owned()));
+    command.args(args).current_dir(node.path("")).stdout(Stdio::null()).stderr(Stdio::null());
+    command.kill_on_drop(true).spawn().expect("etcd is installed (apt-get install etcd-server)")
+}
+
+/// The members `m0`, `m1`, … of one cluster, not started yet.
+fn cluster<const N: usize>() -> [Node; N] {
+    let flags = |at| format!("--name=m{at} --unsafe-no-fsync --heartbeat-interval=50 --election-timeout=500");
+    let mut nodes: [Node; N] = std::array::from_fn(|at| Node::new("http", &flags(at)));
+    let members: Vec<_> = nodes.iter().enumerate().map(|(at, node)| format!("m{at}={}", url(node.peer_port))).collect();
+    for node in &mut nodes {
+        node.add(&format!("--initial-cluster={}", members.join(",")));
+    }
+    nodes
+}
+
+/// A URL that nothing listens on.
+fn unused_url() -> String {
+    url(ports::<1>()[0])
+}
