@@ -98,8 +98,9 @@ pub struct DataDir {
 /// Whether `data_dir` already belongs to a member, so that a start on it founds no cluster.
 #[must_use]
 pub fn has_member(data_dir: &Path) -> bool {
-    // The others are etcd's member, and one whose import was interrupted.
-    ["member/IDENTITY", "member/snap/db", "member.etcd"].iter().any(|path| data_dir.join(path).exists())
+    let has = |path: &str| data_dir.join(path).exists();
+    // Also etcd's member, and one whose import was interrupted. `member.etcd` alone outlives a member that was replaced.
+    has("member/IDENTITY") || has("member/snap/db") || (has("member.etcd") && has("member.importing"))
 }
 
 /// Ids of the initial cluster's members, by name.
@@ -334,6 +335,15 @@ mod tests {
         let again = DataDir::open(&config, 8).expect("its own directory");
         assert!(!again.fresh);
         assert_eq!((&again.identity, again.identity.incarnation), (&identity, 7));
+    }
+
+    #[test]
+    fn the_original_of_an_import_is_no_member() {
+        let directory = tempfile::tempdir().expect("a directory");
+        fs::create_dir(directory.path().join("member.etcd")).expect("writable");
+        assert!(!has_member(directory.path()));
+        fs::create_dir(directory.path().join("member.importing")).expect("writable");
+        assert!(has_member(directory.path()));
     }
 
     fn member_of_three(folder: &Path, name: &str, port: u16, token: &str) -> Config {

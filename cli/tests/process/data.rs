@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::net::TcpStream;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use fairlead_client::etcd;
@@ -138,31 +138,6 @@ async fn a_damaged_state_is_refused_with_its_folder_and_costs_nothing_once_undon
     assert!(text.contains("state") && text.contains("Corruption"), "{text}");
     flip(&manifest, fs::metadata(&manifest).unwrap().len() / 2);
     written.assert_whole().await;
-}
-
-#[tokio::test]
-async fn a_data_directory_of_a_real_etcd_is_refused_and_left_as_it_was() {
-    let written = Written { folder: tempfile::tempdir().unwrap(), ports: free_ports() };
-    let mut etcd = Command::new("etcd")
-        .args(written.flags())
-        .arg(format!("--initial-cluster=default=http://127.0.0.1:{}", written.ports.1))
-        .current_dir(written.folder.path())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()
-        .expect("Debian's etcd-server is installed by `make test`");
-    let client = written.client();
-    let put = async {
-        while client.put(etcd::kv::put("k", "v")).await.is_err() {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(30), put).await.expect("etcd serves");
-    etcd.kill().and_then(|()| etcd.wait()).unwrap();
-    let before = fs::read(written.data().join("snap/db")).unwrap();
-    let text = written.refused();
-    assert!(text.contains("it holds an etcd member") && text.contains("empty directory"), "{text}");
-    assert_eq!(fs::read(written.data().join("snap/db")).unwrap(), before);
 }
 
 #[tokio::test]

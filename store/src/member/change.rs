@@ -53,9 +53,14 @@ fn decide(step: Step, roster: &mut Roster, batch: &mut Batch) -> bool {
     let possible = step.applied_to(&roster.seats).values().any(|seat| !seat.learner)
         && step.member != 0
         && !roster.removed.contains(&step.member);
-    if !possible || roster.pending.is_some() || step.base() != roster.log_id {
+    if !possible || roster.pending.is_some() || step.validated != roster.digest() {
         return false;
     }
+    if step.applied_to(&roster.seats) == roster.seats {
+        return true;
+    }
+    let (term, index) = roster.log_id.unwrap_or_default();
+    let step = Step { term, index, ..step };
     batch.put(Family::Meta, meta::MEMBER_CHANGE, step.encode_to_vec());
     roster.pending = Some(step);
     true
@@ -170,6 +175,16 @@ mod tests {
         membership_applied(Some((1, 5)), members.roster().decided(), &members, batch);
         assert_eq!(apply(second, &members, batch), Answer::Conflict);
         assert_eq!(members.list().iter().map(|member| member.id).collect::<Vec<_>>(), [1, 2, 3]);
+    }
+
+    #[test]
+    fn a_step_is_accepted_where_the_same_membership_has_another_log_id() {
+        let (proposer, imported, batch) = (founded(), Members::default(), &mut Batch::default());
+        membership_applied(Some((4, 97)), proposer.roster().seats, &imported, batch);
+        let step = proposer.roster().step(2, None);
+        assert_eq!(apply(Change::step(step.clone()), &imported, batch), Answer::Accepted);
+        assert!(imported.roster().awaits(&step));
+        assert_eq!(imported.roster().pending.unwrap().base(), Some((4, 97)));
     }
 
     #[test]

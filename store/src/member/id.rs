@@ -25,7 +25,7 @@ pub fn cluster_id(members: &[u64]) -> u64 {
     front(hash)
 }
 
-fn front(hash: Sha1) -> u64 {
+pub(super) fn front(hash: Sha1) -> u64 {
     let digest = hash.finalize();
     u64::from_be_bytes(digest[..8].try_into().expect("SHA-1 has twenty bytes"))
 }

@@ -2,6 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use prost::Message;
+use sha1::{Digest, Sha1};
+
+use super::id::front;
+
 /// A member as raft's membership has it, whether it has published itself or not.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct Seat {
@@ -17,7 +22,7 @@ pub(crate) type Seats = BTreeMap<u64, Seat>;
 /// A change of one member: add, promote, update or remove.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct Step {
-    /// With `index`, the log id of the membership that the step was validated against. It is void under any other.
+    /// With `index`, set by apply: the log id of this state's membership. A restore replaces that, which voids the step.
     #[prost(uint64, tag = "1")]
     pub(crate) term: u64,
     #[prost(uint64, tag = "2")]
@@ -27,6 +32,10 @@ pub(crate) struct Step {
     /// The member afterwards; `None` removes it.
     #[prost(message, optional, tag = "4")]
     pub(crate) seat: Option<Seat>,
+    /// [`Roster::digest`] of the membership that the step was validated against. Not its log id: members that were imported
+    /// from etcd have the same membership under different ones.
+    #[prost(fixed64, tag = "5")]
+    pub(crate) validated: u64,
 }
 
 impl Step {
@@ -67,7 +76,22 @@ impl Roster {
 
     /// A step from the current membership.
     pub(crate) fn step(&self, member: u64, seat: Option<Seat>) -> Step {
-        let (term, index) = self.log_id.unwrap_or_default();
-        Step { term, index, member, seat }
+        Step { term: 0, index: 0, member, seat, validated: self.digest() }
+    }
+
+    /// Whether `step` is the one that is pending.
+    pub(crate) fn awaits(&self, step: &Step) -> bool {
+        self.pending
+            .as_ref()
+            .is_some_and(|pending| Step { term: step.term, index: step.index, ..pending.clone() } == *step)
+    }
+
+    pub(super) fn digest(&self) -> u64 {
+        let mut hash = Sha1::new();
+        for (id, seat) in &self.seats {
+            hash.update(id.to_be_bytes());
+            hash.update(seat.encode_length_delimited_to_vec());
+        }
+        front(hash)
     }
 }

@@ -47,6 +47,9 @@ pub(crate) async fn join(config: &Config, dial: &Dial) -> Result<Option<Joined>,
         while let Some((url, response)) = responses.next().await {
             match response.unwrap_or_else(|_| Err("no response in time".to_owned())) {
                 Ok(Fetched::Unsupported) => return Ok(None),
+                Ok(Fetched::Members { members, .. }) if members.is_empty() => {
+                    failures.push(format!("{url}: it has no membership yet"));
+                }
                 Ok(Fetched::Members { cluster, members }) => {
                     let flags = config.clone();
                     let found = simulated::blocking(move || find_self(&flags, &members)).await;

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::node::Node;
-use super::types::{EntryPayload, Peer, log_id};
+use super::types::{EntryPayload, LogId, Peer, StoredMembership};
 use super::{transfer, wire};
 use crate::member::rules::{Link, Links};
 use crate::member::{Roster, Step};
@@ -32,9 +32,10 @@ pub(super) async fn run(node: Arc<Node>, shutdown: CancellationToken) {
             let Ok(roster) = changes.wait_for(|roster| roster.pending.is_some()).await.map(|it| it.clone()) else {
                 return;
             };
-            let due = roster.pending.as_ref().filter(|step| node.leads() && node.effective_log_id() == step.base());
-            if let Some(step) = due {
-                match timeout(node.budget(), append(&node, &roster, step)).await {
+            let effective = node.effective_membership();
+            let due = node.leads() && wire::seats(effective.membership()) == roster.seats;
+            if let Some(step) = roster.pending.as_ref().filter(|_| due) {
+                match timeout(node.budget(), append(&node, &roster, step, *effective.log_id())).await {
                     Ok(Ok(())) => continue,
                     Ok(Err(error)) => tracing::debug!(target: "raft", error, "membership change is not appended yet"),
                     Err(_) => tracing::warn!(target: "raft", "membership change waits for a quorum of the new members"),
@@ -46,13 +47,13 @@ pub(super) async fn run(node: Arc<Node>, shutdown: CancellationToken) {
     shutdown.run_until_cancelled(following).await;
 }
 
-async fn append(node: &Node, roster: &Roster, step: &Step) -> Result<(), String> {
+async fn append(node: &Node, roster: &Roster, step: &Step, after: Option<LogId>) -> Result<(), String> {
     fail::fail_point!("beforeAppendConfChange");
     if step.member == node.identity().member && step.seat.is_none() {
         // The successor appends the entry, and the cluster is spared an election. Without one, this member does.
         transfer::step_down(node, node.timing().election).await;
     }
-    let unchanged = [Precondition::LastMembershipLogId { last_membership_log_id: Some(log_id(step.term, step.index)) }];
+    let unchanged = [Precondition::LastMembershipLogId { last_membership_log_id: after }];
     let appended = match (roster.seats.get(&step.member), &step.seat) {
         (Some(old), Some(new)) if old.peer_urls != new.peer_urls => {
             let nodes = [(step.member, Peer { urls: new.peer_urls.clone() })].into();
@@ -67,14 +68,22 @@ async fn append(node: &Node, roster: &Roster, step: &Step) -> Result<(), String>
 }
 
 impl Node {
+    fn effective_membership(&self) -> Arc<StoredMembership> {
+        Arc::clone(&self.raft().server_metrics().borrow_watched().membership_config)
+    }
+
     /// Term and index of the newest membership in this member's log.
     pub(super) fn effective_log_id(&self) -> Option<(u64, u64)> {
-        wire::membership_log_id(&self.raft().server_metrics().borrow_watched().membership_config)
+        wire::membership_log_id(&self.effective_membership())
     }
 
     /// Waits until this member's log has the membership that follows from `step`. It may not be committed.
     pub(crate) async fn wait_appended(&self, step: &Step) {
-        while self.effective_log_id() <= step.base() {
+        loop {
+            let roster = self.tables().members.roster();
+            if !roster.awaits(step) || wire::seats(self.effective_membership().membership()) == roster.decided() {
+                return;
+            }
             self.wait_for_news(RETRY).await;
         }
     }

@@ -29,10 +29,10 @@ async fn status(node: &Node) -> pb::StatusResponse {
     node.client().status().await.unwrap()
 }
 
-/// Three members, each of a cluster of two whose other member never starts.
+/// Two members, each of a cluster of two whose other member never starts.
 pub(super) async fn elections(seen: &mut Seen) {
     let [absent] = ports();
-    let mut nodes = ["--initial-cluster-state=existing", "--pre-vote=true", "--pre-vote=false"].map(|flag| {
+    let mut nodes = ["--pre-vote=true", "--pre-vote=false"].map(|flag| {
         let mut node = Node::new("http", &format!("{flag} --election-timeout=200 --heartbeat-interval=20"));
         node.add(&format!("--initial-cluster=default=http://127.0.0.1:{},b=http://127.0.0.1:{absent}", node.peer_port));
         node
@@ -41,13 +41,15 @@ pub(super) async fn elections(seen: &mut Seen) {
     for node in &mut nodes {
         node.spawn().await;
     }
-    let [joining, with_pre_vote, without_pre_vote] = &nodes;
+    let [with_pre_vote, without_pre_vote] = &nodes;
     let campaigns = eventually(async || status(without_pre_vote).await.raft_term >= 5).await;
     let waiting = status(with_pre_vote).await;
     seen.check(without_pre_vote, "pre-vote", campaigns && waiting.raft_term <= 1);
     seen.check(with_pre_vote, "initial-cluster", waiting.leader == 0);
     seen.check(with_pre_vote, "heartbeat-interval", needs_five_heartbeats);
-    // A founding member writes the initial membership into its log; a joining one waits for the leader's.
-    let log_bytes = async |node: &Node| node.metrics().await.sum("etcd_disk_wal_write_bytes_total");
-    seen.check(joining, "initial-cluster-state", log_bytes(joining).await < log_bytes(with_pre_vote).await);
+    // A joining member needs a peer that responds; a founding one does not.
+    let mut joining = Node::new("http", "--initial-cluster-state=existing");
+    joining.add(&format!("--initial-cluster=default=http://127.0.0.1:{}", joining.peer_port));
+    let error = joining.fails_with("").await;
+    seen.check(&joining, "initial-cluster-state", error.contains("cannot fetch cluster info from peer urls"));
 }

@@ -1,3 +1,13 @@
 //! Changes of the members, and the checks between them.
 
-crate::flags::scenarios! {}
+mod changes;
+mod flags;
+mod harness;
+mod requests;
+
+crate::flags::scenarios! {
+    flags::limits => "max-learners strict-reconfig-check";
+    flags::forced => "force-new-cluster initial-election-tick-advance";
+    flags::corruption => "initial-corrupt-check feature-gates corrupt-check-time compact-hash-check-enabled
+        compact-hash-check-time";
+}

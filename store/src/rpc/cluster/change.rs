@@ -104,7 +104,7 @@ async fn settle(ctx: &Context, node: &Handle, step: &Step) {
     let mut roster = ctx.members.watch_roster();
     let is_new = !roster.borrow().seats.contains_key(&step.member);
     if !(is_new && step.seat.as_ref().is_some_and(|seat| !seat.learner)) {
-        timeout(ctx.limits.election_timeout, roster.wait_for(|roster| roster.log_id > step.base())).await.ok();
+        timeout(ctx.limits.election_timeout, roster.wait_for(|roster| !roster.awaits(step))).await.ok();
     }
 }
 
