@@ -494,24 +494,5 @@ async fn publish(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Its first clients were refused as a learner's are, which no client tries again.
-    #[tokio::test]
-    async fn a_member_that_has_no_membership_yet_is_no_learner() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let config = Config {
-            data_dir: folder.path().join("member"),
-            listen_client_urls: vec![Url::localhost(0)],
-            listen_peer_urls: vec![Url::localhost(0)],
-            ..Config::default()
-        };
-        let store = Store::build(config).await.expect("it is built");
-        let status = store.running.handle.status();
-        assert_eq!((status.last_index, status.learner), (0, false));
-        let over = CancellationToken::new();
-        over.cancel();
-        store.run(over).await.expect("it ends in order");
-    }
-}
+#[path = "store_test.rs"]
+mod tests;

@@ -1,7 +1,7 @@
 //! Downgrade: a replicated target version, one minor version below the cluster's.
 //!
-//! While one is enabled, the cluster reports the target as its cluster and storage version, so that etcd of that version
-//! accepts its snapshots. Nothing on disk changes its form. The rules and errors are etcd 3.6's.
+//! While one is enabled, the cluster reports the target as its cluster and storage version.
+//! Nothing on disk changes its form. The rules and errors are etcd 3.6's.
 
 use fairlead_proto::served::etcdserverpb as pb;
 use pb::downgrade_request::DowngradeAction;
