@@ -28,7 +28,7 @@ scripts/setup.sh $(1)
 . scripts/rocksdb.sh "$(CARGO_TARGET_DIR)"
 endef
 
-.PHONY: help setup demo test conformance lint build verify fix proof fuzz
+.PHONY: help setup demo test conformance patroni lint build verify fix proof fuzz
 
 help: ## this list
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 20
@@ -45,6 +45,11 @@ test: ## all tests; TEST=words runs those whose names hold them
 
 conformance: ## one kubectl script on every mix of our components and upstream's, as root; MIXES=names runs some
 	@FAIRLEAD_MIXES=$(or $(MIXES),all) $(MAKE) --no-print-directory test TEST=the_script_gives_upstream_s_results
+
+patroni: ## Patroni and PostgreSQL elect a leader and fail over through the JSON gateway
+	@$(call prepare,build,debug)
+	cargo build $(DEV_BINARY)
+	FAIRLEAD_BIN="$(BINARY)" scripts/patroni.sh $(ARGS)
 
 lint: ## rustfmt's check and clippy, tests included
 	@$(call prepare,build,debug)

@@ -24,6 +24,8 @@ pub const NAMES: &[&str] = &[
     "beforeCheckpointInLeaseRenew",
     "beforeCommit",
     "beforeLookupWhenLeaseTimeToLive",
+    "beforeMoveVictims",
+    "beforeProgressIfSync",
     "beforeRangeStreamChunk",
     "beforeSendWatchResponse",
     "beforeStartDBTxn",

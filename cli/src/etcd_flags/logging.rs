@@ -93,26 +93,19 @@ impl Logging {
             outputs.push(LogOutput::Stderr);
         }
         if settings.flag("enable-log-rotation")? {
-            rotate(&mut outputs, settings.read("log-rotation-config-json", rotation)?)?;
+            rotate(&mut outputs, settings.read("log-rotation-config-json", rotation)?);
         }
         Ok(Logging { level, format, outputs })
     }
 }
 
-/// Makes the only file among `outputs` a rotated one.
-fn rotate(outputs: &mut [LogOutput], rotation: Rotation) -> Result<(), Invalid> {
-    let mut files = outputs.iter_mut().filter(|output| matches!(output, LogOutput::File(_)));
-    if let (Some(output), None) = (files.next(), files.next())
-        && let LogOutput::File(path) = output
-    {
-        *output = LogOutput::Rotated(std::mem::take(path), rotation);
-        return Ok(());
+/// Makes every file among `outputs` a rotated one.
+fn rotate(outputs: &mut [LogOutput], rotation: Rotation) {
+    for output in outputs {
+        if let LogOutput::File(path) = output {
+            *output = LogOutput::Rotated(std::mem::take(path), rotation);
+        }
     }
-    Err(Invalid::new(
-        "--log-outputs requires a single file path when --enable-log-rotation is set",
-        "exactly one file is rotated",
-        "--log-outputs=stderr,/var/log/etcd.log",
-    ))
 }
 
 /// As in etcd, keys match in any case, unknown keys are ignored, and 0 means the default size or no limit.

@@ -10,7 +10,9 @@ use http::{HeaderValue, Method, header};
 
 /// Adds CORS to all that `router` serves, its fallback included.
 pub(super) fn apply(router: Router, origins: &[String]) -> Router {
-    router.layer(from_fn_with_state(Arc::<[String]>::from(origins), serve))
+    // A browser sends a scheme, a host and a port, and no slash after them.
+    let origins: Arc<[String]> = origins.iter().map(|origin| origin.trim_end_matches('/').to_owned()).collect();
+    router.layer(from_fn_with_state(origins, serve))
 }
 
 async fn serve(State(origins): State<Arc<[String]>>, request: Request, next: Next) -> Response {

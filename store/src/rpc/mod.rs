@@ -54,7 +54,6 @@ pub use kv::KvService;
 pub use lease::LeaseService;
 pub use lock::LockService;
 pub use maintenance::MaintenanceService;
-pub(crate) use maintenance::cluster_minor;
 pub use phases::{Phase, Phases};
 pub(crate) use server::kv_shortcut;
 pub use server::{routes, services};

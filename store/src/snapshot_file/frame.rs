@@ -209,7 +209,7 @@ impl<R: Read> FrameReader<R> {
     fn foreign(&self, start: &[u8]) -> Error {
         let (at, magic) = BBOLT_MAGIC;
         let what = if start.get(at..at + magic.len()) == Some(&magic[..]) {
-            "it is etcd's own form (bbolt), which this version cannot read"
+            "it is in etcd's form (bbolt)"
         } else if start.is_empty() {
             "it is empty"
         } else {

@@ -6,6 +6,7 @@ use std::path::Path;
 use super::{Block, Error, Reader, Scope, Summary};
 use crate::engine::schema::{FORMAT_2, META_FORMAT, is_known_format};
 use crate::engine::{Batch, Direction, Engine, Family};
+use crate::{backup, migration};
 
 /// Loads the snapshot at `path` into `engine`, which must hold nothing but the stamp of its form, and returns once all of it is
 /// durable.
@@ -16,6 +17,9 @@ use crate::engine::{Batch, Direction, Engine, Family};
 /// # Errors
 /// As [`Reader::drain`]; [`Error::NotEmpty`]; [`Error::StateForm`]; [`Error::Engine`].
 pub fn load(path: &Path, engine: &dyn Engine) -> Result<Summary, Error> {
+    if migration::is_database(path) {
+        return backup::load(path, engine);
+    }
     load_scope(path, engine, Scope::ALL)
 }
 

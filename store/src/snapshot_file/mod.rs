@@ -11,7 +11,8 @@
 //! ```
 //! Promises: no byte is trusted before its checksum has been seen; memory is bounded by one block, whatever the size of the
 //! state; garbage gives an error that names file and offset, never a panic; families this binary does not know are refused.
-//! Does not: know what records mean (`contents` has `mvcc` check them), choose when to write one, or read etcd's form. All calls block.
+//! Does not: know what records mean (`contents` has `mvcc` check them), or choose when to write one. All calls block.
+//! [`read_header`], [`verify`] and [`load()`] also take what `Maintenance.Snapshot` streams, which is in etcd's form.
 //! The size modulo 512 is 32, which `etcdctl snapshot save` demands (etcd: `client/v3/snapshot/v3_snapshot.go`).
 
 mod contents;

@@ -13,6 +13,7 @@ use super::frame::{Frame, FrameReader, Kind};
 use super::header::{Footer, family_named};
 use super::{Error, FamilyCount, Header, Summary};
 use crate::engine::Family;
+use crate::{backup, migration};
 
 /// Some records of one family; slices of one buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +40,9 @@ pub struct Reader<R> {
 /// # Errors
 /// [`Error::File`], [`Error::Foreign`], [`Error::Version`], [`Error::Damaged`].
 pub fn read_header(path: &Path) -> Result<Header, Error> {
+    if migration::is_database(path) {
+        return Ok(backup::verify(path)?.header);
+    }
     Ok(Reader::open(path)?.header)
 }
 
@@ -47,6 +51,9 @@ pub fn read_header(path: &Path) -> Result<Header, Error> {
 /// # Errors
 /// As [`Reader::drain`].
 pub fn verify(path: &Path) -> Result<Summary, Error> {
+    if migration::is_database(path) {
+        return backup::verify(path);
+    }
     Reader::open(path)?.drain(|_| Ok(()))
 }
 

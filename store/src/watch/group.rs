@@ -208,6 +208,7 @@ impl Groups {
     /// The stream has room again: hands over what was refused, in order, and lets its victims catch up.
     pub(super) fn resume(&mut self, stream: u64) {
         let Some(state) = self.streams.get_mut(&stream) else { return };
+        fail::fail_point!("beforeMoveVictims");
         state.pipe.unmark_slow();
         for id in std::mem::take(&mut state.victims) {
             let watcher = self.watchers.get_mut(&id).expect("a victim exists");
@@ -230,6 +231,7 @@ impl Groups {
 
     /// Answers a client that asks how far its whole stream is, unless a watcher of it is behind. Queued behind its events.
     pub(super) fn request_progress(&mut self, stream: u64, creations: u64) {
+        fail::fail_point!("beforeProgressIfSync");
         let revision = self.progress();
         let state = &self.streams[&stream];
         let up_to_date = state.watchers.iter().all(|id| self.watchers[id].may_progress(revision));

@@ -1,16 +1,17 @@
 //! The flags of the gateway, CORS, profiles and traces.
 
-use ::http::uri::{Authority, Uri};
+use ::http::uri::Authority;
 use fairlead_store::config::Invalid;
 use fairlead_store::http;
 
 use crate::etcd_flags::settings::Settings;
 
+const OTLP_PORT: u16 = 4317;
+
 pub(super) fn read(flags: &Settings) -> Result<http::Settings, Invalid> {
     let mut settings = http::Settings::default();
     settings.gateway = flags.flag("enable-grpc-gateway")?;
     settings.cors = flags.list("cors");
-    settings.cors.iter().try_for_each(|origin| check_origin(origin)).map_err(|error| error.at(flags.place("cors")))?;
     settings.pprof = flags.flag("enable-pprof")?;
     if flags.flag("enable-distributed-tracing")? {
         settings.tracing = Some(tracing(flags)?);
@@ -18,26 +19,13 @@ pub(super) fn read(flags: &Settings) -> Result<http::Settings, Invalid> {
     Ok(settings)
 }
 
-/// A browser sends its origin without a path, so an entry with one would never match.
-fn check_origin(origin: &str) -> Result<(), Invalid> {
-    let is_bare = |uri: Uri| {
-        uri.scheme().zip(uri.authority()).is_some_and(|(scheme, authority)| format!("{scheme}://{authority}") == origin)
-    };
-    if origin == "*" || origin.parse().is_ok_and(is_bare) {
-        return Ok(());
-    }
-    Err(Invalid::new(
-        format!("invalid origin {origin:?}"),
-        "an origin is a scheme, a host and an optional port, without a path",
-        "https://app.example.com:8443, or *",
-    ))
-}
-
 fn tracing(flags: &Settings) -> Result<http::Tracing, Invalid> {
     let mut tracing = http::Tracing::default();
-    tracing.address = flags.read("distributed-tracing-address", |text| match text.parse::<Authority>() {
-        Ok(address) if address.port().is_some() => Ok(text.to_owned()),
-        _ => Err(Invalid::new(format!("invalid address {text:?}"), "it is not host:port", "localhost:4317")),
+    tracing.address = flags.read("distributed-tracing-address", |text| {
+        match text.trim_start_matches("http://").trim_end_matches('/').parse::<Authority>() {
+            Ok(address) => Ok(format!("{}:{}", address.host(), address.port_u16().unwrap_or(OTLP_PORT))),
+            Err(_) => Err(Invalid::new(format!("invalid address {text:?}"), "it is not host:port", "localhost:4317")),
+        }
     })?;
     flags.text("distributed-tracing-service-name").clone_into(&mut tracing.service_name);
     flags.text("distributed-tracing-instance-id").clone_into(&mut tracing.instance_id);

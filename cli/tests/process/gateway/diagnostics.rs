@@ -44,10 +44,8 @@ fn backups(directory: &Path) -> Vec<String> {
 }
 
 pub(super) async fn log_rotation(seen: &mut Seen) {
-    let mut node = Node::new("http", "--enable-log-rotation --log-outputs=logs/etcd.log");
+    let mut node = Node::new("http", "--enable-log-rotation --log-outputs=logs/etcd.log,second.log");
     for (args, error) in [
-        ("--log-outputs=stderr", "requires a single file path"),
-        ("--log-outputs=a.log,b.log", "requires a single file path"),
         ("--log-rotation-config-json={", "improperly formatted log rotation config"),
         (r#"--log-rotation-config-json={"maxsize":true}"#, "invalid log rotation config"),
     ] {

@@ -42,7 +42,7 @@ async fn only_client_listeners_that_speak_http_serve_the_gateway_and_debug_pages
 }
 
 pub(super) async fn cors(seen: &mut Seen) {
-    let node = member("--cors=https://a.example,http://b.example:8080").await;
+    let node = member("--cors=https://a.example,http://b.example:8080/,c.example").await;
     let from = |origin: &str, line: &str| {
         let mut response = request(node.client_port, line, &format!("Origin: {origin}\r\n"), RANGE);
         (response.status, response.headers.remove("access-control-allow-origin"))
@@ -55,7 +55,6 @@ pub(super) async fn cors(seen: &mut Seen) {
     }
     let preflight = request(node.client_port, "OPTIONS /v3/kv/put", "Origin: https://a.example\r\n", "");
     assert_eq!(preflight.headers["access-control-allow-headers"], "accept, content-type, authorization");
-    assert!(node.fails_with("--cors=https://a.example/").await.contains("without a path"));
 }
 
 #[tokio::test]
