@@ -40,6 +40,14 @@ fn refresh(ctx: &Context) {
     let cluster_version = ctx.cluster_version();
     server.cluster_version.reset();
     server.cluster_version.with_label_values(&[cluster_version.trim_end_matches(".0")]).set(1);
+    let checks = &ctx.extras().options.cluster;
+    let gates = [
+        ("InitialCorruptCheck", checks.initial_corrupt_check),
+        ("CompactHashCheck", !checks.compact_hash_check_interval.is_zero()),
+    ];
+    for (name, is_on) in gates {
+        server.feature_enabled.with_label_values(&[name, "ALPHA"]).set(i64::from(is_on));
+    }
     server.quota_backend_bytes.set(ctx.quota.bytes().unwrap_or(-1));
     server.alarms.reset();
     for alarm in ctx.alarms.list() {
