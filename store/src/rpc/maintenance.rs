@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status};
 
 use super::kv::mismatched;
 use super::status::{NO_LEADER, NOT_LEADER};
-use super::{CLUSTER_VERSION, Context, SERVER_VERSION, snapshot_stream};
+use super::{Context, SERVER_VERSION, snapshot_stream};
 use crate::apply::{Command, Outcome};
 use crate::mvcc;
 use crate::raft::MemberId;
@@ -145,11 +145,6 @@ impl Maintenance for MaintenanceService {
         let version = downgrade::serve(&self.ctx, request.get_ref()).await?;
         Ok(Response::new(pb::DowngradeResponse { header: Some(self.ctx.header(self.ctx.mvcc.revision())), version }))
     }
-}
-
-/// The cluster's version as etcd shows it to operators: major and minor.
-pub(crate) fn cluster_minor() -> &'static str {
-    CLUSTER_VERSION.rsplit_once('.').map_or(CLUSTER_VERSION, |(minor, _)| minor)
 }
 
 #[cfg(test)]

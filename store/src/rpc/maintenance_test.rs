@@ -237,5 +237,4 @@ async fn health_is_serving_until_the_member_stops() {
 #[test]
 fn a_status_without_alarms_carries_no_errors_field() {
     assert_eq!(pb::StatusResponse::default().encoded_len(), 0);
-    assert_eq!(cluster_minor(), "3.7");
 }
