@@ -83,3 +83,11 @@ async fn flow_control_is_kept_as_long_as_people_leave_it_to_us() {
     }
     assert_eq!(found, [2, 7, 10_000]);
 }
+
+#[test]
+fn a_round_with_a_failure_is_repeated_soon() {
+    let mut pace = Pace::default();
+    let millis = [false, false, true, false].map(|is_complete| pace.after(is_complete).as_millis());
+    assert_eq!(millis, [100, 200, 10_000, 100]);
+    assert_eq!((0..100).map(|_| pace.after(false)).max(), Some(INTERVAL));
+}

@@ -26,6 +26,7 @@ use fairlead_client::clock;
 use fairlead_client::etcd::Client;
 use futures::future::{join_all, try_join_all};
 use serde_json::json;
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use crate::health::Done;
@@ -40,6 +41,8 @@ pub use trust::{RequestHeader, Trust};
 
 /// How often what expires is renewed.
 const INTERVAL: Duration = Duration::from_secs(10);
+/// The first pause after a round with a failure. Apiservers that start together conflict, and one has to try again.
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(100);
 
 /// What is made, by what the flags say.
 #[derive(Clone, Debug)]
@@ -102,63 +105,77 @@ impl Bootstrap {
     pub async fn run(self, shutdown: CancellationToken) {
         let mut presence = presence::Presence::new(&self.config, self.client.clone());
         let mut identity = identity::Identity::new();
-        let mut tick = tokio::time::interval(INTERVAL);
-        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let (mut pace, mut next) = (Pace::default(), Instant::now());
         loop {
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => break,
-                _ = tick.tick() => {}
+                () = sleep_until(next) => {}
             }
+            let begun = Instant::now();
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => break,
-                () = self.once(&mut presence, &mut identity) => {}
+                is_complete = self.once(&mut presence, &mut identity) => next = begun + pace.after(is_complete),
             }
         }
         told("endpoints", presence.leave(&*self.objects).await);
     }
 
-    async fn once(&self, presence: &mut presence::Presence, identity: &mut identity::Identity) {
+    /// Returns whether everything succeeded.
+    async fn once(&self, presence: &mut presence::Presence, identity: &mut identity::Identity) -> bool {
         let objects = &*self.objects;
         let current = self.cas.applied_to(&self.config.trust);
         let first = async {
-            if told("namespaces", namespaces(objects).await) {
-                let (service, trust, tracking, identity, range) = tokio::join!(
-                    service::ensure_service(objects, &self.config),
-                    trust::ensure_trust(objects, &current),
-                    tracking::ensure_tracking(objects, clock::now()),
-                    identity.renew(objects),
-                    service::ensure_range(objects, &self.config),
-                );
-                let made = [
-                    ("service", service),
-                    ("trust", trust),
-                    ("tracking of tokens", tracking),
-                    ("identity", identity),
-                    ("service range", range),
-                ];
-                if made.map(|(what, result)| told(what, result)).iter().all(|is_made| *is_made) {
-                    self.hooks.namespaces.tell();
-                }
-                told("endpoints", presence.renew(objects).await);
+            if !told("namespaces", namespaces(objects).await) {
+                return false;
             }
+            let (service, trust, tracking, identity, range) = tokio::join!(
+                service::ensure_service(objects, &self.config),
+                trust::ensure_trust(objects, &current),
+                tracking::ensure_tracking(objects, clock::now()),
+                identity.renew(objects),
+                service::ensure_range(objects, &self.config),
+            );
+            let made = [
+                ("service", service),
+                ("trust", trust),
+                ("tracking of tokens", tracking),
+                ("identity", identity),
+                ("service range", range),
+            ];
+            let is_made = made.map(|(what, result)| told(what, result)).iter().all(|is_made| *is_made);
+            if is_made {
+                self.hooks.namespaces.tell();
+            }
+            told("endpoints", presence.renew(objects).await) && is_made
         };
         let classes = async {
-            if told("priority classes", priority_classes(objects).await) {
-                self.hooks.priority_classes.tell();
-            }
+            told("priority classes", priority_classes(objects).await.map(|()| self.hooks.priority_classes.tell()))
         };
-        let flow = async {
-            if told("flow control", flow::ensure_all(objects).await) {
-                self.hooks.flow_control.tell();
-            }
-        };
-        tokio::join!(first, classes, flow);
+        let flow =
+            async { told("flow control", flow::ensure_all(objects).await.map(|()| self.hooks.flow_control.tell())) };
+        tokio::join!(first, classes, flow) == (true, true, true)
     }
 }
 
-/// Logs what went wrong; it is tried again with the next tick.
+/// The time from the start of one round to the start of the next.
+#[derive(Default)]
+struct Pace {
+    failures: u32,
+}
+
+impl Pace {
+    fn after(&mut self, is_complete: bool) -> Duration {
+        self.failures = if is_complete { 0 } else { self.failures.saturating_add(1) };
+        match self.failures.checked_sub(1) {
+            None => INTERVAL,
+            Some(earlier) => RETRY_PAUSE_MIN.saturating_mul(2_u32.saturating_pow(earlier)).min(INTERVAL),
+        }
+    }
+}
+
+/// Logs what went wrong; it is tried again in the next round.
 fn told(what: &'static str, result: Result<(), Status>) -> bool {
     if let Err(error) = &result {
         tracing::warn!(what, error = %error, "cannot make what a cluster needs; trying again");
