@@ -68,7 +68,7 @@ pub struct Options {
 const BUMPED_REVISION_MAX: i64 = i64::MAX / 2;
 
 /// The keys of `Family::Meta` for a downgrade and a change of members that the old cluster had begun.
-const UNFINISHED_CHANGES: [&str; 2] = ["downgrade", "member-change"];
+const UNFINISHED_CHANGES: [&[u8]; 2] = [meta::DOWNGRADE, meta::MEMBER_CHANGE];
 
 /// The keys of `Family::Meta`, as [from, to), for the members that the old cluster had removed.
 const REMOVED_IDS: (&[u8], &[u8]) = (b"removed/", b"removed0");

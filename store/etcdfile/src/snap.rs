@@ -19,6 +19,29 @@ struct Envelope {
 struct Snapshot {
     #[prost(bytes = "bytes", tag = "1")]
     data: Bytes,
+    #[prost(message, optional, tag = "2")]
+    metadata: Option<Metadata>,
+}
+
+#[derive(Message)]
+struct Metadata {
+    #[prost(message, optional, tag = "1")]
+    conf_state: Option<ConfState>,
+}
+
+#[derive(Message)]
+struct ConfState {
+    #[prost(uint64, repeated, tag = "2")]
+    learners: Vec<u64>,
+}
+
+/// What a `.snap` file holds.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Contents {
+    /// The v2 store, as JSON.
+    pub v2_store: Bytes,
+    /// The members that Raft treats as learners.
+    pub learners: Vec<u64>,
 }
 
 /// The name of the `.snap` file of the snapshot at `at`.
@@ -33,20 +56,22 @@ pub fn database_name(index: u64) -> String {
     format!("{index:016x}.snap.db")
 }
 
-/// The v2 store, as JSON, in the contents of a `.snap` file.
+/// Decodes a `.snap` file.
 ///
 /// # Errors
 /// [`Error::Foreign`], [`Error::Checksum`].
-pub fn v2_store(contents: Bytes) -> Result<Bytes, Error> {
+pub fn decode(file: Bytes) -> Result<Contents, Error> {
     let foreign = |reason| Error::Foreign { expected: "a Raft snapshot of etcd", reason };
-    let envelope = Envelope::decode(contents).map_err(|_| foreign("it does not decode"))?;
+    let envelope = Envelope::decode(file).map_err(|_| foreign("it does not decode"))?;
     if envelope.snapshot.is_empty() {
         return Err(foreign("it is empty"));
     }
     if crc32c::crc32c(&envelope.snapshot) != envelope.crc {
         return Err(Error::Checksum("CRC"));
     }
-    Ok(Snapshot::decode(envelope.snapshot).map_err(|_| foreign("its contents do not decode"))?.data)
+    let snapshot = Snapshot::decode(envelope.snapshot).map_err(|_| foreign("its contents do not decode"))?;
+    let learners = snapshot.metadata.and_then(|metadata| metadata.conf_state).unwrap_or_default().learners;
+    Ok(Contents { v2_store: snapshot.data, learners })
 }
 
 #[cfg(test)]
@@ -54,14 +79,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn v2_store_is_returned_only_from_an_intact_file() {
-        let snapshot = Bytes::from(Snapshot { data: "{}".into() }.encode_to_vec());
+    fn contents_are_returned_only_from_an_intact_file() {
+        let metadata = Some(Metadata { conf_state: Some(ConfState { learners: vec![7] }) });
+        let snapshot = Bytes::from(Snapshot { data: "{}".into(), metadata }.encode_to_vec());
         let file = Envelope { crc: crc32c::crc32c(&snapshot), snapshot }.encode_to_vec();
-        assert_eq!(v2_store(file.clone().into()).unwrap(), "{}");
+        assert_eq!(decode(file.clone().into()).unwrap(), Contents { v2_store: "{}".into(), learners: vec![7] });
         for at in 0..file.len() {
             let mut flipped = file.clone();
             flipped[at] ^= 1;
-            assert!(v2_store(flipped.into()).is_err() && v2_store(file[..at].to_vec().into()).is_err(), "{at}");
+            assert!(decode(flipped.into()).is_err() && decode(file[..at].to_vec().into()).is_err(), "{at}");
         }
     }
 }

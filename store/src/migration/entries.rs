@@ -87,18 +87,21 @@ pub(super) struct Converter {
 }
 
 impl Converter {
-    /// Follows an entry whose effect is in the database already.
-    pub(super) fn skip(&mut self, entry: &Entry) -> Result<(), Error> {
-        match entry.kind {
-            raftpb::ENTRY_NORMAL => self.request(entry).map(drop),
-            _ => self.change_members(entry).map(drop),
+    /// Follows an entry whose effect is in the database already. A learner among the database's members, `stored`, was
+    /// accepted whatever the limit.
+    pub(super) fn skip(&mut self, entry: &Entry, stored: &Roster) -> Result<(), Error> {
+        if entry.kind == raftpb::ENTRY_NORMAL {
+            return self.request(entry).map(drop);
         }
+        let change = conf_change(entry)?;
+        let learners_max = if stored.has_known(change.member) { usize::MAX } else { self.learners_max };
+        self.roster.change(&change, learners_max).map(drop).map_err(invalid(entry))
     }
 
     /// The payload of our entry at the same position.
     pub(super) fn convert(&mut self, entry: &Entry) -> Result<Bytes, Error> {
         if entry.kind != raftpb::ENTRY_NORMAL {
-            if !self.change_members(entry)? {
+            if !self.roster.change(&conf_change(entry)?, self.learners_max).map_err(invalid(entry))? {
                 return Ok(seed::blank_entry());
             }
             return seed::membership_entry(self.roster.nodes()).map_err(invalid(entry));
@@ -113,14 +116,6 @@ impl Converter {
         apply::encode_header(NO_PROPOSER, 1, &mut payload);
         proposal.encode(&mut payload);
         Ok(payload.freeze())
-    }
-
-    fn change_members(&mut self, entry: &Entry) -> Result<bool, Error> {
-        if entry.kind != raftpb::ENTRY_CONF_CHANGE {
-            return Err(invalid(entry)(format!("it has the unknown type {}", entry.kind)));
-        }
-        let change = ConfChange::decode(entry.data.clone()).map_err(invalid(entry))?;
-        self.roster.change(&change, self.learners_max).map_err(invalid(entry))
     }
 
     /// The entry's request, unless it is of the v2 API. Notes published attributes in the roster.
@@ -160,6 +155,13 @@ impl Converter {
         let checked = checked.into_iter().flatten().next().map(|it| Proposal::on_behalf(user, auth_revision, it));
         Ok(checked.or(unchecked.into_iter().flatten().next().map(Proposal::Command)))
     }
+}
+
+fn conf_change(entry: &Entry) -> Result<ConfChange, Error> {
+    if entry.kind != raftpb::ENTRY_CONF_CHANGE {
+        return Err(invalid(entry)(format!("it has the unknown type {}", entry.kind)));
+    }
+    ConfChange::decode(entry.data.clone()).map_err(invalid(entry))
 }
 
 fn invalid<E: std::fmt::Display>(entry: &Entry) -> impl FnOnce(E) -> Error + use<E> {

@@ -58,6 +58,11 @@ struct V2Cluster {
 type V2Directory<T> = V2Node<BTreeMap<String, T>>;
 
 #[derive(Deserialize)]
+struct ConfState {
+    learners: Option<Vec<u64>>,
+}
+
+#[derive(Deserialize)]
 struct Promotion {
     #[serde(rename = "isPromote", default)]
     is_promote: bool,
@@ -82,7 +87,28 @@ impl Roster {
             Ok(())
         })?;
         backend.scan(buckets::MEMBERS_REMOVED, |id, _| parse_id(&id).map(|id| roster.removed.extend([id])))?;
-        Ok(roster)
+        let mut conf_state = None;
+        backend.scan(buckets::META, |key, json| {
+            if key == buckets::CONF_STATE {
+                conf_state = Some(parse_json::<ConfState>(&json)?);
+            }
+            Ok(())
+        })?;
+        Ok(match conf_state {
+            Some(ConfState { learners }) => roster.with_learners(&learners.unwrap_or_default()),
+            None => roster,
+        })
+    }
+
+    /// Marks the members that etcd's Raft treats as learners. Some versions of etcd list a learner as a voter once its URLs
+    /// have been updated, though it still has no vote.
+    pub(super) fn with_learners(mut self, learners: &[u64]) -> Roster {
+        self.members.values_mut().for_each(|member| member.is_learner |= learners.contains(&member.id));
+        self
+    }
+
+    pub(super) fn has_known(&self, id: u64) -> bool {
+        self.members.contains_key(&id) || self.removed.contains(&id)
     }
 
     pub(super) fn from_v2_store(json: &[u8]) -> Result<Roster, Error> {

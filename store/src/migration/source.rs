@@ -59,8 +59,9 @@ impl Source {
 
     /// Sets the roster of `converter` to the members at `applied`.
     pub(super) fn find_members(&mut self, snap_dir: &Path, converter: &mut Converter) -> Result<(), Error> {
+        let stored = Roster::from_backend(&mut self.backend)?;
         if self.backend.storage_version.is_some() || !self.has_tail {
-            converter.roster = Roster::from_backend(&mut self.backend)?;
+            converter.roster = stored;
             return Ok(());
         }
         let mut failure = Error::Invalid("the WAL has neither a snapshot nor its first entry".to_owned());
@@ -72,7 +73,7 @@ impl Source {
                     for _ in at.index..self.applied.index {
                         // Only the snapshot that failed to load can stand in for missing entries.
                         let Some(entry) = entries.next() else { return Err(failure) };
-                        converter.skip(&entry?)?;
+                        converter.skip(&entry?, &stored)?;
                     }
                     return Ok(());
                 }
@@ -108,6 +109,9 @@ fn v2_roster(snap_dir: &Path, at: Position) -> Result<Roster, Error> {
         return Ok(Roster::default());
     }
     let path = snap_dir.join(snap::file_name(at));
-    let read = || Roster::from_v2_store(&snap::v2_store(fs::read(&path)?.into())?);
+    let read = || {
+        let contents = snap::decode(fs::read(&path)?.into())?;
+        Ok(Roster::from_v2_store(&contents.v2_store)?.with_learners(&contents.learners))
+    };
     read().map_err(about(&path))
 }

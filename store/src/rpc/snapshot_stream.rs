@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{CLUSTER_VERSION, Context};
+use super::Context;
 use crate::simulated;
 
 /// Bytes of a blob.
@@ -136,7 +136,12 @@ impl Sending {
     }
 
     fn response(&self, blob: Bytes) -> pb::SnapshotResponse {
-        pb::SnapshotResponse { header: None, remaining_bytes: self.remaining, blob, version: CLUSTER_VERSION.into() }
+        pb::SnapshotResponse {
+            header: None,
+            remaining_bytes: self.remaining,
+            blob,
+            version: self.ctx.cluster_version(),
+        }
     }
 }
 

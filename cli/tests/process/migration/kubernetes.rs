@@ -1,7 +1,9 @@
 //! The cluster of upstream's kube-apiserver moves from etcd to Fairlead and back by snapshot, and in again by data directory.
 
 use std::fs::{self, File};
+use std::net::TcpStream;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use fairlead_chaos_tests::cluster::process::Port;
 use fairlead_client::etcd::kv;
@@ -12,7 +14,9 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 use super::harness::{Server, fairlead, output, real_etcd};
-use crate::node::eventually;
+
+/// kube-apiserver needs seconds of CPU time to start, which takes minutes on an overloaded machine.
+const START_MAX: Duration = Duration::from_secs(300);
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
@@ -37,7 +41,8 @@ struct Apiserver {
 impl Apiserver {
     fn new(programs: PathBuf) -> Apiserver {
         let directory = tempfile::tempdir().unwrap();
-        fs::write(directory.path().join("key"), rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
+        let key = rcgen::KeyPair::generate().unwrap();
+        fs::write(directory.path().join("key"), key.serialize_pem() + &key.public_key_pem()).unwrap();
         fs::write(directory.path().join("tokens"), "token,admin,1,system:masters\n").unwrap();
         Apiserver { programs, directory, port: Port::reserve().unwrap() }
     }
@@ -54,12 +59,13 @@ impl Apiserver {
         let (mut command, log) =
             (Command::new(self.programs.join("kube-apiserver")), self.directory.path().join("log"));
         command.args(flags.split_whitespace()).current_dir(self.directory.path()).kill_on_drop(true);
-        let process = command.stderr(File::create(&log).unwrap()).spawn().unwrap();
-        let ready = eventually(async || {
-            tokio::time::sleep(std::time::Duration::from_millis(300)).await;
-            self.kubectl("get --raw /readyz").await.is_ok()
-        });
-        assert!(ready.await, "{}", fs::read_to_string(log).unwrap());
+        let mut process = command.stderr(File::create(&log).unwrap()).spawn().unwrap();
+        let begun = Instant::now();
+        while TcpStream::connect(self.port.address()).is_err() || self.kubectl("get --raw /readyz").await.is_err() {
+            let is_starting = process.try_wait().unwrap().is_none() && begun.elapsed() < START_MAX;
+            assert!(is_starting, "{}", fs::read_to_string(&log).unwrap());
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
         process
     }
 

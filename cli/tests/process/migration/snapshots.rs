@@ -16,7 +16,9 @@ const BUMP: &str = "--bump-revision=1000 --mark-compacted";
 async fn assert_same_status(server: &Server, etcd: &Target, file: &str) {
     for form in ["simple", "json", "table", "fields"] {
         let args = format!("-w {form} snapshot status {file}");
-        let theirs = server.etcdutl(etcd, &args).await.unwrap();
+        // Some builds of etcdutl draw tables with box characters.
+        let theirs = server.etcdutl(etcd, &args).await.unwrap().replace('│', "|").replace('─', "-");
+        let theirs = theirs.replace(['┌', '┬', '┐', '├', '┼', '┤', '└', '┴', '┘'], "+");
         assert_eq!(server.etcdutl(&fairlead(), &args).await.unwrap(), theirs);
     }
 }

@@ -5,7 +5,7 @@
 //! record  kind, CRC32C and data, as protobuf. The checksum continues from record to record, across files.
 //! ```
 //! Files are allocated in advance, so a length of zero ends one. A write that a crash interrupted leaves sectors of zeros or a
-//! short file; that is accepted at the end of the last file only.
+//! short file; that is accepted only at the end of the last file, with nothing but zeros after it.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read};
@@ -107,6 +107,10 @@ impl<'a> Frames<'a> {
                     (self.segments, self.next_offset) = (&self.segments[1..], 0);
                 }
                 (end, None) => {
+                    // A power cut can leave this too, but so does a lost sector in the middle of acknowledged entries.
+                    if !is_all_zeros(&mut self.input)? {
+                        return Err(self.damaged("data follows a blank sector; after a power cut, start etcd once"));
+                    }
                     self.torn |= matches!(end, Frame::Torn);
                     self.next_offset = self.file_bytes;
                     return Ok(None);
@@ -157,6 +161,17 @@ impl<'a> Frames<'a> {
             (_, crc) => crc32c::crc32c_append(crc?, &record.data),
         };
         (record.crc == expected).then_some(record)
+    }
+}
+
+fn is_all_zeros(input: &mut dyn Read) -> io::Result<bool> {
+    let (zeros, mut buffer) = (vec![0; 1 << 18], vec![0; 1 << 18]);
+    loop {
+        match input.read(&mut buffer)? {
+            0 => return Ok(true),
+            count if buffer[..count] != zeros[..count] => return Ok(false),
+            _ => {}
+        }
     }
 }
 

@@ -78,6 +78,16 @@ fn torn_record_is_ignored_in_the_last_file_only() {
 }
 
 #[test]
+fn blank_sector_before_later_entries_is_damage() {
+    let second_entry = Log::new().entries(1, 1..=1).files[0].len();
+    for start in [second_entry, second_entry.next_multiple_of(512)] {
+        let mut log = Log::new().entries(1, 1..=5);
+        log.files[0][start..start + 512].fill(0);
+        assert!(log.read().err().unwrap().to_string().contains("data follows a blank sector"));
+    }
+}
+
+#[test]
 fn flipped_bit_loses_no_entry_unnoticed() {
     let mut log = Log::new().entries(1, 1..=2).record(STATE_RECORD, HardState { term: 1, vote: 1, commit: 2 });
     let used = log.files[0].len();
