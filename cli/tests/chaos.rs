@@ -23,7 +23,7 @@ fn exit_statuses_tell_usage_from_what_is_missing_and_from_what_cannot_be_judged(
     assert_status(&["list", "faults"], 0, "F-50");
     assert_status(&["run"], 2, "SCENARIO");
     assert_status(&["run", "S-99"], 2, "no scenario");
-    assert_status(&["run", "S-18"], 2, "authentication");
+    assert_status(&["run", "S-03"], 2, "crash points");
     assert_status(&["run", "soak"], 2, "--for");
     assert_status(&["run", "short", "--target", "nobody"], 4, "no target");
     assert_status(&["run", "upgrade"], 4, "--upgrade-from");

@@ -26,6 +26,8 @@ const PROBE_FOR: Duration = Duration::from_millis(900);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
 /// Time for the links to be cut before the isolation is recorded.
 const CUT_TAKES: Duration = Duration::from_millis(30);
+/// How long a learner's status is polled. With auth enabled it never comes, because a learner takes no login.
+const CATCH_UP_WITHIN: Duration = Duration::from_secs(5);
 const RESTART_EVERY: Duration = Duration::from_millis(300);
 
 /// What the scripts know of the members.
@@ -288,7 +290,10 @@ impl<M: Machines> Script<'_, M> {
 
     async fn until_caught_up(&self, learner: usize) -> anyhow::Result<()> {
         let (_, applied) = self.leader().await;
-        while !status(self.seat(learner)).await.is_ok_and(|status| status.raft_applied_index >= applied) {
+        let until = Instant::now() + CATCH_UP_WITHIN;
+        while Instant::now() < until
+            && !status(self.seat(learner)).await.is_ok_and(|status| status.raft_applied_index >= applied)
+        {
             sleep(RETRY_AFTER).await;
         }
         Ok(())

@@ -239,7 +239,7 @@ mod tests {
     #[test]
     fn a_profile_is_its_scenarios_and_one_without_a_plan_says_why() {
         assert!(names(&["smoke".to_owned()]).unwrap().0.contains(&"S-08".to_owned()));
-        assert!(names(&["S-18".to_owned()]).unwrap_err().0.contains("authentication"));
+        assert!(names(&["S-03".to_owned()]).unwrap_err().0.contains("crash points"));
         names(&["S-99".to_owned()]).unwrap_err();
     }
 }
