@@ -95,6 +95,7 @@ const fn f(name: &'static str, kind: Kind, default: &'static str, effect: Effect
 
 /// Flags that carried `experimental-` up to etcd 3.6; the plain name is in the table.
 pub(crate) const EXPERIMENTAL: &[&str] = &[
+    "backend-bbolt-freelist-type",
     "bootstrap-defrag-threshold-megabytes",
     "compact-hash-check-enabled",
     "compact-hash-check-time",
@@ -368,6 +369,7 @@ pub(crate) const DISCOVERY: &[Flag] = &[
 
 const OLD: &[Flag] = &[
     f("enable-v2", Bool, "false", NO_V2, "the v2 API"),
+    f("experimental-enable-v2v3", Text, "", NO_V2, "prefix under which v3 keys emulate the v2 API"),
     f("v2-deprecation", Text, "write-only", NO_V2, "phase of the v2 API's end"),
     f("proxy", Text, "off", NO_V2, "v2 proxy mode"),
     f("proxy-failure-wait", Uint, "5000", NO_V2, "v2 proxy"),
