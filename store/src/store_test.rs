@@ -15,6 +15,8 @@ async fn a_member_that_has_no_membership_yet_is_no_learner() {
     let store = Store::build(config).await.expect("it is built");
     let status = store.running.handle.status();
     assert_eq!((status.last_index, status.learner), (0, false));
+    let backup = store.context.confirm_state_is_whole().await.expect_err("an empty state is no backup");
+    assert!(backup.message().contains("has not caught up"), "{backup}");
     let over = CancellationToken::new();
     over.cancel();
     store.run(over).await.expect("it ends in order");

@@ -443,7 +443,6 @@ fn rules_across_settings_are_refused_with_status_one() {
         (&["--feature-gates=Nope=true"], "unrecognized feature gate"),
         (&["--feature-gates=LeaseCheckpoint"], "missing bool value"),
         (&["--log-level=loud"], "unrecognized level"),
-        (&["--log-outputs=systemd/journal"], "journal"),
         (&["--initial-cluster-state=old"], "new or existing"),
         (&["--max-txn-ops=4294967296"], "not from 0 to"),
     ] {

@@ -76,13 +76,8 @@ impl Logging {
             let output = match output.as_str() {
                 "default" | "stderr" | "/dev/stderr" => LogOutput::Stderr,
                 "stdout" | "/dev/stdout" => LogOutput::Stdout,
-                "systemd/journal" => {
-                    return Err(Invalid::new(
-                        "--log-outputs: \"systemd/journal\"",
-                        "the journal is not spoken to directly",
-                        "stderr, which a systemd unit hands to the journal",
-                    ));
-                }
+                // A unit passes standard error to the journal.
+                "systemd/journal" => LogOutput::Stderr,
                 path => LogOutput::File(path.into()),
             };
             if !outputs.contains(&output) {

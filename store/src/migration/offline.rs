@@ -73,6 +73,11 @@ pub(super) fn lock(path: &Path) -> io::Result<File> {
 
 fn open_state(data_dir: &Path) -> io::Result<(Arc<dyn Engine>, File)> {
     let lock = lock(&data_dir.join("member/LOCK"))?;
+    // Opening the state replaces some of its files, which the member's user might then be unable to read.
+    let owner = lock.metadata()?.uid();
+    if owner != rustix::process::geteuid().as_raw() {
+        return Err(io::Error::other(format!("{} belongs to user {owner}; run this as that user", data_dir.display())));
+    }
     Ok((raft::open_state(&data_dir.join("member/state"), rocks_engine()).map_err(failed)?, lock))
 }
 

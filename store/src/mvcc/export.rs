@@ -56,7 +56,7 @@ impl View<'_> {
         let compacted = self.compact_revision();
         if compacted <= 0 || self.export_compacted(visit)?.is_continue() {
             self.scan_history(compacted.max(0) + 1, None, &mut |row, value| {
-                etcd_row(row, &self.whole_row(row, value)?, |version| visit(version))
+                etcd_row(row, &self.whole_row(row, value)?, &mut *visit)
             })?;
         }
         Ok(Exported { revision: self.revision(), compact_revision: compacted })

@@ -21,6 +21,8 @@ pub(super) enum Rule {
     RootLocal,
     /// As `RootLocal`, but a rejection has the code Unknown and etcd's internal text.
     RootUntranslated,
+    /// As `RootUntranslated`, once the member has a state that is worth saving.
+    Backup,
 }
 
 pub(super) fn rule(service: &str, method: &str) -> Rule {
@@ -34,7 +36,8 @@ pub(super) fn rule(service: &str, method: &str) -> Rule {
         | ("etcdserverpb.Auth", _) => Rule::ByRequest,
         // `unary::alarm` requires root for a change.
         ("etcdserverpb.Cluster", "MemberList") | ("etcdserverpb.Maintenance", "Alarm") => Rule::AnyUser,
-        ("etcdserverpb.Maintenance", "Defragment" | "Snapshot" | "Hash" | "HashKV") => Rule::RootUntranslated,
+        ("etcdserverpb.Maintenance", "Snapshot") => Rule::Backup,
+        ("etcdserverpb.Maintenance", "Defragment" | "Hash" | "HashKV") => Rule::RootUntranslated,
         ("etcdserverpb.Maintenance", "Status") => Rule::RootLocal,
         _ => Rule::Root,
     }
@@ -68,12 +71,15 @@ impl Gate {
         if self.rule == Rule::Root {
             self.ctx.confirm_auth_state().await?;
         }
+        if self.rule == Rule::Backup {
+            self.ctx.confirm_state_is_whole().await?;
+        }
         let access = || self.ctx.extras().auth.access(&self.credentials);
         match self.rule {
             Rule::Public | Rule::ByRequest => Ok(()),
             Rule::AnyUser => Ok(access()?.authenticated()?),
             Rule::Root | Rule::RootLocal => Ok(access()?.administer()?),
-            Rule::RootUntranslated => {
+            Rule::RootUntranslated | Rule::Backup => {
                 access().and_then(|access| access.administer()).map_err(|error| Status::unknown(error.to_string()))
             }
         }

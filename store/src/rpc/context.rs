@@ -189,6 +189,18 @@ impl Context {
         Ok(())
     }
 
+    /// Waits until a starting member has caught up. Without a quorum, one that has served before goes on with the state it
+    /// has, so that it can be backed up after a disaster.
+    pub(crate) async fn confirm_state_is_whole(&self) -> Result<(), Status> {
+        self.reads_released().await;
+        let own = self.consensus.status().member;
+        let has_served = || self.members.list().iter().any(|it| it.id == own && !it.client_ur_ls.is_empty());
+        if self.extras().node.is_none() || self.shared.ready.is_cancelled() || has_served() {
+            return Ok(());
+        }
+        Err(Status::unavailable("fairlead: this member has not caught up with its cluster yet"))
+    }
+
     /// What the caller may do now.
     pub(super) fn access(&self) -> Result<Access, auth::Error> {
         self.extras().auth.access(&self.caller)
