@@ -343,7 +343,7 @@ pub(crate) fn membership() -> Vec<Step> {
         "member update {id:added} --peer-urls={spare:2}",
         "member update 1234 --peer-urls={spare:3}",
         "member update {id:n2} --peer-urls={spare:2}",
-        "member list",
+        // No `member list` here: etcd 3.4 shows a learner as a voter after an update.
         "member remove {id:added}",
         "member remove {id:added}",
         "member remove 1234",
