@@ -335,7 +335,6 @@ pub(crate) fn membership() -> Vec<Step> {
         "member add n4 --learner --peer-urls={spare:1}",
         "member list",
         "member list -w table",
-        "member add n5 --peer-urls={spare:1}",
         "member add n5 --learner --peer-urls={spare:2}",
         "member promote {id:added}",
         "member promote {id:n2}",
