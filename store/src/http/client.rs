@@ -44,10 +44,17 @@ fn gateway(ctx: &Context, services: Router) -> Router {
     gateway.into_router().route_layer(from_fn_with_state(ctx.clone(), reject_common_name))
 }
 
+/// How much of a rejected request is read, and for how long.
+const DISCARD_BYTES_MAX: usize = 64 << 10;
+const DISCARD_TIME_MAX: std::time::Duration = std::time::Duration::from_secs(5);
+
 /// As in etcd, a certificate does not name the user of a gateway request, and a client that may expect it to is rejected.
 async fn reject_common_name(State(ctx): State<Context>, request: Request, next: Next) -> Response {
     let certificate = request.extensions().get::<Connection>().and_then(|connection| connection.certificate.as_deref());
     if ctx.extras().auth.rejects_at_gateway(certificate) {
+        // Over HTTP/2 an unread body resets the stream, and curl then drops the response.
+        let body = axum::body::to_bytes(request.into_body(), DISCARD_BYTES_MAX);
+        drop(tokio::time::timeout(DISCARD_TIME_MAX, body).await);
         let text = "CommonName of client sending a request against gateway will be ignored and not used as expected\n";
         return (StatusCode::BAD_REQUEST, text).into_response();
     }
