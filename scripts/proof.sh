@@ -95,7 +95,7 @@ say() {
     local -a chaos=("$FAIRLEAD_BIN" chaos run --out "target/chaos/$1")
     case $1 in
     # Not `set -e`'s doing: it is off where a status is asked for.
-    chaos) seeds smoke && seeds pr && "${chaos[@]}" rest ;;
+    chaos) seeds smoke && seeds pr && "${chaos[@]}" operator && "${chaos[@]}" rest ;;
     checkers) cargo run --release --locked --package fairlead-chaos-tests --example history -- time 100000 2>/dev/null ;;
     control) "${chaos[@]}" control --target etcd && "${chaos[@]}" control --target etcd-3.5.1 ;;
     fuzz) scripts/fuzz.sh api_json api_yaml api_protobuf api_words patch apply kinds cel crd request certificate connection ;;

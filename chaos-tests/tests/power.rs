@@ -68,6 +68,10 @@ struct Figures {
 }
 
 impl Figures {
+    fn are_complete(&self) -> bool {
+        self.state_behind > 0 && self.log_purged > 0 && self.between_steps > 0
+    }
+
     fn count(&mut self, cuts: &[Cut]) {
         let count = |is: fn(&Cut) -> bool| cuts.iter().filter(|cut| is(cut)).count();
         self.cuts += cuts.len();
@@ -306,7 +310,11 @@ async fn a_power_cut_loses_nothing_acknowledged_but_for_members_that_do_not_sync
     let lost_after = lose_something(&mut rng).await?;
 
     let mut trial = Trial::start(rng.random(), true).await?;
-    for round in 0..rounds {
+    // On a busy machine a few rounds write too little for a purge.
+    for round in 0..ROUNDS_PROOF {
+        if round >= rounds && trial.figures.are_complete() {
+            break;
+        }
         let fault = Fault::EACH[round % Fault::EACH.len()];
         let wrong = trial.round(fault).await.with_context(|| format!("round {round}, {fault:?}, seed {seed}"))?;
         assert!(
@@ -322,6 +330,6 @@ async fn a_power_cut_loses_nothing_acknowledged_but_for_members_that_do_not_sync
         ledger.acknowledged()
     );
     assert!(ledger.acknowledged() > rounds * 20, "there was no load");
-    assert!(figures.state_behind > 0 && figures.log_purged > 0 && figures.between_steps > 0, "{figures}");
+    assert!(figures.are_complete(), "{figures}");
     cluster.shutdown().await
 }

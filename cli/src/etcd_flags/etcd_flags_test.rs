@@ -116,6 +116,8 @@ fn flags() -> impl Iterator<Item = &'static table::Flag> {
 
 /// Everything that the settings decide.
 fn outcome(Serve { config, options, client_policy, discovery, lock_memory, logging, .. }: &Serve) -> String {
+    // An error names the source of its setting, which differs between the forms.
+    let discovery = discovery.as_ref().map_err(drop);
     format!("{config:?} {options:?} {client_policy:?} {discovery:?} {lock_memory} {logging:?}")
 }
 

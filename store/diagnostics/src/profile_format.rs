@@ -151,11 +151,16 @@ pub(crate) fn encode(report: UnresolvedReport) -> Vec<u8> {
     let (samples, cpu) = (value_type("samples", "count"), value_type("cpu", "nanoseconds"));
     let mapping = Mapping { id: 1, filename: tables.string("fairlead"), has_functions: true };
     let stacks = report.data.into_iter();
-    let sample = stacks.map(|(stack, count)| tables.sample(&stack.into(), count.unsigned_abs() as u64, period)).collect();
+    let sample =
+        stacks.map(|(stack, count)| tables.sample(&stack.into(), count.unsigned_abs() as u64, period)).collect();
     let profile = Profile {
         sample_type: vec![samples, cpu],
         sample,
-        location: tables.locations.into_rows().map(|(line, id)| Location { id, mapping_id: mapping.id, line }).collect(),
+        location: tables
+            .locations
+            .into_rows()
+            .map(|(line, id)| Location { id, mapping_id: mapping.id, line })
+            .collect(),
         mapping: vec![mapping],
         function: tables.functions.into_rows().map(|((name, filename), id)| Function { id, name, filename }).collect(),
         string_table: std::iter::once(String::new()).chain(tables.strings.into_rows().map(|(text, _)| text)).collect(),

@@ -38,7 +38,8 @@ const CODES: [&str; 17] = [
 ];
 
 /// The codes that OpenTelemetry's conventions count as the server's errors.
-const SERVER_ERRORS: [&str; 6] = ["UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS"];
+const SERVER_ERRORS: [&str; 6] =
+    ["UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS"];
 
 /// Starts spans and exports them. Cheap to clone.
 #[derive(Clone)]
@@ -54,7 +55,8 @@ impl Tracer {
     /// # Errors
     /// If the address, or an `OTEL_EXPORTER_OTLP_*` variable, is invalid.
     pub fn start(address: &str, service_name: &str, instance_id: &str, ratio: f64) -> Result<Tracer, String> {
-        let exporter = opentelemetry_otlp::SpanExporter::builder().with_tonic().with_endpoint(format!("http://{address}"));
+        let exporter =
+            opentelemetry_otlp::SpanExporter::builder().with_tonic().with_endpoint(format!("http://{address}"));
         let exporter = exporter.build().map_err(|error| format!("cannot export traces to {address}: {error}"))?;
         let instance = (!instance_id.is_empty()).then(|| KeyValue::new("service.instance.id", instance_id.to_owned()));
         let resource = Resource::builder().with_service_name(service_name.to_owned()).with_attributes(instance).build();

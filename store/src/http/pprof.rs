@@ -44,7 +44,9 @@ async fn cpu(State(ctx): State<Context>, RawQuery(query): RawQuery) -> Response 
     let seconds = match given.map(str::parse) {
         None | Some(Ok(0)) => SECONDS_DEFAULT,
         Some(Ok(seconds @ ..=SECONDS_MAX)) => seconds,
-        Some(_) => return failure(StatusCode::BAD_REQUEST, &format!("seconds must be a whole number up to {SECONDS_MAX}")),
+        Some(_) => {
+            return failure(StatusCode::BAD_REQUEST, &format!("seconds must be a whole number up to {SECONDS_MAX}"));
+        }
     };
     let profile = match ctx.shutdown.run_until_cancelled(profile::cpu(Duration::from_secs(seconds))).await {
         None => return failure(StatusCode::SERVICE_UNAVAILABLE, "the member is stopping"),
@@ -62,7 +64,9 @@ async fn other(Path(name): Path<String>) -> Response {
     if !GO_ONLY.contains(&name.as_str()) {
         return failure(StatusCode::NOT_FOUND, "Unknown profile");
     }
-    let text = format!("{name} comes from the Go runtime, and this server is not written in Go; see /debug/pprof/profile and /metrics");
+    let text = format!(
+        "{name} comes from the Go runtime, and this server is not written in Go; see /debug/pprof/profile and /metrics"
+    );
     failure(StatusCode::NOT_IMPLEMENTED, &text)
 }
 

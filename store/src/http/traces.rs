@@ -30,7 +30,11 @@ impl Traces {
         let Some(settings) = &ctx.extras().options.http.tracing else { return Ok(Traces(None)) };
         let ratio = f64::from(settings.samples_per_million) / 1e6;
         let tracer = Tracer::start(&settings.address, &settings.service_name, &settings.instance_id, ratio)?;
-        tracing::info!(address = settings.address, "sampling-rate" = settings.samples_per_million, "distributed tracing enabled");
+        tracing::info!(
+            address = settings.address,
+            "sampling-rate" = settings.samples_per_million,
+            "distributed tracing enabled"
+        );
         let (stopping, shutdown) = (tracer.clone(), ctx.shutdown.clone());
         ctx.tasks().spawn(async move {
             shutdown.cancelled().await;
@@ -65,7 +69,8 @@ fn begin<B>(tracer: &Tracer, request: &Request<B>) -> Option<Span> {
     if !super::is_grpc(headers) {
         return None;
     }
-    let mut span = tracer.call(request.uri().path().trim_start_matches('/'), |name| headers.get(name)?.to_str().ok())?;
+    let mut span =
+        tracer.call(request.uri().path().trim_start_matches('/'), |name| headers.get(name)?.to_str().ok())?;
     let host = || Authority::try_from(headers.get(header::HOST)?.as_bytes()).ok();
     if let Some(server) = request.uri().authority().cloned().or_else(host) {
         span.set_server(server.host(), server.port_u16());

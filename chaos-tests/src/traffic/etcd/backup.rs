@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use fairlead_client::etcd::{Channel, ConnectOptions, Error};
 use fairlead_proto::etcd::etcdserverpb as pb;
-use fairlead_store::{backup, snapshot_file};
+use fairlead_store::snapshot_file;
 use pb::kv_client::KvClient;
 use pb::maintenance_client::MaintenanceClient;
 use tokio::time::{sleep, timeout};
@@ -50,8 +50,7 @@ pub(crate) struct Saved {
 impl Saved {
     /// The revision that a member restored from this backup has to serve. A restore reports an unreadable file.
     pub(crate) fn revision(&self) -> i64 {
-        // The earlier form has a header, which is readable even if the rest is damaged; a bbolt file has to be read whole.
-        let header = snapshot_file::read_header(&self.file).or_else(|_| backup::verify(&self.file).map(|it| it.header));
+        let header = snapshot_file::read_header(&self.file);
         header.map_or(0, |header| header.revision).max(self.at_least)
     }
 }

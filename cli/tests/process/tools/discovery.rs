@@ -132,7 +132,9 @@ async fn a_member_that_failed_right_after_discovery_does_not_found_a_cluster_alo
         eventually(async || ports.iter().all(|port| std::net::TcpListener::bind(("127.0.0.1", *port)).is_ok())).await
     );
     restarted.spawn().await;
-    assert_eq!(restarted.client().member_list(false).await.unwrap().members.len(), 2);
+    let listed = async || restarted.client().member_list(false).await.unwrap().members.len();
+    assert!(eventually(async || listed().await > 0).await);
+    assert_eq!(listed().await, 2);
 }
 
 pub(super) async fn secured_registry(seen: &mut Seen) {

@@ -51,7 +51,9 @@ fn fairlead(node: &Node, line: &str) -> Command {
 async fn etcdctl(line: &str) -> String {
     let mut last = None;
     let succeeds = eventually(async || {
-        last.insert(finish(Command::new("etcdctl").arg("--command-timeout=50s").args(line.split_whitespace())).await).status == Some(0)
+        last.insert(finish(Command::new("etcdctl").arg("--command-timeout=50s").args(line.split_whitespace())).await)
+            .status
+            == Some(0)
     });
     assert!(succeeds.await, "etcdctl {line}: {last:?}");
     last.unwrap().stdout
