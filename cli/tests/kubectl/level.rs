@@ -14,8 +14,8 @@ const RULES: [(&str, &str); 17] = [
     (r"\bkube-api-access-\w{5}\b", "kube-api-access-XXXXX"),
     // Its column is as wide as the longest age.
     (r"\bAGE {4,5}\b", "AGE   "),
-    // Whole minutes are an age only where a cell follows or the line ends: they may be a quantity, too.
-    (r"\b(\d+m)?\d+m?s\b *|\b[2-9]m(  +|(?m:$))", "…"),
+    // Whole minutes are an age only where a cell follows: they may be a quantity, too.
+    (r"\b(\d+m)?\d+m?s\b *|\b[2-9]m  +", "…"),
     (r"\b10\.0\.0\.\d+\b *", "IP"),
     (r"\b3[0-2]\d{3}\b", "PORT"),
     (r"\b127\.0\.0\.1:\d+", "SERVER"),
