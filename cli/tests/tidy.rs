@@ -53,6 +53,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("crd", &["api", "kinds", "cel"]),
     ("apiserver", &["proto", "api", "tls", "client", "kinds", "cel", "crd", "typed", "streams"]),
     ("chaos-tests", &["proto", "api", "client", "store", "apiserver"]),
+    ("plane-history", &[]),
     // Of the apiserver only the maker of certificates.
     ("bench", &["proto", "client", "store", "apiserver", "chaos-tests"]),
     ("cluster-bench", &["api", "typed", "client"]),
