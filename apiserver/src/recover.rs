@@ -1,6 +1,6 @@
 //! Runs code whose panic costs one request and not the process.
 //!
-//! The process's panic hook aborts unless [`is_recovering`] (decision 0024).
+//! The process's panic hook aborts unless [`is_recovering`] (`docs/design/process.md`).
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

@@ -2,7 +2,7 @@
 //!
 //! An aim is a bound on the ratio of medians (ours to etcd's) of one figure of one workload, or on our figure itself. Those of the
 //! apiserver are all of the second kind, and mean a machine of two slow cores that it shares with its clients and its store. One
-//! that is missed stays as it is: `docs/performance.md` says why it is missed and what has been tried.
+//! that is missed stays as it is: `docs/performance.md` says why it is missed.
 
 use std::fmt;
 

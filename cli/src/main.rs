@@ -15,12 +15,12 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-/// Allocation was a tenth of a put's CPU with glibc's; see `docs/decisions/0016-allocator-and-link-time-optimisation.md`.
-/// It stands in for `malloc` too, so RocksDB shares it (decision 0025).
+/// Allocation was a tenth of a put's CPU with glibc's; see `docs/design/process.md`.
+/// It stands in for `malloc` too, so RocksDB shares it.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// A store that speaks etcd's API, and a Kubernetes API over it.
+/// An etcd v3 compatible store and a Kubernetes-compatible cluster.
 #[derive(Debug, Parser)]
 #[command(name = "fairlead", version, about)]
 struct Arguments {
@@ -64,17 +64,17 @@ enum Role {
     Dev(role::dev::Args),
     #[command(hide = true)]
     DevNode(role::dev::node::Args),
-    /// Run a store, a control plane and nodes on this machine, and a prompt to break them with.
+    /// Run a store, a control plane and nodes on this machine, with a prompt for injecting faults.
     Demo(role::demo::Args),
-    /// Break a cluster under load and judge whether it kept its promises.
+    /// Inject faults into a cluster under load and check its guarantees.
     Chaos(role::chaos::Chaos),
-    /// Measure the store beside a real etcd, in one run.
+    /// Benchmark Fairlead against etcd or Kubernetes.
     Bench(role::bench::Args),
     /// Change the members of a running cluster.
     Member(role::member::Args),
-    /// Check disks, peers, clocks, ports and certificates, and give a verdict.
+    /// Check disks, peers, clocks, ports and certificates.
     Doctor(role::doctor::Args),
-    /// Inspect and restore what `etcdctl snapshot save` fetched.
+    /// Verify or restore a snapshot from `etcdctl snapshot save`.
     Snapshot(role::snapshot::Snapshot),
 }
 

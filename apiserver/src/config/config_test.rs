@@ -180,7 +180,7 @@ fn help_and_version_are_asked_for_as_everywhere() {
     assert!(parse("--version").unwrap_err().starts_with("Kubernetes v1.36."));
     assert!(parse("--version=raw").unwrap_err().starts_with("Kubernetes v1.36."));
     let help = parse("-h").unwrap_err();
-    assert!(help.contains("  --etcd-servers\n") && help.contains("[refused until it works]"), "{help}");
+    assert!(help.contains("  --etcd-servers\n") && help.contains("[not supported: rejected if set]"), "{help}");
 }
 
 #[test]

@@ -13,8 +13,8 @@ pub(super) fn version() -> String {
 pub(super) fn usage() -> String {
     let mut text = format!(
         "Usage:\n  kube-apiserver [flags], or fairlead apiserver [flags]\n    \
-         Serve the Kubernetes API ({}) from a store that speaks etcd's.\n\n\
-         With nothing but --etcd-servers, all that is needed is made in --cert-dir, among it admin.kubeconfig.\n",
+         Serve the Kubernetes API ({}) from an etcd v3 store.\n\n\
+         Only --etcd-servers is required: certificates, keys and admin.kubeconfig are generated in --cert-dir.\n",
         Version::name(),
     );
     for section in SECTIONS {
@@ -23,8 +23,8 @@ pub(super) fn usage() -> String {
             let default = if flag.default.is_empty() { String::new() } else { format!(" '{}'", flag.default) };
             let effect = match flag.effect {
                 Effect::Full => "",
-                Effect::Later => " [no effect yet]",
-                Effect::Unsafe => " [refused until it works]",
+                Effect::Later => " [no effect]",
+                Effect::Unsafe => " [not supported: rejected if set]",
             };
             put(&mut text, format_args!("  --{}{default}\n    {}{effect}\n", flag.name, flag.help));
         }

@@ -1,6 +1,6 @@
 //! A bug that panics costs one answer: whoever finds one must not be able to end every apiserver with it.
 //!
-//! Does not: catch panics of other tasks, which requests rely on. Those end the process, which asks [`recover::is_recovering`] (decision 0024).
+//! Does not: catch panics of other tasks, which requests rely on. Those end the process, which asks [`recover::is_recovering`] (`docs/design/process.md`).
 //! Source: apiserver `pkg/server/filters/wrap.go`.
 
 use std::pin::Pin;

@@ -25,7 +25,7 @@ pub(crate) fn version() -> String {
 /// The text of `--help`.
 pub(crate) fn usage() -> String {
     let mut text = format!(
-        "Usage:\n  etcd [flags], or fairlead store [flags]\n    Start a member of a store that speaks etcd's API (level {ETCD_VERSION}).\n  \
+        "Usage:\n  etcd [flags], or fairlead store [flags]\n    Start a store member that serves the API of etcd {ETCD_VERSION}.\n  \
          etcd --version | --help\n\n\
          A setting comes from its flag, else from its variable ({} for --data-dir), else from the YAML file\n\
          of --config-file, else from its default. Flags take the forms -x v, --x v and --x=v.\n",
@@ -37,7 +37,7 @@ pub(crate) fn usage() -> String {
             let default = if flag.default.is_empty() { String::new() } else { format!(" '{}'", flag.default) };
             let effect = match flag.effect {
                 Effect::Full => String::new(),
-                Effect::Inert(reason) => format!(" [no meaning here: {reason}]"),
+                Effect::Inert(reason) => format!(" [no effect: {reason}]"),
             };
             put(&mut text, format_args!("  --{}{default}\n    {}{effect}\n", flag.name, flag.help));
         }

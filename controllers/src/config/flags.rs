@@ -60,22 +60,22 @@ impl From<flags::FlagError> for FlagError {
 
 /// What `--help` prints.
 pub fn usage() -> &'static str {
-    "Runs the controllers of the control plane: what makes the cluster's objects true.\n\n\
+    "Runs the controllers of the control plane.\n\n\
      Usage:\n  fairlead controllers [flags]      (also under the name kube-controller-manager)\n\n\
-     Takes kube-controller-manager's flags; those without effect are told of at the start. The ones that matter:\n\
-     \x20     --kubeconfig string                     where the API server is, and who we are there\n\
-     \x20     --master string                         the API server's URL, whatever the kubeconfig says\n\
-     \x20     --controllers strings                   which run; * for all, -name for all but one (default *)\n\
-     \x20     --leader-elect                          let one of several replicas act (default true)\n\
-     \x20     --use-service-account-credentials       let each controller act as its own service account\n\
-     \x20     --root-ca-file string                   the CA that pods are to trust (default the kubeconfig's)\n\
-     \x20     --allocate-node-cidrs, --cluster-cidr   give each node a pod CIDR out of these ranges\n\
+     Takes kube-controller-manager's flags; those without effect are logged at startup. The main ones:\n\
+     \x20     --kubeconfig string                     the API server's address and the credentials for it\n\
+     \x20     --master string                         the API server's URL; overrides the kubeconfig\n\
+     \x20     --controllers strings                   controllers to run: * for the defaults, -name to disable one (default *)\n\
+     \x20     --leader-elect                          elect a leader among replicas (default true)\n\
+     \x20     --use-service-account-credentials       run each controller with its own service account\n\
+     \x20     --root-ca-file string                   the CA published in kube-root-ca.crt (default: the kubeconfig's)\n\
+     \x20     --allocate-node-cidrs, --cluster-cidr   allocate a pod CIDR to each node from these ranges\n\
      \x20     --cluster-signing-cert-file, --cluster-signing-key-file\n\
      \x20                                             the CA that signs approved certificate requests\n\
-     \x20     --node-monitor-grace-period duration    how long a node may be silent before it is not ready (default 50s)\n\
+     \x20     --node-monitor-grace-period duration    time without a heartbeat before a node is not ready (default 50s)\n\
      \x20     --bind-address ip, --secure-port int    where /healthz and /metrics are served (default 0.0.0.0, 10257)\n\
      \x20     --authorization-always-allow-paths strings\n\
-     \x20                                             paths that anybody may read (default /healthz,/readyz,/livez)\n"
+     \x20                                             paths served without authorization (default /healthz,/readyz,/livez)\n"
 }
 
 /// Reads the words behind the program's name. The flags of [`ListenerLimits`] get a notice, as [`Config`] does not hold them.

@@ -4,7 +4,7 @@
 //! they run on a log that was purged up to where they begin, the only way in which such a log can come about. A few ask for
 //! entries that were purged and expect a shorter answer; ours answers with an error, and that is what is asserted. The
 //! suite's transfer of a snapshot hands one member's handle to another; here the file goes between, as on the wire. See
-//! decision note 0015.
+//! `docs/design/raft.md`.
 
 use std::future::Future;
 use std::io;

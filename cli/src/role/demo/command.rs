@@ -19,16 +19,16 @@ pub(crate) enum Command {
 
 pub(crate) const HELP: &str = "\
   status                  members and whether writes can succeed; components and their leaders; nodes; pods
-  kill n2                 kill -9; `kill leader` takes whoever leads; a1, a2 are apiservers, c1, c2 controllers, s1, s2 schedulers, w1, w2, w3 node agents
-  restart n2              start it again on the data it left; a running one is killed first; a node's containers keep running
-  pause n1                stop its process where it stands (SIGSTOP); its connections stay open
-  resume n1               let it go on (SIGCONT)
-  partition n1 | n2 n3    cut the links between groups of members (who is not named is one more), instead of an earlier cut; clients reach all
+  kill n2                 kill -9; `kill leader` kills the store's leader; a1, a2 are apiservers, c1, c2 controllers, s1, s2 schedulers, w1, w2, w3 node agents
+  restart n2              start it again on its data, killing it first if it runs; a node's containers keep running
+  pause n1                suspend its process (SIGSTOP); its connections stay open
+  resume n1               continue it (SIGCONT)
+  partition n1 | n2 n3    cut the links between groups of members (unnamed members form one more); replaces an earlier partition; clients reach all
   partition w1            cut any component off from the rest; `partition c1 | a1` cuts only the links between the groups
-  heal                    join all links again
+  heal                    restore all links
   workload on | off       writers on every member: writes/s, failures, the longest gap, the leader
-  help                    this
-  quit                    stop everything and leave nothing behind (so does Ctrl-C)";
+  help                    show this list
+  quit                    stop everything and clean up (also Ctrl-C)";
 
 /// Reads one line; `None` when it is blank or a comment.
 ///

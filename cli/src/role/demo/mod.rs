@@ -37,13 +37,13 @@ use session::Session;
 /// What a shell reports for a process that Ctrl-C has ended.
 const INTERRUPTED: i32 = 130;
 
-/// Three members of the store, two apiservers, controllers, schedulers and nodes in a temporary folder, and a prompt to break them with.
+/// Three members of the store, two apiservers, controllers, schedulers and nodes in a temporary directory, with a prompt for injecting faults.
 ///
-/// With its input or output on a pipe it says one line a phase, beginning with `ok` or `fail`, obeys commands from
+/// If its input or output is a pipe, it prints one line per event, starting with `ok` or `fail`, reads commands from
 /// standard input, and runs until SIGTERM.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Keep data and logs in this folder, which must be empty or not there yet.
+    /// Keep data and logs in this directory, which must be empty or not exist.
     #[arg(long, value_name = "DIR")]
     keep: Option<PathBuf>,
     /// Fail when 2379, 22379, 32379, 6443 or 6444 is in use, instead of taking a free port.

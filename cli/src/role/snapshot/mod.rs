@@ -11,7 +11,7 @@ use std::process::ExitCode;
 
 pub(crate) use output::{Column, Form, print};
 
-/// Inspects and restores what `etcdctl snapshot save` fetched.
+/// Verifies or restores a snapshot from `etcdctl snapshot save`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Snapshot {
     /// The output format of `status`.
@@ -23,9 +23,9 @@ pub(crate) struct Snapshot {
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// Verifies a snapshot file and says what it holds.
+    /// Verifies a snapshot file and prints its hash, revision, key count and size.
     Status(status::Status),
-    /// Makes the data dir of a new cluster's member out of a snapshot file.
+    /// Creates the data directory of a new cluster's member from a snapshot file.
     Restore(restore::Restore),
 }
 

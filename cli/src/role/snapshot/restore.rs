@@ -20,10 +20,10 @@ use fairlead_store::restore::{Options, restore_with};
 pub(crate) struct Restore {
     /// The snapshot file.
     file: PathBuf,
-    /// The data dir to make; must be empty or not exist. Default: NAME.etcd.
+    /// The data directory to create; must be empty or not exist. Default: NAME.etcd.
     #[arg(long)]
     data_dir: Option<PathBuf>,
-    /// A folder of its own for the Raft log; give it to the member too.
+    /// A separate directory for the Raft log; start the member with the same --wal-dir.
     #[arg(long)]
     wal_dir: Option<PathBuf>,
     /// This member's name.
@@ -32,10 +32,10 @@ pub(crate) struct Restore {
     /// All members of the new cluster: NAME=URL,NAME=URL,…
     #[arg(long, default_value = "default=http://localhost:2380", value_parser = InitialCluster::parse)]
     initial_cluster: InitialCluster,
-    /// The new cluster's token; another one than the old cluster's keeps their members apart.
+    /// The new cluster's token; choose a new one, so that members of the old cluster cannot join.
     #[arg(long, default_value = "etcd-cluster")]
     initial_cluster_token: String,
-    /// This member's peer URLs, as the initial cluster has them.
+    /// This member's peer URLs, as listed in --initial-cluster.
     #[arg(long, default_value = "http://localhost:2380", value_parser = urls)]
     initial_advertise_peer_urls: Urls,
     /// Add this to the revision, so that it is above any that clients have seen. Requires --mark-compacted.
@@ -49,7 +49,7 @@ pub(crate) struct Restore {
     #[arg(long, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true)]
     #[arg(default_value_t = false, default_missing_value = "true")]
     skip_hash_check: bool,
-    /// Accepted for etcdutl's sake; the state is not memory-mapped.
+    /// No effect; accepted for compatibility with etcdutl.
     #[arg(long = "initial-memory-map-size", value_name = "BYTES")]
     _initial_memory_map_size: Option<u64>,
 }

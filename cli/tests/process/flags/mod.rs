@@ -69,7 +69,7 @@ scenarios! {
 fn every_working_flag_has_a_check() {
     let help = String::from_utf8(super::fairlead(&["--help"]).stdout).unwrap();
     let entries = help.lines().zip(help.lines().skip(1));
-    let working = entries.filter(|(_, description)| !description.contains("[no meaning here: "));
+    let working = entries.filter(|(_, description)| !description.contains("[no effect: "));
     let working: BTreeSet<&str> =
         working.filter_map(|(flag, _)| flag.strip_prefix("  --")?.split(' ').next()).collect();
     let tables = [
