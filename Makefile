@@ -74,7 +74,7 @@ fix: ## let the tools repair format and lints
 	cargo clippy $(DEV) --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
-proof: build ## the long runs whose results are committed under docs/proof, hours in all; PROOF=name runs one
+proof: build ## the long test runs, hours in all, with results in ~/.cache/fairlead/proof; PROOF=name runs one
 	@$(call prepare,proof,release)
 	scripts/proof.sh $(PROOF)
 

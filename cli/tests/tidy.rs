@@ -1,12 +1,12 @@
 //! Tidy: the house's rules that a machine can check, so that no person has to.
 //!
 //! Arrows between crates and which room may name which library; a head on every file; sizes; words that mean unfinished
-//! work or somebody's machine; decision notes and links. Reads the tree and `cargo metadata`, writes nothing, takes well
+//! work or somebody's machine; links between pages. Reads the tree and `cargo metadata`, writes nothing, takes well
 //! under a second. Each failure lists all offenders and says what to do.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Which of our crates each may use, at run time or in tests. A new crate gets a row; `cli` may use all, nothing uses `cli`.
@@ -311,22 +311,24 @@ fn every_crate_takes_the_lints_and_versions_of_the_workspace() {
 }
 
 #[test]
-fn decision_notes_are_numbered_without_holes() {
-    let folder = top().join("docs/decisions");
-    let entries = fs::read_dir(&folder).expect("docs/decisions");
-    let mut names: Vec<_> =
-        entries.map(|entry| entry.expect("an entry").file_name().into_string().expect("UTF-8")).collect();
-    names.retain(|name| name != "template.md");
-    names.sort();
-    for (at, name) in names.iter().enumerate() {
-        let number = format!("{:04}-", at + 1);
-        assert!(name.starts_with(&number) && name.ends_with(".md"), "{name} should be {number}title.md");
-        let text = fs::read_to_string(folder.join(name)).expect("readable");
-        for part in ["# ", "Date: ", "## Context", "## Choice", "## Price"] {
-            assert!(text.lines().any(|line| line.starts_with(part)), "{name} lacks `{part}`: see template.md");
-        }
-    }
-    assert!(!names.is_empty(), "the founding decisions are gone");
+fn every_page_is_linked_from_the_readme_or_the_architecture() {
+    let texts = texts();
+    let indexes: Vec<_> =
+        texts.iter().filter(|(path, _)| ["README.md", "ARCHITECTURE.md"].contains(&&**path)).collect();
+    let pages = texts.iter().map(|(path, _)| path).filter(|path| path.starts_with("docs/") && path.ends_with(".md"));
+    let unlinked: Vec<_> =
+        pages.filter(|page| !indexes.iter().any(|(_, text)| text.contains(&format!("]({page}")))).cloned().collect();
+    assert_none(&unlinked, "add these pages to the table in README.md, or to the design pages in ARCHITECTURE.md:");
+}
+
+/// Whether a heading of the Markdown file has this anchor, as GitHub derives it.
+fn has_anchor(file: &Path, anchor: &str) -> bool {
+    let text = fs::read_to_string(file).unwrap_or_default();
+    text.lines().filter(|line| line.starts_with('#')).any(|heading| {
+        let title = heading.trim_start_matches('#').trim().split("](").next().unwrap_or_default();
+        let title = title.to_lowercase().replace(' ', "-");
+        title.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).eq(anchor.chars())
+    })
 }
 
 #[test]
@@ -338,8 +340,10 @@ fn documents_stay_short_and_their_links_lead_somewhere() {
         }
         let folder = top().join(&path).parent().expect("a file has a folder").to_owned();
         for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
-            let target = link.split('#').next().unwrap_or_default();
-            if !target.is_empty() && !target.contains("://") && !folder.join(target).exists() {
+            let (target, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let file = if target.is_empty() { top().join(&path) } else { folder.join(target) };
+            let is_there = file.exists() && (anchor.is_empty() || has_anchor(&file, anchor));
+            if !target.contains("://") && !is_there {
                 offenders.push(format!("{path}: {link} is not there"));
             }
         }

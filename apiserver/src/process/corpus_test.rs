@@ -19,7 +19,7 @@ const COMPATIBILITY: &str = include_str!("../../../docs/kubernetes-compatibility
 /// How many answers the corpus has: none may fall out of it unseen.
 const ANSWERS: usize = 34;
 /// Cases that ours answers in another way, each with the words of `docs/kubernetes-compatibility.md` that give the reason.
-const DIFFERENT: &[(&str, &str)] = &[("openapi3", "the hashes in `/openapi/v3` are others too")];
+const DIFFERENT: &[(&str, &str)] = &[("openapi3", "the hashes in `/openapi/v3` differ")];
 
 /// How long a client waits that does not say it.
 const WAIT: &str = "60";

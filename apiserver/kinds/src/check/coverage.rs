@@ -14,10 +14,9 @@ const ASKED: &str = "FAIRLEAD_TABLES_TELL";
 const MARK: &str = "rows of a table: ";
 
 const PAGE: &str = "../../docs/kubernetes-compatibility.md";
-const BEGIN: &str = "<!-- Made by tests: UPDATE=1 make test TEST=the_page_shows -->\n";
-const END: &str = "<!-- End of what tests have made -->";
-const HEAD: &str =
-    "| kind | version | verbs | subresources | refused | unchanged | made |\n|---|---|---|---|---|---|---|\n";
+const BEGIN: &str = "<!-- Generated from here: UPDATE=1 make test TEST=the_page_shows -->\n";
+const END: &str = "<!-- End of the generated table -->";
+const HEAD: &str = "| kind | version | verbs | subresources | invalid creates | invalid updates | valid objects |\n|---|---|---|---|---|---|---|\n";
 const CUSTOM: &str = "| any that you define | | all | scale, status | by schema and rules | by rules | by schema |\n";
 
 const ALL_VERBS: [&str; 8] = ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];

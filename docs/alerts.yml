@@ -1,0 +1,38 @@
+# Prometheus alerting rules for the store. They assume one cluster per scrape job, with "fairlead" in the job's name.
+groups:
+  - name: fairlead-store
+    rules:
+      - alert: FairleadMemberDown
+        expr: up{job=~".*fairlead.*"} == 0
+        for: 3m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} cannot be scraped."}
+      - alert: FairleadNoLeader
+        expr: etcd_server_has_leader{job=~".*fairlead.*"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} has no leader, and serves no writes or linearizable reads."}
+      - alert: FairleadFrequentLeaderChanges
+        expr: increase(etcd_server_leader_changes_seen_total{job=~".*fairlead.*"}[15m]) > 3
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} saw more than three leader changes in 15 minutes."}
+      - alert: FairleadSlowFsync
+        expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*fairlead.*"}[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "The 99th percentile of fsync on {{ $labels.instance }} is above 100 ms."}
+      - alert: FairleadQuotaNearlyFull
+        expr: etcd_mvcc_db_total_size_in_bytes{job=~".*fairlead.*"} / etcd_server_quota_backend_bytes > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} uses more than 80 % of its quota."}
+      - alert: FairleadAlarm
+        expr: etcd_debugging_server_alarms{job=~".*fairlead.*"} > 0
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} reports a NOSPACE or CORRUPT alarm; writes are rejected."}
+      - alert: FairleadBackupOverdue
+        # Twice the default --backup-interval.
+        expr: time() - fairlead_backup_last_success_timestamp_seconds > 24 * 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} has written no backup for a day."}
