@@ -7,6 +7,7 @@ mod data;
 mod flags;
 mod gateway;
 mod guards;
+mod manual;
 mod member;
 mod membership;
 mod migration;
