@@ -79,6 +79,14 @@ enum Role {
 }
 
 fn main() -> ExitCode {
+    match fairlead_client::planted::from_environment() {
+        Ok(None) => {}
+        Ok(Some(bug)) => eprintln!("the planted bug {} is switched on: for tests only", bug.name()),
+        Err(error) => {
+            eprintln!("{}: {error}", fairlead_client::planted::ENVIRONMENT);
+            return ExitCode::FAILURE;
+        }
+    }
     let mut words = std::env::args_os();
     let program = words.next().unwrap_or_default();
     match Path::new(&program).file_name().and_then(|name| name.to_str()) {

@@ -20,6 +20,8 @@ pub mod events;
 pub mod fake;
 pub mod kms;
 pub mod leader_election;
+#[doc(hidden)]
+pub mod planted;
 pub mod rate;
 pub mod recent;
 pub mod rest;

@@ -121,7 +121,7 @@ impl Agent {
         }
         let mut subscribers = Subscribers::new();
         for (index, name) in config.node_names.iter().enumerate() {
-            let runtime = agent.open_runtime(&config, &environment).await?;
+            let runtime = agent.open_runtime(&config, name, &environment).await?;
             let node = agent.add_node(&shared, index, name, runtime, &mut subscribers).await?;
             if index == 0 && config.https.is_some() {
                 agent.add_serving_certificate(&shared, name, node)?;
@@ -213,9 +213,23 @@ impl Agent {
         Ok((clients, joined))
     }
 
-    async fn open_runtime(&mut self, config: &Config, environment: &Environment) -> Result<Arc<dyn Runtime>, String> {
+    async fn open_runtime(
+        &mut self,
+        config: &Config,
+        node: &str,
+        environment: &Environment,
+    ) -> Result<Arc<dyn Runtime>, String> {
         match &config.runtime {
-            RuntimeChoice::Fake => Ok((environment.fake_runtime)()),
+            RuntimeChoice::Fake => match &config.fake_state_dir {
+                Some(directory) => match fairlead_fake::FakeRuntime::open(directory, node) {
+                    Ok(runtime) => Ok(Arc::new(runtime)),
+                    Err(error) => Err(format!(
+                        "cannot open the journal of {node} in {} (--fake-state-dir): {error}",
+                        directory.display()
+                    )),
+                },
+                None => Ok((environment.fake_runtime)()),
+            },
             RuntimeChoice::Cri { endpoint, timeout } => {
                 Ok(Arc::new(fairlead_remote::Remote::connect(endpoint).with_request_timeout(*timeout)))
             }

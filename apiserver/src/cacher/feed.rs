@@ -13,6 +13,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_client::planted::{self, Bug};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -216,7 +217,10 @@ impl Feed {
 
     async fn take(&self, update: Update, budget: &mut Budget) {
         let changes = match update {
-            Update::Changes(raws) => {
+            Update::Changes(mut raws) => {
+                if planted::is(Bug::CacheDropsDelete) {
+                    raws.retain(|raw| raw.value.is_some() || raw.revision.get() % 5 != 0);
+                }
                 self.shared.counts().received.add(raws.len());
                 let codec = self.shared.codec();
                 let listed = self.shared.freshness().cached();

@@ -9,6 +9,7 @@ use fairlead_api::schema::Definition;
 use fairlead_api::schema::resources::Resource;
 use fairlead_api::status::{Details, Reason, Status};
 use fairlead_api::user::User;
+use fairlead_client::planted::{self, Bug};
 use fairlead_client::rest::FENCE_HEADER;
 use fairlead_kinds::Part;
 use http::header::USER_AGENT;
@@ -160,7 +161,7 @@ impl Ask {
         let subresource = self.info.subresource.clone().into();
         let (user, gate, call) = (Arc::clone(&self.user), Arc::clone(&self.api.gate), Arc::clone(&self.call));
         let terms = Terms::new(user, part, subresource, gate, call);
-        let fence = self.headers.get(FENCE_HEADER).map(|fence| {
+        let fence = self.headers.get(FENCE_HEADER).filter(|_| !planted::is(Bug::EpochIgnored)).map(|fence| {
             let text = String::from_utf8_lossy(fence.as_bytes());
             Fence::read(&self.api.stores, &text)
         });

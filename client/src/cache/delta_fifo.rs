@@ -12,6 +12,7 @@ use std::sync::Arc;
 use fairlead_api::object::Object;
 
 use super::key::Key;
+use crate::planted::{self, Bug};
 
 /// A difference.
 #[derive(Clone, Debug, PartialEq)]
@@ -66,7 +67,7 @@ pub(super) struct DeltaFifo {
 }
 
 fn same_life(one: &Object, other: &Object) -> bool {
-    one.uid() == other.uid()
+    one.uid() == other.uid() || planted::is(Bug::NewUidAsUpdate)
 }
 
 impl DeltaFifo {

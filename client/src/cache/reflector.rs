@@ -22,6 +22,7 @@ use tokio::time::Instant;
 
 use super::key::Key;
 use crate::chance::Backoff;
+use crate::planted::{self, Bug};
 use crate::rest::{Api, AsOf, Error, Event, Events, Gap, ListOptions, Selection, Watch, WatchOptions, chain};
 
 /// How long a state that is being streamed may pause before it is listed instead.
@@ -117,7 +118,8 @@ impl Reflector {
 
     /// The whole state, and the changes after it.
     async fn state(&mut self) -> Result<(Vec<Object>, Watch), Error> {
-        let as_of = if self.last.is_empty() { AsOf::Now } else { AsOf::NotOlderThan(self.last.clone()) };
+        let first = if planted::is(Bug::FirstListStale) { AsOf::Any } else { AsOf::Now };
+        let as_of = if self.last.is_empty() { first } else { AsOf::NotOlderThan(self.last.clone()) };
         if self.streams {
             match self.streamed(as_of.clone()).await {
                 Err(error) if is_not_offered(&error) => self.streams = false,

@@ -12,6 +12,7 @@ use super::writer::{Cache, Writer};
 use super::{Context, Error};
 use crate::cache::{self, Processor};
 use crate::events::Recorder;
+use crate::planted::{self, Bug};
 use crate::rest::{Client, chain};
 use crate::typed::{Delta, Informer, Lister};
 use crate::workqueue::Queue;
@@ -125,7 +126,8 @@ impl<Key: Clone + Hash + Ord + Display + Send + Sync + 'static> Controller<Key> 
         let (caches, reconciler): (Arc<[Cache]>, _) = (caches.into(), Arc::new(reconciler));
         let (mut processor, mut tasks) = (Processor::default(), JoinSet::new());
         let running = async {
-            for cache in caches.iter() {
+            let waits = !planted::is(Bug::ActsBeforeSync);
+            for cache in caches.iter().filter(|_| waits) {
                 cache.informer.synced().await;
             }
             for (informer, handler) in handlers {
@@ -133,7 +135,7 @@ impl<Key: Clone + Hash + Ord + Display + Send + Sync + 'static> Controller<Key> 
                 let mut synced = changes.synced();
                 processor.add(changes, handler);
                 // The channel closes if the handler panics, which `join` reports below.
-                let _ = synced.wait_for(|synced| *synced).await;
+                let _ = synced.wait_for(|synced| *synced || !waits).await;
             }
             for _ in 0..workers.max(1) {
                 tasks.spawn(work(name, queue.clone(), client.clone(), Arc::clone(&caches), Arc::clone(&reconciler)));
@@ -180,9 +182,12 @@ async fn work<R: Reconciler>(
             }
         }
         while waiting.try_join_next().is_some() {}
-        if writer.has_written() {
+        if writer.has_written() && !planted::is(Bug::OwnWritesIgnored) {
             waiting.spawn(async move {
-                writer.cached().await;
+                match planted::is(Bug::OwnWritesWaitExpires) {
+                    true => drop(tokio::time::timeout(Duration::from_secs(1), writer.cached()).await),
+                    false => writer.cached().await,
+                }
                 drop(key);
             });
         }

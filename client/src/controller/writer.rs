@@ -9,6 +9,7 @@ use fairlead_typed::ResourceKind;
 use super::merge_patch;
 use crate::cache::{self, Key};
 use crate::chance::Backoff;
+use crate::planted::{self, Bug};
 use crate::rest::{self, Client, DeleteOptions, Error, Patch};
 use crate::typed::Api;
 
@@ -151,7 +152,8 @@ impl Writer {
 
     /// Like [`Writer::delete`], with a grace period, a propagation policy or a resource version as precondition.
     pub async fn delete_with<K: ResourceKind>(&self, object: &K, options: DeleteOptions) -> Result<(), Error> {
-        let options = DeleteOptions { uid: object.uid().to_owned(), ..options };
+        let uid = if planted::is(Bug::DeleteWithoutUid) { "" } else { object.uid() };
+        let options = DeleteOptions { uid: uid.to_owned(), ..options };
         self.write("", object, Write::Delete(&options)).await.map(drop)
     }
 

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::Election;
 use super::record::Record;
 use crate::clock;
+use crate::planted::{self, Bug};
 use crate::rest::{Api, Error, Permit, chain};
 
 /// The right to act, as long as it lasts; for [`crate::rest::Client::permitted`]. Cheap to clone.
@@ -106,6 +107,9 @@ impl Term {
             match tokio::time::timeout_at(until.min(asked + self.election.attempt_timeout()), self.renew()).await {
                 Ok(Ok(None)) => self.leadership.extend(asked + self.election.renew_deadline),
                 Ok(Ok(Some(other))) => break Loss::Replaced(other),
+                _ if planted::is(Bug::FailedRenewalIgnored) => {
+                    self.leadership.extend(asked + self.election.renew_deadline)
+                }
                 Ok(Err(error)) => {
                     tracing::warn!(lease = self.election.name, error = chain(&error), "a renewal has failed");
                 }

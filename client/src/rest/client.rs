@@ -29,6 +29,7 @@ use super::lanes::{Lanes, Place};
 use super::login::Credentials;
 use super::retry;
 use crate::chance::Chance;
+use crate::planted::{self, Bug};
 use crate::rate::Bucket;
 
 /// What is read of an answer that says no.
@@ -194,6 +195,7 @@ impl Client {
     /// caller is dropped. A leader waits for these before it releases its Lease.
     #[must_use]
     pub fn tracking_writes(&self, writes: TaskTracker) -> Client {
+        let writes = if planted::is(Bug::ReleaseBeforeDrain) { TaskTracker::new() } else { writes };
         Client { writes: Some(writes), ..self.clone() }
     }
 

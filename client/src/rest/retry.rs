@@ -12,6 +12,7 @@
 use std::time::Duration;
 
 use super::error::Error;
+use crate::planted::{self, Bug};
 
 /// How often a server may put a request off.
 pub(super) const ASKED_MAX: u32 = 10;
@@ -31,7 +32,7 @@ pub(super) fn wait(read: bool, error: &Error, attempt: u32) -> Option<Duration> 
             (puts_off && seconds > 0 && attempt < ASKED_MAX).then(|| Duration::from_secs(seconds.into()))
         }
         Error::Unreachable { .. } => unasked(attempt),
-        Error::Unanswered { .. } if read => unasked(attempt),
+        Error::Unanswered { .. } if read || planted::is(Bug::UnknownWriteRetried) => unasked(attempt),
         _ => None,
     }
 }

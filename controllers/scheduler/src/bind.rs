@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use fairlead_client::chance::Backoff;
+use fairlead_client::planted::{self, Bug};
 use fairlead_client::rest::{self, Client, chain};
 use fairlead_client::typed::Api;
 use fairlead_typed::core_v1::{Binding, ObjectReference, Pod};
@@ -155,7 +156,8 @@ impl Plugin for DefaultBinder {
         let pods = Api::<Pod>::new(client);
         let (result, was_uncertain) = until_answered(client, || pods.submit(pod.name(), "binding", &binding)).await;
         let Err(error) = result else { return Ok(true) };
-        if was_uncertain && live_node(client, pod).await.as_deref() == Some(node) {
+        if was_uncertain && !planted::is(Bug::BindNotRechecked) && live_node(client, pod).await.as_deref() == Some(node)
+        {
             return Ok(true);
         }
         Err(chain(&error))

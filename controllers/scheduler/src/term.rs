@@ -8,6 +8,7 @@ use fairlead_api::object::Object;
 use fairlead_client::cache::Key;
 use fairlead_client::controller::Context;
 use fairlead_client::events::{Recorder, Severity};
+use fairlead_client::planted::{self, Bug};
 use fairlead_client::rest::Client;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -214,6 +215,11 @@ impl Term {
             announcer.scheduled(&info, &profile.name, &placement.node);
             metrics.attempt(&profile.name, "scheduled", started.elapsed());
             metrics.bound(attempts, since.elapsed());
+            if planted::is(Bug::AssumedPodExpires) {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                let failure = Failure { message: "the assumed pod has expired".to_owned(), is_error: true };
+                return Outcome::NotBound { pod: info, failure, started };
+            }
             Outcome::Bound(info)
         });
     }

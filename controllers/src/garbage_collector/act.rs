@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fairlead_api::object::Object;
 use fairlead_client::events::{Recorder, Severity};
+use fairlead_client::planted::{self, Bug};
 use fairlead_client::recent::Recent;
 use fairlead_client::rest::{Api, Client};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -141,6 +142,9 @@ impl Collector {
     async fn fate(&self, object: &Object, owner: &Owner) -> Result<Option<Fate>, Error> {
         let remembered = (object.namespace().to_owned(), owner.clone());
         if self.gone.lock().unwrap_or_else(PoisonError::into_inner).get(&remembered).is_some() {
+            return Ok(Some(Fate::Gone));
+        }
+        if planted::is(Bug::OwnerJudgedByCache) && self.relations.graph().node(&owner.uid).is_none() {
             return Ok(Some(Fate::Gone));
         }
         let kind = owner.group_version().kind(owner.kind.clone());

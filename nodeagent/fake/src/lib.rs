@@ -9,18 +9,24 @@
 //! | `fake.fairlead.io/exit-after` | a duration such as `1m30s`, or `never` |
 //! | `fake.fairlead.io/exit-code` | the exit code, 0 by default; without `exit-after` the container exits at once |
 //!
-//! An idle runtime has no task and no timer. It writes no log files.
+//! An idle runtime has no task and no timer. It writes no log files. With [`FakeRuntime::open`] its containers outlive the process.
 
+mod journal;
 mod lifetime;
 mod runtime;
 mod state;
 
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use fairlead_cri::{Error, label, v1};
 
+use crate::journal::Event;
 use crate::state::State;
+
+/// How often a call that hangs looks whether it may go on.
+const HANG_POLL: Duration = Duration::from_millis(50);
 
 /// The runtime; clones share their state.
 #[derive(Clone, Debug)]
@@ -35,8 +41,43 @@ impl Default for FakeRuntime {
 impl FakeRuntime {
     /// A runtime without images or pods.
     pub fn new() -> FakeRuntime {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        FakeRuntime::starting_at(i64::try_from(now.as_nanos()).unwrap_or(i64::MAX))
+        FakeRuntime::starting_at(journal::unix_nanos())
+    }
+
+    /// A runtime that writes each change as a line of JSON to `NAME.jsonl` in `directory`, and begins with the pods that this
+    /// file describes. Its calls hang while the file `NAME.hang` exists. Must be called within a Tokio runtime.
+    ///
+    /// # Errors
+    /// If the file cannot be opened, is damaged, or is larger than 1 GiB.
+    pub fn open(directory: &Path, name: &str) -> std::io::Result<FakeRuntime> {
+        let runtime = FakeRuntime::new();
+        let mut state = runtime.state();
+        state.open_journal(directory, name)?;
+        let running = state.containers.iter().filter(|(_, container)| container.is_running());
+        for id in running.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            runtime.keep_alive(&mut state, &id);
+        }
+        drop(state);
+        Ok(runtime)
+    }
+
+    /// Lets a container that has started run until it is stopped or its time is over.
+    fn keep_alive(&self, state: &mut State, id: &str) {
+        let now = state.now();
+        let Ok(container) = state.running(id) else { return };
+        let mut alive = container.alive.insert(tokio::sync::watch::Sender::new(())).subscribe();
+        let Some((after, code)) = container.exit else { return };
+        let age = u64::try_from(now.saturating_sub(container.status.started_at)).unwrap_or(0);
+        let left = after.saturating_sub(Duration::from_nanos(age));
+        if left.is_zero() {
+            return state.exit(id, code, "");
+        }
+        let (runtime, id) = (self.clone(), id.to_owned());
+        tokio::spawn(async move {
+            if tokio::time::timeout(left, alive.changed()).await.is_err() {
+                runtime.exit(&id, code, "");
+            }
+        });
     }
 
     /// A runtime whose timestamps start at `unix_nanos` and follow tokio's clock.
@@ -49,10 +90,26 @@ impl FakeRuntime {
     }
 
     /// The state, for one call of the runtime interface.
-    fn call(&self) -> Result<MutexGuard<'_, State>, Error> {
+    async fn call(&self) -> Result<MutexGuard<'_, State>, Error> {
+        while self.hangs() {
+            tokio::time::sleep(HANG_POLL).await;
+        }
         let mut state = self.state();
         state.calls += 1;
+        if let Some(failure) = state.journal.as_ref().and_then(|journal| journal.failure.clone()) {
+            return Err(Error::Unavailable(failure));
+        }
         if state.is_available { Ok(state) } else { Err(Error::Unavailable("the runtime is unavailable".into())) }
+    }
+
+    fn hangs(&self) -> bool {
+        let mut state = self.state();
+        let Some(journal) = &mut state.journal else { return false };
+        let hangs = journal.hang_file.exists();
+        if std::mem::replace(&mut journal.is_hung, hangs) != hangs {
+            state.note(if hangs { Event::Hung } else { Event::Resumed }, "");
+        }
+        hangs
     }
 
     /// The ID of a pod's running container.

@@ -7,6 +7,7 @@ use fairlead_cri::{Connection, Error, Event, Labels, Runtime, Stdio, v1};
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::{broadcast, watch};
 
+use crate::journal::Event as Change;
 use crate::state::{Container, Sandbox};
 use crate::{FakeRuntime, lifetime};
 
@@ -26,7 +27,7 @@ fn uses_host_network(config: &v1::PodSandboxConfig) -> bool {
 #[async_trait]
 impl Runtime for FakeRuntime {
     async fn version(&self) -> Result<v1::VersionResponse, Error> {
-        drop(self.call()?);
+        drop(self.call().await?);
         Ok(v1::VersionResponse {
             version: "0.1.0".into(),
             runtime_name: "fake".into(),
@@ -36,7 +37,7 @@ impl Runtime for FakeRuntime {
     }
 
     async fn status(&self) -> Result<v1::StatusResponse, Error> {
-        drop(self.call()?);
+        drop(self.call().await?);
         let ready = |name: &str| v1::RuntimeCondition { r#type: name.into(), status: true, ..Default::default() };
         let conditions = vec![ready("RuntimeReady"), ready("NetworkReady")];
         Ok(v1::StatusResponse { status: Some(v1::RuntimeStatus { conditions }), ..Default::default() })
@@ -44,7 +45,7 @@ impl Runtime for FakeRuntime {
 
     async fn set_pod_cidrs(&self, cidrs: &str) -> Result<(), Error> {
         let parse = |cidr: &str| cidr.trim().parse().map_err(|_| Error::Failed(format!("invalid pod CIDR {cidr:?}")));
-        self.call()?.cidrs = cidrs.split(',').map(parse).collect::<Result<_, _>>()?;
+        self.call().await?.cidrs = cidrs.split(',').map(parse).collect::<Result<_, _>>()?;
         Ok(())
     }
 
@@ -53,7 +54,7 @@ impl Runtime for FakeRuntime {
     }
 
     async fn run_sandbox(&self, config: &v1::PodSandboxConfig, handler: &str) -> Result<String, Error> {
-        let mut state = self.call()?;
+        let mut state = self.call().await?;
         if state.sandboxes.values().any(|sandbox| sandbox.config.metadata == config.metadata) {
             return Err(Error::Failed("the sandbox's name and attempt are in use".into()));
         }
@@ -70,26 +71,29 @@ impl Runtime for FakeRuntime {
             runtime_handler: handler.into(),
         };
         state.sandboxes.insert(id.clone(), Sandbox { config: config.clone(), status });
+        state.note(Change::SandboxStarted, &id);
         state.announce(&id);
         Ok(id)
     }
 
     async fn stop_sandbox(&self, id: &str) -> Result<(), Error> {
-        let mut state = self.call()?;
-        let inside = state.containers.iter().filter(|(_, container)| container.sandbox_id == id);
-        for container in inside.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
-            state.exit(&container, 137, "");
-        }
+        let mut state = self.call().await?;
+        state.kill_all(id);
         if let Some(sandbox) = state.sandboxes.get_mut(id) {
             sandbox.status.set_state(v1::PodSandboxState::SandboxNotready);
             sandbox.status.network = None;
+            state.note(Change::SandboxStopped, id);
         }
         state.announce(id);
         Ok(())
     }
 
     async fn remove_sandbox(&self, id: &str) -> Result<(), Error> {
-        let mut state = self.call()?;
+        let mut state = self.call().await?;
+        state.kill_all(id);
+        if state.sandboxes.contains_key(id) {
+            state.note(Change::SandboxRemoved, id);
+        }
         state.containers.retain(|_, container| container.sandbox_id != id);
         state.announce(id);
         state.sandboxes.remove(id);
@@ -97,11 +101,11 @@ impl Runtime for FakeRuntime {
     }
 
     async fn sandbox_status(&self, id: &str) -> Result<v1::PodSandboxStatus, Error> {
-        Ok(self.call()?.sandbox(id)?.status.clone())
+        Ok(self.call().await?.sandbox(id)?.status.clone())
     }
 
     async fn list_sandboxes(&self, labels: &Labels) -> Result<Vec<v1::PodSandbox>, Error> {
-        let state = self.call()?;
+        let state = self.call().await?;
         let selected = state.sandboxes.values().map(|each| &each.status).filter(|each| has_all(&each.labels, labels));
         let summary = |status: &v1::PodSandboxStatus| v1::PodSandbox {
             id: status.id.clone(),
@@ -121,7 +125,7 @@ impl Runtime for FakeRuntime {
         config: &v1::ContainerConfig,
         sandbox: &v1::PodSandboxConfig,
     ) -> Result<String, Error> {
-        let mut state = self.call()?;
+        let mut state = self.call().await?;
         if state.sandbox(sandbox_id)?.status.state() != v1::PodSandboxState::SandboxReady {
             return Err(Error::Failed(format!("sandbox {sandbox_id:?} is not running")));
         }
@@ -151,11 +155,12 @@ impl Runtime for FakeRuntime {
         let exit = lifetime::exit_of(&sandbox.annotations, config)?;
         let container = Container { sandbox_id: sandbox_id.into(), config: config.clone(), status, exit, alive: None };
         state.containers.insert(id.clone(), container);
+        state.note(Change::ContainerCreated, &id);
         Ok(id)
     }
 
     async fn start_container(&self, id: &str) -> Result<(), Error> {
-        let mut state = self.call()?;
+        let mut state = self.call().await?;
         let now = state.now();
         let name = state.container(id)?.name().to_owned();
         let failure = state.start_failures.get(&name).cloned().flatten();
@@ -170,31 +175,24 @@ impl Runtime for FakeRuntime {
             return Err(Error::Failed(message));
         }
         container.status.started_at = now;
-        let mut alive = container.alive.insert(watch::Sender::new(())).subscribe();
-        let (exit, sandbox_id) = (container.exit, container.sandbox_id.clone());
+        let sandbox_id = container.sandbox_id.clone();
+        state.note(Change::ContainerStarted, id);
         state.announce(&sandbox_id);
-        match exit {
-            Some((Duration::ZERO, code)) => state.exit(id, code, ""),
-            Some((after, code)) => {
-                let (runtime, id) = (self.clone(), id.to_owned());
-                tokio::spawn(async move {
-                    if tokio::time::timeout(after, alive.changed()).await.is_err() {
-                        runtime.exit(&id, code, "");
-                    }
-                });
-            }
-            None => {}
-        }
+        self.keep_alive(&mut state, id);
         Ok(())
     }
 
     async fn stop_container(&self, id: &str, grace: Duration) -> Result<(), Error> {
-        self.call()?.exit(id, if grace.is_zero() { 137 } else { 0 }, "");
+        self.call().await?.exit(id, if grace.is_zero() { 137 } else { 0 }, "");
         Ok(())
     }
 
     async fn remove_container(&self, id: &str) -> Result<(), Error> {
-        let mut state = self.call()?;
+        let mut state = self.call().await?;
+        state.exit(id, 137, "");
+        if state.containers.contains_key(id) {
+            state.note(Change::ContainerRemoved, id);
+        }
         if let Some(container) = state.containers.remove(id) {
             state.announce(&container.sandbox_id);
         }
@@ -202,11 +200,11 @@ impl Runtime for FakeRuntime {
     }
 
     async fn container_status(&self, id: &str) -> Result<v1::ContainerStatus, Error> {
-        Ok(self.call()?.container(id)?.status.clone())
+        Ok(self.call().await?.container(id)?.status.clone())
     }
 
     async fn list_containers(&self, labels: &Labels) -> Result<Vec<v1::Container>, Error> {
-        let state = self.call()?;
+        let state = self.call().await?;
         let summary = |Container { sandbox_id, status, config, .. }: &Container| v1::Container {
             id: status.id.clone(),
             pod_sandbox_id: sandbox_id.clone(),
@@ -223,11 +221,11 @@ impl Runtime for FakeRuntime {
     }
 
     async fn reopen_container_log(&self, id: &str) -> Result<(), Error> {
-        self.call()?.running(id).map(drop)
+        self.call().await?.running(id).map(drop)
     }
 
     async fn container_stats(&self) -> Result<Vec<v1::ContainerStats>, Error> {
-        let state = self.call()?;
+        let state = self.call().await?;
         let timestamp = state.now();
         let stats = |container: &Container| {
             let (nano_cores, bytes) = state.usage.get(container.name()).copied().unwrap_or((1_000_000, 1 << 20));
@@ -259,7 +257,7 @@ impl Runtime for FakeRuntime {
     }
 
     async fn exec_sync(&self, id: &str, command: &[String], _: Duration) -> Result<v1::ExecSyncResponse, Error> {
-        let mut state = self.call()?;
+        let mut state = self.call().await?;
         state.running(id)?;
         if let Some(Some(message)) = command.first().and_then(|program| state.exec_failures.get(program)) {
             return Err(Error::Failed(message.clone()));
@@ -277,7 +275,7 @@ impl Runtime for FakeRuntime {
     }
 
     async fn attach(&self, id: &str, stdio: Stdio) -> Result<(), Error> {
-        let alive = self.call()?.running(id)?.alive.as_ref().map(watch::Sender::subscribe);
+        let alive = self.call().await?.running(id)?.alive.as_ref().map(watch::Sender::subscribe);
         let Some(mut alive) = alive else { return Ok(()) };
         let input_closed = async {
             match stdio.stdin {
@@ -293,7 +291,7 @@ impl Runtime for FakeRuntime {
 
     /// Every port echoes.
     async fn port_forward(&self, sandbox_id: &str, _: u16) -> Result<Box<dyn Connection>, Error> {
-        self.call()?.sandbox(sandbox_id)?;
+        self.call().await?.sandbox(sandbox_id)?;
         let (ours, theirs) = tokio::io::duplex(1 << 14);
         let (mut input, mut output) = tokio::io::split(ours);
         tokio::spawn(async move { tokio::io::copy(&mut input, &mut output).await });
@@ -301,11 +299,11 @@ impl Runtime for FakeRuntime {
     }
 
     async fn image_status(&self, image: &str) -> Result<Option<v1::Image>, Error> {
-        Ok(self.call()?.image(image).cloned())
+        Ok(self.call().await?.image(image).cloned())
     }
 
     async fn pull_image(&self, image: &str, _: Option<&v1::AuthConfig>) -> Result<String, Error> {
-        let mut state = self.call()?;
+        let mut state = self.call().await?;
         let failure = state.pull_failures.get(image).or(state.pull_failures.get(image.trim_end_matches(":latest")));
         match failure.cloned().flatten() {
             Some(message) => Err(Error::Failed(message)),
@@ -314,18 +312,18 @@ impl Runtime for FakeRuntime {
     }
 
     async fn list_images(&self) -> Result<Vec<v1::Image>, Error> {
-        Ok(self.call()?.images.clone())
+        Ok(self.call().await?.images.clone())
     }
 
     async fn remove_image(&self, image: &str) -> Result<(), Error> {
-        let mut state = self.call()?;
+        let mut state = self.call().await?;
         let id = state.image(image).map(|image| image.id.clone());
         state.images.retain(|image| Some(&image.id) != id.as_ref());
         Ok(())
     }
 
     async fn image_filesystem(&self) -> Result<v1::FilesystemUsage, Error> {
-        let state = self.call()?;
+        let state = self.call().await?;
         Ok(v1::FilesystemUsage {
             timestamp: state.now(),
             fs_id: None,

@@ -9,6 +9,8 @@ use ipnet::IpNet;
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 
+use crate::journal::{self, Journal};
+
 /// Pod addresses on a node that has no pod CIDR.
 const DEFAULT_CIDR: &str = "10.88.0.0/16";
 
@@ -47,6 +49,7 @@ pub(crate) struct State {
     pub(crate) sandboxes: BTreeMap<String, Sandbox>,
     pub(crate) containers: BTreeMap<String, Container>,
     pub(crate) images: Vec<v1::Image>,
+    pub(crate) journal: Option<Journal>,
     pub(crate) calls: u64,
     pub(crate) is_available: bool,
     pub(crate) sends_events: bool,
@@ -67,6 +70,7 @@ impl State {
             sandboxes: BTreeMap::new(),
             containers: BTreeMap::new(),
             images: Vec::new(),
+            journal: None,
             calls: 0,
             is_available: true,
             sends_events: true,
@@ -125,7 +129,16 @@ impl State {
             _ => reason.into(),
         };
         let sandbox_id = container.sandbox_id.clone();
+        self.note(journal::Event::ContainerExited, id);
         self.announce(&sandbox_id);
+    }
+
+    /// Kills the containers of a sandbox.
+    pub(crate) fn kill_all(&mut self, sandbox_id: &str) {
+        let inside = self.containers.iter().filter(|(_, container)| container.sandbox_id == sandbox_id);
+        for container in inside.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.exit(&container, 137, "");
+        }
     }
 
     /// One free address of each pod CIDR. The first host address is the gateway's.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_client::cache::InformerOptions;
+use fairlead_client::planted::{self, Bug};
 use fairlead_client::rest::Selection;
 use fairlead_client::typed::{Api, Cached, Delta, Informer, Lister};
 use fairlead_typed::core_v1::Pod;
@@ -137,7 +138,8 @@ impl Dispatcher<'_> {
     }
 
     fn remove_orphans(&mut self) {
-        let is_ready = |is_static| if is_static { self.has_accepted_static_pods() } else { self.is_api_ready };
+        let is_api_ready = self.is_api_ready || planted::is(Bug::AgentKillsBeforeList);
+        let is_ready = |is_static| if is_static { self.has_accepted_static_pods() } else { is_api_ready };
         let listing = self.listing.borrow();
         let found = listing.iter().flatten().filter(|(_, found)| is_ready(found.is_static));
         let uids: Vec<String> = found.map(|(uid, _)| uid.clone()).collect();
@@ -146,7 +148,7 @@ impl Dispatcher<'_> {
     }
 
     fn remove_orphan(&mut self, uid: &str) {
-        if self.shared.slot(uid).is_none() && manifest::is_plain_name(uid) {
+        if self.shared.slot(uid).is_none() && manifest::is_plain_name(uid) && !planted::is(Bug::AgentKeepsOrphans) {
             let mut pod = Pod::default();
             pod.set_uid(uid);
             pod.spec_mut().set_termination_grace_period_seconds(0);

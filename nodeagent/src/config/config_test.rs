@@ -145,6 +145,7 @@ fn invalid_and_unsupported_settings_are_rejected_by_name() {
         ("--node-ip=10.0.0.1,10.0.0.2", "one IPv4 and one IPv6"),
         ("--kube-reserved=gpu=1", "cannot reserve"),
         ("--fake-nodes=2 --runtime=cri", "needs --runtime=fake"),
+        ("--fake-state-dir=state --runtime=cri", "needs --runtime=fake"),
         ("--hostname-override=../x", "not a DNS name"),
         ("--bootstrap-kubeconfig=/b", "needs --kubeconfig"),
         ("--tls-cert-file=/c", "set together"),

@@ -68,6 +68,7 @@ pub struct Config {
     pub(crate) root_dir: PathBuf,
     pub(crate) cert_dir: PathBuf,
     pub(crate) runtime: RuntimeChoice,
+    pub(crate) fake_state_dir: Option<PathBuf>,
     /// `None` in standalone mode.
     pub(crate) identity: Option<IdentitySettings>,
     pub(crate) api_rate: Rate,
@@ -160,6 +161,7 @@ impl Config {
             oom_score_adj: values.number("oomScoreAdj", -1000, 1000)?,
             node_names: node_names(values)?,
             cert_dir: values.path("cert-dir").unwrap_or_else(|| root_dir.join("pki")),
+            fake_state_dir: values.path("fake-state-dir"),
             identity: identity(values)?,
             api_rate: rate("kubeAPIQPS", "kubeAPIBurst")?,
             event_rate: rate("eventRecordQPS", "eventBurst")?,
@@ -195,6 +197,9 @@ fn runtime(values: &Values) -> Result<RuntimeChoice, String> {
     };
     if name != "fake" && *values.get("fake-nodes") != 0 {
         return Err(invalid("fake-nodes", "needs --runtime=fake"));
+    }
+    if name != "fake" && values.path("fake-state-dir").is_some() {
+        return Err(invalid("fake-state-dir", "needs --runtime=fake"));
     }
     let (archives, insecure_registries) = (values.list("image-archive"), values.list("insecure-registry"));
     match name {

@@ -67,6 +67,7 @@ const USED: &str = "
 - image-archive repeated -
 - insecure-registry list -
 - fake-nodes int 0
+- fake-state-dir string -
 address address string 0.0.0.0
 allowedUnsafeSysctls allowed-unsafe-sysctls list -
 authentication.anonymous.enabled anonymous-auth bool false

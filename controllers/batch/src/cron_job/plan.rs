@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fairlead_api::time::Precision;
 use fairlead_client::events::Severity;
+use fairlead_client::planted::{self, Bug};
 use fairlead_client::typed::Cached;
 use fairlead_typed::batch_v1::{CronJob, CronJobStatus, Job};
 use fairlead_typed::core_v1::ObjectReference;
@@ -158,6 +159,10 @@ impl Plan {
 fn new_job(cron_job: &CronJob, time: Instant, offset: i64) -> Job {
     let template = cron_job.spec().job_template();
     let mut job = Job::named(cron_job.namespace(), &job_name(cron_job, time)).with_spec(template.spec().clone());
+    if planted::is(Bug::JobNameByChance) {
+        job.set_name("");
+        job.metadata_mut().set_generate_name(cron_job.name());
+    }
     let mut local = time.plus_seconds(offset).format(Precision::Seconds);
     if offset != 0 {
         let (sign, minutes) = (if offset < 0 { '-' } else { '+' }, offset.abs() / 60);
