@@ -219,7 +219,7 @@ impl Feed {
         let changes = match update {
             Update::Changes(mut raws) => {
                 if planted::is(Bug::CacheDropsDelete) {
-                    raws.retain(|raw| raw.value.is_some() || raw.revision.get() % 5 != 0);
+                    raws.retain(|raw| raw.value.is_some() || !raw.revision.get().is_multiple_of(5));
                 }
                 self.shared.counts().received.add(raws.len());
                 let codec = self.shared.codec();

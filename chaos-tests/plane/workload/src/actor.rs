@@ -37,7 +37,7 @@ pub(crate) struct Me {
     pub(crate) name: String,
     pub(crate) client: Client,
     pub(crate) config: Config,
-    pub(crate) recorder: Recorder,
+    pub(crate) recorder: Arc<Recorder>,
     pub(crate) nodes: Arc<[String]>,
     pub(crate) period: Duration,
     pub(crate) size: u32,

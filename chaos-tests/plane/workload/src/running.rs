@@ -31,7 +31,7 @@ const INSIST_PAUSE: Duration = Duration::from_millis(200);
 /// Where workloads run.
 pub struct Context {
     /// The run's history.
-    pub recorder: Recorder,
+    pub recorder: Arc<Recorder>,
     /// Decides every choice of every client.
     pub seed: u64,
     /// The names of the nodes.
@@ -42,7 +42,7 @@ pub struct Context {
 
 /// Workloads that run. Dropping this ends them at once.
 pub struct Running {
-    recorder: Recorder,
+    recorder: Arc<Recorder>,
     actors: Vec<(Arc<Me>, Arc<dyn Actor>)>,
     /// Clients that end at `stop`, and the others.
     changing: JoinSet<()>,

@@ -14,6 +14,7 @@ async fn run(cluster: &Cluster, workloads: &[Workload], seed: u64) -> (Vec<Event
     let (file, start) = (tempfile::NamedTempFile::new().unwrap(), tokio::time::Instant::now());
     let recorder =
         Recorder::create(file.path(), &Header::new("test", seed), move || start.elapsed().as_nanos() as u64).unwrap();
+    let recorder = std::sync::Arc::new(recorder);
     let configs = client_names(workloads).into_iter().map(|name| (name, Config::of_server(""))).collect();
     let context = Context { recorder: recorder.clone(), seed, nodes: vec!["node".to_owned()], configs };
     let mut running = Running::start_with(workloads, context, |_, _| Ok(cluster.client())).await.unwrap();
