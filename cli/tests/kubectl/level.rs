@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use regex::{Captures, Regex};
 
 /// What to look for, and what stands for it. With ` *` or `  +` at its end a pattern is a cell of a table, whose width is kept.
-const RULES: [(&str, &str); 17] = [
+const RULES: [(&str, &str); 18] = [
     (r"\b[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b", "UID"),
     (r"\b\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?(Z| [+-]\d{4})", "TIME"),
     (r"\b\w{3}, \d\d \w{3} \d{4} \d\d:\d\d:\d\d [+-]\d{4}", "TIME"),
@@ -16,6 +16,8 @@ const RULES: [(&str, &str); 17] = [
     (r"\bAGE {4,5}\b", "AGE   "),
     // Whole minutes are an age only where a cell follows: they may be a quantity, too.
     (r"\b(\d+m)?\d+m?s\b *|\b[2-9]m  +", "…"),
+    // The same in a table's last column.
+    (r"(?m)(\S  +)[2-9]m$", "$1…"),
     (r"\b10\.0\.0\.\d+\b *", "IP"),
     (r"\b3[0-2]\d{3}\b", "PORT"),
     (r"\b127\.0\.0\.1:\d+", "SERVER"),

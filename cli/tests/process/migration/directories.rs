@@ -182,3 +182,52 @@ async fn import_waits_for_etcd_rejects_damage_resumes_and_can_be_undone() {
     server.start(&etcd).await;
     assert_eq!(served(&server.client()).await, expected);
 }
+
+#[tokio::test]
+async fn a_received_snapshot_that_etcd_had_not_installed_is_imported() {
+    let Some(etcd) = real_etcd() else { return };
+    let mut server = Server::alone();
+    server.flags += " --snapshot-count=5";
+    server.start(&etcd).await;
+    server.stop(Signal::TERM).await;
+    let (snap, database) = (server.path("data/member/snap"), server.path("data/member/snap/db"));
+    let outdated = fs::read(&database).unwrap();
+    server.start(&etcd).await;
+    populate(&server.client(), "/keys", true).await;
+    let expected = served(&server.client()).await;
+    server.stop(Signal::TERM).await;
+
+    let current = fs::read(&database).unwrap();
+    fs::write(&database, outdated).unwrap();
+    assert!(server.fails(&fairlead()).await.contains("behind the snapshot"));
+    let names = fs::read_dir(&snap).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let newest = names.filter_map(|name| Some(name.strip_suffix(".snap")?.split_once('-')?.1.to_owned())).max();
+    fs::write(snap.join(format!("{}.snap.db", newest.unwrap())), current).unwrap();
+    server.start(&fairlead()).await;
+    assert_eq!(served(&server.client()).await, expected);
+}
+
+#[tokio::test]
+async fn an_imported_cluster_takes_a_new_member_that_enforces_its_users() {
+    let Some(etcd) = real_etcd() else { return };
+    let (mut old, mut new) = (Server::alone(), Server::alone());
+    old.start(&etcd).await;
+    populate(&old.client(), "/keys", true).await;
+    enable_auth(&old.client()).await;
+    old.stop(Signal::TERM).await;
+    old.start(&fairlead()).await;
+
+    let root = old.login("root");
+    let added = root.member_add(vec![new.peer_url()], true).await.unwrap().member.unwrap().id;
+    new.flags = format!(
+        "--data-dir=data --name=new --initial-cluster-state=existing --initial-advertise-peer-urls={} \
+         --initial-cluster={}={},new={0}",
+        new.peer_url(),
+        old.name,
+        old.peer_url()
+    );
+    new.start(&fairlead()).await;
+    assert!(eventually(async || root.member_promote(added).await.is_ok()).await, "{}", new.log());
+    assert_eq!(served(&new.login("root")).await, served(&root).await);
+    assert_auth(&new).await;
+}

@@ -81,7 +81,7 @@ impl Server {
         format!("http://{}", self.ports[0].address())
     }
 
-    fn peer_url(&self) -> String {
+    pub(super) fn peer_url(&self) -> String {
         format!("http://{}", self.ports[1].address())
     }
 
