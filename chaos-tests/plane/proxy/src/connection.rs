@@ -1,0 +1,136 @@
+//! Client connections: the partition gate, TLS, and the HTTP server.
+//!
+//! The connection to the apiserver is opened before the client's handshake completes, and the two close together. A client
+//! therefore sees an unreachable apiserver as a failure to connect, as it would without the proxy.
+
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairlead_client::tls::{Trust, client_config};
+use fairlead_tls::{ClientVerifier, PrivateKey, pem};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::server::conn::auto;
+use rustls::pki_types::CertificateDer;
+use rustls::server::Acceptor;
+use rustls::sign::SingleCertAndKey;
+use rustls::{ClientConfig, DistinguishedName, ServerConfig};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, DuplexStream};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::LazyConfigAcceptor;
+use tokio_util::sync::CancellationToken;
+
+use crate::exchange::{self, Connection};
+use crate::proxy::{Listener, Route};
+use crate::upstream::{STREAMS_MAX, Upstream};
+
+const BUFFER_BYTES: usize = 32 << 10;
+const H2: &[u8] = b"h2";
+const HTTP1: &[u8] = b"http/1.1";
+
+/// A listener's TLS settings for both sides.
+pub(crate) struct Tls {
+    serving: Arc<ServerConfig>,
+    certificate: Option<CertificateDer<'static>>,
+    identified: ClientConfig,
+    anonymous: ClientConfig,
+}
+
+impl Tls {
+    pub(crate) fn new(listener: &Listener) -> io::Result<Tls> {
+        let key = PrivateKey::from_pem(&listener.serving.key).map_err(io::Error::other)?;
+        let chain = pem::certificates(&listener.serving.certificate);
+        let pair = fairlead_tls::certified_key(chain, &key).map_err(io::Error::other)?;
+        let identity = listener.identity.as_ref();
+        let certificate = identity.and_then(|identity| pem::certificates(&identity.certificate).into_iter().next());
+        let leaf = certificate.as_ref().map(|der| x509_parser::parse_x509_certificate(der)).transpose();
+        let leaf = leaf.map_err(|error| io::Error::other(format!("cannot use the client certificate: {error}")))?;
+        let issuers =
+            leaf.into_iter().map(|(_, leaf)| DistinguishedName::from(leaf.issuer().as_raw().to_vec())).collect();
+        let mut serving = ServerConfig::builder_with_provider(Arc::new(fairlead_tls::provider()))
+            .with_safe_default_protocol_versions()
+            .map_err(io::Error::other)?
+            .with_client_cert_verifier(Arc::new(ClientVerifier::unverified(issuers)))
+            .with_cert_resolver(Arc::new(SingleCertAndKey::from(pair)));
+        serving.alpn_protocols = vec![H2.to_vec(), HTTP1.to_vec()];
+        let client =
+            |identity| client_config(Trust::Authorities(&listener.ca), identity, &[]).map_err(io::Error::other);
+        Ok(Tls { serving: Arc::new(serving), certificate, identified: client(identity)?, anonymous: client(None)? })
+    }
+
+    fn upstream(&self, identified: bool, protocol: &[u8]) -> Arc<ClientConfig> {
+        let mut config = if identified { self.identified.clone() } else { self.anonymous.clone() };
+        config.alpn_protocols = vec![protocol.to_vec()];
+        Arc::new(config)
+    }
+}
+
+/// Accepts a client's connections until the proxy shuts down.
+pub(crate) async fn accept(socket: TcpListener, route: Arc<Route>, tls: Arc<Tls>) {
+    loop {
+        let Ok((tcp, _)) = socket.accept().await else {
+            // Out of file descriptors, most likely.
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            continue;
+        };
+        let Ok(permit) = route.connections.clone().try_acquire_owned() else { continue };
+        let (near, far) = tokio::io::duplex(BUFFER_BYTES);
+        let closed = route.connection_token();
+        let (relayed, served) =
+            (relay(tcp, far, route.clone()), serve(near, route.clone(), tls.clone(), closed.clone()));
+        tokio::spawn(closed.run_until_cancelled_owned(async move {
+            if let (Err(error), _) | (_, Err(error)) = tokio::join!(relayed, served) {
+                tracing::debug!(%error, "a client connection failed");
+            }
+            drop(permit);
+        }));
+    }
+}
+
+/// Moves bytes both ways, except while the client is partitioned.
+async fn relay(mut tcp: TcpStream, inner: DuplexStream, route: Arc<Route>) -> io::Result<()> {
+    tcp.set_nodelay(true)?;
+    let ((from_client, to_client), (from_inner, to_inner)) = (tcp.split(), tokio::io::split(inner));
+    let (inbound, mut outbound) = (copy(from_client, to_inner, &route), pin!(copy(from_inner, to_client, &route)));
+    tokio::select! {
+        // The server may have closed first, with a response still to be flushed.
+        _ = inbound => outbound.await,
+        done = &mut outbound => done,
+    }
+}
+
+async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, route: &Route) -> io::Result<()> {
+    let mut buffer = vec![0; BUFFER_BYTES];
+    loop {
+        let length = from.read(&mut buffer).await.unwrap_or(0);
+        route.shared.rules.connected(&route.client).await;
+        if length == 0 {
+            return to.shutdown().await;
+        }
+        to.write_all(&buffer[..length]).await?;
+    }
+}
+
+async fn serve(io: DuplexStream, route: Arc<Route>, tls: Arc<Tls>, closed: CancellationToken) -> io::Result<()> {
+    let start = LazyConfigAcceptor::new(Acceptor::default(), io).await?;
+    let offers_h2 = start.client_hello().alpn().is_some_and(|mut offered| offered.any(|protocol| protocol == H2));
+    let protocol = if offers_h2 { H2 } else { HTTP1 };
+    let mut upstream = Upstream::connect(route.clone(), tls.upstream(true, protocol)).await?;
+    let stream = start.into_stream(tls.serving.clone()).await?;
+    // The handshake has proved possession of the key, so equal certificates mean the same identity.
+    if stream.get_ref().1.peer_certificates().and_then(<[_]>::first) != tls.certificate.as_ref() {
+        upstream = Upstream::connect(route.clone(), tls.upstream(false, protocol)).await?;
+    }
+    let connection = Arc::new(Connection { route, upstream, closed });
+    let service = service_fn(|request| exchange::handle(connection.clone(), request));
+    let mut builder = auto::Builder::new(TokioExecutor::new());
+    builder.http2().max_concurrent_streams(STREAMS_MAX);
+    let mut serving = pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
+    tokio::select! {
+        done = &mut serving => return done.map_err(io::Error::other),
+        () = connection.upstream.lost() => serving.as_mut().graceful_shutdown(),
+    }
+    serving.await.map_err(io::Error::other)
+}

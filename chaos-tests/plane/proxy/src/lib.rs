@@ -1,0 +1,38 @@
+//! A proxy between Kubernetes API clients and apiservers that decodes the traffic, records it and injects faults.
+//!
+//! Each client has its own loopback listener ([`Proxy::listen`]), so every record names its client. HTTP/1.1 and HTTP/2,
+//! JSON and protobuf, and gzip are understood; traffic that no [`Rule`] selects is passed on unchanged, except that watches
+//! are never compressed. Discovery, health checks, logs and upgraded connections pass through without a record.
+//!
+//! Limits: 1,024 connections per client, 8,192 requests in flight, 8 MiB per request body, 256 MiB per response, and 16 MiB
+//! of withheld events per watch, beyond which the apiserver sees a slow reader.
+
+mod connection;
+mod digest;
+mod exchange;
+mod frames;
+mod injected;
+mod proxy;
+mod record;
+mod request;
+mod rule;
+mod upstream;
+mod watch;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub use digest::{decode, digest, digest_stored};
+pub use fairlead_client::tls::Identity;
+pub use fairlead_plane_history::Verb;
+#[cfg(fuzzing)]
+pub use frames::fuzz;
+pub use injected::Injected;
+pub use proxy::{Listener, Proxy};
+pub use rule::{Action, EventType, Failure, Rule};
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod proxy_test;

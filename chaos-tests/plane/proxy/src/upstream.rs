@@ -1,0 +1,150 @@
+//! The connection to an apiserver that serves one client connection, in the same HTTP version and with the same identity.
+//!
+//! It goes to the first of the client's backends that completes a handshake. If it is lost, requests that are still held
+//! open another. No request is sent twice.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::Either;
+use http::header::HOST;
+use http::{HeaderValue, Request, Response, Uri, Version};
+use http_body_util::Full;
+use hyper::body::Incoming;
+use hyper::client::conn::{http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use tokio::net::TcpStream;
+use tokio::sync::Mutex;
+use tokio_rustls::TlsConnector;
+use tokio_util::sync::CancellationToken;
+
+use crate::proxy::Route;
+
+/// A paused apiserver accepts connections and never completes the handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The client's pings end at the proxy, so the proxy sends its own, at client-go's intervals.
+const PING_INTERVAL: Duration = Duration::from_secs(30);
+const PING_TIMEOUT: Duration = Duration::from_secs(15);
+/// Streams per client connection.
+pub(crate) const STREAMS_MAX: u32 = 250;
+const STREAM_WINDOW: u32 = 256 << 10;
+
+enum Sender {
+    Http1(http1::SendRequest<Full<Bytes>>),
+    Http2(http2::SendRequest<Full<Bytes>>),
+}
+
+struct Link {
+    backend: String,
+    address: SocketAddr,
+    sender: Sender,
+}
+
+pub(crate) struct Upstream {
+    dialer: Dialer,
+    link: Mutex<Link>,
+    /// The name of the apiserver.
+    pub(crate) backend: String,
+}
+
+struct Dialer {
+    route: Arc<Route>,
+    tls: Arc<ClientConfig>,
+    lost: CancellationToken,
+}
+
+impl Upstream {
+    pub(crate) async fn connect(route: Arc<Route>, tls: Arc<ClientConfig>) -> io::Result<Upstream> {
+        let dialer = Dialer { route, tls, lost: CancellationToken::new() };
+        let link = dialer.connect().await?;
+        Ok(Upstream { dialer, backend: link.backend.clone(), link: Mutex::new(link) })
+    }
+
+    /// Waits until the connection has closed.
+    pub(crate) async fn lost(&self) {
+        self.dialer.lost.cancelled().await;
+    }
+
+    pub(crate) async fn send(&self, request: Request<Full<Bytes>>) -> io::Result<Response<Incoming>> {
+        let mut link = self.link.lock().await;
+        let usable = match &mut link.sender {
+            Sender::Http1(sender) => sender.ready().await.is_ok(),
+            Sender::Http2(sender) => !sender.is_closed(),
+        };
+        if !usable {
+            *link = self.dialer.connect().await?;
+        }
+        let address = link.address;
+        let response = match &mut link.sender {
+            Sender::Http1(sender) => Either::Left(sender.send_request(addressed(request, address, Version::HTTP_11)?)),
+            Sender::Http2(sender) => Either::Right(sender.send_request(addressed(request, address, Version::HTTP_2)?)),
+        };
+        drop(link);
+        response.await.map_err(io::Error::other)
+    }
+}
+
+impl Dialer {
+    async fn connect(&self) -> io::Result<Link> {
+        let mut failure = io::Error::other("the client has no known backend");
+        for (backend, address) in self.route.backends() {
+            match tokio::time::timeout(CONNECT_TIMEOUT, self.handshake(address)).await {
+                Ok(Ok(sender)) => return Ok(Link { backend, address, sender }),
+                Ok(Err(error)) => failure = io::Error::other(format!("{backend}: {error}")),
+                Err(_) => failure = io::Error::other(format!("{backend}: the handshake timed out")),
+            }
+        }
+        Err(failure)
+    }
+
+    fn drive(&self, connection: impl Future<Output = hyper::Result<()>> + Send + 'static) {
+        let lost = self.lost.clone();
+        self.route.shared.spawn(async move {
+            if let Err(error) = connection.await {
+                tracing::debug!(%error, "the connection to an apiserver failed");
+            }
+            lost.cancel();
+        });
+    }
+
+    async fn handshake(&self, address: SocketAddr) -> io::Result<Sender> {
+        let tcp = TcpStream::connect(address).await?;
+        tcp.set_nodelay(true)?;
+        let tls = TlsConnector::from(self.tls.clone()).connect(ServerName::from(address.ip()), tcp).await?;
+        if tls.get_ref().1.alpn_protocol() != Some(b"h2") {
+            let (sender, connection) = http1::handshake(TokioIo::new(tls)).await.map_err(io::Error::other)?;
+            self.drive(connection.with_upgrades());
+            return Ok(Sender::Http1(sender));
+        }
+        // The connection window covers all streams, so a withheld watch never stalls another request.
+        let (sender, connection) = http2::Builder::new(TokioExecutor::new())
+            .timer(TokioTimer::new())
+            .keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PING_TIMEOUT)
+            .initial_stream_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(STREAM_WINDOW * (STREAMS_MAX + 1))
+            .handshake(TokioIo::new(tls))
+            .await
+            .map_err(io::Error::other)?;
+        self.drive(connection);
+        Ok(Sender::Http2(sender))
+    }
+}
+
+/// Puts the apiserver's address where the HTTP version expects it.
+fn addressed<B>(mut request: Request<B>, address: SocketAddr, version: Version) -> io::Result<Request<B>> {
+    let target = request.uri().path_and_query().map_or("/", |target| target.as_str());
+    let uri = if version == Version::HTTP_2 { format!("https://{address}{target}") } else { target.to_owned() };
+    *request.uri_mut() = Uri::try_from(uri).map_err(io::Error::other)?;
+    *request.version_mut() = version;
+    request.headers_mut().remove(HOST);
+    if version != Version::HTTP_2 {
+        request.headers_mut().insert(HOST, HeaderValue::try_from(address.to_string()).map_err(io::Error::other)?);
+    }
+    Ok(request)
+}
