@@ -118,7 +118,20 @@ def request():
     yield from ("/api/v1/pods?" + text for text in literals("apiserver/src/endpoints/parameters.rs"))
 
 
-SEEDS = {each.__name__: each for each in (api_json, api_yaml, api_protobuf, api_words, patch, apply, kinds, certificate, cel, crd, request)}
+def watch_frames():
+    def field(number, payload):
+        length, rest = b"", len(payload)
+        while rest > 127:
+            length, rest = length + bytes([rest & 127 | 128]), rest >> 7
+        return bytes([number << 3 | 2]) + length + bytes([rest]) + payload
+
+    for _, text, sealed, _ in fixtures():
+        yield b'{"type":"ADDED","object":%s}\n' % text
+        event = field(1, b"ADDED") + field(2, field(1, sealed))
+        yield len(event).to_bytes(4, "big") + event
+
+
+SEEDS = {each.__name__: each for each in (api_json, api_yaml, api_protobuf, api_words, patch, apply, kinds, certificate, cel, crd, request, watch_frames)}
 
 if __name__ == "__main__":
     target, folder = sys.argv[1:]
