@@ -54,6 +54,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("apiserver", &["proto", "api", "tls", "client", "kinds", "cel", "crd", "typed", "streams"]),
     ("chaos-tests", &["proto", "api", "client", "store", "apiserver"]),
     ("plane-history", &[]),
+    ("plane-check", &["plane-history"]),
     ("plane-proxy", &["api", "typed", "tls", "client", "plane-history"]),
     ("plane-workload", &["api", "typed", "client", "plane-history", "harness"]),
     // Of the apiserver only the maker of certificates.

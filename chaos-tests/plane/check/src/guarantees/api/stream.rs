@@ -1,0 +1,76 @@
+//! Replays the store against the stream that an apiserver sent for a watch.
+//!
+//! The replay starts at the watch's resource version, at the end of its initial events, or, if it has neither, at the
+//! first step that cannot be a synthetic `ADDED`. It ends at the first flaw, the end of the stream, or a restore.
+
+use fairlead_plane_history::{EventType, Item, Version as Wanted, WatchStep};
+
+use crate::run::{Call, Epoch, Selector, Step, Version, item_key, key_ref};
+
+pub(super) enum Flaw<'a> {
+    Skipped(&'a Version<'a>),
+    Unexpected(EventType, &'a Item),
+}
+
+#[derive(Default)]
+pub(super) struct Replayed<'a> {
+    pub(super) flaw: Option<(usize, Flaw<'a>)>,
+    /// The last step that was right.
+    pub(super) last_pos: Option<usize>,
+    /// The change that a flawless stream would send next.
+    pub(super) unsent: Option<&'a Version<'a>>,
+}
+
+/// Calls `matched` for each event that is the expected one.
+pub(super) fn replay<'a>(
+    call: &'a Call<'a>,
+    epoch: &'a Epoch<'a>,
+    mut matched: impl FnMut(&'a Version<'a>, Step<'a>),
+) -> Replayed<'a> {
+    let (request, mut replayed) = (call.request, Replayed::default());
+    let (resource, Some(selector)) = (&request.key.resource, Selector::of_request(request)) else { return replayed };
+    let mut steps = call.sent_steps().take_while(|step| step.pos < epoch.end);
+    let start = match request.version {
+        Wanted::AtLeast(rv) if !request.initial_events => Some(rv),
+        _ => steps.find_map(|step| match *step.step {
+            WatchStep::Bookmark { rv, initial_events_end } if initial_events_end || !request.initial_events => Some(rv),
+            WatchStep::Event(kind, ref item) if kind != EventType::Added && !request.initial_events => Some(item.rv),
+            _ => None,
+        }),
+    };
+    let Some(start) = start.filter(|_| epoch.stores(resource)) else { return replayed };
+    let mut expected = epoch.since(resource, start).filter(|version| version.concerns(&selector)).peekable();
+    for step in steps {
+        let flaw = match *step.step {
+            WatchStep::Event(_, ref item) if !epoch.covers(item.rv, step.pos) => return replayed,
+            WatchStep::Event(kind, ref item) => match expected.next() {
+                Some(version) if version.revision < item.rv => Flaw::Skipped(version),
+                Some(version) if is_event_of(version, &selector, kind, item) => {
+                    matched(version, step);
+                    replayed.last_pos = Some(step.pos);
+                    continue;
+                }
+                _ => Flaw::Unexpected(kind, item),
+            },
+            WatchStep::Bookmark { rv, .. } => match expected.next_if(|version| version.revision <= rv) {
+                Some(version) => Flaw::Skipped(version),
+                None => continue,
+            },
+            WatchStep::Undecodable => return replayed,
+            WatchStep::Error { .. } | WatchStep::End => break,
+        };
+        return Replayed { flaw: Some((step.pos, flaw)), ..replayed };
+    }
+    Replayed { unsent: expected.next(), ..replayed }
+}
+
+fn is_event_of(version: &Version<'_>, selector: &Selector<'_>, kind: EventType, item: &Item) -> bool {
+    let expected = match (version.old.is_some_and(|old| selector.matches(old)), version.is_selected(selector)) {
+        (false, _) => EventType::Added,
+        (true, true) => EventType::Modified,
+        (true, false) => EventType::Deleted,
+    };
+    let object = version.object;
+    (expected, version.revision, &object.uid, key_ref(&object.key))
+        == (kind, item.rv, &item.uid, item_key(selector.resource, item))
+}

@@ -1,0 +1,94 @@
+//! Compares each watch stream, as the apiserver sent it, with a replay of the store.
+
+use super::stream::{Flaw, replay};
+use crate::Guarantee;
+use crate::describe::{event_type, item};
+use crate::findings::Findings;
+use crate::run::Run;
+
+pub(crate) static GUARANTEE: Guarantee = Guarantee {
+    id: "I-52",
+    name: "watch-complete",
+    statement: "A watch delivers exactly the changes after its start, in order, without a gap or a repetition.",
+    check,
+};
+
+fn check(run: &Run<'_>, found: &mut Findings) {
+    for (call, _, epoch) in run.answered().filter(|(call, ..)| call.is_watch() && call.is_accepted()) {
+        let replayed = replay(call, epoch, |_, _| found.case());
+        let (server, client) = (&call.request.server, &call.request.client);
+        match replayed.flaw {
+            None => {}
+            Some((pos, Flaw::Skipped(version))) => {
+                let (key, revision) = (&version.object.key, version.revision);
+                let summary = format!("{server} never sent {client} the change of {key} at revision {revision}");
+                found.violation(pos, replayed.last_pos.into_iter().chain([version.pos]), summary);
+            }
+            Some((pos, Flaw::Unexpected(kind, got))) => {
+                let summary = format!(
+                    "{server} sent {client} {} {}, which is not the store's next change",
+                    event_type(kind),
+                    item(got)
+                );
+                let stored = epoch.find(&call.request.key.resource, got).map(|version| version.pos);
+                found.violation(pos, replayed.last_pos.into_iter().chain(stored), summary);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::script::*;
+    use fairlead_plane_history::EventType::{Added, Deleted, Modified};
+    use fairlead_plane_history::{Side, Version, WatchStep};
+
+    #[test]
+    fn lost_delete_shows_at_the_next_event_or_bookmark() {
+        for by_bookmark in [false, true] {
+            detects(&GUARANTEE, |h, bad| {
+                h.put(map("a"));
+                let id = h.watch(|_| {});
+                let (gone, b) = (h.remove(map("a")), h.put(map("b")));
+                if !bad {
+                    h.event(id, Deleted, &gone);
+                }
+                if by_bookmark { h.bookmark(id, gone.rv, false) } else { h.event(id, Added, &b) }
+            });
+        }
+    }
+
+    #[test]
+    fn only_the_proxy_may_repeat_an_event() {
+        detects(&GUARANTEE, |h, bad| {
+            let id = h.watch(|_| {});
+            let a = h.put(map("a"));
+            h.step(id, Side::Server, WatchStep::Event(Added, a.clone()));
+            h.step(id, if bad { Side::Both } else { Side::Client }, WatchStep::Event(Added, a));
+        });
+    }
+
+    #[test]
+    fn object_that_leaves_a_selector_is_deleted() {
+        detects(&GUARANTEE, |h, bad| {
+            h.put(map("a").label("app", "x"));
+            let id = h.watch(|it| it.labels = "app=x".into());
+            let (_, a) = (h.put(map("other")), h.put(map("a")));
+            h.event(id, if bad { Modified } else { Deleted }, &a);
+        });
+    }
+
+    #[test]
+    fn watch_without_a_version_is_checked_after_its_synthetic_events() {
+        detects(&GUARANTEE, |h, bad| {
+            let (b, a) = (h.put(map("b")), h.put(map("a")));
+            let id = h.watch(|it| it.version = Version::Any);
+            h.event(id, Added, &a);
+            h.event(id, Added, &b);
+            let changes = [h.put(map("a")), h.put(map("b")), h.put(map("a"))];
+            h.event(id, Modified, &changes[0]);
+            h.event(id, Modified, &changes[if bad { 2 } else { 1 }]);
+        });
+    }
+}

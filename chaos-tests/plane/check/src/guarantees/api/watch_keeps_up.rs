@@ -1,0 +1,67 @@
+//! Measures how long after a change an open watch sends it.
+
+use super::stream::replay;
+use crate::Guarantee;
+use crate::findings::Findings;
+use crate::run::{Run, Version, ms, seconds};
+
+pub(crate) static GUARANTEE: Guarantee = Guarantee {
+    id: "I-52",
+    name: "watch-keeps-up",
+    statement: "Without a fault, an open watch sends each change within the catch-up time.",
+    check,
+};
+
+fn check(run: &Run<'_>, found: &mut Findings) {
+    let bound = ms(run.limits.catch_up_ms);
+    for (call, reply, epoch) in run.answered().filter(|(call, ..)| call.is_watch() && call.is_accepted()) {
+        let due = |version: &Version<'_>, until| run.calm.overdue(version.at.max(reply.at), until, bound);
+        let mut late = None;
+        let replayed = replay(call, epoch, |version, step| {
+            found.case();
+            late = late.or_else(|| due(version, step.at).map(|due| (version, due)));
+        });
+        let closed_at = call.end().map_or(u64::MAX, |end| end.at).min(epoch.end_at);
+        let gone_at = run.life(&call.request.client, call.pos).map_or(u64::MAX, |life| run.at(life.stop));
+        let unsent = replayed.unsent.and_then(|version| Some((version, due(version, closed_at.min(gone_at))?)));
+        if let Some((version, due)) = late.or(unsent) {
+            let (server, client, key) = (&call.request.server, &call.request.client, &version.object.key);
+            let summary = format!("{server} had not sent {client} the change of {key} by {}", seconds(due));
+            found.violation(version.pos, [call.pos], summary);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::script::*;
+    use fairlead_plane_history::{EventType, Side, WatchStep};
+
+    #[test]
+    fn only_a_fault_excuses_a_late_event() {
+        detects(&GUARANTEE, |h, bad| {
+            let id = h.watch(|_| {});
+            let a = h.put(map("a"));
+            if bad {
+                h.wait(6_000)
+            } else {
+                h.outage(6_000)
+            }
+            h.event(id, EventType::Added, &a);
+        });
+    }
+
+    #[test]
+    fn silent_watch_must_be_closed() {
+        detects(&GUARANTEE, |h, bad| {
+            let id = h.watch(|_| {});
+            let (a, _) = (h.put(map("a")), h.put(map("b")));
+            h.event(id, EventType::Added, &a);
+            if !bad {
+                h.step(id, Side::Both, WatchStep::End);
+            }
+            h.wait(6_000);
+        });
+    }
+}

@@ -1,0 +1,59 @@
+//! Follows the resource versions that a handler is given for each object.
+
+use std::collections::HashMap;
+
+use fairlead_plane_history::InformerStep;
+
+use crate::Guarantee;
+use crate::describe::item;
+use crate::findings::Findings;
+use crate::run::Run;
+
+pub(crate) static GUARANTEE: Guarantee = Guarantee {
+    id: "I-61",
+    name: "informer-order",
+    statement: "The versions of one object reach a handler in order, whichever apiserver they come from.",
+    check,
+};
+
+fn check(run: &Run<'_>, found: &mut Findings) {
+    for informer in &run.informers {
+        let mut latest = HashMap::new();
+        for &(pos, step) in &informer.steps {
+            let (InformerStep::Add(got) | InformerStep::Update(got) | InformerStep::Delete(got)) = step else {
+                continue;
+            };
+            let Some((rv, before)) = latest.insert(informer.key(got), (got.rv, pos)) else { continue };
+            if run.stable_epoch(before, pos).is_some() {
+                found.case();
+                if got.rv < rv {
+                    found.violation(
+                        pos,
+                        [before],
+                        format!("a handler of {} got {} after revision {rv}", informer.client, item(got)),
+                    );
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::script::*;
+
+    #[test]
+    fn versions_go_back_only_with_a_restore() {
+        detects(&GUARANTEE, |h, bad| {
+            h.start_informer();
+            let (first, second) = (h.put(map("a")), h.put(map("a")));
+            h.informer(InformerStep::Add(first.clone()));
+            h.informer(InformerStep::Update(second));
+            if !bad {
+                h.restore(first.rv);
+            }
+            h.informer(InformerStep::Update(first));
+        });
+    }
+}

@@ -1,0 +1,6 @@
+//! Guarantees of one layer. Processes, and the run as a whole.
+
+pub(super) mod coverage;
+pub(super) mod memory_is_flat;
+pub(super) mod no_crash;
+pub(super) mod workload_assertions;

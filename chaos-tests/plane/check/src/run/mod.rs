@@ -1,0 +1,154 @@
+//! A history, indexed for the checkers.
+//!
+//! A `pos` is the index of a record, and an `at` is its time in nanoseconds. Order is decided by positions and
+//! revisions; times are used only for bounds.
+
+mod calls;
+mod calm;
+mod informers;
+mod processes;
+mod selector;
+mod store;
+mod world;
+
+use std::collections::BTreeMap;
+
+use fairlead_plane_history::{Event, History, Limits, Phase, ProcessInfo, Role};
+
+pub(crate) use calls::{Call, Reply, Step};
+pub(crate) use calm::{Calm, FaultSpan};
+pub(crate) use informers::InformerLife;
+pub(crate) use processes::{Life, ProcessLog};
+pub(crate) use selector::Selector;
+pub(crate) use store::{Cursor, Epoch, KeyRef, Version, item_key, key_ref};
+pub(crate) use world::{Waits, World, is_active, node_facts, pod_facts};
+
+/// Milliseconds as nanoseconds.
+pub(crate) fn ms(milliseconds: u64) -> u64 {
+    milliseconds.saturating_mul(1_000_000)
+}
+
+/// Nanoseconds as text.
+pub(crate) fn seconds(nanoseconds: u64) -> String {
+    format!("{:.2} s", nanoseconds as f64 / 1e9)
+}
+
+pub(crate) struct Run<'h> {
+    pub(crate) history: &'h History,
+    pub(crate) limits: &'h Limits,
+    /// In the order of their requests.
+    pub(crate) calls: Vec<Call<'h>>,
+    /// One more than there are restores.
+    pub(crate) epochs: Vec<Epoch<'h>>,
+    pub(crate) faults: Vec<FaultSpan<'h>>,
+    pub(crate) processes: BTreeMap<&'h str, ProcessLog<'h>>,
+    pub(crate) informers: Vec<InformerLife<'h>>,
+    pub(crate) calm: Calm,
+    phases: BTreeMap<Phase, usize>,
+    /// When liveness checking stops.
+    pub(crate) final_at: u64,
+}
+
+impl<'h> Run<'h> {
+    pub(crate) fn new(history: &'h History) -> Run<'h> {
+        let mut phases = BTreeMap::new();
+        for (pos, record) in history.records.iter().enumerate() {
+            if let Event::Phase(phase) = record.event {
+                phases.entry(phase).or_insert(pos);
+            }
+        }
+        let last_at = history.records.last().map_or(0, |record| record.at);
+        let start_of = |phase| phases.range(phase..).next().map_or(last_at, |(_, &pos)| history.records[pos].at);
+        let (faults_at, final_at) = (start_of(Phase::Faults), start_of(Phase::Final));
+        let (faults, processes) = (calm::faults(history), processes::index(history));
+        let calm = Calm::new(history, &faults, &processes, faults_at, final_at);
+        let mut calls = calls::index(history);
+        let complete_before = phases.get(&Phase::End).map(|end| *phases.get(&Phase::Final).unwrap_or(end));
+        let epochs = store::index(history, &mut calls, &calm, complete_before.unwrap_or(0));
+        let (limits, informers) = (&history.header.limits, informers::index(history, &calls));
+        Run { history, limits, calls, epochs, faults, processes, informers, calm, phases, final_at }
+    }
+
+    pub(crate) fn at(&self, pos: usize) -> u64 {
+        self.history.records.get(pos).map_or(u64::MAX, |record| record.at)
+    }
+
+    /// All events with their positions and times.
+    pub(crate) fn events(&self) -> impl Iterator<Item = (usize, u64, &'h Event)> + use<'h> {
+        self.history.records.iter().enumerate().map(|(pos, record)| (pos, record.at, &record.event))
+    }
+
+    /// The position at which a phase begins.
+    pub(crate) fn phase(&self, phase: Phase) -> Option<usize> {
+        self.phases.get(&phase).copied()
+    }
+
+    /// The position of the last record not after a time.
+    pub(crate) fn pos_at(&self, at: u64) -> usize {
+        self.history.records.partition_point(|record| record.at <= at).saturating_sub(1)
+    }
+
+    pub(crate) fn epoch_at(&self, pos: usize) -> &Epoch<'h> {
+        &self.epochs[self.epochs.partition_point(|epoch| epoch.start <= pos).saturating_sub(1)]
+    }
+
+    /// The epoch of the records `from..=to`, unless a restore or the recovery from one falls among them.
+    pub(crate) fn stable_epoch(&self, from: usize, to: usize) -> Option<&Epoch<'h>> {
+        Some(self.epoch_at(from)).filter(|epoch| self.at(from) >= epoch.stable_at && to < epoch.end)
+    }
+
+    /// The calls that an apiserver answered within one stable epoch.
+    pub(crate) fn answered(&self) -> impl Iterator<Item = (&Call<'h>, Reply<'h>, &Epoch<'h>)> {
+        self.calls.iter().filter_map(|call| Some((call, call.sent?, self.stable_epoch(call.pos, call.sent?.pos)?)))
+    }
+
+    /// The changes that guarantees apply to, each once.
+    pub(crate) fn changes(&self) -> impl Iterator<Item = (&Epoch<'h>, &Version<'h>)> {
+        self.epochs.iter().flat_map(|epoch| epoch.versions.iter().filter(|it| it.is_checked).map(move |it| (epoch, it)))
+    }
+
+    /// The call that made a change, if the history shows it.
+    pub(crate) fn writer(&self, version: &Version<'_>) -> Option<&Call<'h>> {
+        version.writer.map(|call| &self.calls[call])
+    }
+
+    /// The change that a call made, if the history shows it.
+    pub(crate) fn effect(&self, call: &Call<'_>) -> Option<(&Epoch<'h>, &Version<'h>)> {
+        let epoch = self.epoch_at(call.pos);
+        call.effect.map(|index| (epoch, &epoch.versions[index]))
+    }
+
+    /// The incarnation of a process that was started last before a position.
+    pub(crate) fn life(&self, name: &str, pos: usize) -> Option<&Life<'h>> {
+        let lives = &self.processes.get(name)?.lives;
+        lives[..lives.partition_point(|life| life.start <= pos)].last()
+    }
+
+    /// Describes the process that sent a request.
+    pub(crate) fn sender(&self, call: &Call<'_>) -> Option<&'h ProcessInfo> {
+        self.life(&call.request.client, call.pos).map(|life| life.info)
+    }
+
+    /// Whether a controller, scheduler or node agent sent a request.
+    pub(crate) fn is_from_component(&self, call: &Call<'_>) -> bool {
+        self.sender(call).is_some_and(|info| matches!(info.role, Role::Controller | Role::Scheduler | Role::Node))
+    }
+
+    /// Whether a change is known to be a user's.
+    pub(crate) fn is_by_user(&self, version: &Version<'_>) -> bool {
+        self.writer(version).is_some_and(|call| !self.is_from_component(call))
+    }
+
+    pub(crate) fn has_role(&self, role: Role) -> bool {
+        self.processes.values().flat_map(|log| &log.lives).any(|life| life.info.role == role)
+    }
+
+    /// Whether a request may have been decided on long before it arrived, because a pause or a fault has just ended.
+    pub(crate) fn may_be_delayed(&self, call: &Call<'_>) -> bool {
+        let client = call.request.client.as_str();
+        let is_recent = |at: u64| at.abs_diff(call.at) <= ms(self.limits.slack_ms);
+        let mut pauses = self.life(client, call.pos).into_iter().flat_map(|life| &life.pauses);
+        pauses.any(|&(_, resumed)| is_recent(self.at(resumed)))
+            || self.faults.iter().any(|fault| is_recent(fault.end_at) && fault.affects(client))
+    }
+}
