@@ -131,7 +131,16 @@ def watch_frames():
         yield len(event).to_bytes(4, "big") + event
 
 
-SEEDS = {each.__name__: each for each in (api_json, api_yaml, api_protobuf, api_words, patch, apply, kinds, certificate, cel, crd, request, watch_frames)}
+def plane_history():
+    """The header of each recorded history, with runs of its records."""
+    for path in sorted(Path("chaos-tests/plane/check/fixtures").glob("*.gz")):
+        header, *records = gzip.decompress(path.read_bytes()).splitlines(keepends=True)
+        starts = [record for record in records if b'"process"' in record][:8]
+        for first in range(0, len(records), 200):
+            yield header + b"".join(sorted({*starts, *records[first : first + 80]}, key=lambda line: json.loads(line)["at"]))
+
+
+SEEDS = {each.__name__: each for each in (api_json, api_yaml, api_protobuf, api_words, patch, apply, kinds, certificate, cel, crd, request, watch_frames, plane_history)}
 
 if __name__ == "__main__":
     target, folder = sys.argv[1:]

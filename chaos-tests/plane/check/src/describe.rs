@@ -9,7 +9,7 @@ use fairlead_plane_history::{
 };
 
 use crate::findings::Finding;
-use crate::run::{Call, Run, ms};
+use crate::run::{Call, FaultSpan, Run, ms};
 use crate::verdict::{Link, Violation};
 
 /// The most causes and faults in one chain. The latest are kept.
@@ -52,14 +52,16 @@ impl<'a> Explainer<'a> {
     pub(crate) fn explain(&self, finding: Finding) -> Violation {
         let causes: BTreeSet<usize> = finding.causes.into_iter().collect();
         let mut chain: BTreeSet<usize> = causes.into_iter().rev().take(CAUSES_MAX).collect();
-        if let Some(call) = self.request_of(finding.pos) {
+        let call = self.request_of(finding.pos);
+        if let Some(call) = call {
             let withheld = self.withheld(&call.request.client, &chain, finding.pos);
             chain.extend(withheld);
             chain.insert(call.pos);
         }
         let (run, at) = (self.run, self.run.at(finding.pos));
         let recent = at.saturating_sub(ms(run.limits.catch_up_ms));
-        let faults = run.faults.iter().rev().filter(|fault| fault.overlaps(recent, at));
+        let is_related = |fault: &FaultSpan<'_>| call.is_none_or(|call| run.may_disturb(fault, call));
+        let faults = run.faults.iter().rev().filter(|fault| fault.overlaps(recent, at) && is_related(fault));
         chain.extend(faults.take(FAULTS_MAX).map(|fault| fault.pos));
         chain.extend(
             Some(run.epoch_at(finding.pos).start).filter(|&pos| matches!(self.event(pos), Some(Event::Restore(_)))),
@@ -199,12 +201,21 @@ pub(crate) fn short(uid: &str) -> String {
 }
 
 /// What a request asks for, such as `delete pods/default/a`.
-pub(crate) fn asked(request: &Request) -> String {
+pub(crate) fn action(request: &Request) -> String {
     let verb = match request.verb {
         Verb::DeleteCollection => "delete all".to_owned(),
         verb => format!("{verb:?}").to_lowercase(),
     };
     let part = if request.subresource.is_empty() { String::new() } else { format!("the {} of ", request.subresource) };
+    let key = &request.key;
+    match key.name.is_empty() && !key.namespace.is_empty() {
+        true => format!("{verb} {part}{} in {}", key.resource, key.namespace),
+        false => format!("{verb} {part}{key}"),
+    }
+}
+
+/// The action of a request with its options and preconditions.
+fn asked(request: &Request) -> String {
     let details = [
         [&request.labels, &request.fields].into_iter().find(|it| !it.is_empty()).map(|it| format!("selecting {it}")),
         match request.version {
@@ -220,7 +231,7 @@ pub(crate) fn asked(request: &Request) -> String {
         request.fence.as_ref().map(|(_, epoch)| format!("in epoch {epoch}")),
     ];
     let details: Vec<String> = details.into_iter().flatten().collect();
-    format!("{verb} {part}{} {}", request.key, details.join(", ")).trim_end().to_owned()
+    if details.is_empty() { action(request) } else { format!("{} ({})", action(request), details.join(", ")) }
 }
 
 fn state(object: &Object) -> String {

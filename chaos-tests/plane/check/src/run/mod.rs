@@ -143,6 +143,12 @@ impl<'h> Run<'h> {
         self.processes.values().flat_map(|log| &log.lives).any(|life| life.info.role == role)
     }
 
+    /// Whether a fault can matter to a request: it is aimed at more than other clients and other apiservers.
+    pub(crate) fn may_disturb(&self, fault: &FaultSpan<'_>, call: &Call<'_>) -> bool {
+        let is_shared = |name: &String| self.life(name, fault.pos).is_none_or(|life| life.info.role == Role::Store);
+        fault.affects(&call.request.client) || fault.targets(&call.request.server) || fault.targets.iter().any(is_shared)
+    }
+
     /// Whether a request may have been decided on long before it arrived, because a pause or a fault has just ended.
     pub(crate) fn may_be_delayed(&self, call: &Call<'_>) -> bool {
         let client = call.request.client.as_str();

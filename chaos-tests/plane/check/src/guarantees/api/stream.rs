@@ -39,7 +39,9 @@ pub(super) fn replay<'a>(
         }),
     };
     let Some(start) = start.filter(|_| epoch.stores(resource)) else { return replayed };
-    let mut expected = epoch.since(resource, start).filter(|version| version.concerns(&selector)).peekable();
+    let closed = call.end().and(call.steps.last()).map_or(usize::MAX, |step| step.pos);
+    let changes = epoch.since(resource, start).take_while(|version| version.not_before < closed);
+    let mut expected = changes.filter(|version| version.concerns(&selector)).peekable();
     for step in steps {
         let flaw = match *step.step {
             WatchStep::Event(_, ref item) if !epoch.covers(item.rv, step.pos) => return replayed,

@@ -25,7 +25,7 @@ fn check(run: &Run<'_>, found: &mut Findings) {
             else {
                 return;
             };
-            let allowed = believable(epoch, set).filter_map(|it| {
+            let allowed = believable(epoch, set).map_while(|it| {
                 if let Facts::DaemonSet(it) = &it.facts { Some(1 + usize::from(it.surges)) } else { None }
             });
             let Some(allowed) = allowed.max() else { return };

@@ -22,7 +22,7 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 version.is_checked && version.is_create() && is_active(version.object) && !run.is_by_user(version);
             let Some(set) = world.controller_of(version.object).filter(|_| is_new_pod) else { return };
             let wanted = believable(epoch, set)
-                .filter_map(|it| if let Facts::ReplicaSet(it) = &it.facts { Some(it.replicas) } else { None });
+                .map_while(|it| if let Facts::ReplicaSet(it) = &it.facts { Some(it.replicas) } else { None });
             let Some(wanted) = wanted.max() else { return };
             found.case();
             let pods = world.active_pods(set.object);

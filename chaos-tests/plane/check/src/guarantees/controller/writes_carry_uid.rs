@@ -3,7 +3,7 @@
 use fairlead_plane_history::Verb;
 
 use crate::Guarantee;
-use crate::describe::asked;
+use crate::describe::action;
 use crate::findings::Findings;
 use crate::run::Run;
 
@@ -25,7 +25,7 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 found.violation(
                     call.pos,
                     [],
-                    format!("{} asked to {} without a precondition", request.client, asked(request)),
+                    format!("{} asked to {} without a precondition", request.client, action(request)),
                 );
             }
         }

@@ -2,7 +2,7 @@
 //!
 //! A hand-over is measured only if another candidate was standing and no other fault could have delayed it.
 
-use fairlead_plane_history::{Event, ProcessStep, Role};
+use fairlead_plane_history::{Event, ProcessStep};
 
 use super::leases::{Candidate, candidates, identities, lease_facts};
 use crate::Guarantee;
@@ -95,14 +95,9 @@ fn is_undisturbed(run: &Run<'_>, successor: &Candidate<'_>, leader: &str, pos: u
     let disturbs = |fault: &FaultSpan<'_>| {
         fault.overlaps(from, until)
             && fault.targets != [leader]
-            && (fault.affects(successor.name) || fault.targets(&last.request.server) || is_store_fault(run, fault))
+            && run.may_disturb(fault, last)
     };
     successor.life.runs_throughout(pos, run.pos_at(until)) && !run.faults.iter().any(disturbs)
-}
-
-/// A failed member delays requests until it is detected.
-fn is_store_fault(run: &Run<'_>, fault: &FaultSpan<'_>) -> bool {
-    fault.targets.iter().any(|name| run.life(name, fault.pos).is_some_and(|life| life.info.role == Role::Store))
 }
 
 fn vacancies<'a>(run: &'a Run<'a>) -> Vec<Vacancy<'a>> {

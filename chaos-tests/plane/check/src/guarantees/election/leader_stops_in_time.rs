@@ -4,7 +4,7 @@
 
 use super::leases::{candidates, claim, is_leader_write};
 use crate::Guarantee;
-use crate::describe::asked;
+use crate::describe::action;
 use crate::findings::Findings;
 use crate::run::{Run, ms, seconds};
 
@@ -49,7 +49,7 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 format!("{} after its renew deadline", seconds(late))
             });
             let causes = renewals[..count].last().into_iter().flat_map(|(reply, renewal)| [renewal.pos, reply.pos]);
-            found.violation(call.pos, causes, format!("{} asked to {} {when}", candidate.name, asked(call.request)));
+            found.violation(call.pos, causes, format!("{} asked to {} {when}", candidate.name, action(call.request)));
         }
     }
 }

@@ -4,7 +4,7 @@
 
 use super::leases::{identities, is_leader_write, lease_facts};
 use crate::Guarantee;
-use crate::describe::asked;
+use crate::describe::action;
 use crate::findings::Findings;
 use crate::run::{Run, key_ref};
 
@@ -36,8 +36,9 @@ fn check(run: &Run<'_>, found: &mut Findings) {
             None => rejected += u64::from(is_deposed && reply.response.code == 409),
             Some(effect) => {
                 let term = epoch.back_from(version).take_while(|it| lease_facts(it.object) == Some(lease)).last();
-                let summary =
-                    format!("{} could {} after {} had taken {key}", request.client, asked(request), lease.holder);
+                let (client, holder) = (&request.client, lease.holder.as_str());
+                let holder = identities.get(holder).unwrap_or(&holder);
+                let summary = format!("the request of {client} to {} took effect after {holder} had taken {key}", action(request));
                 let deposed = term.and_then(|term| epoch.prev(term));
                 found.violation(
                     effect.pos,

@@ -2,7 +2,7 @@
 
 use super::leases::{candidates, claim, is_leader_write};
 use crate::Guarantee;
-use crate::describe::asked;
+use crate::describe::action;
 use crate::findings::Findings;
 use crate::run::{Call, Run};
 
@@ -42,7 +42,7 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 let summary = format!(
                     "{} released its Lease before its request to {} had returned",
                     candidate.name,
-                    asked(write.request)
+                    action(write.request)
                 );
                 found.violation(
                     call.pos,

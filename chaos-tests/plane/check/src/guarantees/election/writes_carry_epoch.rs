@@ -2,7 +2,7 @@
 
 use super::leases::is_leader_write;
 use crate::Guarantee;
-use crate::describe::asked;
+use crate::describe::action;
 use crate::findings::Findings;
 use crate::run::Run;
 
@@ -21,7 +21,7 @@ fn check(run: &Run<'_>, found: &mut Findings) {
             found.violation(
                 call.pos,
                 [],
-                format!("{} asked to {} without an epoch", call.request.client, asked(call.request)),
+                format!("{} asked to {} without an epoch", call.request.client, action(call.request)),
             );
         }
     }
