@@ -11,6 +11,7 @@
 pub(crate) mod committed;
 mod error;
 mod finals;
+mod host;
 mod left;
 mod logs;
 pub mod minimize;
@@ -23,6 +24,7 @@ pub mod target;
 mod watcher;
 
 pub use error::Error;
+pub use host::Host;
 pub(crate) use outcome::overall;
 pub use outcome::{Ran, Verdict, check_file, judge_history};
 pub use plan::Plan;

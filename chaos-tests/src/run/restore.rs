@@ -77,7 +77,7 @@ pub(super) fn restore_tool(target: &Target) -> Option<PathBuf> {
     }
 }
 
-async fn restore_member(
+pub(super) async fn restore_member(
     target: &Target,
     member: &Member,
     backup: &Path,

@@ -23,7 +23,7 @@ use crate::report::{self, Files};
 use crate::traffic::etcd::{Scribes, Seat, Traffic};
 
 /// How long an operation may be under way after the traffic was told to stop.
-const DRAIN: Duration = Duration::from_millis(300);
+pub(super) const DRAIN: Duration = Duration::from_millis(300);
 
 /// How long a member may take to end.
 const END_WITHIN: Duration = Duration::from_secs(5);
@@ -105,7 +105,7 @@ pub async fn run(plan: &Plan, candidate: &Candidate, options: &Options) -> Resul
     })
 }
 
-fn recorder(plan: &Plan, candidate: &Candidate, options: &Options) -> Result<Recorder, Error> {
+pub(super) fn recorder(plan: &Plan, candidate: &Candidate, options: &Options) -> Result<Recorder, Error> {
     let header = Header {
         schema: SCHEMA,
         seed: plan.seed,
@@ -154,7 +154,7 @@ fn first_program(plan: &Plan, candidate: &Candidate) -> Result<Target, Error> {
     }
 }
 
-async fn start(plan: &Plan, program: Target, options: &Options) -> Result<Cluster, Error> {
+pub(super) async fn start(plan: &Plan, program: Target, options: &Options) -> Result<Cluster, Error> {
     let mut config = Config::new(program);
     config.members = plan.members;
     config.args = plan.flags.clone();
@@ -328,7 +328,7 @@ async fn up_to_speed(recorder: &Recorder, rate_floor: u64) {
 }
 
 /// What the run proves less for, in the history too: who judges that later has to know.
-fn doubt(recorder: &Recorder, doubts: &mut Vec<String>, what: String) {
+pub(super) fn doubt(recorder: &Recorder, doubts: &mut Vec<String>, what: String) {
     recorder.record(&Event::Doubt(what.clone()));
     doubts.push(what);
 }
@@ -363,7 +363,7 @@ fn record_logs(ground: &Ground, doubts: &mut Vec<String>) {
 }
 
 /// Ends the members that still run, and closes the ledger.
-async fn close(ground: Arc<Ground>, options: &Options) -> Result<(), Error> {
+pub(super) async fn close(ground: Arc<Ground>, options: &Options) -> Result<(), Error> {
     let Some(Ground { cluster, ledger, .. }) = Arc::into_inner(ground) else {
         return Err(Error::Left { left: vec!["a task of the run".to_owned()] });
     };

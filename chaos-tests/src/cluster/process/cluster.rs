@@ -193,6 +193,15 @@ impl Cluster {
         Supervised::new(name.to_owned(), log, ready_line, ready_within, Arc::clone(&self.guard))
     }
 
+    /// Starts a program of [`beside`](Self::beside), whose connections to the members' client proxies are then links under its name.
+    ///
+    /// # Errors
+    /// As [`Supervised::spawn`].
+    pub fn spawn_beside(&self, process: &Supervised, command: std::process::Command) -> Result<(), Error> {
+        let (roster, name) = (self.roster.clone(), process.name().to_owned());
+        process.spawn(command, |pid| self.roster.enter(process.name(), pid), move || roster.leave(&name))
+    }
+
     /// The members' own disks, if they have such.
     pub fn disks(&self) -> Option<&Disks> {
         self.disks.as_ref()

@@ -1,0 +1,154 @@
+//! A store that another run builds on: its members, its faults and its history, while other programs write to it too.
+//!
+//! The history has only the plan's own clients. The revisions of other programs are gaps in it, so the members' logs and watches of
+//! all keys are left out.
+
+use std::fs;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::run_plan::{DRAIN, close, doubt, recorder, start};
+use super::target::Candidate;
+use super::{Error, Options, Plan, finals, left, logs, restore, watcher};
+use crate::cluster::process::Cluster;
+use crate::fault::Ground;
+use crate::fault::ledger::{Ledger, Process, Undo, undo_abandoned};
+use crate::history::{MemberStep, Phase, Range, Request};
+use crate::nemesis::{Planned, execute};
+use crate::record::Recorder;
+use crate::traffic::etcd::{Kind, Seat, Traffic};
+
+/// The keys of the clients that a host can have. Kubernetes' keys start with a slash, or are `compact_rev_key`.
+const OWN_KEYS: [(&str, &str); 2] = [("c/", "c0"), ("l", "v")];
+
+/// A running store. Dropping it kills the members.
+pub struct Host {
+    /// `None` once the history is complete.
+    traffic: Mutex<Option<Traffic>>,
+    watcher: Mutex<JoinSet<()>>,
+    ground: Arc<Ground>,
+    plan: Plan,
+    options: Options,
+}
+
+impl Host {
+    /// Starts the plan's members and clients. Its schedule is left to [`Host::inject`].
+    ///
+    /// # Errors
+    /// When the cluster or its history cannot be set up, or the plan has clients that would see other programs' keys.
+    pub async fn start(plan: &Plan, candidate: &Candidate, options: &Options) -> Result<Host, Error> {
+        let keeps_to_itself = |kind| matches!(kind, Kind::Register | Kind::Txn | Kind::Append | Kind::Unique);
+        if let Some(crowd) = plan.crowds.iter().find(|crowd| !keeps_to_itself(crowd.kind)) {
+            return Err(Error::Precondition { what: format!("{:?} clients cannot share a store", crowd.kind) });
+        }
+        let failed = |source| Error::File { path: options.ledgers.clone(), source };
+        undo_abandoned(&options.ledgers).map_err(failed)?;
+        let recorder = Arc::new(recorder(plan, candidate, options)?);
+        let ledger = Ledger::open(&options.ledgers).map_err(failed)?;
+        let cluster = start(plan, candidate.program.clone(), options).await?;
+        if options.keep.is_none() {
+            ledger.enter(Undo::Folder(cluster.dir().to_owned())).map_err(failed)?;
+        }
+        let ground = Arc::new(Ground::new(cluster, recorder, ledger, candidate.program.clone(), plan)?);
+        *ground.logs.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        for number in 1..=plan.members as u64 {
+            ground.recorder.member(number, MemberStep::Started);
+            ground.recorder.member(number, MemberStep::Ready);
+        }
+        let mut watcher = JoinSet::new();
+        watcher.spawn(watcher::watch(Arc::clone(&ground)));
+        let proxied = ground.seats().into_iter().zip(ground.cluster.members());
+        let seats = Arc::new(proxied.map(|(seat, member)| Seat { url: member.client_proxy_url(), ..seat }).collect());
+        let timeout = Duration::from_millis(plan.request_ms);
+        let traffic = Traffic::start(&plan.crowds, 0, plan.seed, timeout, &seats, &ground.recorder, &ground.lull)?;
+        ground.recorder.phase(Phase::WarmUp);
+        let (plan, options) = (plan.clone(), options.clone());
+        Ok(Host { traffic: Mutex::new(Some(traffic)), watcher: Mutex::new(watcher), ground, plan, options })
+    }
+
+    /// The members.
+    pub fn cluster(&self) -> &Cluster {
+        &self.ground.cluster
+    }
+
+    /// The recorder, whose clock runs on after the history is complete.
+    pub fn recorder(&self) -> &Arc<Recorder> {
+        &self.ground.recorder
+    }
+
+    /// Applies a fault after its `at_ms`, witnesses it and undoes it.
+    ///
+    /// # Errors
+    /// Why it had no effect, or could not be undone.
+    pub async fn inject(&self, planned: &Planned) -> Result<(), String> {
+        let done = execute(&self.ground, std::slice::from_ref(planned)).await;
+        done.stuck.into_iter().chain(done.missed).next().map_or(Ok(()), Err)
+    }
+
+    /// Completes the history with the liveness phase, final reads and hashes. The members run on. A second call does nothing.
+    ///
+    /// # Errors
+    /// When a member cannot be started, or the history cannot be written.
+    pub async fn conclude(&self) -> Result<(), Error> {
+        let Some(traffic) = self.traffic.lock().unwrap_or_else(PoisonError::into_inner).take() else { return Ok(()) };
+        let (ground, recorder) = (&self.ground, self.recorder());
+        recorder.phase(Phase::Heal);
+        ground.start_together(&ground.voters()).await?;
+        recorder.phase(Phase::Liveness);
+        sleep(Duration::from_millis(self.plan.liveness_ms)).await;
+        traffic.stop().await;
+        sleep(DRAIN).await;
+        recorder.phase(Phase::End);
+        let revision = finals::converge(ground, Duration::from_millis(self.plan.limits.converge_ms)).await;
+        let mut session = ground.session(0)?;
+        for (key, end) in OWN_KEYS {
+            let range = Range { key: key.to_owned(), end: Some(end.to_owned()), ..Range::default() };
+            if session.ask(Request::Range(range)).await.ok().is_none() {
+                doubt(recorder, &mut Vec::new(), "a final read failed".to_owned());
+            }
+        }
+        finals::hashes(ground, revision).await;
+        let scanned = logs::scan(ground, self.plan.members, self.plan.may_end());
+        scanned.map_err(|source| Error::File { path: ground.cluster.dir().to_owned(), source })?;
+        Ok(recorder.finish()?)
+    }
+
+    /// Kills the members, and starts them from a backup. `bump` is the value of `--bump-revision`, or 0. The history has to be
+    /// complete.
+    ///
+    /// # Errors
+    /// What failed.
+    pub async fn restore(&self, backup: &Path, bump: u64) -> Result<(), String> {
+        let (ground, members) = (&self.ground, self.cluster().members());
+        let peers: Vec<String> = members.iter().map(|it| format!("{}={}", it.name(), it.peer_url())).collect();
+        let peers = peers.join(",");
+        for member in members {
+            ground.kill(member.name()).await.map_err(|error| error.to_string())?;
+        }
+        for member in members {
+            fs::remove_dir_all(member.data_dir()).map_err(|error| format!("cannot remove the old data: {error}"))?;
+            restore::restore_member(&ground.program, member, backup, &peers, "restored", bump).await?;
+            member.set_cluster(&peers, "new");
+        }
+        ground.start_together(&ground.voters()).await.map_err(|error| error.to_string())
+    }
+
+    /// Completes the history, stops the members, and checks that nothing is left.
+    ///
+    /// # Errors
+    /// As [`Host::conclude`], or when something is left behind.
+    pub async fn stop(self) -> Result<(), Error> {
+        self.conclude().await?;
+        let Host { watcher, ground, options, .. } = self;
+        watcher.into_inner().unwrap_or_else(PoisonError::into_inner).shutdown().await;
+        let processes: Vec<Process> = ground.cluster.members().iter().filter_map(|it| Process::of(it.pid()?)).collect();
+        let dir = ground.cluster.dir().to_owned();
+        close(ground, &options).await?;
+        let left = left::left(&processes, &dir, options.keep.is_some());
+        if left.is_empty() { Ok(()) } else { Err(Error::Left { left }) }
+    }
+}
