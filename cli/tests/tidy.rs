@@ -59,6 +59,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("plane-workload", &["api", "typed", "client", "plane-history", "harness"]),
     // Of the apiserver only the maker of certificates.
     ("bench", &["proto", "client", "store", "apiserver", "chaos-tests"]),
+    ("plane-run", &["typed", "client", "chaos-tests", "plane-history", "plane-check", "plane-proxy", "plane-workload"]),
     ("cluster-bench", &["api", "typed", "client"]),
     ("testing", &["typed", "store", "client", "apiserver", "controllers", "scheduler", "nodeagent"]),
     (
@@ -76,6 +77,8 @@ const ARROWS: &[(&str, &[&str])] = &[
             "testing",
             "harness",
             "chaos-tests",
+            "plane-check",
+            "plane-run",
             "bench",
             "cluster-bench",
             "discovery",

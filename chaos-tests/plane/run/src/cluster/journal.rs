@@ -1,0 +1,135 @@
+//! Follows the journals of the nodes' fake runtimes, and records the starts and stops of containers.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fs::File;
+use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::path::{Path, PathBuf};
+
+use fairlead_plane_history::{Container, ContainerStep, Key};
+use serde::Deserialize;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Line {
+    unix_nanos: i64,
+    event: String,
+    id: String,
+    pod_uid: String,
+    namespace: String,
+    pod: String,
+    container: String,
+    attempt: u32,
+}
+
+#[derive(Default)]
+struct Journal {
+    offset: u64,
+    hangs: u64,
+    /// By the runtime's ID.
+    running: HashMap<String, Container>,
+}
+
+pub(crate) struct Journals {
+    directory: PathBuf,
+    nodes: BTreeMap<String, Journal>,
+}
+
+impl Journals {
+    pub(super) fn new(directory: PathBuf, nodes: impl Iterator<Item = String>) -> Journals {
+        Journals { directory, nodes: nodes.map(|node| (node, Journal::default())).collect() }
+    }
+
+    /// While this file exists, every call of the node's runtime waits.
+    pub(crate) fn hang_switch(&self, node: &str) -> PathBuf {
+        self.directory.join(format!("{node}.hang"))
+    }
+
+    /// How often the node's runtime has begun to hang.
+    pub(crate) fn hangs(&self, node: &str) -> u64 {
+        self.nodes.get(node).map_or(0, |journal| journal.hangs)
+    }
+
+    /// The containers and sandboxes that run.
+    pub(crate) fn running(&self) -> impl Iterator<Item = &Container> {
+        self.nodes.values().flat_map(|journal| journal.running.values())
+    }
+
+    /// The steps since the last call, of all nodes in time order.
+    pub(super) fn read(&mut self) -> io::Result<Vec<Container>> {
+        let mut steps = Vec::new();
+        for (node, journal) in &mut self.nodes {
+            for line in complete_lines(&self.directory.join(format!("{node}.jsonl")), &mut journal.offset)?.lines() {
+                let line: Line = serde_json::from_str(line)?;
+                let at = line.unix_nanos;
+                steps.extend(journal.apply(node, line).map(|step| (at, step)));
+            }
+        }
+        steps.sort_by_key(|(at, _)| *at);
+        Ok(steps.into_iter().map(|(_, step)| step).collect())
+    }
+}
+
+impl Journal {
+    fn apply(&mut self, node: &str, line: Line) -> Option<Container> {
+        match line.event.as_str() {
+            "sandbox-started" | "container-started" => {
+                let container = Container {
+                    node: node.to_owned(),
+                    pod: Key::new("pods", line.namespace, line.pod),
+                    uid: line.pod_uid,
+                    name: line.container,
+                    attempt: line.attempt,
+                    step: ContainerStep::Start,
+                };
+                self.running.insert(line.id, container.clone());
+                Some(container)
+            }
+            "sandbox-stopped" | "sandbox-removed" | "container-exited" | "container-removed" => {
+                self.running.remove(&line.id).map(|container| Container { step: ContainerStep::Stop, ..container })
+            }
+            "hung" => {
+                self.hangs += 1;
+                None
+            }
+            _ => None,
+        }
+    }
+}
+
+fn complete_lines(path: &Path, offset: &mut u64) -> io::Result<String> {
+    let mut file = match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(String::new()),
+        file => file?,
+    };
+    let mut bytes = Vec::new();
+    file.seek(SeekFrom::Start(*offset))?;
+    file.read_to_end(&mut bytes)?;
+    bytes.truncate(bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1));
+    *offset += bytes.len() as u64;
+    String::from_utf8(bytes).map_err(io::Error::other)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn steps_come_once_in_time_order_and_a_partial_line_waits() {
+        let directory = tempfile::tempdir().unwrap();
+        let line =
+            |at: i64, event: &str| format!(r#"{{"unix_nanos":{at},"event":"{event}","id":"1","pod":"p"}}"#) + "\n";
+        let write = |node: &str, text: &str| fs::write(directory.path().join(format!("{node}.jsonl")), text).unwrap();
+        let mut journals = Journals::new(directory.path().to_owned(), ["a", "b", "c"].map(String::from).into_iter());
+        let mut read = || journals.read().unwrap().into_iter().map(|it| (it.node, it.step)).collect::<Vec<_>>();
+
+        let a = [line(2, "container-started"), line(3, "container-exited"), line(4, "container-removed")].concat();
+        write("a", &a[..line(2, "container-started").len() + 9]);
+        write("b", &[line(1, "container-started"), line(2, "hung")].concat());
+        assert_eq!(read(), [("b".to_owned(), ContainerStep::Start), ("a".to_owned(), ContainerStep::Start)]);
+        write("a", &a);
+        assert_eq!(read(), [("a".to_owned(), ContainerStep::Stop)]);
+        assert_eq!((journals.hangs("a"), journals.hangs("b")), (0, 1));
+    }
+}

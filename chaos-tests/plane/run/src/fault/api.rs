@@ -1,0 +1,101 @@
+//! Faults between clients and apiservers: the proxy's rules, moves, watchers that stall, and a webhook that never responds.
+
+use std::cell::Cell;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use fairlead_client::rest::DeleteOptions;
+use fairlead_client::typed::Api;
+use fairlead_plane_proxy::{Action, Rule};
+use fairlead_plane_workload::Backlog;
+use fairlead_typed::admissionregistration_v1::{
+    RuleWithOperations, ValidatingWebhook, ValidatingWebhookConfiguration, WebhookClientConfig,
+};
+use tokio::net::TcpListener;
+
+use super::{Active, no_effect};
+use crate::cluster::{backends, matches};
+use crate::error::During as _;
+use crate::{Cluster, Error};
+
+const WEBHOOK: &str = "silent.chaos.fairlead.io";
+/// Connections that the webhook keeps open.
+const WEBHOOK_CONNECTIONS_MAX: usize = 64;
+
+pub(super) async fn rule(active: &Active<'_>, rule: &Rule, loses: bool) -> Result<String, Error> {
+    let injected = active.cluster.proxy().inject(rule.clone().client(&active.target));
+    let effects = active.stay(|| injected.effects()).await?;
+    if loses {
+        injected.discard();
+    } else {
+        injected.release();
+    }
+    Ok(format!("the rule applied {effects} times"))
+}
+
+pub(super) async fn stale_cache(active: &Active<'_>, age_ms: u64) -> Result<String, Error> {
+    let revision = active.cluster.observer.state().revision;
+    tokio::time::sleep(Duration::from_millis(age_ms)).await;
+    rule(active, &Rule::new(Action::StaleCache { revision }), false).await
+}
+
+pub(super) async fn move_clients(active: &Active<'_>, apiserver: &str) -> Result<String, Error> {
+    let (cluster, mut clients) = (active.cluster, active.cluster.clients().await);
+    clients.retain(|client| matches(&active.target, client));
+    let closed: usize = clients.iter().map(|client| cluster.proxy().move_client(client, &[apiserver])).sum();
+    let stayed = active.stay(|| closed as u64).await;
+    for client in &clients {
+        let usual = backends(&cluster.layout, client);
+        cluster.proxy().move_client(client, &usual.iter().map(String::as_str).collect::<Vec<_>>());
+    }
+    Ok(format!("{} connections were closed", stayed?))
+}
+
+pub(super) async fn write_backlog(cluster: &Cluster) -> Result<Backlog, Error> {
+    Backlog::write(cluster.admin()).await.during("write the backlog for stalled watchers")
+}
+
+pub(super) async fn stall_watchers(active: &Active<'_>, count: u32) -> Result<String, Error> {
+    let backlog = active.nemesis.backlog.as_ref().ok_or_else(|| no_effect("there is no backlog"))?;
+    let stalled =
+        backlog.stall(&active.cluster.direct("apiserver-1")?, count as usize).await.during("open the watches")?;
+    let accepted = active.stay(|| stalled.accepted() as u64).await?;
+    Ok(format!("{accepted} watches were accepted and never read"))
+}
+
+pub(super) async fn silent_webhook(active: &Active<'_>) -> Result<String, Error> {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.during("listen as a webhook")?;
+    let url = format!("https://{}/", listener.local_addr().during("listen as a webhook")?);
+    let rule = RuleWithOperations::default()
+        .with_operations(["CREATE"])
+        .with_api_groups([""])
+        .with_api_versions(["v1"])
+        .with_resources(["pods"]);
+    let webhook = ValidatingWebhook::default()
+        .with_name(WEBHOOK)
+        .with_client_config(WebhookClientConfig::default().with_url(url))
+        .with_rules([rule])
+        .with_admission_review_versions(["v1"])
+        .with_side_effects("None")
+        .with_timeout_seconds(1);
+    let api = Api::<ValidatingWebhookConfiguration>::new(&active.cluster.operator().await?);
+    api.create(&ValidatingWebhookConfiguration::named("", WEBHOOK).with_webhooks([webhook]))
+        .await
+        .during("add the webhook")?;
+
+    let calls = Cell::new(0);
+    let accept = async {
+        let mut open = std::collections::VecDeque::new();
+        loop {
+            open.push_front(listener.accept().await.during("accept a call of the webhook")?);
+            open.truncate(WEBHOOK_CONNECTIONS_MAX);
+            calls.set(calls.get() + 1);
+        }
+    };
+    let stayed = tokio::select! {
+        stayed = active.stay(|| calls.get()) => stayed,
+        failed = accept => failed,
+    };
+    api.delete(WEBHOOK, &DeleteOptions::default()).await.during("remove the webhook")?;
+    Ok(format!("the webhook left {} connections without a response", stayed?))
+}

@@ -1,0 +1,28 @@
+//! Runs a control plane under faults: starts its processes, loads it, breaks it, and has the history checked.
+//!
+//! ```text
+//! scenario + seed ─▶ Plan ─▶ run: Cluster ◀── workloads, faults ──▶ history ─▶ checkers ─▶ report
+//! ```
+//! The components are unchanged processes, ours or upstream's ([`Target`]). Whatever fails in the harness makes a run
+//! inconclusive, never a pass. A run leaves no process behind, even if its future is dropped.
+
+mod cluster;
+mod error;
+mod fault;
+mod index;
+mod outcome;
+mod plan;
+mod run;
+pub mod scenario;
+mod soak;
+mod target;
+
+pub use cluster::{Cluster, Component, Layout, Options, Timing};
+pub use error::Error;
+pub use fault::FAULTS;
+pub use index::{IndexRow, index};
+pub use outcome::{Ran, check_file, is_plane_history, replay_plan, write_report};
+pub use plan::{Fault, Plan, Step, Who};
+pub use run::{Places, run};
+pub use soak::{Soaked, soak};
+pub use target::Target;

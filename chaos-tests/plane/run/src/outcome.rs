@@ -1,0 +1,156 @@
+//! What a run came to: the checks of its history and of the store's, and the files of its report.
+
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use fairlead_chaos_tests::check::Judged;
+use fairlead_chaos_tests::report::{self as store_report, Files};
+use fairlead_chaos_tests::run::{self as store, Verdict};
+use fairlead_plane_check::{self as check, Report, report};
+use fairlead_plane_history::{Event, Fault, FaultStep, History};
+
+use crate::cluster::store_history;
+use crate::error::During as _;
+use crate::{Error, Plan};
+
+/// How every header starts, whatever its version.
+const HEADER_START: &[u8] = br#"{"format":"fairlead-plane-history/"#;
+
+/// A run that was checked.
+#[derive(Clone, Debug)]
+pub struct Ran {
+    /// Its scenario.
+    pub scenario: String,
+    /// Its seed.
+    pub seed: u64,
+    /// The control plane's history.
+    pub history: PathBuf,
+    /// The page of its report, if that was written.
+    pub page: Option<PathBuf>,
+    /// How long it took.
+    pub took: Duration,
+    /// Changes of objects in the store.
+    pub writes: u64,
+    /// Witnessed faults.
+    pub faults: u64,
+    /// The result for each guarantee of the control plane.
+    pub report: Report,
+    /// The same for the store, if the run had clients of the store's API and their history is there.
+    pub store: Option<(Verdict, Vec<Judged>)>,
+}
+
+/// Whether a file starts like a history of the control plane, and not like one of the store.
+pub fn is_plane_history(path: &Path) -> bool {
+    let mut start = [0; HEADER_START.len()];
+    File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok() && start == HEADER_START
+}
+
+fn open(path: &Path) -> Result<History, Error> {
+    History::open(path).during(format_args!("use {}", path.display()))
+}
+
+/// The plan in a history.
+///
+/// # Errors
+/// If the history cannot be read, or has no plan.
+pub fn replay_plan(path: &Path) -> Result<Plan, Error> {
+    serde_json::from_value(open(path)?.header.plan).during(format_args!("read the plan in {}", path.display()))
+}
+
+/// Checks a history, and the store's history beside it.
+///
+/// # Errors
+/// If one cannot be read.
+pub fn check_file(path: &Path) -> Result<Ran, Error> {
+    Ran::of(path, &open(path)?)
+}
+
+/// The same, and writes a page, JUnit and JSON for each into `out`, or beside the history.
+///
+/// # Errors
+/// If a history cannot be read, or a file cannot be written.
+pub fn write_report(path: &Path, out: Option<&Path>) -> Result<Ran, Error> {
+    let history = open(path)?;
+    let ran = Ran::of(path, &history)?;
+    let files_of = |path: &Path| match (out, path.file_name()) {
+        (Some(out), Some(name)) => Files::beside(&out.join(name)),
+        _ => Files::beside(path),
+    };
+    let files = files_of(path);
+    for (file, render) in files.all().into_iter().zip([report::html, report::junit, report::json]) {
+        fs::write(file, render(&history, &ran.report)).during(format_args!("write {}", file.display()))?;
+    }
+    if ran.store.is_some() {
+        let path = store_history(path);
+        let (history, judged) = store::judge_history(&path)?;
+        store_report::write(&files_of(&path), &path, &history, &judged)?;
+    }
+    Ok(Ran { page: Some(files.html), ..ran })
+}
+
+impl Ran {
+    fn of(path: &Path, history: &History) -> Result<Ran, Error> {
+        let count = |wanted: fn(&Event) -> bool| history.records.iter().filter(|it| wanted(&it.event)).count() as u64;
+        let store = Some(store_history(path)).filter(|store| store.exists());
+        Ok(Ran {
+            scenario: history.header.scenario.clone(),
+            seed: history.header.seed,
+            history: path.to_owned(),
+            page: None,
+            took: Duration::from_nanos(history.records.last().map_or(0, |record| record.at)),
+            writes: count(|event| matches!(event, Event::Store(_))),
+            faults: count(|event| matches!(event, Event::Fault(Fault { step: FaultStep::Witness(_), .. }))),
+            report: check::check(history),
+            store: store.as_deref().map(store::check_file).transpose()?,
+        })
+    }
+
+    /// The worse of the verdicts on the control plane and on the store.
+    pub fn verdict(&self) -> Verdict {
+        let plane = match self.report.verdict {
+            check::Verdict::Pass => Verdict::Pass,
+            check::Verdict::Inconclusive => Verdict::Inconclusive,
+            check::Verdict::Fail => Verdict::Violated,
+        };
+        self.store.as_ref().map_or(plane, |(store, _)| plane.max(*store))
+    }
+
+    /// Removes the histories, and leaves the reports.
+    pub(crate) fn remove_histories(&self) -> Result<(), Error> {
+        for path in [self.history.clone(), store_history(&self.history)] {
+            match fs::remove_file(&path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                removed => removed.during(format_args!("remove {}", path.display()))?,
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_plane_history::Header;
+
+    use super::*;
+
+    #[test]
+    fn a_history_is_recognised_and_gives_its_plan_back() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("run.plane.jsonl");
+        let write = |plan| {
+            let history = History { header: Header { plan, ..Header::new("run", 1) }, records: Vec::new() };
+            history.write(File::create(&path).unwrap()).unwrap();
+        };
+        let plan = crate::scenario::find("plane-mixed").unwrap().plan(3).unwrap();
+        write(serde_json::to_value(&plan).unwrap());
+        assert!(is_plane_history(&path));
+        assert_eq!(replay_plan(&path).unwrap(), plan);
+        assert_eq!(check_file(&path).unwrap().verdict(), Verdict::Inconclusive);
+
+        write(serde_json::Value::Null);
+        assert!(replay_plan(&path).unwrap_err().to_string().contains("cannot read the plan"));
+        assert!(!is_plane_history(Path::new("../../histories/mixed.jsonl")));
+    }
+}

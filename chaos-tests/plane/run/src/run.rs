@@ -1,0 +1,126 @@
+//! Carries out a plan: setup, faults, convergence, and the checks of both histories.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairlead_chaos_tests::history::Phase as StorePhase;
+use fairlead_plane_check::unconverged;
+use fairlead_plane_history::{Container, Event, Header, Phase};
+use fairlead_plane_workload::{Context, Running, Workload, client_names};
+use tokio::time::{Instant, sleep};
+
+use crate::error::During as _;
+use crate::fault::Nemesis;
+use crate::target::Kind;
+use crate::{Cluster, Error, Options, Plan, Ran, Target, write_report};
+
+/// The cluster has converged when it has looked so this many times in a row.
+const CONVERGED_LOOKS: u32 = 3;
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+/// Where the runs of one command keep their files.
+#[derive(Clone, Debug, Default)]
+pub struct Places {
+    /// The directory of histories and reports.
+    pub out: PathBuf,
+    /// The directory of the undo ledgers.
+    pub ledgers: PathBuf,
+    /// A directory in which each run keeps its data and logs.
+    pub keep: Option<PathBuf>,
+}
+
+impl Places {
+    /// The options of one run, whose files are named by scenario, target and seed.
+    pub fn options(&self, plan: &Plan, target: &Target) -> Options {
+        let scenario = plan.scenario.replace(|c: char| !c.is_alphanumeric() && c != '-', "_");
+        let name = format!("{scenario}-{}-{}", target.name(), plan.seed);
+        Options {
+            history: self.out.join(format!("{name}.plane.jsonl")),
+            ledgers: self.ledgers.clone(),
+            keep: self.keep.as_ref().map(|keep| keep.join(name)),
+            env: Vec::new(),
+            argv: std::env::args().skip(1).collect(),
+        }
+    }
+}
+
+/// Carries out a plan, checks its history, and writes the report beside it.
+///
+/// # Errors
+/// If the run could not be carried out. One that was has a verdict, however bad.
+pub async fn run(plan: &Plan, target: &Target, options: &Options) -> Result<Ran, Error> {
+    Workload::check(&plan.workloads).during("use the plan")?;
+    let header = Header {
+        limits: plan.limits.clone(),
+        required: plan.required.clone(),
+        plan: serde_json::to_value(plan).during("encode the plan")?,
+        ..Header::new(&plan.scenario, plan.seed)
+    };
+    let cluster = Cluster::start(&plan.layout, target, options, header).await?;
+    let played = play(plan, &cluster).await;
+    if let Err(error) = &played {
+        cluster.recorder().record(Event::Doubt(error.to_string()));
+    }
+    let stopped = cluster.stop().await;
+    played.and(stopped)?;
+
+    let history = options.history.clone();
+    let checking = tokio::task::spawn_blocking(move || write_report(&history, None));
+    checking.await.during("check the history")?
+}
+
+async fn play(plan: &Plan, cluster: &Cluster) -> Result<(), Error> {
+    let recorder = cluster.recorder();
+    let nemesis = Nemesis::new(cluster, &plan.steps()).await?;
+    let mut configs = BTreeMap::new();
+    for name in client_names(&plan.workloads) {
+        configs.insert(name.clone(), cluster.client(&name).await?);
+    }
+    let nodes = cluster.components().iter().filter(|it| it.kind == Kind::Node).map(|it| it.name().to_owned()).collect();
+    let context = Context { recorder: Arc::clone(recorder), seed: plan.seed, nodes, configs };
+    let mut workloads = Running::start(&plan.workloads, context).await.during("start the workloads")?;
+
+    recorder.record(Phase::Faults);
+    sleep(Duration::from_millis(plan.warm_up_ms)).await;
+    cluster.host().recorder().phase(StorePhase::Safety);
+    let calm = Duration::from_millis(plan.calm_ms);
+    for (index, wave) in plan.waves.iter().enumerate() {
+        if index > 0 {
+            sleep(calm).await;
+        }
+        nemesis.run(wave).await;
+    }
+
+    recorder.record(Phase::Healed);
+    let (concluded, ()) = tokio::join!(cluster.host().conclude(), sleep(calm));
+    concluded?;
+    workloads.stop().await;
+    for unmet in converge(cluster, &workloads, Duration::from_millis(plan.limits.converge_ms)).await {
+        recorder.record(Event::Failure(unmet));
+    }
+    cluster.revision().await?;
+    recorder.record(Phase::Final);
+    workloads.finish().await;
+    Ok(())
+}
+
+/// Waits until the cluster has converged or its time is over, and returns what the workloads still miss.
+async fn converge(cluster: &Cluster, workloads: &Running, within: Duration) -> Vec<String> {
+    let (deadline, mut looks) = (Instant::now() + within, 0);
+    loop {
+        let unmet = workloads.unmet().await;
+        looks = if unmet.is_empty() && is_converged(cluster) { looks + 1 } else { 0 };
+        if looks == CONVERGED_LOOKS || Instant::now() > deadline {
+            return unmet;
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+fn is_converged(cluster: &Cluster) -> bool {
+    let objects = &cluster.observer.state().objects;
+    let has_pod = |container: &Container| objects.get(&container.pod).is_some_and(|pod| pod.uid == container.uid);
+    unconverged(objects).is_empty() && cluster.journals().running().all(has_pod)
+}

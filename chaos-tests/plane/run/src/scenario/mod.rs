@@ -1,0 +1,84 @@
+//! Scenarios by name, and profiles, which are lists of scenarios.
+//!
+//! A scenario has a descriptive name, and aliases: `S-nn` of the catalogue, `rule-n` of `docs/design/controllers.md`, and `P-n`
+//! for faults of release 469ad0c.
+
+mod build;
+mod control;
+mod election;
+mod list_watch;
+mod nodes;
+mod random;
+mod table;
+
+use std::time::Duration;
+
+pub use table::{ALL, PROFILES, STORE_NAMES};
+
+use crate::Plan;
+
+/// The scenario with which the store's profile `smoke` ends.
+pub const SMOKE: &str = "plane-short";
+
+/// One scenario.
+#[derive(Debug)]
+pub struct Scenario {
+    /// Its name.
+    pub name: &'static str,
+    /// Its other names, separated by spaces.
+    pub aliases: &'static str,
+    /// What it does, and where the bug was reported.
+    pub about: &'static str,
+    how: How,
+}
+
+#[derive(Debug)]
+enum How {
+    /// Fixed faults; the seed only steers the workloads.
+    Fixed(fn() -> Plan),
+    Seeded(fn(u64) -> Plan),
+    Missing(&'static str),
+}
+
+impl Scenario {
+    /// Its plan for a seed.
+    ///
+    /// # Errors
+    /// Why it has none.
+    pub fn plan(&self, seed: u64) -> Result<Plan, &'static str> {
+        let plan = match self.how {
+            How::Fixed(plan) => plan(),
+            How::Seeded(plan) => plan(seed),
+            How::Missing(reason) => return Err(reason),
+        };
+        Ok(Plan { scenario: self.name.to_owned(), seed, ..plan })
+    }
+
+    fn names(&self) -> impl Iterator<Item = &'static str> {
+        self.aliases.split_whitespace().chain([self.name])
+    }
+}
+
+/// A list of scenarios.
+#[derive(Debug)]
+pub struct Profile {
+    /// Its name.
+    pub name: &'static str,
+    /// What it covers, and how long it takes.
+    pub about: &'static str,
+    /// What it runs, in this order.
+    pub scenarios: &'static [&'static str],
+}
+
+/// The scenario of this name or alias.
+pub fn find(name: &str) -> Option<&'static Scenario> {
+    ALL.iter().find(|scenario| scenario.names().any(|known| known.eq_ignore_ascii_case(name)))
+}
+
+/// One round of a long run.
+pub(crate) fn long_round(seed: u64, length: Duration) -> Plan {
+    Plan { scenario: "plane-long".to_owned(), seed, ..random::mix(seed, length) }
+}
+
+#[cfg(test)]
+mod scenario_test;

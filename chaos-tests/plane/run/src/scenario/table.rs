@@ -1,0 +1,221 @@
+//! The tables of scenarios and profiles.
+
+use std::time::Duration;
+
+use super::{How, Profile, SMOKE, Scenario, control, election, list_watch, nodes, random};
+
+macro_rules! scenarios {
+    ($($name:expr, $aliases:literal, $how:expr, $about:literal;)*) => {
+        &[$(Scenario { name: $name, aliases: $aliases, about: $about, how: $how }),*]
+    };
+}
+
+use How::{Fixed, Missing, Seeded};
+
+/// Every scenario of the control plane.
+pub static ALL: &[Scenario] = scenarios! {
+    SMOKE, "", Fixed(control::short),
+        "an apiserver is killed, events are withheld, a leader is paused";
+    "plane-mixed", "", Seeded(|seed| random::mix(seed, Duration::from_secs(60))),
+        "random faults in every layer at once, under most workloads";
+    "listwatch-mixed", "", Seeded(random::list_watch_mix),
+        "random faults of store, apiservers and watches";
+    "lost-delete-event", "S-32", Fixed(list_watch::lost_delete_event),
+        "an informer misses deletes, and a relist has to report them (kubernetes#123072)";
+    "watch-during-cache-reset", "S-33", Fixed(list_watch::watch_during_cache_reset),
+        "watches start while a cache reloads after a compaction (kubernetes#116122)";
+    "lagging-apiserver", "S-34", Fixed(list_watch::lagging_apiserver),
+        "clients move to an apiserver whose cache is frozen (kubernetes#91073)";
+    "apiserver-rolling-restart", "S-35", Fixed(list_watch::apiserver_rolling_restart),
+        "three apiservers restart under 21 informers, without a relist storm (kubernetes#86483)";
+    "initial-events-end-withheld", "S-36", Fixed(list_watch::initial_events_end_withheld),
+        "streaming lists do not end (kubernetes#140890)";
+    "half-open-watch", "S-37", Fixed(list_watch::half_open_watch),
+        "watches and connections fall silent (client-go#856)";
+    "undecodable-event", "S-38", Fixed(list_watch::undecodable_event),
+        "an event cannot be decoded, or is an error (kubernetes#128867)";
+    "consistent-list-slow-store", "S-39", Fixed(list_watch::consistent_list_slow_store),
+        "consistent lists from the cache while store members lag (kine#577)";
+    "disordered-events", "", Fixed(list_watch::disordered_events),
+        "events come twice, or out of order";
+    "api-errors", "", Fixed(list_watch::api_errors),
+        "410, 429, 500, 503, and lost responses to writes that took effect";
+    "stalled-watchers", "P-1", Fixed(list_watch::stalled_watchers),
+        "watchers that never read must not stop other clients";
+    "paused-member", "P-2", Fixed(list_watch::paused_member),
+        "a paused follower of the store must not keep failing writes";
+    "restore-under-apiserver", "P-3", Fixed(list_watch::restore_under_apiserver),
+        "the store is restored from a backup while the apiserver runs (kubernetes#107457)";
+    "restore-with-bump", "", Fixed(list_watch::restore_with_bump),
+        "the same with --bump-revision and --mark-compacted";
+    "lease-update-fails", "S-40", Fixed(election::lease_update_fails),
+        "a leader's renewals fail or hang (kubernetes#44887)";
+    "uneven-lease-durations", "S-41", Fixed(election::uneven_lease_durations),
+        "candidates have leases of 4 and 10 s (kubernetes#47671)";
+    "clock-jumps", "S-42", Fixed(election::clock_jumps),
+        "a leader's wall clock jumps by an hour, which must not matter; needs libfaketime";
+    "new-leader-stale-cache", "rule-2", Fixed(election::new_leader_stale_cache),
+        "a controller manager takes over while its watches lag";
+    "paused-leader", "rule-3", Fixed(election::paused_leader),
+        "a leader is paused past its Lease with a write in flight (kubernetes#44887)";
+    "crashed-leader", "", Fixed(election::crashed_leader),
+        "a leader is killed with a write in flight";
+    "clean-stop", "rule-4", Fixed(election::clean_stop),
+        "a leader gets SIGTERM while its writes are slow";
+    "elector-endings", "", Fixed(election::elector_endings),
+        "the client library's electors stop, crash and pause";
+    "200-elections", "", Fixed(election::two_hundred_elections),
+        "200 leaders are deposed, each with a write in flight; about 4 minutes";
+    "withheld-pod-events", "S-30 rule-1", Fixed(control::withheld_pod_events),
+        "a ReplicaSet controller does not see its own pods (kubernetes#129795)";
+    "withheld-pod-events-long", "", Fixed(control::withheld_pod_events_long),
+        "the same for longer than upstream's expectations last; 6 minutes";
+    "stale-controller-cache", "S-43 rule-5", Fixed(control::stale_controller_cache),
+        "controllers see an earlier object of the same name (Sieve's stale state)";
+    "controller-crash-after-write", "S-44", Fixed(control::controller_crash_after_write),
+        "the controller manager is killed between two writes (Sieve's intermediate state)";
+    "unobserved-events", "S-45", Fixed(control::unobserved_events),
+        "controllers never see some changes (Sieve's unobserved state)";
+    "job-caches-lag", "S-46", Fixed(control::job_caches_lag),
+        "the Job controller's pods lag, then its Jobs (kubernetes#105200)";
+    "bind-outcome-unknown", "S-47 rule-7", Fixed(control::bind_outcome_unknown),
+        "binds fail, or time out after they took effect (kubernetes#26043)";
+    "stale-scheduler-cache", "S-48", Fixed(control::stale_scheduler_cache),
+        "a scheduler takes over full nodes while its pods lag (kubernetes#76772)";
+    "preemption-stale-cache", "", Fixed(control::preemption_stale_cache),
+        "preemption while the scheduler's pods lag, and across a fail-over";
+    "stale-owner", "S-50 rule-6", Fixed(control::stale_owner),
+        "the garbage collector does not see the owners (kubernetes#65200)";
+    "cronjob-lost-write", "rule-9", Fixed(control::cronjob_lost_write),
+        "a CronJob's status is not written after its Job was created";
+    "conflict-storm", "", Fixed(control::conflict_storm),
+        "every second update of controllers and nodes is a conflict";
+    "silent-webhook", "", Fixed(control::silent_webhook),
+        "an admission webhook for pods times out";
+    "flipped-owner", "S-54", Fixed(control::flipped_owner),
+        "a pod's owner reference is damaged in the store (Mutiny)";
+    "starved-apiserver", "S-55", Fixed(control::starved_apiserver),
+        "the apiserver runs for a tenth of the time, and the cluster has to recover";
+    "rolling-restart", "", Fixed(control::rolling_restart),
+        "every process of the cluster restarts in turn";
+    "node-restart-stale-cache", "S-31", Fixed(nodes::node_restart_stale_cache),
+        "a node agent restarts against a stale cache (kubernetes#59848)";
+    "node-restart-without-api", "rule-8", Fixed(nodes::node_restart_without_api),
+        "a node agent restarts while it is cut off, and must keep its pods";
+    "node-readded", "S-49", Fixed(nodes::node_readded),
+        "Nodes are deleted and added again under their names (kubernetes#63262)";
+    "all-nodes-cut-off", "S-51", Fixed(nodes::all_nodes_cut_off),
+        "all nodes are unreachable at once, and nothing may be evicted (kubernetes#28832)";
+    "crash-while-node-fails", "S-52", Fixed(nodes::crash_while_node_fails),
+        "the controller manager is killed just after it marks a node unknown (kubernetes#50067)";
+    "static-pod-changed", "S-53", Missing("no workload has static pods yet"),
+        "a static pod's manifest changes while the agent is down (kubernetes#112814)";
+    "stuck-lease-cache", "", Fixed(nodes::stuck_lease_cache),
+        "the controller manager does not see a healthy node's heartbeats";
+    "force-delete", "", Fixed(nodes::force_delete),
+        "pods are force-deleted while their node is unreachable";
+    "hanging-runtime", "", Fixed(nodes::hanging_runtime),
+        "a container runtime hangs, also across a restart of the agent";
+    "drain-and-flap", "", Fixed(nodes::drain_and_flap),
+        "nodes are drained, flap, pause and are cut off";
+};
+
+/// The profiles of the control plane.
+pub static PROFILES: &[Profile] = &[
+    Profile {
+        name: "listwatch",
+        about: "apiservers, watches and informers; at most 5 minutes",
+        scenarios: &[
+            "lost-delete-event",
+            "watch-during-cache-reset",
+            "lagging-apiserver",
+            "apiserver-rolling-restart",
+            "initial-events-end-withheld",
+            "half-open-watch",
+            "undecodable-event",
+            "consistent-list-slow-store",
+            "api-errors",
+            "stalled-watchers",
+            "paused-member",
+            "restore-under-apiserver",
+            "listwatch-mixed",
+        ],
+    },
+    Profile {
+        name: "election",
+        about: "leader election; at most 5 minutes",
+        scenarios: &[
+            "elector-endings",
+            "paused-leader",
+            "crashed-leader",
+            "clean-stop",
+            "lease-update-fails",
+            "uneven-lease-durations",
+            "new-leader-stale-cache",
+        ],
+    },
+    Profile {
+        name: "plane",
+        about: "controllers, scheduler and nodes; at most 15 minutes, or with --for random faults for that long",
+        scenarios: &[
+            "withheld-pod-events",
+            "stale-controller-cache",
+            "controller-crash-after-write",
+            "unobserved-events",
+            "job-caches-lag",
+            "bind-outcome-unknown",
+            "stale-scheduler-cache",
+            "preemption-stale-cache",
+            "stale-owner",
+            "cronjob-lost-write",
+            "conflict-storm",
+            "silent-webhook",
+            "flipped-owner",
+            "starved-apiserver",
+            "rolling-restart",
+            "node-restart-stale-cache",
+            "node-restart-without-api",
+            "node-readded",
+            "all-nodes-cut-off",
+            "crash-while-node-fails",
+            "stuck-lease-cache",
+            "force-delete",
+            "hanging-runtime",
+            "drain-and-flap",
+            "plane-mixed",
+        ],
+    },
+];
+
+/// Descriptive names for the store's scenarios, each with the id under which that suite knows it.
+pub static STORE_NAMES: &[(&str, &str)] = &[
+    ("ack-before-sync", "S-01"),
+    ("crash-during-apply", "S-02"),
+    ("crash-during-defrag", "S-03"),
+    ("crash-during-compaction", "S-04"),
+    ("read-across-election", "S-05"),
+    ("read-index-retry", "S-06"),
+    ("deaf-member-reads", "S-07"),
+    ("watch-across-snapshot", "S-08"),
+    ("progress-overtakes-events", "S-09"),
+    ("slow-watch-compaction", "S-10"),
+    ("compacted-tombstone", "S-11"),
+    ("future-watch", "S-12"),
+    ("stuck-leader-leases", "S-13"),
+    ("renew-after-revoke", "S-14"),
+    ("paused-lock-holder", "S-15"),
+    ("lost-response", "S-16"),
+    ("old-read-in-txn", "S-17"),
+    ("auth-across-snapshot", "S-18"),
+    ("two-snapshots", "S-19"),
+    ("half-dead-switch", "S-20"),
+    ("uncommitted-tail", "S-21"),
+    ("quorum-power-cut", "S-22"),
+    ("total-power-cut", "S-23"),
+    ("failed-fsync", "S-24"),
+    ("full-disk", "S-25"),
+    ("bit-rot", "S-26"),
+    ("raft-library-bugs", "S-27"),
+    ("wiped-member", "S-28"),
+    ("leader-power-cut", "S-29"),
+];
