@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
+use std::time::{Duration, Instant};
 
 fn chaos(args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_fairlead")).arg("chaos").args(args).output().expect("the binary runs")
@@ -84,4 +85,71 @@ fn a_history_is_cut_down_to_the_records_that_show_it_and_those_show_it_alone() {
     assert_status(&["minimize", "--history", &kept("mixed.jsonl")], 2, "violates a guarantee");
     assert_status(&["minimize", "--history", &bad, "--guarantee", "I-05"], 2, "violates I-05");
     assert_status(&["minimize", &bad, "--out", out], 3, "no plan");
+}
+
+#[test]
+fn scenarios_of_the_control_plane_are_listed_and_say_what_they_lack() {
+    assert_status(&["list", "scenarios"], 0, "withheld-pod-events");
+    assert_status(&["list", "scenarios"], 0, "watch-across-snapshot");
+    assert_status(&["list", "profiles"], 0, "uneven plane-short");
+    assert_status(&["list", "guarantees"], 0, "I-67");
+    assert_status(&["list", "faults"], 0, "F-95");
+    assert_status(&["run", "S-53"], 2, "static pods");
+    assert_status(&["run", "election", "--for", "1m"], 2, "--for");
+    assert_status(&["run", "listwatch", "--target", "kubernetes=no-such-directory"], 4, "kube-apiserver");
+    assert_status(&["run", "P-1", "--target", "apiserver=/bin/false"], 4, "cannot be the apiserver");
+    let folder = tempfile::tempdir().unwrap();
+    let out = folder.path().to_str().unwrap();
+    assert_status(&["run", "P-1", "--target", "apiserver=/bin/true", "--out", out], 3, "apiserver-1 has exited");
+}
+
+#[test]
+fn a_run_of_the_control_plane_passes_and_its_history_is_checked_and_reported() {
+    let folder = tempfile::tempdir().unwrap();
+    let out = folder.path().to_str().unwrap();
+    assert_status(&["run", "plane-short", "--out", out], 0, "4 faults");
+    let history = folder.path().join("plane-short-fairlead-1.plane.jsonl");
+    let path = history.to_str().unwrap();
+    assert_status(&["check", path], 0, "I-67");
+    assert_status(&["minimize", path], 2, "only histories of the store");
+    assert_status(&["report", out], 0, "index.html");
+    let index = fs::read_to_string(folder.path().join("index.html")).unwrap();
+    assert!(index.contains("plane-short-fairlead-1.plane.html") && index.contains("plane-short-fairlead-1.html"));
+
+    let text = fs::read_to_string(&history).unwrap();
+    let (header, _) = text.split_once('\n').unwrap();
+    fs::write(&history, format!("{header}\nnonsense\n")).unwrap();
+    assert_status(&["check", path], 3, "line 2");
+}
+
+/// The processes whose command line names this directory.
+fn processes_in(directory: &str) -> Vec<String> {
+    let lines =
+        fs::read_dir("/proc").expect("Linux").flatten().filter_map(|entry| fs::read(entry.path().join("cmdline")).ok());
+    lines
+        .map(|line| String::from_utf8_lossy(&line).replace('\0', " "))
+        .filter(|line| line.contains(directory))
+        .collect()
+}
+
+fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(180);
+    while !condition() {
+        assert!(Instant::now() < deadline, "{what}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+#[test]
+fn an_interrupted_run_of_the_control_plane_leaves_no_process_and_no_data() {
+    let (out, temporary) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let directory = temporary.path().to_str().unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_fairlead"));
+    command.args(["chaos", "run", "withheld-pod-events", "--out"]).arg(out.path()).env("TMPDIR", directory);
+    let mut run = command.spawn().unwrap();
+    eventually("a node agent starts", || processes_in(directory).iter().any(|line| line.contains(" nodeagent ")));
+    rustix::process::kill_process(rustix::process::Pid::from_child(&run), rustix::process::Signal::INT).unwrap();
+    assert_eq!(run.wait().unwrap().code(), Some(130));
+    eventually("all processes end", || processes_in(directory).is_empty());
+    assert_eq!(fs::read_dir(directory).unwrap().count(), 0);
 }

@@ -5,6 +5,8 @@ use std::io::{self, Write};
 use fairlead_chaos_tests::check::guarantees;
 use fairlead_chaos_tests::fault::NAMES;
 use fairlead_chaos_tests::scenario::{ALL, How, PROFILES};
+use fairlead_plane_run::FAULTS;
+use fairlead_plane_run::scenario as plane;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -27,6 +29,10 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
     if wanted(What::Profiles) {
         writeln!(out, "Profiles")?;
         for profile in PROFILES {
+            let last = if profile.name == "smoke" { format!(" {}", plane::SMOKE) } else { String::new() };
+            writeln!(out, "  {:10} {}: {}{last}", profile.name, profile.about, profile.scenarios.join(" "))?;
+        }
+        for profile in plane::PROFILES {
             writeln!(out, "  {:10} {}: {}", profile.name, profile.about, profile.scenarios.join(" "))?;
         }
         writeln!(out, "  {:10} mixed-long again and again, for --for", "soak")?;
@@ -34,10 +40,13 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
     if wanted(What::Scenarios) {
         writeln!(out, "Scenarios")?;
         for scenario in ALL {
-            writeln!(out, "  {:10} {}", scenario.name, scenario.about)?;
-            if let How::Not(reason) = scenario.how {
-                writeln!(out, "  {:10}   not here: {reason}", "")?;
-            }
+            let names = plane::STORE_NAMES.iter().find(|(_, id)| *id == scenario.name);
+            let missing = if let How::Not(reason) = scenario.how { Some(reason) } else { None };
+            write_scenario(&mut out, names.copied().unwrap_or((scenario.name, "")), scenario.about, missing)?;
+        }
+        writeln!(out, "Scenarios of the control plane")?;
+        for scenario in plane::ALL {
+            write_scenario(&mut out, (scenario.name, scenario.aliases), scenario.about, scenario.plan(1).err())?;
         }
     }
     if wanted(What::Guarantees) {
@@ -45,12 +54,22 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
         for (id, checker, promise) in guarantees() {
             writeln!(out, "  {:10} {checker}: {promise}", id.to_string())?;
         }
+        writeln!(out, "Guarantees of the control plane")?;
+        for guarantee in fairlead_plane_check::guarantees() {
+            writeln!(out, "  {:10} {}: {}", guarantee.id, guarantee.name, guarantee.statement)?;
+        }
     }
     if wanted(What::Faults) {
         writeln!(out, "Faults")?;
-        for (id, name) in NAMES {
+        for (id, name) in NAMES.iter().chain(FAULTS) {
             writeln!(out, "  {id:10} {name}")?;
         }
     }
     Ok(0)
+}
+
+fn write_scenario(out: &mut impl Write, names: (&str, &str), about: &str, missing: Option<&str>) -> io::Result<()> {
+    let (name, aliases) = names;
+    writeln!(out, "  {name:28} {aliases:11} {about}")?;
+    missing.iter().try_for_each(|reason| writeln!(out, "  {:40}   not here: {reason}", ""))
 }

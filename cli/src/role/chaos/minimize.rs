@@ -13,6 +13,7 @@ use fairlead_chaos_tests::run::minimize::{Bounds, Minimized, minimize};
 use fairlead_chaos_tests::run::target::Candidate;
 use fairlead_chaos_tests::run::{self, Options, Plan};
 use fairlead_chaos_tests::shrink::shrink;
+use fairlead_plane_run::is_plane_history;
 
 use super::play::{Places, until_interrupted};
 use super::report::histories;
@@ -66,8 +67,11 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
 /// The history that is meant, and what it breaks.
 fn find(args: &Args) -> anyhow::Result<(PathBuf, History, Judged)> {
     let candidates = if args.path.is_dir() { histories(&args.path)? } else { vec![args.path.clone()] };
+    if is_plane_history(&args.path) {
+        return Err(Usage("only histories of the store can be minimized".to_owned()).into());
+    }
     let mut found = Vec::new();
-    for path in candidates.into_iter().filter(|path| !path.to_string_lossy().ends_with(SMALLER)) {
+    for path in candidates.into_iter().filter(|it| !it.to_string_lossy().ends_with(SMALLER) && !is_plane_history(it)) {
         let (history, judged) = run::judge_history(&path)?;
         let mut broken: Vec<Judged> = judged.into_iter().filter(|it| it.verdict.violation().is_some()).collect();
         if let Some(wanted) = &args.guarantee {

@@ -8,6 +8,7 @@ mod control;
 mod doctor;
 mod list;
 mod minimize;
+mod plane;
 mod play;
 mod report;
 mod run;
@@ -84,6 +85,9 @@ pub(crate) fn run(chaos: &Chaos) -> ExitCode {
 /// Tells why something could not be done; its exit status.
 fn failed(error: &anyhow::Error) -> u8 {
     eprintln!("fairlead chaos: {error:#}");
+    if let Some(fairlead_plane_run::Error::Precondition(_)) = error.downcast_ref() {
+        return PRECONDITION;
+    }
     match error.downcast_ref::<Error>() {
         Some(Error::Precondition { .. }) => PRECONDITION,
         Some(_) => INCONCLUSIVE,

@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use fairlead_chaos_tests::report::{self, Files, Summary};
 use fairlead_chaos_tests::run::{self, Verdict};
+use fairlead_plane_run::{IndexRow, is_plane_history, write_report};
 
-use super::{Usage, say, status};
+use super::{Usage, plane, say, status};
 
 /// The page that leads to those of several runs.
 const INDEX: &str = "index.html";
@@ -29,8 +30,17 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
     if let Some(out) = &args.out {
         fs::create_dir_all(out).with_context(|| out.display().to_string())?;
     }
-    let mut runs = Vec::new();
+    let (mut runs, mut planes) = (Vec::new(), Vec::new());
     for path in &histories {
+        if is_plane_history(path) {
+            let ran = write_report(path, args.out.as_deref())?;
+            println!("{:8} {}", say::word(ran.verdict()), ran.page.as_deref().unwrap_or(path).display());
+            if !is_folder && ran.verdict() != Verdict::Pass {
+                plane::print(&mut io::stdout().lock(), &ran)?;
+            }
+            planes.push(plane::row(&ran));
+            continue;
+        }
         let place = match &args.out {
             Some(out) => out.join(path.file_name().unwrap_or(path.as_os_str())),
             None => path.clone(),
@@ -44,19 +54,30 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
         }
         runs.push((files, summary));
     }
-    let worst = runs.iter().map(|(_, summary)| summary.verdict).max().unwrap_or(Verdict::Inconclusive);
+    let verdicts = runs.iter().map(|(_, summary)| summary.verdict).chain(planes.iter().map(|row| row.verdict));
+    let worst = verdicts.max().unwrap_or(Verdict::Inconclusive);
     if is_folder {
-        println!("{:8} {}", say::word(worst), index(args.out.as_ref().unwrap_or(&args.path), &runs)?.display());
+        let index = index(args.out.as_ref().unwrap_or(&args.path), &runs, &planes)?;
+        println!("{:8} {}", say::word(worst), index.display());
     }
     Ok(status(worst))
 }
 
 /// Writes the index of several runs into the folder of their pages; where it is.
-pub(super) fn index(folder: &Path, runs: &[(Files, Summary)]) -> anyhow::Result<PathBuf> {
+pub(super) fn index(folder: &Path, runs: &[(Files, Summary)], planes: &[IndexRow]) -> anyhow::Result<PathBuf> {
     let name = |files: &Files| files.html.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let rows: Vec<(String, Summary)> = runs.iter().map(|(files, it)| (name(files), it.clone())).collect();
     let path = folder.join(INDEX);
-    fs::write(&path, report::index(&rows)).with_context(|| path.display().to_string())?;
+    let page = if planes.is_empty() {
+        report::index(&rows)
+    } else {
+        let row = |(page, run): (String, Summary)| {
+            let violated = run.broken().iter().map(|it| it.id.to_string()).collect();
+            IndexRow { page, verdict: run.verdict, violated }
+        };
+        fairlead_plane_run::index(&rows.into_iter().map(row).chain(planes.iter().cloned()).collect::<Vec<_>>())
+    };
+    fs::write(&path, page).with_context(|| path.display().to_string())?;
     Ok(path)
 }
 

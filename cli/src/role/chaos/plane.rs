@@ -1,0 +1,89 @@
+//! The control plane's part of `run`, `replay`, `check` and `report`.
+
+use std::io::{self, Write};
+use std::path::Path;
+use std::time::Duration;
+
+use fairlead_chaos_tests::run::Verdict;
+use fairlead_plane_run::scenario::{self, PROFILES};
+use fairlead_plane_run::{self as plane, IndexRow, Plan, Ran, Target};
+
+use super::play::{Places, until_interrupted};
+use super::{INTERRUPTED, Usage, say, status};
+
+/// The scenarios of a profile of the control plane.
+pub(super) fn profile(name: &str) -> Option<Vec<String>> {
+    let profile = PROFILES.iter().find(|profile| profile.name == name)?;
+    Some(profile.scenarios.iter().map(|&name| name.to_owned()).collect())
+}
+
+/// The plan of a scenario of the control plane; `None` if the name is not one of theirs.
+pub(super) fn plan(name: &str, seed: u64) -> Option<Result<Plan, Usage>> {
+    Some(scenario::find(name)?.plan(seed).map_err(|reason| Usage(format!("{name} has no plan here: {reason}"))))
+}
+
+fn places(places: &Places) -> plane::Places {
+    plane::Places { out: places.out.clone(), ledgers: places.ledgers(), keep: places.keep.clone() }
+}
+
+/// Carries out a plan, and prints its result.
+pub(super) async fn run(plan: &Plan, target: &Target, command: &Places) -> anyhow::Result<Ran> {
+    let ran = plane::run(plan, target, &places(command).options(plan, target)).await?;
+    print(&mut io::stdout().lock(), &ran)?;
+    Ok(ran)
+}
+
+pub(super) fn replay(history: &Path, target: &str, places: &Places) -> anyhow::Result<u8> {
+    let (plan, target) = (plane::replay_plan(history)?, Target::find(target, &places.cache)?);
+    let work = async { Ok(status(run(&plan, &target, places).await?.verdict())) };
+    until_interrupted(work)?.unwrap_or(Ok(INTERRUPTED))
+}
+
+pub(super) fn soak(seed: u64, length: Duration, target: &str, command: &Places) -> anyhow::Result<u8> {
+    let target = Target::find(target, &command.cache)?;
+    let report = |ran: &Ran| {
+        if let Err(error) = print(&mut io::stdout().lock(), ran) {
+            tracing::warn!(%error, "cannot print a result");
+        }
+    };
+    let Some(soaked) = until_interrupted(plane::soak(seed, length, &target, &places(command), report))? else {
+        return Ok(INTERRUPTED);
+    };
+    let plane::Soaked { verdict, rounds, writes, faults } = soaked?;
+    println!("{:8} plane on {}: {rounds} rounds, {writes} writes, {faults} faults", say::word(verdict), target.name());
+    Ok(status(verdict))
+}
+
+/// A run's line, and what is violated or inconclusive.
+pub(super) fn print(out: &mut impl Write, ran: &Ran) -> io::Result<()> {
+    let Ran { scenario, seed, writes, faults, .. } = ran;
+    let (verdict, seconds) = (say::word(ran.verdict()), ran.took.as_secs());
+    writeln!(out, "{verdict:8} {scenario:28} seed {seed:<6} {seconds:>4} s  {writes:>6} writes, {faults} faults")?;
+    if ran.verdict() == Verdict::Pass {
+        return Ok(());
+    }
+    for line in ran.report.text().lines() {
+        writeln!(out, "         {line}")?;
+    }
+    if let Some((_, judged)) = ran.store.as_ref().filter(|(verdict, _)| *verdict != Verdict::Pass) {
+        say::judged(out, judged, false)?;
+    }
+    writeln!(out, "         history: {}", ran.history.display())?;
+    ran.page.iter().try_for_each(|page| writeln!(out, "         report:  {}", page.display()))
+}
+
+/// `check`: the result of every guarantee.
+pub(super) fn check(history: &Path) -> anyhow::Result<u8> {
+    let (ran, mut out) = (plane::check_file(history)?, io::stdout().lock());
+    print(&mut out, &ran)?;
+    for held in ran.report.results.iter().filter(|it| it.status == fairlead_plane_check::Status::Held) {
+        writeln!(out, "         {:8} {:28} held in {} cases", held.guarantee.id, held.guarantee.name, held.cases)?;
+    }
+    Ok(status(ran.verdict()))
+}
+
+/// A run's row in the index of reports.
+pub(super) fn row(ran: &Ran) -> IndexRow {
+    let page = ran.page.as_deref().and_then(Path::file_name).unwrap_or_default().to_string_lossy().into_owned();
+    IndexRow { page, verdict: ran.verdict(), violated: ran.report.violated().into_iter().map(str::to_owned).collect() }
+}
