@@ -1,15 +1,12 @@
 //! Tables, as kubectl asks for them: each kind's columns, and what goes into their cells.
 //!
-//! Promises: columns, their order, priority and description are those of upstream's server (`table/columns.txt`, read out of
-//! its printers); kinds that it has none for get a name and a time. [`age`] prints spans as upstream does.
-//! Does not: print the rows of each kind; that is the server's, kind by kind.
-//! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`, apiserver `pkg/registry/rest/table.go`,
-//! kube-aggregator `pkg/registry/apiservice/etcd/etcd.go`, apimachinery `pkg/util/duration/duration.go`.
+//! Promises: columns, their order and priority are those of upstream's server (`table/columns.txt`, recorded from a running
+//! one); kinds that it has none for get a name and a time. [`age`] prints spans as upstream does.
+//! Does not: describe built-in columns, or print the rows of each kind; that is the server's, kind by kind.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use crate::json::{Reader, Token};
 use crate::object::{Map, Value};
 use crate::time::Instant;
 
@@ -24,7 +21,7 @@ pub struct Column {
     pub format: &'static str,
     /// 0 is shown, more only in wide output.
     pub priority: i64,
-    /// What the cells tell.
+    /// What the cells tell; empty for built-in kinds.
     pub description: String,
 }
 
@@ -44,38 +41,23 @@ pub fn columns(group: &str, kind: &str) -> &'static [Column] {
     &TABLES.tables[found.copied().unwrap_or(by_kind[&("*", "*")])]
 }
 
-/// Go's quoted text; what is escaped in it is escaped as in JSON.
-fn quoted(rest: &'static str) -> (String, &'static str) {
-    let mut reader = Reader::new(rest);
-    assert_eq!(reader.peek(), Token::String, "no line of the column table: {rest:?}");
-    let text = reader.string().into_owned();
-    (text, &rest[reader.offset()..])
-}
-
 fn parse(text: &'static str) -> Tables {
-    let (mut said, mut all) = (HashMap::new(), Tables::default());
+    let mut all = Tables::default();
     for line in text.lines().filter(|line| !line.starts_with('#')) {
-        if let Some(rest) = line.strip_prefix("say ") {
-            let (name, rest) = rest.split_once(' ').expect("a name and a text");
-            said.insert(name, quoted(rest).0);
-        } else if let Some(rest) = line.strip_prefix("table ") {
+        if let Some(rest) = line.strip_prefix("table ") {
             let (group, kind) = rest.split_once(' ').expect("a group and a kind");
             let group = if group == "core" { "" } else { group };
             all.by_kind.insert((group, kind), all.tables.len());
             all.tables.push(Vec::new());
         } else {
             let mut words = line.trim_start().splitn(4, ' ');
-            let mut word = || words.next().expect("a column has a type, a format, a priority and texts");
+            let mut word = || words.next().expect("a column has a type, a format, a priority and a name");
             let (kind, format, priority) = (word(), word(), word());
-            let (name, rest) = quoted(word());
-            let description = match rest.trim_start().strip_prefix('@') {
-                Some(known) => said[known].clone(),
-                None => quoted(rest.trim_start()).0,
-            };
+            let name = word().trim_matches('"').to_owned();
             let format = if format == "-" { "" } else { format };
             let priority = priority.parse().expect("a priority is a number");
             let table = all.tables.last_mut().expect("columns follow their table's head");
-            table.push(Column { name, kind, format, priority, description });
+            table.push(Column { name, kind, format, priority, description: String::new() });
         }
     }
     all
@@ -143,7 +125,6 @@ mod tests {
         );
         let pod = columns("", "Pod");
         assert_eq!((pod[0].format, pod[4].priority, pod[5].priority), ("name", 0, 1));
-        assert!(pod[1].description.starts_with("The aggregate readiness state"));
         assert_eq!(names("apps", "Deployment")[..5], ["Name", "Ready", "Up-to-date", "Available", "Age"]);
         assert_eq!(names("", "Event").len(), 10);
         assert_eq!(names("apiregistration.k8s.io", "APIService"), ["Name", "Service", "Available", "Age"]);
@@ -154,7 +135,7 @@ mod tests {
     fn every_column_has_a_name_and_a_type() {
         for column in TABLES.tables.iter().flatten() {
             assert!(["string", "integer", "boolean", "date"].contains(&column.kind), "{column:?}");
-            assert!(!column.name.is_empty(), "{column:?}");
+            assert!(!column.name.is_empty() && !column.name.contains(['"', '\\']), "{column:?}");
         }
         assert!(TABLES.tables.len() > 60 && TABLES.tables.iter().all(|table| !table.is_empty()));
     }

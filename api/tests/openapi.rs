@@ -1,7 +1,7 @@
-//! Every document that upstream publishes, made here from the tables, says the same: all definitions and all paths.
+//! Compares the OpenAPI documents built from the tables with `fixtures/openapi.gz`: all definitions and all paths.
 //!
-//! Left out on both sides: sentences (`openapi.gz` has none), unions, and the answers in CBOR, which is behind a gate. Values of
-//! fields are left out here only, since upstream leaves them out of what it publishes and not of what it serves.
+//! The fixture has the paths that kube-apiserver 1.34 served, and their definitions brought to 1.36 (`table/generate/openapi.go`).
+//! Not compared: descriptions, enumerations, unions, CBOR (behind a feature gate), and the paths and parameter added since 1.34.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read as _;
@@ -11,6 +11,36 @@ use fairlead_api::json;
 use fairlead_api::object::{Map, Value};
 use fairlead_api::openapi::{self, Other, Served};
 use fairlead_api::schema::resources::{self, Resource};
+
+/// Resources and subresources that kube-apiserver 1.34 does not serve.
+const ADDED: [&str; 9] = [
+    "admissionregistration.k8s.io/v1/mutatingadmissionpolicies",
+    "admissionregistration.k8s.io/v1/mutatingadmissionpolicybindings",
+    "certificates.k8s.io/v1beta1/podcertificaterequests",
+    "resource.k8s.io/v1alpha3/devicetaintrules/status",
+    "resource.k8s.io/v1alpha3/resourcepoolstatusrequests",
+    "resource.k8s.io/v1beta2/devicetaintrules",
+    "scheduling.k8s.io/v1alpha2/podgroups",
+    "scheduling.k8s.io/v1alpha2/workloads",
+    "storagemigration.k8s.io/v1beta1/storageversionmigrations",
+];
+const ADDED_PARAMETER: &str = "shardSelector";
+
+fn resources_of_1_34() -> Vec<Resource> {
+    let mut all = resources::builtin();
+    all.retain_mut(|resource| {
+        let name = format!("{}/{}", resource.group_version, resource.name);
+        resource.subresources.retain(|each| !ADDED.contains(&format!("{name}/{}", each.name).as_str()));
+        !ADDED.contains(&name.as_str())
+    });
+    all
+}
+
+/// The kinds of DeleteOptions and WatchEvent. kube-apiserver lists them in every group version compiled into it, served or not.
+fn is_kind_of_every_group(value: &Value) -> bool {
+    let kind = value.as_map().filter(|map| map.get("version").is_some()).and_then(|map| map.text("kind"));
+    matches!(kind, Some("DeleteOptions" | "WatchEvent"))
+}
 
 fn published() -> BTreeMap<String, Value> {
     let mut plain = String::new();
@@ -48,6 +78,9 @@ fn plain(value: &Value, named: bool, parameters: Option<&Map>) -> Value {
         Value::List(elements) => {
             let kept = elements.iter().filter(|each| !each.as_str().is_some_and(|text| text.contains("cbor")));
             let mut kept: Vec<_> = kept.map(|each| plain(each, false, parameters)).collect();
+            kept.retain(|each| {
+                each.at(&["name"]).and_then(Value::as_str) != Some(ADDED_PARAMETER) && !is_kind_of_every_group(each)
+            });
             // Parameters and media types stand in no order that matters.
             kept.sort_by_key(text);
             Value::List(kept)
@@ -108,7 +141,7 @@ fn ours(path: &str, all: &[Resource]) -> Option<Vec<u8>> {
 
 #[test]
 fn every_published_document_comes_out_of_the_tables() {
-    let (all, mut found, mut compared) = (resources::builtin(), Vec::new(), 0);
+    let (all, mut found, mut compared) = (resources_of_1_34(), Vec::new(), 0);
     for (path, document) in published().iter().filter(|(path, _)| *path != "swagger.json") {
         let Some(ours) = ours(path, &all) else { continue };
         let ours = plain(&json::decode_value(&ours).expect("what we write is JSON"), false, None);
@@ -131,26 +164,13 @@ fn the_older_document_does_too() {
     let published = published();
     let upstreams = published.get("swagger.json").expect("it is among the fixtures");
     let parameters = upstreams.at(&["parameters"]).and_then(Value::as_map);
-    let all = resources::builtin();
-    let versions: BTreeSet<String> = published.keys().cloned().collect();
-    let is_published = |resource: &&Resource| {
-        let root = if resource.group_version.group.is_empty() { "api" } else { "apis" };
-        versions.contains(&format!("{root}/{}", resource.group_version))
-    };
-    let resources: Vec<Resource> = all.iter().filter(is_published).cloned().collect();
-    let document = openapi::all(&served(&resources));
+    let document = openapi::all(&served(&resources_of_1_34()));
     let ours = plain(&json::decode_value(&document).expect("what we write is JSON"), false, None);
     let upstreams = plain(upstreams, false, parameters);
     let mut found = Vec::new();
     differences("definition", ours.at(&["definitions"]), upstreams.at(&["definitions"]), &mut found);
-    // Upstream's binary knows more versions than it or its table has.
-    found.retain(|each| !each.contains(".v1.DeleteOptions\n") && !each.contains(".v1.WatchEvent\n"));
     differences("path", ours.at(&["paths"]), upstreams.at(&["paths"]), &mut found);
-    found.retain(|each| {
-        !each.starts_with("path /logs/")
-            && !each.starts_with("path /openid/")
-            && !each.starts_with("path /.well-known/")
-    });
+    found.retain(|each| !each.starts_with("path /openid/") && !each.starts_with("path /.well-known/"));
     assert!(
         found.is_empty(),
         "{} differ:\n{}",

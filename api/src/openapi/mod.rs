@@ -6,13 +6,13 @@
 //! custom resources' schemas ──┘
 //! ```
 //!
-//! Promises: definitions and paths are those of upstream's published documents, proved by them, but for what [`left out`](#left-out).
+//! Promises: definitions and paths are those that kube-apiserver serves (`tests/openapi.rs`), but for what [`left out`](#left-out).
 //! Made anew at each call: whoever serves them keeps them.
 //!
 //! # Left out
 //! Sentences about fields and parameters, by decision; unions, which nobody reads. Custom resources keep the sentences that
 //! their schemas have.
-//! Source: `api/openapi-spec` of the release in `table/schema.txt`, kube-openapi `pkg/{builder,builder3}`, apiserver
+//! Source: the documents of a running kube-apiserver, kube-openapi `pkg/{builder,builder3}`, apiserver
 //! `pkg/endpoints/installer.go`, apiextensions-apiserver `pkg/controller/openapi/builder`.
 
 mod custom;

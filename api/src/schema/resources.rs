@@ -1,7 +1,7 @@
 //! What discovery tells of each resource, and where upstream stores it: parsed from `table/resources.txt`.
 //!
-//! Promises: resources stand in the order of the published documents; those of all versions are there, alpha and beta
-//! among them, whoever serves them. Keys and storage versions are those of upstream's own storage table.
+//! Promises: resources are sorted by group, version and name; those of all versions are there, alpha and beta among them,
+//! whoever serves them. Keys and storage versions are kube-apiserver's (see `table/generate`).
 
 use std::collections::BTreeMap;
 

@@ -5,7 +5,9 @@
 
 mod emit;
 mod encoding;
+mod key_order;
 mod lenient;
+mod page;
 mod parse;
 mod resolve;
 mod scalar;

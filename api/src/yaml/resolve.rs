@@ -31,10 +31,17 @@ pub(super) fn resolve(text: &str) -> Resolved {
         _ => {}
     }
     match text.as_bytes()[0] {
-        b'.' => text.parse().map_or(Resolved::Text, Resolved::Float),
+        b'.' => fraction(text).map_or(Resolved::Text, Resolved::Float),
         b'0'..=b'9' | b'+' | b'-' => number(text),
         _ => Resolved::Text,
     }
+}
+
+/// A number that starts with its decimal point. An underscore is allowed between two digits.
+fn fraction(text: &str) -> Option<f64> {
+    let is_digit = |character: char| character.is_ascii_digit();
+    let separates = |(at, _): (usize, &str)| text[..at].ends_with(is_digit) && text[at + 1..].starts_with(is_digit);
+    text.match_indices('_').all(separates).then(|| text.replace('_', "").parse().ok())?
 }
 
 fn number(text: &str) -> Resolved {
@@ -191,6 +198,8 @@ mod tests {
             ("08", Resolved::Float(8.0)),
             ("1e3", Resolved::Float(1000.0)),
             (".5", Resolved::Float(0.5)),
+            (".2_5", Resolved::Float(0.25)),
+            ("._5", Resolved::Text),
             ("12.", Resolved::Float(12.0)),
             ("2001-02-03", Resolved::Timestamp),
             ("2001-02-03T04:05:06Z", Resolved::Timestamp),

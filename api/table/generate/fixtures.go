@@ -2,13 +2,10 @@ package main
 
 import (
 	"bytes"
-	"compress/gzip"
 	"encoding/json"
 	"fmt"
 	"log"
 	"math/rand"
-	"os"
-	"path/filepath"
 	"reflect"
 	"strings"
 	"time"
@@ -247,15 +244,7 @@ func writeFixtures(path string, scheme *runtime.Scheme, all []kind) {
 			writeRecord(&plain, scheme, proto, object, gvk, variant)
 		}
 	}
-	must(os.MkdirAll(filepath.Dir(path), 0o755))
-	file, err := os.Create(path)
-	must(err)
-	compressed, err := gzip.NewWriterLevel(file, gzip.BestCompression)
-	must(err)
-	_, err = compressed.Write(plain.Bytes())
-	must(err)
-	must(compressed.Close())
-	must(file.Close())
+	writeCompressed(path, plain.Bytes())
 	log.Printf("fixtures: %d kinds, %d bytes plain", len(all), plain.Len())
 }
 

@@ -2,12 +2,9 @@ package main
 
 import (
 	"bytes"
-	"compress/gzip"
 	"encoding/json"
 	"log"
 	"math/rand"
-	"os"
-	"path/filepath"
 	"reflect"
 	"sort"
 	"strings"
@@ -48,26 +45,10 @@ type noDefaults struct{}
 
 func (noDefaults) Default(runtime.Object) {}
 
-func readModels(kubernetesDir string) map[string]*spec.Schema {
-	documents, err := filepath.Glob(kubernetesDir + "/api/openapi-spec/v3/*.json")
-	must(err)
-	models := map[string]*spec.Schema{}
-	for _, path := range documents {
-		text, err := os.ReadFile(path)
-		must(err)
-		var document struct {
-			Components struct{ Schemas map[string]*spec.Schema }
-		}
-		must(json.Unmarshal(text, &document))
-		for name, model := range document.Components.Schemas {
-			models[name] = model
-		}
-	}
-	return models
-}
-
-func writePatches(path, kubernetesDir string, scheme *runtime.Scheme, all []kind) {
-	types, err := managedfields.NewTypeConverter(readModels(kubernetesDir), false)
+func writePatches(path string, m *models, scheme *runtime.Scheme, all []kind) {
+	var definitions map[string]*spec.Schema
+	must(json.Unmarshal(marshal(m.byName), &definitions))
+	types, err := managedfields.NewTypeConverter(definitions, false)
 	must(err)
 	var plain bytes.Buffer
 	count := 0
@@ -88,14 +69,7 @@ func writePatches(path, kubernetesDir string, scheme *runtime.Scheme, all []kind
 			}
 		}
 	}
-	file, err := os.Create(path)
-	must(err)
-	compressed, err := gzip.NewWriterLevel(file, gzip.BestCompression)
-	must(err)
-	_, err = compressed.Write(plain.Bytes())
-	must(err)
-	must(compressed.Close())
-	must(file.Close())
+	writeCompressed(path, plain.Bytes())
 	log.Printf("patches: %d records, %d bytes plain", count, plain.Len())
 }
 

@@ -1,99 +1,142 @@
 package main
 
 import (
-	"encoding/json"
+	"cmp"
+	"crypto/sha256"
+	"encoding/base64"
 	"fmt"
 	"log"
-	"os"
-	"path/filepath"
-	"regexp"
-	"sort"
+	"maps"
+	"slices"
 	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-type discovered struct {
-	GroupVersion string `json:"groupVersion"`
-	Resources    []struct {
-		Name               string   `json:"name"`
-		SingularName       string   `json:"singularName"`
-		Namespaced         bool     `json:"namespaced"`
-		Group              string   `json:"group"`
-		Version            string   `json:"version"`
-		Kind               string   `json:"kind"`
-		Verbs              []string `json:"verbs"`
-		ShortNames         []string `json:"shortNames"`
-		Categories         []string `json:"categories"`
-		StorageVersionHash string   `json:"storageVersionHash"`
-	} `json:"resources"`
+// resourceInfo is a resource in one version: its discovery entry, and how it is stored.
+type resourceInfo struct {
+	metav1.APIResource
+	version      schema.GroupVersion
+	subresources []metav1.APIResource
+	prefix       string // of its etcd keys; empty if it is not stored
+	storage      schema.GroupVersion
 }
 
-// Where and as which version upstream stores a resource.
-type stored struct{ prefix, version string }
+func versionPath(version schema.GroupVersion) string {
+	if version.Group == "" {
+		return "/api/" + version.Version
+	}
+	return "/apis/" + version.String()
+}
 
-// One line a resource, one indented line a subresource, as the published discovery documents of a server with all APIs on.
-func resourceTable(kubernetesDir string) string {
-	documents, err := filepath.Glob(kubernetesDir + "/api/discovery/*.json")
-	must(err)
-	places := readPlaces(kubernetesDir)
-	var out strings.Builder
-	sort.Strings(documents)
-	for _, path := range documents {
-		var document discovered
-		text, err := os.ReadFile(path)
-		must(err)
-		must(json.Unmarshal(text, &document))
-		for _, r := range document.Resources {
-			resource, sub, isSub := strings.Cut(r.Name, "/")
-			kind := r.Kind
-			if r.Version != "" {
-				kind = strings.TrimPrefix(r.Group+"/"+r.Version, "/") + "." + kind
-			}
-			if isSub {
-				fmt.Fprintf(&out, " %s %s verbs=%s\n", sub, kind, strings.Join(r.Verbs, ","))
+func (r *resourceInfo) collection() string {
+	if r.Namespaced {
+		return versionPath(r.version) + "/namespaces/default/" + r.Name
+	}
+	return versionPath(r.version) + "/" + r.Name
+}
+
+func (r *resourceInfo) groupResource() schema.GroupResource {
+	return schema.GroupResource{Group: r.version.Group, Resource: r.Name}
+}
+
+func compareResources(a, b *resourceInfo) int {
+	return cmp.Or(cmp.Compare(a.version.Group, b.version.Group), cmp.Compare(a.version.Version, b.version.Version), cmp.Compare(a.Name, b.Name))
+}
+
+func storageHash(version schema.GroupVersion, kind string) string {
+	sum := sha256.Sum256([]byte(version.Group + "/" + version.Version + "/" + kind))
+	return base64.StdEncoding.EncodeToString(sum[:8])
+}
+
+// discover reads the server's resources. The storage version is the one that has the storageVersionHash in discovery.
+func discover(s *server, known []schema.GroupVersion) []*resourceInfo {
+	var groups metav1.APIGroupList
+	s.get("/apis", &groups)
+	versions := []schema.GroupVersion{{Version: "v1"}}
+	for _, group := range groups.Groups {
+		for _, each := range group.Versions {
+			versions = append(versions, schema.GroupVersion{Group: group.Name, Version: each.Version})
+		}
+	}
+	var out []*resourceInfo
+	for _, version := range versions {
+		var list metav1.APIResourceList
+		s.get(versionPath(version), &list)
+		byName := map[string]*resourceInfo{}
+		for _, entry := range list.APIResources { // sorted, so a resource precedes its subresources
+			if parent, sub, ok := strings.Cut(entry.Name, "/"); ok {
+				entry.Name = sub
+				byName[parent].subresources = append(byName[parent].subresources, entry)
 				continue
 			}
-			scope := "cluster"
-			if r.Namespaced {
-				scope = "namespaced"
+			r := &resourceInfo{APIResource: entry, version: version}
+			byName[entry.Name] = r
+			if entry.StorageVersionHash == "" {
+				continue
 			}
-			words := []string{"resource", document.GroupVersion, resource, r.SingularName, kind, scope, "verbs=" + strings.Join(r.Verbs, ",")}
-			for key, value := range map[string][]string{"short": r.ShortNames, "categories": r.Categories} {
-				if len(value) > 0 {
-					words = append(words, key+"="+strings.Join(value, ","))
-				}
+			at := slices.IndexFunc(known, func(v schema.GroupVersion) bool { return storageHash(v, entry.Kind) == entry.StorageVersionHash })
+			if at < 0 {
+				log.Panicf("no known version has the storage hash of %s", r.groupResource())
 			}
-			sort.Strings(words[7:])
-			if place, ok := places[document.GroupVersion+" "+resource]; ok {
-				words = append(words, "key="+place.prefix, "storage="+place.version, "hash="+r.StorageVersionHash)
-			} else if r.StorageVersionHash != "" {
-				log.Panicf("%s %s is stored, but where?", document.GroupVersion, resource)
-			}
-			out.WriteString(strings.Join(words, " ") + "\n")
+			r.prefix, r.storage = s.keyPrefix(r), known[at]
 		}
+		out = slices.AppendSeq(out, maps.Values(byName))
 	}
-	return out.String()
+	slices.SortFunc(out, compareResources)
+	return out
 }
 
-// Upstream's table of storage paths, which its own test proves against a server.
-func readPlaces(kubernetesDir string) map[string]stored {
-	source, err := os.ReadFile(kubernetesDir + "/test/integration/etcd/data.go")
-	must(err)
-	entry := regexp.MustCompile(`(?s)gvr\("([^"]*)", "([^"]*)", "([^"]*)"\): \{(.*?)\n\t\t\}`)
-	path := regexp.MustCompile(`ExpectedEtcdPath:\s*"/registry/(.*?)/?("|[^/"]*",)`)
-	expected := regexp.MustCompile(`ExpectedGVK:\s*gvkP\("([^"]*)", "([^"]*)", "[^"]*"\)`)
-	out := map[string]stored{}
-	for _, found := range entry.FindAllStringSubmatch(string(source), -1) {
-		group, version, resource, body := found[1], found[2], found[3], found[4]
-		at := path.FindStringSubmatch(body)
-		if at == nil {
-			log.Panicf("no path for %s", resource)
-		}
-		groupVersion := strings.TrimPrefix(group+"/"+version, "/")
-		place := stored{at[1], groupVersion}
-		if other := expected.FindStringSubmatch(body); other != nil {
-			place.version = strings.TrimPrefix(other[1]+"/"+other[2], "/")
-		}
-		out[groupVersion+" "+resource] = place
+// supplemented returns the resources of the libraries' release.
+func supplemented(served []*resourceInfo, extra supplement) []*resourceInfo {
+	storage := map[schema.GroupResource]schema.GroupVersion{}
+	for _, r := range served {
+		storage[r.groupResource()] = r.storage
 	}
-	return out
+	for name, version := range extra.storage {
+		storage[name] = schema.GroupVersion{Group: name.Group, Version: version}
+	}
+	all := slices.Concat(extra.resources, served)
+	slices.SortStableFunc(all, compareResources)
+	all = slices.CompactFunc(all, func(a, b *resourceInfo) bool { return compareResources(a, b) == 0 })
+	for _, r := range all {
+		if r.storage = storage[r.groupResource()]; r.prefix != "" && r.storage.Empty() {
+			log.Panicf("supplement.txt: %s needs a storage version", r.groupResource())
+		}
+	}
+	return all
+}
+
+// resourceTable writes one line per resource and one indented line per subresource.
+func resourceTable(all []*resourceInfo) string {
+	var out strings.Builder
+	list := func(key string, values []string) {
+		if len(values) > 0 {
+			fmt.Fprintf(&out, " %s=%s", key, strings.Join(values, ","))
+		}
+	}
+	for _, r := range all {
+		scope := "cluster"
+		if r.Namespaced {
+			scope = "namespaced"
+		}
+		fmt.Fprintf(&out, "resource %s %s %s %s %s", r.version, r.Name, r.SingularName, r.Kind, scope)
+		list("verbs", r.Verbs)
+		list("categories", r.Categories)
+		list("short", r.ShortNames)
+		if r.prefix != "" {
+			fmt.Fprintf(&out, " key=%s storage=%s hash=%s", r.prefix, r.storage, storageHash(r.storage, r.Kind))
+		}
+		for _, sub := range r.subresources {
+			kind := sub.Kind
+			if sub.Version != "" {
+				kind = schema.GroupVersion{Group: sub.Group, Version: sub.Version}.String() + "." + kind
+			}
+			fmt.Fprintf(&out, "\n %s %s", sub.Name, kind)
+			list("verbs", sub.Verbs)
+		}
+		out.WriteByte('\n')
+	}
+	return out.String()
 }

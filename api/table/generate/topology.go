@@ -1,12 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 
+	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/yaml"
 )
 
@@ -19,11 +20,13 @@ type topology struct {
 func (t topology) words(full, field string) []string { return t.fields[full+" "+field] }
 
 type property struct {
-	Default  any        `json:"default"`
-	ListType string     `json:"x-kubernetes-list-type"`
-	Keys     []string   `json:"x-kubernetes-list-map-keys"`
-	MapType  string     `json:"x-kubernetes-map-type"`
-	AllOf    []property `json:"allOf"`
+	Default  any       `json:"default"`
+	ListType string    `json:"x-kubernetes-list-type"`
+	Keys     []string  `json:"x-kubernetes-list-map-keys"`
+	MapType  string    `json:"x-kubernetes-map-type"`
+	Enum     []string  `json:"enum"`
+	Items    *property `json:"items"`
+	Values   *property `json:"additionalProperties"`
 }
 
 type definition struct {
@@ -32,34 +35,42 @@ type definition struct {
 	MapType    string              `json:"x-kubernetes-map-type"`
 }
 
-// The OpenAPI v3 documents first; for group versions that 1.36 no longer serves, the apply configurations' schema.
-func readTopology(kubernetesDir, clientDir string) topology {
+// The models of served types first; for group versions that 1.36 no longer serves, the apply configurations' schema.
+func readTopology(served *models, scheme *runtime.Scheme) topology {
 	out := topology{map[string][]string{}, map[string]bool{}}
-	documents, err := filepath.Glob(kubernetesDir + "/api/openapi-spec/v3/*.json")
-	must(err)
 	known := map[string]bool{}
-	for _, path := range documents {
-		var document struct {
-			Components struct{ Schemas map[string]definition }
+	for full, d := range served.definitions() {
+		known[full] = true
+		if d.MapType == "atomic" {
+			out.atomic[full] = true
 		}
-		text, err := os.ReadFile(path)
-		must(err)
-		must(json.Unmarshal(text, &document))
-		for full, d := range document.Components.Schemas {
-			if known[full] {
-				continue
-			}
-			known[full] = true
-			if d.MapType == "atomic" {
-				out.atomic[full] = true
-			}
-			for field, p := range d.Properties {
-				out.fields[full+" "+field] = p.words(contains(d.Required, field))
+		for field, p := range d.Properties {
+			out.fields[full+" "+field] = p.words(contains(d.Required, field))
+		}
+	}
+	out.readApplyConfigurations(served.library.dirs["k8s.io/client-go/kubernetes/scheme"]+"/../..", known)
+
+	// The apply configurations' schema has no enumerations, so these come from the markers for unserved types too.
+	every := &models{served.library, map[string]object{}, served.fromServer}
+	for _, t := range scheme.AllKnownTypes() {
+		if strings.HasPrefix(t.PkgPath(), "k8s.io/api/") {
+			every.add(t)
+		}
+	}
+	for full, d := range every.definitions() {
+		for field, p := range d.Properties {
+			p = *cmp.Or(p.Items, p.Values, &p)
+			key := full + " " + field
+			if words, ok := out.fields[key]; ok && len(p.Enum) > 0 {
+				out.fields[key] = append(words, "enum="+strings.ReplaceAll(strings.Join(p.Enum, ","), " ", "+"))
 			}
 		}
 	}
-	out.readApplyConfigurations(clientDir, known)
-	out.readEnums(kubernetesDir)
+	return out
+}
+
+func (m *models) definitions() (out map[string]definition) {
+	must(json.Unmarshal(marshal(m.byName), &out))
 	return out
 }
 
