@@ -1,300 +1,208 @@
-//! What a Service says of its addresses within the cluster, made whole: `clusterIP`, `clusterIPs`, `ipFamilies` and
-//! `ipFamilyPolicy`, of which clients may leave out most.
+//! Completes a Service's `clusterIP`, `clusterIPs`, `ipFamilies` and `ipFamilyPolicy`, most of which clients may omit.
 //!
-//! Promises: whoever sends again what he sent at first gets what he has got; one family becomes two, or two one, only when he
-//! says so. Does not: choose addresses.
-//! Source: k8s.io/kubernetes `pkg/registry/core/service/storage/{storage,alloc}.go`.
+//! A create is treated as an update of a Service without addresses. Sending the same manifest again changes nothing, and the
+//! number of families changes only with the policy. [`super::family_rules`] rejects what cannot be granted. No address is
+//! chosen here.
 
-use fairlead_api::field::{Error, Path};
+use fairlead_api::field::Error;
 use fairlead_api::gvk::GroupVersion;
-use fairlead_api::object::{Map, Object, Value};
+use fairlead_api::object::{Object, Value};
 use fairlead_api::status::Status;
-use fairlead_kinds::Errors;
-use fairlead_kinds::check::{Cursor, ip};
+use fairlead_kinds::check::ip;
+use fairlead_typed::core_v1::{Service, ServiceSpec};
+use fairlead_typed::{Kind as _, Struct as _};
+
+use super::family_rules::Request;
 
 pub(super) const V4: &str = "IPv4";
 pub(super) const V6: &str = "IPv6";
 
-const SINGLE: &str = "SingleStack";
+pub(super) const SINGLE: &str = "SingleStack";
 const PREFER: &str = "PreferDualStack";
-const REQUIRE: &str = "RequireDualStack";
+pub(super) const REQUIRE: &str = "RequireDualStack";
 
-/// The addresses of a Service and what they are to be.
+const HEADLESS: &str = "None";
+
+/// The address fields of a Service. An empty field is unset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Addresses {
-    kind: String,
+    service_type: String,
     has_selector: bool,
-    first: String,
-    /// One for each family; those that are still to be found are missing, or empty.
+    /// `clusterIP`.
+    primary: String,
+    /// `clusterIPs`: one per family. Those that are not allocated yet are missing or empty.
     pub(super) all: Vec<String>,
     pub(super) families: Vec<String>,
-    policy: String,
+    pub(super) policy: String,
 }
 
-/// What an update, or a creation, does to the addresses that are taken.
+/// The allocations that a write needs.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Changes {
-    /// Places in `clusterIPs` to take an address for.
+    /// Indexes in `clusterIPs` to allocate.
     pub(super) take: Vec<usize>,
-    /// Addresses that are no longer needed.
+    /// Addresses to release after the write.
     pub(super) free: Vec<String>,
 }
 
-pub(super) fn family_of(address: &str) -> &'static str {
-    if ip::is_v6(address) { V6 } else { V4 }
-}
-
-fn other(family: &str) -> &'static str {
-    if family == V4 { V6 } else { V4 }
-}
-
-/// Why the Service is refused.
-pub(super) fn invalid(service: &Object, errors: &[Error]) -> Status {
-    Status::invalid(&GroupVersion::of("", "v1").kind("Service"), service.name(), errors)
-}
-
 impl Addresses {
-    pub(super) fn of(service: &Object) -> Addresses {
-        let spec = Cursor::field(service, "spec");
-        let text = |name| spec.get(name).text().to_owned();
-        let texts = |name| spec.get(name).texts().map(str::to_owned).collect();
+    fn of(service: &Object) -> Addresses {
+        let spec = Service::from_ref(service).spec();
         Addresses {
-            kind: text("type"),
-            has_selector: !spec.get("selector").is_empty(),
-            first: text("clusterIP"),
-            all: texts("clusterIPs"),
-            families: texts("ipFamilies"),
-            policy: text("ipFamilyPolicy"),
+            service_type: spec.type_().to_owned(),
+            has_selector: !spec.selector().is_empty(),
+            primary: spec.cluster_ip().to_owned(),
+            all: spec.cluster_ips().iter().map(str::to_owned).collect(),
+            families: spec.ip_families().iter().map(str::to_owned).collect(),
+            policy: spec.ip_family_policy().unwrap_or_default().to_owned(),
         }
     }
 
-    /// Those of a stored Service, also of one that was stored before there were lists and families.
-    pub(super) fn stored(service: &Object, primary: &'static str) -> Addresses {
+    /// Reads a stored Service. One that was written before dual-stack existed has only `clusterIP`; the rest is derived.
+    pub(super) fn stored(service: &Object, default_family: &'static str) -> Addresses {
         let mut stored = Addresses::of(service);
-        if stored.all.is_empty() && !stored.first.is_empty() {
-            stored.all.push(stored.first.clone());
+        if stored.all.is_empty() {
+            stored.all = list_of(&stored.primary);
         }
-        if stored.is_external() || !stored.families.is_empty() {
-            return stored;
+        if stored.families.is_empty() && !stored.is_external() {
+            let headless_count = if stored.has_selector { 1 } else { 2 };
+            let count = if stored.is_headless() { headless_count } else { stored.all.len() };
+            stored.fill_families(default_family, count);
+            stored.policy = if count == 2 { REQUIRE } else { SINGLE }.to_owned();
         }
-        stored.families = match (stored.is_headless(), stored.has_selector) {
-            (true, false) => vec![primary.to_owned(), other(primary).to_owned()],
-            (true, true) => vec![primary.to_owned()],
-            (false, _) => stored.all.iter().map(|address| family_of(address).to_owned()).collect(),
-        };
-        stored.policy = if stored.families.len() == 2 { REQUIRE } else { SINGLE }.to_owned();
         stored
     }
 
     pub(super) fn write(&self, service: &mut Object) {
-        let spec = service.fields.map_entry("spec");
-        let mut text = |name: &'static str, value: &str| match value {
-            "" => spec.remove(name),
-            value => spec.insert(name, value),
-        };
-        text("clusterIP", &self.first);
-        text("ipFamilyPolicy", &self.policy);
-        list(spec, "clusterIPs", &self.all);
-        list(spec, "ipFamilies", &self.families);
+        let spec = ServiceSpec::from_map_mut(service.fields.map_entry("spec"));
+        spec.set_cluster_ip(self.primary.as_str());
+        spec.clear_cluster_ips();
+        spec.clear_ip_families();
+        spec.clear_ip_family_policy();
+        if !self.policy.is_empty() {
+            spec.set_ip_family_policy(self.policy.as_str());
+        }
+        self.all.iter().for_each(|address| spec.cluster_ips_mut().push(address.as_str()));
+        self.families.iter().for_each(|family| spec.ip_families_mut().push(family.as_str()));
     }
 
-    /// Sets the address at this place.
+    /// Sets the address at an index of `clusterIPs`.
     pub(super) fn set(&mut self, at: usize, address: String) {
         self.all.resize(self.all.len().max(at + 1), String::new());
-        if at == 0 {
-            self.first.clone_from(&address);
-        }
         self.all[at] = address;
+        self.primary.clone_from(&self.all[0]);
     }
 
     fn is_external(&self) -> bool {
-        self.kind == "ExternalName"
+        self.service_type == "ExternalName"
     }
 
     fn is_headless(&self) -> bool {
-        self.all.first().is_some_and(|first| first == "None")
+        self.all.first().is_some_and(|first| first == HEADLESS)
     }
 
-    /// Whether addresses are taken for it.
+    /// Whether its addresses come from the cluster's ranges.
     pub(super) fn are_taken(&self) -> bool {
         !self.is_external() && !self.is_headless()
     }
 
-    /// Takes from the stored state what a client has left out, and lets the one address and the list say the same.
-    fn keep(&mut self, old: &Addresses) {
-        if !old.is_external() && !self.is_external() {
-            if self.first.is_empty() {
-                self.first.clone_from(&old.first);
-            }
-            if self.all.is_empty() {
-                self.all.clone_from(&old.all);
-            }
-        }
-        if self.all.is_empty() && self.first == old.first {
-            self.all.clone_from(&old.all);
-        }
-        if self.first != old.first && self.all == old.all {
-            // An old client, that knows the one address only, has changed or cleared it.
-            self.all = Some(self.first.clone()).filter(|first| !first.is_empty()).into_iter().collect();
-        }
+    /// A headless Service without a selector may have any families, since the cluster provides neither addresses nor endpoints.
+    pub(super) fn is_unmanaged(&self) -> bool {
+        self.primary == HEADLESS && !self.has_selector
     }
 
-    /// Whether it would take two families, has what it has, and so is to stay as it is, whatever the cluster has now.
-    fn is_settled(&self, old: &Addresses) -> bool {
-        self.kind == old.kind
-            && !self.is_external()
-            && self.policy == PREFER
-            && matches!(old.policy.as_str(), "" | PREFER)
-            && self.all == old.all
-            && self.families == old.families
+    /// The addresses for which `ipFamilies` has no entry: their indexes and families.
+    pub(super) fn implied_families(&self) -> impl Iterator<Item = (usize, &'static str)> {
+        let addresses = if self.is_headless() { &[] } else { self.all.as_slice() };
+        addresses.iter().map(|address| if ip::is_v6(address) { V6 } else { V4 }).enumerate().skip(self.families.len())
     }
 
-    fn complain(&self, errors: &mut Errors, detail: &str) {
-        errors.push(Error::invalid(&Path::new("spec").child("ipFamilyPolicy"), self.policy.as_str(), detail));
-    }
-
-    /// One family instead of two comes with its policy, and two instead of one as well.
-    fn fit_policy(&mut self, old: Option<&Addresses>, errors: &mut Errors) {
-        if let Some(old) = old {
-            if self.policy == SINGLE {
-                if self.all == old.all {
-                    self.all.truncate(1);
-                }
-                if self.families == old.families {
-                    self.families.truncate(1);
-                }
-            } else {
-                if !self.all.is_empty() && self.all.len() < old.all.len() {
-                    self.complain(errors, "must be 'SingleStack' to release the secondary cluster IP");
-                }
-                if !self.families.is_empty() && self.families.len() < old.families.len() {
-                    self.complain(errors, "must be 'SingleStack' to release the secondary IP family");
-                }
-            }
-        }
-        let many = "must be 'RequireDualStack' or 'PreferDualStack' when multiple";
-        if self.policy == SINGLE && self.all.len() == 2 {
-            self.complain(errors, &format!("{many} cluster IPs are specified"));
-        }
-        if self.policy == SINGLE && self.families.len() == 2 {
-            self.complain(errors, &format!("{many} IP families are specified"));
-        }
-    }
-
-    /// Addresses say their families.
-    fn infer_families(&mut self, offered: &[&'static str], errors: &mut Errors) {
-        if self.is_headless() {
-            return;
-        }
-        for (at, address) in self.all.iter().enumerate().skip(self.families.len()) {
-            let family = family_of(address);
-            if offered.contains(&family) {
-                self.families.push(family.to_owned());
-            } else {
-                let path = Path::new("spec").child("clusterIPs").index(at);
-                let detail = format!("{family} is not configured on this cluster");
-                errors.push(Error::invalid(&path, texts(&self.all), detail));
+    /// Extends `ipFamilies` to at least `count` entries: by the addresses, then by the unused families, the default one first.
+    fn fill_families(&mut self, default_family: &'static str, count: usize) {
+        let implied: Vec<String> = self.implied_families().map(|(_, family)| family.to_owned()).collect();
+        self.families.extend(implied);
+        for candidate in [default_family, V4, V6] {
+            if self.families.len() < count && !self.families.iter().any(|family| family == candidate) {
+                self.families.push(candidate.to_owned());
             }
         }
     }
 
-    /// Families that nobody has named.
-    fn choose_families(&mut self, offered: &[&'static str], errors: &mut Errors) {
-        let is_free = self.first == "None" && !self.has_selector; // its endpoints are whatever its owner says
-        if !is_free {
-            if self.policy == REQUIRE && offered.len() < 2 {
-                self.complain(errors, "this cluster is not configured for dual-stack services");
-            }
-            for (at, family) in
-                self.families.iter().enumerate().filter(|(_, family)| !offered.contains(&family.as_str()))
-            {
-                let path = Path::new("spec").child("ipFamilies").index(at);
-                errors.push(Error::invalid(&path, family.as_str(), "not configured on this cluster"));
-            }
-            if !errors.is_empty() {
-                return;
-            }
+    /// Takes omitted addresses from the stored Service, unless the type changes from or to ExternalName.
+    fn with_addresses_of(mut self, stored: &Addresses) -> Addresses {
+        let inherits = !self.is_external() && !stored.is_external();
+        if inherits && self.primary.is_empty() {
+            self.primary.clone_from(&stored.primary);
         }
-        if self.families.is_empty() {
-            self.families.extend(offered.first().map(|family| (*family).to_owned()));
+        // A client that knows only `clusterIP` omits the list or sends it back unchanged. The list then follows `clusterIP`.
+        let same_primary = self.primary == stored.primary;
+        if self.all == stored.all || self.all.is_empty() && (inherits || same_primary) {
+            self.all = if same_primary { stored.all.clone() } else { list_of(&self.primary) };
         }
-        if let [one] = self.families.as_slice()
-            && self.policy != SINGLE
-            && (is_free || offered.len() == 2)
-        {
-            self.families.push(other(one).to_owned());
-        }
+        self
     }
 
-    /// What becomes of the addresses that are taken.
-    fn changes(&self, old: Option<&Addresses>) -> Changes {
-        let all = || if self.are_taken() { (0..self.families.len()).collect() } else { Vec::new() };
-        let Some(old) = old.filter(|old| !old.is_external()) else {
-            return Changes { take: all(), free: Vec::new() };
-        };
-        if old.is_headless() {
+    /// Whether an update repeats a PreferDualStack Service. It keeps its families even if the cluster's have changed.
+    fn repeats_preference(&self, stored: &Addresses) -> bool {
+        let [sent, kept] = [self, stored].map(|each| (&each.service_type, &each.all, &each.families));
+        self.policy == PREFER && [PREFER, ""].contains(&stored.policy.as_str()) && sent == kept
+    }
+
+    /// The difference between the addresses that the stored Service holds and those that this one needs.
+    fn changes_from(&self, stored: &Addresses) -> Changes {
+        let [held, needed] = [stored, self].map(|each| if each.is_external() { 0 } else { each.families.len() });
+        if stored.is_headless() || self.is_headless() && held == 0 {
             return Changes::default();
         }
-        if self.is_external() {
-            return Changes { take: Vec::new(), free: old.all.clone() };
-        }
-        match (old.families.len(), self.families.len()) {
-            (1, 2) => Changes { take: vec![1], free: Vec::new() },
-            (2, 1) => Changes { take: Vec::new(), free: old.all.get(1).cloned().into_iter().collect() },
-            _ => Changes::default(),
-        }
+        Changes { take: (held..needed).collect(), free: stored.all.iter().take(held).skip(needed).cloned().collect() }
     }
 }
 
-/// Makes a Service's addresses whole, of the families that the cluster offers, its first one first. Returns them, and what to
-/// take and to free.
+/// Completes the address fields of a Service. `offered` lists the cluster's families, the default one first.
 pub(super) fn settle(
     service: &mut Object,
     old: Option<&Object>,
     offered: &[&'static str],
 ) -> Result<(Addresses, Changes), Status> {
-    let mut new = Addresses::of(service);
-    let before = old.map(|old| Addresses::stored(old, offered.first().copied().unwrap_or(V4)));
-    match &before {
-        Some(old) => new.keep(old),
-        None if new.all.is_empty() && !new.first.is_empty() => new.all.push(new.first.clone()),
-        None => {}
-    }
-    if new.is_external() || before.as_ref().is_some_and(|old| new.is_settled(old)) {
+    let default_family = offered.first().copied().unwrap_or(V4);
+    let stored = old.map(|old| Addresses::stored(old, default_family)).unwrap_or_default();
+    let mut new = Addresses::of(service).with_addresses_of(&stored);
+    if !new.is_external() && !new.repeats_preference(&stored) {
+        let default_policy = if new.is_unmanaged() { REQUIRE } else { SINGLE };
+        let policy = [&new.policy, &stored.policy].into_iter().find(|policy| !policy.is_empty());
+        new.policy = policy.map_or(default_policy, String::as_str).to_owned();
         new.write(service);
-        let changes = if new.is_external() { new.changes(before.as_ref()) } else { Changes::default() };
-        return Ok((new, changes));
-    }
-    if new.policy.is_empty() {
-        let is_free = new.first == "None" && !new.has_selector;
-        let kept = before.as_ref().map(|old| old.policy.as_str()).filter(|policy| !policy.is_empty());
-        new.policy = kept.unwrap_or(if is_free { REQUIRE } else { SINGLE }).to_owned();
-    }
-    new.write(service);
-    let mut errors = fairlead_kinds::service_addresses(service, old);
-    if errors.is_empty() {
-        new.fit_policy(before.as_ref(), &mut errors);
-        new.infer_families(offered, &mut errors);
-    }
-    if errors.is_empty() {
-        new.choose_families(offered, &mut errors);
-    }
-    if !errors.is_empty() {
-        return Err(invalid(service, &errors));
+        reject(service, fairlead_kinds::service_addresses(service, old))?;
+
+        // Setting SingleStack is enough to give up the second family: lists that were left as they were are shortened.
+        for (list, before) in [(&mut new.all, &stored.all), (&mut new.families, &stored.families)] {
+            if new.policy == SINGLE && list == before {
+                list.truncate(1);
+            }
+        }
+        reject(service, Request { new: &new, stored: &stored, offered }.violations())?;
+        let is_dual = new.policy != SINGLE && (offered.len() == 2 || new.is_unmanaged());
+        new.fill_families(default_family, if is_dual { 2 } else { offered.len().min(1) });
     }
     new.write(service);
-    let changes = new.changes(before.as_ref());
+    let changes = new.changes_from(&stored);
     Ok((new, changes))
 }
 
+fn reject(service: &Object, errors: Vec<Error>) -> Result<(), Status> {
+    if errors.is_empty() { Ok(()) } else { Err(invalid(service, &errors)) }
+}
+
+/// The response to a Service with these validation errors.
+pub(super) fn invalid(service: &Object, errors: &[Error]) -> Status {
+    Status::invalid(&GroupVersion::of("", "v1").kind("Service"), service.name(), errors)
+}
+
+/// A list of strings as the value in a validation error.
 pub(super) fn texts(all: &[String]) -> Value {
     Value::List(all.iter().map(|text| Value::from(text.as_str())).collect())
 }
 
-fn list(spec: &mut Map, name: &'static str, all: &[String]) {
-    if all.is_empty() {
-        spec.remove(name);
-    } else {
-        spec.insert(name, texts(all));
-    }
+fn list_of(address: &str) -> Vec<String> {
+    if address.is_empty() { Vec::new() } else { vec![address.to_owned()] }
 }

@@ -11,6 +11,7 @@
 
 mod addresses;
 mod families;
+mod family_rules;
 mod ledger;
 mod network;
 mod node_ports;
