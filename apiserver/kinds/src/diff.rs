@@ -1,9 +1,10 @@
 //! The difference of two values, for people who are told that they changed what stays: a unified diff over their JSON,
 //! with three lines around each hunk.
 //!
-//! Which lines are taken for the same is decided as Python's difflib does, of which upstream uses a port.
-//! Source: github.com/pmezard/go-difflib, apimachinery `pkg/util/diff/diff.go`.
+//! Hunks are those in kube-apiserver's messages: the longest run of lines that both sides share is kept, the earliest one on a
+//! tie, and so on before and after it.
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::ops::Range;
 
@@ -32,59 +33,70 @@ fn lines(value: &Value) -> Vec<String> {
     String::from_utf8_lossy(&indented).lines().map(line).collect()
 }
 
-/// The longest run of lines that both texts have within a change: the first one, if there are several.
-fn longest(old: &[String], new: &[String], places: &HashMap<&str, Vec<usize>>, within: &Change) -> Change {
-    let (mut best, mut lengths) = ((within.old.start, within.new.start, 0), HashMap::<usize, usize>::new());
-    for at in within.old.clone() {
-        let mut longer = HashMap::new();
-        for &place in places.get(old[at].as_str()).into_iter().flatten().filter(|place| within.new.contains(place)) {
-            let length = 1 + place.checked_sub(1).and_then(|before| lengths.get(&before)).copied().unwrap_or_default();
-            longer.insert(place, length);
-            if length > best.2 {
-                best = (at + 1 - length, place + 1 - length, length);
-            }
-        }
-        lengths = longer;
+impl Change {
+    fn without_common_start(self, old: &[String], new: &[String]) -> Change {
+        let common = self.old.clone().zip(self.new.clone()).take_while(|(a, b)| old[*a] == new[*b]).count();
+        Change { old: self.old.start + common..self.old.end, new: self.new.start + common..self.new.end }
     }
-    let (mut from, mut to, mut length) = best;
-    // Common lines may not begin a run, but belong to it.
-    while from > within.old.start && to > within.new.start && old[from - 1] == new[to - 1] {
-        (from, to, length) = (from - 1, to - 1, length + 1);
+
+    fn without_common_end(self, old: &[String], new: &[String]) -> Change {
+        let common = self.old.clone().rev().zip(self.new.clone().rev()).take_while(|(a, b)| old[*a] == new[*b]).count();
+        Change { old: self.old.start..self.old.end - common, new: self.new.start..self.new.end - common }
     }
-    while from + length < within.old.end && to + length < within.new.end && old[from + length] == new[to + length] {
-        length += 1;
-    }
-    Change { old: from..from + length, new: to..to + length }
 }
 
-/// Where each line is that a run may begin with.
-fn places(new: &[String]) -> HashMap<&str, Vec<usize>> {
-    let mut places = HashMap::<&str, Vec<usize>>::new();
-    new.iter().enumerate().for_each(|(at, line)| places.entry(line).or_default().push(at));
-    if new.len() >= MANY_LINES {
-        places.retain(|_, places| places.len() <= new.len() / 100 + 1);
+/// Consecutive lines that both sides have: where they start on each side, and how many they are.
+#[derive(Clone, Copy)]
+struct Run {
+    old: usize,
+    new: usize,
+    length: usize,
+}
+
+impl Run {
+    /// All runs that cannot be extended. A line that is too frequent is part of none.
+    fn all(old: &[String], new: &[String]) -> Vec<Run> {
+        let mut by_line = HashMap::<&str, Vec<usize>>::new();
+        new.iter().enumerate().for_each(|(at, line)| by_line.entry(line).or_default().push(at));
+        let is_rare = |found: &&Vec<usize>| new.len() < MANY_LINES || found.len() <= new.len() / 100 + 1;
+        let partners: Vec<&[usize]> =
+            old.iter().map(|line| by_line.get(line.as_str()).filter(is_rare).map_or(&[][..], Vec::as_slice)).collect();
+        let is_pair = |a: usize, b: usize| partners.get(a).is_some_and(|found| found.binary_search(&b).is_ok());
+        let pairs = partners.iter().enumerate().flat_map(|(a, found)| found.iter().map(move |b| (a, *b)));
+        let starts = pairs.filter(|(a, b)| *a == 0 || *b == 0 || !is_pair(a - 1, b - 1));
+        starts
+            .map(|(a, b)| Run { old: a, new: b, length: (0..).take_while(|n| is_pair(a + n, b + n)).count() })
+            .collect()
     }
-    places
+
+    fn clipped_to(self, area: &Change) -> Option<Run> {
+        let skipped = area.old.start.saturating_sub(self.old).max(area.new.start.saturating_sub(self.new));
+        let end = self.length.min(area.old.end.saturating_sub(self.old)).min(area.new.end.saturating_sub(self.new));
+        (skipped < end).then(|| Run { old: self.old + skipped, new: self.new + skipped, length: end - skipped })
+    }
 }
 
 fn changes(old: &[String], new: &[String]) -> Vec<Change> {
-    let (mut places, mut after) = (places(new), 0);
-    if old.len().max(new.len()) > SEARCHED_LINES_MAX {
-        places.clear();
-        after = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count();
-    }
-    let (mut found, mut open) = (Vec::new(), vec![Change { old: 0..old.len() - after, new: 0..new.len() - after }]);
-    while let Some(change) = open.pop() {
-        let same = longest(old, new, &places, &change);
-        if same.old.is_empty() {
-            found.push(change);
+    let whole = Change { old: 0..old.len(), new: 0..new.len() };
+    let mut pending = match old.len().max(new.len()) > SEARCHED_LINES_MAX {
+        true => vec![(whole.without_common_end(old, new), Vec::new())],
+        false => vec![(whole, Run::all(old, new))],
+    };
+    let mut found = Vec::new();
+    while let Some((area, runs)) = pending.pop() {
+        let Some(kept) = runs.iter().min_by_key(|run| (Reverse(run.length), run.old, run.new)) else {
+            let change = area.without_common_start(old, new);
+            found.extend(Some(change).filter(|change| !change.old.is_empty() || !change.new.is_empty()));
             continue;
+        };
+        let before = Change { old: area.old.start..kept.old, new: area.new.start..kept.new };
+        let after = Change { old: kept.old + kept.length..area.old.end, new: kept.new + kept.length..area.new.end };
+        // The earlier part is pushed last, so that changes are found in order.
+        for part in [after.without_common_start(old, new), before.without_common_end(old, new)] {
+            let inside = runs.iter().filter_map(|run| run.clipped_to(&part)).collect();
+            pending.push((part, inside));
         }
-        open.push(Change { old: change.old.start..same.old.start, new: change.new.start..same.new.start });
-        open.push(Change { old: same.old.end..change.old.end, new: same.new.end..change.new.end });
     }
-    found.retain(|change| !(change.old.is_empty() && change.new.is_empty()));
-    found.sort_by_key(|change| (change.old.start, change.new.start));
     found
 }
 

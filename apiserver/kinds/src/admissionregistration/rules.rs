@@ -8,6 +8,8 @@ use fairlead_api::object::{Map, Value};
 
 use crate::check::{Cursor, names, selector};
 use crate::edit;
+use crate::rule_table::Problem::{Invalid, Required};
+use crate::rule_table::report;
 use crate::strategy::Errors;
 
 const OPERATIONS: [&str; 5] = ["*", "CONNECT", "CREATE", "DELETE", "UPDATE"];
@@ -65,43 +67,36 @@ pub(super) fn rule(rule: &Cursor<'_>, errors: &mut Errors) {
     }
 }
 
+/// An entry must not be covered by a wildcard in the same list.
 fn of_resources(resources: &Cursor<'_>, errors: &mut Errors) {
-    if resources.is_empty() {
-        resources.required(errors, "");
+    let entries: Vec<&str> = resources.texts().collect();
+    let mut earlier = BTreeSet::new();
+    for (entry, text) in resources.items().zip(&entries) {
+        let wildcards = text.split_once('/').map(|(resource, sub)| [format!("{resource}/*"), format!("*/{sub}")]);
+        let covering = wildcards.iter().flatten().filter(|wildcard| earlier.contains(wildcard.as_str()));
+        entry.invalid_each(
+            errors,
+            covering.map(|wildcard| format!("if '{wildcard}' is present, must not specify {text}")),
+        );
+        report(errors, &[(text.is_empty(), &entry, Required(""))]);
+        earlier.insert(*text);
     }
-    // Resources of which all parts are named, and parts that are named of all resources.
-    let (mut whole, mut everywhere) = (BTreeSet::new(), BTreeSet::new());
-    let mut ends_without_part = false;
-    for each in resources.items() {
-        let text = each.text();
-        if text.is_empty() {
-            each.required(errors, "");
-            continue;
-        }
-        let Some((resource, part)) = text.split_once('/') else {
-            ends_without_part = text != "*";
-            continue;
-        };
-        if whole.contains(resource) {
-            each.invalid(errors, format!("if '{resource}/*' is present, must not specify {text}"));
-        }
-        if everywhere.contains(part) {
-            each.invalid(errors, format!("if '*/{part}' is present, must not specify {text}"));
-        }
-        if part == "*" {
-            whole.insert(resource.to_owned());
-        }
-        if resource == "*" {
-            everywhere.insert(part.to_owned());
-        }
-    }
-    let has = |text: &str| resources.items().any(|each| each.text() == text);
-    if resources.len() > 1 && has("*/*") {
-        resources.invalid(errors, "if '*/*' is present, must not specify other resources");
-    }
-    if has("*") && ends_without_part {
-        resources.invalid(errors, "if '*' is present, must not specify other resources without subresources");
-    }
+    // kube-apiserver accepts `[pods, *]` and rejects `[*, pods]`: only the last entry without a subresource counts.
+    let last_plain = entries.iter().rfind(|text| !text.is_empty() && !text.contains('/'));
+    let rules = [
+        (entries.is_empty(), resources, Required("")),
+        (
+            entries.len() > 1 && entries.contains(&"*/*"),
+            resources,
+            Invalid("if '*/*' is present, must not specify other resources"),
+        ),
+        (
+            entries.contains(&"*") && last_plain != Some(&"*"),
+            resources,
+            Invalid("if '*' is present, must not specify other resources without subresources"),
+        ),
+    ];
+    report(errors, &rules);
 }
 
 /// `matchConstraints` of a policy, `matchResources` of a binding.

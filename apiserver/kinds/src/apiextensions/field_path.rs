@@ -1,8 +1,9 @@
 //! Paths into custom resources, as in `.spec.size` and `.spec['a.b']`: which field of a schema they name.
-//!
-//! Source: apiextensions-apiserver `pkg/apiserver/schema/cel/validation.go` (`ValidFieldPath`).
+
+use std::sync::LazyLock;
 
 use fairlead_api::object::Value;
+use regex::Regex;
 
 const END: &str = "unexpected end of JSON path";
 const NO_FIELD: &str = "does not refer to a valid field";
@@ -15,49 +16,45 @@ pub(super) struct Found<'s> {
     pub(super) schema: &'s Value,
 }
 
+/// A delimiter, a quoted string that may lack its closing quote, or a name.
+static TOKEN: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"(?s)[.\[\]]|''|'.*?[^\\]'|'.*|[^.\[\]]+").expect("the pattern is a constant"));
+
 /// The field, or what is wrong with the path.
 pub(super) fn find<'s>(path: &str, schema: &'s Value, takes_brackets: bool) -> Result<Found<'s>, String> {
-    let (mut rest, mut found) = (path, Found { names: Vec::new(), schema });
-    while let Some(delimiter) = token(&mut rest) {
-        let name = match delimiter {
-            "[" if !takes_brackets => return Err("array notation is not allowed".to_owned()),
-            "[" => {
-                let quoted = token(&mut rest).ok_or(END)?;
-                let inside = quoted.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\''));
-                unescaped(inside.ok_or_else(|| format!("expected single quoted string but got {quoted}"))?)?
-            }
-            "." => token(&mut rest).ok_or(END)?.to_owned(),
-            other => return Err(format!("expected [ or . but got: {other}")),
+    let tokens: Vec<&str> = TOKEN.find_iter(path).map(|token| token.as_str()).collect();
+    let (mut rest, mut found) = (tokens.as_slice(), Found { names: Vec::new(), schema });
+    loop {
+        (found, rest) = match rest {
+            [] => return Ok(found),
+            [".", name, rest @ ..] => (found.child((*name).to_owned())?, rest),
+            ["[", ..] if !takes_brackets => return Err("array notation is not allowed".to_owned()),
+            ["[", quoted, rest @ ..] => match (found.child(unquoted(quoted)?)?, rest) {
+                (child, ["]", rest @ ..]) => (child, rest),
+                (_, [other, ..]) => return Err(format!("expected ] but got {other}")),
+                (_, []) => return Err(END.to_owned()),
+            },
+            ["." | "["] => return Err(END.to_owned()),
+            [other, ..] => return Err(format!("expected [ or . but got: {other}")),
         };
-        let properties = found.schema.at(&["properties"]).filter(|all| all.as_map().is_some_and(|all| !all.is_empty()));
-        found.schema = match properties {
-            Some(properties) => properties.at(&[name.as_str()]),
-            None => found.schema.at(&["additionalProperties"]),
-        }
-        .ok_or(NO_FIELD)?;
-        found.names.push(name);
-        if delimiter == "[" {
-            match token(&mut rest).ok_or(END)? {
-                "]" => {}
-                other => return Err(format!("expected ] but got {other}")),
-            }
-        }
     }
-    Ok(found)
 }
 
-/// A delimiter, a text in single quotes, or what stands before the next delimiter.
-fn token<'p>(rest: &mut &'p str) -> Option<&'p str> {
-    let bytes = rest.as_bytes();
-    let is_delimiter = |byte: &u8| matches!(byte, b'.' | b'[' | b']');
-    let len = match bytes.first()? {
-        b'\'' => bytes.windows(2).position(|pair| pair[0] != b'\\' && pair[1] == b'\'').map(|at| at + 2),
-        first if is_delimiter(first) => Some(1),
-        _ => bytes.iter().position(is_delimiter),
-    };
-    let (token, behind) = rest.split_at(len.unwrap_or(bytes.len()));
-    *rest = behind;
-    Some(token)
+impl<'s> Found<'s> {
+    /// A property; or any key, if the schema has no properties and describes a map.
+    fn child(mut self, name: String) -> Result<Found<'s>, &'static str> {
+        let child = match self.schema.at(&["properties"]).and_then(Value::as_map) {
+            Some(properties) if !properties.is_empty() => properties.get(&name),
+            _ => self.schema.at(&["additionalProperties"]),
+        };
+        self.names.push(name);
+        Ok(Found { names: self.names, schema: child.ok_or(NO_FIELD)? })
+    }
+}
+
+fn unquoted(token: &str) -> Result<String, String> {
+    let inside = token.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\''));
+    unescaped(inside.ok_or_else(|| format!("expected single quoted string but got {token}"))?)
 }
 
 fn unescaped(text: &str) -> Result<String, String> {

@@ -1,13 +1,15 @@
 //! Structural schemas: the type of every field is known without looking at what stands in `allOf`, `anyOf`, `oneOf` and `not`,
 //! which may only narrow it.
 //!
-//! Source: apiextensions-apiserver `pkg/apiserver/schema/{convert,validation,complete}.go`.
+//! The rules are those of "Specifying a structural schema" in the Kubernetes documentation.
 
 use fairlead_api::field::Error;
 use fairlead_api::object::{Map, Value};
 
 use super::walk;
 use crate::check::{Cursor, pattern};
+use crate::rule_table::Problem::{Forbidden, Invalid, Required};
+use crate::rule_table::report;
 use crate::strategy::Errors;
 
 const EMBEDDED: &str = "x-kubernetes-embedded-resource";
@@ -34,11 +36,16 @@ const NOT_NESTED: [(&str, &str); 13] = [
     ("x-kubernetes-validations", "must be empty to be structural"),
 ];
 
+/// Where a schema is, which decides the rules for it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Level {
+enum Position {
     Root,
     Item,
     Field,
+    /// The first element of `allOf` in one of the above. It can hold the `anyOf` that spells out int-or-string.
+    LeadingConstraint,
+    /// Anywhere else in or below `allOf`, `anyOf`, `oneOf` or `not`.
+    Constraint,
 }
 
 /// Why this can be no structural schema at all.
@@ -68,182 +75,122 @@ fn refusal_of_one(schema: &Map) -> Option<String> {
     (!preserves).then(|| format!("internal error: '{PRESERVE}' must be true or undefined"))
 }
 
-/// Complains of what is not structural; sorted by their words, as upstream has it.
+/// Reports what is not structural, sorted by message.
 pub(super) fn judge(schema: &Cursor<'_>, errors: &mut Errors) {
-    let mut found = Errors::new();
-    structure(schema, Level::Root, &mut found);
-    complete(schema, schema, &mut found);
-    found.sort_by_cached_key(Error::to_string);
-    errors.append(&mut found);
+    let first = errors.len();
+    visit(schema, Position::Root, Some(schema), errors);
+    errors[first..].sort_by_cached_key(Error::to_string);
 }
 
-fn structure(schema: &Cursor<'_>, level: Level, errors: &mut Errors) {
-    let [items, properties, others] = ["items", "properties", "additionalProperties"].map(|name| schema.get(name));
-    match items.is_present() {
-        true => structure(&items, Level::Item, errors),
-        false if schema.get("type").text() == "array" => items.required(errors, "must be specified"),
-        false => {}
+/// Checks a schema and all below it. `declared` is set for the root and its constraints: the schema that they must stay within.
+fn visit(schema: &Cursor<'_>, position: Position, declared: Option<&Cursor<'_>>, errors: &mut Errors) {
+    use Position::{Constraint, Field, Item, LeadingConstraint};
+    let is_constraint = matches!(position, LeadingConstraint | Constraint);
+    if is_constraint {
+        constraint_rules(schema, errors)
+    } else {
+        declaration_rules(schema, position, errors)
     }
-    for (_, property) in properties.entries() {
-        structure(&property, Level::Field, errors);
+    let regular = schema.get("pattern");
+    regular.invalid_each(errors, pattern::problem(regular.text()));
+    if let Some(missing) = declared.filter(|declared| is_constraint && declared.is_absent()) {
+        missing.required(errors, format!("because it is defined in {}", schema.path()));
     }
-    if others.is_present() && level == Level::Root {
-        others.forbidden(errors, "must not be used at the root");
+    let declared = declared.filter(|declared| declared.is_present());
+
+    let [not, items, properties, others] =
+        ["not", "items", "properties", "additionalProperties"].map(|name| schema.get(name));
+    for keyword in ["allOf", "anyOf", "oneOf"] {
+        let list = schema.get(keyword);
+        let is_exempt = keyword == "anyOf" && position != Constraint && spells_int_or_string(&list);
+        for (at, each) in list.items().enumerate().filter(|_| !is_exempt) {
+            let leads = (keyword, at) == ("allOf", 0) && !is_constraint;
+            visit(&each, if leads { LeadingConstraint } else { Constraint }, declared, errors);
+        }
     }
-    if others.map().is_some() {
-        structure(&others, Level::Field, errors);
+    if not.is_present() {
+        visit(&not, Constraint, declared, errors);
     }
-    narrowing(schema, is_int_or_string(&schema.get("anyOf")), has_int_or_string_first(&schema.get("allOf")), errors);
-    kind(schema, level, errors);
-    if level == Level::Root || schema.get(EMBEDDED).truth() {
-        for name in ["kind", "apiVersion"] {
-            let property = properties.key(name);
-            let of = property.get("type");
-            if property.is_present() && of.text() != "string" {
-                of.invalid(errors, "must be string");
-            }
+
+    let (item, field, declared) = if is_constraint { (Constraint, Constraint, declared) } else { (Item, Field, None) };
+    if items.is_present() {
+        visit(&items, item, declared.map(|declared| declared.get("items")).as_ref(), errors);
+    }
+    let declared_properties = declared.map(|declared| declared.get("properties"));
+    for (name, property) in properties.entries() {
+        visit(&property, field, declared_properties.as_ref().map(|all| all.key(name)).as_ref(), errors);
+    }
+    if !is_constraint && others.map().is_some() {
+        visit(&others, Field, None, errors);
+    }
+}
+
+/// Whether a list is exactly `[{type: integer}, {type: string}]`.
+fn spells_int_or_string(list: &Cursor<'_>) -> bool {
+    list.items().all(|each| each.len() == 1) && list.items_by("type").map(|(kind, _)| kind).eq(["integer", "string"])
+}
+
+fn constraint_rules(schema: &Cursor<'_>, errors: &mut Errors) {
+    for (name, message) in NOT_NESTED {
+        let field = schema.get(name);
+        let is_unset =
+            matches!(field.value(), Value::Null | Value::Bool(false)) || field.value().as_list() == Some(&[]);
+        report(errors, &[(!is_unset, &field, Forbidden(message))]);
+    }
+    let properties = schema.get("properties");
+    let metadata = properties.key("metadata");
+    report(errors, &[(properties.has("metadata"), &metadata, Forbidden("must not be specified in a nested context"))]);
+}
+
+fn declaration_rules(schema: &Cursor<'_>, position: Position, errors: &mut Errors) {
+    const EMBEDDED_TYPE: &str = "must be object if x-kubernetes-embedded-resource is true";
+    const EMBEDDED_MAP: &str = "must not be used if x-kubernetes-embedded-resource is set";
+    const EMBEDDED_EMPTY: &str =
+        "must not be empty if x-kubernetes-embedded-resource is true without x-kubernetes-preserve-unknown-fields";
+    const SCALAR: &str = "must be false if x-kubernetes-int-or-string is true";
+    let [kind, items, properties, others] =
+        ["type", "items", "properties", "additionalProperties"].map(|name| schema.get(name));
+    let [embedded, preserve] = [EMBEDDED, PRESERVE].map(|name| schema.get(name));
+    let (is_root, is_scalar) = (position == Position::Root, schema.get(INT_OR_STRING).truth());
+    let (is_untyped, is_no_object) = (kind.text().is_empty(), !matches!(kind.text(), "" | "object"));
+    let untyped = match position {
+        Position::Root => "must not be empty at the root",
+        Position::Item => "must not be empty for specified array items",
+        _ => "must not be empty for specified object fields",
+    };
+    let rules = [
+        (is_untyped && !(embedded.truth() || preserve.truth() || is_scalar), &kind, Required(untyped)),
+        (kind.text() == "array" && items.is_absent(), &items, Required("must be specified")),
+        (is_root && is_no_object, &kind, Invalid("must be object at the root")),
+        (is_root && others.is_present(), &others, Forbidden("must not be used at the root")),
+        (is_scalar && embedded.truth(), &embedded, Invalid(SCALAR)),
+        (is_scalar && preserve.truth(), &preserve, Invalid(SCALAR)),
+        (embedded.truth() && is_untyped, &kind, Required(EMBEDDED_TYPE)),
+        (embedded.truth() && is_no_object, &kind, Invalid(EMBEDDED_TYPE)),
+        (embedded.truth() && others.is_present(), &others, Forbidden(EMBEDDED_MAP)),
+        (embedded.truth() && !preserve.truth() && properties.is_empty(), &properties, Required(EMBEDDED_EMPTY)),
+    ];
+    report(errors, &rules);
+    if is_root || embedded.truth() {
+        resource_rules(&properties, is_root, errors);
+    }
+}
+
+/// The fields that every resource has keep their types. At the root, only the names in `metadata` can be restricted.
+fn resource_rules(properties: &Cursor<'_>, is_root: bool, errors: &mut Errors) {
+    for (name, expected) in [("apiVersion", "string"), ("kind", "string"), ("metadata", "object")] {
+        let property = properties.key(name);
+        if property.is_present() && property.get("type").text() != expected {
+            property.get("type").invalid(errors, format!("must be {expected}"));
         }
     }
     let metadata = properties.key("metadata");
-    if metadata.is_present() {
-        metadata_of(&metadata, level, schema.get(EMBEDDED).truth(), errors);
-    }
-}
-
-fn kind(schema: &Cursor<'_>, level: Level, errors: &mut Errors) {
-    let [kind, embedded, int_or_string, preserve] =
-        ["type", EMBEDDED, INT_OR_STRING, PRESERVE].map(|name| schema.get(name));
-    if int_or_string.truth() {
-        for other in [&preserve, &embedded].into_iter().filter(|other| other.truth()) {
-            other.invalid(errors, format!("must be false if {INT_OR_STRING} is true"));
-        }
-    }
-    match kind.text() {
-        "" if embedded.truth() => kind.required(errors, format!("must be object if {EMBEDDED} is true")),
-        "" if int_or_string.truth() || preserve.truth() => {}
-        "" => kind.required(
-            errors,
-            match level {
-                Level::Root => "must not be empty at the root",
-                Level::Item => "must not be empty for specified array items",
-                Level::Field => "must not be empty for specified object fields",
-            },
-        ),
-        "object" => {}
-        _ => {
-            if embedded.truth() {
-                kind.invalid(errors, format!("must be object if {EMBEDDED} is true"));
-            }
-            if level == Level::Root {
-                kind.invalid(errors, "must be object at the root");
-            }
-        }
-    }
-    if embedded.truth() {
-        let (properties, others) = (schema.get("properties"), schema.get("additionalProperties"));
-        if others.is_present() {
-            others.forbidden(errors, format!("must not be used if {EMBEDDED} is set"));
-        }
-        if !preserve.truth() && properties.is_empty() {
-            properties.required(errors, format!("must not be empty if {EMBEDDED} is true without {PRESERVE}"));
-        }
-    }
-}
-
-/// What metadata is like is known: at the root only names can be narrowed.
-fn metadata_of(metadata: &Cursor<'_>, level: Level, is_embedded: bool, errors: &mut Errors) {
-    let kind = metadata.get("type");
-    if kind.text() != "object" && (level == Level::Root || is_embedded) {
-        kind.invalid(errors, "must be object");
-    }
-    let is_known = |(name, value): (&str, &Value)| match name {
-        "type" | "default" => true,
-        "properties" => {
-            value.as_map().is_some_and(|all| all.iter().all(|(name, _)| matches!(name, "name" | "generateName")))
-        }
-        _ => false,
-    };
-    if level == Level::Root && !metadata.map().is_some_and(|fields| fields.iter().all(is_known)) {
-        let said = "must not specify anything other than name and generateName, but metadata is implicitly specified";
-        metadata.forbidden(errors, said);
-    }
-}
-
-/// The one form in which `anyOf` may tell types: `[{type: integer}, {type: string}]`.
-fn is_int_or_string(any_of: &Cursor<'_>) -> bool {
-    let types = ["integer", "string"];
-    any_of.len() == types.len()
-        && any_of.items().zip(types).all(|(each, kind)| each.len() == 1 && each.get("type").text() == kind)
-}
-
-fn has_int_or_string_first(all_of: &Cursor<'_>) -> bool {
-    all_of.items().next().is_some_and(|first| is_int_or_string(&first.get("anyOf")))
-}
-
-fn narrowing(schema: &Cursor<'_>, skips_any_of: bool, skips_first_any_of: bool, errors: &mut Errors) {
-    for name in ["anyOf", "allOf", "oneOf"].into_iter().filter(|name| !skips_any_of || *name != "anyOf") {
-        for (at, each) in schema.get(name).items().enumerate() {
-            nested(&each, name == "allOf" && at == 0 && skips_first_any_of, errors);
-        }
-    }
-    let (not, regular) = (schema.get("not"), schema.get("pattern"));
-    if not.is_present() {
-        nested(&not, false, errors);
-    }
-    if let Some(problem) = pattern::problem(regular.text()) {
-        regular.invalid(errors, problem);
-    }
-}
-
-fn nested(schema: &Cursor<'_>, skips_any_of: bool, errors: &mut Errors) {
-    narrowing(schema, skips_any_of, false, errors);
-    let (items, properties) = (schema.get("items"), schema.get("properties"));
-    if items.is_present() {
-        nested(&items, false, errors);
-    }
-    for (name, property) in properties.entries() {
-        nested(&property, false, errors);
-        if name == "metadata" {
-            property.forbidden(errors, "must not be specified in a nested context");
-        }
-    }
-    for (name, said) in NOT_NESTED {
-        let field = schema.get(name);
-        let says_something = match field.value() {
-            Value::Null | Value::Bool(false) => false,
-            Value::List(elements) => !elements.is_empty(),
-            _ => true,
-        };
-        if says_something {
-            field.forbidden(errors, said);
-        }
-    }
-}
-
-/// Complains of what is narrowed and not there.
-fn complete(narrowing: &Cursor<'_>, structure: &Cursor<'_>, errors: &mut Errors) {
-    let not = narrowing.get("not");
-    if not.is_present() {
-        complete_nested(&not, structure, errors);
-    }
-    for name in ["allOf", "anyOf", "oneOf"] {
-        for each in narrowing.get(name).items() {
-            complete_nested(&each, structure, errors);
-        }
-    }
-}
-
-fn complete_nested(narrowing: &Cursor<'_>, structure: &Cursor<'_>, errors: &mut Errors) {
-    if structure.is_absent() {
-        return structure.required(errors, format!("because it is defined in {}", narrowing.path()));
-    }
-    complete(narrowing, structure, errors);
-    let (items, of) = (narrowing.get("items"), structure.get("items"));
-    if items.is_present() {
-        complete_nested(&items, &of, errors);
-    }
-    let (properties, of) = (narrowing.get("properties"), structure.get("properties"));
-    for (name, property) in properties.entries() {
-        complete_nested(&property, &of.key(name), errors);
+    let goes_beyond = |of: &Cursor<'_>, allowed: &[&str]| of.entries().any(|(name, _)| !allowed.contains(&name));
+    let restricts_more = goes_beyond(&metadata, &["type", "default", "properties"])
+        || goes_beyond(&metadata.get("properties"), &["name", "generateName"]);
+    if is_root && restricts_more {
+        let message =
+            "must not specify anything other than name and generateName, but metadata is implicitly specified";
+        metadata.forbidden(errors, message);
     }
 }

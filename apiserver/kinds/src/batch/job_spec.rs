@@ -3,12 +3,12 @@
 //! Source: k8s.io/kubernetes `pkg/apis/batch/validation/validation.go` (`validateJobSpec`, `ValidateJobSpecUpdate`).
 
 use fairlead_api::field::Error;
-use fairlead_api::object::{Map, Value};
 
 use super::policies;
 use crate::check::{Cursor, counts, domains, internal, selector};
 use crate::core::pod::template;
-use crate::edit::{map, maps, same, same_struct};
+use crate::edit::{same, same_struct};
+use crate::overlay::overlaid;
 use crate::strategy::Errors;
 
 /// What an indexed job may have at most, so that its status can tell its indexes.
@@ -150,6 +150,16 @@ pub(super) fn updated(spec: &Cursor<'_>, before: &Cursor<'_>, is_open: bool, err
     );
 }
 
+/// Fields of the pod spec that can change while the job is suspended and has no pods.
+const MUTABLE_WHILE_SUSPENDED: [&str; 6] = [
+    "affinity.nodeAffinity",
+    "containers.*.resources",
+    "initContainers.*.resources",
+    "nodeSelector",
+    "schedulingGates",
+    "tolerations",
+];
+
 fn pods(template: &Cursor<'_>, before: &Cursor<'_>, is_open: bool, errors: &mut Errors) {
     if same_struct("io.k8s.api.core.v1.PodTemplateSpec", template.value(), before.value()) {
         return;
@@ -157,40 +167,7 @@ fn pods(template: &Cursor<'_>, before: &Cursor<'_>, is_open: bool, errors: &mut 
     let (spec, old) = (template.get("spec"), before.get("spec"));
     if !is_open {
         template.invalid_whole(errors, "field is immutable");
-    } else if let (Some(new), Some(old)) = (spec.map(), old.map())
-        && !same(Some(&reopened(new, old)), Some(spec.value()))
-    {
+    } else if !same(Some(&overlaid(spec.value(), old.value(), MUTABLE_WHILE_SUSPENDED)), Some(old.value())) {
         spec.invalid_whole(errors, "field is immutable");
     }
-}
-
-/// The older spec with all that may change taken from the new one: where its pods go, and how much they may use.
-fn reopened(new: &Map, old: &Map) -> Value {
-    fn take(to: &mut Map, from: Option<&Value>, name: &'static str) {
-        match from {
-            Some(value) => drop(to.insert(name, value.clone())),
-            None => drop(to.remove(name)),
-        }
-    }
-    let mut old = old.clone();
-    for name in ["nodeSelector", "tolerations", "schedulingGates"] {
-        take(&mut old, new.get(name), name);
-    }
-    let nodes = new.get("affinity").and_then(|affinity| affinity.at(&["nodeAffinity"]));
-    match map(&mut old, "affinity") {
-        Some(affinity) => take(affinity, nodes, "nodeAffinity"),
-        None => take(old.map_entry("affinity"), nodes, "nodeAffinity"),
-    }
-    for list in ["containers", "initContainers"] {
-        let news = new.get(list).and_then(Value::as_list).unwrap_or_default();
-        if old.get(list).and_then(Value::as_list).map_or(0, <[Value]>::len) != news.len() {
-            continue;
-        }
-        for (container, new) in maps(&mut old, list).zip(news) {
-            if container.get("name") == new.at(&["name"]) {
-                take(container, new.at(&["resources"]), "resources");
-            }
-        }
-    }
-    old.into()
 }

@@ -8,6 +8,8 @@ use fairlead_api::field::Error;
 
 use super::indexes;
 use crate::check::{Cursor, names};
+use crate::rule_table::Problem::{Duplicate, Invalid};
+use crate::rule_table::{occurrences, report};
 use crate::strategy::Errors;
 
 const RULES_MAX: usize = 20;
@@ -77,21 +79,18 @@ fn exit_codes(codes: &Cursor<'_>, containers: &HashSet<&str>, errors: &mut Error
         values.invalid_whole(errors, "at least one value is required");
     }
     too_many(&values, EXIT_CODES_MAX, errors);
-    let (mut seen, mut previous, mut is_ordered) = (HashSet::new(), i64::MIN, true);
-    for value in values.items() {
-        let code = value.int();
-        if operator.text() == "In" && code == 0 {
-            value.invalid(errors, "must not be 0 for the In operator");
-        }
-        if !seen.insert(code) {
-            value.duplicate(errors);
-        }
-        is_ordered &= previous <= code;
-        previous = code;
+    let numbers = || values.items().map(|value| value.int());
+    for (value, earlier) in values.items().zip(occurrences(numbers())) {
+        let matches_success = operator.text() == "In" && value.int() == 0;
+        report(
+            errors,
+            &[
+                (matches_success, &value, Invalid("must not be 0 for the In operator")),
+                (earlier > 0, &value, Duplicate),
+            ],
+        );
     }
-    if !is_ordered {
-        values.invalid(errors, "must be ordered");
-    }
+    report(errors, &[(!numbers().is_sorted(), &values, Invalid("must be ordered"))]);
 }
 
 /// Complains about the rules for jobs that succeed before all their pods do.

@@ -66,35 +66,40 @@ fn number(text: &str) -> Result<i64, String> {
     }
 }
 
-/// A number, a star or a range, and perhaps a step.
-fn range(text: &str, (least, most, names): &Bounds) -> Result<(), String> {
-    let (parts, named) = (text.split('/').collect::<Vec<_>>(), |text: &str| {
-        let at = names.iter().position(|name| name.eq_ignore_ascii_case(text));
-        at.map_or_else(|| number(text), |at| Ok(at as i64 + least))
-    });
-    let limits: Vec<&str> = parts[0].split('-').collect();
-    let (start, mut end) = match limits[..] {
-        ["*" | "?", ..] => (*least, *most),
-        [only] => named(only).map(|only| (only, only))?,
-        [first, last] => (named(first)?, named(last)?),
-        _ => return Err(format!("too many hyphens: {text}")),
+/// Checks one item of a field: `SPAN` or `SPAN/STEP`, where `SPAN` is `*`, `?`, `VALUE` or `VALUE-VALUE`.
+fn range(text: &str, bounds: &Bounds) -> Result<(), String> {
+    let (least, most, _) = *bounds;
+    let (values, step) = text.split_once('/').map_or((text, None), |(values, step)| (values, Some(step)));
+    let (start, end) = span(values, bounds, text)?;
+    // A single value with a step runs to the field's maximum.
+    let end = end.unwrap_or(if step.is_some() { most } else { start });
+    if step.is_some_and(|step| step.contains('/')) {
+        return Err(format!("too many slashes: {text}"));
+    }
+    let step = step.map(number).transpose()?;
+    let rules = [
+        (start < least, format!("beginning of range ({start}) below minimum ({least})")),
+        (end > most, format!("end of range ({end}) above maximum ({most})")),
+        (start > end, format!("beginning of range ({start}) beyond end of range ({end})")),
+        (step == Some(0), "step of range should be a positive number".to_owned()),
+    ];
+    rules.into_iter().find(|(is_broken, _)| *is_broken).map_or(Ok(()), |(_, message)| Err(format!("{message}: {text}")))
+}
+
+/// The first value of a span, and the last one if it has two. `item` is for the error message.
+fn span(text: &str, (least, most, names): &Bounds, item: &str) -> Result<(i64, Option<i64>), String> {
+    let value = |word: &str| {
+        let named = names.iter().zip(*least..).find(|(name, _)| name.eq_ignore_ascii_case(word));
+        named.map_or_else(|| number(word), |(_, value)| Ok(value))
     };
-    let step = match parts[..] {
-        [_] => 1,
-        [_, step] => {
-            if limits.len() == 1 {
-                end = *most;
-            }
-            number(step)?
-        }
-        _ => return Err(format!("too many slashes: {text}")),
+    let mut words = text.split('-');
+    let start = match words.next().unwrap_or_default() {
+        "*" | "?" => return Ok((*least, Some(*most))),
+        word => value(word)?,
     };
-    match () {
-        () if start < *least => Err(format!("beginning of range ({start}) below minimum ({least}): {text}")),
-        () if end > *most => Err(format!("end of range ({end}) above maximum ({most}): {text}")),
-        () if start > end => Err(format!("beginning of range ({start}) beyond end of range ({end}): {text}")),
-        () if step == 0 => Err(format!("step of range should be a positive number: {text}")),
-        () => Ok(()),
+    match (words.next(), words.next()) {
+        (end, None) => Ok((start, end.map(value).transpose()?)),
+        _ => Err(format!("too many hyphens: {item}")),
     }
 }
 
@@ -144,6 +149,7 @@ mod tests {
             ("5-3 * * * *", "beginning of range (5) beyond end of range (3): 5-3"),
             ("*/0 * * * *", "step of range should be a positive number: */0"),
             ("1-2-3 * * * *", "too many hyphens: 1-2-3"),
+            ("x-2-3 * * * *", "failed to parse int from x: strconv.Atoi: parsing \"x\": invalid syntax"),
             ("1/2/3 * * * *", "too many slashes: 1/2/3"),
             ("x * * * *", "failed to parse int from x: strconv.Atoi: parsing \"x\": invalid syntax"),
             ("@now", "unrecognized descriptor: @now"),

@@ -122,36 +122,36 @@ pub fn template(metadata: &Cursor<'_>, errors: &mut Errors) {
     }
 }
 
+/// Errors name the list, never the element.
 fn owners(owners: &Cursor<'_>, errors: &mut Errors) {
-    let mut controller: Option<String> = None;
-    for owner in owners.items() {
-        let (version, kind) = (owner.get("apiVersion"), owner.get("kind"));
-        // Upstream names the list and never the element.
-        let mut bad = |field: &str, said: &str| {
-            errors.push(Error::invalid(&owners.path().child(field), owner.get(field).text(), said));
-        };
-        if GroupVersion::parse(version.text()).map_or(true, |parsed| parsed.version.is_empty()) {
-            bad("apiVersion", "version must not be empty");
+    const SECOND_CONTROLLER: &str =
+        "Only one reference can have Controller set to true. Found \"true\" in references for";
+    let label = |owner: &Cursor<'_>| format!("{}/{}", owner.get("kind").text(), owner.get("name").text());
+    let controller = owners.items().enumerate().find(|(_, owner)| owner.get("controller").truth());
+    for (at, owner) in owners.items().enumerate() {
+        let version = owner.get("apiVersion");
+        let has_version = GroupVersion::parse(version.text()).is_ok_and(|parsed| !parsed.version.is_empty());
+        let unset = ["kind", "name", "uid"].into_iter().filter(|name| owner.get(name).text().is_empty());
+        let missing = (!has_version).then_some(("apiVersion", "version must not be empty")).into_iter();
+        for (field, message) in missing.chain(unset.map(|name| (name, "must not be empty"))) {
+            errors.push(Error::invalid(&owners.path().child(field), owner.get(field).text(), message));
         }
-        for name in ["kind", "name", "uid"] {
-            if owner.get(name).text().is_empty() {
-                bad(name, "must not be empty");
-            }
+        if (version.text(), owner.get("kind").text()) == ("v1", "Event") {
+            errors.push(Error::invalid(
+                owners.path(),
+                as_go(&owner),
+                "/v1, Kind=Event is disallowed from being an owner",
+            ));
         }
-        if version.text() == "v1" && kind.text() == "Event" {
-            let said = "/v1, Kind=Event is disallowed from being an owner";
-            errors.push(Error::invalid(owners.path(), as_go(&owner), said));
-        }
-        if owner.get("controller").truth() {
-            let this = format!("{}/{}", kind.text(), owner.get("name").text());
-            match &controller {
-                None => controller = Some(this),
-                Some(first) => {
-                    let said = "Only one reference can have Controller set to true. Found \"true\" in references for";
-                    let all: Vec<Value> = owners.items().map(|owner| as_go(&owner)).collect();
-                    errors.push(Error::invalid(owners.path(), all, format!("{said} {first} and {this}")));
-                }
-            }
+        if let Some((_, first)) =
+            controller.as_ref().filter(|(first, _)| *first < at && owner.get("controller").truth())
+        {
+            let all: Vec<Value> = owners.items().map(|owner| as_go(&owner)).collect();
+            errors.push(Error::invalid(
+                owners.path(),
+                all,
+                format!("{SECOND_CONTROLLER} {} and {}", label(first), label(&owner)),
+            ));
         }
     }
 }

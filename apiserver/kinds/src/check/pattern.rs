@@ -65,6 +65,15 @@ struct Reader<'p> {
     flags: String,
 }
 
+/// What a repetition operator would apply to.
+#[derive(Clone, Copy, PartialEq)]
+enum Operand<'p> {
+    Missing,
+    Present,
+    /// It is repeated already, by the operator at the start of this string.
+    Repeated(&'p str),
+}
+
 /// The part of a text that another one, its end, leaves.
 fn until<'p>(text: &'p str, rest: &str) -> &'p str {
     &text[..text.len() - rest.len()]
@@ -117,69 +126,61 @@ impl<'p> Reader<'p> {
     }
 
     fn all(&mut self) -> Result<(), Fault<'p>> {
-        let (mut repeats, mut last_repeat) = (false, None);
-        while let Some(letter) = self.rest.chars().next() {
-            let before = self.rest;
-            let mut repeat = None;
-            let (start, flags) = (self.out.len(), std::mem::take(&mut self.flags));
-            match letter {
-                '(' => repeats = self.group()? && repeats,
-                ')' if self.open == 0 => return Err(("unexpected )", self.whole)),
-                '*' | '+' | '?' => {
-                    self.next();
-                    // Behind flags and another repetition, `?` would be read as that one's non-greedy mark.
-                    repeat = Some(if letter == '?' { "{0,1}".to_owned() } else { letter.to_string() });
+        let mut operand = Operand::Missing;
+        while !self.rest.is_empty() {
+            let here = self.rest;
+            operand = match (self.repetition()?, operand) {
+                (false, _) => self.term(operand != Operand::Missing)?,
+                (true, Operand::Present) => Operand::Repeated(here),
+                (true, Operand::Missing) => {
+                    return Err(("missing argument to repetition operator", until(here, self.rest)));
                 }
-                '{' => match self.counted()? {
-                    Some(counted) => repeat = Some(counted),
-                    None => {
-                        self.next();
-                        literal(&mut self.out, '{');
-                        repeats = true;
-                    }
-                },
-                '[' => {
-                    self.class()?;
-                    repeats = true;
-                }
-                '\\' => {
-                    self.escape()?;
-                    repeats |= self.out.len() > start;
-                }
-                '|' | ')' | '^' | '$' | '.' => {
-                    self.next();
-                    self.open -= usize::from(letter == ')');
-                    self.out.push(letter);
-                    repeats = letter != '|';
-                }
-                letter => {
-                    self.next();
-                    literal(&mut self.out, letter);
-                    repeats = true;
-                }
-            }
-            match self.out.len() > start {
-                true => self.out.insert_str(start, &flags),
-                false => self.flags = flags + &self.flags,
-            }
-            last_repeat = match repeat {
-                None => None,
-                Some(repeat) => {
-                    self.out.push_str(&repeat);
-                    if self.takes("?") {
-                        self.out.push('?');
-                    }
-                    match last_repeat {
-                        Some(last) => return Err(("invalid nested repetition operator", until(last, self.rest))),
-                        None if !repeats => {
-                            return Err(("missing argument to repetition operator", until(before, self.rest)));
-                        }
-                        None => Some(before),
-                    }
+                (true, Operand::Repeated(first)) => {
+                    return Err(("invalid nested repetition operator", until(first, self.rest)));
                 }
             };
         }
         if self.open > 0 { Err(("missing closing )", self.whole)) } else { Ok(()) }
+    }
+
+    /// Translates a repetition operator, if one is next.
+    fn repetition(&mut self) -> Result<bool, Fault<'p>> {
+        // Behind flags and another repetition, `?` would be read as that one's non-greedy mark.
+        let operator = match [("*", "*"), ("+", "+"), ("?", "{0,1}")].into_iter().find(|(go, _)| self.takes(go)) {
+            Some((_, translated)) => Some(translated.to_owned()),
+            None if self.rest.starts_with('{') => self.counted()?,
+            None => None,
+        };
+        let Some(operator) = operator else { return Ok(false) };
+        let lazy = if self.takes("?") { "?" } else { "" };
+        self.out.extend([operator.as_str(), lazy]);
+        Ok(true)
+    }
+
+    /// Translates anything but a repetition operator. A term that writes nothing leaves the previous operand in place.
+    fn term(&mut self, had_operand: bool) -> Result<Operand<'p>, Fault<'p>> {
+        let (start, flags) = (self.out.len(), std::mem::take(&mut self.flags));
+        let is_operand = match self.rest.chars().next().unwrap_or_default() {
+            '(' => self.group()? && had_operand,
+            ')' if self.open == 0 => return Err(("unexpected )", self.whole)),
+            '[' => self.class().map(|()| true)?,
+            '\\' => self.escape().map(|()| had_operand || self.out.len() > start)?,
+            character => {
+                self.next();
+                self.open -= usize::from(character == ')');
+                if "|)^$.".contains(character) {
+                    self.out.push(character)
+                } else {
+                    literal(&mut self.out, character)
+                }
+                character != '|'
+            }
+        };
+        match self.out.len() > start {
+            true => self.out.insert_str(start, &flags),
+            false => self.flags = flags + &self.flags,
+        }
+        Ok(if is_operand { Operand::Present } else { Operand::Missing })
     }
 
     /// `{2}`, `{2,}` or `{2,3}`; anything else is no repetition.
@@ -225,24 +226,23 @@ impl<'p> Reader<'p> {
             self.out.push_str("(?:");
             return Ok(false);
         }
-        let (mut flags, mut is_negated, mut saw_flag) = (String::new(), false, false);
-        while let Some(letter) = self.next() {
-            match letter {
-                'i' | 'm' | 's' | 'U' => saw_flag = true,
-                '-' if !is_negated => (is_negated, saw_flag) = (true, false),
-                ':' | ')' if !is_negated || saw_flag => {
-                    if letter == ':' || !flags.is_empty() {
-                        let out = if letter == ':' { &mut self.out } else { &mut self.flags };
-                        write!(out, "(?{}{letter}", distinct_flags(&flags)).expect("text takes all");
-                    }
-                    self.open += usize::from(letter == ':');
-                    return Ok(letter == ')');
-                }
-                _ => break,
+        // Flags to set, then optionally a dash and at least one flag to clear.
+        let after_flags = |text: &'p str| text.trim_start_matches(['i', 'm', 's', 'U']);
+        let (start, after_set) = (self.rest, after_flags(self.rest));
+        self.rest = after_set.strip_prefix('-').map_or(after_set, after_flags);
+        let flags = until(start, self.rest);
+        match self.next().filter(|_| !flags.ends_with('-')) {
+            Some(':') => {
+                self.open += 1;
+                self.out.push_str(&format!("(?{}:", distinct_flags(flags)));
+                Ok(false)
             }
-            flags.push(letter);
+            Some(')') => {
+                self.flags.extend((!flags.is_empty()).then(|| format!("(?{})", distinct_flags(flags))));
+                Ok(true)
+            }
+            _ => Err(("invalid or unsupported Perl syntax", until(before, self.rest))),
         }
-        Err(("invalid or unsupported Perl syntax", until(before, self.rest)))
     }
 
     /// What begins with a backslash outside of brackets.

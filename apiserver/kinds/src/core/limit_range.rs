@@ -110,55 +110,56 @@ fn resource_names(limit: &Cursor<'_>, errors: &mut Errors) {
     }
 }
 
+/// One of a resource's amounts: its list, and its name in messages.
+type Bound = (&'static str, &'static str);
+
+const MIN: Bound = ("min", "min");
+const MAX: Bound = ("max", "max");
+const REQUEST: Bound = ("defaultRequest", "default request");
+const DEFAULT: Bound = ("default", "default");
+const DEFAULT_LIMIT: Bound = ("default", "default limit");
+
+/// The first amount must not exceed the second. The error is reported at the third, with the value of the fourth.
+const ORDERED: [[Bound; 4]; 6] = [
+    [MIN, MAX, MIN, MIN],
+    [MIN, REQUEST, REQUEST, REQUEST],
+    [REQUEST, MAX, REQUEST, REQUEST],
+    [REQUEST, DEFAULT_LIMIT, REQUEST, REQUEST],
+    [MIN, DEFAULT, DEFAULT, MIN],
+    [DEFAULT, MAX, DEFAULT, MAX],
+];
+
 /// Whether the amounts of one resource go together.
 fn compare(limit: &Cursor<'_>, resource: &str, errors: &mut Errors) {
-    let amount =
-        |list| amounts(limit, list).find(|(name, _)| *name == resource).and_then(|(_, each)| resources::quantity(each));
-    let [max, min, default, request, ratio] = LISTS.map(amount);
-    let mut bad = |list: &str, shown: &Quantity, said: String| {
-        errors.push(Error::invalid(&limit.path().child(list).key(resource), shown.to_string(), said));
+    const RATIO: &str = "maxLimitRequestRatio";
+    let amount = |list: &str| {
+        amounts(limit, list).find(|(name, _)| *name == resource).and_then(|(_, each)| resources::quantity(each))
     };
-    if let (Some(min), Some(max)) = (&min, &max)
-        && min > max
-    {
-        bad("min", min, format!("min value {min} is greater than max value {max}"));
-    }
-    if let Some(request) = &request {
-        if let Some(min) = min.as_ref().filter(|min| *min > request) {
-            bad("defaultRequest", request, format!("min value {min} is greater than default request value {request}"));
-        }
-        for (most, called) in [(&max, "max"), (&default, "default limit")] {
-            if let Some(most) = most.as_ref().filter(|most| request > *most) {
-                let said = format!("default request value {request} is greater than {called} value {most}");
-                bad("defaultRequest", request, said);
-            }
-        }
-    }
-    if let Some(default) = &default {
-        if let Some(min) = min.as_ref().filter(|min| *min > default) {
-            bad("default", min, format!("min value {min} is greater than default value {default}"));
-        }
-        if let Some(max) = max.as_ref().filter(|max| default > *max) {
-            bad("default", max, format!("default value {default} is greater than max value {max}"));
-        }
-    }
-    if let Some(ratio) = &ratio {
-        if *ratio < Quantity::from_i64(1, Format::DecimalSi) {
-            bad("maxLimitRequestRatio", ratio, format!("ratio {ratio} is less than 1"));
-        }
-        if let (Some(min), Some(max)) = (&min, &max)
-            && let Some(most) = beyond(ratio, min, max)
-        {
-            bad("maxLimitRequestRatio", ratio, format!("ratio {ratio} is greater than max/min = {}", fixed(most)));
-        }
-    }
-    if let (Some(default), Some(request)) = (&default, &request)
-        && default != request
-        && !resources::allows_overcommit(resource)
-    {
-        let said = format!("default value {default} must equal to defaultRequest value {request} in {resource}");
-        bad("defaultRequest", request, said);
-    }
+    let error = |list: &str, shown: &str, message: String| {
+        Some(Error::invalid(&limit.path().child(list).key(resource), amount(shown)?.to_string(), message))
+    };
+    let disorder = |[(lower, lower_name), (upper, upper_name), (at, _), (shown, _)]: [Bound; 4]| {
+        let (low, high) = amount(lower).zip(amount(upper)).filter(|(low, high)| low > high)?;
+        error(at, shown, format!("{lower_name} value {low} is greater than {upper_name} value {high}"))
+    };
+    let ratio_too_low = || {
+        let ratio = amount(RATIO).filter(|ratio| *ratio < Quantity::from_i64(1, Format::DecimalSi))?;
+        error(RATIO, RATIO, format!("ratio {ratio} is less than 1"))
+    };
+    let ratio_too_high = || {
+        let ratio = amount(RATIO)?;
+        let most = beyond(&ratio, &amount(MIN.0)?, &amount(MAX.0)?)?;
+        error(RATIO, RATIO, format!("ratio {ratio} is greater than max/min = {}", fixed(most)))
+    };
+    let overcommitted = || {
+        let defaults = amount(DEFAULT.0).zip(amount(REQUEST.0));
+        let (default, request) = defaults.filter(|(a, b)| a != b && !resources::allows_overcommit(resource))?;
+        let message = format!("default value {default} must equal to defaultRequest value {request} in {resource}");
+        error(REQUEST.0, REQUEST.0, message)
+    };
+    errors.extend(
+        ORDERED.map(disorder).into_iter().chain([ratio_too_low(), ratio_too_high(), overcommitted()]).flatten(),
+    );
 }
 
 /// The ratio that the limits themselves allow, if the given one is beyond it.

@@ -105,15 +105,17 @@ fn address(of: &Cursor<'_>) -> String {
     if ip.text().is_empty() { host.text() } else { ip.text() }.to_owned()
 }
 
+/// The first hosts. If rules follow the last one shown, all other rules are counted, with or without a host.
 fn hosts(rules: &Cursor<'_>) -> String {
-    let mut hosts: Vec<String> = Vec::new();
-    for rule in rules.items() {
-        if hosts.len() == HOSTS_SHOWN_MAX {
-            return format!("{} + {} more...", hosts.join(","), rules.len() - HOSTS_SHOWN_MAX);
+    let named = rules.items_by("host").map(|(host, _)| host).enumerate().filter(|(_, host)| !host.is_empty());
+    let (positions, shown): (Vec<usize>, Vec<&str>) = named.take(HOSTS_SHOWN_MAX).unzip();
+    match positions.get(HOSTS_SHOWN_MAX - 1) {
+        Some(last) if last + 1 < rules.len() => {
+            format!("{} + {} more...", shown.join(","), rules.len() - HOSTS_SHOWN_MAX)
         }
-        hosts.extend(Some(rule.get("host").text().to_owned()).filter(|host| !host.is_empty()));
+        _ if shown.is_empty() => "*".to_owned(),
+        _ => shown.join(","),
     }
-    if hosts.is_empty() { "*".to_owned() } else { hosts.join(",") }
 }
 
 fn secret_problems(name: &str) -> Vec<String> {

@@ -12,6 +12,8 @@ use super::parameters;
 use crate::check::{Cursor, selector};
 use crate::core::node_selector::deprecated_label;
 use crate::edit;
+use crate::rule_table::Problem::{Duplicate, Required};
+use crate::rule_table::{occurrences, repeats, report};
 use crate::strategy::{Cell, Context, Errors, Strategy, Writes};
 
 const DEFAULT: [&str; 2] =
@@ -77,30 +79,28 @@ impl Strategy for StorageClass {
     }
 }
 
+/// How often one term is reported as a duplicate at most, so that the number of errors does not grow quadratically.
+const DUPLICATE_ERRORS_MAX: usize = 16;
+
+/// A term is reported once for each equal term before it. An empty term is also reported once for each term in the list.
 fn topologies(terms: &Cursor<'_>, errors: &mut Errors) {
-    // Upstream's list of those seen begins with an empty one for each term, so an empty term is always one too many.
-    let mut seen: Vec<BTreeMap<String, BTreeSet<String>>> = vec![BTreeMap::new(); terms.len()];
-    for term in terms.items() {
+    let meaning = |term: Cursor<'_>| -> BTreeMap<String, BTreeSet<String>> {
+        let values = |expression: &Cursor<'_>| expression.get("values").texts().map(str::to_owned).collect();
+        term.get("matchLabelExpressions").items_by("key").map(|(key, each)| (key.to_owned(), values(&each))).collect()
+    };
+    for (term, equal_before) in terms.items().zip(occurrences(terms.items().map(meaning))) {
         let expressions = term.get("matchLabelExpressions");
-        let mut now = BTreeMap::new();
-        for expression in expressions.items() {
+        for (expression, repeats_key) in expressions.items().zip(repeats(&expressions, "key")) {
             let (key, values) = (expression.get("key"), expression.get("values"));
-            if values.is_empty() {
-                values.required(errors, "");
-            }
-            let mut known = BTreeSet::new();
-            for value in values.items().filter(|value| !known.insert(value.text().to_owned())).collect::<Vec<_>>() {
-                value.duplicate(errors);
+            report(errors, &[(values.is_empty(), &values, Required(""))]);
+            for (value, earlier) in values.items().zip(occurrences(values.texts())) {
+                report(errors, &[(earlier > 0, &value, Duplicate)]);
             }
             selector::label_name(&key, errors);
-            if now.insert(key.text().to_owned(), known).is_some() {
-                key.duplicate(errors);
-            }
+            report(errors, &[(repeats_key, &key, Duplicate)]);
         }
-        for _ in seen.iter().filter(|each| **each == now) {
-            errors.push(Error::duplicate(expressions.path(), ""));
-        }
-        seen.push(now);
+        let count = equal_before + if expressions.is_empty() { terms.len() } else { 0 };
+        errors.extend((0..count.min(DUPLICATE_ERRORS_MAX)).map(|_| Error::duplicate(expressions.path(), "")));
     }
 }
 
@@ -274,5 +274,13 @@ parameters: {x: yy}
                 "allowedTopologies[0].matchLabelExpressions[0].key: deprecated since v1.17; use \"topology.kubernetes.io/zone\" instead",
             )],
         );
+    }
+
+    #[test]
+    fn errors_about_duplicate_topologies_are_limited() {
+        let terms = vec![fairlead_api::object::Value::Map(Default::default()); 100];
+        let mut errors = Vec::new();
+        super::topologies(&super::Cursor::new("terms", terms.into()), &mut errors);
+        assert_eq!(errors.len(), 100 * super::DUPLICATE_ERRORS_MAX);
     }
 }

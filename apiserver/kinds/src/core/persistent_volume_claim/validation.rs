@@ -82,20 +82,16 @@ pub(super) fn changed(object: &Object, old: &Object) -> Errors {
     errors
 }
 
-/// A class may come later, and may move from the annotation that it was once.
+/// An unset class can be set once, to the annotation's value if there is one. Only that write may remove the annotation.
 fn class_changed(object: &Object, old: &Object, now: &mut Map, was: &Map, errors: &mut Errors) {
     let (annotated, before) = (annotation(object, OLD_CLASS), annotation(old, OLD_CLASS));
-    let class = now.text(CLASS).map(str::to_owned);
-    let is_new = class.is_some() && was.get(CLASS).is_none();
-    let has_moved =
-        is_new && before.is_some() && class.as_deref() == before && (annotated.is_none() || annotated == before);
-    if !has_moved && annotated.unwrap_or_default() != before.unwrap_or_default() {
+    let is_set_now = was.get(CLASS).is_none() && now.text(CLASS).is_some_and(|class| before.unwrap_or(class) == class);
+    let effective = if is_set_now { annotated.or(before) } else { annotated };
+    if effective.unwrap_or_default() != before.unwrap_or_default() {
         let path = Path::new("metadata").child("annotations").child(OLD_CLASS);
         errors.push(Error::invalid(&path, annotated.unwrap_or_default(), "field is immutable"));
     }
-    if has_moved || (is_new && (before.is_none() || class.as_deref() == before)) {
-        now.remove(CLASS);
-    }
+    now.retain(|field, _| !is_set_now || field != CLASS);
 }
 
 /// What may change while a volume is bound is taken as it was.

@@ -1,6 +1,6 @@
 //! A pod's row in a table: what `kubectl get pods` tells of it.
-//!
-//! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go` (`printPod`).
+
+use std::collections::HashSet;
 
 use fairlead_api::object::{Object, Value};
 use fairlead_api::time::{Instant, Precision};
@@ -10,33 +10,123 @@ use crate::check::{Cursor, conditions};
 use crate::edit::structure;
 use crate::strategy::Cell;
 
-/// How often containers began again, and when the last one had ended.
-#[derive(Clone, Copy, Default)]
-struct Restarts {
-    count: i64,
-    last: Option<Instant>,
+/// The READY, STATUS and RESTARTS columns depend on which containers the pod has reached.
+struct Progress<'c> {
+    object: &'c Object,
+    status: &'c Cursor<'c>,
+    /// Init containers up to and including the first that blocks the pod, each with whether it is a sidecar.
+    init: Vec<(Cursor<'c>, bool)>,
+    /// The number of init containers in the spec.
+    init_count: usize,
+    /// `None` while the pod is initializing.
+    regular: Option<Vec<Cursor<'c>>>,
 }
 
-impl Restarts {
-    fn add(&mut self, container: &Cursor<'_>) {
-        self.count += container.get("restartCount").int();
-        let ended = container.value().at(&["lastState", "terminated", "finishedAt"]).and_then(Value::as_str);
-        self.last = self.last.max(ended.and_then(|text| Instant::parse(text, Precision::Seconds).ok()));
+/// Whether the first condition of this type is true.
+fn first_is_true(conditions: &Cursor<'_>, kind: &str) -> bool {
+    let first = conditions.items_by("type").find(|(each, _)| *each == kind);
+    first.is_some_and(|(_, condition)| condition.get("status").text() == "True")
+}
+
+fn has_succeeded(container: &Cursor<'_>) -> bool {
+    let state = container.get("state");
+    state.has("terminated") && state.get("terminated").get("exitCode").int() == 0
+}
+
+fn blocks_pod((container, is_sidecar): &(Cursor<'_>, bool)) -> bool {
+    !(has_succeeded(container) || *is_sidecar && container.get("started").truth())
+}
+
+/// Why a regular container is not running, if its status tells.
+fn stop_reason(container: &Cursor<'_>) -> Option<String> {
+    let waiting = container.value().at(&["state", "waiting", "reason"]).and_then(Value::as_str).map(str::to_owned);
+    waiting
+        .or_else(|| Some(container.get("state").get("terminated")).filter(Cursor::is_present).map(|state| end(&state)))
+}
+
+impl<'c> Progress<'c> {
+    fn of(
+        object: &'c Object,
+        declared: &Cursor<'_>,
+        status: &'c Cursor<'c>,
+        [init, regular]: &'c [Cursor<'c>; 2],
+    ) -> Self {
+        let sidecars: HashSet<&str> =
+            declared.items_by("name").filter(|(_, container)| is_sidecar(container)).map(|(name, _)| name).collect();
+        let mut init: Vec<_> = init.items_by("name").map(|(name, each)| (each, sidecars.contains(name))).collect();
+        let blocker = init.iter().position(blocks_pod);
+        init.truncate(blocker.map_or(usize::MAX, |at| at + 1));
+        let is_initialized = blocker.is_none() || first_is_true(&status.get("conditions"), "Initialized");
+        let regular = is_initialized.then(|| regular.items().collect());
+        Progress { object, status, init, init_count: declared.len(), regular }
     }
 
-    fn cell(self) -> Cell {
-        match self.last {
-            Some(last) if self.count != 0 => Cell::Since(format!("{} (", self.count), last, " ago)".to_owned()),
-            _ => self.count.to_string().into(),
+    fn serving(&self) -> usize {
+        let is_serving = |each: &&Cursor<'_>| {
+            each.get("ready").truth() && each.get("state").has("running") && stop_reason(each).is_none()
+        };
+        self.regular.iter().flatten().filter(is_serving).count()
+    }
+
+    fn ready(&self) -> usize {
+        let sidecars = self.init.iter().filter(|each| !blocks_pod(each) && !has_succeeded(&each.0));
+        sidecars.filter(|(container, _)| container.get("ready").truth()).count() + self.serving()
+    }
+
+    /// Init containers that are not sidecars count only until the pod is initialized.
+    fn restarts(&self) -> Cell {
+        let init = self.init.iter().filter(|(_, is_sidecar)| *is_sidecar || self.regular.is_none());
+        let counted = init.map(|(container, _)| container).chain(self.regular.iter().flatten());
+        let count: i64 = counted.clone().map(|container| container.get("restartCount").int()).sum();
+        let ends = counted.filter_map(|each| each.value().at(&["lastState", "terminated", "finishedAt"])?.as_str());
+        match ends.filter_map(|text| Instant::parse(text, Precision::Seconds).ok()).max() {
+            Some(last) if count != 0 => Cell::Since(format!("{count} ("), last, " ago)".to_owned()),
+            _ => count.to_string().into(),
         }
     }
-}
 
-/// What is told of a pod's containers.
-struct Told {
-    ready: usize,
-    reason: String,
-    restarts: Restarts,
+    /// The first of these that applies: deletion, a regular container, an init container, the pod's own status.
+    fn reason(&self) -> String {
+        let reason = self.deletion_reason().map(str::to_owned);
+        let reason = reason.or_else(|| self.regular.iter().flatten().find_map(stop_reason));
+        let reason = reason.or_else(|| self.init_reason()).unwrap_or_else(|| self.own_reason());
+        match reason.as_str() {
+            "Completed" if self.serving() == 0 => reason,
+            "Completed" if conditions::is_true(&self.status.get("conditions"), "Ready") => "Running".to_owned(),
+            "Completed" => "NotReady".to_owned(),
+            _ => reason,
+        }
+    }
+
+    fn deletion_reason(&self) -> Option<&'static str> {
+        self.object.deletion_timestamp()?;
+        match (self.status.get("reason").text(), self.status.get("phase").text()) {
+            ("NodeLost", _) => Some("Unknown"),
+            (_, "Failed" | "Succeeded") => None,
+            _ => Some("Terminating"),
+        }
+    }
+
+    fn init_reason(&self) -> Option<String> {
+        let (container, _) = self.init.last().filter(|last| blocks_pod(last))?;
+        let state = container.get("state");
+        let detail = match state.get("waiting").get("reason").text() {
+            _ if state.has("terminated") => end(&state.get("terminated")),
+            "" | "PodInitializing" => format!("{}/{}", self.init.len() - 1, self.init_count),
+            reason => reason.to_owned(),
+        };
+        Some(format!("Init:{detail}"))
+    }
+
+    fn own_reason(&self) -> String {
+        const GATED: &str = "SchedulingGated";
+        let [conditions, reason, phase] = ["conditions", "reason", "phase"].map(|name| self.status.get(name));
+        let is_gated = conditions
+            .items_by("type")
+            .any(|(kind, each)| kind == "PodScheduled" && each.get("reason").text() == GATED);
+        let candidates = [if is_gated { GATED } else { "" }, reason.text(), phase.text()];
+        candidates.into_iter().find(|text| !text.is_empty()).unwrap_or_default().to_owned()
+    }
 }
 
 /// How a container ended that does not say why.
@@ -46,84 +136,6 @@ fn end(terminated: &Cursor<'_>) -> String {
         ("", signal) => format!("Signal:{signal}"),
         (reason, _) => reason.to_owned(),
     }
-}
-
-/// Follows the containers that run before the others up to the one that has not done its part, if there is one.
-fn before(spec: &Cursor<'_>, status: &Cursor<'_>, told: &mut Told, of_sidecars: &mut Restarts) -> bool {
-    let containers = spec.get("initContainers");
-    for (at, (name, container)) in status.get("initContainerStatuses").items_by("name").enumerate() {
-        told.restarts.add(&container);
-        let is_sidecar = containers.items_by("name").any(|(each, container)| each == name && is_sidecar(&container));
-        if is_sidecar {
-            of_sidecars.add(&container);
-        }
-        let state = container.get("state");
-        let (terminated, waiting) = (state.get("terminated"), state.get("waiting"));
-        if terminated.is_present() && terminated.get("exitCode").int() == 0 {
-            continue;
-        }
-        if is_sidecar && container.get("started").truth() {
-            told.ready += usize::from(container.get("ready").truth());
-            continue;
-        }
-        told.reason = match waiting.get("reason").text() {
-            _ if terminated.is_present() => format!("Init:{}", end(&terminated)),
-            "" | "PodInitializing" => format!("Init:{at}/{}", containers.len()),
-            reason => format!("Init:{reason}"),
-        };
-        return true;
-    }
-    false
-}
-
-/// Follows the regular containers from the last to the first, whose word counts.
-fn regular(status: &Cursor<'_>, told: &mut Told) {
-    let (containers, mut has_running) = (status.get("containerStatuses"), false);
-    let all: Vec<Cursor<'_>> = containers.items().collect();
-    for container in all.iter().rev() {
-        told.restarts.add(container);
-        let state = container.get("state");
-        let (waiting, terminated) = (state.get("waiting"), state.get("terminated"));
-        if waiting.has("reason") {
-            waiting.get("reason").text().clone_into(&mut told.reason);
-        } else if terminated.is_present() {
-            told.reason = end(&terminated);
-        } else if container.get("ready").truth() && state.has("running") {
-            has_running = true;
-            told.ready += 1;
-        }
-    }
-    if told.reason == "Completed" && has_running {
-        let is_ready = conditions::is_true(&status.get("conditions"), "Ready");
-        told.reason = if is_ready { "Running" } else { "NotReady" }.to_owned();
-    }
-}
-
-fn told(object: &Object, spec: &Cursor<'_>, status: &Cursor<'_>) -> Told {
-    let (phase, said, list) = (status.get("phase"), status.get("reason"), status.get("conditions"));
-    let is_gated = |condition: Cursor<'_>| {
-        condition.get("type").text() == "PodScheduled" && condition.get("reason").text() == "SchedulingGated"
-    };
-    let reason = match said.text() {
-        _ if list.items().any(is_gated) => "SchedulingGated",
-        "" => phase.text(),
-        said => said,
-    };
-    let mut told = Told { ready: 0, reason: reason.to_owned(), restarts: Restarts::default() };
-    let mut of_sidecars = Restarts::default();
-    let is_beginning = before(spec, status, &mut told, &mut of_sidecars);
-    if !is_beginning || conditions::is_true(&list, "Initialized") {
-        told.restarts = of_sidecars;
-        regular(status, &mut told);
-    }
-    if object.deletion_timestamp().is_some() {
-        if said.text() == "NodeLost" {
-            told.reason = "Unknown".to_owned();
-        } else if !matches!(phase.text(), "Failed" | "Succeeded") {
-            told.reason = "Terminating".to_owned();
-        }
-    }
-    told
 }
 
 fn or_none(text: &str) -> Cell {
@@ -136,11 +148,7 @@ fn gates(spec: &Cursor<'_>, status: &Cursor<'_>) -> Cell {
     if gates.is_empty() {
         return or_none("");
     }
-    let is_met = |kind: &str| {
-        let first = list.items_by("type").find(|(each, _)| *each == kind);
-        first.is_some_and(|(_, condition)| condition.get("status").text() == "True")
-    };
-    let met = gates.items_by("conditionType").filter(|(kind, _)| is_met(kind)).count();
+    let met = gates.items_by("conditionType").filter(|(kind, _)| first_is_true(&list, kind)).count();
     format!("{met}/{}", gates.len()).into()
 }
 
@@ -148,13 +156,14 @@ fn gates(spec: &Cursor<'_>, status: &Cursor<'_>) -> Cell {
 pub(super) fn row(object: &Object) -> Vec<Cell> {
     let (spec, status) = (Cursor::field(object, "spec"), Cursor::field(object, "status"));
     let sidecars = spec.get("initContainers").items().filter(is_sidecar).count();
-    let told = told(object, &spec, &status);
+    let statuses = ["initContainerStatuses", "containerStatuses"].map(|list| status.get(list));
+    let progress = Progress::of(object, &spec.get("initContainers"), &status, &statuses);
     let address = status.value().at(&["podIPs"]).and_then(|all| all.as_list()?.first()?.at(&["ip"])?.as_str());
     vec![
         object.name().into(),
-        format!("{}/{}", told.ready, spec.get("containers").len() + sidecars).into(),
-        told.reason.into(),
-        told.restarts.cell(),
+        format!("{}/{}", progress.ready(), spec.get("containers").len() + sidecars).into(),
+        progress.reason().into(),
+        progress.restarts(),
         Cell::Age(object.creation_timestamp()),
         or_none(address.unwrap_or_default()),
         or_none(spec.get("nodeName").text()),
@@ -301,5 +310,17 @@ mod tests {
         let over = conditions(&decoded(&pod("p", "", "phase: Succeeded")));
         assert_eq!(over[0].at(&["message"]).and_then(Value::as_str), Some("The pod has completed successfully."));
         assert!(conditions(&decoded(&pod("p", "", "phase: Running"))).is_empty());
+    }
+
+    #[test]
+    fn only_the_first_initialized_condition_counts() {
+        for (first, second, expected) in [("False", "True", "Init:0/1"), ("True", "False", "Waits")] {
+            let status = format!(
+                "conditions: [{{type: Initialized, status: '{first}'}}, {{type: Initialized, status: '{second}'}}], \
+                 initContainerStatuses: [{{name: i}}], containerStatuses: [{{name: a, state: {{waiting: {{reason: Waits}}}}}}]"
+            );
+            let object = decoded(&pod("p", ", initContainers: [{name: i, image: i}]", &status));
+            assert_eq!(row(&object)[2], expected.into());
+        }
     }
 }

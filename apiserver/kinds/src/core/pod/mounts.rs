@@ -1,7 +1,6 @@
 //! A container's volumes: mounted as directories or given as devices.
 //!
 //! Complaints about paths below a mount name the list and not the mount, as upstream's do.
-//! Source: k8s.io/kubernetes `pkg/apis/core/validation/validation.go` (`ValidateVolumeMounts`, `ValidateVolumeDevices`).
 
 use std::collections::HashSet;
 
@@ -10,6 +9,8 @@ use fairlead_api::object::Value;
 use super::volumes::Volumes;
 use crate::check::Cursor;
 use crate::core::volume_source::descending;
+use crate::rule_table::Problem::{Invalid, NotFound, Required};
+use crate::rule_table::{repeats, report};
 use crate::strategy::Errors;
 
 /// The texts of one field of a list's elements.
@@ -34,35 +35,24 @@ fn directories(
     volumes: &Volumes<'_>,
     errors: &mut Errors,
 ) {
-    let mut taken = HashSet::with_capacity(mounts.len());
     let (device_names, device_paths) = (texts(devices, "name"), texts(devices, "devicePath"));
-    for (place, mount) in mounts.items_by("mountPath") {
-        let (name, path) = (mount.get("name"), mount.get("mountPath"));
-        if name.text().is_empty() {
-            name.required(errors, "");
+    for (mount, repeats_path) in mounts.items().zip(repeats(mounts, "mountPath")) {
+        let [name, path, fixed, expanded] =
+            ["name", "mountPath", "subPath", "subPathExpr"].map(|field| mount.get(field));
+        let rules = [
+            (name.text().is_empty(), &name, Required("")),
+            (!volumes.contains_key(name.text()), &name, NotFound),
+            (path.text().is_empty(), &path, Required("")),
+            (repeats_path, &path, Invalid("must be unique")),
+            (device_names.contains(name.text()), &name, Invalid("must not already exist in volumeDevices")),
+            (device_paths.contains(path.text()), &path, Invalid("must not already exist as a path in volumeDevices")),
+        ];
+        report(errors, &rules);
+        descending(&mounts.get("subPath").with(Some(fixed.value())), errors);
+        if fixed.is_present() && expanded.is_present() {
+            expanded.invalid(errors, "subPathExpr and subPath are mutually exclusive");
         }
-        if !volumes.contains_key(name.text()) {
-            name.not_found(errors);
-        }
-        if place.is_empty() {
-            path.required(errors, "");
-        }
-        if !taken.insert(place) {
-            path.invalid(errors, "must be unique");
-        }
-        if device_names.contains(name.text()) {
-            name.invalid(errors, "must not already exist in volumeDevices");
-        }
-        if device_paths.contains(place) {
-            path.invalid(errors, "must not already exist as a path in volumeDevices");
-        }
-        for field in ["subPath", "subPathExpr"].into_iter().filter(|field| mount.has(field)) {
-            if field == "subPathExpr" && mount.has("subPath") {
-                mount.get(field).invalid(errors, "subPathExpr and subPath are mutually exclusive");
-            }
-            let place = mounts.get(field);
-            descending(&place.with(mount.map().and_then(|map| map.get(field))), errors);
-        }
+        descending(&mounts.get("subPathExpr").with(Some(expanded.value())), errors);
         propagation(container, mounts, &mount, errors);
         read_only(mounts, &mount, errors);
     }
@@ -101,43 +91,25 @@ fn read_only(mounts: &Cursor<'_>, mount: &Cursor<'_>, errors: &mut Errors) {
 }
 
 fn block_devices(devices: &Cursor<'_>, mounts: &Cursor<'_>, volumes: &Volumes<'_>, errors: &mut Errors) {
-    let (mut names, mut paths) = (HashSet::new(), HashSet::new());
+    const NO_CLAIM: &str = "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode";
     let (mount_names, mount_paths) = (texts(mounts, "name"), texts(mounts, "mountPath"));
-    for ((text, device), (place, _)) in devices.items_by("name").zip(devices.items_by("devicePath")) {
+    let repeated = repeats(devices, "name").zip(repeats(devices, "devicePath"));
+    for (device, (repeats_name, repeats_path)) in devices.items().zip(repeated) {
         let (name, path) = (device.get("name"), device.get("devicePath"));
-        if text.is_empty() {
-            name.required(errors, "");
-        }
-        if names.contains(text) {
-            name.invalid(errors, "must be unique");
-        }
-        match volumes.get(text) {
-            None => name.not_found(errors),
-            Some(volume) if ["persistentVolumeClaim", "ephemeral"].iter().any(|kind| volume.at(&[kind]).is_some()) => {}
-            Some(_) => {
-                let said = "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode";
-                name.invalid(errors, said);
-            }
-        }
-        if place.is_empty() {
-            path.required(errors, "");
-        }
-        if paths.contains(place) {
-            path.invalid(errors, "must be unique");
-        }
-        if place.split('/').any(|part| part == "..") {
-            path.invalid(errors, "can not contain backsteps ('..')");
-        } else {
-            paths.insert(place);
-        }
-        if mount_names.contains(text) {
-            name.invalid(errors, "must not already exist in volumeMounts");
-        }
-        if mount_paths.contains(place) {
-            path.invalid(errors, "must not already exist as a path in volumeMounts");
-        }
-        if !text.is_empty() {
-            names.insert(text);
-        }
+        let has_claim = |volume: &&Value| volume.at(&["persistentVolumeClaim"]).or(volume.at(&["ephemeral"])).is_some();
+        let is_claim = volumes.get(name.text()).map(has_claim);
+        let goes_up = path.text().split('/').any(|part| part == "..");
+        let rules = [
+            (name.text().is_empty(), &name, Required("")),
+            (repeats_name && !name.text().is_empty(), &name, Invalid("must be unique")),
+            (is_claim.is_none(), &name, NotFound),
+            (is_claim == Some(false), &name, Invalid(NO_CLAIM)),
+            (path.text().is_empty(), &path, Required("")),
+            (repeats_path && !goes_up, &path, Invalid("must be unique")),
+            (goes_up, &path, Invalid("can not contain backsteps ('..')")),
+            (mount_names.contains(name.text()), &name, Invalid("must not already exist in volumeMounts")),
+            (mount_paths.contains(path.text()), &path, Invalid("must not already exist as a path in volumeMounts")),
+        ];
+        report(errors, &rules);
     }
 }

@@ -2,12 +2,13 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/pod/strategy.go`.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 
 use fairlead_api::object::{Map, Object, Value};
 
-use crate::edit::maps;
+use crate::edit::{self, maps};
 use crate::generic::{keep, keep_other_part};
+use crate::rule_table::occurrences;
 use crate::strategy::Part;
 
 /// Takes from `old` what a write to this part does not touch.
@@ -84,20 +85,23 @@ fn status(object: &mut Object, old: &Object) {
             status.insert(name, value.clone());
         }
     }
-    let mut observed: HashMap<&str, VecDeque<Option<&Value>>> = HashMap::new();
-    for condition in before.get("conditions").and_then(Value::as_list).unwrap_or_default() {
-        let kind = condition.at(&["type"]).and_then(Value::as_str).unwrap_or_default();
-        observed.entry(kind).or_default().push_back(condition.at(&["observedGeneration"]));
-    }
-    for condition in maps(status, "conditions") {
-        let generation = observed.get_mut(condition.text("type").unwrap_or_default()).and_then(VecDeque::pop_front);
-        if let (None, Some(Some(generation))) = (condition.get("observedGeneration"), generation) {
-            condition.insert("observedGeneration", generation.clone());
+    let stored = before.get("conditions").and_then(Value::as_list).unwrap_or_default();
+    let stored: HashMap<_, _> = identities(stored).into_iter().zip(stored).collect();
+    let sent = identities(status.get("conditions").and_then(Value::as_list).unwrap_or_default());
+    for (condition, identity) in maps(status, "conditions").zip(sent) {
+        if let Some(generation) = stored.get(&identity).and_then(|stored| stored.at(&["observedGeneration"])) {
+            edit::fill(condition, "observedGeneration", generation.clone());
         }
     }
     if status.is_empty() {
         object.fields.remove("status");
     }
+}
+
+/// A condition is identified by its type and, since a type can repeat, by how many of that type precede it.
+fn identities(conditions: &[Value]) -> Vec<(String, usize)> {
+    let types = || conditions.iter().map(|each| each.at(&["type"]).and_then(Value::as_str).unwrap_or_default());
+    types().map(str::to_owned).zip(occurrences(types())).collect()
 }
 
 macro_rules! of_spec {

@@ -1,44 +1,33 @@
 //! A pod's class of service: how surely it has what it uses.
-//!
-//! Source: k8s.io/kubernetes `pkg/apis/core/helper/qos/qos.go`.
 
-use fairlead_api::object::{Map, Value};
+use fairlead_api::object::Value;
 
-use super::resources::Amounts;
 use crate::check::resources::quantity;
-
-fn add<'v>(sum: &mut Amounts<'v>, place: &'v Value, list: &str) -> usize {
-    let amounts = place.at(&["resources", list]).and_then(Value::as_map).into_iter().flat_map(Map::iter);
-    let of_service = amounts.filter(|(name, _)| matches!(*name, "cpu" | "memory"));
-    let asked =
-        of_service.filter_map(|(name, amount)| Some((name, quantity(amount).filter(|amount| amount.sign() > 0)?)));
-    let mut count = 0;
-    for (name, amount) in asked {
-        count += 1;
-        sum.entry(name).and_modify(|sum| *sum = sum.plus(&amount)).or_insert(amount);
-    }
-    count
-}
 
 /// The class of a pod with this spec: `Guaranteed` where all containers may use just what they ask for, `BestEffort` where
 /// none says anything, else `Burstable`.
 pub fn class(spec: &Value) -> &'static str {
-    let (mut requests, mut limits, mut has_all_limits) = (Amounts::new(), Amounts::new(), true);
-    if spec.at(&["resources"]).is_some() {
-        add(&mut requests, spec, "requests");
-        has_all_limits = add(&mut limits, spec, "limits") == 2;
-    } else {
-        for container in
-            ["containers", "initContainers"].iter().filter_map(|field| spec.at(&[field])?.as_list()).flatten()
-        {
-            add(&mut requests, container, "requests");
-            has_all_limits &= add(&mut limits, container, "limits") == 2;
+    // Pod-level resources take the place of the containers'.
+    let holders: Vec<&Value> = match spec.at(&["resources"]) {
+        Some(_) => vec![spec],
+        None => {
+            ["containers", "initContainers"].iter().filter_map(|list| spec.at(&[list])?.as_list()).flatten().collect()
         }
-    }
-    match requests.is_empty() && limits.is_empty() {
-        true => "BestEffort",
-        false if has_all_limits && requests == limits => "Guaranteed",
-        false => "Burstable",
+    };
+    let [cpu, memory] = ["cpu", "memory"].map(|resource| class_by(&holders, resource));
+    if cpu == memory { cpu } else { "Burstable" }
+}
+
+/// The class that one resource alone would give.
+fn class_by(holders: &[&Value], resource: &str) -> &'static str {
+    let amounts = |list: &'static str| {
+        let all = holders.iter().filter_map(move |holder| quantity(holder.at(&["resources", list, resource])?));
+        all.filter(|amount| amount.sign() > 0)
+    };
+    match ["requests", "limits"].map(|list| amounts(list).reduce(|sum, amount| sum.plus(&amount))) {
+        [None, None] => "BestEffort",
+        [requests, limits] if requests == limits && amounts("limits").count() == holders.len() => "Guaranteed",
+        _ => "Burstable",
     }
 }
 

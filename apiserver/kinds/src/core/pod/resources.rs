@@ -1,9 +1,9 @@
 //! What a pod and its containers ask for and may use at most, and the sums over all containers.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation/validation.go` (`validateResourceRequirements`,
-//! `validatePodResources`), component-helpers `resource/helpers.go` (`AggregateContainerRequests`).
+//! `validatePodResources`).
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use fairlead_api::field::Error;
 use fairlead_api::object::{Map, Value};
@@ -12,6 +12,7 @@ use fairlead_api::quantity::Quantity;
 use crate::check::resources::{self, allows_overcommit, is_huge_page, quantity};
 use crate::check::{Cursor, names};
 use crate::edit;
+use crate::rule_table::repeats;
 use crate::strategy::Errors;
 
 /// Whether a pod can ask for it as a whole.
@@ -100,33 +101,33 @@ fn within(
     errors.push(Error::invalid(asked.path(), amount.text(), said));
 }
 
+/// A container uses a claim either once as a whole, or by distinct requests.
 fn claimed(claims: &Cursor<'_>, known: &BTreeSet<&str>, errors: &mut Errors) {
-    let (mut whole, mut parts, mut touched) = (HashSet::new(), HashSet::new(), HashSet::new());
-    for (name, claim) in claims.items_by("name") {
-        let request = claim.get("request");
+    let entries =
+        || claims.items_by("name").zip(claims.items_by("request")).map(|((name, _), (request, _))| (name, request));
+    let mut earlier = BTreeSet::new();
+    for ((claim, (name, request)), repeats_name) in claims.items().zip(entries()).zip(repeats(claims, "name")) {
         if name.is_empty() {
             claim.required(errors, "");
-            continue;
-        }
-        if whole.contains(name) || (request.text().is_empty() && touched.contains(name)) {
+        } else if repeats_name && (request.is_empty() || earlier.contains(&(name, ""))) {
             errors.push(Error::duplicate(claim.path(), name));
-        } else if request.text().is_empty() {
-            whole.insert(name);
-        } else {
-            request.invalid_each(errors, names::dns_label(request.text(), false));
-            let key = format!("{name}/{}", request.text());
-            if parts.contains(&key) {
-                errors.push(Error::duplicate(claim.path(), key.as_str()));
-            }
-            parts.insert(key);
+        } else if !request.is_empty() {
+            claim.get("request").invalid_each(errors, names::dns_label(request, false));
+            let is_repeated = earlier.contains(&(name, request));
+            errors.extend(is_repeated.then(|| Error::duplicate(claim.path(), format!("{name}/{request}"))));
         }
-        touched.insert(name);
-        if !known.contains(name) {
-            let all: Vec<&str> = known.iter().copied().collect();
-            let listed = if all.is_empty() { " which is empty".to_owned() } else { format!(": {}", all.join(", ")) };
-            let detail = format!("must be one of the names in pod.spec.resourceClaims{listed}");
-            errors.push(Error { detail, ..Error::not_found(claim.path(), name) });
+        earlier.insert((name, request));
+        if !name.is_empty() && !known.contains(name) {
+            errors.push(Error { detail: unknown_claim(known), ..Error::not_found(claim.path(), name) });
         }
+    }
+}
+
+fn unknown_claim(known: &BTreeSet<&str>) -> String {
+    const MESSAGE: &str = "must be one of the names in pod.spec.resourceClaims";
+    match Vec::from_iter(known.iter().copied()).as_slice() {
+        [] => format!("{MESSAGE} which is empty"),
+        names => format!("{MESSAGE}: {}", names.join(", ")),
     }
 }
 
@@ -136,21 +137,6 @@ pub(super) type Amounts<'v> = BTreeMap<&'v str, Quantity>;
 fn amounts<'v>(container: &'v Value, list: &str) -> Amounts<'v> {
     let list = container.at(&["resources", list]).and_then(Value::as_map).into_iter().flat_map(Map::iter);
     list.filter_map(|(name, amount)| Some((name, quantity(amount)?))).collect()
-}
-
-fn add<'v>(sum: &mut Amounts<'v>, more: &Amounts<'v>) {
-    for (name, amount) in more {
-        sum.entry(name).and_modify(|sum| *sum = sum.plus(amount)).or_insert_with(|| amount.clone());
-    }
-}
-
-fn raise<'v>(most: &mut Amounts<'v>, other: &Amounts<'v>) {
-    for (name, amount) in other {
-        let most = most.entry(name).or_insert_with(|| amount.clone());
-        if amount > most {
-            most.clone_from(amount);
-        }
-    }
 }
 
 /// What a pod needs together, `requests` or `limits`: its containers' sum, or what its spec says of the pod as a whole.
@@ -163,24 +149,45 @@ pub fn needs<'v>(spec: &'v Value, list: &str) -> BTreeMap<&'v str, Quantity> {
 /// What all containers need together, at the moment when they need most: those that run before, one after the other and
 /// beside the sidecars that have begun; then the sidecars and the regular ones.
 pub(super) fn sum<'v>(spec: &'v Value, list: &str) -> Amounts<'v> {
-    let containers = |field: &str| spec.at(&[field]).and_then(Value::as_list).unwrap_or_default();
-    let (mut sum, mut sidecars, mut before) = (Amounts::new(), Amounts::new(), Amounts::new());
-    for container in containers("containers") {
-        add(&mut sum, &amounts(container, list));
-    }
-    for container in containers("initContainers") {
-        let mut needed = amounts(container, list);
-        if container.at(&["restartPolicy"]).and_then(Value::as_str) == Some("Always") {
-            add(&mut sum, &needed);
-            add(&mut sidecars, &needed);
-            needed = sidecars.clone();
-        } else {
-            add(&mut needed, &sidecars);
+    let mut by_resource = BTreeMap::<&str, Vec<(Lifetime, Quantity)>>::new();
+    for field in ["containers", "initContainers"] {
+        for container in spec.at(&[field]).and_then(Value::as_list).unwrap_or_default() {
+            let lifetime = match (field, container.at(&["restartPolicy"]).and_then(Value::as_str)) {
+                ("containers", _) => Lifetime::Regular,
+                (_, Some("Always")) => Lifetime::Sidecar,
+                _ => Lifetime::Init,
+            };
+            for (name, amount) in amounts(container, list) {
+                by_resource.entry(name).or_default().push((lifetime, amount));
+            }
         }
-        raise(&mut before, &needed);
     }
-    raise(&mut sum, &before);
-    sum
+    by_resource.into_iter().filter_map(|(name, uses)| Some((name, peak(&uses)?))).collect()
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Lifetime {
+    Regular,
+    Sidecar,
+    Init,
+}
+
+/// The most of one resource that is in use at a time. Sidecars and init containers are in the order in which they start.
+fn peak(uses: &[(Lifetime, Quantity)]) -> Option<Quantity> {
+    let except = |left_out: Lifetime| uses.iter().filter(move |(lifetime, _)| *lifetime != left_out);
+    let steady = except(Lifetime::Init).map(|(_, amount)| amount.clone()).reduce(|sum, amount| sum.plus(&amount));
+    let at_each_start = except(Lifetime::Regular).scan(None, |sidecars: &mut Option<Quantity>, (lifetime, amount)| {
+        // A sum is printed in the format of its first term.
+        Some(match (lifetime, sidecars.as_ref()) {
+            (Lifetime::Init, None) => amount.clone(),
+            (Lifetime::Init, Some(running)) => amount.plus(running),
+            (_, running) => {
+                let total = running.map_or_else(|| amount.clone(), |running| running.plus(amount));
+                sidecars.insert(total).clone()
+            }
+        })
+    });
+    steady.into_iter().chain(at_each_start).reduce(|most, next| if next > most { next } else { most })
 }
 
 /// Complains about what a pod asks for as a whole.
@@ -220,5 +227,20 @@ pub(super) fn of_pod(spec: &Cursor<'_>, errors: &mut Errors) {
                 errors.push(Error::invalid(&path, limit.to_string(), said));
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_is_a_duplicate_after_any_entry_for_the_whole_claim() {
+        let entries = br#"[{"name":"a","request":"r"},{"name":"a"},{"name":"a","request":"s"}]"#;
+        let (claims, mut errors) =
+            (Cursor::new("claims", fairlead_api::json::decode_value(entries).unwrap()), Errors::new());
+        claimed(&claims, &["a"].into(), &mut errors);
+        let errors: Vec<String> = errors.iter().map(Error::to_string).collect();
+        assert_eq!(errors, [r#"claims[1]: Duplicate value: "a""#, r#"claims[2]: Duplicate value: "a""#]);
     }
 }

@@ -9,6 +9,7 @@ use fairlead_api::field::Error;
 
 use crate::check::{Cursor, names, selector};
 use crate::core::node_selector;
+use crate::rule_table::occurrences;
 use crate::strategy::Errors;
 
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
@@ -72,16 +73,17 @@ fn keys(place: &Cursor<'_>, errors: &mut Errors) {
             false => list.items().for_each(|key| selector::label_name(&key, errors)),
         }
     }
-    let positions: HashMap<&str, usize> = matched.texts().enumerate().map(|(at, key)| (key, at)).collect();
-    let labels = selector.get("matchLabels");
-    let mut seen: HashSet<&str> = labels.entries().map(|(key, _)| key).collect();
-    for (key, _) in selector.get("matchExpressions").items_by("key") {
-        if let Some(at) = positions.get(key).filter(|_| seen.contains(key)) {
-            let said = "exists in both matchLabelKeys and labelSelector";
-            errors.push(Error::invalid(&place.path().index(*at), key, said));
-        }
-        seen.insert(key);
-    }
+    let (labels, expressions) = (selector.get("matchLabels"), selector.get("matchExpressions"));
+    let selected = || labels.entries().chain(expressions.items_by("key")).map(|(key, _)| key);
+    let indexes: HashMap<&str, usize> = matched.texts().zip(0..).collect();
+    let twice = selected().zip(occurrences(selected())).filter(|(_, earlier)| *earlier > 0);
+    errors.extend(twice.filter_map(|(key, _)| {
+        Some(Error::invalid(
+            &place.path().index(*indexes.get(key)?),
+            key,
+            "exists in both matchLabelKeys and labelSelector",
+        ))
+    }));
     let others: HashSet<&str> = mismatched.texts().collect();
     for key in matched.items().filter(|key| others.contains(key.text())) {
         key.invalid(errors, "exists in both matchLabelKeys and mismatchLabelKeys");

@@ -7,13 +7,14 @@ use std::collections::{HashMap, HashSet};
 
 use fairlead_api::field::Error;
 use fairlead_api::json;
-use fairlead_api::object::{Map, Object, Value};
+use fairlead_api::object::{Object, Value};
 
 use super::containers::image_of_pod;
 use super::{annotations, scheduling};
 use crate::check::Cursor;
 use crate::diff;
-use crate::edit::{map, maps, same, same_struct};
+use crate::edit::{same, same_struct};
+use crate::overlay::overlaid;
 use crate::strategy::Errors;
 
 const CHANGEABLE: &str = "`spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,\
@@ -81,47 +82,30 @@ fn gates(new: &Cursor<'_>, old: &Cursor<'_>, errors: &mut Errors) {
     }
 }
 
-/// Takes a field from the older spec, be it absent.
-fn restore(spec: &mut Map, old: &Map, name: &'static str) {
-    match old.get(name) {
-        Some(value) => drop(spec.insert(name, value.clone())),
-        None => drop(spec.remove(name)),
-    }
-}
-
 /// Complains when anything differs beyond what was judged by itself.
 fn the_rest(spec: &Cursor<'_>, before: &Cursor<'_>, errors: &mut Errors) {
-    let (Some(new), Some(old)) = (spec.map(), before.map()) else { return };
-    let mut munged = new.clone();
-    for list in ["containers", "initContainers"] {
-        let olds = old.get(list).and_then(Value::as_list).unwrap_or_default();
-        for (container, old) in maps(&mut munged, list).zip(olds) {
-            old.as_map().into_iter().for_each(|old| restore(container, old, "image"));
-        }
+    const GRACE: &str = "terminationGracePeriodSeconds";
+    if spec.is_absent() || before.is_absent() {
+        return;
     }
-    for name in ["activeDeadlineSeconds", "schedulingGates", "tolerations"] {
-        restore(&mut munged, old, name);
-    }
-    let grace = |spec: &Map| spec.get("terminationGracePeriodSeconds").and_then(Value::as_int);
-    if grace(old).is_some_and(|grace| grace < 0) && grace(new) == Some(1) {
-        restore(&mut munged, old, "terminationGracePeriodSeconds");
-    }
-    if !before.get("schedulingGates").is_empty() {
+    let is_gated = !before.get("schedulingGates").is_empty();
+    if is_gated {
         placement_of_gated(spec, before, errors);
-        restore(&mut munged, old, "nodeSelector");
-        let nodes = old.get("affinity").and_then(|affinity| affinity.at(&["nodeAffinity"]));
-        match nodes {
-            Some(nodes) => drop(munged.map_entry("affinity").insert("nodeAffinity", nodes.clone())),
-            None => map(&mut munged, "affinity").into_iter().for_each(|affinity| drop(affinity.remove("nodeAffinity"))),
-        }
-        // What held nothing but the affinity to nodes comes and goes with it.
-        if same(munged.get("affinity"), None) && same(old.get("affinity"), None) {
-            restore(&mut munged, old, "affinity");
-        }
     }
-    let munged = Value::Map(munged);
-    if !same_struct("io.k8s.api.core.v1.PodSpec", &munged, before.value()) {
-        let difference = diff::unified(before.value(), &munged);
+    let fields = [
+        ("containers.*.image", true),
+        ("initContainers.*.image", true),
+        ("activeDeadlineSeconds", true),
+        ("schedulingGates", true),
+        ("tolerations", true),
+        (GRACE, before.get(GRACE).int() < 0 && spec.get(GRACE).int() == 1),
+        ("nodeSelector", is_gated),
+        ("affinity.nodeAffinity", is_gated),
+    ];
+    let mutable = fields.into_iter().filter_map(|(path, is_mutable)| is_mutable.then_some(path));
+    let rest = overlaid(spec.value(), before.value(), mutable);
+    if !same_struct("io.k8s.api.core.v1.PodSpec", &rest, before.value()) {
+        let difference = diff::unified(before.value(), &rest);
         spec.forbidden(errors, format!("pod updates may not change fields other than {CHANGEABLE}\n{difference}"));
     }
 }

@@ -90,29 +90,22 @@ fn host_process(place: &Value) -> Option<bool> {
 
 /// Complains unless all containers are processes of the host, or none.
 pub(super) fn host_processes(spec: &Cursor<'_>, errors: &mut Errors) {
+    const MIXED: &str = "If pod contains any hostProcess containers then all containers must be HostProcess containers";
+    const NO_NETWORK: &str = "hostNetwork must be true if pod contains any hostProcess containers";
     let of_pod = host_process(spec.value());
-    let (mut count, mut on_host) = (0, 0);
-    each_container(spec, |container| {
-        let own = host_process(container.value());
-        count += 1;
-        on_host += usize::from(own.or(of_pod).unwrap_or_default());
-        if let (Some(of_pod), Some(own)) = (of_pod, own)
-            && of_pod != own
-        {
-            let said = format!("pod hostProcess value must be identical if both are specified, was {of_pod}");
-            container.get("securityContext").get("windowsOptions").get("hostProcess").invalid(errors, said);
+    let lists = ["initContainers", "containers", "ephemeralContainers"].map(|list| spec.get(list));
+    let containers = || lists.iter().flat_map(Cursor::items);
+    if let Some(of_pod) = of_pod {
+        for container in containers().filter(|each| host_process(each.value()) == Some(!of_pod)) {
+            let message = format!("pod hostProcess value must be identical if both are specified, was {of_pod}");
+            container.get("securityContext").get("windowsOptions").get("hostProcess").invalid(errors, message);
         }
-    });
-    if on_host == 0 {
-        return;
     }
-    if on_host != count {
-        let said = "If pod contains any hostProcess containers then all containers must be HostProcess containers";
-        errors.push(Error::invalid(spec.path(), "", said));
-    }
-    if !spec.get("hostNetwork").truth() {
-        let said = "hostNetwork must be true if pod contains any hostProcess containers";
-        errors.push(Error::invalid(spec.get("hostNetwork").path(), false, said));
+    let is_on_host = |container: Cursor<'_>| host_process(container.value()).or(of_pod) == Some(true);
+    if containers().any(is_on_host) {
+        let network = spec.get("hostNetwork");
+        errors.extend((!containers().all(is_on_host)).then(|| Error::invalid(spec.path(), "", MIXED)));
+        errors.extend((!network.truth()).then(|| Error::invalid(network.path(), false, NO_NETWORK)));
     }
 }
 

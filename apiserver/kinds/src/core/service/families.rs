@@ -1,8 +1,7 @@
 //! Addresses of a service within the cluster and their families.
 //!
 //! What a service may become: the first address and family stay; a second one may come and, by `SingleStack`, go.
-//! Source: k8s.io/kubernetes `pkg/apis/core/validation/validation.go` (`ValidateServiceClusterIPsRelatedFields`,
-//! `validateUpgradeDowngradeClusterIPs`, `validateUpgradeDowngradeIPFamilies`).
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation/validation.go` (`ValidateServiceClusterIPsRelatedFields`).
 
 use std::collections::HashSet;
 
@@ -86,63 +85,54 @@ fn together(spec: &Cursor<'_>, all: &Cursor<'_>, families: &Cursor<'_>, errors: 
     }
 }
 
-/// What is wrong with a change of addresses.
-pub(super) fn addresses_changed(spec: &Cursor<'_>, before: &Cursor<'_>, errors: &mut Errors) {
-    if [spec, before].iter().any(|each| each.get("type").text() == "ExternalName")
-        || (is_headless(spec) && is_headless(before))
-    {
-        return;
-    }
-    let (now, old) = (spec.get("clusterIPs"), before.get("clusterIPs"));
-    let bad = |at: usize, said: &str, errors: &mut Errors| {
-        errors.push(Error::invalid(&now.path().index(at), now.value().clone(), said));
-    };
-    if now.len() == old.len() {
-        for (at, _) in now.texts().zip(old.texts()).enumerate().filter(|(_, (now, old))| now != old) {
-            bad(at, ONCE, errors);
+/// An update of `clusterIPs` or `ipFamilies`, with what differs between the errors of the two.
+struct ListUpdate<'u> {
+    new: &'u Cursor<'u>,
+    old: &'u Cursor<'u>,
+    /// The name of one element.
+    element: &'static str,
+    /// The value that an error about a replaced element shows.
+    shown: &'u Cursor<'u>,
+    /// Whether that error is reported at the element's index, and not always at 0.
+    is_indexed: bool,
+}
+
+impl ListUpdate<'_> {
+    fn check(&self, spec: &Cursor<'_>, errors: &mut Errors) {
+        let ListUpdate { new, old, element, .. } = self;
+        let at = |index: usize| new.path().index(index);
+        let shrinks = new.len() < old.len();
+        if shrinks && spec.get("clusterIPs").is_empty() {
+            errors.push(Error::invalid(&at(0), new.value().clone(), format!("primary {element} can not be unset")));
         }
-        return;
-    }
-    if now.is_empty() {
-        bad(0, "primary clusterIP can not be unset", errors);
-    } else if !old.is_empty() && now.texts().next() != old.texts().next() {
-        bad(0, ONCE, errors);
-    }
-    if old.len() > now.len() && now.len() == 1 {
-        single_stack(spec, "clusterIP", errors);
+        // When the length changes, only the primary element has to stay.
+        let fixed = if new.len() == old.len() { new.len() } else { 1 };
+        for (index, _) in new.texts().zip(old.texts()).take(fixed).enumerate().filter(|(_, (new, old))| new != old) {
+            errors.push(Error::invalid(&at(if self.is_indexed { index } else { 0 }), self.shown.value().clone(), ONCE));
+        }
+        let policy = spec.get("ipFamilyPolicy");
+        if shrinks && new.len() == 1 && policy.text() != "SingleStack" {
+            policy
+                .invalid_whole(errors, format!("must be set to 'SingleStack' when releasing the secondary {element}"));
+        }
     }
 }
 
-/// What is wrong with a change of families.
-pub(super) fn families_changed(spec: &Cursor<'_>, before: &Cursor<'_>, errors: &mut Errors) {
-    if [spec, before].iter().any(|each| each.get("type").text() == "ExternalName" || is_headless(each)) {
+/// What is wrong with a change of addresses and their families.
+pub(super) fn changed(spec: &Cursor<'_>, before: &Cursor<'_>, errors: &mut Errors) {
+    if [spec, before].iter().any(|each| each.get("type").text() == "ExternalName") {
         return;
     }
-    let (now, old, addresses) = (spec.get("ipFamilies"), before.get("ipFamilies"), spec.get("clusterIPs"));
-    // Upstream shows the addresses where the number of families has changed.
-    let bad = |shown: &Cursor<'_>, said: &str, errors: &mut Errors| {
-        errors.push(Error::invalid(&now.path().index(0), shown.value().clone(), said));
-    };
-    if now.len() == old.len() {
-        for _ in now.texts().zip(old.texts()).filter(|(now, old)| now != old) {
-            bad(&now, ONCE, errors);
-        }
-        return;
+    let headless = [spec, before].into_iter().filter(|each| is_headless(each)).count();
+    let [addresses, old_addresses] = &[spec, before].map(|each| each.get("clusterIPs"));
+    let [families, old_families] = &[spec, before].map(|each| each.get("ipFamilies"));
+    if headless < 2 {
+        ListUpdate { new: addresses, old: old_addresses, element: "clusterIP", shown: addresses, is_indexed: true }
+            .check(spec, errors);
     }
-    if old.len() > now.len() && addresses.is_empty() {
-        bad(&now, "primary ipFamily can not be unset", errors);
-    }
-    if !now.is_empty() && !old.is_empty() && now.texts().next() != old.texts().next() {
-        bad(&addresses, ONCE, errors);
-    }
-    if old.len() > now.len() && now.len() == 1 {
-        single_stack(spec, "ipFamily", errors);
-    }
-}
-
-fn single_stack(spec: &Cursor<'_>, released: &str, errors: &mut Errors) {
-    let policy = spec.get("ipFamilyPolicy");
-    if policy.text() != "SingleStack" {
-        policy.invalid_whole(errors, format!("must be set to 'SingleStack' when releasing the secondary {released}"));
+    if headless == 0 {
+        let shown = if families.len() == old_families.len() { families } else { addresses };
+        ListUpdate { new: families, old: old_families, element: "ipFamily", shown, is_indexed: false }
+            .check(spec, errors);
     }
 }

@@ -63,8 +63,7 @@ impl Strategy for Service {
             return errors;
         }
         let (spec, before) = (Cursor::field(object, "spec"), Cursor::field(old, "spec"));
-        families::addresses_changed(&spec, &before, &mut errors);
-        families::families_changed(&spec, &before, &mut errors);
+        families::changed(&spec, &before, &mut errors);
         traffic::balancer_class(&spec, Some(&before), &mut errors);
         traffic::health_port_changed(&spec, &before, &mut errors);
         errors.extend(validation::service(object, Some(old)));
