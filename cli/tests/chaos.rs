@@ -94,7 +94,6 @@ fn scenarios_of_the_control_plane_are_listed_and_say_what_they_lack() {
     assert_status(&["list", "profiles"], 0, "uneven plane-short");
     assert_status(&["list", "guarantees"], 0, "I-67");
     assert_status(&["list", "faults"], 0, "F-95");
-    assert_status(&["run", "S-53"], 2, "static pods");
     assert_status(&["run", "election", "--for", "1m"], 2, "--for");
     assert_status(&["run", "listwatch", "--target", "kubernetes=no-such-directory"], 4, "kube-apiserver");
     assert_status(&["run", "P-1", "--target", "apiserver=/bin/false"], 4, "cannot be the apiserver");

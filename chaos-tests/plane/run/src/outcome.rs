@@ -143,7 +143,7 @@ mod tests {
             let history = History { header: Header { plan, ..Header::new("run", 1) }, records: Vec::new() };
             history.write(File::create(&path).unwrap()).unwrap();
         };
-        let plan = crate::scenario::find("plane-mixed").unwrap().plan(3).unwrap();
+        let plan = crate::scenario::find("plane-mixed").unwrap().plan(3);
         write(serde_json::to_value(&plan).unwrap());
         assert!(is_plane_history(&path));
         assert_eq!(replay_plan(&path).unwrap(), plan);

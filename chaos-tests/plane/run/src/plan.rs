@@ -7,7 +7,7 @@ use fairlead_plane_proxy::Rule;
 use fairlead_plane_workload::Workload;
 use serde::{Deserialize, Serialize};
 
-use crate::Layout;
+use crate::{Layout, Timing};
 
 /// What a run does.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -34,6 +34,11 @@ pub struct Plan {
 }
 
 impl Plan {
+    pub(crate) fn set_timing(&mut self, timing: Timing) {
+        self.limits.node_grace_ms = timing.node_grace_ms;
+        self.layout.timing = timing;
+    }
+
     /// Adds a track to the last wave.
     pub(crate) fn beside(&mut self, track: Vec<Step>) {
         self.waves.last_mut().expect("a scenario starts with one wave").push(track);
@@ -150,6 +155,8 @@ pub enum Fault {
     DeleteNode,
     /// The node's pods are deleted without a grace period.
     ForceDeletePods,
+    /// A static pod is started, and its manifest is changed while the agent is down.
+    ChangeStaticPod,
     /// The node's container runtime stops responding.
     HangRuntime,
     /// A backup is saved, and restored at the end with this `--bump-revision`, or without if it is 0.

@@ -46,7 +46,7 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
         }
         writeln!(out, "Scenarios of the control plane")?;
         for scenario in plane::ALL {
-            write_scenario(&mut out, (scenario.name, scenario.aliases), scenario.about, scenario.plan(1).err())?;
+            write_scenario(&mut out, (scenario.name, scenario.aliases), scenario.about, None)?;
         }
     }
     if wanted(What::Guarantees) {

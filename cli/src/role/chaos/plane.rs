@@ -9,7 +9,7 @@ use fairlead_plane_run::scenario::{self, PROFILES};
 use fairlead_plane_run::{self as plane, IndexRow, Plan, Ran, Target};
 
 use super::play::{Places, until_interrupted};
-use super::{INTERRUPTED, Usage, say, status};
+use super::{INTERRUPTED, say, status};
 
 /// The scenarios of a profile of the control plane.
 pub(super) fn profile(name: &str) -> Option<Vec<String>> {
@@ -18,8 +18,8 @@ pub(super) fn profile(name: &str) -> Option<Vec<String>> {
 }
 
 /// The plan of a scenario of the control plane; `None` if the name is not one of theirs.
-pub(super) fn plan(name: &str, seed: u64) -> Option<Result<Plan, Usage>> {
-    Some(scenario::find(name)?.plan(seed).map_err(|reason| Usage(format!("{name} has no plan here: {reason}"))))
+pub(super) fn plan(name: &str, seed: u64) -> Option<Plan> {
+    Some(scenario::find(name)?.plan(seed))
 }
 
 fn places(places: &Places) -> plane::Places {

@@ -99,7 +99,7 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
         for seed in args.seed..args.seed + args.seeds {
             for name in &names {
                 let ended = match (plane::plan(name, seed).zip(target.as_ref()), &expected) {
-                    (Some((plan, target)), _) => plane::run(&plan?, target, &places).await.map(|ran| {
+                    (Some((plan, target)), _) => plane::run(&plan, target, &places).await.map(|ran| {
                         planes.push(plane::row(&ran));
                         status(ran.verdict())
                     }),
@@ -151,7 +151,7 @@ fn names(asked: &[String]) -> Result<(Vec<String>, bool), Usage> {
     let id = |name: &String| STORE_NAMES.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, id)| *id);
     let asked: Vec<String> = asked.iter().map(|name| id(name).unwrap_or(name).to_owned()).collect();
     for name in &asked {
-        if plane::plan(name, 1).transpose()?.is_some() {
+        if plane::plan(name, 1).is_some() {
             continue;
         }
         match scenario::find(name).map(|scenario| scenario.how) {
@@ -273,7 +273,6 @@ mod tests {
         assert!(names(&["S-03".to_owned()]).unwrap_err().0.contains("crash points"));
         assert_eq!(names(&["watch-across-snapshot".to_owned(), "S-30".to_owned()]).unwrap().0, ["S-08", "S-30"]);
         assert!(names(&["election".to_owned()]).unwrap().0.contains(&"paused-leader".to_owned()));
-        assert!(names(&["S-53".to_owned()]).unwrap_err().0.contains("static pods"));
         names(&["S-99".to_owned()]).unwrap_err();
     }
 }

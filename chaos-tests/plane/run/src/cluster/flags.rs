@@ -9,9 +9,12 @@ use serde_json::json;
 use super::Layout;
 use super::pki::Pki;
 use crate::Error;
+use crate::error::During as _;
 
 /// Nodes renew their Leases four times in this period.
 const NODE_LEASE_SECONDS: u64 = 4;
+/// The directory of a node's static pods, within its own.
+pub(crate) const MANIFESTS: &str = "manifests";
 
 fn path(flag: &str, path: &Path) -> String {
     format!("--{flag}={}", path.display())
@@ -85,10 +88,14 @@ pub(super) fn node(
     directory: &Path,
     journals: Option<&Path>,
 ) -> Result<Vec<String>, Error> {
+    let manifests = directory.join(MANIFESTS);
+    std::fs::create_dir_all(&manifests).during(format_args!("create {}", manifests.display()))?;
     let config = json!({
         "apiVersion": "kubelet.config.k8s.io/v1beta1",
         "kind": "KubeletConfiguration",
         "nodeLeaseDurationSeconds": NODE_LEASE_SECONDS,
+        "staticPodPath": manifests.to_string_lossy(),
+        "fileCheckFrequency": "1s",
     });
     let mut flags = tls(pki);
     flags.extend([

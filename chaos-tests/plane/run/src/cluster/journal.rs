@@ -1,12 +1,15 @@
 //! Follows the journals of the nodes' fake runtimes, and records the starts and stops of containers.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use fairlead_plane_history::{Container, ContainerStep, Key};
 use serde::Deserialize;
+
+/// The name of static pods, to which the agent appends the node's. The store does not know their UIDs, so they are not recorded.
+pub(crate) const STATIC_POD: &str = "chaos-static";
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -25,6 +28,7 @@ struct Line {
 struct Journal {
     offset: u64,
     hangs: u64,
+    static_overlaps: u64,
     /// By the runtime's ID.
     running: HashMap<String, Container>,
 }
@@ -49,6 +53,16 @@ impl Journals {
         self.nodes.get(node).map_or(0, |journal| journal.hangs)
     }
 
+    /// The UIDs of the static pods that run on a node.
+    pub(crate) fn static_pods(&self, node: &str) -> BTreeSet<String> {
+        self.running().filter(|it| it.node == node && is_static(it)).map(|it| it.uid.clone()).collect()
+    }
+
+    /// How often a static pod was started on a node while another one ran.
+    pub(crate) fn static_overlaps(&self, node: &str) -> u64 {
+        self.nodes.get(node).map_or(0, |journal| journal.static_overlaps)
+    }
+
     /// The containers and sandboxes that run.
     pub(crate) fn running(&self) -> impl Iterator<Item = &Container> {
         self.nodes.values().flat_map(|journal| journal.running.values())
@@ -61,12 +75,16 @@ impl Journals {
             for line in complete_lines(&self.directory.join(format!("{node}.jsonl")), &mut journal.offset)?.lines() {
                 let line: Line = serde_json::from_str(line)?;
                 let at = line.unix_nanos;
-                steps.extend(journal.apply(node, line).map(|step| (at, step)));
+                steps.extend(journal.apply(node, line).filter(|step| !is_static(step)).map(|step| (at, step)));
             }
         }
         steps.sort_by_key(|(at, _)| *at);
         Ok(steps.into_iter().map(|(_, step)| step).collect())
     }
+}
+
+fn is_static(container: &Container) -> bool {
+    container.pod.name.starts_with(STATIC_POD)
 }
 
 impl Journal {
@@ -81,6 +99,8 @@ impl Journal {
                     attempt: line.attempt,
                     step: ContainerStep::Start,
                 };
+                let is_rival = |other: &Container| other.pod == container.pod && other.uid != container.uid;
+                self.static_overlaps += u64::from(is_static(&container) && self.running.values().any(is_rival));
                 self.running.insert(line.id, container.clone());
                 Some(container)
             }
@@ -131,5 +151,19 @@ mod tests {
         write("a", &a);
         assert_eq!(read(), [("a".to_owned(), ContainerStep::Stop)]);
         assert_eq!((journals.hangs("a"), journals.hangs("b")), (0, 1));
+    }
+
+    #[test]
+    fn static_pods_are_not_recorded_and_their_overlaps_are_counted() {
+        let directory = tempfile::tempdir().unwrap();
+        let line = |(event, uid): (&str, &str)| {
+            format!(r#"{{"event":"sandbox-{event}","id":"{uid}","pod_uid":"{uid}","pod":"{STATIC_POD}-a"}}"#) + "\n"
+        };
+        let lines = [("started", "1"), ("stopped", "1"), ("started", "2"), ("started", "3")].map(line);
+        fs::write(directory.path().join("a.jsonl"), lines.concat()).unwrap();
+        let mut journals = Journals::new(directory.path().to_owned(), ["a".to_owned()].into_iter());
+        assert_eq!(journals.read().unwrap(), []);
+        assert_eq!(journals.static_overlaps("a"), 1);
+        assert_eq!(Vec::from_iter(journals.static_pods("a")), ["2", "3"]);
     }
 }

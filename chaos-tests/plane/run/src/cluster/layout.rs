@@ -89,6 +89,19 @@ pub struct Timing {
     pub toleration_seconds: u64,
 }
 
+impl Timing {
+    /// For scenarios in which no Lease has to expire: none does, even on a busy machine.
+    pub(crate) fn patient() -> Timing {
+        Timing {
+            lease_duration_ms: 60_000,
+            renew_deadline_ms: 50_000,
+            retry_period_ms: 2_000,
+            node_grace_ms: 60_000,
+            ..Timing::default()
+        }
+    }
+}
+
 impl Default for Timing {
     fn default() -> Timing {
         Timing {

@@ -31,7 +31,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 pub use component::Component;
+pub(crate) use flags::MANIFESTS;
 use journal::Journals;
+pub(crate) use journal::STATIC_POD;
 pub use layout::{Layout, Timing};
 use observer::Observer;
 pub(crate) use observer::State;

@@ -128,6 +128,7 @@ impl Active<'_> {
             Fault::ClockJump(seconds) => clock::jump(self, *seconds).await,
             Fault::DeleteNode => node::delete(self).await,
             Fault::ForceDeletePods => node::force_delete_pods(self).await,
+            Fault::ChangeStaticPod => node::change_static_pod(self).await,
             Fault::HangRuntime => node::hang_runtime(self).await,
             Fault::FreezeCache => store::freeze_cache(self).await,
             Fault::FlipOwner => store::flip_owner(self).await,

@@ -77,6 +77,7 @@ impl Fault {
             Fault::FlipOwner => "flip-owner",
             Fault::DeleteNode => "delete-node",
             Fault::ForceDeletePods => "force-delete-pods",
+            Fault::ChangeStaticPod => "change-static-pod",
             Fault::HangRuntime => "hang-runtime",
             Fault::Restore(_) => "restore",
             Fault::Store(_, spec) => {

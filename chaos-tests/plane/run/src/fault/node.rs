@@ -1,17 +1,18 @@
-//! Faults of nodes: a deleted Node, force-deleted pods, and a runtime that hangs.
+//! Faults of nodes: a deleted Node, force-deleted pods, a changed static pod, and a runtime that hangs.
 
 use std::fs;
 use std::time::Duration;
 
 use fairlead_client::rest::{self, DeleteOptions};
 use fairlead_client::typed::Api;
-use fairlead_plane_history::{Facts, Key, Object};
+use fairlead_plane_history::{Event, Facts, Key, Object};
 use fairlead_typed::core_v1::{Node, Pod};
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::{Active, EFFECT_WITHIN, no_effect};
 use crate::Error;
-use crate::cluster::until;
+use crate::cluster::{MANIFESTS, STATIC_POD, until};
 use crate::error::During as _;
 
 const RETRY_AFTER: Duration = Duration::from_millis(250);
@@ -67,4 +68,43 @@ pub(super) async fn hang_runtime(active: &Active<'_>) -> Result<String, Error> {
     let stayed = active.stay(|| hangs() - before).await;
     fs::remove_file(&switch).during(format_args!("remove {}", switch.display()))?;
     stayed.map(|_| "the runtime's journal shows a call that waited".to_owned())
+}
+
+/// Records a failure if the pods of the two manifests ever run together, or the new one does not start.
+pub(super) async fn change_static_pod(active: &Active<'_>) -> Result<String, Error> {
+    let (cluster, node) = (active.cluster, active.target.as_str());
+    let manifest = cluster.dir().join(node).join(MANIFESTS).join("pod.json");
+    let write = |version: u32| {
+        let pod = json!({
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": {"name": STATIC_POD, "namespace": "kube-system"},
+            "spec": {
+                "terminationGracePeriodSeconds": 1,
+                "containers": [{"name": "main", "image": format!("static:{}.{version}", active.id)}],
+            },
+        });
+        fs::write(&manifest, pod.to_string()).during(format_args!("write {}", manifest.display()))
+    };
+    let running = || cluster.journals().static_pods(node);
+    write(1)?;
+    until(EFFECT_WITHIN, || !running().is_empty()).await;
+    let old = running().pop_first().ok_or_else(|| no_effect("the static pod has not started"))?;
+
+    let overlaps = cluster.journals().static_overlaps(node);
+    cluster.kill(node).await?;
+    write(2)?;
+    active.stay(|| 1).await?;
+    cluster.start_component(node).await?;
+    let fail = |what: &str| cluster.recorder().record(Event::Failure(format!("{node}: {what}")));
+    if !until(EFFECT_WITHIN, || running().iter().any(|uid| *uid != old)).await {
+        fail("the static pod of the changed manifest has not started");
+    } else if cluster.journals().static_overlaps(node) > overlaps {
+        fail("the static pod of the changed manifest started while the old one ran");
+    }
+    fs::remove_file(&manifest).during(format_args!("remove {}", manifest.display()))?;
+    if !until(EFFECT_WITHIN, || running().is_empty()).await {
+        fail("a static pod runs although its manifest is gone");
+    }
+    Ok(format!("the manifest of the running pod {old} was changed while the agent was down"))
 }

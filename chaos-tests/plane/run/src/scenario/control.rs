@@ -9,12 +9,15 @@ use super::build::{
     CONTROLLERS, SCHEDULERS, busy_replica_set, cluster, crash_after, delay, depose, fail, holder, informer, plan,
     proxy, store, withhold, work, workloads,
 };
-use crate::{Fault, Layout, Plan, Step};
+use crate::{Fault, Layout, Plan, Step, Timing};
 
 const MANAGER: &str = "controllers-1";
 
 fn pod_events_withheld_for(for_ms: u64, workload: Workload) -> Plan {
-    plan(cluster(1, 1, 1), vec![workload], [proxy(withhold("pods"), MANAGER, for_ms)], &["replica-set-bounded"])
+    let steps = [proxy(withhold("pods"), MANAGER, for_ms)];
+    let mut plan = plan(cluster(1, 1, 1), vec![workload], steps, &["replica-set-bounded"]);
+    plan.set_timing(Timing::patient());
+    plan
 }
 
 pub(super) fn withheld_pod_events() -> Plan {
@@ -164,6 +167,12 @@ pub(super) fn short() -> Plan {
     let layout = Layout { apiservers: 2, store_clients: true, ..cluster(2, 1, 1) };
     let mut plan =
         plan(layout, all, steps, &["watch-complete", "informer-converges", "no-deposed-writes", "replica-set-bounded"]);
+    plan.set_timing(Timing {
+        lease_duration_ms: 10_000,
+        renew_deadline_ms: 9_000,
+        retry_period_ms: 500,
+        ..Timing::patient()
+    });
     (plan.limits.catch_up_ms, plan.limits.slack_ms) = (20_000, 15_000);
     plan
 }

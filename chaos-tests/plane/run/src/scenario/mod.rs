@@ -37,21 +37,16 @@ enum How {
     /// Fixed faults; the seed only steers the workloads.
     Fixed(fn() -> Plan),
     Seeded(fn(u64) -> Plan),
-    Missing(&'static str),
 }
 
 impl Scenario {
     /// Its plan for a seed.
-    ///
-    /// # Errors
-    /// Why it has none.
-    pub fn plan(&self, seed: u64) -> Result<Plan, &'static str> {
+    pub fn plan(&self, seed: u64) -> Plan {
         let plan = match self.how {
             How::Fixed(plan) => plan(),
             How::Seeded(plan) => plan(seed),
-            How::Missing(reason) => return Err(reason),
         };
-        Ok(Plan { scenario: self.name.to_owned(), seed, ..plan })
+        Plan { scenario: self.name.to_owned(), seed, ..plan }
     }
 
     fn names(&self) -> impl Iterator<Item = &'static str> {

@@ -37,6 +37,14 @@ pub(super) fn node_restart_without_api() -> Plan {
     plan(cluster(1, 1, 1), vec![stateful_set().period_ms(4_000), busy_replica_set()], steps, &["containers-start-once"])
 }
 
+pub(super) fn static_pod_changed() -> Plan {
+    let change = Step::new(Fault::ChangeStaticPod, NODE, 500);
+    let steps = [change.clone(), partition(NODE, 0).during([change])];
+    let mut plan = plan(cluster(1, 1, 1), workloads([Kind::ReplicaSet]), steps, &["containers-start-once"]);
+    plan.set_timing(Timing::patient());
+    plan
+}
+
 pub(super) fn node_readded() -> Plan {
     let readd = |node| Step::new(Fault::DeleteNode, node, 1_000).after(2_000);
     plan(

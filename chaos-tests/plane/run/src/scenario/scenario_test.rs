@@ -10,17 +10,18 @@ use crate::cluster::matches;
 use crate::{Fault, Who};
 
 fn plans() -> impl Iterator<Item = Plan> {
-    ALL.iter().filter_map(|scenario| scenario.plan(7).ok())
+    ALL.iter().map(|scenario| scenario.plan(7))
 }
 
 #[test]
 fn the_catalogue_the_rules_and_the_profiles_have_scenarios() {
     let catalogue = (30..=55).map(|number| format!("s-{number}"));
-    let missing: Vec<_> = catalogue.filter(|id| find(id).unwrap().plan(1).is_err()).collect();
-    assert_eq!(missing, ["s-53"]);
     let others = (1..=9).map(|number| format!("rule-{number}")).chain((1..=3).map(|number| format!("P-{number}")));
-    for name in others.chain(PROFILES.iter().flat_map(|profile| profile.scenarios).map(|&name| name.to_owned())) {
-        assert!(find(&name).is_some_and(|scenario| scenario.plan(1).is_ok()), "{name}");
+    for name in catalogue
+        .chain(others)
+        .chain(PROFILES.iter().flat_map(|profile| profile.scenarios).map(|&name| name.to_owned()))
+    {
+        assert!(find(&name).is_some(), "{name}");
     }
 }
 
@@ -63,7 +64,7 @@ fn plans_survive_json_and_name_what_exists() {
 
 #[test]
 fn the_seed_decides_the_random_faults() {
-    let waves = |seed| find("plane-mixed").unwrap().plan(seed).unwrap().waves;
+    let waves = |seed| find("plane-mixed").unwrap().plan(seed).waves;
     assert_eq!(waves(1), waves(1));
     assert_ne!(waves(1), waves(2));
     assert!(long_round(1, Duration::from_secs(360)).steps().len() > 100);

@@ -10,7 +10,7 @@ macro_rules! scenarios {
     };
 }
 
-use How::{Fixed, Missing, Seeded};
+use How::{Fixed, Seeded};
 
 /// Every scenario of the control plane.
 pub static ALL: &[Scenario] = scenarios! {
@@ -108,7 +108,7 @@ pub static ALL: &[Scenario] = scenarios! {
         "all nodes are unreachable at once, and nothing may be evicted (kubernetes#28832)";
     "crash-while-node-fails", "S-52", Fixed(nodes::crash_while_node_fails),
         "the controller manager is killed just after it marks a node unknown (kubernetes#50067)";
-    "static-pod-changed", "S-53", Missing("no workload has static pods yet"),
+    "static-pod-changed", "S-53", Fixed(nodes::static_pod_changed),
         "a static pod's manifest changes while the agent is down (kubernetes#112814)";
     "stuck-lease-cache", "", Fixed(nodes::stuck_lease_cache),
         "the controller manager does not see a healthy node's heartbeats";
@@ -178,6 +178,7 @@ pub static PROFILES: &[Profile] = &[
             "node-readded",
             "all-nodes-cut-off",
             "crash-while-node-fails",
+            "static-pod-changed",
             "stuck-lease-cache",
             "force-delete",
             "hanging-runtime",
