@@ -7,6 +7,8 @@
 mod describe;
 mod findings;
 mod guarantees;
+#[cfg(test)]
+mod recorded_test;
 pub mod report;
 mod run;
 #[cfg(test)]

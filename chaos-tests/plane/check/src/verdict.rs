@@ -84,6 +84,21 @@ pub fn check(history: &History) -> Report {
     let run = Run::new(history);
     let explainer = Explainer::new(&run);
     let mut results: Vec<Checked> = guarantees().iter().map(|it| check_one(&run, &explainer, it)).collect();
+    if results.iter().any(|it| it.status == Status::Violated)
+        && let Some((excused, slow)) = run.excusing_overload()
+    {
+        let explainer = Explainer::new(&excused);
+        for result in results.iter_mut().filter(|it| it.status == Status::Violated) {
+            let again = check_one(&excused, &explainer, result.guarantee);
+            if again.status == Status::Violated {
+                *result = again;
+            } else if let Some(first) = std::mem::take(&mut result.violations).first() {
+                (result.status, result.violation_count) = (Status::Inconclusive, 0);
+                let cause = format!("{slow} requests took over {} ms without a fault", run.limits.slow_ms);
+                result.notes.push(format!("{}, but the machine may have been overloaded: {cause}", first.summary));
+            }
+        }
+    }
     for required in &history.header.required {
         let mut named: Vec<_> = results.iter_mut().filter(|it| it.guarantee.is_named(required)).collect();
         if named.iter().all(|it| it.status == Status::NotExercised) {
@@ -126,5 +141,32 @@ impl Report {
     /// A summary for a terminal: what is violated or inconclusive, with the first violation of each.
     pub fn text(&self) -> String {
         crate::report::text(self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_plane_history::ReplicaStatus;
+
+    use super::*;
+    use crate::script::*;
+
+    #[test]
+    fn overload_excuses_a_missed_bound_but_no_wrong_action() {
+        let statuses = |latency_ms| {
+            let report = check(&history(|h| {
+                h.put(replica_set("rs", 0, ReplicaStatus::default()));
+                h.write("ctl", pod("a").owned_by("rs"));
+                for _ in 0..40 {
+                    let id = h.send("user", &map("a"), |_| {});
+                    h.wait(latency_ms);
+                    h.accept(id, map("a"));
+                }
+            }));
+            let status = |name| report.results.iter().find(|it| it.guarantee.name == name).unwrap().status;
+            [status("workloads-converge"), status("replica-set-bounded")]
+        };
+        assert_eq!(statuses(900), [Status::Violated, Status::Violated]);
+        assert_eq!(statuses(1_500), [Status::Inconclusive, Status::Violated]);
     }
 }

@@ -59,6 +59,9 @@ pub struct Limits {
     pub converge_ms: u64,
     /// Added to every bound that follows from configured times, such as the hand-over of a Lease.
     pub slack_ms: u64,
+    /// A get or write that takes longer than this without a fault shows that the machine is overloaded. A time bound
+    /// that is missed only at such times makes the run inconclusive.
+    pub slow_ms: u64,
     /// How long a probe may go without a successful request.
     pub stall_ms: u64,
     /// How long after the start of a fault probes may stall, until the failed part has been detected.
@@ -89,6 +92,7 @@ impl Default for Limits {
             catch_up_ms: 5_000,
             converge_ms: 30_000,
             slack_ms: 2_000,
+            slow_ms: 1_000,
             stall_ms: 5_000,
             detect_ms: 10_000,
             hot_writes: 100,

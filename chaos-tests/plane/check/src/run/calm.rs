@@ -58,11 +58,12 @@ impl Calm {
         history: &History,
         faults: &[FaultSpan<'_>],
         processes: &BTreeMap<&str, ProcessLog<'_>>,
+        mut disturbed: Vec<(u64, u64)>,
         from: u64,
         to: u64,
     ) -> Calm {
         let at = |pos: usize| history.records.get(pos).map_or(u64::MAX, |record| record.at);
-        let mut disturbed: Vec<(u64, u64)> = faults.iter().map(|fault| (fault.at, fault.end_at)).collect();
+        disturbed.extend(faults.iter().map(|fault| (fault.at, fault.end_at)));
         let restores = history.records.iter().filter(|record| matches!(record.event, Event::Restore(_)));
         disturbed.extend(restores.map(|record| (record.at, record.at)));
         for life in processes.values().flat_map(|log| &log.lives) {

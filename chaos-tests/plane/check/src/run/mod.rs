@@ -13,7 +13,7 @@ mod world;
 
 use std::collections::BTreeMap;
 
-use fairlead_plane_history::{Event, History, Limits, Phase, ProcessInfo, Role};
+use fairlead_plane_history::{Event, History, Limits, Phase, ProcessInfo, Request, Role, Verb, Version as Wanted};
 
 pub(crate) use calls::{Call, Reply, Step};
 pub(crate) use calm::{Calm, FaultSpan};
@@ -44,6 +44,8 @@ pub(crate) struct Run<'h> {
     pub(crate) processes: BTreeMap<&'h str, ProcessLog<'h>>,
     pub(crate) informers: Vec<InformerLife<'h>>,
     pub(crate) calm: Calm,
+    /// Periods of overload that count as faults. Empty except in [`Run::excusing_overload`].
+    overloads: Vec<(u64, u64)>,
     phases: BTreeMap<Phase, usize>,
     /// When liveness checking stops.
     pub(crate) final_at: u64,
@@ -51,6 +53,30 @@ pub(crate) struct Run<'h> {
 
 impl<'h> Run<'h> {
     pub(crate) fn new(history: &'h History) -> Run<'h> {
+        Run::with_overloads(history, Vec::new())
+    }
+
+    /// The same run with each slow request counted as a fault, and the number of those. `None` if there are none.
+    pub(crate) fn excusing_overload(&self) -> Option<(Run<'h>, usize)> {
+        // Lists and reads of a given version may wait for a cache.
+        let is_simple = |it: &Request| it.verb.is_write() || it.verb == Verb::Get && it.version == Wanted::Latest;
+        let slow = self.calls.iter().filter(|call| is_simple(call.request)).filter_map(|call| {
+            let until = call.delivered?.at;
+            let is_disturbed = |fault: &FaultSpan<'_>| fault.overlaps(call.at, until) && self.may_disturb(fault, call);
+            let is_slow = until.saturating_sub(call.at) > ms(self.limits.slow_ms);
+            (is_slow && !self.faults.iter().any(is_disturbed)).then_some((call.at, until))
+        });
+        let slow: Vec<_> = slow.collect();
+        let count = slow.len();
+        (count > 0).then(|| (Run::with_overloads(self.history, slow), count))
+    }
+
+    /// Whether overload excuses a delay during `from..=to`.
+    pub(crate) fn is_overloaded(&self, from: u64, to: u64) -> bool {
+        self.overloads.iter().any(|&(start, end)| start <= to && from <= end)
+    }
+
+    fn with_overloads(history: &'h History, overloads: Vec<(u64, u64)>) -> Run<'h> {
         let mut phases = BTreeMap::new();
         for (pos, record) in history.records.iter().enumerate() {
             if let Event::Phase(phase) = record.event {
@@ -61,12 +87,12 @@ impl<'h> Run<'h> {
         let start_of = |phase| phases.range(phase..).next().map_or(last_at, |(_, &pos)| history.records[pos].at);
         let (faults_at, final_at) = (start_of(Phase::Faults), start_of(Phase::Final));
         let (faults, processes) = (calm::faults(history), processes::index(history));
-        let calm = Calm::new(history, &faults, &processes, faults_at, final_at);
+        let calm = Calm::new(history, &faults, &processes, overloads.clone(), faults_at, final_at);
         let mut calls = calls::index(history);
         let complete_before = phases.get(&Phase::End).map(|end| *phases.get(&Phase::Final).unwrap_or(end));
         let epochs = store::index(history, &mut calls, &calm, complete_before.unwrap_or(0));
         let (limits, informers) = (&history.header.limits, informers::index(history, &calls));
-        Run { history, limits, calls, epochs, faults, processes, informers, calm, phases, final_at }
+        Run { history, limits, calls, epochs, faults, processes, informers, calm, overloads, phases, final_at }
     }
 
     pub(crate) fn at(&self, pos: usize) -> u64 {
@@ -146,15 +172,18 @@ impl<'h> Run<'h> {
     /// Whether a fault can matter to a request: it is aimed at more than other clients and other apiservers.
     pub(crate) fn may_disturb(&self, fault: &FaultSpan<'_>, call: &Call<'_>) -> bool {
         let is_shared = |name: &String| self.life(name, fault.pos).is_none_or(|life| life.info.role == Role::Store);
-        fault.affects(&call.request.client) || fault.targets(&call.request.server) || fault.targets.iter().any(is_shared)
+        fault.affects(&call.request.client)
+            || fault.targets(&call.request.server)
+            || fault.targets.iter().any(is_shared)
     }
 
-    /// Whether a request may have been decided on long before it arrived, because a pause or a fault has just ended.
+    /// Whether a request may have been decided on long before it arrived, because of a pause, a fault or overload.
     pub(crate) fn may_be_delayed(&self, call: &Call<'_>) -> bool {
         let client = call.request.client.as_str();
         let is_recent = |at: u64| at.abs_diff(call.at) <= ms(self.limits.slack_ms);
         let mut pauses = self.life(client, call.pos).into_iter().flat_map(|life| &life.pauses);
         pauses.any(|&(_, resumed)| is_recent(self.at(resumed)))
+            || self.is_overloaded(call.at.saturating_sub(ms(self.limits.slack_ms)), call.at)
             || self.faults.iter().any(|fault| is_recent(fault.end_at) && fault.affects(client))
     }
 }

@@ -38,7 +38,11 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         let excused =
             run.faults.iter().map(|it| (it.at, if affects(&it) { it.end_at } else { it.at }.saturating_add(detect)));
         let healthy = Calm::between(excused.collect(), 0, run.final_at);
-        for fault in run.faults.iter().filter(|fault| fault.impact == Impact::Targets) {
+        // Slow requests during a fault are what is looked for, so only those before it can show overload.
+        let was_overloaded = |at: u64| {
+            run.is_overloaded(at.saturating_sub(ms(run.limits.catch_up_ms)), at.saturating_sub(ms(run.limits.slow_ms)))
+        };
+        for fault in run.faults.iter().filter(|fault| fault.impact == Impact::Targets && !was_overloaded(fault.at)) {
             for (from, to) in healthy.within(fault.at, fault.end_at) {
                 let within = &calls[calls.partition_point(|it| it.at < from)..calls.partition_point(|it| it.at < to)];
                 found.cases += within.len() as u64;

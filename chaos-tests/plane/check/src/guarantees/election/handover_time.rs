@@ -93,11 +93,11 @@ fn is_undisturbed(run: &Run<'_>, successor: &Candidate<'_>, leader: &str, pos: u
         return false;
     };
     let disturbs = |fault: &FaultSpan<'_>| {
-        fault.overlaps(from, until)
-            && fault.targets != [leader]
-            && run.may_disturb(fault, last)
+        fault.overlaps(from, until) && fault.targets != [leader] && run.may_disturb(fault, last)
     };
-    successor.life.runs_throughout(pos, run.pos_at(until)) && !run.faults.iter().any(disturbs)
+    successor.life.runs_throughout(pos, run.pos_at(until))
+        && !run.faults.iter().any(disturbs)
+        && !run.is_overloaded(from, until)
 }
 
 fn vacancies<'a>(run: &'a Run<'a>) -> Vec<Vacancy<'a>> {

@@ -38,7 +38,10 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 let term = epoch.back_from(version).take_while(|it| lease_facts(it.object) == Some(lease)).last();
                 let (client, holder) = (&request.client, lease.holder.as_str());
                 let holder = identities.get(holder).unwrap_or(&holder);
-                let summary = format!("the request of {client} to {} took effect after {holder} had taken {key}", action(request));
+                let summary = format!(
+                    "the request of {client} to {} took effect after {holder} had taken {key}",
+                    action(request)
+                );
                 let deposed = term.and_then(|term| epoch.prev(term));
                 found.violation(
                     effect.pos,

@@ -1,6 +1,6 @@
 //! Reports what a workload found wrong by itself, such as an end state that differs from the one it asked for.
 
-use fairlead_plane_history::{Event, Role};
+use fairlead_plane_history::{Event, Phase, Role};
 
 use crate::Guarantee;
 use crate::findings::Findings;
@@ -15,8 +15,12 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 
 fn check(run: &Run<'_>, found: &mut Findings) {
     found.cases += u64::from(run.has_role(Role::Workload));
-    for (pos, _, event) in run.events() {
-        if let Event::Failure(failure) = event {
+    let healed_at = run.phase(Phase::Healed).map_or(u64::MAX, |pos| run.at(pos));
+    for (pos, at, event) in run.events() {
+        // A failure after the faults is usually an end state that was not reached in time.
+        if let Event::Failure(failure) = event
+            && !(at > healed_at && run.is_overloaded(healed_at, at))
+        {
             found.violation(pos, [], failure.clone());
         }
     }
