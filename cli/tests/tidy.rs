@@ -60,6 +60,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     // Of the apiserver only the maker of certificates.
     ("bench", &["proto", "client", "store", "apiserver", "chaos-tests"]),
     ("plane-run", &["typed", "client", "chaos-tests", "plane-history", "plane-check", "plane-proxy", "plane-workload"]),
+    ("plane-subject", &["api", "client", "plane-history", "plane-proxy", "plane-run"]),
     ("cluster-bench", &["api", "typed", "client"]),
     ("testing", &["typed", "store", "client", "apiserver", "controllers", "scheduler", "nodeagent"]),
     (
@@ -79,6 +80,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "chaos-tests",
             "plane-check",
             "plane-run",
+            "plane-subject",
             "bench",
             "cluster-bench",
             "discovery",

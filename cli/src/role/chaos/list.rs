@@ -36,6 +36,7 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
             writeln!(out, "  {:10} {}: {}", profile.name, profile.about, profile.scenarios.join(" "))?;
         }
         writeln!(out, "  {:10} mixed-long again and again, for --for", "soak")?;
+        writeln!(out, "  {:10} perturbs one controller, for --subject or --builtin", super::controller::NAME)?;
     }
     if wanted(What::Scenarios) {
         writeln!(out, "Scenarios")?;

@@ -5,6 +5,7 @@
 
 mod check;
 mod control;
+mod controller;
 mod doctor;
 mod list;
 mod minimize;

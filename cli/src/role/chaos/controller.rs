@@ -1,0 +1,139 @@
+//! `fairlead chaos run controller`: systematic perturbation of an operator, or of one of our controllers.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use clap::builder::PossibleValuesParser;
+use fairlead_plane_run::Target;
+use fairlead_plane_subject::{BUILTINS, Error, Outcome, Perturbation, Session, Settings, Summary, Workload};
+
+use super::play::{Places, until_interrupted};
+use super::{INCONCLUSIVE, INTERRUPTED, PRECONDITION, USAGE, Usage, VIOLATED};
+
+/// The scenario name that selects this command.
+pub(super) const NAME: &str = "controller";
+const JOBS: u8 = 2;
+
+#[derive(Debug, Default, PartialEq, clap::Args)]
+#[group(id = "controller-options")]
+#[command(next_help_heading = "Options of `run controller`")]
+pub(super) struct Args {
+    /// Shell command that runs the controller under test; it gets a kubeconfig in $KUBECONFIG. With --builtin, a program
+    /// that takes kube-controller-manager's flags [default: fairlead controllers]
+    #[arg(long, value_name = "COMMAND")]
+    subject: Option<String>,
+    /// YAML file with the steps to apply to the cluster
+    #[arg(long, value_name = "FILE", conflicts_with = "builtin")]
+    workload: Option<PathBuf>,
+    /// Test a built-in controller with its built-in workload
+    #[arg(long, value_name = "CONTROLLER", value_parser = PossibleValuesParser::new(BUILTINS.map(|builtin| builtin.name)))]
+    builtin: Option<String>,
+    /// Try only these perturbations: full names, or prefixes such as `stale` and `crash:2`
+    #[arg(long, value_name = "PERTURBATION", value_delimiter = ',')]
+    only: Vec<String>,
+    /// Print the perturbations after the fault-free runs, without trying them
+    #[arg(long)]
+    list: bool,
+    /// Number of clusters that run at a time [default: 2]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..=32))]
+    jobs: Option<u8>,
+}
+
+/// A word for a POSIX shell.
+fn quoted(word: &str) -> String {
+    let is_plain = !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "_-./:=,".contains(c));
+    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}
+
+impl Args {
+    /// The command line that repeats this one for a single perturbation, up to that perturbation's name.
+    fn replay(&self, target: Option<&str>) -> String {
+        let workload = self.workload.as_deref().map(Path::to_string_lossy);
+        let flags = [
+            ("subject", self.subject.as_deref()),
+            ("workload", workload.as_deref()),
+            ("builtin", self.builtin.as_deref()),
+            ("target", target),
+        ];
+        let flags: String =
+            flags.iter().filter_map(|(flag, value)| Some(format!(" --{flag} {}", quoted((*value)?)))).collect();
+        format!("fairlead chaos run {NAME}{flags} --only")
+    }
+}
+
+/// Tests the subject; returns the exit status.
+pub(super) fn run(args: &Args, target: Option<&str>, places: &Places) -> anyhow::Result<u8> {
+    let builtin = BUILTINS.iter().find(|builtin| args.builtin.as_deref() == Some(builtin.name));
+    let (command, workload) = match (builtin, &args.subject, &args.workload) {
+        (Some(builtin), Some(manager), _) => (builtin.command(manager), builtin.workload()),
+        (Some(builtin), None, _) => {
+            let binary = std::env::current_exe().context("find the fairlead binary")?;
+            (builtin.command(&format!("{} controllers", quoted(&binary.to_string_lossy()))), builtin.workload())
+        }
+        (None, Some(subject), Some(file)) => (subject.clone(), Workload::read(file)),
+        _ => return Err(Usage(format!("`run {NAME}` needs --subject and --workload, or --builtin")).into()),
+    };
+    let work = async {
+        let settings = Settings {
+            command,
+            workload: workload?,
+            target: Target::find(target.unwrap_or("fairlead"), &places.cache)?,
+            out: places.out.join(builtin.map_or_else(|| NAME.to_owned(), |builtin| format!("{NAME}-{}", builtin.name))),
+            ledgers: places.ledgers(),
+            jobs: args.jobs.unwrap_or(JOBS).into(),
+        };
+        test(args, settings, &args.replay(target)).await
+    };
+    Ok(until_interrupted(work)?.unwrap_or(Ok(INTERRUPTED)).unwrap_or_else(|error| {
+        eprintln!("fairlead chaos: {error}");
+        match error {
+            Error::Usage(_) => USAGE,
+            Error::Precondition(_) => PRECONDITION,
+            _ => INCONCLUSIVE,
+        }
+    }))
+}
+
+async fn test(args: &Args, settings: Settings, replay: &str) -> Result<u8, Error> {
+    eprintln!("running the workload twice without faults");
+    let session = Session::learn(settings).await?;
+    for objects in session.unreliable() {
+        eprintln!("warning: the fault-free runs disagree on the number of {objects}, so it is not compared");
+    }
+    let chosen = session.select(&args.only)?;
+    if args.list {
+        chosen.iter().for_each(|perturbation| println!("{perturbation}\n  {}", perturbation.description()));
+        return Ok(0);
+    }
+    eprintln!("perturbations to try: {}", chosen.len());
+    let report = |perturbation: &Perturbation, outcome: &Outcome| {
+        let (word, details) = match outcome {
+            Outcome::Passed => return println!("passed       {perturbation}"),
+            Outcome::Immune => return println!("passed       {perturbation} (the subject's reads are consistent)"),
+            Outcome::Failed(explanation) => ("FAILED", explanation.clone()),
+            Outcome::Inconclusive(why) => ("inconclusive", format!("  {why}")),
+        };
+        println!("{word:12} {perturbation}\n{details}");
+        println!("  Log and history: {}", session.directory(perturbation).display());
+        println!("  Replay: {replay} {}", quoted(&perturbation.to_string()));
+    };
+    let Summary { passed, failed, inconclusive } = session.run(&chosen, report).await;
+    println!("{passed} passed, {failed} failed, {inconclusive} inconclusive");
+    Ok(match (failed, inconclusive) {
+        (0, 0) => 0,
+        (0, _) => INCONCLUSIVE,
+        _ => VIOLATED,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_replay_command_quotes_the_subject() {
+        let args = Args { subject: Some("op --name='a b'".into()), workload: Some("w.yaml".into()), ..Args::default() };
+        let expected = r"fairlead chaos run controller --subject 'op --name='\''a b'\''' --workload w.yaml --only";
+        assert_eq!(args.replay(None), expected);
+    }
+}

@@ -1,0 +1,88 @@
+//! `fairlead chaos run controller` as a command: the example operator, and subjects and workloads that cannot be tested.
+
+use std::path::Path;
+use std::process::Command;
+
+const EXAMPLE: &str = "../chaos-tests/plane/subject/example";
+const APPLY: &str = "{apply: {apiVersion: v1, kind: ConfigMap, metadata: {name: a}}}";
+
+/// Runs the command, and checks its exit status and output.
+#[track_caller]
+fn assert_run(args: &[&str], status: i32, expected: &[&str]) {
+    let out = tempfile::tempdir().expect("a directory");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_fairlead"));
+    let output = command.args(["chaos", "run", "controller", "--out"]).arg(out.path()).args(args).output();
+    let output = output.expect("the binary runs");
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert_eq!(output.status.code(), Some(status), "{args:?}: {text}");
+    expected.iter().for_each(|words| assert!(text.contains(words), "{args:?} lacks {words:?}: {text}"));
+}
+
+#[track_caller]
+fn assert_subject(subject: &str, workload: &str, status: i32, expected: &[&str]) {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, workload).expect("the file is writable");
+    assert_run(&["--subject", subject, "--workload", &file.path().to_string_lossy()], status, expected);
+}
+
+#[test]
+fn a_wrong_command_line_or_workload_is_a_usage_error() {
+    assert_run(&["--subject", "true"], 2, &["--workload"]);
+    assert_run(&["--builtin", "nothing"], 2, &["replicaset"]);
+    assert_run(&["--subject", "true", "--workload", "missing.yaml"], 2, &["cannot read missing.yaml"]);
+    assert_subject("true", "steps: [{remove: {kind: Pod}}]", 2, &["step 1: unknown step `remove`"]);
+    let rejected = format!("setup: [{{apiVersion: v1, kind: Pod, metadata: {{name: a}}}}]\nsteps: [{APPLY}]");
+    assert_subject("true", &rejected, 2, &["setup (apply Pod a)", "spec.containers: Required value"]);
+}
+
+#[test]
+fn a_subject_that_exits_is_reported_with_its_output() {
+    let workload = format!("steps: [{APPLY}]");
+    assert_subject("echo no licence; exit 7", &workload, 3, &["exited", "exit status: 7", "no licence"]);
+    assert_subject("no-such-operator", &workload, 4, &["no-such-operator", "not found"]);
+}
+
+#[test]
+fn a_subject_that_never_connects_is_reported() {
+    let workload = format!("settleSeconds: 0.1\ntimeoutSeconds: 1\nsteps: [{APPLY}]");
+    assert_subject("sleep 600", &workload, 3, &["made no request", "$KUBECONFIG"]);
+}
+
+#[test]
+fn a_subject_that_stops_working_is_reported_with_the_step() {
+    // The namespace controller connects, and does nothing about a ConfigMap.
+    let subject = format!(
+        "'{}' controllers --kubeconfig=\"$KUBECONFIG\" --leader-elect=false --secure-port=0 --controllers=namespace",
+        env!("CARGO_BIN_EXE_fairlead")
+    );
+    let wait = "{wait: {kind: ConfigMap, name: a, fields: {data.done: 'yes'}}}";
+    let workload = format!("settleSeconds: 0.1\ntimeoutSeconds: 10\nsteps: [{APPLY}, {wait}]");
+    assert_subject(&subject, &workload, 3, &["step 2 (wait for ConfigMap a) timed out", "data.done of a is not set"]);
+}
+
+#[test]
+fn the_example_operators_stale_read_is_caught_and_its_fix_passes() {
+    let operator = Path::new(env!("CARGO_TARGET_TMPDIR")).join("example-operator");
+    // An old Go cannot even read `go.mod`.
+    let module = Command::new("go").args(["list", "-m"]).current_dir(EXAMPLE).output();
+    if !module.is_ok_and(|module| module.status.success()) {
+        return println!("skipped: there is no Go here that is new enough");
+    }
+    let built = Command::new("go").args(["build", "-o"]).arg(&operator).arg(".").current_dir(EXAMPLE).status();
+    assert!(built.is_ok_and(|status| status.success()), "the example operator does not build");
+    let (workload, stale) = (format!("{EXAMPLE}/workload.yaml"), "stale:3:delete:persistentvolumeclaims:1");
+    let run = |flag: &str, only: &str, status, expected: &[&str]| {
+        let subject = format!("'{}' {flag}", operator.display());
+        assert_run(&["--subject", &subject, "--workload", &workload, "--only", only], status, expected);
+    };
+    std::thread::scope(|scope| {
+        let explanation = [
+            "orders is being deleted; in fact it is gone",
+            "data-orders: deleted 2 times, but once without faults",
+            "without a UID precondition",
+            "--only stale:3:delete:persistentvolumeclaims:1",
+        ];
+        scope.spawn(move || run("", stale, 1, &explanation));
+        run("--fixed", &format!("{stale},crash:3:delete,unobserved:1"), 0, &["3 passed, 0 failed, 0 inconclusive"]);
+    });
+}
