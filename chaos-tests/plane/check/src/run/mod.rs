@@ -13,7 +13,9 @@ mod world;
 
 use std::collections::BTreeMap;
 
-use fairlead_plane_history::{Event, History, Limits, Phase, ProcessInfo, Request, Role, Verb, Version as Wanted};
+use fairlead_plane_history::{
+    Event, History, Impact, Limits, Phase, ProcessInfo, Request, Role, Verb, Version as Wanted,
+};
 
 pub(crate) use calls::{Call, Reply, Step};
 pub(crate) use calm::{Calm, FaultSpan};
@@ -181,9 +183,17 @@ impl<'h> Run<'h> {
     pub(crate) fn may_be_delayed(&self, call: &Call<'_>) -> bool {
         let client = call.request.client.as_str();
         let is_recent = |at: u64| at.abs_diff(call.at) <= ms(self.limits.slack_ms);
+        // A fault on the client alone held nothing back if requests arrived shortly before its end.
+        let let_through = |fault: &FaultSpan<'_>| {
+            let from = fault.end_at.saturating_sub(ms(self.limits.slack_ms)).max(fault.at.midpoint(fault.end_at));
+            let later = self.calls[self.calls.partition_point(|it| it.at < from)..].iter();
+            // The record of a heal follows the heal itself.
+            let mut during = later.take_while(|it| it.at.saturating_add(ms(self.limits.slow_ms)) < fault.end_at);
+            fault.impact == Impact::Targets && during.any(|it| it.request.client == client)
+        };
         let mut pauses = self.life(client, call.pos).into_iter().flat_map(|life| &life.pauses);
         pauses.any(|&(_, resumed)| is_recent(self.at(resumed)))
             || self.is_overloaded(call.at.saturating_sub(ms(self.limits.slack_ms)), call.at)
-            || self.faults.iter().any(|fault| is_recent(fault.end_at) && fault.affects(client))
+            || self.faults.iter().any(|fault| is_recent(fault.end_at) && fault.affects(client) && !let_through(fault))
     }
 }

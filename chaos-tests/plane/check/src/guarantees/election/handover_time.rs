@@ -124,7 +124,7 @@ fn vacancies<'a>(run: &'a Run<'a>) -> Vec<Vacancy<'a>> {
             fault.targets == [process.name.as_str()] && fault.at.abs_diff(run.at(life.stop)) < ms(STOP_DELAY_MS)
         };
         let is_hindered = !faults.all(is_the_stop) || life.pauses.iter().any(|&(_, end)| run.at(end) >= since);
-        let has_stopped = matches!(process.step, ProcessStep::Exit { code: Some(0), .. }) && life.stop < pos;
+        let has_stopped = matches!(process.step, ProcessStep::Exit { code: Some(_), .. }) && life.stop < pos;
         Some(Vacancy { pos, leader: &process.name, held, is_clean: has_stopped && !life.info.foreign && !is_hindered })
     });
     released.chain(failed).collect()
@@ -163,7 +163,7 @@ mod tests {
             if !bad {
                 h.write("a", lease("", 0));
             }
-            h.process("a", ProcessStep::Exit { code: Some(0), panic: None });
+            h.process("a", ProcessStep::Exit { code: Some(143), panic: None });
             h.wait(if bad { 16_000 } else { 4_000 });
             h.write("b", lease("b", 1));
         });

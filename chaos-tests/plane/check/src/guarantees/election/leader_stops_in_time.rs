@@ -58,7 +58,7 @@ fn check(run: &Run<'_>, found: &mut Findings) {
 mod tests {
     use super::*;
     use crate::script::*;
-    use fairlead_plane_history::{ProcessStep, Side};
+    use fairlead_plane_history::{Impact, ProcessStep, Side};
 
     #[test]
     fn renewal_counts_only_if_the_leader_learned_of_it() {
@@ -70,6 +70,22 @@ mod tests {
             h.respond(id, 200, |it| it.side = Side::Server);
             h.respond(id, if bad { 504 } else { 200 }, |it| it.side = Side::Client);
             h.wait(5_000);
+            h.send("a", &map("x"), |_| {});
+        });
+    }
+
+    #[test]
+    fn only_a_fault_that_let_nothing_through_excuses_a_late_write() {
+        detects(&GUARANTEE, |h, bad| {
+            h.candidate("a", false);
+            h.write("a", lease("a", 0));
+            let fault = h.fault("a", Impact::Targets);
+            h.wait(20_000);
+            if bad {
+                h.send("a", &lease("a", 0), |_| {});
+            }
+            h.wait(1_500);
+            h.heal(fault);
             h.send("a", &map("x"), |_| {});
         });
     }
