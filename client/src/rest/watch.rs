@@ -191,7 +191,7 @@ pub enum Gap {
         #[source]
         source: Box<Error>,
     },
-    /// The store is behind what it has told us before: it was restored from a copy.
+    /// The store is behind what it has told us before: it was restored from a copy, or events came out of order.
     #[error("the server went back from resource version {after} to {now}")]
     Backwards {
         /// The last one known.
@@ -207,6 +207,8 @@ pub struct Watch {
     api: Api,
     selection: Selection,
     after: String,
+    /// False without a resource version to start from: the synthetic first events come in any order.
+    is_ordered: bool,
     stream: Option<Stream>,
     not_before: Option<Instant>,
     backoff: Backoff,
@@ -225,7 +227,8 @@ impl Watch {
     /// The changes after a resource version.
     pub fn new(api: Api, selection: Selection, after: String) -> Watch {
         let backoff = Backoff::of_informers(api.client().chance().clone());
-        Watch { api, selection, after, stream: None, not_before: None, backoff, unreadable: 0 }
+        let is_ordered = matches!(ResourceVersion::parse(&after), Ok(Asked::At(_)));
+        Watch { api, selection, after, is_ordered, stream: None, not_before: None, backoff, unreadable: 0 }
     }
 
     /// The same, where a stream is open already.
@@ -281,7 +284,7 @@ impl Watch {
 
     fn seen(&mut self, event: Event) -> Result<Event, Gap> {
         let version = event.resource_version();
-        if matches!(event, Event::Bookmark { .. }) && is_before(version, &self.after) {
+        if (self.is_ordered || matches!(event, Event::Bookmark { .. })) && is_before(version, &self.after) {
             return Err(Gap::Backwards { after: self.after.clone(), now: version.to_owned() });
         }
         version.clone_into(&mut self.after);
@@ -344,6 +347,22 @@ fn is_before(one: &str, other: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn an_event_older_than_the_last_is_a_gap_unless_it_may_be_synthetic() {
+        const PODS: crate::rest::Resource = crate::rest::Resource::namespaced("", "v1", "pods", "Pod");
+        let api = crate::fake::Server::new([PODS]).client(1).api(&PODS);
+        let pod = |version: &str| {
+            let text = format!(r#"{{"kind":"Pod","apiVersion":"v1","metadata":{{"resourceVersion":"{version}"}}}}"#);
+            api.object(text.as_bytes()).unwrap()
+        };
+        for (start, is_gap) in [("350", true), ("0", false), ("", false)] {
+            let mut watch = Watch::new(api.clone(), Selection::default(), start.to_owned());
+            // One transaction may change several objects.
+            assert!(watch.seen(Event::Deleted(pod("352"))).is_ok() && watch.seen(Event::Deleted(pod("352"))).is_ok());
+            assert_eq!(matches!(watch.seen(Event::Added(pod("351"))), Err(Gap::Backwards { .. })), is_gap, "{start}");
+        }
+    }
 
     #[test]
     fn an_event_is_read_however_it_is_written() {
