@@ -73,7 +73,7 @@ fn the_example_operators_stale_read_is_caught_and_its_fix_passes() {
     let (workload, stale) = (format!("{EXAMPLE}/workload.yaml"), "stale:3:delete:persistentvolumeclaims:1");
     let run = |flag: &str, only: &str, status, expected: &[&str]| {
         let subject = format!("'{}' {flag}", operator.display());
-        assert_run(&["--subject", &subject, "--workload", &workload, "--only", only], status, expected);
+        assert_run(&["--subject", &subject, "--workload", &workload, "--only", only, "--jobs=3"], status, expected);
     };
     std::thread::scope(|scope| {
         let explanation = [

@@ -88,13 +88,19 @@ impl Session {
     /// # Errors
     /// If the workload is rejected, or the subject exits, hangs, never connects or writes nothing.
     pub async fn learn(settings: Settings) -> Result<Session, Error> {
-        let first = reference(&settings, "reference-1").await?;
+        let (first, second) = (reference(&settings, "reference-1"), reference(&settings, "reference-2"));
+        let (first, second) = match settings.jobs {
+            0 | 1 => (first.await?, second.await?),
+            _ => {
+                let (first, second) = tokio::join!(first, second);
+                (first?, second?)
+            }
+        };
         if first.writes.is_empty() {
             let message = "the subject wrote nothing during the workload, so there is nothing to test; if it is slow, add \
                            `wait` steps";
             return Err(Error::Inconclusive(message.to_owned()));
         }
-        let second = reference(&settings, "reference-2").await?;
         let mut plan = perturbation::plan(&settings.workload, &first, &second);
         plan.retain(|perturbation| !settings.workload.skip.iter().any(|pattern| perturbation.matches(pattern)));
         Ok(Session { expected: Expected::learn(&first.checkpoints, &second.checkpoints), plan, settings })

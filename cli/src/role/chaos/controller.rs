@@ -12,7 +12,6 @@ use super::{INCONCLUSIVE, INTERRUPTED, PRECONDITION, USAGE, Usage, VIOLATED};
 
 /// The scenario name that selects this command.
 pub(super) const NAME: &str = "controller";
-const JOBS: u8 = 2;
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
 #[group(id = "controller-options")]
@@ -34,7 +33,7 @@ pub(super) struct Args {
     /// Print the perturbations after the fault-free runs, without trying them
     #[arg(long)]
     list: bool,
-    /// Number of clusters that run at a time [default: 2]
+    /// Number of clusters that run at a time, each with its own process of the subject [default: 1]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..=32))]
     jobs: Option<u8>,
 }
@@ -80,7 +79,7 @@ pub(super) fn run(args: &Args, target: Option<&str>, places: &Places) -> anyhow:
             target: Target::find(target.unwrap_or("fairlead"), &places.cache)?,
             out: places.out.join(builtin.map_or_else(|| NAME.to_owned(), |builtin| format!("{NAME}-{}", builtin.name))),
             ledgers: places.ledgers(),
-            jobs: args.jobs.unwrap_or(JOBS).into(),
+            jobs: args.jobs.unwrap_or(1).into(),
         };
         test(args, settings, &args.replay(target)).await
     };
