@@ -145,6 +145,14 @@ impl Dispatcher<'_> {
         let uids: Vec<String> = found.map(|(uid, _)| uid.clone()).collect();
         drop(listing);
         uids.iter().for_each(|uid| self.remove_orphan(uid));
+        if let Some(listing) = self.listing.borrow().as_ref().filter(|_| self.has_accepted_static_pods()) {
+            self.shared.inherited_static_pods.get_or_init(|| {
+                let found = listing.iter().filter(|(_, found)| found.is_static);
+                found
+                    .filter_map(|(uid, it)| Some((it.namespace.clone(), it.name.clone(), self.shared.slot(uid)?)))
+                    .collect()
+            });
+        }
     }
 
     fn remove_orphan(&mut self, uid: &str) {

@@ -4,6 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use fairlead_api::status::{Reason, Status};
+use fairlead_cri::Runtime as _;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{ConfigMap, Node, Pod};
 use tempfile::TempDir;
@@ -150,6 +151,25 @@ async fn a_static_pod_follows_its_file_and_keeps_its_mirror() {
     fs::remove_file(&file).unwrap();
     node.cluster.advance(21).await;
     assert!(node.cluster.list::<Pod>().is_empty() && node.sandboxes().await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_manifest_that_changed_while_the_agent_was_down_waits_for_the_old_pod() {
+    let manifests = TempDir::new().unwrap();
+    let file = manifests.path().join("web.yaml");
+    fs::write(&file, manifest("web:1")).unwrap();
+    let mut node = TestNode::with(|settings| settings.static_pod_path = Some(manifests.path().into()));
+    node.cluster.advance(1).await;
+    let old = node.sandboxes().await.remove(0).metadata.unwrap().uid;
+    node.stop().await;
+
+    fs::write(&file, manifest("web:2")).unwrap();
+    let mut events = node.runtime.events();
+    node.start();
+    node.cluster.advance(5).await;
+    assert_eq!((node.container("web-n1", "c").image(), node.sandboxes().await.len()), ("web:2", 1));
+    let of_old: Vec<bool> = std::iter::from_fn(|| events.try_recv().ok()).map(|event| event.pod_uid == old).collect();
+    assert_eq!(of_old[..2], [true, true], "the old container and sandbox stop before the new sandbox starts");
 }
 
 /// Rule 5.

@@ -18,6 +18,8 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(120);
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Found {
     pub(crate) is_static: bool,
+    pub(crate) namespace: String,
+    pub(crate) name: String,
     states: BTreeSet<(String, i32)>,
 }
 
@@ -30,6 +32,8 @@ async fn list(shared: &Shared) -> Result<Listing, Error> {
         let Some(uid) = sandbox.labels.get(label::POD_UID) else { continue };
         let found = listing.entry(uid.clone()).or_default();
         found.is_static = sandbox.annotations.get(SOURCE).is_some_and(|source| source == "file");
+        let metadata = sandbox.metadata.unwrap_or_default();
+        (found.namespace, found.name) = (metadata.namespace, metadata.name);
         found.states.insert((sandbox.id, sandbox.state));
     }
     for container in shared.runtime.list_containers(&Labels::new()).await? {

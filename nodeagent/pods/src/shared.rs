@@ -153,6 +153,8 @@ pub(crate) struct Shared {
     pub(crate) sources: SourceCache,
     pub(crate) services: Option<Informer<Service>>,
     pub(crate) slots: Mutex<BTreeMap<String, Arc<Slot>>>,
+    /// The static pods that the runtime had when the agent started, by namespace and name. Set once each has a worker.
+    pub(crate) inherited_static_pods: OnceLock<Vec<(String, String, Arc<Slot>)>>,
     pub(crate) runtime_name: OnceLock<String>,
     pub(crate) last_relist: Mutex<Option<Instant>>,
     /// The node's pressure conditions that hold.
@@ -183,6 +185,7 @@ impl Shared {
             node,
             recorder,
             slots: Mutex::default(),
+            inherited_static_pods: OnceLock::new(),
             runtime_name: OnceLock::new(),
             last_relist: Mutex::default(),
             pressure: Mutex::default(),

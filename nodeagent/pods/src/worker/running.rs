@@ -13,7 +13,7 @@ use crate::admission::{self, Decision};
 use crate::config::go_duration;
 use crate::image::PULL_FAILED;
 use crate::plan::{self, Start, Stop};
-use crate::shared::{Stage, seconds};
+use crate::shared::{Slot, Stage, seconds};
 
 const SECOND: Duration = Duration::from_secs(1);
 const START_RETRY: Duration = Duration::from_secs(10);
@@ -26,15 +26,7 @@ const VOLUME_RETRY_MAX: Duration = Duration::from_secs(32);
 impl Worker {
     /// Whether the pod's admission is decided.
     pub(super) async fn admit(&mut self) -> bool {
-        let name = (self.pod.namespace(), self.pod.name());
-        // A changed manifest waits for the pod that it replaces, whose ports and files it probably shares.
-        let has_predecessor = self.slot.is_static
-            && self.shared.slots().iter().any(|other| {
-                other.is_static
-                    && other.is_removed()
-                    && other.stage() < Stage::Stopped
-                    && (other.pod().namespace(), other.pod().name()) == name
-            });
+        let has_predecessor = self.slot.is_static && self.may_have_predecessor();
         let decision = if !self.observed.sandboxes.is_empty() {
             self.slot.advance(Stage::Admitted);
             Decision::Admitted
@@ -53,6 +45,19 @@ impl Worker {
                 self.is_due(Some(Instant::now() + if has_predecessor { SECOND / 10 } else { SECOND }))
             }
         }
+    }
+
+    /// A changed manifest waits for the pod that it replaces, whose ports and files it probably shares. That pod may also be
+    /// known only to the runtime, if the manifest changed while the agent was down.
+    fn may_have_predecessor(&self) -> bool {
+        let name = (self.pod.namespace(), self.pod.name());
+        let is_stopping = |slot: &Slot| slot.is_removed() && slot.stage() < Stage::Stopped;
+        let is_namesake = |slot: &Slot| slot.is_static && (slot.pod().namespace(), slot.pod().name()) == name;
+        let Some(inherited) = self.shared.inherited_static_pods.get() else { return true };
+        inherited
+            .iter()
+            .any(|(namespace, other, slot)| (namespace.as_str(), other.as_str()) == name && is_stopping(slot))
+            || self.shared.slots().iter().any(|slot| is_namesake(slot) && is_stopping(slot))
     }
 
     pub(super) async fn keep_running(&mut self) {
