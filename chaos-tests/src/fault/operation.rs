@@ -71,6 +71,7 @@ impl Operation {
     }
 
     /// Whether [`crate::operate`] carries it out.
+    #[cfg(feature = "simulation")]
     pub(crate) fn is_scripted(self) -> bool {
         !matches!(self, Operation::Backup { .. })
     }

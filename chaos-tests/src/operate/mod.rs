@@ -20,7 +20,9 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 pub(crate) use call::until_serving;
-pub(crate) use restore::{Epoch, Restore, epochs};
+#[cfg(feature = "simulation")]
+pub(crate) use restore::Restore;
+pub(crate) use restore::{Epoch, epochs};
 
 use crate::fault::Operation;
 use crate::history::{FaultStep, Figures};
