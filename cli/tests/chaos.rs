@@ -121,6 +121,18 @@ fn a_run_of_the_control_plane_passes_and_its_history_is_checked_and_reported() {
     assert_status(&["check", path], 3, "line 2");
 }
 
+#[cfg(feature = "failpoints")]
+#[test]
+fn a_planted_bug_of_the_control_plane_is_found() {
+    let folder = tempfile::tempdir().unwrap();
+    assert_status(&["planted", "nonsense"], 2, "there is no planted bug");
+    assert_status(
+        &["planted", "cache-drops-delete", "--out", folder.path().to_str().unwrap()],
+        0,
+        "1 of 1 planted bugs found",
+    );
+}
+
 /// The processes whose command line names this directory.
 fn processes_in(directory: &str) -> Vec<String> {
     let lines =

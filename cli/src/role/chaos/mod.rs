@@ -10,6 +10,7 @@ mod doctor;
 mod list;
 mod minimize;
 mod plane;
+mod planted;
 mod play;
 mod report;
 mod run;
@@ -63,6 +64,8 @@ enum Command {
     Replay(run::ReplayArgs),
     /// Find the fewest faults that still bring a violation about, or the fewest records that show it.
     Minimize(minimize::Args),
+    /// Show that the scenarios find the bugs that are planted in a development build's control plane.
+    Planted(planted::Args),
     /// List scenarios, profiles, guarantees or faults.
     List(list::Args),
     /// Try what this machine can do; with --undo, undo what killed runs have left.
@@ -77,6 +80,7 @@ pub(crate) fn run(chaos: &Chaos) -> ExitCode {
         Command::Report(args) => report::run(args),
         Command::Replay(args) => run::replay(args),
         Command::Minimize(args) => minimize::run(args),
+        Command::Planted(args) => planted::run(args),
         Command::List(args) => list::run(args),
         Command::Doctor(args) => doctor::run(args),
     };

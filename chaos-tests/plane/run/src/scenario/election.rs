@@ -1,5 +1,8 @@
 //! Scenarios for leader election: of the controller manager, the scheduler, and the client library's elector.
 
+use std::time::Duration;
+
+use fairlead_plane_proxy::{Action, Rule, Verb};
 use fairlead_plane_workload::{Electing, Kind, Workload};
 
 use super::build::{
@@ -39,9 +42,12 @@ pub(super) fn clean_stop() -> Plan {
 
 pub(super) fn lease_update_fails() -> Plan {
     let [errors, hangs, _] = lease_faults();
-    let mut plan = components(&[errors, hangs]);
+    let mut plan = components(&[errors.clone(), hangs]);
     plan.workloads.push(steady_electors());
-    plan.beside(rounds("election-1", lease_faults()));
+    // First with no write held back, so that a leader that does not stop is seen writing long after its deadline.
+    let mut steps = vec![Step::new(errors, holder("election-1"), 7_000)];
+    steps.extend(rounds("election-1", lease_faults()));
+    plan.beside(steps);
     plan.required.push("leader-stops-in-time".to_owned());
     plan
 }
@@ -68,11 +74,17 @@ pub(super) fn clock_jumps() -> Plan {
 }
 
 pub(super) fn new_leader_stale_cache() -> Plan {
+    let late_pods = Rule::new(Action::Delay(Duration::from_secs(3))).resource("pods").verbs(&[Verb::List, Verb::Watch]);
     let steps = [
         proxy(delay("pods", 3_000), "controllers-2", 7_000).during([stop_cleanly(CONTROLLERS).after(2_000)]),
         Step::new(Fault::StaleCache(2_000), "controllers-1", 5_000).during([stop_cleanly(CONTROLLERS)]),
+        // The new leader has its ReplicaSets long before their pods.
+        proxy(late_pods, "controllers-*", 0)
+            .during([Step::new(Fault::Terminate, holder(CONTROLLERS), 4_000).until_elected(CONTROLLERS)]),
     ];
-    plan(cluster(2, 1, 1), vec![busy_replica_set()], steps, &["replica-set-bounded"])
+    // The second set never changes, so any pod that a new leader adds to it is one too many.
+    let sets = vec![busy_replica_set(), Workload::new(Kind::ReplicaSet).period_ms(600_000)];
+    plan(cluster(2, 1, 1), sets, steps, &["replica-set-bounded"])
 }
 
 pub(super) fn elector_endings() -> Plan {

@@ -33,7 +33,9 @@ pub(super) fn node_restart_stale_cache() -> Plan {
 }
 
 pub(super) fn node_restart_without_api() -> Plan {
-    let steps = [partition(NODE, 4_000).during([restart()]), Step::new(Fault::Kill, NODE, 3_000).after(2_000)];
+    let removal = Step::new(Fault::ForceDeletePods, Who::Same, 0);
+    let down = Step::new(Fault::Kill, NODE, 3_000).after(2_000).during([removal]);
+    let steps = [partition(NODE, 4_000).during([restart()]), down];
     plan(cluster(1, 1, 1), vec![stateful_set().period_ms(4_000), busy_replica_set()], steps, &["containers-start-once"])
 }
 
