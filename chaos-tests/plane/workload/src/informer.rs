@@ -1,14 +1,17 @@
 //! The client library's informer under test, with a handler that records each call.
 
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_api::object::Object;
 use fairlead_client::cache::{Delta, Informer, InformerOptions, Processor};
-use fairlead_client::rest::Selection;
+use fairlead_client::rest::{Client, Error, ListOptions, Selection};
 use fairlead_client::typed::resource;
 use fairlead_plane_history::{self as history, InformerStep, Item, Scope};
 use fairlead_typed::core_v1::{ConfigMap, Pod};
+use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -27,8 +30,47 @@ fn item(object: &Object) -> Item {
     }
 }
 
+fn items(informer: &Informer) -> Vec<Item> {
+    informer.lister().list().iter().map(|object| item(object)).collect()
+}
+
+/// A client's current informer and its label selector, once it has one.
+pub(crate) type Current = Option<(Informer, String)>;
+
+/// Reports the informers whose caches differ from a live list. `client` makes the lists, so that they do not count as relists.
+pub(crate) async fn behind(client: &Client, all: &[(String, watch::Receiver<Current>)]) -> Result<Vec<String>, Error> {
+    let (mut lists, mut behind) = (BTreeMap::new(), Vec::new());
+    for (name, current) in all {
+        let current = current.borrow().clone();
+        let Some((informer, labels)) = current.filter(|(informer, _)| informer.is_synced()) else {
+            behind.push(format!("{name}: it has not synced"));
+            continue;
+        };
+        let resource = informer.api().resource();
+        let live = match lists.entry((resource.clone(), labels.clone())) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => {
+                let options =
+                    ListOptions { selection: Selection { labels, ..Selection::default() }, ..ListOptions::default() };
+                let list = client.api(resource).within(NAMESPACE).list_all(&options).await?;
+                entry.insert(BTreeSet::from_iter(list.items.iter().map(item)))
+            }
+        };
+        if *live != BTreeSet::from_iter(items(&informer)) {
+            behind.push(format!("{name}: its cache differs from a list"));
+        }
+    }
+    Ok(behind)
+}
+
 /// Runs informers one after the other. None is restarted after `stop`.
-pub(crate) async fn run(me: Arc<Me>, settings: Informing, stop: CancellationToken, finish: CancellationToken) {
+pub(crate) async fn run(
+    me: Arc<Me>,
+    settings: Informing,
+    current: watch::Sender<Current>,
+    stop: CancellationToken,
+    finish: CancellationToken,
+) {
     while !finish.is_cancelled() {
         let restart = async {
             sleep(me.about(me.period * me.size)).await;
@@ -36,11 +78,11 @@ pub(crate) async fn run(me: Arc<Me>, settings: Informing, stop: CancellationToke
                 std::future::pending().await
             }
         };
-        inform(&me, &settings, finish.run_until_cancelled(restart)).await;
+        inform(&me, &settings, &current, finish.run_until_cancelled(restart)).await;
     }
 }
 
-async fn inform(me: &Me, settings: &Informing, until: impl Future) {
+async fn inform(me: &Me, settings: &Informing, current: &watch::Sender<Current>, until: impl Future) {
     let resource = match settings.resource {
         Watched::ConfigMaps => resource::<ConfigMap>(),
         Watched::Pods => resource::<Pod>(),
@@ -52,12 +94,14 @@ async fn inform(me: &Me, settings: &Informing, until: impl Future) {
         labels: labels.clone(),
         ..Scope::default()
     };
-    let options =
-        InformerOptions { selection: Selection { labels, ..Selection::default() }, ..InformerOptions::default() };
+    let options = InformerOptions {
+        selection: Selection { labels: labels.clone(), ..Selection::default() },
+        ..InformerOptions::default()
+    };
     let informer = Informer::new(me.client.api(&resource).within(NAMESPACE), options);
+    current.send_replace(Some((informer.clone(), labels)));
     let id = me.recorder.next_id();
     let record = |step| me.recorder.record(history::Informer { id, step });
-    let cache = || informer.lister().list().iter().map(|object| item(object)).collect();
     record(InformerStep::Start { client: me.name.clone(), scope: Box::new(scope) });
 
     let mut processor = Processor::default();
@@ -84,10 +128,10 @@ async fn inform(me: &Me, settings: &Informing, until: impl Future) {
     };
     let sample = async {
         informer.synced().await;
-        record(InformerStep::Synced(cache()));
+        record(InformerStep::Synced(items(&informer)));
         loop {
             sleep(me.period).await;
-            record(InformerStep::Snapshot(cache()));
+            record(InformerStep::Snapshot(items(&informer)));
         }
     };
     tokio::select! {
@@ -98,7 +142,7 @@ async fn inform(me: &Me, settings: &Informing, until: impl Future) {
         _ = until => {}
     }
     if informer.is_synced() {
-        record(InformerStep::Snapshot(cache()));
+        record(InformerStep::Snapshot(items(&informer)));
     }
     record(InformerStep::Stop);
 }

@@ -11,6 +11,7 @@ use fairlead_plane_history::{Event, Process, ProcessInfo, ProcessStep, Recorder,
 use fairlead_typed::apps_v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
 use fairlead_typed::core_v1::Namespace;
 use futures::future::{join_all, try_join_all};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -44,6 +45,7 @@ pub struct Context {
 pub struct Running {
     recorder: Arc<Recorder>,
     actors: Vec<(Arc<Me>, Arc<dyn Actor>)>,
+    informers: Vec<(String, watch::Receiver<informer::Current>)>,
     /// Clients that end at `stop`, and the others.
     changing: JoinSet<()>,
     lasting: JoinSet<()>,
@@ -139,11 +141,13 @@ impl Running {
                 _ => changing.spawn(act(me, actor, stop.clone())),
             };
         }
-        let mut elections = Vec::new();
+        let (mut elections, mut informers) = (Vec::new(), Vec::new());
         for (me, kind, index) in clients {
             if let Kind::Informer(settings) = kind {
                 record_start(&me, Role::Informer);
-                lasting.spawn(informer::run(me, settings.clone(), stop.clone(), finish.clone()));
+                let (sender, current) = watch::channel(None);
+                informers.push((me.name.clone(), current));
+                lasting.spawn(informer::run(me, settings.clone(), sender, stop.clone(), finish.clone()));
             } else if let Kind::Elector(settings) = kind {
                 if elections.last() != Some(&index) {
                     elections.push(index);
@@ -154,7 +158,7 @@ impl Running {
                 lasting.spawn(async move { finish.run_until_cancelled(electing).await.unwrap_or_default() });
             }
         }
-        Ok(Running { recorder: context.recorder, actors, changing, lasting, stop, finish })
+        Ok(Running { recorder: context.recorder, actors, informers, changing, lasting, stop, finish })
     }
 
     /// Lets each client finish its step and make no more changes. Probes, informers and elections go on.
@@ -165,15 +169,22 @@ impl Running {
         join_all(self.actors.iter().map(|(me, actor)| actor.settle(me))).await;
     }
 
-    /// How the cluster differs from the end state that the clients want, by live reads; empty if it does not. For use after
-    /// [`Running::stop`].
+    /// How the cluster differs from the end state that the clients want, by live reads; empty if it does not. Informers
+    /// must have caught up too. For use after [`Running::stop`].
     pub async fn unmet(&self) -> Vec<String> {
         let all = self.actors.iter().map(|(me, actor)| async move {
             let unmet = async { actor.settle(me).await.and(actor.unmet(me).await) }.await;
             let unmet = unmet.unwrap_or_else(|error| vec![chain(&error)]);
             unmet.into_iter().map(|each| format!("{}: {each}", me.name))
         });
-        join_all(all).await.into_iter().flatten().collect()
+        let mut unmet: Vec<String> = join_all(all).await.into_iter().flatten().collect();
+        // Without a client that acts there is no change for an informer to miss.
+        if let Some((me, _)) = self.actors.first() {
+            unmet.extend(
+                informer::behind(&me.client, &self.informers).await.unwrap_or_else(|error| vec![chain(&error)]),
+            );
+        }
+        unmet
     }
 
     /// Records the informers' caches for the last time, and ends all clients.

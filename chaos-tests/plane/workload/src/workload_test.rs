@@ -75,7 +75,8 @@ async fn informers_record_callbacks_that_add_up_to_the_servers_state() {
     for handler in [Handler::Slow, Handler::Panicking] {
         let cluster = Cluster::new();
         let informer = Workload::new(Kind::Informer(Informing { handler, ..Informing::default() }));
-        let (events, _) = run(&cluster, &[Workload::new(Kind::Writer).period_ms(500), informer], 1).await;
+        let (events, unmet) = run(&cluster, &[Workload::new(Kind::Writer).period_ms(500), informer], 1).await;
+        assert_eq!(unmet, [""; 0]);
         let (mut told, mut cache, mut deletions) = (std::collections::BTreeMap::new(), Vec::new(), 0);
         for event in events {
             let Event::Informer(informer) = event else { continue };
@@ -92,6 +93,18 @@ async fn informers_record_callbacks_that_add_up_to_the_servers_state() {
             stored.iter().filter(|map| map.namespace() == NAMESPACE).map(|map| map.resource_version().to_owned());
         assert_eq!(cache.iter().map(|item| item.rv.to_string()).collect::<Vec<_>>(), stored.collect::<Vec<_>>());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_informer_that_is_behind_is_unmet() {
+    let cluster = Cluster::new();
+    let workloads = [Workload::new(Kind::Writer).period_ms(1000), Workload::new(Kind::Informer(Informing::default()))];
+    let freeze = async {
+        tokio::time::sleep(Duration::from_secs(30)).await;
+        cluster.freeze::<ConfigMap>(true);
+    };
+    let ((_, unmet), ()) = tokio::join!(run(&cluster, &workloads, 1), freeze);
+    assert_eq!(unmet, ["informer-1: its cache differs from a list"]);
 }
 
 #[tokio::test(start_paused = true)]
