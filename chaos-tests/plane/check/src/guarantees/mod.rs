@@ -59,6 +59,7 @@ static CATALOGUE: &[&Guarantee] = &[
     &informer::informer_no_phantoms::GUARANTEE,
     &informer::informer_new_uid::GUARANTEE,
     &informer::informer_syncs_fresh::GUARANTEE,
+    &election::new_leader_syncs_first::GUARANTEE,
     &election::lease_exclusive::GUARANTEE,
     &election::no_deposed_writes::GUARANTEE,
     &election::writes_carry_epoch::GUARANTEE,

@@ -38,6 +38,10 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                     log.tainted.get_or_insert((run.at(version.not_before), version.pos));
                 }
                 log.lost = log.lost.or(Some((version.at, version.pos))).filter(|_| node.ready != Some(true));
+                // That nothing is evicted then is a case too.
+                let is_newly_lost = log.lost.is_some_and(|(_, pos)| pos == version.pos) && version.old.is_some();
+                let are_all_lost = nodes.len() > 1 && nodes.values().all(|log| log.lost.is_some());
+                found.cases += u64::from(version.is_checked && is_newly_lost && are_all_lost);
             }
             let is_evicted = |object| pod_facts(object).is_some_and(|pod| pod.disruption == EVICTED);
             let Some(pod) = pod_facts(version.object)
@@ -98,6 +102,16 @@ mod tests {
     #[test]
     fn toleration_is_honoured() {
         detects(&GUARANTEE, |h, bad| evict_after(h, true, if bad { 8_000 } else { 10_000 }));
+    }
+
+    #[test]
+    fn loss_of_all_nodes_without_an_eviction_exercises_it() {
+        let result = checked(&GUARANTEE, |h| {
+            for (name, ready) in [("n1", Some(true)), ("n2", Some(true)), ("n1", None), ("n2", None)] {
+                h.put(node(name, |it| it.ready = ready));
+            }
+        });
+        assert_eq!((result.status, result.cases), (crate::Status::Held, 1));
     }
 
     #[test]
