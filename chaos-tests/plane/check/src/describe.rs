@@ -50,7 +50,8 @@ impl<'a> Explainer<'a> {
 
     /// Adds to a finding the request behind it, the events that its client was not given, recent faults and a restore.
     pub(crate) fn explain(&self, finding: Finding) -> Violation {
-        let causes: BTreeSet<usize> = finding.causes.into_iter().collect();
+        // A cause that never happened has no record.
+        let causes: BTreeSet<usize> = finding.causes.into_iter().filter(|&pos| self.event(pos).is_some()).collect();
         let mut chain: BTreeSet<usize> = causes.into_iter().rev().take(CAUSES_MAX).collect();
         let call = self.request_of(finding.pos);
         if let Some(call) = call {
