@@ -233,7 +233,13 @@ impl Shared {
                 self.put(&readers, Key::of(&object), self.trimmed(object));
             }
             Change::Event(Event::Deleted(object)) => {
-                self.remove(&readers, &Key::of(&object), Some(self.trimmed(object)));
+                let (key, revision) =
+                    (Key::of(&object), |object: &Object| object.resource_version().parse::<u64>().ok());
+                // A deletion that arrives late does not remove a newer state.
+                let cached = self.read().get(&key).and_then(|cached| revision(cached));
+                if cached.zip(revision(&object)).is_none_or(|(cached, deleted)| cached <= deleted) {
+                    self.remove(&readers, &key, Some(self.trimmed(object)));
+                }
             }
             Change::Event(Event::Bookmark { .. }) => {}
         }
@@ -369,6 +375,24 @@ mod tests {
             pod.fields.map_entry("spec").insert("nodeName", node);
             informer.shared.apply(Change::Replaced(vec![pod.clone()]));
             assert_eq!(informer.shared.read().get(&Key::of(&pod)).map(|known| &**known), Some(&pod));
+        }
+    }
+
+    #[tokio::test]
+    async fn late_deletion_spares_a_newer_object_of_the_same_name() {
+        const PODS: Resource = Resource::namespaced("", "v1", "pods", "Pod");
+        let informer = Informer::new(Server::new([PODS]).client(1).api(&PODS), InformerOptions::default());
+        let pod = |uid, version| {
+            let mut pod = Object { kind: PODS.gvk(), fields: Map::new() };
+            pod.set_name("a");
+            pod.set_uid(uid);
+            pod.set_resource_version(version);
+            pod
+        };
+        informer.shared.apply(Change::Event(Event::Added(pod("new", "352"))));
+        for (deleted, remains) in [(pod("old", "351"), true), (pod("new", "352"), false)] {
+            informer.shared.apply(Change::Event(Event::Deleted(deleted.clone())));
+            assert_eq!(informer.shared.read().get(&Key::of(&deleted)).is_some(), remains);
         }
     }
 }

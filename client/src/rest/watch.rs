@@ -284,6 +284,10 @@ impl Watch {
 
     fn seen(&mut self, event: Event) -> Result<Event, Gap> {
         let version = event.resource_version();
+        // Some aggregated API servers send a deleted object at its last stored version.
+        if matches!(event, Event::Deleted(_)) && is_before(version, &self.after) {
+            return Ok(event);
+        }
         if (self.is_ordered || matches!(event, Event::Bookmark { .. })) && is_before(version, &self.after) {
             return Err(Gap::Backwards { after: self.after.clone(), now: version.to_owned() });
         }
@@ -360,6 +364,8 @@ mod tests {
             let mut watch = Watch::new(api.clone(), Selection::default(), start.to_owned());
             // One transaction may change several objects.
             assert!(watch.seen(Event::Deleted(pod("352"))).is_ok() && watch.seen(Event::Deleted(pod("352"))).is_ok());
+            assert!(watch.seen(Event::Deleted(pod("120"))).is_ok());
+            assert_eq!(watch.resource_version(), "352");
             assert_eq!(matches!(watch.seen(Event::Added(pod("351"))), Err(Gap::Backwards { .. })), is_gap, "{start}");
         }
     }
