@@ -140,7 +140,13 @@ def plane_history():
             yield header + b"".join(sorted({*starts, *records[first : first + 80]}, key=lambda line: json.loads(line)["at"]))
 
 
-SEEDS = {each.__name__: each for each in (api_json, api_yaml, api_protobuf, api_words, patch, apply, kinds, certificate, cel, crd, request, watch_frames, plane_history)}
+def chaos_workload():
+    subject = Path("chaos-tests/plane/subject")
+    yield from (path.read_text() for path in sorted(subject.glob("workloads/*.yaml")))
+    yield "\0".join((subject / "example" / name).read_text() for name in ("workload.yaml", "crd.yaml"))
+
+
+SEEDS = {each.__name__: each for each in (api_json, api_yaml, api_protobuf, api_words, patch, apply, kinds, certificate, cel, crd, request, watch_frames, plane_history, chaos_workload)}
 
 if __name__ == "__main__":
     target, folder = sys.argv[1:]

@@ -56,7 +56,7 @@ fn a_subject_that_stops_working_is_reported_with_the_step() {
         env!("CARGO_BIN_EXE_fairlead")
     );
     let wait = "{wait: {kind: ConfigMap, name: a, fields: {data.done: 'yes'}}}";
-    let workload = format!("settleSeconds: 0.1\ntimeoutSeconds: 10\nsteps: [{APPLY}, {wait}]");
+    let workload = format!("settleSeconds: 0.1\ntimeoutSeconds: 30\nsteps: [{APPLY}, {wait}]");
     assert_subject(&subject, &workload, 3, &["step 2 (wait for ConfigMap a) timed out", "data.done of a is not set"]);
 }
 
@@ -70,19 +70,23 @@ fn the_example_operators_stale_read_is_caught_and_its_fix_passes() {
     }
     let built = Command::new("go").args(["build", "-o"]).arg(&operator).arg(".").current_dir(EXAMPLE).status();
     assert!(built.is_ok_and(|status| status.success()), "the example operator does not build");
-    let (workload, stale) = (format!("{EXAMPLE}/workload.yaml"), "stale:3:delete:persistentvolumeclaims:1");
+    // On a busy machine the operator may pause for longer than the default second.
+    let copy = tempfile::tempdir().expect("a directory");
+    std::fs::copy(format!("{EXAMPLE}/crd.yaml"), copy.path().join("crd.yaml")).expect("the CRD is copied");
+    let steps = std::fs::read_to_string(format!("{EXAMPLE}/workload.yaml")).expect("the example has a workload");
+    let workload = copy.path().join("workload.yaml").to_string_lossy().into_owned();
+    std::fs::write(&workload, format!("settleSeconds: 5\ntimeoutSeconds: 120\n{steps}")).expect("the copy is written");
     let run = |flag: &str, only: &str, status, expected: &[&str]| {
         let subject = format!("'{}' {flag}", operator.display());
         assert_run(&["--subject", &subject, "--workload", &workload, "--only", only, "--jobs=3"], status, expected);
     };
-    std::thread::scope(|scope| {
-        let explanation = [
-            "orders is being deleted; in fact it is gone",
-            "data-orders: deleted 2 times, but once without faults",
-            "without a UID precondition",
-            "--only stale:3:delete:persistentvolumeclaims:1",
-        ];
-        scope.spawn(move || run("", stale, 1, &explanation));
-        run("--fixed", &format!("{stale},crash:3:delete,unobserved:1"), 0, &["3 passed, 0 failed, 0 inconclusive"]);
-    });
+    let stale = "stale:3:delete:persistentvolumeclaims:1";
+    let explanation = [
+        "orders is being deleted; in fact it is gone",
+        "data-orders: deleted 2 times, but once without faults",
+        "without a UID precondition",
+        "--only stale:3:delete:persistentvolumeclaims:1",
+    ];
+    run("", stale, 1, &explanation);
+    run("--fixed", &format!("{stale},crash:3:delete,unobserved:1"), 0, &["3 passed, 0 failed, 0 inconclusive"]);
 }

@@ -262,6 +262,9 @@ pub struct Memory {
     pub bytes: u64,
 }
 
+/// Ends the text of an [`Event::Failure`] about the end state that no slow machine can explain.
+pub const IRREVERSIBLE: &str = "; waiting cannot repair that";
+
 /// The value of [`Container::name`] for a pod's sandbox.
 pub const SANDBOX: &str = "";
 

@@ -14,8 +14,8 @@ mod object;
 
 pub use api::{EventType, List, Request, Response, Scope, Side, Verb, Version, Watch, WatchStep};
 pub use event::{
-    Change, Container, ContainerStep, Election, Elector, ElectorStep, Event, Fault, FaultStep, Impact, Informer,
-    InformerStep, Memory, Phase, Process, ProcessInfo, ProcessStep, Record, Restore, Role, SANDBOX,
+    Change, Container, ContainerStep, Election, Elector, ElectorStep, Event, Fault, FaultStep, IRREVERSIBLE, Impact,
+    Informer, InformerStep, Memory, Phase, Process, ProcessInfo, ProcessStep, Record, Restore, Role, SANDBOX,
 };
 pub use file::{History, LINE_BYTES_MAX, RECORDS_MAX, ReadError, Recorder};
 pub use header::{FORMAT, Header, Limits};

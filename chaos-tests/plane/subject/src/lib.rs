@@ -25,6 +25,8 @@ pub use builtin::{BUILTINS, Builtin};
 pub use perturbation::Perturbation;
 pub use session::{Outcome, Session, Settings, Summary};
 pub use workload::Workload;
+#[cfg(any(fuzzing, test))]
+pub use workload::fuzz;
 
 /// Why a subject could not be tested.
 #[derive(Debug, thiserror::Error)]

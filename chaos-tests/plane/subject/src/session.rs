@@ -162,7 +162,7 @@ impl Session {
                     return Outcome::Inconclusive(format!("before the perturbation, {summary}"));
                 }
                 Err(Stop::NotExercised) => {
-                    format!("the write or event to perturb did not occur in {ATTEMPTS} attempts")
+                    format!("the write, event or list to perturb did not occur in {ATTEMPTS} attempts")
                 }
                 Err(Stop::Error(error)) => return Outcome::Inconclusive(error.to_string()),
             };

@@ -38,6 +38,8 @@ struct Life {
     has_called: bool,
     has_written_lease: bool,
     resources_read: BTreeSet<String>,
+    /// The resources of its successful lists and watches.
+    resources_listed: BTreeSet<String>,
 }
 
 #[derive(Debug)]
@@ -80,6 +82,11 @@ impl Traffic {
         self.life.has_called && self.life.has_written_lease == self.is_elected
     }
 
+    /// Whether the subject has listed or watched all these resources since its start.
+    pub(crate) fn has_listed(&self, resources: &BTreeSet<String>) -> bool {
+        resources.is_subset(&self.life.resources_listed)
+    }
+
     pub(crate) fn observe(&mut self, event: &Event) {
         match event {
             Event::Request(request) if request.client == SUBJECT => {
@@ -93,6 +100,10 @@ impl Traffic {
             Event::Response(response) => {
                 let Some(call) = self.open.remove(&response.id).filter(|_| response.is_success()) else { return };
                 let object = response.object.as_ref();
+                let is_listing = matches!(call.0.verb, Verb::List | Verb::Watch);
+                if is_listing && self.life.resources_listed.insert(call.0.key.resource.clone()) {
+                    self.last_new_read = Instant::now();
+                }
                 if call.0.verb == Verb::Watch {
                     self.open.insert(response.id, call);
                 } else if call.0.key.resource == "leases" && call.0.verb.is_write() {
@@ -138,4 +149,26 @@ impl Traffic {
 
 pub(crate) fn verb_name(verb: Verb) -> String {
     format!("{verb:?}").to_lowercase()
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_plane_history::Response;
+
+    use super::*;
+
+    #[test]
+    fn only_successful_lists_of_the_current_process_count_as_listed() {
+        let (mut traffic, pods) = (Traffic::new(), BTreeSet::from(["pods".to_owned()]));
+        let calls = [(Verb::List, "namespaces", 200), (Verb::Get, "pods", 200), (Verb::Watch, "pods", 422)];
+        for (id, (verb, resource, code)) in (1..).zip(calls.into_iter().chain([(Verb::List, "pods", 200)])) {
+            assert!(!traffic.has_listed(&pods));
+            let key = Key::new(resource, "", "");
+            traffic.observe(&Request { id, client: SUBJECT.to_owned(), verb, key, ..Request::default() }.into());
+            traffic.observe(&Response { id, code, ..Response::default() }.into());
+        }
+        assert!(traffic.has_listed(&pods));
+        traffic.restart();
+        assert!(!traffic.has_listed(&pods));
+    }
 }

@@ -139,8 +139,10 @@ pub(crate) async fn run(
     };
     let result = trial.play().await;
     tasks.shutdown().await;
-    cluster.stop().await?;
-    result
+    let stopped = cluster.stop().await;
+    let trace = result?;
+    stopped?;
+    Ok(trace)
 }
 
 /// Says in which step an error occurred.
@@ -270,7 +272,14 @@ impl<'a> Trial<'a> {
             .proxy()
             .inject(Rule::new(Action::StaleCache { revision }).client(SUBJECT).except_resource("leases"));
         self.restart()?;
+        // A wrapper may call the API long before the controller itself fills its caches.
+        let has_read = |trial: &Self| locked(&trial.traffic).has_listed(&watched);
+        let give_up = Instant::now() + self.workload.timeout.saturating_sub(POLL_INTERVAL);
+        self.until(|trial| (!has_read(trial) && Instant::now() < give_up).then_some(Symptom::Silent)).await?;
         self.until(|trial| trial.unsettled()).await?;
+        if !has_read(self) {
+            return Err(Stop::NotExercised);
+        }
         self.trace.is_immune = rule.effects() == 0;
         rule.release();
         self.last_action = Instant::now();

@@ -19,6 +19,9 @@ const STEPS_MAX: usize = 100;
 const NODES_MAX: usize = 16;
 const SECONDS: std::ops::RangeInclusive<f64> = 0.1..=3_600.0;
 
+/// Returns the content of a manifest file.
+type Load<'a> = &'a dyn Fn(&str) -> Result<String, String>;
+
 /// What is done to the cluster while the subject runs.
 #[derive(Clone, Debug)]
 pub struct Workload {
@@ -134,9 +137,9 @@ fn documents(text: &str) -> Result<Vec<Value>, String> {
 }
 
 /// An inline manifest, or those in the file that a string names.
-fn manifests(value: Value, directory: &Path) -> Result<Vec<Object>, String> {
+fn manifests(value: Value, load: Load<'_>) -> Result<Vec<Object>, String> {
     let values = match value {
-        Value::String(file) => documents(&read(&directory.join(&file))?).map_err(|error| format!("{file}: {error}"))?,
+        Value::String(file) => documents(&load(&file)?).map_err(|error| format!("{file}: {error}"))?,
         inline => vec![inline],
     };
     let decode = |value: &Value| {
@@ -156,7 +159,7 @@ fn manifests(value: Value, directory: &Path) -> Result<Vec<Object>, String> {
     values.iter().map(decode).collect()
 }
 
-fn step(value: Value, directory: &Path) -> Result<Step, String> {
+fn step(value: Value, load: Load<'_>) -> Result<Step, String> {
     const EXPECTED: &str = "expected exactly one of `apply`, `patch`, `delete` and `wait`";
     let entries: BTreeMap<String, Value> = typed(value).map_err(|_| EXPECTED)?;
     let [(verb, mut body)] = <[_; 1]>::try_from(Vec::from_iter(entries)).map_err(|_| EXPECTED)?;
@@ -166,7 +169,7 @@ fn step(value: Value, directory: &Path) -> Result<Step, String> {
         Value::Object(taken.collect())
     };
     match verb.as_str() {
-        "apply" => match <[_; 1]>::try_from(manifests(body, directory)?) {
+        "apply" => match <[_; 1]>::try_from(manifests(body, load)?) {
             Ok([object]) => Ok(Step::Apply(object)),
             Err(objects) => Err(format!("a step applies one object, not {}", objects.len())),
         },
@@ -197,6 +200,14 @@ fn seconds(name: &str, value: Option<f64>, default: f64) -> Result<Duration, Str
     value.map(Duration::from_secs_f64).ok_or_else(|| format!("`{name}` must be between {least} and {most}"))
 }
 
+/// Parses a workload. What follows a NUL byte is the content of every manifest file; no real file is read.
+#[cfg(any(fuzzing, test))]
+pub fn fuzz(text: &str) -> Result<Vec<String>, String> {
+    let (workload, file) = text.split_once('\0').unwrap_or((text, ""));
+    let workload = Workload::parse_with(workload, &|_| Ok(file.to_owned()))?;
+    Ok(workload.numbered().map(|(number, _)| workload.describe(number)).collect())
+}
+
 impl Workload {
     /// Reads a workload file.
     ///
@@ -210,6 +221,10 @@ impl Workload {
 
     /// Parses a workload whose manifest files are relative to `directory`.
     pub(crate) fn parse(text: &str, directory: &Path) -> Result<Workload, String> {
+        Workload::parse_with(text, &|file| read(&directory.join(file)))
+    }
+
+    fn parse_with(text: &str, load: Load<'_>) -> Result<Workload, String> {
         let value = Some(parse_yaml(text)?).filter(Value::is_object).ok_or("expected a mapping with `steps`")?;
         let file: File = typed(value)?;
         if file.steps.len() > STEPS_MAX || file.nodes > NODES_MAX {
@@ -226,10 +241,10 @@ impl Workload {
             steps: Vec::new(),
         };
         for (number, value) in (1..).zip(file.setup) {
-            workload.setup.extend(manifests(value, directory).map_err(|error| format!("setup {number}: {error}"))?);
+            workload.setup.extend(manifests(value, load).map_err(|error| format!("setup {number}: {error}"))?);
         }
         for (number, value) in (1..).zip(file.steps) {
-            workload.steps.push(step(value, directory).map_err(|error| format!("step {number}: {error}"))?);
+            workload.steps.push(step(value, load).map_err(|error| format!("step {number}: {error}"))?);
         }
         if workload.steps.iter().all(Step::is_wait) {
             return Err("`steps` needs at least one `apply`, `patch` or `delete`".to_owned());
@@ -346,5 +361,11 @@ mod tests {
         std::fs::write(&path, format!("setup: [two.yaml, {MAP}]\nsteps: [{{apply: {MAP}}}]")).unwrap();
         let workload = Workload::read(&path).unwrap();
         assert_eq!((workload.setup.len(), workload.describe(1).as_str()), (3, "step 1 (apply ConfigMap a)"));
+    }
+
+    #[test]
+    fn fuzz_entry_takes_manifest_files_from_its_input() {
+        let steps = crate::fuzz("steps: [{apply: /a.yaml}]\0{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}");
+        assert_eq!(steps.unwrap(), ["step 1 (apply ConfigMap a)"]);
     }
 }

@@ -4,6 +4,7 @@ use std::marker::PhantomData;
 
 use async_trait::async_trait;
 use fairlead_client::rest::{Error, Patch, Propagation};
+use fairlead_plane_history::IRREVERSIBLE;
 use fairlead_typed::apps_v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
 use fairlead_typed::core_v1::{Pod, PodSpec, PodTemplateSpec};
 use fairlead_typed::meta_v1::LabelSelector;
@@ -157,7 +158,7 @@ impl<K: App> Actor for Changer<K> {
 
     async fn unmet(&self, me: &Me) -> Result<Vec<String>, Error> {
         let Some(app) = me.api::<K>(NAMESPACE).get(&me.name).await? else {
-            return Ok(vec![format!("the {} is gone", K::KIND)]);
+            return Ok(vec![format!("the {} is gone{IRREVERSIBLE}", K::KIND)]);
         };
         let (wanted, observed, counts) = app.progress(me.nodes.len());
         let mut pods = me.own::<Pod>(NAMESPACE).await?;

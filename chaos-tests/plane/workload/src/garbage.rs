@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use async_trait::async_trait;
 use fairlead_client::rest::{Error, Propagation};
+use fairlead_plane_history::IRREVERSIBLE;
 use fairlead_typed::Kind as _;
 use fairlead_typed::apps_v1::ReplicaSet;
 use fairlead_typed::core_v1::{ConfigMap, Namespace, Secret};
@@ -70,7 +71,9 @@ impl Actor for Garbage {
             } else if owner.annotation(COMPLETE).is_some() {
                 let names = ["child", "grandchild"].map(|suffix| format!("{}-{suffix}", owner.name()));
                 let lost = names.iter().filter(|name| maps.iter().all(|map| map.name() != *name));
-                unmet.extend(lost.map(|name| format!("ConfigMap {name} is gone although its owner lives")));
+                unmet.extend(
+                    lost.map(|name| format!("ConfigMap {name} is gone although its owner lives{IRREVERSIBLE}")),
+                );
             }
         }
         Ok(unmet)

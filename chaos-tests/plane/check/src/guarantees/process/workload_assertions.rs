@@ -1,6 +1,6 @@
 //! Reports what a workload found wrong by itself, such as an end state that differs from the one it asked for.
 
-use fairlead_plane_history::{Event, Phase, Role};
+use fairlead_plane_history::{Event, IRREVERSIBLE, Phase, Role};
 
 use crate::Guarantee;
 use crate::findings::Findings;
@@ -19,7 +19,7 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     for (pos, at, event) in run.events() {
         // A failure after the faults is usually an end state that was not reached in time.
         if let Event::Failure(failure) = event
-            && !(at > healed_at && run.is_overloaded(healed_at, at))
+            && !(at > healed_at && !failure.ends_with(IRREVERSIBLE) && run.is_overloaded(healed_at, at))
         {
             found.violation(pos, [], failure.clone());
         }
@@ -39,5 +39,19 @@ mod tests {
                 h.record(Event::Failure("the Job did not finish".into()));
             }
         });
+    }
+
+    #[test]
+    fn overload_excuses_only_what_waiting_may_repair() {
+        for (ending, verdict) in [("", crate::Verdict::Inconclusive), (IRREVERSIBLE, crate::Verdict::Fail)] {
+            let history = history(|h| {
+                h.record(Phase::Healed);
+                let id = h.send("user", &map("a"), |_| {});
+                h.wait(1_500);
+                h.accept(id, map("a"));
+                h.record(Event::Failure(format!("a ConfigMap is missing{ending}")));
+            });
+            assert_eq!(crate::check(&history).verdict, verdict);
+        }
     }
 }
