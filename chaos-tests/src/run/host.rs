@@ -1,7 +1,6 @@
 //! A store that another run builds on: its members, its faults and its history, while other programs write to it too.
 //!
-//! The history has only the plan's own clients. The revisions of other programs are gaps in it, so the members' logs and watches of
-//! all keys are left out.
+//! The history has only the plan's own clients. The revisions of other programs are gaps in it, so the members' logs are left out.
 
 use std::fs;
 use std::path::Path;
@@ -17,18 +16,18 @@ use super::{Error, Options, Plan, finals, left, logs, restore, watcher};
 use crate::cluster::process::Cluster;
 use crate::fault::Ground;
 use crate::fault::ledger::{Ledger, Process, Undo, undo_abandoned};
-use crate::history::{MemberStep, Phase, Range, Request};
+use crate::history::{MemberStep, Phase, Put, Range, Request};
 use crate::nemesis::{Planned, execute};
 use crate::record::Recorder;
-use crate::traffic::etcd::{Kind, Seat, Traffic};
+use crate::traffic::etcd::{Kind, Scribes, Seat, Traffic};
 
 /// The keys of the clients that a host can have. Kubernetes' keys start with a slash, or are `compact_rev_key`.
-const OWN_KEYS: [(&str, &str); 2] = [("c/", "c0"), ("l", "v")];
+const OWN_KEYS: (&str, &str) = ("l", "v");
 
 /// A running store. Dropping it kills the members.
 pub struct Host {
     /// `None` once the history is complete.
-    traffic: Mutex<Option<Traffic>>,
+    traffic: Mutex<Option<(Traffic, Scribes)>>,
     watcher: Mutex<JoinSet<()>>,
     ground: Arc<Ground>,
     plan: Plan,
@@ -41,7 +40,7 @@ impl Host {
     /// # Errors
     /// When the cluster or its history cannot be set up, or the plan has clients that would see other programs' keys.
     pub async fn start(plan: &Plan, candidate: &Candidate, options: &Options) -> Result<Host, Error> {
-        let keeps_to_itself = |kind| matches!(kind, Kind::Register | Kind::Txn | Kind::Append | Kind::Unique);
+        let keeps_to_itself = |kind| matches!(kind, Kind::Register | Kind::Append | Kind::Unique);
         if let Some(crowd) = plan.crowds.iter().find(|crowd| !keeps_to_itself(crowd.kind)) {
             return Err(Error::Precondition { what: format!("{:?} clients cannot share a store", crowd.kind) });
         }
@@ -62,12 +61,14 @@ impl Host {
         let mut watcher = JoinSet::new();
         watcher.spawn(watcher::watch(Arc::clone(&ground)));
         let proxied = ground.seats().into_iter().zip(ground.cluster.members());
-        let seats = Arc::new(proxied.map(|(seat, member)| Seat { url: member.client_proxy_url(), ..seat }).collect());
+        let seats: Arc<Vec<Seat>> =
+            Arc::new(proxied.map(|(seat, member)| Seat { url: member.client_proxy_url(), ..seat }).collect());
         let timeout = Duration::from_millis(plan.request_ms);
+        let scribes = Scribes::start_on(OWN_KEYS, &ground.recorder, &seats)?;
         let traffic = Traffic::start(&plan.crowds, 0, plan.seed, timeout, &seats, &ground.recorder, &ground.lull)?;
         ground.recorder.phase(Phase::WarmUp);
         let (plan, options) = (plan.clone(), options.clone());
-        Ok(Host { traffic: Mutex::new(Some(traffic)), watcher: Mutex::new(watcher), ground, plan, options })
+        Ok(Host { traffic: Mutex::new(Some((traffic, scribes))), watcher: Mutex::new(watcher), ground, plan, options })
     }
 
     /// The members.
@@ -94,7 +95,9 @@ impl Host {
     /// # Errors
     /// When a member cannot be started, or the history cannot be written.
     pub async fn conclude(&self) -> Result<(), Error> {
-        let Some(traffic) = self.traffic.lock().unwrap_or_else(PoisonError::into_inner).take() else { return Ok(()) };
+        let Some((traffic, mut scribes)) = self.traffic.lock().unwrap_or_else(PoisonError::into_inner).take() else {
+            return Ok(());
+        };
         let (ground, recorder) = (&self.ground, self.recorder());
         recorder.phase(Phase::Heal);
         ground.start_together(&ground.voters()).await?;
@@ -102,15 +105,18 @@ impl Host {
         sleep(Duration::from_millis(self.plan.liveness_ms)).await;
         traffic.stop().await;
         sleep(DRAIN).await;
+        // The store's latest revision may be another program's, which the scribes do not see.
+        let mut session = ground.session(0)?;
+        let last = Put { key: "last".to_owned(), value: "last".to_owned(), ..Put::default() };
+        let last = session.ask(Request::Put(last)).await.revision();
         recorder.phase(Phase::End);
         let revision = finals::converge(ground, Duration::from_millis(self.plan.limits.converge_ms)).await;
-        let mut session = ground.session(0)?;
-        for (key, end) in OWN_KEYS {
-            let range = Range { key: key.to_owned(), end: Some(end.to_owned()), ..Range::default() };
-            if session.ask(Request::Range(range)).await.ok().is_none() {
-                doubt(recorder, &mut Vec::new(), "a final read failed".to_owned());
-            }
+        let own = Range { key: OWN_KEYS.0.to_owned(), end: Some(OWN_KEYS.1.to_owned()), ..Range::default() };
+        if session.ask(Request::Range(own)).await.ok().and(last).is_none() {
+            doubt(recorder, &mut Vec::new(), "the last write or the final read failed".to_owned());
         }
+        scribes.reach(last.unwrap_or(0), Duration::from_millis(self.plan.limits.watch_ms)).await;
+        scribes.stop().await;
         finals::hashes(ground, revision).await;
         let scanned = logs::scan(ground, self.plan.members, self.plan.may_end());
         scanned.map_err(|source| Error::File { path: ground.cluster.dir().to_owned(), source })?;

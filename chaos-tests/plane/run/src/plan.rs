@@ -149,6 +149,8 @@ pub enum Fault {
     StalledWatchers(u32),
     /// A webhook for the creation of pods never responds.
     SilentWebhook,
+    /// A ReplicaSet of three pods is created, and annotated every five seconds so that its controller looks at it again.
+    TouchReplicaSet,
     /// One character of a pod's owner reference is changed in the store.
     FlipOwner,
     /// The Node is deleted, and registered again by its restarted agent at the end.

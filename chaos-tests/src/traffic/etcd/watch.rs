@@ -310,6 +310,9 @@ pub(crate) struct Scribe {
     revision: watch::Receiver<i64>,
 }
 
+/// The start and the end of a range.
+type Keys = (&'static str, &'static str);
+
 /// A scribe for each member.
 #[derive(Debug)]
 pub(crate) struct Scribes {
@@ -324,6 +327,11 @@ impl Scribes {
     /// # Errors
     /// When a member's URL cannot be used.
     pub(crate) fn start(recorder: &Arc<Recorder>, seats: &[Seat]) -> Result<Scribes, Error> {
+        Scribes::start_on(("\0", "\0"), recorder, seats)
+    }
+
+    /// The same for a range of keys.
+    pub(crate) fn start_on(keys: Keys, recorder: &Arc<Recorder>, seats: &[Seat]) -> Result<Scribes, Error> {
         let mut scribes = Scribes { each: Vec::new(), stop: CancellationToken::new(), tasks: JoinSet::new() };
         for seat in seats {
             let (sender, revision) = watch::channel(0);
@@ -332,7 +340,9 @@ impl Scribes {
                 (Arc::clone(recorder), seat.clone(), channel(seat)?, scribes.stop.clone());
             scribes.tasks.spawn(async move {
                 // `None`: it was stopped, which is how it ends.
-                stop.run_until_cancelled(write_down(&recorder, &seat, channel, &sender)).await.unwrap_or_default();
+                stop.run_until_cancelled(write_down(keys, &recorder, &seat, channel, &sender))
+                    .await
+                    .unwrap_or_default();
             });
         }
         Ok(scribes)
@@ -357,15 +367,15 @@ impl Scribes {
     }
 }
 
-async fn write_down(recorder: &Arc<Recorder>, seat: &Seat, channel: Channel, seen: &watch::Sender<i64>) {
+async fn write_down(keys: Keys, recorder: &Arc<Recorder>, seat: &Seat, channel: Channel, seen: &watch::Sender<i64>) {
     let (next, mut resumes, mut compacted) = (AtomicI64::new(1), None, false);
     loop {
         seat.standing.until_it_has_clients().await;
         let open_as = Open {
             client: recorder.client(),
             member: seat.member,
-            key: "\0".to_owned(),
-            end: Some("\0".to_owned()),
+            key: keys.0.to_owned(),
+            end: Some(keys.1.to_owned()),
             // Behind a compaction that it has missed, it begins anew at the present.
             from: if compacted { 0 } else { next.load(Ordering::Relaxed) },
             progress: true,

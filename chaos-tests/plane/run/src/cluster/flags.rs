@@ -94,6 +94,7 @@ pub(super) fn node(
         "apiVersion": "kubelet.config.k8s.io/v1beta1",
         "kind": "KubeletConfiguration",
         "nodeLeaseDurationSeconds": NODE_LEASE_SECONDS,
+        "nodeStatusReportFrequency": "1m",
         "staticPodPath": manifests.to_string_lossy(),
         "fileCheckFrequency": "1s",
     });

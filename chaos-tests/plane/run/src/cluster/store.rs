@@ -18,7 +18,7 @@ pub(crate) fn store_history(history: &Path) -> PathBuf {
 }
 
 pub(super) async fn start(layout: &Layout, target: &Target, options: &Options, header: &Header) -> Result<Host, Error> {
-    let crowds = [(Kind::Register, 3), (Kind::Txn, 1), (Kind::Append, 1)];
+    let crowds = [(Kind::Register, 3), (Kind::Append, 2)];
     let crowds = crowds.map(|(kind, clients)| Crowd { kind, clients, pause_ms: 200 });
     let plan = Plan {
         scenario: header.scenario.clone(),

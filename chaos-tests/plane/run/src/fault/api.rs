@@ -8,9 +8,12 @@ use fairlead_client::rest::DeleteOptions;
 use fairlead_client::typed::Api;
 use fairlead_plane_proxy::{Action, Rule};
 use fairlead_plane_workload::Backlog;
+use fairlead_typed::Kind as _;
 use fairlead_typed::admissionregistration_v1::{
     RuleWithOperations, ValidatingWebhook, ValidatingWebhookConfiguration, WebhookClientConfig,
 };
+use fairlead_typed::apps_v1::ReplicaSet;
+use fairlead_typed::core_v1::Container;
 use tokio::net::TcpListener;
 
 use super::{Active, no_effect};
@@ -18,6 +21,7 @@ use crate::cluster::{backends, matches};
 use crate::error::During as _;
 use crate::{Cluster, Error};
 
+const TOUCH_EVERY: Duration = Duration::from_secs(5);
 const WEBHOOK: &str = "silent.chaos.fairlead.io";
 /// Connections that the webhook keeps open.
 const WEBHOOK_CONNECTIONS_MAX: usize = 64;
@@ -98,4 +102,32 @@ pub(super) async fn silent_webhook(active: &Active<'_>) -> Result<String, Error>
     };
     api.delete(WEBHOOK, &DeleteOptions::default()).await.during("remove the webhook")?;
     Ok(format!("the webhook left {} connections without a response", stayed?))
+}
+
+pub(super) async fn touch_replica_set(active: &Active<'_>) -> Result<String, Error> {
+    let name = format!("touched-{}", active.id);
+    let mut set = ReplicaSet::named("default", &name);
+    let spec = set.spec_mut();
+    spec.set_replicas(3);
+    spec.selector_mut().set_match_labels([("app", name.as_str())]);
+    spec.template_mut().metadata_mut().set_labels([("app", name.as_str())]);
+    spec.template_mut().spec_mut().containers_mut().push(Container::default().with_name("main").with_image("main"));
+    let api = Api::<ReplicaSet>::new(&active.cluster.operator().await?).within("default");
+    api.create(&set).await.during("create a ReplicaSet")?;
+
+    let touches = Cell::new(0);
+    let touch = async {
+        loop {
+            tokio::time::sleep(TOUCH_EVERY).await;
+            if let Ok(Some(mut set)) = api.get(&name).await {
+                set.metadata_mut().set_annotations([("touches", touches.get().to_string().as_str())]);
+                touches.set(touches.get() + u64::from(api.update(&set).await.is_ok()));
+            }
+        }
+    };
+    let stayed = tokio::select! {
+        stayed = active.stay(|| touches.get()) => stayed,
+        never = touch => never,
+    };
+    Ok(format!("the ReplicaSet {name} was annotated {} times", stayed?))
 }

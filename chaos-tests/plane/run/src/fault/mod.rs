@@ -121,6 +121,7 @@ impl Active<'_> {
             Fault::Move(apiserver) => api::move_clients(self, apiserver).await,
             Fault::StalledWatchers(count) => api::stall_watchers(self, *count).await,
             Fault::SilentWebhook => api::silent_webhook(self).await,
+            Fault::TouchReplicaSet => api::touch_replica_set(self).await,
             Fault::Kill => process::stop(self, async |component| component.kill().await).await,
             Fault::Terminate => process::stop(self, async |component| component.terminate().await).await,
             Fault::Pause => process::pause(self).await,

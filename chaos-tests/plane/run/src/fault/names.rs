@@ -66,6 +66,7 @@ impl Fault {
             Fault::ProxyLosing(_) => "lose-events",
             Fault::StaleCache(_) => "stale-cache",
             Fault::Move(apiserver) => return format!("move-to-{apiserver}"),
+            Fault::TouchReplicaSet => "touch-replicaset",
             Fault::Kill => "kill",
             Fault::Terminate => "terminate",
             Fault::Pause => "pause",

@@ -16,8 +16,9 @@ pub(super) const SCHEDULERS: &str = "kube-scheduler";
 
 /// A plan with one track of steps. The scenario's name and the seed are filled in by the caller.
 pub(super) fn plan(layout: Layout, workloads: Vec<Workload>, steps: impl Into<Vec<Step>>, required: &[&str]) -> Plan {
-    // Deleting a namespace or noticing a dead node takes several rounds of timers.
-    let limits = Limits { node_grace_ms: layout.timing.node_grace_ms, converge_ms: 60_000, ..Limits::default() };
+    // A rollout takes several rounds of grace periods. Only a run that fails waits this long.
+    let converge_ms = if layout.controllers > 0 { 120_000 } else { 30_000 };
+    let limits = Limits { node_grace_ms: layout.timing.node_grace_ms, converge_ms, ..Limits::default() };
     Plan {
         scenario: String::new(),
         seed: 0,

@@ -13,20 +13,20 @@ use crate::{Fault, Layout, Plan, Step, Timing};
 
 const MANAGER: &str = "controllers-1";
 
-fn pod_events_withheld_for(for_ms: u64, workload: Workload) -> Plan {
-    let steps = [proxy(withhold("pods"), MANAGER, for_ms)];
-    let mut plan = plan(cluster(1, 1, 1), vec![workload], steps, &["replica-set-bounded"]);
+fn pod_events_withheld(workloads: Vec<Workload>, withholding: Step) -> Plan {
+    let mut plan = plan(cluster(1, 1, 1), workloads, [withholding], &["replica-set-bounded"]);
     plan.set_timing(Timing::patient());
     plan
 }
 
 pub(super) fn withheld_pod_events() -> Plan {
-    pod_events_withheld_for(12_000, busy_replica_set())
+    pod_events_withheld(vec![busy_replica_set()], proxy(withhold("pods"), MANAGER, 12_000))
 }
 
-/// Outlasts the five minutes after which upstream's expectations expire.
+/// Outlasts the five minutes after which upstream's expectations expire. Nobody deletes pods, which would hide a surplus.
 pub(super) fn withheld_pod_events_long() -> Plan {
-    pod_events_withheld_for(345_000, Workload::new(Kind::ReplicaSet).clients(3).period_ms(5_000))
+    let touch = Step::new(Fault::TouchReplicaSet, "operator", 330_000);
+    pod_events_withheld(Vec::new(), proxy(withhold("pods"), MANAGER, 0).during([touch]))
 }
 
 pub(super) fn stale_controller_cache() -> Plan {

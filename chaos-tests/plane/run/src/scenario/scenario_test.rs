@@ -47,6 +47,7 @@ fn plans_survive_json_and_name_what_exists() {
             assert!(guarantees.iter().any(|it| it.id == *required || it.name == *required), "{required}");
         }
         let mut names = client_names(&plan.workloads);
+        names.push("operator".to_owned());
         names.extend(
             plan.layout.kinds().flat_map(|(kind, count)| (1..=count).map(move |n| format!("{}-{n}", kind.prefix()))),
         );
