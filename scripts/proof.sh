@@ -64,6 +64,10 @@ say() {
     fuzz) scripts/fuzz.sh api_json api_yaml api_protobuf api_words patch apply kinds cel crd request certificate connection ;;
     performance) bench performance ;;
     apiserver) bench apiserver --target kube ${KUBE_APISERVER:+--target "kube=$KUBE_APISERVER"} ;;
+    plane)
+        "${chaos[@]}" listwatch --seeds 5 && "${chaos[@]}" election --seeds 5 && "${chaos[@]}" plane --seeds 5 &&
+            "${chaos[@]}" 200-elections && "${chaos[@]}" plane --for "${CHAOS_SOAK:-1h}"
+        ;;
     simulation) simulated every_seed ;;
     planted) simulated planted ;;
     soak) "${chaos[@]}" soak --for "${CHAOS_SOAK:-1h}" ;;
@@ -75,7 +79,7 @@ say() {
 
 proofs=("$@")
 if [ ${#proofs[@]} = 0 ]; then
-    proofs=(durability power failover simulation planted capacity informers checkers fuzz performance apiserver chaos control soak)
+    proofs=(durability power failover simulation planted capacity informers checkers fuzz performance apiserver chaos control soak plane)
     [ -z "${FAIRLEAD_KUBERNETES_BIN:-}" ] || proofs+=(upstream)
 fi
 status=0

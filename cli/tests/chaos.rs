@@ -94,6 +94,8 @@ fn scenarios_of_the_control_plane_are_listed_and_say_what_they_lack() {
     assert_status(&["list", "profiles"], 0, "uneven plane-short");
     assert_status(&["list", "guarantees"], 0, "I-67");
     assert_status(&["list", "faults"], 0, "F-95");
+    assert_status(&["run", "election", "--seeds", "0"], 2, "--seeds");
+    assert_status(&["run", "plane", "--for", "1m", "--seeds", "2"], 2, "--seeds");
     assert_status(&["run", "election", "--for", "1m"], 2, "--for");
     assert_status(&["run", "listwatch", "--target", "kubernetes=no-such-directory"], 4, "kube-apiserver");
     assert_status(&["run", "P-1", "--target", "apiserver=/bin/false"], 4, "cannot be the apiserver");
@@ -110,6 +112,7 @@ fn a_run_of_the_control_plane_passes_and_its_history_is_checked_and_reported() {
     let history = folder.path().join("plane-short-fairlead-1.plane.jsonl");
     let path = history.to_str().unwrap();
     assert_status(&["check", path], 0, "I-67");
+    assert_status(&["replay", &path.replace(".plane.jsonl", ".jsonl")], 2, "plane-short-fairlead-1.plane.jsonl");
     assert_status(&["minimize", path], 2, "only histories of the store");
     assert_status(&["report", out], 0, "index.html");
     let index = fs::read_to_string(folder.path().join("index.html")).unwrap();

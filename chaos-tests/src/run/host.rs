@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use super::run_plan::{DRAIN, close, doubt, recorder, start};
+use super::run_plan::{DRAIN, close, doubt, recorder_with, start};
 use super::target::Candidate;
 use super::{Error, Options, Plan, finals, left, logs, restore, watcher};
 use crate::cluster::process::Cluster;
@@ -46,7 +46,9 @@ impl Host {
         }
         let failed = |source| Error::File { path: options.ledgers.clone(), source };
         undo_abandoned(&options.ledgers).map_err(failed)?;
-        let recorder = Arc::new(recorder(plan, candidate, options)?);
+        // The plan lacks the faults and the other programs, so it must not be replayed.
+        let stored = serde_json::json!({"scenario": plan.scenario});
+        let recorder = Arc::new(recorder_with(plan, stored, candidate, options)?);
         let ledger = Ledger::open(&options.ledgers).map_err(failed)?;
         let cluster = start(plan, candidate.program.clone(), options).await?;
         if options.keep.is_none() {
@@ -104,11 +106,14 @@ impl Host {
         recorder.phase(Phase::Liveness);
         sleep(Duration::from_millis(self.plan.liveness_ms)).await;
         traffic.stop().await;
-        sleep(DRAIN).await;
         // The store's latest revision may be another program's, which the scribes do not see.
         let mut session = ground.session(0)?;
-        let last = Put { key: "last".to_owned(), value: "last".to_owned(), ..Put::default() };
-        let last = session.ask(Request::Put(last)).await.revision();
+        let (deadline, mut last) = (Instant::now() + Duration::from_millis(self.plan.limits.converge_ms), None);
+        while last.is_none() && Instant::now() < deadline {
+            let put = Put { key: "last".to_owned(), value: recorder.now().to_string(), ..Put::default() };
+            last = session.ask(Request::Put(put)).await.revision();
+            sleep(DRAIN).await;
+        }
         recorder.phase(Phase::End);
         let revision = finals::converge(ground, Duration::from_millis(self.plan.limits.converge_ms)).await;
         let own = Range { key: OWN_KEYS.0.to_owned(), end: Some(OWN_KEYS.1.to_owned()), ..Range::default() };

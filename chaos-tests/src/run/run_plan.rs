@@ -105,7 +105,19 @@ pub async fn run(plan: &Plan, candidate: &Candidate, options: &Options) -> Resul
     })
 }
 
-pub(super) fn recorder(plan: &Plan, candidate: &Candidate, options: &Options) -> Result<Recorder, Error> {
+fn recorder(plan: &Plan, candidate: &Candidate, options: &Options) -> Result<Recorder, Error> {
+    let stored = serde_json::to_value(plan);
+    let stored = stored.map_err(|error| Error::File { path: options.history.clone(), source: error.into() })?;
+    recorder_with(plan, stored, candidate, options)
+}
+
+/// `stored` is what the header has as its plan.
+pub(super) fn recorder_with(
+    plan: &Plan,
+    stored: serde_json::Value,
+    candidate: &Candidate,
+    options: &Options,
+) -> Result<Recorder, Error> {
     let header = Header {
         schema: SCHEMA,
         seed: plan.seed,
@@ -114,10 +126,7 @@ pub(super) fn recorder(plan: &Plan, candidate: &Candidate, options: &Options) ->
         argv: options.argv.clone(),
         members: (1..=plan.members as u64).collect(),
         limits: plan.limits.clone(),
-        plan: Some(
-            serde_json::to_value(plan)
-                .map_err(|error| Error::File { path: options.history.clone(), source: error.into() })?,
-        ),
+        plan: Some(stored),
     };
     if let Some(folder) = options.history.parent() {
         fs::create_dir_all(folder).map_err(|source| Error::File { path: folder.to_owned(), source })?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use fairlead_chaos_tests::check::Judged;
 use fairlead_chaos_tests::report::{self as store_report, Files};
 use fairlead_chaos_tests::run::{self as store, Verdict};
-use fairlead_plane_check::{self as check, Report, report};
+use fairlead_plane_check::{self as check, Report, Status, Violation, report};
 use fairlead_plane_history::{Event, Fault, FaultStep, History};
 
 use crate::cluster::store_history;
@@ -37,7 +37,7 @@ pub struct Ran {
     pub faults: u64,
     /// The result for each guarantee of the control plane.
     pub report: Report,
-    /// The same for the store, if the run had clients of the store's API and their history is there.
+    /// The same for the store, if the run had clients of the store's API.
     pub store: Option<(Verdict, Vec<Judged>)>,
 }
 
@@ -90,10 +90,39 @@ pub fn write_report(path: &Path, out: Option<&Path>) -> Result<Ran, Error> {
     Ok(Ran { page: Some(files.html), ..ran })
 }
 
+/// Enters the verdict on the store into the control plane's report, so that no form of the report passes without it.
+fn add_store(report: &mut Report, path: &Path, checked: Result<&(Verdict, Vec<Judged>), &Error>, last_line: usize) {
+    let (is_violated, summary) = match checked {
+        Ok((Verdict::Pass, _)) => return,
+        Ok((Verdict::Violated, _)) => (true, format!("the store violated a guarantee: see {}", path.display())),
+        Ok((Verdict::Inconclusive, _)) => (false, format!("the store's history {} is inconclusive", path.display())),
+        Err(error) => (false, error.to_string()),
+    };
+    let name = if is_violated { "workload-assertions" } else { "coverage" };
+    for result in report.results.iter_mut().filter(|result| result.guarantee.name == name) {
+        if is_violated {
+            (result.status, result.violation_count) = (Status::Violated, result.violation_count + 1);
+            result.violations.push(Violation { summary: summary.clone(), line: last_line, chain: Vec::new() });
+        } else {
+            result.status = Status::Inconclusive;
+            result.notes.push(summary.clone());
+        }
+    }
+    if report.verdict != check::Verdict::Fail {
+        report.verdict = if is_violated { check::Verdict::Fail } else { check::Verdict::Inconclusive };
+    }
+}
+
 impl Ran {
     fn of(path: &Path, history: &History) -> Result<Ran, Error> {
         let count = |wanted: fn(&Event) -> bool| history.records.iter().filter(|it| wanted(&it.event)).count() as u64;
-        let store = Some(store_history(path)).filter(|store| store.exists());
+        let (mut report, mut store) = (check::check(history), None);
+        if history.header.plan["layout"]["store_clients"] == true {
+            let path = store_history(path);
+            let checked = store::check_file(&path).during("check the store's history");
+            add_store(&mut report, &path, checked.as_ref(), history.records.len() + 1);
+            store = checked.ok();
+        }
         Ok(Ran {
             scenario: history.header.scenario.clone(),
             seed: history.header.seed,
@@ -102,19 +131,18 @@ impl Ran {
             took: Duration::from_nanos(history.records.last().map_or(0, |record| record.at)),
             writes: count(|event| matches!(event, Event::Store(_))),
             faults: count(|event| matches!(event, Event::Fault(Fault { step: FaultStep::Witness(_), .. }))),
-            report: check::check(history),
-            store: store.as_deref().map(store::check_file).transpose()?,
+            report,
+            store,
         })
     }
 
     /// The worse of the verdicts on the control plane and on the store.
     pub fn verdict(&self) -> Verdict {
-        let plane = match self.report.verdict {
+        match self.report.verdict {
             check::Verdict::Pass => Verdict::Pass,
             check::Verdict::Inconclusive => Verdict::Inconclusive,
             check::Verdict::Fail => Verdict::Violated,
-        };
-        self.store.as_ref().map_or(plane, |(store, _)| plane.max(*store))
+        }
     }
 
     /// Removes the histories, and leaves the reports.
@@ -148,6 +176,13 @@ mod tests {
         assert!(is_plane_history(&path));
         assert_eq!(replay_plan(&path).unwrap(), plan);
         assert_eq!(check_file(&path).unwrap().verdict(), Verdict::Inconclusive);
+
+        assert!(check_file(&path).unwrap().report.text().contains("cannot check the store's history"));
+        fs::copy("../../histories/watch-steps-back.jsonl", directory.path().join("run.jsonl")).unwrap();
+        assert_eq!(write_report(&path, None).unwrap().verdict(), Verdict::Violated);
+        for report in ["run.plane.html", "run.plane.xml", "run.plane.json"] {
+            assert!(fs::read_to_string(directory.path().join(report)).unwrap().contains("the store violated"));
+        }
 
         write(serde_json::Value::Null);
         assert!(replay_plan(&path).unwrap_err().to_string().contains("cannot read the plan"));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_chaos_tests::history::Phase as StorePhase;
+use fairlead_chaos_tests::run::Verdict;
 use fairlead_plane_check::unconverged;
 use fairlead_plane_history::{Container, Event, Header, Phase};
 use fairlead_plane_workload::{Context, Running, Workload, client_names};
@@ -63,12 +64,16 @@ pub async fn run(plan: &Plan, target: &Target, options: &Options) -> Result<Ran,
     if let Err(error) = &played {
         cluster.recorder().record(Event::Doubt(error.to_string()));
     }
-    let stopped = cluster.stop().await;
-    played.and(stopped)?;
+    let finished = played.and(cluster.stop().await);
 
     let history = options.history.clone();
-    let checking = tokio::task::spawn_blocking(move || write_report(&history, None));
-    checking.await.during("check the history")?
+    let checked =
+        tokio::task::spawn_blocking(move || write_report(&history, None)).await.during("check the history")?;
+    // A violation counts although the harness failed later, perhaps because of it.
+    match checked {
+        Ok(ran) if ran.verdict() == Verdict::Violated => Ok(ran),
+        checked => finished.and(checked),
+    }
 }
 
 async fn play(plan: &Plan, cluster: &Cluster) -> Result<(), Error> {

@@ -24,12 +24,14 @@ pub struct Soaked {
     pub writes: u64,
     /// Witnessed faults.
     pub faults: u64,
+    /// Why a round could not be carried out, which ended the run.
+    pub failure: Option<String>,
 }
 
 /// Runs rounds for about `length`, starting with `seed`, and calls `report` after each.
 ///
 /// # Errors
-/// If a round could not be carried out.
+/// If the first round could not be carried out.
 pub async fn soak(
     seed: u64,
     length: Duration,
@@ -37,11 +39,18 @@ pub async fn soak(
     places: &Places,
     report: impl Fn(&Ran),
 ) -> Result<Soaked, Error> {
-    let (begun, mut soaked) = (Instant::now(), Soaked { verdict: Verdict::Pass, rounds: 0, writes: 0, faults: 0 });
+    let (begun, mut soaked) =
+        (Instant::now(), Soaked { verdict: Verdict::Pass, rounds: 0, writes: 0, faults: 0, failure: None });
     while soaked.rounds == 0 || begun.elapsed() + ROUND_MIN < length {
         let time = length.saturating_sub(begun.elapsed()).clamp(ROUND_MIN, ROUND);
         let plan = long_round(seed.wrapping_add(soaked.rounds), time);
-        let ran = run(&plan, target, &places.options(&plan, target)).await?;
+        let ran = match run(&plan, target, &places.options(&plan, target)).await {
+            Err(error) if soaked.rounds > 0 => {
+                let verdict = soaked.verdict.max(Verdict::Inconclusive);
+                return Ok(Soaked { verdict, failure: Some(error.to_string()), ..soaked });
+            }
+            ran => ran?,
+        };
         report(&ran);
         soaked.verdict = soaked.verdict.max(ran.verdict());
         soaked.rounds += 1;

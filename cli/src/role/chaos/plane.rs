@@ -49,7 +49,8 @@ pub(super) fn soak(seed: u64, length: Duration, target: &str, command: &Places) 
     let Some(soaked) = until_interrupted(plane::soak(seed, length, &target, &places(command), report))? else {
         return Ok(INTERRUPTED);
     };
-    let plane::Soaked { verdict, rounds, writes, faults } = soaked?;
+    let plane::Soaked { verdict, rounds, writes, faults, failure } = soaked?;
+    failure.iter().for_each(|failure| eprintln!("fairlead chaos: {failure}"));
     println!("{:8} plane on {}: {rounds} rounds, {writes} writes, {faults} faults", say::word(verdict), target.name());
     Ok(status(verdict))
 }

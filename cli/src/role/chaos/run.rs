@@ -99,6 +99,9 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
         if args.names != ["plane"] {
             return Err(Usage("--for is for `run soak` and `run plane`".to_owned()).into());
         }
+        if args.seeds != 1 {
+            return Err(Usage("`run plane --for` takes --seed, but not --seeds".to_owned()).into());
+        }
         return plane::soak(args.seed, length, args.target.as_deref().unwrap_or(OURS), &places);
     }
     let (mut names, is_control) = names(&args.names)?;
@@ -106,6 +109,9 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
         names.push("upgrade".to_owned());
     }
     let asked = args.target.as_deref().unwrap_or(if is_control { CONTROL } else { OURS });
+    if args.seeds == 0 && names.iter().any(|name| plane::plan(name, args.seed).is_some()) {
+        return Err(Usage("--seeds has to be at least 1".to_owned()).into());
+    }
     // Another build may be older than the scheduler and the node agent.
     if args.names == ["smoke"] && [OURS, "ours"].contains(&asked) {
         names.push(SMOKE.to_owned());
@@ -145,6 +151,10 @@ pub(super) fn replay(args: &ReplayArgs) -> anyhow::Result<u8> {
     let places = Places::new(args.out.as_deref(), args.keep.as_deref())?;
     if is_plane_history(&args.history) {
         return plane::replay(&args.history, &args.target, &places);
+    }
+    let whole = args.history.with_extension("plane.jsonl");
+    if is_plane_history(&whole) {
+        return Err(Usage(format!("this is only the store's part of a run: replay {}", whole.display())).into());
     }
     let candidate = Candidate::find(&args.target, &places.cache)?;
     let plan = run::replay_plan(&args.history)?;

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Seek as _, SeekFrom};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -97,17 +98,11 @@ impl Component {
     fn record_exit(&self, life: &mut Life) {
         if let Some(status) = self.process.exit_status().filter(|_| life.is_started) {
             life.is_started = false;
-            self.record(ProcessStep::Exit { code: status.code(), panic: self.panic(life.log_offset) });
+            self.record(ProcessStep::Exit {
+                code: status.code(),
+                panic: find_panic(self.process.log_path(), life.log_offset),
+            });
         }
-    }
-
-    fn panic(&self, offset: u64) -> Option<String> {
-        let mut log = File::open(self.process.log_path()).ok()?;
-        log.seek(SeekFrom::Start(offset)).ok()?;
-        let lines = BufReader::new(log).split(b'\n').map_while(Result::ok);
-        let mut lines = lines.map(|line| String::from_utf8_lossy(&line).into_owned());
-        let line = lines.find(|line| PANIC_MARKS.iter().any(|mark| line.contains(mark)))?;
-        Some(line.chars().take(PANIC_CHARS_MAX).collect())
     }
 
     /// Records that it is about to be stopped, and returns whether there is a process to stop.
@@ -178,5 +173,29 @@ impl Component {
         let log = String::from_utf8_lossy(&std::fs::read(self.process.log_path()).unwrap_or_default()).into_owned();
         let lines: Vec<&str> = log.lines().collect();
         lines[lines.len().saturating_sub(8)..].iter().map(|line| format!("\n  {line:.300}")).collect()
+    }
+}
+
+/// The first line of a log, from an offset on, that reports a panic.
+pub(super) fn find_panic(log: &Path, offset: u64) -> Option<String> {
+    let mut log = File::open(log).ok()?;
+    log.seek(SeekFrom::Start(offset)).ok()?;
+    let lines = BufReader::new(log).split(b'\n').map_while(Result::ok);
+    let mut lines = lines.map(|line| String::from_utf8_lossy(&line).into_owned());
+    let line = lines.find(|line| PANIC_MARKS.iter().any(|mark| line.contains(mark)))?;
+    Some(line.chars().take(PANIC_CHARS_MAX).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_panic_of_an_earlier_life_is_not_found_again() {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let first_life = "starting\nthread 'main' panicked at main.rs:1\n";
+        std::fs::write(log.path(), format!("{first_life}starting\n")).unwrap();
+        assert_eq!(find_panic(log.path(), 0).unwrap(), "thread 'main' panicked at main.rs:1");
+        assert_eq!(find_panic(log.path(), first_life.len() as u64), None);
     }
 }

@@ -87,6 +87,8 @@ pub struct Timing {
     pub node_grace_ms: u64,
     /// How long pods tolerate a node that is unreachable or not ready.
     pub toleration_seconds: u64,
+    /// How long the store's own clients wait for a response, and how long its checkers allow for an election.
+    pub store_patience_ms: u64,
 }
 
 impl Timing {
@@ -97,6 +99,7 @@ impl Timing {
             renew_deadline_ms: 50_000,
             retry_period_ms: 2_000,
             node_grace_ms: 60_000,
+            store_patience_ms: 15_000,
             ..Timing::default()
         }
     }
@@ -111,6 +114,7 @@ impl Default for Timing {
             retry_period_ms: 500,
             node_grace_ms: 8_000,
             toleration_seconds: 2,
+            store_patience_ms: 3_000,
         }
     }
 }

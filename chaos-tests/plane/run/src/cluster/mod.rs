@@ -25,7 +25,7 @@ use fairlead_chaos_tests::cluster::process::{self, Supervised};
 use fairlead_chaos_tests::run::Host;
 use fairlead_client::rest::{self, Source};
 use fairlead_client::tls::Identity;
-use fairlead_plane_history::{Key, Object, Phase};
+use fairlead_plane_history::{Event, Key, Object, Phase, Process, ProcessInfo, ProcessStep, Role};
 use fairlead_plane_proxy::{Listener, Proxy};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -275,22 +275,39 @@ impl Cluster {
         self.parts.journals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Stops every process, and completes both histories.
-    ///
-    /// # Errors
-    /// If a history cannot be written, or something is left behind.
-    pub async fn stop(mut self) -> Result<(), Error> {
-        self.monitor.shutdown().await;
+    async fn end_history(&self) -> Result<(), Error> {
         // Clients first, so that none fails for want of an apiserver.
         for component in self.components().iter().rev() {
             component.kill().await?;
         }
         self.proxy.shutdown();
         self.parts.record_containers();
+        // The store's own history may have ended earlier, or not be kept.
+        for member in self.store().members() {
+            if let Some(panic) = component::find_panic(member.log_path(), 0) {
+                let start = ProcessStep::Start(Box::new(ProcessInfo { role: Role::Store, ..ProcessInfo::default() }));
+                for step in [start, ProcessStep::Exit { code: None, panic: Some(panic) }] {
+                    self.recorder().record(Process { name: member.name().to_owned(), step });
+                }
+            }
+        }
         self.observer.sync().await?;
-        self.observer.suspend().await;
         self.recorder().record(Phase::End);
-        self.recorder().finish().during("write the history")?;
+        Ok(())
+    }
+
+    /// Stops every process, and completes both histories.
+    ///
+    /// # Errors
+    /// If a history cannot be written, or something is left behind.
+    pub async fn stop(mut self) -> Result<(), Error> {
+        self.monitor.shutdown().await;
+        let ended = self.end_history().await;
+        if let Err(error) = &ended {
+            self.recorder().record(Event::Doubt(error.to_string()));
+        }
+        self.observer.suspend().await;
+        self.recorder().finish().during("write the history").and(ended)?;
         let parts = Arc::into_inner(self.parts).ok_or_else(|| Error::Harness("the monitor still runs".to_owned()))?;
         drop(parts.components);
         parts.host.stop().await?;

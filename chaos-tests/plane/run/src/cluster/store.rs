@@ -20,6 +20,7 @@ pub(crate) fn store_history(history: &Path) -> PathBuf {
 pub(super) async fn start(layout: &Layout, target: &Target, options: &Options, header: &Header) -> Result<Host, Error> {
     let crowds = [(Kind::Register, 3), (Kind::Append, 2)];
     let crowds = crowds.map(|(kind, clients)| Crowd { kind, clients, pause_ms: 200 });
+    let patience = layout.timing.store_patience_ms;
     let plan = Plan {
         scenario: header.scenario.clone(),
         seed: header.seed,
@@ -27,13 +28,13 @@ pub(super) async fn start(layout: &Layout, target: &Target, options: &Options, h
         flags: Vec::new(),
         disk_mib: None,
         clocks: false,
-        request_ms: 2_000,
+        request_ms: patience,
         crowds: if layout.store_clients { crowds.into() } else { Vec::new() },
         warm_up_ms: 0,
         schedule: Vec::new(),
         safety_ms: 0,
         liveness_ms: if layout.store_clients { 2_000 } else { 0 },
-        limits: Limits::default(),
+        limits: Limits { election_ms: patience, watch_ms: patience.saturating_mul(4), ..Limits::default() },
     };
     let options = run::Options {
         history: store_history(&options.history),

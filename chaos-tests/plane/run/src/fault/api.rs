@@ -8,7 +8,6 @@ use fairlead_client::rest::DeleteOptions;
 use fairlead_client::typed::Api;
 use fairlead_plane_proxy::{Action, Rule};
 use fairlead_plane_workload::Backlog;
-use fairlead_typed::Kind as _;
 use fairlead_typed::admissionregistration_v1::{
     RuleWithOperations, ValidatingWebhook, ValidatingWebhookConfiguration, WebhookClientConfig,
 };

@@ -78,6 +78,13 @@ fn leader_fault(random: &mut Random, for_ms: u64) -> Step {
     }
 }
 
+/// The same, but the first candidate of each kind is never stopped.
+fn leader_fault_sparing_the_first(random: &mut Random, for_ms: u64) -> Step {
+    let step = leader_fault(random, for_ms);
+    let second = if step.on == holder(CONTROLLERS) { "controllers-2" } else { "scheduler-2" };
+    if matches!(step.fault, Fault::Kill | Fault::Terminate) { Step { on: second.into(), ..step } } else { step }
+}
+
 fn node_fault(random: &mut Random, for_ms: u64) -> Step {
     let node = pick(random, &["node-1", "node-2", "node-3"]);
     match random.below(6) {
@@ -122,18 +129,19 @@ pub(super) fn mix(seed: u64, length: Duration) -> Plan {
     all.extend(workloads([Kind::CronJob, Kind::Garbage, Kind::Namespace]));
     all.push(Workload::new(Kind::Informer(Informing { resource: Watched::Pods, ..Informing::default() })));
     let layout = Layout { store_clients: true, ..Layout::default() };
-    let plan = plan(
-        layout,
-        all,
-        [],
-        &[
-            "watch-complete",
-            "informer-converges",
-            "no-deposed-writes",
-            "workloads-converge",
-            "replica-set-bounded",
-            "nodes-not-overcommitted",
-        ],
-    );
+    let required = [
+        "watch-complete",
+        "informer-converges",
+        "workloads-converge",
+        "replica-set-bounded",
+        "no-deposed-writes",
+        "nodes-not-overcommitted",
+    ];
+    let (mut plan, mut leader_fault): (_, Draw) = (plan(layout, all, [], &required), leader_fault);
+    // Memory growth shows only in a process that lives long, so one of each kind does.
+    if length >= Duration::from_millis(plan.limits.memory_window_ms + 2 * WAVE_MS) {
+        (plan.layout.apiservers, plan.layout.nodes, leader_fault) = (3, 4, leader_fault_sparing_the_first);
+        plan.required.push("memory-is-flat".to_owned());
+    }
     with_waves(plan, seed, &[store_fault, apiserver_fault, client_fault, leader_fault, node_fault], length)
 }

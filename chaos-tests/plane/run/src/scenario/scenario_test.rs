@@ -70,3 +70,16 @@ fn the_seed_decides_the_random_faults() {
     assert_ne!(waves(1), waves(2));
     assert!(long_round(1, Duration::from_secs(360)).steps().len() > 100);
 }
+
+#[test]
+fn a_long_round_spares_one_process_of_each_kind() {
+    let plan = long_round(1, Duration::from_secs(360));
+    assert!(plan.required.iter().any(|name| name == "memory-is-flat"));
+    let stopped = plan.steps().into_iter().filter(|step| matches!(step.fault, Fault::Kill | Fault::Terminate));
+    let stopped: BTreeSet<&str> =
+        stopped.map(|step| if let Who::Named(name) = &step.on { name } else { "a leader" }).collect();
+    assert!(stopped.contains("apiserver-1"));
+    assert!(
+        ["apiserver-3", "controllers-1", "scheduler-1", "node-4", "a leader"].iter().all(|it| !stopped.contains(it))
+    );
+}

@@ -138,6 +138,8 @@ pub static PROFILES: &[Profile] = &[
             "stalled-watchers",
             "paused-member",
             "restore-under-apiserver",
+            "restore-with-bump",
+            "disordered-events",
             "listwatch-mixed",
         ],
     },
