@@ -93,6 +93,9 @@ pub(super) fn api_errors() -> Plan {
     steps.push(proxy(fail(Failure::Gone).verbs(&[Verb::Watch]).limit(4), "*", 1_500));
     let lose_response = |action| proxy(Rule::new(action).writes().every(2), "writer-*", 3_000);
     steps.extend([Action::TimeoutAfterEffect, Action::ResetAfterEffect].map(lose_response));
+    // Only a create with a generated name shows when it is sent twice.
+    let generated = Rule::new(Action::ResetAfterEffect).verbs(&[Verb::Create]).name("").limit(2);
+    steps.push(proxy(generated, "writer-*", 0));
     plan(apiservers(1), list_watch(), steps, &["writes-apply-once", "informer-converges"])
 }
 

@@ -29,7 +29,11 @@ pub(super) fn node_restart_stale_cache() -> Plan {
         Step::new(Fault::FreezeCache, "apiserver-2", 0).during([moved]).after(1_000),
     ];
     let layout = Layout { apiservers: 2, ..cluster(1, 1, 2) };
-    plan(layout, vec![stateful_set(), busy_replica_set()], steps, &["no-pod-runs-twice", "deleted-pods-never-start"])
+    let all = vec![stateful_set(), busy_replica_set()];
+    let mut plan = plan(layout, all, steps, &["no-pod-runs-twice", "deleted-pods-never-start"]);
+    // The agent stops these pods before it restarts, and the stale list then has them again.
+    plan.beside(vec![Step::new(Fault::ForceDeletePods, NODE, 0).after(500)]);
+    plan
 }
 
 pub(super) fn node_restart_without_api() -> Plan {
