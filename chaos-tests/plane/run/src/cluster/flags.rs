@@ -11,8 +11,6 @@ use super::pki::Pki;
 use crate::Error;
 use crate::error::During as _;
 
-/// Nodes renew their Leases four times in this period.
-const NODE_LEASE_SECONDS: u64 = 4;
 /// The directory of a node's static pods, within its own.
 pub(crate) const MANIFESTS: &str = "manifests";
 
@@ -82,6 +80,7 @@ pub(super) fn scheduler(kubeconfig: &Path, election: &Election) -> Vec<String> {
 
 /// `journals` is where the fake runtime keeps its state, if the program can.
 pub(super) fn node(
+    layout: &Layout,
     pki: &Pki,
     name: &str,
     kubeconfig: &Path,
@@ -93,7 +92,8 @@ pub(super) fn node(
     let config = json!({
         "apiVersion": "kubelet.config.k8s.io/v1beta1",
         "kind": "KubeletConfiguration",
-        "nodeLeaseDurationSeconds": NODE_LEASE_SECONDS,
+        // A renewal is due, and times out, after a quarter of this.
+        "nodeLeaseDurationSeconds": layout.timing.node_grace_ms.div_ceil(2_000),
         "nodeStatusReportFrequency": "1m",
         "staticPodPath": manifests.to_string_lossy(),
         "fileCheckFrequency": "1s",

@@ -79,7 +79,8 @@ impl Builder<'_> {
             }
             Kind::Node => {
                 let kubeconfig = self.kubeconfig(&name, &format!("system:node:{name}"), Some("system:nodes")).await?;
-                (Role::Node, flags::node(self.pki, &name, &kubeconfig, &self.store.dir().join(&name), self.journals)?)
+                let directory = self.store.dir().join(&name);
+                (Role::Node, flags::node(self.layout, self.pki, &name, &kubeconfig, &directory, self.journals)?)
             }
         };
         let program = self.target.program(kind);

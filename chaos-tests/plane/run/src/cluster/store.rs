@@ -25,7 +25,8 @@ pub(super) async fn start(layout: &Layout, target: &Target, options: &Options, h
         scenario: header.scenario.clone(),
         seed: header.seed,
         members: layout.members,
-        flags: Vec::new(),
+        // The token that a restore gives the data. Release 469ad0c does not start with another.
+        flags: vec!["--initial-cluster-token=restored".to_owned()],
         disk_mib: None,
         clocks: false,
         request_ms: patience,
