@@ -24,6 +24,10 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 continue;
             };
             let Some((rv, before)) = latest.insert(informer.key(got), (got.rv, pos)) else { continue };
+            // A delete repeats the last known version, which may be from before a restore.
+            if got.rv == rv {
+                latest.insert(informer.key(got), (rv, before));
+            }
             if run.stable_epoch(before, pos).is_some() {
                 found.case();
                 if got.rv < rv {
@@ -49,11 +53,12 @@ mod tests {
             h.start_informer();
             let (first, second) = (h.put(map("a")), h.put(map("a")));
             h.informer(InformerStep::Add(first.clone()));
-            h.informer(InformerStep::Update(second));
+            h.informer(InformerStep::Update(second.clone()));
             if !bad {
                 h.restore(first.rv);
             }
-            h.informer(InformerStep::Update(first));
+            h.informer(InformerStep::Delete(second));
+            h.informer(InformerStep::Add(first));
         });
     }
 }
