@@ -108,7 +108,11 @@ pub(super) fn stalled_watchers() -> Plan {
 }
 
 pub(super) fn paused_member() -> Plan {
-    plan(three_members(1), probes_and_writer(), [store(Role::Follower(0), Spec::Pause, 30_000)], &["isolation"])
+    let steps = [store(Role::Follower(0), Spec::Pause, 30_000)];
+    let mut plan = plan(three_members(1), probes_and_writer(), steps, &["isolation"]);
+    // A read that is sent to the paused member is repeated elsewhere after 3 s.
+    plan.limits.stall_ms = 2_500;
+    plan
 }
 
 pub(super) fn restore_under_apiserver() -> Plan {
