@@ -24,7 +24,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 pub use digest::{decode, digest, digest_stored};
 pub use fairlead_client::tls::Identity;
 pub use fairlead_plane_history::Verb;
-#[cfg(fuzzing)]
+#[cfg(any(test, fuzzing))]
 pub use frames::fuzz;
 pub use injected::Injected;
 pub use proxy::{Listener, Proxy};
