@@ -44,9 +44,11 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         };
         for fault in run.faults.iter().filter(|fault| fault.impact == Impact::Targets && !was_overloaded(fault.at)) {
             for (from, to) in healthy.within(fault.at, fault.end_at) {
-                let within = &calls[calls.partition_point(|it| it.at < from)..calls.partition_point(|it| it.at < to)];
+                // A call that this fault caught before it could be detected must not hang on afterwards.
+                let first = if from == fault.at.saturating_add(detect) { fault.at } else { from };
+                let within = &calls[calls.partition_point(|it| it.at < first)..calls.partition_point(|it| it.at < to)];
                 found.cases += within.len() as u64;
-                if let Some((call, problem)) = stall(run, within, to) {
+                if let Some((call, problem)) = stall(run, within, from, to) {
                     let pos = call.delivered.map_or(call.pos, |reply| reply.pos);
                     found.violation(
                         pos,
@@ -59,13 +61,16 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     }
 }
 
-fn stall<'a>(run: &Run<'_>, calls: &[&'a Call<'a>], until: u64) -> Option<(&'a Call<'a>, String)> {
+fn stall<'a>(run: &Run<'_>, calls: &[&'a Call<'a>], from: u64, until: u64) -> Option<(&'a Call<'a>, String)> {
     let (limit, mut failed, mut failing_since) = (ms(run.limits.stall_ms), Vec::new(), None);
     for &call in calls {
         let reply = call.delivered.filter(|reply| reply.at <= until);
         let ended = reply.map_or(until, |reply| reply.at);
-        if ended.saturating_sub(call.at) > limit {
+        if ended.saturating_sub(call.at.max(from)) > limit {
             return Some((call, format!("waited {} for a response", seconds(ended - call.at))));
+        }
+        if call.at < from {
+            continue;
         }
         match reply.map(|reply| (reply.response.code, reply.response.side)) {
             Some((0, _) | (429 | 500.., Side::Both)) => failed.push(call),
@@ -80,7 +85,8 @@ fn stall<'a>(run: &Run<'_>, calls: &[&'a Call<'a>], until: u64) -> Option<(&'a C
             return Some((call, format!("got only errors for {}", seconds(failing))));
         }
     }
-    let is_many = failed.len() >= FAILURES_MIN && failed.len() * 10 > calls.len();
+    let is_many =
+        failed.len() >= FAILURES_MIN && failed.len() * 10 > calls.iter().filter(|call| call.at >= from).count();
     failed
         .last()
         .filter(|_| is_many)
@@ -109,6 +115,24 @@ mod tests {
     fn stalled_watchers_do_not_delay_others() {
         detects(&GUARANTEE, |h, bad| {
             probe(h, "stalled", Impact::Targets, |n| (if bad && n == 20 { 6_000 } else { 5 }, 201))
+        });
+    }
+
+    #[test]
+    fn a_call_from_the_detection_time_does_not_hang_on() {
+        detects(&GUARANTEE, |h, bad| {
+            probe(h, "stalled", Impact::Targets, |n| {
+                (
+                    if n > 0 {
+                        5
+                    } else if bad {
+                        20_000
+                    } else {
+                        6_000
+                    },
+                    201,
+                )
+            })
         });
     }
 
