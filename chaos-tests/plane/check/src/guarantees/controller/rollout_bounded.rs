@@ -60,6 +60,10 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 }
                 return;
             }
+            // Pods that are not ready go first, and removing them costs no availability.
+            if set.replicas >= set.status.ready {
+                return;
+            }
             // Proportional scaling, after a change of replicas, ignores availability.
             let total_before = total + u64::from(before - set.replicas);
             if specs.iter().any(|spec| spec.recreate || spec.paused || total_before > most(spec)) {
@@ -129,6 +133,18 @@ mod tests {
             scale(h, "old", 3, 3);
             scale(h, "new", 1, u32::from(!bad));
             scale(h, "old", 2, 3);
+        });
+    }
+
+    #[test]
+    fn a_rollover_may_remove_old_pods_that_are_not_ready() {
+        detects(&GUARANTEE, |h, bad| {
+            let ready = if bad { 2 } else { 0 };
+            deploy(h, 2);
+            scale(h, "old", 2, ready);
+            scale(h, "middle", 1, 0);
+            scale(h, "new", 0, 0);
+            scale(h, "old", 1, ready);
         });
     }
 
