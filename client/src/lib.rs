@@ -14,7 +14,6 @@ pub mod cache;
 pub mod chance;
 pub mod clock;
 pub mod controller;
-pub mod etcd;
 pub mod events;
 #[cfg(any(test, feature = "fake"))]
 pub mod fake;
@@ -25,6 +24,8 @@ pub mod planted;
 pub mod rate;
 pub mod recent;
 pub mod rest;
-pub mod tls;
 pub mod typed;
 pub mod workqueue;
+
+pub use fairlead_etcd_client as etcd;
+pub use fairlead_tls::client as tls;

@@ -11,6 +11,7 @@
 
 mod certificate;
 mod chain;
+pub mod client;
 mod constraints;
 mod error;
 mod hostname;

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use fairlead_client::etcd::{self, Client, kv};
+use fairlead_etcd_client::{self as etcd, Client, kv};
 
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(100);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(10);

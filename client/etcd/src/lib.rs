@@ -11,7 +11,7 @@
 //! - a [`KeepAlive`] renews a lease at whatever end-point answers, and says so when its own clock says that it is lost.
 //!
 //! ```no_run
-//! use fairlead_client::etcd::{Client, Options, Update, kv};
+//! use fairlead_etcd_client::{Client, Options, Update, kv};
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> anyhow::Result<()> {

@@ -5,19 +5,19 @@
 
 use std::sync::Arc;
 
+use fairlead_http::Stream;
+use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 
 use super::error::Error;
-pub use crate::tls::Identity;
-use crate::tls::{Trust, client_config};
+pub use fairlead_tls::client::Identity;
+use fairlead_tls::client::{Trust, client_config};
 
 /// Ready-made TLS settings; cheap to clone.
 #[derive(Clone)]
 pub struct Tls {
-    connector: TlsConnector,
+    config: Arc<ClientConfig>,
     server_name: Option<String>,
 }
 
@@ -55,13 +55,13 @@ impl Tls {
     pub fn trusting(trust: Trust<'_>, identity: Option<&Identity>) -> Result<Self, Error> {
         let config = client_config(trust, identity, &[b"h2"])
             .map_err(|error| Error::Tls { what: error.what, source: error.source })?;
-        Ok(Tls { connector: TlsConnector::from(Arc::new(config)), server_name: None })
+        Ok(Tls { config: Arc::new(config), server_name: None })
     }
 
     /// The handshake, for the given host unless another name was set.
-    pub(crate) async fn handshake(&self, host: &str, stream: TcpStream) -> std::io::Result<TlsStream<TcpStream>> {
+    pub(crate) async fn handshake(&self, host: &str, stream: TcpStream) -> std::io::Result<Stream> {
         let name = self.server_name.as_deref().unwrap_or(host);
         let name = ServerName::try_from(name.to_owned()).map_err(std::io::Error::other)?;
-        self.connector.connect(name, stream).await
+        Ok(fairlead_http::tls::connect(Arc::clone(&self.config), name, Box::new(stream)).await?.0)
     }
 }

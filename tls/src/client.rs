@@ -4,10 +4,11 @@
 
 use std::sync::Arc;
 
-use fairlead_tls::{PrivateKey, Roots, ServerVerifier, certified_key, pem};
 use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::SingleCertAndKey;
+
+use crate::{PrivateKey, Roots, ServerVerifier, certified_key, pem};
 
 /// A client certificate in PEM form.
 #[derive(Clone, PartialEq, Eq)]
@@ -59,7 +60,7 @@ pub fn client_config(
     identity: Option<&Identity>,
     protocols: &[&[u8]],
 ) -> Result<ClientConfig, BadMaterial> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(fairlead_tls::provider()))
+    let builder = ClientConfig::builder_with_provider(Arc::new(crate::provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| bad("protocol versions")(error.into()))?;
     let verifier = match trust {
@@ -74,7 +75,7 @@ pub fn client_config(
         Some(identity) => {
             let chain = pem::certificates(&identity.certificate);
             if chain.is_empty() {
-                return Err(bad("client certificate")(fairlead_tls::Error::NoCertificate.into()));
+                return Err(bad("client certificate")(crate::Error::NoCertificate.into()));
             }
             let key = PrivateKey::from_pem(&identity.key).map_err(|error| bad("client key")(error.into()))?;
             let pair = certified_key(chain, &key).map_err(|error| bad("client certificate and key")(error.into()))?;
@@ -91,7 +92,7 @@ mod tests {
 
     #[test]
     fn client_config_accepts_version_1_and_p521_identities_and_rejects_a_foreign_key() {
-        let file = |name: &str| std::fs::read(format!("../tls/testdata/{name}")).unwrap();
+        let file = |name: &str| std::fs::read(format!("testdata/{name}")).unwrap();
         let config = |certificate, key| {
             let identity = Identity { certificate: file(certificate), key: file(key) };
             client_config(Trust::Authorities(&file("ca.crt")), Some(&identity), &[]).map(drop).map_err(|bad| bad.what)

@@ -13,7 +13,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::*;
-use crate::etcd::{Client, Options, Update};
+use crate::{Client, Options, Update};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mode {

@@ -9,7 +9,7 @@ use tokio_stream::StreamExt;
 use tonic::{Request, Response};
 
 use super::*;
-use crate::etcd::Options;
+use crate::Options;
 
 const TTL: u64 = 9;
 /// A fake's mood; 0 is to renew.

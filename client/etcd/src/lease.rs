@@ -82,7 +82,7 @@ impl Client {
     /// Renews a lease now and keeps it alive until the handle is dropped.
     ///
     /// ```no_run
-    /// # async fn run(client: fairlead_client::etcd::Client) -> anyhow::Result<()> {
+    /// # async fn run(client: fairlead_etcd_client::Client) -> anyhow::Result<()> {
     /// let lease = client.lease_grant(10, 0).await?.id;
     /// let mut keep_alive = client.keep_alive(lease).await?;
     /// tokio::select! {

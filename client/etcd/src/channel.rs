@@ -8,15 +8,16 @@ use std::future::Future;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use fairlead_http::client::Connector;
+use fairlead_http::{Stream, grpc};
 use fairlead_proto::gather::Gather;
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response, Uri};
-use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tonic::body::Body;
 use tower::util::BoxCloneSyncService;
-use tower::{Service, ServiceExt, service_fn};
+use tower::{Service, ServiceExt};
 
 use super::error::{BoxError, Error};
 use super::tls::Tls;
@@ -82,25 +83,24 @@ impl Channel {
         F: Future<Output = std::io::Result<S>> + Send + 'static,
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
-        let connector = service_fn(move |_: Uri| {
+        let connector = Connector::new(move |_| {
             let connecting = connect();
-            async move { connecting.await.map(|stream| TokioIo::new(Gather::new(stream))) }
+            async move { connecting.await.map(|stream| Box::new(Gather::new(stream)) as Stream) }
         });
-        let channel = tonic::transport::Channel::builder(origin)
+        let endpoint = tonic::transport::Channel::builder(origin)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .buffer_size(WAITING_REQUESTS_MAX)
             .http2_keep_alive_interval(options.keep_alive_interval)
-            .keep_alive_timeout(options.keep_alive_timeout)
-            .connect_with_connector_lazy(connector);
-        Self::service(channel)
+            .keep_alive_timeout(options.keep_alive_timeout);
+        Self::service(grpc::connect_lazy_with(&endpoint, connector))
     }
 
     /// Straight into a gRPC service in this process, such as a generated server or tonic's `Routes`: no socket, no
     /// HTTP/2.
     ///
     /// ```
-    /// use fairlead_client::etcd::{Channel, Client, Options, kv};
+    /// use fairlead_etcd_client::{Channel, Client, Options, kv};
     /// use http::{Request, Response};
     /// use tonic::body::Body;
     ///
@@ -190,13 +190,13 @@ impl Target {
         format!("{scheme}://{host}:{}", self.port).parse().expect("its parts were parsed from a URI")
     }
 
-    async fn connect(self, timeout: Duration) -> std::io::Result<Box<dyn Stream>> {
+    async fn connect(self, timeout: Duration) -> std::io::Result<Stream> {
         let connecting = async {
             let stream = TcpStream::connect((self.host.as_str(), self.port)).await?;
             stream.set_nodelay(true)?;
-            let stream: Box<dyn Stream> = match &self.tls {
+            let stream: Stream = match &self.tls {
                 None => Box::new(stream),
-                Some(tls) => Box::new(tls.handshake(&self.host, stream).await?),
+                Some(tls) => tls.handshake(&self.host, stream).await?,
             };
             Ok(stream)
         };
@@ -204,9 +204,6 @@ impl Target {
         tokio::time::timeout(timeout, connecting).await.map_err(late)?
     }
 }
-
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 #[cfg(test)]
 mod tests {

@@ -10,7 +10,7 @@ use tokio_stream::StreamExt;
 use tonic::Response;
 
 use super::*;
-use crate::etcd::{Options, kv};
+use crate::{Options, kv};
 
 type Reply = Result<pb::WatchResponse, Status>;
 
