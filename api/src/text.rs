@@ -1,12 +1,9 @@
 //! Text as Go prints it in messages: quoting as `%q` does, free JSON as `%v` does.
 
-mod nearest;
-
 use crate::json;
 use crate::object::Value;
 
-pub use fairlead_gocompat::quote;
-pub use nearest::nearest;
+pub use fairlead_gocompat::{nearest, quote};
 
 /// A free value as Go prints it: `map[a:1 b:[x y]]`.
 pub fn go(value: &Value) -> String {

@@ -67,15 +67,6 @@ fn civil_from_days(days: i64) -> (i64, i64, i64) {
     (year_of_era + era * 400 + i64::from(month <= 2), month, day_of_year - (153 * shifted + 2) / 5 + 1)
 }
 
-pub(crate) fn days_in(year: i64, month: i64) -> i64 {
-    match month {
-        2 if year % 4 == 0 && (year % 100 != 0 || year % 400 == 0) => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
-}
-
 /// Reads the pieces of a layout one after the other.
 struct Pieces<'a> {
     layout: &'static str,
@@ -189,7 +180,7 @@ impl Instant {
             let (text, rest) = (quote(text), quote(pieces.rest));
             return Err(BadTime(format!("parsing time {text}: extra text: {rest}")));
         }
-        if day < 1 || day > days_in(year, month) {
+        if day < 1 || day > fairlead_gocompat::days_in(year, month) {
             return Err(pieces.beyond("day"));
         }
         let seconds = days_from_civil(year, month, day) * 86_400 + hour * 3_600 + minute * 60 + second - offset;

@@ -7,8 +7,9 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use fairlead_yaml::{Resolved, go_float, resolve};
+
 use super::page::Page;
-use super::resolve::{Resolved, resolve};
 use super::{key_order, scalar};
 use crate::json::{Reader, Token};
 
@@ -100,14 +101,5 @@ fn number(literal: &str) -> Cow<'_, str> {
         Resolved::Int(value) => value.to_string().into(),
         Resolved::Float(value) => go_float(value).into(),
         _ => literal.into(),
-    }
-}
-
-/// The shortest digits that identify the number, with an exponent below 1e-4 and from 1e6.
-pub(super) fn go_float(number: impl std::fmt::Display + std::fmt::LowerExp) -> String {
-    let scientific = format!("{number:e}");
-    match scientific.split_once('e').map(|(digits, power)| (digits, power.parse::<i32>())) {
-        Some((digits, Ok(power @ (..-4 | 6..)))) => format!("{digits}e{power:+03}"),
-        _ => number.to_string(),
     }
 }

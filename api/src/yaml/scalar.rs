@@ -12,8 +12,9 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
+use fairlead_yaml::{Resolved, is_base_60, resolve};
+
 use super::page::{LINE_BREAKS, Page};
-use super::resolve::{Resolved, is_base_60, resolve};
 
 /// A line that is longer than this is wrapped at the next space.
 const LINE_WIDTH: usize = 80;

@@ -4,19 +4,26 @@
 
 /// A plain scalar's meaning.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Resolved {
+#[non_exhaustive]
+pub enum Resolved {
+    /// `null`, `~` or nothing.
     Null,
+    /// A boolean.
     Bool(bool),
+    /// An integer.
     Int(i64),
     /// Beyond `i64`.
     Uint(u64),
+    /// Any other number.
     Float(f64),
     /// Text that looks like a time: a string to us, but quoted when it is written.
     Timestamp,
+    /// Any other string.
     Text,
 }
 
-pub(super) fn resolve(text: &str) -> Resolved {
+/// The type and value of a scalar without quotes or a tag.
+pub fn resolve(text: &str) -> Resolved {
     match text {
         "" | "~" | "null" | "Null" | "NULL" => return Resolved::Null,
         "y" | "Y" | "yes" | "Yes" | "YES" | "true" | "True" | "TRUE" | "on" | "On" | "ON" => {
@@ -121,7 +128,7 @@ fn is_timestamp(text: &str) -> bool {
     };
     let date = (number(4, 4, ""), number(1, 2, "-"), number(1, 2, "-"));
     let (Some(year), Some(month @ 1..=12), Some(day)) = date else { return false };
-    if day < 1 || day > crate::time::days_in(year, month) {
+    if day < 1 || day > fairlead_gocompat::days_in(year, month) {
         return false;
     }
     if rest.is_empty() {
@@ -161,7 +168,7 @@ fn is_timestamp(text: &str) -> bool {
 }
 
 /// `1:30`, which YAML 1.1 takes for a number of base 60: Go does not, but quotes it.
-pub(super) fn is_base_60(text: &str) -> bool {
+pub fn is_base_60(text: &str) -> bool {
     let rest = text.strip_prefix(['-', '+']).unwrap_or(text);
     let Some((whole, rest)) = rest.split_once(':') else { return false };
     let starts = whole.starts_with(|letter: char| letter.is_ascii_digit());

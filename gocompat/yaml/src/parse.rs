@@ -1,4 +1,4 @@
-//! YAML to JSON: the first document of a text, as upstream converts bodies before it decodes them.
+//! YAML to JSON's values: the first document of a text, as upstream converts bodies before it decodes them.
 //!
 //! Promises: scalars mean what YAML 1.1 says; keys are made text as upstream makes them; anchors, aliases and merge keys
 //! work, within a bound; duplicate keys are reported, and the last one counts. Nesting is bounded.
@@ -8,16 +8,21 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 
+use base64::Engine as _;
+use base64::alphabet::STANDARD;
+use base64::engine::general_purpose::{GeneralPurpose, PAD};
+use fairlead_gocompat::quote;
 use granit_parser::{Event, Parser, ScalarStyle, ScanError, Span, Tag};
 use thiserror::Error;
 
 use super::resolve::{Resolved, resolve};
 use super::{encoding, lenient};
-use crate::gvk::Name;
-use crate::object::{Extent, Map, Value};
-use crate::text::quote;
-use crate::{base64, json};
+use crate::Value;
 
+/// How deeply collections may be nested.
+pub const DEPTH_MAX: usize = 500;
+/// Go's `StdEncoding`, which ignores the unused bits of the last character.
+const BASE64: GeneralPurpose = GeneralPurpose::new(&STANDARD, PAD.with_decode_allow_trailing_bits(true));
 /// Memory that anchors and aliases may take in all: each is a copy.
 const COPIED_BYTES_MAX: usize = 16 << 20;
 /// Bytes that may be parsed again in all, once after each [`lenient::rewrite`]. Beyond that the syntax error stands.
@@ -43,34 +48,30 @@ fn value_error(text: impl Into<String>) -> Error {
     Error::Value(text.into())
 }
 
-/// JSON made of YAML.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Converted {
-    /// The JSON text.
-    pub json: Vec<u8>,
-    /// What upstream's strict conversion says of duplicate keys.
-    pub duplicates: Option<String>,
+/// A parsed document.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Document {
+    /// Null for an empty input.
+    pub root: Value,
+    /// Go's message for each duplicate key.
+    pub duplicates: Vec<String>,
 }
 
-/// The first document as JSON; `null` for an empty text.
+/// Parses the first document.
 ///
 /// # Errors
-/// When it is no YAML, or says what JSON cannot.
-pub fn to_json(text: &[u8]) -> Result<Converted, Error> {
-    let builder = Builder::read(text, false)?;
-    let mut json = Vec::with_capacity(text.len());
-    json::encode_value(&mut json, &builder.root);
-    let said = (!builder.duplicates.is_empty())
-        .then(|| format!("yaml: unmarshal errors:\n  {}", builder.duplicates.join("\n  ")));
-    Ok(Converted { json, duplicates: said })
+/// If the input is not YAML, exceeds a limit, or has a value that JSON cannot represent.
+pub fn parse(text: &[u8]) -> Result<Document, Error> {
+    let Builder { root, duplicates, .. } = Builder::read(text, false)?;
+    Ok(Document { root, duplicates })
 }
 
-/// The first document, with every value that is not null as the string it was written as: `no` and `007` stay as they are.
-/// For files in which the key decides the type of its value. Of duplicate keys the last one counts.
+/// Parses the first document, and keeps each scalar that is not null as a string: `no` and `007` stay as they are.
 ///
 /// # Errors
-/// As [`to_json`].
-pub fn to_strings(text: &[u8]) -> Result<Value, Error> {
+/// As [`parse()`].
+pub fn parse_strings(text: &[u8]) -> Result<Value, Error> {
     Ok(Builder::read(text, true)?.root)
 }
 
@@ -84,8 +85,8 @@ enum Open {
     Map { entries: Entries, key: Option<Key> },
 }
 
-/// Keys come in any order, and a [`Map`] would move half of them for each.
-type Entries = BTreeMap<Name, Value>;
+/// Keys come in any order, and a sorted list would move half of them for each.
+type Entries = BTreeMap<String, Value>;
 
 enum Key {
     Name(String),
@@ -111,8 +112,8 @@ impl Builder {
             bom_inside_document_as_content: true,
             block_scalar_eof_without_line_feed: true,
             block_scalar_indent_at_least_one: true,
-            flow_nesting_limit: json::DEPTH_MAX + 1,
-            block_nesting_limit: json::DEPTH_MAX + 1,
+            flow_nesting_limit: DEPTH_MAX + 1,
+            block_nesting_limit: DEPTH_MAX + 1,
         };
         let mut text = encoding::decode(bytes)?;
         let mut reread_bytes = 0;
@@ -149,7 +150,7 @@ impl Builder {
             Event::SequenceEnd { .. } | Event::MappingEnd { .. } => match self.open.pop() {
                 Some((Open::List(elements), anchor)) => self.value(Value::List(elements), anchor, line)?,
                 Some((Open::Map { entries, .. }, anchor)) => {
-                    self.value(Value::Map(Map::from_sorted(entries.into_iter().collect())), anchor, line)?
+                    self.value(Value::Map(entries.into_iter().collect()), anchor, line)?
                 }
                 None => return Err(value_error("yaml: a collection ends that did not begin")),
             },
@@ -198,19 +199,18 @@ impl Builder {
 
     /// Whether so many more levels may stand here.
     fn room_for(&self, depth: usize) -> Result<(), Error> {
-        if self.open.len() + depth > json::DEPTH_MAX {
-            return Err(value_error(format!("yaml: exceeded max depth of {}", json::DEPTH_MAX)));
+        if self.open.len() + depth > DEPTH_MAX {
+            return Err(value_error(format!("yaml: exceeded max depth of {DEPTH_MAX}")));
         }
         Ok(())
     }
 
     fn count_copy(&mut self, value: &Value) -> Result<(), Error> {
-        let extent = Extent::of(value);
-        self.copied_bytes += extent.bytes();
+        self.copied_bytes += value.bytes();
         if self.copied_bytes > COPIED_BYTES_MAX {
             return Err(value_error("yaml: document contains excessive aliasing"));
         }
-        self.room_for(extent.depth)
+        self.room_for(value.depth())
     }
 
     fn wants_key(&self) -> bool {
@@ -236,7 +236,7 @@ impl Builder {
                     if entries.contains_key(name.as_str()) {
                         self.duplicates.push(format!("line {line}: key {} already set in map", quote(&name)));
                     }
-                    entries.insert(name.into(), value);
+                    entries.insert(name, value);
                 }
                 Some(Key::Merge) => merge(entries, value)?,
                 None => return Err(value_error("yaml: a value without a key")),
@@ -274,7 +274,9 @@ fn string(text: &str, tag: &Option<Cow<'_, Tag>>) -> Result<String, Error> {
     if core_tag(tag).as_deref() != Some("binary") {
         return Ok(text.to_owned());
     }
-    let bytes = base64::decode(text).map_err(|_| value_error("yaml: !!binary value contains invalid base64 data"))?;
+    let bytes = BASE64
+        .decode(text.replace(['\r', '\n'], ""))
+        .map_err(|_| value_error("yaml: !!binary value contains invalid base64 data"))?;
     let mut decoded = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         decoded.push_str(chunk.valid());
@@ -347,68 +349,15 @@ fn float_name(number: f32) -> String {
         _ if number.is_nan() => ".nan".to_owned(),
         f32::INFINITY => ".inf".to_owned(),
         f32::NEG_INFINITY => "-.inf".to_owned(),
-        _ => super::emit::go_float(number),
+        _ => go_float(number),
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn json(text: &str) -> String {
-        String::from_utf8(to_json(text.as_bytes()).unwrap().json).unwrap()
-    }
-
-    #[test]
-    fn documents_become_json() {
-        assert_eq!(
-            json("a: 1\nb: [x, 'y', \"z\", yes, ~]\nc:\n  d: 1.5\n"),
-            r#"{"a":1,"b":["x","y","z",true,null],"c":{"d":1.5}}"#
-        );
-        assert_eq!(json("a: 'yes'\nb: |\n  x\n  y\nc: >-\n  x\n  y\n"), r#"{"a":"yes","b":"x\ny\n","c":"x y"}"#);
-        assert_eq!(json("1: a\ntrue: b\n1.5: c\n"), r#"{"1":"a","1.5":"c","true":"b"}"#);
-        assert_eq!(json("5.0e+46: a\n-.inf: b\n.nan: c\n"), r#"{"-.inf":"b",".inf":"a",".nan":"c"}"#);
-        assert_eq!(json("a: 1\n---\nb: 2\n"), r#"{"a":1}"#);
-        assert_eq!(json(""), "null");
-        assert_eq!(json(r#"{"a": [1, {"b": "\u00e9"}]}"#), r#"{"a":[1,{"b":"é"}]}"#);
-        assert_eq!(json("t: 2001-02-03\nv: !!str 1\n"), r#"{"t":"2001-02-03","v":"1"}"#);
-    }
-
-    #[test]
-    fn rewriting_of_lenient_syntax_is_bounded() {
-        let line = format!("- \"{}\"# comment\n", "x".repeat(10_000));
-        assert!(to_json(line.repeat(10).as_bytes()).is_ok());
-        assert!(matches!(to_json(line.repeat(100).as_bytes()), Err(Error::Syntax { .. })));
-    }
-
-    #[test]
-    fn anchors_and_merge_keys_work() {
-        assert_eq!(
-            json("a: &x {k: 1, l: 2}\nb: *x\nc:\n  <<: *x\n  l: 3\n"),
-            r#"{"a":{"k":1,"l":2},"b":{"k":1,"l":2},"c":{"k":1,"l":3}}"#
-        );
-    }
-
-    #[test]
-    fn duplicate_keys_are_told_by_line_and_the_last_counts() {
-        let converted = to_json(b"a: 1\nb:\n  c: 1\n  c: 2\na: 3\n").unwrap();
-        assert_eq!(converted.json, br#"{"a":3,"b":{"c":2}}"#);
-        assert_eq!(
-            converted.duplicates.unwrap(),
-            "yaml: unmarshal errors:\n  line 4: key \"c\" already set in map\n  line 5: key \"a\" already set in map"
-        );
-    }
-
-    #[test]
-    fn what_is_too_much_or_no_json_is_refused() {
-        let mut laughs = "a0: &a0 [x]\n".to_owned();
-        for at in 1..10 {
-            laughs += &format!("a{at}: &a{at} [{}]\n", vec![format!("*a{}", at - 1); 10].join(","));
-        }
-        for text in
-            [laughs.as_str(), &"[".repeat(5_000), "a: .inf", "a: [", "? [a]\n: b\n", "a: b: c", "a: *x", "a: &x [*x]"]
-        {
-            assert!(to_json(text.as_bytes()).is_err(), "{}", &text[..text.len().min(40)]);
-        }
+/// The shortest digits that identify the number, with an exponent below 1e-4 and from 1e6.
+pub fn go_float(number: impl std::fmt::Display + std::fmt::LowerExp) -> String {
+    let scientific = format!("{number:e}");
+    match scientific.split_once('e').map(|(digits, power)| (digits, power.parse::<i32>())) {
+        Some((digits, Ok(power @ (..-4 | 6..)))) => format!("{digits}e{power:+03}"),
+        _ => number.to_string(),
     }
 }
