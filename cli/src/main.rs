@@ -3,22 +3,15 @@
 //!
 //! `fairlead store` and `fairlead apiserver` hand their words over untouched, since those flags follow Go's rules and not clap's.
 
-mod etcd_flags;
 mod role;
-mod shutdown;
-mod systemd;
-mod telemetry;
 
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
-
-/// Allocation was a tenth of a put's CPU with glibc's; see `docs/design/process.md`.
-/// It stands in for `malloc` too, so RocksDB shares it.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use fairlead_store_cli::version::{self, Version};
+use fairlead_store_cli::{Tool, etcd, etcdutl, shutdown, store, systemd, telemetry};
 
 /// An etcd v3 compatible store and a Kubernetes-compatible cluster.
 #[derive(Debug, Parser)]
@@ -88,25 +81,28 @@ enum Role {
     Chaos(role::chaos::Chaos),
     /// Benchmark Fairlead against etcd or Kubernetes.
     Bench(role::bench::Args),
-    /// Create and renew a CA and the certificates of the store's members and clients.
-    Certs(role::certs::Args),
-    /// Change the members of a running cluster.
-    Member(role::member::Args),
-    /// Check disks, peers, clocks, ports and certificates.
-    Doctor(role::doctor::Args),
+    #[command(flatten)]
+    Tool(Tool),
     /// Inspect the built-in network of a cluster.
     #[command(subcommand)]
     Net(role::net::Command),
     /// Remove the pods, mounts, cgroups, interfaces, routes and rules that stopped or killed nodes have left. Data stays.
     Reset(role::reset::Args),
-    /// Verify or restore a snapshot from `etcdctl snapshot save`.
-    Snapshot(role::snapshot::Snapshot),
     /// Print the version, the commit, the etcd and Kubernetes levels, and the format versions.
-    Version(role::version::Args),
+    Version(version::Args),
     /// Print a shell completion script.
     Completion(role::reference::Completion),
     /// Write the man pages into a directory.
     Man(role::reference::Man),
+}
+
+fn versions() -> Version {
+    let plane_history = fairlead_plane_history::FORMAT.rsplit('/').next().and_then(|number| number.parse().ok());
+    Version::of_store(option_env!("FAIRLEAD_COMMIT")).with_cluster(
+        fairlead_apiserver::discovery::Version::name().chars().skip(1).take_while(|each| *each != '+').collect(),
+        fairlead_chaos_tests::history::SCHEMA,
+        plane_history.expect("the format's name ends with its number"),
+    )
 }
 
 fn main() -> ExitCode {
@@ -121,8 +117,8 @@ fn main() -> ExitCode {
     let mut words = std::env::args_os();
     let program = words.next().unwrap_or_default();
     match Path::new(&program).file_name().and_then(|name| name.to_str()) {
-        Some("etcd") => return role::store::run(words),
-        Some("etcdutl") => return role::etcdutl::run(words),
+        Some("etcd") => return etcd::run(words.collect(), &versions()),
+        Some("etcdutl") => return etcdutl::run(words.collect()),
         Some("kube-apiserver") => return role::apiserver::run(words),
         Some("kube-controller-manager") => return role::controllers::run(words),
         Some("cloud-controller-manager") => return role::cloud::run(words),
@@ -135,7 +131,7 @@ fn main() -> ExitCode {
         Role::Server(options) => role::launcher::server(&options),
         Role::Agent(options) => role::launcher::agent(&options),
         Role::Supervised(arguments) => role::launcher::supervised(&arguments),
-        Role::Store { args } => role::store::run(args),
+        Role::Store { args } => store::run(args),
         Role::Apiserver { args } => role::apiserver::run(args),
         Role::Controllers { args } => role::controllers::run(args),
         Role::CloudControllerManager { args } => role::cloud::run(args),
@@ -150,13 +146,10 @@ fn main() -> ExitCode {
         }),
         Role::Chaos(chaos) => role::chaos::run(&chaos),
         Role::Bench(args) => role::bench::run(&args),
-        Role::Certs(args) => role::certs::run(&args),
-        Role::Member(args) => role::member::run(&args),
-        Role::Doctor(args) => role::doctor::run(&args),
+        Role::Tool(tool) => tool.run(),
         Role::Net(command) => role::net::run(&command),
         Role::Reset(args) => role::reset::run(&args),
-        Role::Snapshot(snapshot) => role::snapshot::run(&snapshot),
-        Role::Version(args) => role::version::run(&args),
+        Role::Version(args) => version::run(&args, &versions()),
         Role::Completion(args) => role::reference::completion(&args, Arguments::command()),
         Role::Man(args) => role::reference::man(&args, Arguments::command()),
     }

@@ -139,7 +139,7 @@ impl DataDir {
         }
         // etcd's `etcdutl defrag` creates an empty database where it finds none.
         if etcd_database.exists() {
-            tracing::warn!(target: "store", path = %etcd_database.display(), "ignoring an etcd database in this member's data directory; use `fairlead snapshot restore` to load one");
+            tracing::warn!(target: "store", path = %etcd_database.display(), "ignoring an etcd database in this member's data directory; use the `snapshot restore` command to load one");
         }
         make(&member)?;
         let lock = lock(&member).map_err(|error| match error {

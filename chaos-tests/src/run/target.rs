@@ -30,7 +30,7 @@ impl Candidate {
     }
 
     /// Finds `fairlead`, `etcd`, `etcd-3.5.1` (fetched into `cache` when first used) or `NAME=PATH`, which is ours where the
-    /// program is called `fairlead`, whatever follows.
+    /// program is called `fairlead`, whatever follows, or is our `etcd`.
     ///
     /// # Errors
     /// When there is no such program.
@@ -62,7 +62,15 @@ impl Candidate {
 
 fn by_path(path: PathBuf) -> Target {
     let is_ours = path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("fairlead"));
-    if is_ours { Target::Fairlead(path) } else { Target::Etcd(path) }
+    if is_ours || is_our_etcd(&path) { Target::Fairlead(path) } else { Target::Etcd(path) }
+}
+
+/// Whether the program is our store and has its commands, which a wrapper script or an older `etcd` link may lack.
+fn is_our_etcd(path: &Path) -> bool {
+    [&["--version"][..], &["store", "--version"]].into_iter().all(|args| {
+        let output = Command::new(path).args(args).output();
+        output.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("Git SHA: fairlead-"))
+    })
 }
 
 fn version(program: &Target) -> io::Result<String> {

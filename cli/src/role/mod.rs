@@ -3,23 +3,17 @@
 pub(crate) mod apiserver;
 pub(crate) mod bench;
 mod bench_cluster;
-pub(crate) mod certs;
 pub(crate) mod chaos;
 pub(crate) mod cloud;
 pub(crate) mod controllers;
 pub(crate) mod demo;
 pub(crate) mod dev;
-pub(crate) mod doctor;
-pub(crate) mod etcdutl;
 pub(crate) mod launcher;
-pub(crate) mod member;
 pub(crate) mod net;
 pub(crate) mod nodeagent;
-mod process;
 pub(crate) mod proxy;
 pub(crate) mod reference;
 pub(crate) mod reset;
 pub(crate) mod scheduler;
-pub(crate) mod snapshot;
-pub(crate) mod store;
-pub(crate) mod version;
+
+use fairlead_store_cli::process;

@@ -11,15 +11,13 @@ use fairlead_net::data_plane::{self, Spec};
 use fairlead_nodeagent::{Agent, Config, Request, parse, shim_main, usage};
 
 use super::process::{exit_code, logging, print, raise_open_files_limit, runtime};
-use crate::etcd_flags::{LogOutput, Logging};
 use crate::shutdown::Shutdown;
-use crate::telemetry::{self, Rotation};
+use crate::telemetry::{self, LogOutput, Rotation};
 
 const SHUTDOWN_WITHIN: Duration = Duration::from_secs(15);
 /// For DNS, the informers and the routing tables of ingress, which has its own threads for connections.
 const DATA_PLANE_THREADS: usize = 2;
-const DATA_PLANE_LOG: Rotation =
-    Rotation { bytes_max: 10 << 20, age_max: None, backups_max: Some(1), local_time: false, compress: false };
+const DATA_PLANE_LOG: Rotation = Rotation::by_size(10 << 20, 1);
 
 /// Runs the role with the arguments that follow its name.
 pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -75,7 +73,7 @@ fn data_plane(spec: &str) -> anyhow::Result<u8> {
     rustix::thread::set_name(c"fairlead").context("cannot name the process")?;
     let outputs = vec![LogOutput::Rotated(spec.log.file.clone(), DATA_PLANE_LOG)];
     // A full disk must not stop the traffic.
-    let log_error = telemetry::start(&Logging { outputs, ..logging(spec.log.verbosity, spec.log.is_json) }).err();
+    let log_error = telemetry::start(&logging(spec.log.verbosity, spec.log.is_json).with_outputs(outputs)).err();
     let log_error = log_error.map(|error| format!("cannot open {}: {}", spec.log.file.display(), error.root_cause()));
     telemetry::abort_on_panic(|| false);
     let mut builder = tokio::runtime::Builder::new_multi_thread();

@@ -91,7 +91,7 @@ impl Directory {
     fn ca_pair(&self) -> Result<Pair, Error> {
         let read = |extension| {
             let path = self.file(CA, extension)?;
-            let advice = "set --dir to the CA's directory, or create a CA with `fairlead certs init`";
+            let advice = "set --dir to the CA's directory, or create a CA with `certs init`";
             files::read(&path)?.ok_or_else(|| Error(format!("{} does not exist; {advice}", path.display())))
         };
         Ok(Pair { certificate: read("crt")?, key: read("key")? })
@@ -106,7 +106,7 @@ impl Directory {
         let (certificate_path, key_path) = (self.file(name, "crt")?, self.file(name, "key")?);
         if certificate_path.symlink_metadata().is_ok() {
             let path = certificate_path.display();
-            return Err(Error(format!("{path} exists; renew it with `fairlead certs renew {name}`, or move it away")));
+            return Err(Error(format!("{path} exists; renew it with `certs renew {name}`, or move it away")));
         }
         let existing = files::read(&key_path)?;
         let key = existing.clone().map_or_else(generate_key, Ok)?;

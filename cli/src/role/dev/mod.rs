@@ -24,8 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::demo::{Signals, obey_signals};
 use super::process::{complain, logging, raise_open_files_limit};
-use crate::etcd_flags::{LogOutput, Logging};
-use crate::telemetry;
+use crate::telemetry::{self, LogOutput};
 use guard::Guard;
 use kubeconfig::Installed;
 use node::{Fabric, NetworkArgs, Node, Nodes, Runtime};
@@ -128,7 +127,7 @@ fn directory(args: &Args) -> anyhow::Result<(PathBuf, Option<Guard>)> {
 }
 
 fn prepare_process(directory: &Path) -> anyhow::Result<()> {
-    telemetry::start(&Logging { outputs: vec![LogOutput::File(directory.join("dev.log"))], ..logging(0, false) })?;
+    telemetry::start(&logging(0, false).with_outputs(vec![LogOutput::File(directory.join("dev.log"))]))?;
     // The log may be gone with the process, so a panic goes to standard error too.
     let print = std::panic::take_hook();
     telemetry::abort_on_panic(fairlead_apiserver::filters::is_recovering);

@@ -1,0 +1,89 @@
+//! Checks of a running cluster: quorum, each member's status and ports, and round trips and clocks as seen from this machine.
+
+use fairlead_store::config::{Config, Url};
+use futures::future::join_all;
+use tokio::net::TcpStream;
+
+use super::report::{Check, Level};
+use super::{network, sampling};
+use crate::etcd_flags::Connection;
+use crate::program;
+use crate::role::member::survey::{Surveyed, label, survey};
+
+pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check> {
+    let survey = match survey(connection).await {
+        Ok(survey) => survey,
+        Err(error) => {
+            let check = Check::new("cluster", connection.urls().join(","), format!("{error:#}"));
+            return vec![check.raise(Level::Fail, "checking --endpoints, the TLS flags and --user")];
+        }
+    };
+    let voters: Vec<_> = survey.members.iter().filter(|each| !each.member.is_learner).collect();
+    let (healthy, all) = (voters.iter().filter(|each| each.healthy_url().is_some()).count(), voters.len());
+    let quorum = Check::new(
+        "cluster",
+        format!("{:x}", survey.cluster_id),
+        format!("{healthy} of {all} voting members have a leader"),
+    )
+    .raise_if(
+        healthy <= all / 2,
+        Level::Fail,
+        "starting the other members; if their data is lost, restoring a snapshot",
+    )
+    .raise_if(all % 2 == 0, Level::Warn, "an odd number of voting members: one fewer tolerates as many failures");
+    let members = join_all(survey.members.iter().map(|each| check_member(each, connection, config))).await;
+    std::iter::once(quorum).chain(members.into_iter().flatten()).collect()
+}
+
+async fn check_member(each: &Surveyed, connection: &Connection, config: &Config) -> Vec<Check> {
+    let mut checks = vec![status(each)];
+    for url in each.member.peer_ur_ls.iter().filter_map(|url| Url::parse(url).ok()).filter(|url| !url.is_unix()) {
+        let connected =
+            tokio::time::timeout(connection.connect.timeout, TcpStream::connect((url.host(), url.port()))).await;
+        checks.push(match connected.unwrap_or_else(|late| Err(late.into())) {
+            Ok(_) => Check::new("port", &url, "accepts connections"),
+            Err(error) => Check::new("port", &url, error)
+                .raise(Level::Warn, "running this on a member's machine, if a firewall shields the peer ports"),
+        });
+    }
+    if let Some(url) = each.status.as_ref().ok().and_then(|(url, _)| Url::parse(url.trim_end_matches('/')).ok()) {
+        match sampling::sample(&url, connection).await {
+            Ok(sample) => checks.extend(network::grade(&url, &sample, config)),
+            Err(error) => checks.push(
+                Check::new("round-trip", &url, format!("not measured: {error:#}"))
+                    .raise(Level::Warn, "running this with a member's own flags, which measures the peer URLs"),
+            ),
+        }
+    }
+    checks
+}
+
+fn status(each: &Surveyed) -> Check {
+    let subject = label(&each.member);
+    let status = match &each.status {
+        Ok((_, status)) => status,
+        Err(error) if error.contains("permission denied") => {
+            return Check::new("member", subject, error).raise(Level::Fail, "--user=root");
+        }
+        Err(error) => {
+            return Check::new("member", subject, error)
+                .raise(Level::Fail, format!("starting it; if its data is lost, `{} member replace`", program::name()));
+        }
+    };
+    let role = match status.leader {
+        _ if each.member.is_learner => "learner",
+        leader if leader == each.member.id => "leader",
+        _ => "follower",
+    };
+    let facts = format!("{role}, version {}, {} MiB", status.version, status.db_size >> 20);
+    let is_nearly_full = status.db_size_quota > 0 && status.db_size > status.db_size_quota / 5 * 4;
+    Check::new("member", subject, [&[facts], &status.errors[..]].concat().join(", "))
+        .raise_if(status.leader == 0, Level::Fail, "checking its connections to the other members")
+        .raise_if(!status.errors.is_empty(), Level::Fail, "removing the alarm's cause, then `etcdctl alarm disarm`")
+        .raise_if(
+            is_nearly_full,
+            Level::Warn,
+            "compacting and defragmenting, or a higher --quota-backend-bytes: over 80% is used",
+        )
+        .raise_if(each.member.is_learner, Level::Warn, "`etcdctl member promote`, once it has caught up")
+}

@@ -1,0 +1,69 @@
+//! `fairlead doctor`: checks a machine against a member's settings, or a running cluster, and gives a verdict.
+//!
+//! Contacts only the addresses in the settings and those that the cluster lists. Writes nothing but one unnamed temporary file.
+//! Exit status: 0 if no check failed, 1 if one did, 2 for wrong settings.
+
+mod certificates;
+mod cluster;
+mod machine;
+mod network;
+mod report;
+mod sampling;
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use fairlead_store::config::Config;
+
+use super::member::etcdctl::Flags;
+use super::process::{complain, print, runtime};
+use crate::etcd_flags::{self, Request};
+use crate::program;
+use report::{Check, Level};
+
+/// The arguments of `doctor`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+    /// A member's flags, after the doctor's own. ETCD_* variables and --config-file count as they do for a member.
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "STORE FLAGS")]
+    store: Vec<OsString>,
+    #[command(flatten)]
+    connection: Flags,
+}
+
+pub(crate) fn run(args: &Args) -> ExitCode {
+    let checks = match runtime("doctor").and_then(|runtime| runtime.block_on(check(args))) {
+        Ok(checks) => checks,
+        Err(error) => {
+            complain(format_args!("{error:#}"));
+            return ExitCode::from(2);
+        }
+    };
+    let printed = print(&if args.json { report::json(&checks) } else { report::text(&checks) });
+    if report::verdict(&checks) == Level::Fail { ExitCode::FAILURE } else { printed }
+}
+
+async fn check(args: &Args) -> anyhow::Result<Vec<Check>> {
+    // With store flags, a variable that was exported for etcdctl does not add a cluster.
+    let wants_cluster = args.connection.has_endpoints() || args.store.is_empty();
+    let connection = if wants_cluster { args.connection.connection()? } else { None };
+    let (mut checks, mut config) = (Vec::new(), Config::default());
+    if connection.is_none() || !args.store.is_empty() {
+        let Request::Serve(serve) =
+            etcd_flags::parse(args.store.clone(), std::env::vars_os(), |path| std::fs::read(path))?
+        else {
+            anyhow::bail!("see `{} doctor --help` and `{} --help`", program::name(), program::member_command());
+        };
+        config = serve.config;
+        checks.extend(machine::check(&config));
+        checks.extend(certificates::check(&config, jiff::Timestamp::now().as_second()));
+        checks.extend(network::check_peers(&config).await);
+    }
+    if let Some(connection) = connection {
+        checks.extend(cluster::check(&connection, &config).await);
+    }
+    Ok(checks)
+}

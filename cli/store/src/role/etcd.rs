@@ -1,0 +1,35 @@
+//! The command line of `etcd`: a member with etcd's flags, unless the first argument names a command.
+//!
+//! `etcd store FLAGS` is `etcd FLAGS`, so that a script or the chaos suite can call either binary with the same arguments.
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use clap::{Parser, Subcommand as _};
+
+use super::version::{self, Version};
+use super::{Tool, store};
+use crate::program;
+
+#[derive(Debug, Parser)]
+#[command(name = "etcd")]
+enum Command {
+    #[command(flatten)]
+    Tool(Box<Tool>),
+    /// Print the version, the commit, the API levels, and the format versions.
+    Version(version::Args),
+}
+
+/// Runs the command line `args`, which lacks the program's name.
+pub fn run(args: Vec<OsString>, versions: &Version) -> ExitCode {
+    match args.first().and_then(|first| first.to_str()) {
+        Some("store") => store::run(args[1..].to_vec()),
+        Some(first) if Command::has_subcommand(first) => {
+            match Command::parse_from(std::iter::once(OsString::from(program::name())).chain(args)) {
+                Command::Tool(tool) => tool.run(),
+                Command::Version(args) => version::run(&args, versions),
+            }
+        }
+        _ => store::run(args),
+    }
+}

@@ -1,0 +1,81 @@
+//! The binary under the name `etcdutl`: its `snapshot`, `hashkv`, `defrag` and `version` command lines.
+
+use std::ffi::OsString;
+use std::io::Write;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::{Context, Result};
+use clap::Parser;
+use fairlead_store::migration;
+
+use super::snapshot::{self, Column, Form};
+
+/// Works on snapshots, and on the data directories of stopped members.
+#[derive(Debug, Parser)]
+#[command(name = "etcdutl", args_override_self = true)]
+struct Args {
+    /// The output format.
+    #[arg(short, long, global = true, value_enum, default_value_t = Form::Simple)]
+    write_out: Form,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    /// Verifies and restores snapshots.
+    #[command(subcommand)]
+    Snapshot(Box<snapshot::Command>),
+    /// Prints the HashKV of a snapshot, of an etcd database, or of a stopped member.
+    Hashkv {
+        /// The file, or the member's data directory. A file is loaded into a directory under TMPDIR.
+        file: PathBuf,
+        /// The highest revision to hash; 0 is the newest.
+        #[arg(long, default_value_t = 0)]
+        rev: i64,
+    },
+    /// Defragments the data directory of a stopped member.
+    Defrag {
+        /// The data directory.
+        #[arg(long)]
+        data_dir: PathBuf,
+    },
+    /// Prints the version of etcd that this binary stands in for.
+    Version,
+}
+
+/// Runs the command line `args`, which lacks the program's name.
+pub fn run(args: Vec<OsString>) -> ExitCode {
+    match Args::try_parse_from(std::iter::once("etcdutl".into()).chain(args)) {
+        Ok(args) => snapshot::exit_code(execute(&args, &mut std::io::stdout().lock())),
+        Err(error) => {
+            let failed = error.print().is_err() || error.use_stderr();
+            // As etcdutl does, and unlike our other commands, it exits with 1 after a usage error.
+            ExitCode::from(u8::from(failed))
+        }
+    }
+}
+
+fn execute(args: &Args, out: &mut impl Write) -> Result<()> {
+    match &args.command {
+        Command::Snapshot(command) => command.execute(args.write_out, out),
+        Command::Hashkv { file, rev } => {
+            let hashed = migration::hash_kv(file, *rev, Some(snapshot::report_progress));
+            let hashed = hashed.with_context(|| format!("cannot hash {}", file.display()))?;
+            let columns = [
+                Column::new("HASH", "Hash", "hash", hashed.hash),
+                Column::new("HASH REVISION", "Hash revision", "hashRevision", hashed.hash_revision),
+                Column::new("COMPACT REVISION", "Compact revision", "compactRevision", hashed.compact_revision),
+            ];
+            Ok(snapshot::print(&columns, args.write_out, out)?)
+        }
+        Command::Defrag { data_dir } => migration::defragment(data_dir, Some(snapshot::report_progress))
+            .with_context(|| format!("cannot defragment {}", data_dir.display())),
+        Command::Version => {
+            let version = fairlead_store::rpc::SERVER_VERSION;
+            let api = version.rsplit_once('.').map_or(version, |(api, _)| api);
+            Ok(writeln!(out, "etcdutl version: {version}\nAPI version: {api}")?)
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Lists a cluster's members and asks each for its status. Contacts only the given endpoints and the client URLs that they list.
+
+use anyhow::Context as _;
+use fairlead_etcd_client::pb;
+use futures::future::join_all;
+
+use crate::etcd_flags::Connection;
+
+/// A cluster as one of its members lists it.
+pub(crate) struct Survey {
+    pub(crate) cluster_id: u64,
+    pub(crate) members: Vec<Surveyed>,
+}
+
+pub(crate) struct Surveyed {
+    pub(crate) member: pb::Member,
+    /// The URL at which the member responded and its response, or why it did not.
+    pub(crate) status: Result<(String, pb::StatusResponse), String>,
+}
+
+impl Surveyed {
+    /// The member's URL, if it responds and has a leader.
+    pub(crate) fn healthy_url(&self) -> Option<&String> {
+        self.status.as_ref().ok().filter(|(_, status)| status.leader != 0).map(|(url, _)| url)
+    }
+}
+
+/// A member's name and id, for messages.
+pub(crate) fn label(member: &pb::Member) -> String {
+    if member.name.is_empty() {
+        format!("{:x}", member.id)
+    } else {
+        format!("{} ({:x})", member.name.escape_debug(), member.id)
+    }
+}
+
+pub(crate) async fn status(connection: &Connection, url: &str) -> anyhow::Result<pb::StatusResponse> {
+    Ok(connection.client(&[url.to_owned()])?.status().await?)
+}
+
+pub(crate) async fn survey(connection: &Connection) -> anyhow::Result<Survey> {
+    let mut urls = connection.urls();
+    let list = list(connection, &urls).await.context("cannot list the members")?;
+    let cluster_id = list.header.map_or(0, |header| header.cluster_id);
+    for url in list.members.iter().flat_map(|member| &member.client_ur_ls) {
+        if !urls.contains(url) {
+            urls.push(url.clone());
+        }
+    }
+    let responses = join_all(urls.iter().map(|url| status(connection, url))).await;
+    let status_of = |member: &pb::Member| {
+        let mut failure = "it has not started".to_owned();
+        for (url, response) in urls.iter().zip(&responses) {
+            let is_own = |header: pb::ResponseHeader| (header.cluster_id, header.member_id) == (cluster_id, member.id);
+            match response {
+                Ok(status) if status.header.is_some_and(is_own) => return Ok((url.clone(), status.clone())),
+                _ if !member.client_ur_ls.contains(url) => {}
+                Ok(_) => failure = format!("another member responds at {url}"),
+                Err(error) => failure = format!("{error:#}"),
+            }
+        }
+        Err(failure)
+    };
+    let members = list.members.iter().map(|member| Surveyed { status: status_of(member), member: member.clone() });
+    Ok(Survey { cluster_id, members: members.collect() })
+}
+
+/// Asks one endpoint after the other, since a learner rejects the call. Needs no quorum.
+async fn list(connection: &Connection, urls: &[String]) -> anyhow::Result<pb::MemberListResponse> {
+    let mut failures = Vec::new();
+    for url in urls {
+        match connection.client(std::slice::from_ref(url))?.member_list(false).await {
+            Ok(list) => return Ok(list),
+            Err(error) => failures.push(format!("{:#}", anyhow::Error::from(error))),
+        }
+    }
+    anyhow::bail!(failures.join("; "))
+}

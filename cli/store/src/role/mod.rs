@@ -1,0 +1,39 @@
+//! The store's commands, a module for each.
+
+mod certs;
+mod doctor;
+pub mod etcd;
+pub mod etcdutl;
+mod member;
+pub mod process;
+mod snapshot;
+pub mod store;
+pub mod version;
+
+use std::process::ExitCode;
+
+/// The commands for a store's operator.
+#[derive(Debug, clap::Subcommand)]
+#[non_exhaustive]
+pub enum Tool {
+    /// Create and renew a CA and the certificates of the store's members and clients.
+    Certs(certs::Args),
+    /// Change the members of a running cluster.
+    Member(member::Args),
+    /// Check disks, peers, clocks, ports and certificates.
+    Doctor(doctor::Args),
+    /// Verify or restore a snapshot from `etcdctl snapshot save`.
+    Snapshot(snapshot::Snapshot),
+}
+
+impl Tool {
+    /// Runs the command.
+    pub fn run(&self) -> ExitCode {
+        match self {
+            Tool::Certs(args) => certs::run(args),
+            Tool::Member(args) => member::run(args),
+            Tool::Doctor(args) => doctor::run(args),
+            Tool::Snapshot(args) => snapshot::run(args),
+        }
+    }
+}

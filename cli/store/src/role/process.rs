@@ -1,0 +1,76 @@
+//! What a long-running role needs of its process: a runtime, open files, and somebody to complain to.
+
+use std::fmt::Display;
+use std::io::Write as _;
+use std::process::ExitCode;
+
+use anyhow::Context as _;
+
+use crate::etcd_flags::{LogFormat, LogLevel, LogOutput, Logging};
+
+/// Up to this many cores everything runs on one thread: more would only contend with the log's flusher and RocksDB.
+const SINGLE_THREAD_CORES_MAX: usize = 2;
+
+/// From this `--v` on debug events are logged.
+const VERBOSITY_OF_DEBUG: u32 = 4;
+
+/// The runtime; `name` is its threads'.
+pub fn runtime(name: &str) -> anyhow::Result<tokio::runtime::Runtime> {
+    let workers = match std::env::var("FAIRLEAD_RUNTIME_WORKERS") {
+        Ok(text) => text.parse().context("FAIRLEAD_RUNTIME_WORKERS is not a number of threads")?,
+        Err(_) => match std::thread::available_parallelism().map_or(1, usize::from) {
+            0..=SINGLE_THREAD_CORES_MAX => 1,
+            cores => cores,
+        },
+    };
+    let mut builder = match workers {
+        0 | 1 => tokio::runtime::Builder::new_current_thread(),
+        workers => {
+            let mut builder = tokio::runtime::Builder::new_multi_thread();
+            builder.worker_threads(workers);
+            builder
+        }
+    };
+    builder.enable_all().thread_name(name).build().context("cannot start the runtime")
+}
+
+/// Raises the soft limit on open files to the hard one, as Go's runtime does for etcd.
+pub fn raise_open_files_limit() -> rustix::io::Result<()> {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
+}
+
+/// How Kubernetes' flags `--v` and `--logging-format` want logs.
+pub fn logging(verbosity: u32, json: bool) -> Logging {
+    Logging {
+        level: if verbosity >= VERBOSITY_OF_DEBUG { LogLevel::Debug } else { LogLevel::Info },
+        format: if json { LogFormat::Json } else { LogFormat::Console },
+        outputs: vec![LogOutput::Stderr],
+    }
+}
+
+/// Prints what was asked for.
+pub fn print(text: &str) -> ExitCode {
+    match std::io::stdout().lock().write_all(text.as_bytes()) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(_) => ExitCode::FAILURE, // whoever asked has gone away
+    }
+}
+
+/// Says why there is nothing else to do.
+pub fn complain(text: impl Display) {
+    // When stderr is gone there is nobody to tell; the exit status says it.
+    drop(writeln!(std::io::stderr().lock(), "error: {text}"));
+}
+
+/// The exit code of a role that has ended; an error is printed first.
+pub fn exit_code(ended: anyhow::Result<u8>) -> ExitCode {
+    ended.map_or_else(
+        |error| {
+            complain(format_args!("{error:#}"));
+            ExitCode::FAILURE
+        },
+        ExitCode::from,
+    )
+}

@@ -1,0 +1,60 @@
+//! `fairlead snapshot`: what `etcdutl snapshot` does, for etcd's files and ours. Works on files only; needs no member.
+//!
+//! Source of flags and output: etcd `etcdutl/etcdutl/{snapshot_command,printer*}.go`.
+
+mod output;
+mod restore;
+mod status;
+
+use std::io::Write;
+use std::process::ExitCode;
+
+pub(crate) use output::{Column, Form, print};
+
+/// Verifies or restores a snapshot from `etcdctl snapshot save`.
+#[derive(Debug, clap::Args)]
+pub struct Snapshot {
+    /// The output format of `status`.
+    #[arg(short, long, global = true, value_enum, default_value_t = Form::Simple)]
+    write_out: Form,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Verifies a snapshot file and prints its hash, revision, key count and size.
+    Status(status::Status),
+    /// Creates the data directory of a new cluster's member from a snapshot file.
+    Restore(restore::Restore),
+}
+
+impl Command {
+    pub(crate) fn execute(&self, form: Form, out: &mut impl Write) -> anyhow::Result<()> {
+        match self {
+            Command::Status(flags) => status::run(flags, form, out),
+            Command::Restore(flags) => restore::run(flags, out),
+        }
+    }
+}
+
+/// Runs the role.
+pub(crate) fn run(snapshot: &Snapshot) -> ExitCode {
+    exit_code(snapshot.command.execute(snapshot.write_out, &mut std::io::stdout().lock()))
+}
+
+/// Prints the error, if there is one.
+pub(crate) fn exit_code(result: anyhow::Result<()>) -> ExitCode {
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("Error: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Writes a line to standard error. A closed one does not interrupt the work.
+pub(crate) fn report_progress(step: &str, percent: u64) {
+    writeln!(std::io::stderr(), "{step}: {percent}%").ok();
+}

@@ -1,0 +1,146 @@
+//! `fairlead store`, and the binary under the name `etcd`: settings, logs, signals and a runtime around the store.
+//!
+//! Developers' variables, which are no settings: `FAIRLEAD_RUNTIME_WORKERS` (threads of the runtime; 1 runs all on the
+//! main thread), `FAIRLEAD_LOG` (see `telemetry`), `FAIRLEAD_DNS_SERVER` (see `bootstrap`),
+//! and gofail's in builds with failpoints: `GOFAIL_HTTP` (a loopback address
+//! where they can be armed) and `GOFAIL_FAILPOINTS`.
+//! Exit status: 0 after `--help` and `--version`, 2 for a wrong command line, 1 for a wrong setting or a failure,
+//! 143 or 130 after a signal. Under systemd it is 0 after a signal, because a unit written for etcd counts 143 as a failure.
+
+mod allocator;
+mod bootstrap;
+mod memory_lock;
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use fairlead_store::config::{ClientPolicy, Config, ETCD_VERSION};
+use fairlead_store::{Options, Seams, Store, data_dir};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::process::{complain, print, raise_open_files_limit, runtime};
+use crate::etcd_flags::{self, Discovery, Request, Serve};
+use crate::shutdown::Shutdown;
+use crate::{systemd, telemetry};
+
+/// gofail's variable with failpoints to arm at the start: `name=terms;name=terms`.
+const GOFAIL_FAILPOINTS: &str = "GOFAIL_FAILPOINTS";
+
+/// gofail's variable with the loopback address on which failpoints can be armed.
+const GOFAIL_HTTP: &str = "GOFAIL_HTTP";
+
+/// A server that has not ended within this time after the first signal is left to its crash safety.
+const SHUTDOWN_MAX: Duration = Duration::from_millis(1_400);
+
+/// Runs the role with the words that follow its name.
+pub fn run(args: Vec<OsString>) -> ExitCode {
+    match etcd_flags::parse(args, std::env::vars_os(), |path| std::fs::read(path)) {
+        Ok(Request::Help) => print(&etcd_flags::usage()),
+        Ok(Request::Version) => print(&etcd_flags::version()),
+        Ok(Request::Serve(serve)) => match run_server(*serve) {
+            Ok(status) => ExitCode::from(status),
+            Err(error) => {
+                complain(format_args!("{error:#}"));
+                ExitCode::FAILURE
+            }
+        },
+        Err(error) => {
+            complain(&error);
+            ExitCode::from(error.exit_status())
+        }
+    }
+}
+
+fn run_server(serve: Serve) -> anyhow::Result<u8> {
+    let Serve { config, options, client_policy, discovery, lock_memory, logging, notices } = serve;
+    let discovery = match discovery {
+        Err(_) if data_dir::has_member(&config.data_dir) => None,
+        discovery => discovery?,
+    };
+    telemetry::start(&logging)?;
+    telemetry::abort_on_panic(|| false);
+    tracing::info!(
+        "etcd-version" = ETCD_VERSION,
+        version = env!("CARGO_PKG_VERSION"),
+        "starting a member of the store"
+    );
+    for notice in &notices {
+        notice.log();
+    }
+    if let Err(error) = raise_open_files_limit() {
+        tracing::warn!(error = &error as &dyn std::error::Error, "cannot raise the limit on open files");
+    }
+    allocator::limit_page_reclaim();
+    // With them each thread's first byte of a size makes 2 MiB resident (`docs/design/process.md`).
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+        tracing::warn!(error = &error as &dyn std::error::Error, "cannot turn transparent huge pages off");
+    }
+    if lock_memory && let Err(error) = memory_lock::lock() {
+        let advice = "set LimitMEMLOCK=infinity, or grant CAP_IPC_LOCK";
+        tracing::warn!(error = format!("{error:#}"), advice, "--memory-mlock failed; memory can be swapped out");
+    }
+    offer_failpoints()?;
+    let runtime = runtime("store")?;
+    let shutdown =
+        Shutdown::listen_with(SHUTDOWN_MAX, systemd::is_supervising()).context("cannot listen for signals")?;
+    let result = runtime.block_on(serve_store(config, options, client_policy, discovery, shutdown.token()));
+    if let Err(error) = &result {
+        tracing::error!(error = format!("{error:#}"), "the store exited with an error");
+    }
+    // Blocking tasks that are still under way must not hold up the exit; what they do is crash-safe.
+    runtime.shutdown_background();
+    result.map(|()| shutdown.exit_status())
+}
+
+/// Arms what gofail's variables ask for, and opens its door; switches on the planted bug that is asked for.
+#[cfg(feature = "failpoints")]
+fn offer_failpoints() -> anyhow::Result<()> {
+    let failpoints = std::sync::Arc::new(fairlead_store::failpoints::Failpoints::default());
+    if let Ok(list) = std::env::var(GOFAIL_FAILPOINTS) {
+        failpoints.arm_all(&list).context(GOFAIL_FAILPOINTS)?;
+    }
+    if let Ok(address) = std::env::var(GOFAIL_HTTP) {
+        let bound = fairlead_store::http::failpoints::serve(&address, failpoints);
+        let bound = bound.with_context(|| format!("{GOFAIL_HTTP}={address} cannot be served"))?;
+        tracing::warn!(address = %bound, "failpoints can be armed over HTTP: for tests only");
+    }
+    if let Some(bug) = fairlead_store::planted::from_environment()? {
+        tracing::warn!(bug, "a planted bug is switched on: for tests only");
+    }
+    Ok(())
+}
+
+/// Says that this binary has no failpoints.
+#[cfg(not(feature = "failpoints"))]
+fn offer_failpoints() -> anyhow::Result<()> {
+    for variable in [GOFAIL_FAILPOINTS, GOFAIL_HTTP].into_iter().filter(|name| std::env::var_os(name).is_some()) {
+        tracing::warn!(variable, "has no effect: this binary was built without failpoints");
+    }
+    Ok(())
+}
+
+/// Builds the store and runs it until `shutdown`: the one place where the store is plugged in.
+async fn serve_store(
+    mut config: Config,
+    mut options: Options,
+    policy: ClientPolicy,
+    discovery: Option<Discovery>,
+    shutdown: CancellationToken,
+) -> anyhow::Result<()> {
+    if let Some(discovery) = discovery {
+        let discovered = shutdown.run_until_cancelled(bootstrap::discover(&discovery, &mut config, &mut options)).await;
+        let Some(discovered) = discovered else { return Ok(()) };
+        discovered?;
+    }
+    let store = Store::build_with(config, options, Seams::real()).await?.with_client_policy(policy);
+    let ready = store.ready();
+    let _notifying = AbortOnDropHandle::new(tokio::spawn(async {
+        ready.await;
+        systemd::notify_ready().await;
+    }));
+    store.run(shutdown).await?;
+    Ok(())
+}
