@@ -45,6 +45,8 @@ pub(crate) struct Member {
     plug: Option<Arc<Plug>>,
     /// Why it would have ended its process.
     ended: watch::Receiver<Option<String>>,
+    /// Cancelled in place of SIGTERM.
+    shutdown: CancellationToken,
     /// Its disk fails by our own will: it may end.
     pub(crate) may_end: bool,
 }
@@ -99,6 +101,7 @@ pub(crate) fn members(
                 chance: StdRng::from_rng(&mut chance),
                 plug: None,
                 ended: watch::channel(None).1,
+                shutdown: CancellationToken::new(),
                 may_end: false,
             })
         })
@@ -133,12 +136,12 @@ impl Member {
             let tell = Arc::clone(&tell);
             Arc::new(move |reason| tell(reason))
         });
-        let config = self.config.clone();
+        self.shutdown = CancellationToken::new();
+        let (config, shutdown) = (self.config.clone(), self.shutdown.clone());
         drop(runtime.spawn(async move {
-            // Nobody asks it to end: its life is cut off.
             let mut options = Options::default();
             options.auth.bcrypt_cost = 4;
-            let run = async { Store::build_with(config, options, seams).await?.run(CancellationToken::new()).await };
+            let run = async { Store::build_with(config, options, seams).await?.run(shutdown).await };
             let reason = run.await.err().map(|error| format!("{:#}", anyhow::Error::from(error)));
             tell(reason.unwrap_or_else(|| "it has shut down".to_owned()));
         }));
@@ -249,6 +252,13 @@ impl Member {
         };
         plug.pull(|| self.engines.crash());
         world.power_off(self.host, how == End::Power);
+    }
+
+    /// Starts a graceful shutdown.
+    #[cfg(test)]
+    pub(crate) fn terminate(&mut self) {
+        self.may_end = true;
+        self.shutdown.cancel();
     }
 
     /// From its disk's `changes`th change from now on, every change fails.

@@ -18,6 +18,8 @@ mod schedule;
 mod scripted;
 mod stage;
 mod strike;
+#[cfg(test)]
+mod timing_test;
 mod world;
 
 use std::time::Duration;

@@ -30,7 +30,7 @@ use super::call;
 pub(crate) type Host = usize;
 
 /// How long a parcel takes on a link that is well, microseconds.
-const LATENCY_US: (u64, u64) = (200, 1_800);
+pub(super) const LATENCY_US: (u64, u64) = (200, 1_800);
 /// Pieces of one direction of a call that its end has not taken; more reset the call.
 const PIECES_MAX: usize = 1 << 16;
 
