@@ -5,11 +5,10 @@
 use std::cell::RefCell;
 use std::collections::HashSet;
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
 
 use fairlead_client::rest::{Client, Config, Options};
@@ -20,9 +19,11 @@ use rustix::process::{Pid, Signal, kill_process};
 
 /// The longest wait for anything.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// How long the demos of other tests may keep port 2379.
+const PORT_FREE_WITHIN: Duration = Duration::from_secs(1_200);
 
-/// Shared by the demos, which may take etcd's port; exclusive to the test that occupies that port.
-static USUAL_PORTS: RwLock<()> = RwLock::new(());
+/// Runs our store with a long election timeout, so that only the test's faults cause elections.
+const PATIENT_STORE: &str = "--store-binary=tests/patient-store.sh";
 
 struct Demo {
     child: Child,
@@ -31,7 +32,6 @@ struct Demo {
     lines: Receiver<String>,
     /// All that was said, in the form of [`level`].
     heard: RefCell<HashSet<String>>,
-    _ports: RwLockReadGuard<'static, ()>,
 }
 
 /// Without what differs from run to run: numbers, names, paths, and which ports others use.
@@ -45,10 +45,10 @@ fn level(line: &str) -> String {
 
 impl Demo {
     fn start(args: &[&str]) -> Self {
-        let ports = USUAL_PORTS.read().unwrap_or_else(PoisonError::into_inner);
         let mut child = Command::new(env!("CARGO_BIN_EXE_fairlead"))
             .args(["demo"])
             .args(args)
+            .envs([("STORE_PROGRAM", env!("CARGO_BIN_EXE_fairlead")), ("STORE_ROLE", "store")])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -56,27 +56,15 @@ impl Demo {
         let (sender, lines) = channel();
         let output = BufReader::new(child.stdout.take().unwrap());
         std::thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
-        Demo { input: child.stdin.take(), child, lines, heard: RefCell::default(), _ports: ports }
+        Demo { input: child.stdin.take(), child, lines, heard: RefCell::default() }
     }
 
     fn type_in(&mut self, line: &str) {
         writeln!(self.input.as_ref().unwrap(), "{line}").unwrap();
     }
 
-    /// Carries out a command, and returns the lines up to its end.
-    fn order(&mut self, line: &str) -> Vec<String> {
-        self.type_in(line);
-        self.type_in("help");
-        self.read_until("ok help ").0
-    }
-
-    /// The rest of the next line that begins so.
+    /// The rest of the next line that begins so; every line on the way must have its prefix.
     fn said(&self, wanted: &str) -> String {
-        self.read_until(wanted).1
-    }
-
-    /// The lines before the next one that begins so, and the rest of that one. Every line must have its prefix.
-    fn read_until(&self, wanted: &str) -> (Vec<String>, String) {
         let deadline = Instant::now() + PATIENCE;
         let mut seen = Vec::new();
         loop {
@@ -91,7 +79,7 @@ impl Demo {
             assert!(!line.contains('\x1b'), "colour on a pipe: {line:?}");
             self.heard.borrow_mut().insert(level(&line));
             if let Some(rest) = line.strip_prefix(wanted) {
-                return (seen, rest.to_owned());
+                return rest.to_owned();
             }
             seen.push(line);
         }
@@ -107,19 +95,6 @@ impl Demo {
         });
         let verdict = self.lines.recv_timeout(PATIENCE).unwrap();
         (members.to_vec(), verdict)
-    }
-
-    /// Waits until `status` shows a leader with so many running members, and returns its name.
-    fn leader_of(&mut self, running: usize) -> String {
-        let mut verdict = String::new();
-        until(&format!("{running} members have a leader"), || {
-            let members;
-            (members, verdict) = self.status();
-            members.iter().filter(|(state, _)| state == "running").count() == running
-                && verdict.starts_with("ok quorum n")
-                && verdict.contains(&format!("with {running} of 3 members: writes succeed"))
-        });
-        verdict.split(' ').nth(2).unwrap().to_owned()
     }
 
     fn signal(&self, signal: Signal) {
@@ -185,13 +160,9 @@ fn assert_nothing_left(pids: &[u32], folder: &Path) {
     }
 }
 
-fn reports_leader(lines: &[String], how: &str) -> bool {
-    lines.iter().any(|line| line.starts_with("ok leader n") && line.contains(how))
-}
-
 #[test]
 fn faults_do_what_they_say_and_sigterm_leaves_nothing_behind() {
-    let mut demo = Demo::start(&[]);
+    let mut demo = Demo::start(&[PATIENT_STORE]);
     demo.said("ok ports n1 ");
     demo.said("ok store n1 n2 n3 ready");
     demo.said("ok leader n");
@@ -201,41 +172,40 @@ fn faults_do_what_they_say_and_sigterm_leaves_nothing_behind() {
     assert!(Path::new(&demo.said("ok kubectl export KUBECONFIG=")).is_file());
     demo.said("ok demo runs until SIGTERM");
 
-    demo.leader_of(3);
+    let (members, verdict) = demo.status();
+    assert!(members.iter().all(|(state, _)| state == "running"), "{members:?}");
+    assert!(verdict.starts_with("ok quorum n"), "{verdict}");
 
     demo.type_in("workload on");
     demo.said("ok workload on ");
-    // The demo gives a member half a second to respond, so in a stall it finds no leader, or no majority.
-    let mut lines = Vec::new();
-    until("the leader is killed", || {
-        lines = demo.order("kill leader");
-        lines.iter().any(|line| line.starts_with("ok kill n"))
-    });
-    let gave_up = lines.iter().any(|line| line.starts_with("fail leader "));
-    assert!(gave_up || reports_leader(&lines, "with 2 of 3 members: writes succeed"), "{lines:#?}");
-    let status = demo.order("status");
-    let went_back = |line: &String| line.starts_with("ok status n") && line.contains(" index=0 ");
-    assert!(!status.iter().any(went_back), "the commit index went back in an election: {status:#?}");
-    demo.leader_of(2);
+    demo.type_in("kill leader");
+    demo.said("ok kill n");
+    assert!(demo.said("ok leader n").contains("with 2 of 3 members: writes succeed"));
+    demo.type_in("status");
+    for _ in 0..3 {
+        let line = demo.said("ok status n");
+        assert!(!line.contains(" index=0 "), "the commit index went back in an election: {line}");
+    }
+    demo.said("ok quorum ");
     assert_eq!(demo.status().0.iter().filter(|(state, _)| state == "stopped").count(), 1);
     demo.type_in("restart n1 n2 n3");
     demo.said("ok restart n3 ");
     assert!(demo.status().0.iter().all(|(state, _)| state != "stopped"));
 
     // As in the README: its leader alone on one side.
-    until("the workload's line names a leader", || demo.said("ok workload ").contains("  leader n"));
-    until("the majority has a new leader", || {
-        demo.order("heal");
-        let leader = demo.leader_of(3);
-        let others = ["n1", "n2", "n3"].into_iter().filter(|name| *name != leader).collect::<Vec<_>>().join(" ");
-        let lines = demo.order(&format!("partition {leader} | {others}"));
-        reports_leader(&lines, "with 2 of 3 members: writes succeed; cut: ")
-    });
+    demo.said("ok workload ");
+    let (_, verdict) = demo.status();
+    let leader = verdict.trim_start_matches("ok quorum ").split(' ').next().unwrap().to_owned();
+    let others = ["n1", "n2", "n3"].into_iter().filter(|name| *name != leader).collect::<Vec<_>>().join(" ");
+    demo.type_in(&format!("partition {leader} | {others}"));
+    assert!(demo.said("ok leader n").contains("cut: "));
 
     demo.type_in("partition n1 | n2 | n3");
     demo.said("ok partition n1 | n2 | n3");
     demo.said("fail leader ");
-    until("the cluster is whole", || reports_leader(&demo.order("heal"), "3 of 3 members"));
+    demo.type_in("heal");
+    demo.said("ok heal ");
+    assert!(demo.said("ok leader n").contains("3 of 3 members"));
 
     demo.type_in("pause n1");
     demo.said("ok pause n1 ");
@@ -268,14 +238,9 @@ fn faults_do_what_they_say_and_sigterm_leaves_nothing_behind() {
 
 /// The value of `key` in the line of `status` that begins with `what`.
 fn field(demo: &mut Demo, what: &str, key: &str) -> String {
-    let mut lines = Vec::new();
-    // The demo leaves out the objects if the API takes more than two seconds.
-    until("the API responds", || {
-        lines = demo.order("status");
-        lines.iter().any(|line| line.starts_with("ok api "))
-    });
-    let line = lines.iter().find(|line| line.starts_with(&format!("ok {what} ")));
-    let line = line.unwrap_or_else(|| panic!("no {what} in {lines:#?}"));
+    demo.type_in("status");
+    let line = demo.said(&format!("ok {what} "));
+    demo.said("ok api ");
     line.split(' ').find_map(|field| field.strip_prefix(key)?.strip_prefix('=')).unwrap().to_owned()
 }
 
@@ -292,28 +257,22 @@ fn create_pod(kubeconfig: &Path, name: &str, node: &str) {
     let container = Container::default().with_name("main").with_image("busybox:1").with_command(["sleep", "600"]);
     let pod =
         Pod::named("default", name).with_spec(PodSpec::default().with_containers([container]).with_node_name(node));
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let create = async || {
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
         let client = Client::new(Config::of_component(Some(kubeconfig), None).unwrap(), Options::default()).unwrap();
-        Api::<Pod>::new(&client).within("default").create(&pod).await
-    };
-    // An election in the store fails a write, or leaves its outcome unknown.
-    until(&format!("{name} is created"), || {
-        let error = runtime.block_on(create()).err();
-        error.inspect(|error| println!("{error}")).is_none_or(|error| error.is_already_exists())
+        Api::<Pod>::new(&client).within("default").create(&pod).await.unwrap();
     });
 }
 
 #[test]
 fn components_fail_over_between_apiservers_and_every_one_can_be_broken() {
-    let mut demo = Demo::start(&[]);
+    let mut demo = Demo::start(&[PATIENT_STORE]);
     demo.said("ok schedulers s1, s2 ready");
     // Without the image a real node would turn to a public registry.
     if demo.said("ok nodes w1 w2 w3 ready, ").starts_with("with containers")
         && demo.said("ok image ").starts_with("no ")
     {
         drop(demo);
-        demo = Demo::start(&["--runtime", "fake"]);
+        demo = Demo::start(&[PATIENT_STORE, "--runtime", "fake"]);
     }
     let a1 = PathBuf::from(demo.said("ok kubectl export KUBECONFIG="));
     let a2 = a1.with_file_name("a2.kubeconfig");
@@ -398,9 +357,18 @@ fn kept_data_stays_and_is_not_mixed_with_a_later_demo() {
 
 #[test]
 fn strict_ports_fail_where_a_port_is_in_use() {
-    let _ports = USUAL_PORTS.write().unwrap();
+    // Demos reserve a port by binding it for UDP. One that has 2379 now could release it in the middle of this test.
+    let deadline = Instant::now() + PORT_FREE_WITHIN;
+    let reservation = loop {
+        match UdpSocket::bind(("127.0.0.1", 2379)) {
+            Ok(socket) => break socket,
+            Err(error) => assert!(Instant::now() < deadline, "cannot reserve port 2379: {error}"),
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    };
     // In use by us or, if that fails, by somebody else.
     let held = TcpListener::bind(("127.0.0.1", 2379));
+    let _reservation = held.is_err().then_some(reservation);
     let demo = Command::new(env!("CARGO_BIN_EXE_fairlead")).args(["demo", "--strict-ports"]).output().unwrap();
     drop(held);
     assert!(!demo.status.success());

@@ -11,7 +11,10 @@ use fairlead_typed::{Kind as _, ResourceKind};
 use super::actor::Actor;
 use super::plane::{Part, Plane};
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// How long to wait for the API. On a busy machine a late response must not be taken for an outage.
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+/// How long to wait for the API while the store has no quorum, when no response is expected.
+const NO_QUORUM_ANSWER_WITHIN: Duration = Duration::from_secs(2);
 const PODS_SHOWN_MAX: usize = 50;
 
 /// Things of one kind. The first column is the name.
@@ -44,13 +47,14 @@ impl Table {
 }
 
 /// The tables, and a last line: `Err` if the API does not respond, and then only the processes are listed.
-pub(crate) async fn overview(plane: &Plane) -> (Vec<Table>, Result<String, String>) {
+pub(crate) async fn overview(plane: &Plane, has_quorum: bool) -> (Vec<Table>, Result<String, String>) {
     let client = plane.client();
     let lists = async {
         tokio::try_join!(list::<Lease>(client, "kube-system"), list::<Node>(client, ""), list::<Pod>(client, ""))
     };
-    let lists = tokio::time::timeout(ANSWER_WITHIN, lists).await;
-    let lists = lists.unwrap_or_else(|_| Err(format!("no response within {ANSWER_WITHIN:?}")));
+    let within = if has_quorum { ANSWER_WITHIN } else { NO_QUORUM_ANSWER_WITHIN };
+    let lists = tokio::time::timeout(within, lists).await;
+    let lists = lists.unwrap_or_else(|_| Err(format!("no response within {within:?}")));
     let cut: Vec<_> = plane.relays().faults().cut.iter().map(|(client, server)| format!("{client}→{server}")).collect();
     let cut = if cut.is_empty() { String::new() } else { format!("; cut: {}", cut.join(" ")) };
     match lists {

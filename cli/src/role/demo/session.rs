@@ -21,7 +21,7 @@ use super::overview::overview;
 use super::plane::Plane;
 use super::relay::Faults;
 use super::screen::Screen;
-use super::status::Clients;
+use super::status::{Clients, Report};
 use super::workload::Workload;
 use super::{editor, partition, prompt};
 
@@ -165,7 +165,11 @@ impl<'a> Session<'a> {
     where
         F: AsyncFn(&mut Self, Actor<'a>) -> anyhow::Result<&'static str>,
     {
-        let before = self.cluster.leader().await;
+        let report = match names.iter().any(|name| name == "leader") {
+            true => self.after_election().await,
+            false => self.clients.ask(self.cluster).await,
+        };
+        let before = report.leader().map(|(leader, _)| leader.to_owned());
         for name in names {
             let name = if name == "leader" { before.clone().unwrap_or(name) } else { name };
             let begun = Instant::now();
@@ -257,7 +261,7 @@ impl<'a> Session<'a> {
             };
             return self.screen.fail("partition", &format!("{why}; as in `partition n1 | n2 n3`"));
         }
-        let before = self.cluster.leader().await;
+        let before = self.clients.ask(self.cluster).await.leader().map(|(leader, _)| leader.to_owned());
         self.cut(partition);
         self.screen.ok("partition", &text, None)?;
         self.await_leader(before.as_deref()).await
@@ -275,18 +279,21 @@ impl<'a> Session<'a> {
     /// After a fault: waits until a leader is there that can commit, and says if it is another one than `before`.
     async fn await_leader(&mut self, before: Option<&str>) -> io::Result<()> {
         let begun = Instant::now();
+        let report = self.after_election().await;
+        match report.verdict() {
+            Ok(_) if report.leader().map(|(leader, _)| leader) == before => Ok(()),
+            Ok(verdict) => self.screen.ok("leader", &verdict, Some(begun.elapsed())),
+            Err(verdict) => self.screen.fail("leader", &verdict),
+        }
+    }
+
+    /// The members' status once a leader can commit, none can be elected, or [`LEADER_WITHIN`] has passed.
+    async fn after_election(&mut self) -> Report {
+        let begun = Instant::now();
         loop {
             let report = self.clients.ask(self.cluster).await;
-            let verdict = report.verdict();
-            if let (Ok(verdict), Some((leader, _))) = (&verdict, report.leader()) {
-                let is_news = before != Some(leader);
-                return if is_news { self.screen.ok("leader", verdict, Some(begun.elapsed())) } else { Ok(()) };
-            }
-            let hopeless = !report.has_majority();
-            if let Err(verdict) = verdict
-                && (hopeless || begun.elapsed() >= LEADER_WITHIN)
-            {
-                return self.screen.fail("leader", &verdict);
+            if report.verdict().is_ok() || !report.has_majority() || begun.elapsed() >= LEADER_WITHIN {
+                return report;
             }
             tokio::time::sleep(LEADER_ASK_INTERVAL).await;
         }
@@ -306,7 +313,7 @@ impl<'a> Session<'a> {
             Err(verdict) => self.screen.fail("quorum", &verdict)?,
         }
         let Some(plane) = self.plane else { return Ok(()) };
-        let (tables, summary) = overview(plane).await;
+        let (tables, summary) = overview(plane, report.has_majority()).await;
         for table in tables {
             if !self.screen.is_interactive() {
                 table.lines().try_for_each(|line| self.screen.ok(table.columns[0], &line, None))?;

@@ -7,8 +7,10 @@ use fairlead_client::etcd::{Client, Options, pb};
 use futures::future::join_all;
 use tokio::time::timeout;
 
-/// How long a member may take to say how it is.
-const ANSWER_WITHIN: Duration = Duration::from_millis(500);
+/// How long to wait for a running member's status. On a busy machine a late member must not be taken for a lost one.
+const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+/// How long to wait for a starting member, which may not respond until it has a quorum.
+const STARTING_ANSWER_WITHIN: Duration = Duration::from_millis(500);
 
 /// A client of each member, by name.
 pub(crate) struct Clients(Vec<(String, Client)>);
@@ -33,7 +35,8 @@ impl Clients {
             let state = member.map_or(State::Stopped, |member| member.state());
             // A stopped or paused process cannot answer, so it is not waited for.
             let answer = match state {
-                State::Running | State::Starting => timeout(ANSWER_WITHIN, client.status()).await.ok(),
+                State::Running => timeout(ANSWER_WITHIN, client.status()).await.ok(),
+                State::Starting => timeout(STARTING_ANSWER_WITHIN, client.status()).await.ok(),
                 State::Paused | State::Stopped => None,
             };
             Row {
