@@ -47,10 +47,22 @@ simulated() {
         -- "$1" --nocapture 2>/dev/null | grep -E '^(simulation|test |    )'
 }
 
-# What a test of that name says.
+# Runs tests one at a time. The first argument names their binary, and the others are filters.
+serially() {
+    cargo test --workspace --features failpoints --locked --no-fail-fast --test "$1" -- --nocapture --test-threads 1 "${@:2}" 2>/dev/null
+}
+
+# Runs the integration tests' module of that name, or else the test binary.
 tests() {
-    cargo test --workspace --features failpoints --locked --test "$1" -- --nocapture --test-threads 1 2>/dev/null |
-        grep -E "^($1|test )"
+    local -a selection=("$1")
+    ! grep -qx "mod $1;" ./*/tests/main.rs || selection=(integration "$1::")
+    serially "${selection[@]}" | grep -E "^($1|test )"
+}
+
+# The real-time bounds that `make test` asserts only in simulated time. That of a failover is in `failover`.
+bounds() {
+    serially integration terminate:: raft::a_follower_cut_off conformance::fairlead_answers_every_lease_row etcdctl::etcdctl_check_perf &&
+        serially process a_lone_member_gets_ready_and_ends_in_time
 }
 
 # Prints what a proof has to say; its status is the proof's.
@@ -59,6 +71,7 @@ say() {
     case $1 in
     # Not `set -e`'s doing: it is off where a status is asked for.
     chaos) seeds smoke && seeds pr && "${chaos[@]}" operator && "${chaos[@]}" rest ;;
+    bounds) bounds ;;
     checkers) cargo run --release --locked --package fairlead-chaos-tests --example history -- time 100000 2>/dev/null ;;
     control) "${chaos[@]}" control --target etcd && "${chaos[@]}" control --target etcd-3.5.1 ;;
     fuzz) scripts/fuzz.sh api_json api_yaml api_protobuf api_words patch apply kinds cel crd request certificate connection ;;
@@ -85,7 +98,7 @@ say() {
 
 proofs=("$@")
 if [ ${#proofs[@]} = 0 ]; then
-    proofs=(durability power failover simulation planted capacity informers checkers fuzz performance apiserver chaos control soak plane
+    proofs=(durability power failover bounds simulation planted capacity informers checkers fuzz performance apiserver chaos control soak plane
         plane-simulation)
     [ -z "${FAIRLEAD_KUBERNETES_BIN:-}" ] || proofs+=(upstream)
 fi

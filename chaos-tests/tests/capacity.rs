@@ -16,6 +16,8 @@ use pb::kv_client::KvClient;
 use tokio::task::JoinSet;
 use tonic::transport::{Channel, Endpoint};
 
+use crate::settings::is_proof;
+
 const VALUE_BYTES: usize = 256;
 /// Puts in a transaction: below etcd's bound of 128.
 const TXN_PUTS: u64 = 100;
@@ -206,7 +208,7 @@ async fn killed_and_stopped(ours: &mut Subject, keys: u64) -> anyhow::Result<[Se
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_keys_cost_neither_time_at_start_nor_memory() -> anyhow::Result<()> {
-    if std::env::var_os("FAIRLEAD_PROOF").is_none() {
+    if !is_proof() {
         let mut ours = Subject::start("fairlead", Target::fairlead()?, 1_000).await?;
         killed_and_stopped(&mut ours, KEYS_TEST).await?;
         return Ok(ours.cluster.shutdown().await?);

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fairlead_chaos_tests::cluster::process::{Cluster, Config, Target};
+use fairlead_chaos_tests::cluster::process::Cluster;
 use fairlead_chaos_tests::traffic::writers::{Acknowledged, Writers};
 use fairlead_proto::etcd::etcdserverpb as pb;
 use pb::kv_client::KvClient;
@@ -16,11 +16,11 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tonic::transport::{Channel, Endpoint};
 
+use crate::settings::{is_proof, steady};
+
 const WRITERS: usize = 6;
 const ROUNDS_TEST: usize = 3;
 const ROUNDS_PROOF: usize = 200;
-/// With the default, a machine that stalls for a second can cause an election.
-const ELECTION_TIMEOUT: &str = "--election-timeout=3000";
 
 async fn connect(url: &str) -> anyhow::Result<Channel> {
     Ok(Endpoint::from_shared(url.to_owned())?.connect().await?)
@@ -79,12 +79,11 @@ async fn assert_members_agree(cluster: &Cluster, revision: i64, compacted: i64, 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_acknowledged_is_lost_when_all_members_are_killed() -> anyhow::Result<()> {
-    let rounds = if std::env::var_os("FAIRLEAD_PROOF").is_some() { ROUNDS_PROOF } else { ROUNDS_TEST };
+    let rounds = if is_proof() { ROUNDS_PROOF } else { ROUNDS_TEST };
     let seed = rand::random();
     println!("durability seed {seed}");
     let mut rng = StdRng::seed_from_u64(seed);
-    let config = Config { args: vec![ELECTION_TIMEOUT.to_owned()], ..Config::new(Target::fairlead()?) };
-    let cluster = Cluster::start(config).await?;
+    let cluster = Cluster::start(steady()?).await?;
     let (mut acknowledged, mut compacted) = (Vec::new(), 0);
     for round in 0..rounds {
         let writers = Writers::start(&format!("round{round:04}"), WRITERS, &cluster.client_urls())?;

@@ -14,6 +14,8 @@ use fairlead_proto::etcd::etcdserverpb::kv_client::KvClient;
 use tonic::Code;
 use tonic::transport::Endpoint;
 
+use crate::settings::is_proof;
+
 /// How long a fault lasts.
 const FAULT: Duration = Duration::from_secs(5);
 
@@ -42,10 +44,6 @@ const FAULTS: [Fault; 5] = [Fault::Kill, Fault::Pause, Fault::Partition, Fault::
 struct Gaps {
     during: Duration,
     after: Duration,
-}
-
-fn is_proof() -> bool {
-    std::env::var_os("FAIRLEAD_PROOF").is_some()
 }
 
 /// Waits until more puts are acknowledged than can be in flight now.

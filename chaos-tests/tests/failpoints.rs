@@ -2,10 +2,9 @@
 //! for.
 
 use std::fs;
-use std::net::TcpListener;
 use std::time::Duration;
 
-use fairlead_chaos_tests::cluster::process::{Cluster, Config, Member, State, Target};
+use fairlead_chaos_tests::cluster::process::{Cluster, Config, Member, Port, State, Target};
 use fairlead_chaos_tests::page::{Page, ask};
 use fairlead_proto::etcd::etcdserverpb as pb;
 use pb::kv_client::KvClient;
@@ -21,11 +20,12 @@ const SLOW_MS: u64 = 300;
 const DELAY_MS: u64 = 2_500;
 
 /// A lone member, and where its failpoints are armed.
-async fn start() -> anyhow::Result<(Cluster, String)> {
-    let door = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
+async fn start() -> anyhow::Result<(Cluster, String, Port)> {
+    let port = Port::reserve()?;
+    let door = port.address().to_string();
     let mut config = Config { members: 1, ..Config::new(Target::fairlead()?) };
     config.env = vec![("GOFAIL_HTTP".to_owned(), door.clone())];
-    Ok((Cluster::start(config).await?, door))
+    Ok((Cluster::start(config).await?, door, port))
 }
 
 async fn arm(door: &str, name: &str, terms: &str) -> anyhow::Result<()> {
@@ -83,7 +83,7 @@ fn assert_blames(line: &Value, phase: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_write_is_logged_with_the_guilty_phase() -> anyhow::Result<()> {
-    let (cluster, door) = start().await?;
+    let (cluster, door, _port) = start().await?;
     let member = cluster.member("n1")?;
     let kv = client(member).await?;
     put(kv.clone(), "fast").await?;
@@ -121,7 +121,7 @@ async fn a_slow_write_is_logged_with_the_guilty_phase() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_crashes_where_gofail_says_and_goes_on() -> anyhow::Result<()> {
-    let (cluster, door) = start().await?;
+    let (cluster, door, _port) = start().await?;
     let member = cluster.member("n1")?;
     put(client(member).await?, "before").await?;
     let (status, list) = ask(&door, "GET", "/", "").await?;

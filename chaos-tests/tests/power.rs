@@ -23,6 +23,8 @@ use rand::{Rng, SeedableRng};
 use tokio::time::{sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 
+use crate::settings::is_proof;
+
 const MEMBERS: usize = 3;
 const WRITERS: usize = 3;
 const CLIENTS: usize = 4;
@@ -303,7 +305,7 @@ async fn lose_something(rng: &mut StdRng) -> anyhow::Result<usize> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_power_cut_loses_nothing_acknowledged_but_for_members_that_do_not_sync() -> anyhow::Result<()> {
-    let rounds = if std::env::var_os("FAIRLEAD_PROOF").is_some() { ROUNDS_PROOF } else { ROUNDS_TEST };
+    let rounds = if is_proof() { ROUNDS_PROOF } else { ROUNDS_TEST };
     let seed = std::env::var("FAIRLEAD_SEED").ok().map(|seed| seed.parse()).transpose()?.unwrap_or_else(rand::random);
     println!("power seed {seed} (FAIRLEAD_SEED sets it)");
     let mut rng = StdRng::seed_from_u64(seed);

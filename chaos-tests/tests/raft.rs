@@ -14,18 +14,13 @@ use pb::kv_client::KvClient;
 use pb::maintenance_client::MaintenanceClient;
 use tonic::transport::{Channel, Endpoint};
 
+use crate::settings::{is_proof, steady};
+
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Three elections at default timing, and a little.
 const CUT: Duration = Duration::from_secs(4);
-/// With the default, a machine that stalls for a second can cause an election.
-const ELECTION_TIMEOUT: &str = "--election-timeout=3000";
 /// With that timeout, longer than the leader's lease and the slowest election together.
 const LEASE_AND_ELECTION: Duration = Duration::from_secs(8);
-
-/// Three members that keep their leader on a busy machine.
-fn steady() -> anyhow::Result<Config> {
-    Ok(Config { args: vec![ELECTION_TIMEOUT.to_owned()], ..Config::new(Target::fairlead()?) })
-}
 
 /// Two steady members, one of which leads, and `n3`, which campaigns at default timing when it hears no leader.
 async fn with_a_default_timing_follower() -> anyhow::Result<Cluster> {
@@ -147,6 +142,9 @@ async fn a_follower_cut_off_from_the_leader_alone_does_not_stop_the_others() -> 
     let gap = seen.longest_gap(from, Instant::now());
     println!("terms {before:?} before, {after:?} after; longest gap {gap:?} in {} puts", seen.acknowledged.len());
     assert_eq!(after, before, "the cut-off member raised a term");
+    if is_proof() {
+        assert!(gap < Duration::from_secs(1), "puts paused for {gap:?}");
+    }
     for url in &urls {
         fill(url, "still-cut", 10).await?;
     }

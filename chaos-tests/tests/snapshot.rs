@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::Duration;
 
-use fairlead_chaos_tests::cluster::process::{Cluster, Config, Target};
+use fairlead_chaos_tests::cluster::process::{Cluster, Target};
 use fairlead_proto::etcd::etcdserverpb as pb;
 use fairlead_proto::etcd::mvccpb;
 use pb::kv_client::KvClient;
@@ -14,10 +14,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_stream::StreamExt;
 use tonic::transport::{Channel, Endpoint};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::settings::steady;
 
-/// With the default, a machine that stalls for a second can cause an election.
-const ELECTION_TIMEOUT: &str = "--election-timeout=3000";
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// In each of two bursts: more than `--snapshot-count`, the entries kept behind it and a batch of purged ones together, so
 /// that the log alone cannot help.
@@ -26,10 +25,6 @@ const CHANGES: usize = 400;
 /// Between the bursts: calls to the lost member have timed out by then and hold no entry of the log any more.
 /// Their deadline is the election timeout.
 const GIVEN_UP: Duration = Duration::from_secs(4);
-
-fn steady() -> anyhow::Result<Config> {
-    Ok(Config { args: vec![ELECTION_TIMEOUT.to_owned()], ..Config::new(Target::fairlead()?) })
-}
 
 async fn connect(url: &str) -> anyhow::Result<Channel> {
     Ok(Endpoint::from_shared(url.to_owned())?.connect().await?)

@@ -2,20 +2,18 @@
 
 use std::time::Duration;
 
-use fairlead_chaos_tests::cluster::process::{Cluster, Config, Target};
+use fairlead_chaos_tests::cluster::process::Cluster;
 use fairlead_proto::etcd::etcdserverpb::kv_client::KvClient;
 use fairlead_proto::etcd::etcdserverpb::{PutRequest, RangeRequest};
 use tonic::transport::Endpoint;
 
-/// With the default, a machine that stalls for a second can cause an election.
-const ELECTION_TIMEOUT: &str = "--election-timeout=3000";
+use crate::settings::steady;
 
 /// A member whose cluster was founded by the others' first append, before it could do so itself, once knew no address to
 /// forward to: it never got ready.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_finds_its_cluster_founded_serves_as_the_others_do() -> anyhow::Result<()> {
-    let config = Config { args: vec![ELECTION_TIMEOUT.to_owned()], ..Config::new(Target::fairlead()?) };
-    let cluster = Cluster::prepare(config).await?;
+    let cluster = Cluster::prepare(steady()?).await?;
     let late = cluster.member("n3")?;
     for name in ["n1", "n2"] {
         cluster.member(name)?.spawn()?;

@@ -1,11 +1,11 @@
 //! SIGTERM under load: watches, keep-alives and writers are open on every member, and it ends in time all the same.
 //!
-//! The contract: the process ends within 1.5 s, and where it led, another leads within 0.5 s, one term later. The test
-//! leaves room for a busy machine, reads the hand-over from the log, and prints what was measured.
+//! The contract: the process ends within 1.5 s, and where it led, another leads within 0.5 s, one term later. `make proof`
+//! and the simulation assert these times. `make test` allows for a busy machine, and reads the hand-over from the log.
 
 use std::time::Duration;
 
-use fairlead_chaos_tests::cluster::process::{Cluster, Config, Target};
+use fairlead_chaos_tests::cluster::process::Cluster;
 use fairlead_chaos_tests::traffic::writers::Writers;
 use fairlead_proto::etcd::etcdserverpb as pb;
 use pb::lease_client::LeaseClient;
@@ -17,9 +17,9 @@ use tokio_stream::StreamExt;
 use tokio_stream::wrappers::IntervalStream;
 use tonic::transport::{Channel, Endpoint};
 
+use crate::settings::{is_proof, steady};
+
 const PATIENCE: Duration = Duration::from_secs(20);
-/// With the default, a machine that stalls for a second can cause an election.
-const ELECTION_TIMEOUT: &str = "--election-timeout=3000";
 const ENDED_WITHIN: Duration = Duration::from_secs(5);
 const WARM_UP: Duration = Duration::from_millis(700);
 const ASK_INTERVAL: Duration = Duration::from_millis(5);
@@ -68,8 +68,7 @@ async fn next_leader(channels: Vec<Channel>) -> (Duration, u64) {
 }
 
 async fn terminate(leader: bool) -> anyhow::Result<()> {
-    let config = Config { args: vec![ELECTION_TIMEOUT.to_owned()], ..Config::new(Target::fairlead()?) };
-    let cluster = Cluster::start(config).await?;
+    let cluster = Cluster::start(steady()?).await?;
     let first = cluster.wait_leader(PATIENCE).await?;
     let is_wanted = |name: &str| (name == first) == leader;
     let ended = cluster.members().iter().find(|member| is_wanted(member.name())).expect("three members, one leads");
@@ -97,6 +96,10 @@ async fn terminate(leader: bool) -> anyhow::Result<()> {
         seen.longest_gap(from, std::time::Instant::now()),
     );
     assert!(ended.took < ENDED_WITHIN, "gone after {:?}", ended.took);
+    if is_proof() {
+        assert!(ended.took < Duration::from_millis(1_500), "gone after {:?}", ended.took);
+        assert!(led_after < Duration::from_millis(500), "led again after {led_after:?}");
+    }
     assert_eq!(ended.status.code(), Some(143), "an orderly end");
     let log = std::fs::read_to_string(log)?;
     assert_eq!(log.contains("transferred leadership before stopping"), leader, "{log}");

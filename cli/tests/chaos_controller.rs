@@ -68,7 +68,7 @@ fn the_example_operators_stale_read_is_caught_and_its_fix_passes() {
     if !module.is_ok_and(|module| module.status.success()) {
         return println!("skipped: there is no Go here that is new enough");
     }
-    let built = Command::new("go").args(["build", "-o"]).arg(&operator).arg(".").current_dir(EXAMPLE).status();
+    let built = Command::new("../scripts/go-build.sh").arg(EXAMPLE).arg(&operator).status();
     assert!(built.is_ok_and(|status| status.success()), "the example operator does not build");
     // On a busy machine the operator may pause for longer than the default second.
     let copy = tempfile::tempdir().expect("a directory");

@@ -12,19 +12,23 @@ use std::process::Command;
 /// Which of our crates each may use, at run time or in tests. A new crate gets a row; `cli` may use all, nothing uses `cli`.
 const ARROWS: &[(&str, &[&str])] = &[
     ("gocompat", &[]),
+    ("http", &[]),
     ("metrics", &[]),
     ("proto", &[]),
-    ("api", &["proto"]),
+    ("yaml", &[]),
+    ("api", &["proto", "yaml"]),
     ("tls", &[]),
     ("pki", &["tls"]),
     ("diagnostics", &[]),
     ("etcdfile", &[]),
     ("gateway", &[]),
     ("store", &["proto", "tls", "diagnostics", "etcdfile", "gateway"]),
-    ("discovery", &["proto", "tls", "client"]),
+    ("etcd-client", &["proto", "tls"]),
+    ("store-cli", &["yaml", "tls", "pki", "store", "etcd-client", "discovery", "chaos-tests"]),
+    ("discovery", &["etcd-client"]),
     ("typed", &["api"]),
     ("streams", &[]),
-    ("client", &["proto", "api", "typed", "tls"]),
+    ("client", &["etcd-client", "proto", "api", "typed", "tls"]),
     // Controllers, scheduler and node agent speak the Kubernetes API only, so that each can be swapped for upstream's.
     ("harness", &["api", "typed", "client", "kinds"]),
     ("apps", &["api", "typed", "client", "harness"]),
@@ -52,7 +56,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("cloud", &["api", "typed", "client", "component", "services", "harness"]),
     ("scheduler", &["api", "typed", "client", "component", "harness"]),
-    ("cri", &[]),
+    ("cri", &["proto"]),
     ("fake", &["cri"]),
     ("remote", &["cri", "streams"]),
     ("nft", &[]),
@@ -61,7 +65,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("ingress", &["api", "typed", "tls", "client", "services"]),
     ("proxy", &["api", "typed", "client", "component", "nft", "services", "harness"]),
     ("policy-rules", &["api", "typed", "client", "nft", "harness"]),
-    ("net-bench", &["typed", "client", "nft", "dns", "ingress"]),
+    ("net-bench", &["typed", "client", "nft", "dns", "ingress", "bench-common"]),
     ("image", &[]),
     ("tree", &[]),
     ("cni", &["nft"]),
@@ -86,7 +90,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("runtime", &["cni", "cri", "image", "tree", "fake", "remote"]),
-    ("csi", &["api", "typed", "client", "harness"]),
+    ("csi", &["proto", "api", "typed", "client", "harness"]),
     ("volume", &["api", "typed", "client", "csi", "tree", "harness"]),
     ("pods", &["proto", "api", "typed", "client", "cri", "volume", "fake", "harness"]),
     ("server", &["api", "typed", "tls", "client", "component", "streams", "cri", "fake", "harness"]),
@@ -146,7 +150,17 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("bench", &["proto", "client", "store", "apiserver", "chaos-tests"]),
     (
         "plane-run",
-        &["pki", "typed", "client", "chaos-tests", "plane-history", "plane-check", "plane-proxy", "plane-workload"],
+        &[
+            "pki",
+            "typed",
+            "client",
+            "chaos-tests",
+            "plane-history",
+            "plane-check",
+            "plane-proxy",
+            "plane-workload",
+            "assembly",
+        ],
     ),
     // It replaces functions of the C library, so only the simulation may link it.
     ("plane-os", &[]),
@@ -161,7 +175,6 @@ const ARROWS: &[(&str, &[&str])] = &[
             "nodeagent",
             "chaos-tests",
             "plane-history",
-            "plane-check",
             "plane-os",
             "plane-proxy",
             "plane-run",
@@ -169,9 +182,11 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("plane-subject", &["api", "client", "plane-history", "plane-proxy", "plane-run"]),
-    ("launcher", &["typed", "tls", "pki", "client", "net", "nodeagent"]),
-    ("cluster-bench", &["api", "typed", "client"]),
-    ("testing", &["pki", "typed", "store", "client", "apiserver", "controllers", "scheduler", "nodeagent"]),
+    ("assembly", &[]),
+    ("bench-common", &["typed", "client", "assembly"]),
+    ("launcher", &["typed", "tls", "pki", "client", "net", "nodeagent", "assembly"]),
+    ("cluster-bench", &["api", "typed", "client", "assembly", "bench-common"]),
+    ("testing", &["pki", "typed", "store", "client", "apiserver", "controllers", "scheduler", "nodeagent", "assembly"]),
     (
         "cli",
         &[
@@ -197,24 +212,41 @@ const ARROWS: &[(&str, &[&str])] = &[
             "cluster-bench",
             "net-bench",
             "proxy",
-            "discovery",
+            "store-cli",
             "tls",
             "pki",
             "launcher",
+            "assembly",
         ],
     ),
 ];
 
 /// Small crates without dependencies of ours, which any other may use.
-const SHARED: [&str; 2] = ["gocompat", "metrics"];
+const SHARED: [&str; 3] = ["gocompat", "http", "metrics"];
+
+/// The crates of `make store`, besides the shared ones.
+const STORE_ONLY: &[&str] = &[
+    "store-cli",
+    "store",
+    "diagnostics",
+    "discovery",
+    "etcdfile",
+    "gateway",
+    "etcd-client",
+    "proto",
+    "tls",
+    "pki",
+    "yaml",
+];
 
 /// Libraries that only some rooms may name: (in code, where).
 const ROOMS: &[(&str, &[&str])] = &[
     // Telemetry names libraries to silence them.
-    ("openraft", &["store/src/raft/", "cli/src/telemetry.rs"]),
+    ("openraft", &["store/src/raft/", "cli/store/src/telemetry.rs"]),
     (
         "tonic::",
         &[
+            "http/",
             "proto/",
             "store/src/raft/",
             "store/src/rpc/",
@@ -232,6 +264,7 @@ const ROOMS: &[(&str, &[&str])] = &[
     (
         "axum::",
         &[
+            "http/",
             "store/src/rpc/",
             "store/src/http/",
             "store/src/net",
@@ -245,6 +278,20 @@ const ROOMS: &[(&str, &[&str])] = &[
         "anyhow::",
         &["cli/", "chaos-tests/", "bench/tests/", "client/tests/", "client/examples/", "controllers/examples/"],
     ),
+];
+
+/// Calls that compile another copy of hyper's connections into the calling crate.
+const HTTP_CONNECTIONS: [&str; 10] = [
+    ".serve_connection",
+    "http1::handshake",
+    "http2::handshake",
+    ".handshake(TokioIo",
+    "SendRequest<",
+    "legacy::connect::",
+    ".build_http",
+    ".connect_with_connector",
+    "Server::builder",
+    "axum::serve",
 ];
 
 /// Only a macro for traits, which says nothing about the wire.
@@ -316,8 +363,8 @@ fn assert_none(offenders: &[String], advice: &str) {
     assert!(offenders.is_empty(), "{advice}\n  {}", offenders.join("\n  "));
 }
 
-/// Our packages, by folder, with the folders of ours they depend on directly.
-fn packages() -> BTreeMap<String, BTreeSet<String>> {
+/// Our packages, by folder, with the folders of ours they depend on directly. `with_tests` adds dev-dependencies.
+fn packages(with_tests: bool) -> BTreeMap<String, BTreeSet<String>> {
     let out = Command::new(env!("CARGO"))
         .args(["metadata", "--no-deps", "--offline", "--locked", "--format-version", "1"])
         .current_dir(top())
@@ -333,7 +380,8 @@ fn packages() -> BTreeMap<String, BTreeSet<String>> {
         .map(|package| {
             let name = ours(&package["name"]).expect("our packages are named fairlead-…");
             let uses = package["dependencies"].as_array().expect("dependencies");
-            (name, uses.iter().filter_map(|dependency| ours(&dependency["name"])).collect())
+            let uses = uses.iter().filter(|dependency| with_tests || dependency["kind"] != "dev");
+            (name, uses.filter_map(|dependency| ours(&dependency["name"])).collect())
         })
         .collect()
 }
@@ -341,7 +389,7 @@ fn packages() -> BTreeMap<String, BTreeSet<String>> {
 #[test]
 fn arrows_between_crates_go_one_way() {
     let mut offenders = Vec::new();
-    for (package, uses) in packages() {
+    for (package, uses) in packages(true) {
         match ARROWS.iter().find(|(name, _)| *name == package) {
             None => offenders.push(format!("{package} has no row")),
             Some((_, allowed)) => {
@@ -352,6 +400,49 @@ fn arrows_between_crates_go_one_way() {
         }
     }
     assert_none(&offenders, "arrows that ARROWS does not allow; see ARCHITECTURE.md before adding one:");
+}
+
+#[test]
+fn store_only_binary_depends_on_no_kubernetes_crate() {
+    let packages = packages(false);
+    let allowed: BTreeSet<&str> = STORE_ONLY.iter().chain(&SHARED).copied().collect();
+    let mut offenders = Vec::new();
+    for package in &allowed {
+        let forbidden = packages[*package].iter().filter(|used| !allowed.contains(used.as_str()));
+        offenders.extend(forbidden.map(|used| format!("{package} → {used}")));
+    }
+    assert_none(&offenders, "`make store` would build these crates; move the shared code into one of STORE_ONLY:");
+}
+
+/// The packages in a top-level directory.
+fn packages_in(directory: &str) -> BTreeSet<String> {
+    let manifest = fs::read_to_string(top().join("Cargo.toml")).expect("the workspace has a manifest");
+    let paths = manifest.lines().filter_map(|line| line.strip_prefix("fairlead-")?.split_once(" = { path = \""));
+    let inside = paths.filter(|(_, path)| path.split(['/', '"']).next() == Some(directory));
+    inside.map(|(name, _)| name.to_owned()).collect()
+}
+
+#[test]
+fn controllers_and_nodeagent_do_not_depend_on_each_other() {
+    let (linked, mut tested) = (packages(false), packages(true));
+    // One test runs the bare-metal provider against the announcer, to check that they agree.
+    assert!(tested.get_mut("announce").is_some_and(|uses| uses.remove("cloud")), "this exception is no longer needed");
+    let mut offenders = Vec::new();
+    for (from, to) in [("controllers", "nodeagent"), ("nodeagent", "controllers")] {
+        let forbidden = packages_in(to);
+        assert!(forbidden.contains(to), "Cargo.toml has no path for {to}");
+        for package in packages_in(from) {
+            let mut pending: Vec<_> = tested[&package].union(&linked[&package]).collect();
+            let mut reached = BTreeSet::new();
+            while let Some(used) = pending.pop() {
+                if reached.insert(used.clone()) {
+                    pending.extend(&linked[used]);
+                }
+            }
+            offenders.extend(reached.intersection(&forbidden).map(|used| format!("{package} → {used}")));
+        }
+    }
+    assert_none(&offenders, "direct or indirect dependencies; move the shared code into a crate under client/:");
 }
 
 #[test]
@@ -367,6 +458,18 @@ fn libraries_are_named_only_in_their_rooms() {
         }
     }
     assert_none(&offenders, "a library is named outside of its room; go through the room's door instead:");
+}
+
+#[test]
+fn http_connections_are_compiled_in_one_crate() {
+    let mut offenders = Vec::new();
+    for (path, text) in rust().filter(|(path, _)| !path.starts_with("http/") && !path.contains("/tests/")) {
+        for (number, line) in text.lines().enumerate() {
+            let calls = HTTP_CONNECTIONS.iter().filter(|call| line.contains(**call));
+            offenders.extend(calls.map(|call| format!("{path}:{}: {call}", number + 1)));
+        }
+    }
+    assert_none(&offenders, "use fairlead-http, which compiles these once:");
 }
 
 #[test]
@@ -438,6 +541,25 @@ fn every_crate_takes_the_lints_and_versions_of_the_workspace() {
     assert_none(&offenders, "crates follow the workspace:");
 }
 
+/// With `autotests = false`, cargo silently ignores a test file that nothing names.
+#[test]
+fn every_integration_test_is_part_of_a_binary() {
+    let texts: BTreeMap<_, _> = texts().into_iter().collect();
+    let has = |path: String, wanted: &str| texts.get(&path).is_some_and(|text| text.contains(wanted));
+    let mut offenders = Vec::new();
+    for path in texts.keys().filter(|path| path.ends_with(".rs")) {
+        let Some((package, file)) = path.split_once("/tests/") else { continue };
+        let name = file.split(['/', '.']).next().unwrap_or_default();
+        let is_linked = name == "main"
+            || has(format!("{package}/tests/main.rs"), &format!("\nmod {name};"))
+            || has(format!("{package}/Cargo.toml"), &format!("[[test]]\nname = \"{name}\""));
+        if !is_linked && has(format!("{package}/Cargo.toml"), "autotests = false") {
+            offenders.push(path.clone());
+        }
+    }
+    assert_none(&offenders, "declare these as modules in their crate's tests/main.rs:");
+}
+
 #[test]
 fn every_page_is_linked_from_the_readme_or_the_architecture() {
     let texts = texts();
@@ -490,7 +612,7 @@ fn documents_stay_short_and_their_links_lead_somewhere() {
 fn the_readmes_commands_exist() {
     let read = |name: &str| fs::read_to_string(top().join(name)).expect("readable");
     let (readme, makefile) = (read("README.md"), read("Makefile"));
-    for command in ["demo", "test", "build"] {
+    for command in ["store", "demo", "test", "build"] {
         assert!(readme.contains(&format!("make {command}")), "README.md does not show `make {command}`");
         assert!(makefile.contains(&format!("\n{command}:")), "the Makefile has no `{command}`");
     }

@@ -18,8 +18,13 @@ pub(crate) struct Etcd {
     folder: tempfile::TempDir,
 }
 
+/// The port is left in TIME_WAIT: for a minute the kernel assigns it to no other test, but etcd can bind it.
 fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let _client = std::net::TcpStream::connect(address).unwrap();
+    drop(listener.accept().unwrap());
+    address.port()
 }
 
 fn free_url() -> String {

@@ -2,11 +2,11 @@
 
 use fairlead_proto::etcd::etcdserverpb::*;
 
-use crate::env::Env;
-use crate::request::*;
-use crate::show::failed;
-use crate::table::{Row, differs, ours, row, same};
-use crate::watching::{Watching, watch};
+use super::env::Env;
+use super::request::*;
+use super::show::failed;
+use super::table::{Row, differs, ours, row, same};
+use super::watching::{Watching, watch};
 
 const COMPACTED: &str = "OutOfRange: etcdserver: mvcc: required revision has been compacted";
 const FUTURE: &str = "OutOfRange: etcdserver: mvcc: required revision is a future revision";

@@ -7,11 +7,11 @@ use fairlead_proto::etcd::etcdserverpb::LeaseRevokeRequest;
 use fairlead_proto::etcd::v3electionpb::*;
 use tokio::time::timeout;
 
-use crate::env::Env;
-use crate::request::*;
-use crate::show::{failed, text};
-use crate::stream::Answers;
-use crate::table::{Answer, Row, row, same};
+use super::env::Env;
+use super::request::*;
+use super::show::{failed, text};
+use super::stream::Answers;
+use super::table::{Answer, Row, row, same};
 
 /// A candidate must still wait after this.
 const WAITS_FOR: Duration = Duration::from_millis(300);

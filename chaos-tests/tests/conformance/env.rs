@@ -17,13 +17,11 @@ use fairlead_proto::etcd::v3electionpb::election_client::ElectionClient;
 use fairlead_proto::etcd::v3lockpb::lock_client::LockClient;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::request::{delete_range, put};
-use crate::show::{Show, failed};
+use super::request::{delete_range, put};
+use super::show::{Show, failed};
 
 /// Answers as large as etcd sends.
 const DECODED_BYTES_MAX: usize = 64 << 20;
-/// How often a row's preparation is tried.
-const ENTER_TRIES_MAX: usize = 3;
 /// How long a new leader may take.
 const LEADER_WITHIN: Duration = Duration::from_secs(20);
 /// Lease ids are the row's own, this many a row.
@@ -45,22 +43,10 @@ pub(crate) struct Env {
 }
 
 impl Env {
-    /// Empties the key space through the row's member and notes the revision; tried again while a leader is missing, which
-    /// is no row's concern.
+    /// Empties the key space through the row's member and notes the revision, once there is a leader.
     pub(crate) async fn enter(cluster: &Arc<Cluster>, number: usize) -> anyhow::Result<Env> {
         let member = &cluster.members()[number % cluster.members().len()];
-        let mut tries = 0;
-        loop {
-            tries += 1;
-            match Env::try_enter(cluster, member).await {
-                Err(error) if tries < ENTER_TRIES_MAX => tracing::warn!(?error, "a row could not be entered yet"),
-                entered => return entered,
-            }
-            cluster.wait_leader(LEADER_WITHIN).await?;
-        }
-    }
-
-    async fn try_enter(cluster: &Arc<Cluster>, member: &Member) -> anyhow::Result<Env> {
+        cluster.wait_leader(LEADER_WITHIN).await?;
         let env = Env::at(cluster, member).await?;
         for lease in env.lease.clone().lease_leases(LeaseLeasesRequest {}).await?.into_inner().leases {
             // It may be expiring at this moment.

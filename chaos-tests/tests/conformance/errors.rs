@@ -7,11 +7,12 @@ use tokio::time::{Instant, sleep};
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Status};
 
-use crate::env::Env;
-use crate::request::*;
-use crate::show::failed;
-use crate::table::{Row, Table, differs, ours, row, same};
-use crate::watching::{Watching, watch};
+use super::env::Env;
+use super::request::*;
+use super::show::failed;
+use super::table::{Row, Table, differs, ours, row, same};
+use super::watching::{Watching, watch};
+use crate::settings::PATIENT;
 
 /// How long a member may take to notice that it has lost its peers.
 const NOTICED_WITHIN: Duration = Duration::from_secs(10);
@@ -248,6 +249,12 @@ pub(crate) fn limits() -> Table {
             },
         ),
     ];
-    let args = &["--max-txn-ops=2", "--max-request-bytes=1000", "--experimental-watch-progress-notify-interval=1s"];
+    let args = &[
+        PATIENT[0],
+        PATIENT[1],
+        "--max-txn-ops=2",
+        "--max-request-bytes=1000",
+        "--experimental-watch-progress-notify-interval=1s",
+    ];
     Table { title: "limits", members: 3, args, rows }
 }

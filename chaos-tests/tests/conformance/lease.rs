@@ -8,12 +8,13 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::env::Env;
-use crate::request::*;
-use crate::show::{failed, text};
-use crate::stream::Answers;
-use crate::table::{Answer, Row, Table, row, same};
-use crate::watching::{Watching, watch};
+use super::env::Env;
+use super::request::*;
+use super::show::{failed, text};
+use super::stream::Answers;
+use super::table::{Answer, Row, Table, row, same};
+use super::watching::{Watching, watch};
+use crate::settings::is_proof;
 
 const NOT_FOUND: &str = "NotFound: etcdserver: requested lease not found";
 /// Elections that a slow sync does not start. Longer ones would make every row that waits for an expiry longer.
@@ -21,8 +22,11 @@ const ARGS: &[&str] = &["--heartbeat-interval=250", "--election-timeout=2500"];
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(2500);
 /// 1.5 election timeouts in whole seconds.
 const TTL_MIN: i64 = 4;
+
 /// How long after its end a lease's keys may go: etcd looks twice a second, and the revoke waits for a sync.
-const LATE_MAX: Duration = Duration::from_secs(4);
+fn late_max() -> Duration {
+    Duration::from_millis(if is_proof() { 2_500 } else { 4_000 })
+}
 
 /// The keys attached to a lease, as `[a b]`.
 pub(crate) async fn keys(env: &Env, id: i64) -> Answer {
@@ -306,7 +310,7 @@ fn expiry_rows() -> Vec<Row> {
             stream.created(watch("a", "")).await?;
             stream.events(1).await?;
             let (lived, ttl) = (granted.elapsed(), Duration::from_secs(TTL_MIN.cast_unsigned()));
-            anyhow::ensure!((ttl..ttl + LATE_MAX).contains(&lived), "lived {lived:?}");
+            anyhow::ensure!((ttl..ttl + late_max()).contains(&lived), "lived {lived:?}");
             Ok("in time".to_owned())
         }),
         row("1.9 an expired lease is unknown", same(format!("{NOT_FOUND}, r+2 L1 ttl=0")), |env| async move {
@@ -359,7 +363,10 @@ fn expiry_rows() -> Vec<Row> {
             stream.events(1).await?;
             // The new leader starts the lease anew, by an election timeout more.
             let (lived, ttl) = (moved.elapsed(), Duration::from_secs(6));
-            anyhow::ensure!(asked.elapsed() > ttl && lived < ttl + ELECTION_TIMEOUT + LATE_MAX, "lived {lived:?} more");
+            anyhow::ensure!(
+                asked.elapsed() > ttl && lived < ttl + ELECTION_TIMEOUT + late_max(),
+                "lived {lived:?} more"
+            );
             Ok("kept, then gone".to_owned())
         }),
     ]

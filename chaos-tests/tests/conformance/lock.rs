@@ -7,10 +7,10 @@ use fairlead_proto::etcd::etcdserverpb::LeaseRevokeRequest;
 use fairlead_proto::etcd::v3lockpb::{LockRequest, UnlockRequest};
 use tokio::time::timeout;
 
-use crate::env::Env;
-use crate::request::*;
-use crate::show::{failed, text};
-use crate::table::{Answer, Row, row, same};
+use super::env::Env;
+use super::request::*;
+use super::show::{failed, text};
+use super::table::{Answer, Row, row, same};
 
 /// A waiter must still wait after this.
 const WAITS_FOR: Duration = Duration::from_millis(300);

@@ -7,12 +7,13 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tonic::transport::{Channel, Endpoint};
 
-use crate::request::{all, op_delete, op_get, op_put, op_txn, then, txn, version_is};
+use super::request::{all, op_delete, op_get, op_put, op_txn, then, txn, version_is};
+use crate::settings::PATIENT;
 
 const GENERATED: usize = 600;
 
 async fn start(target: Target, members: usize) -> anyhow::Result<(Cluster, Channel)> {
-    let mut args = vec!["--heartbeat-interval=300".to_owned(), "--election-timeout=3000".to_owned()];
+    let mut args = PATIENT.map(str::to_owned).to_vec();
     // A lone member has no election to lose.
     args.retain(|_| members > 1);
     let cluster = Cluster::start(Config { members, args, ..Config::new(target) }).await?;

@@ -2,8 +2,8 @@
 
 use fairlead_proto::etcd::etcdserverpb::WatchCreateRequest;
 
-use crate::table::{Row, differs, row, same};
-use crate::watching::{Watching, watch};
+use super::table::{Row, differs, row, same};
+use super::watching::{Watching, watch};
 
 pub(crate) fn rows() -> Vec<Row> {
     vec![

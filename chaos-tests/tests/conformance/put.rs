@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use fairlead_proto::etcd::etcdserverpb::*;
 
-use crate::request::*;
-use crate::table::{Row, row, same};
+use super::request::*;
+use super::table::{Row, row, same};
 
 const TOO_LARGE: &str = "InvalidArgument: etcdserver: request is too large";
 
@@ -99,7 +99,7 @@ fn lease_rows() -> Vec<Row> {
             let (first, second) = (env.grant(1, 60).await?, env.grant(2, 60).await?);
             env.ask_put(PutRequest { lease: first, ..put("a", "1") }).await;
             env.ask_put(PutRequest { lease: second, ..put("a", "2") }).await;
-            Ok(format!("{} {}", crate::lease::keys(&env, first).await?, crate::lease::keys(&env, second).await?))
+            Ok(format!("{} {}", super::lease::keys(&env, first).await?, super::lease::keys(&env, second).await?))
         }),
     ]
 }
@@ -132,7 +132,7 @@ fn delete_rows() -> Vec<Row> {
             let lease = env.grant(1, 60).await?;
             env.ask_put(PutRequest { lease, ..put("a", "1") }).await;
             env.delete("a").await?;
-            crate::lease::keys(&env, lease).await
+            super::lease::keys(&env, lease).await
         }),
     ]
 }

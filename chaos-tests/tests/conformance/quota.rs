@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use fairlead_proto::etcd::etcdserverpb::*;
 
-use crate::env::Env;
-use crate::request::*;
-use crate::show::failed;
-use crate::table::{Table, row, same};
+use super::env::Env;
+use super::request::*;
+use super::show::failed;
+use super::table::{Table, row, same};
 
 const NO_SPACE: &str = "ResourceExhausted: etcdserver: mvcc: database space exceeded";
 

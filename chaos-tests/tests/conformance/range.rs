@@ -3,9 +3,9 @@
 use fairlead_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use fairlead_proto::etcd::etcdserverpb::*;
 
-use crate::env::Env;
-use crate::request::*;
-use crate::table::{Answer, Row, differs, ours, row, same};
+use super::env::Env;
+use super::request::*;
+use super::table::{Answer, Row, differs, ours, row, same};
 
 /// Three keys whose orders by key, version, creation, change and value all differ.
 async fn three(env: &Env) -> anyhow::Result<()> {

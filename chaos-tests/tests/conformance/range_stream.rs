@@ -3,10 +3,10 @@
 use fairlead_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use fairlead_proto::etcd::etcdserverpb::*;
 
-use crate::env::Env;
-use crate::request::*;
-use crate::show::failed;
-use crate::table::{Answer, Expect, Row, differs, row};
+use super::env::Env;
+use super::request::*;
+use super::show::failed;
+use super::table::{Answer, Expect, Row, differs, row};
 
 fn since_3_7(ours: &str) -> Expect {
     differs(ours, "3.7", "Unimplemented: unknown method RangeStream for service etcdserverpb.KV")

@@ -2,8 +2,8 @@
 
 use fairlead_proto::etcd::etcdserverpb::*;
 
-use crate::request::*;
-use crate::table::{Row, row, same};
+use super::request::*;
+use super::table::{Row, row, same};
 
 pub(crate) fn rows() -> Vec<Row> {
     vec![

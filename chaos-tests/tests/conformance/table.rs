@@ -1,7 +1,7 @@
 //! A conformance table: rows of a name, a script and the answer both servers must give.
 //!
 //! A row's name starts with the contract's section. Its script talks to one member through the plain generated stubs and
-//! renders what it got as text ([`Show`](crate::show::Show)), with revisions relative to the row's start. Where the servers
+//! renders what it got as text ([`Show`](super::show::Show)), with revisions relative to the row's start. Where the servers
 //! differ, the row has our exact answer, etcd's, and the version that answers as we do.
 
 use std::future::Future;
@@ -17,8 +17,8 @@ use fairlead_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Endpoint;
 
-use crate::env::Env;
-use crate::request::get;
+use super::env::Env;
+use super::request::get;
 
 /// How long one row may take.
 const ROW_WITHIN: Duration = Duration::from_secs(90);

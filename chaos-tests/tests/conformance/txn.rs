@@ -4,8 +4,8 @@ use fairlead_proto::etcd::etcdserverpb::compare::{CompareResult, TargetUnion};
 use fairlead_proto::etcd::etcdserverpb::request_op::Request;
 use fairlead_proto::etcd::etcdserverpb::*;
 
-use crate::request::*;
-use crate::table::{Row, row, same};
+use super::request::*;
+use super::table::{Row, row, same};
 
 const DUPLICATE: &str = "InvalidArgument: etcdserver: duplicate key given in txn request";
 const TOO_MANY: &str = "InvalidArgument: etcdserver: too many operations in txn request";

@@ -5,10 +5,10 @@ use fairlead_proto::etcd::etcdserverpb::request_op::Request;
 use fairlead_proto::etcd::etcdserverpb::watch_create_request::FilterType;
 use fairlead_proto::etcd::etcdserverpb::*;
 
-use crate::env::Env;
-use crate::request::*;
-use crate::table::{Row, differs, row, same};
-use crate::watching::{Watching, watch};
+use super::env::Env;
+use super::request::*;
+use super::table::{Row, differs, row, same};
+use super::watching::{Watching, watch};
 
 const ALL_ABOUT_A: &str = "PUT a=1(c+1,m+1,v1); PUT a=2(c+1,m+2,v2); DELETE a=(c0,m+3,v0)";
 

@@ -9,10 +9,10 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Request;
 
-use crate::env::Env;
-use crate::request::bytes;
-use crate::show::{Show, failed};
-use crate::stream::Answers;
+use super::env::Env;
+use super::request::bytes;
+use super::show::{Show, failed};
+use super::stream::Answers;
 
 /// How long nothing must come where nothing may come.
 const QUIET_FOR: Duration = Duration::from_millis(400);

@@ -18,7 +18,8 @@ use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Endpoint;
 
-use crate::level::Level;
+use super::level::Level;
+use crate::settings::is_proof;
 
 /// How long a command or a line of one may take.
 const WITHIN: Duration = Duration::from_secs(30);
@@ -395,9 +396,12 @@ fn code(status: std::process::ExitStatus) -> String {
 }
 
 /// Checks that no write of `check perf` failed, and that it kept writing. Its own verdict judges the machine: etcdctl skips
-/// every write that it is scheduled too late for, and fails when that is one in ten.
+/// every write that it is scheduled too late for, and fails when that is one in ten. Only `make proof` requires that verdict.
 fn throughput(said: &str) -> anyhow::Result<String> {
     ensure!(!said.contains("too many errors"), "writes failed: {said}");
+    if is_proof() {
+        ensure!(said.contains("PASS: Throughput"), "etcdctl rejects the throughput: {said}");
+    }
     let rate = said.split_once(" writes/s").and_then(|(before, _)| before.rsplit(' ').next()?.parse::<u32>().ok());
     ensure!(rate.is_some_and(|rate| rate >= WRITES_PER_SECOND_MIN), "the throughput was not reached: {said}");
     Ok(format!("no errors, at least {WRITES_PER_SECOND_MIN} writes/s"))

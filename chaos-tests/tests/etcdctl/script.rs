@@ -3,7 +3,7 @@
 //! `{n1}` is a member's client URL, `{id:n1}` its id, `{peer:n1}` its peer URL, `{spare:1}` a URL on a reserved port,
 //! `{id:added}` the id of the member added last, `{lease:1}` the first lease granted, `{dir}` a folder for files.
 
-use crate::player::{Step, etcdctl, follow, lead, start};
+use super::player::{Step, etcdctl, follow, lead, start};
 
 /// Put, get with every flag, del, txn, watch, compaction, make-mirror.
 pub(crate) fn keys() -> Vec<Step> {

@@ -12,8 +12,8 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::told::{State, Told};
-use crate::writer::{CONFIG_MAPS, NAMESPACE};
+use super::told::{State, Told};
+use super::writer::{CONFIG_MAPS, NAMESPACE};
 
 /// How long informers may need to know what is there: their pauses between attempts grow to half a minute, and a proof moves
 /// a million objects.

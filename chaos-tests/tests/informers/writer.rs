@@ -7,7 +7,7 @@ use fairlead_chaos_tests::cluster::process::{Apiserver, Plane};
 use fairlead_client::rest::{Api, Client, Config, DeleteOptions, Error, ListOptions, Options, Patch, Resource};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
-use crate::told::State;
+use super::told::State;
 
 pub(crate) const CONFIG_MAPS: Resource = Resource::namespaced("", "v1", "configmaps", "ConfigMap");
 const NAMESPACES: Resource = Resource::cluster("", "v1", "namespaces", "Namespace");

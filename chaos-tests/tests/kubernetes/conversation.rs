@@ -16,7 +16,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::stage::Stage;
+use super::stage::Stage;
 
 /// How long packages may take to come, and to be built.
 const INSTALLED_WITHIN: Duration = Duration::from_secs(1_800);

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use tokio::process::Command;
 
-use crate::conversation::{self, install};
-use crate::stage::Stage;
+use super::conversation::{self, install};
+use super::stage::Stage;
 
 const SOURCE: &str = "tests/kubernetes/go";
 
@@ -18,9 +18,7 @@ pub(crate) async fn program() -> anyhow::Result<Option<PathBuf>> {
         return Ok(None);
     }
     let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join("client-go-program");
-    install(Command::new("go").args(["build", "-o"]).arg(&program).arg(".").current_dir(SOURCE))
-        .await
-        .context("go build")?;
+    install(Command::new("../scripts/go-build.sh").arg(SOURCE).arg(&program)).await.context("go build")?;
     Ok(Some(program))
 }
 

@@ -3,23 +3,30 @@
 use anyhow::Context as _;
 use tokio::process::Command;
 
-use crate::conversation::{self, install};
-use crate::stage::Stage;
+use super::conversation::{self, install};
+use super::stage::Stage;
 
 const MANIFEST: &str = "tests/kubernetes/kube-rs/Cargo.toml";
-
-fn cargo(word: &str) -> Command {
-    let mut cargo = Command::new(env!("CARGO"));
-    cargo.args([word, "--quiet", "--locked", "--manifest-path", MANIFEST]);
-    cargo
-}
+/// Not the workspace's, which is locked while other tests compile.
+const TARGET_DIR: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/kube-rs");
 
 /// Builds it, where that has not been done.
 pub(crate) async fn build() -> anyhow::Result<()> {
-    install(&mut cargo("build")).await.map(drop).context("cargo build")
+    let mut cargo = Command::new("nice");
+    cargo.args([
+        env!("CARGO"),
+        "build",
+        "--quiet",
+        "--locked",
+        "--manifest-path",
+        MANIFEST,
+        "--target-dir",
+        TARGET_DIR,
+    ]);
+    install(&mut cargo).await.map(drop).context("cargo build")
 }
 
 /// Plays the program.
 pub(crate) async fn play(stage: &Stage) -> anyhow::Result<()> {
-    conversation::play(cargo("run").arg("--"), stage).await
+    conversation::play(&mut Command::new(format!("{TARGET_DIR}/debug/kube-rs-program")), stage).await
 }

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use tokio::process::Command;
 
-use crate::conversation::{self, install};
-use crate::stage::Stage;
+use super::conversation::{self, install};
+use super::stage::Stage;
 
 /// The client of the API's level that we serve.
 const PACKAGE: &str = "kubernetes==36.0.3";

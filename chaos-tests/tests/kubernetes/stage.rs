@@ -6,8 +6,8 @@ use anyhow::Context as _;
 use fairlead_chaos_tests::cluster::process::{Apiserver, Cluster, Config, Plane, Target};
 use fairlead_client::rest::{self, Client, ListOptions, Options, Resource};
 
-/// Patient elections: no client waits for one.
-const ARGS: [&str; 2] = ["--heartbeat-interval=300", "--election-timeout=3000"];
+use crate::settings::PATIENT;
+
 const LEADER_WITHIN: Duration = Duration::from_secs(20);
 
 const CONFIG_MAPS: Resource = Resource::namespaced("", "v1", "configmaps", "ConfigMap");
@@ -21,7 +21,7 @@ pub(crate) struct Stage {
 impl Stage {
     pub(crate) async fn set() -> anyhow::Result<Stage> {
         let target = Target::fairlead()?;
-        let args = ARGS.map(str::to_owned).to_vec();
+        let args = PATIENT.map(str::to_owned).to_vec();
         let cluster = Cluster::start(Config { args, direct_peers: true, ..Config::new(target.clone()) }).await?;
         cluster.wait_leader(LEADER_WITHIN).await?;
         let plane = Plane::start(&cluster, &target, 2, &[]).await?;

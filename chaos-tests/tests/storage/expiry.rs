@@ -15,7 +15,7 @@ use fairlead_client::etcd::{Client, kv};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::start;
+use super::start;
 
 const TTL: Duration = Duration::from_secs(2);
 /// As upstream's events have it.

@@ -15,7 +15,7 @@ use fairlead_chaos_tests::cluster::process::Target;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::{LEADER_WITHIN, start};
+use super::{LEADER_WITHIN, start};
 
 /// All events, restarts included: a machine may be busy.
 const SEEN_WITHIN: Duration = Duration::from_secs(60);

@@ -9,7 +9,7 @@ use fairlead_client::typed::Api;
 use fairlead_typed::core_v1::Node;
 use rustix::process::Signal;
 
-use crate::harness::{Dev, dev_command, until};
+use super::harness::{Dev, dev_command, until};
 
 const USERS_FILE: &str = "\u{feff}# mine\r\napiVersion: v1\r\nkind: Config\r\ncurrent-context: other\r\n\
     clusters:\r\n- name: other\r\n  cluster: {server: 'https://other.invalid'}\r\n\

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -11,7 +11,7 @@ use fairlead_nodeagent::{ArchiveFile, ArchiveImage, busybox_files, write_archive
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::harness::{Background, Dev, processes, send, until};
+use super::harness::{Background, Dev, processes, send, until};
 
 /// On loopback, so that a wrong pull never leaves this machine.
 const IMAGE: &str = "localhost:1/busybox:1";
@@ -201,7 +201,8 @@ fn an_image_is_pulled_from_a_registry_on_the_hosts_loopback() {
     }
     let Some(mut cluster) = Cluster::start("1") else { return };
     let scratch = cluster.scratch.path();
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let port = fairlead_chaos_tests::cluster::process::Port::reserve().unwrap();
+    let address = port.address();
     let storage = serde_json::json!({"filesystem": {"rootdirectory": scratch.join("registry")}});
     let config =
         serde_json::json!({"version": "0.1", "log": {"level": "error"}, "storage": storage, "http": {"addr": address}});

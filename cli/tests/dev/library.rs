@@ -9,7 +9,7 @@ use fairlead_typed::apps_v1::{Deployment, DeploymentSpec};
 use fairlead_typed::core_v1::{ConfigMap, Container, Node, Pod, PodSpec, PodTemplateSpec};
 use fairlead_typed::meta_v1::{LabelSelector, ObjectMeta};
 
-use crate::harness::PATIENCE;
+use super::harness::PATIENCE;
 
 async fn run_deployment(client: &Client, replicas: i64) -> Vec<Pod> {
     let labels = [("app", "web")];

@@ -15,8 +15,8 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::containers::{cgroups_of, find, obstacle};
-use crate::harness::{Background, Dev, processes, send, until};
+use super::containers::{cgroups_of, find, obstacle};
+use super::harness::{Background, Dev, processes, send, until};
 
 const FAIRLEAD: &str = env!("CARGO_BIN_EXE_fairlead");
 const HEAL_WITHIN: Duration = Duration::from_secs(5);

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::level::level;
-use crate::transcript::Transcript;
+use super::level::level;
+use super::transcript::Transcript;
 
 /// For every command: `until_said WORDS COMMAND…` runs one that does not end by itself until it says a line with these words,
 /// and shows that line.

@@ -82,7 +82,8 @@ async fn a_lone_member_gets_ready_and_ends_in_time_when_terminated() {
             .unwrap();
         let status = member.process.wait().await.unwrap();
         assert_eq!(status.code(), Some(143));
-        // The member gives up after 1.4 s, but a slow fsync delays even that exit. This is how long `docker stop` waits.
-        assert!(asked.elapsed() < Duration::from_secs(10), "{:?}", asked.elapsed());
+        // The member gives up after 1.4 s, but a slow fsync delays even that exit. `docker stop` waits for 10 s.
+        let limit_ms = if std::env::var_os("FAIRLEAD_PROOF").is_some() { 1_500 } else { 10_000 };
+        assert!(asked.elapsed() < Duration::from_millis(limit_ms), "{:?}", asked.elapsed());
     }
 }

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use anyhow::ensure;
 use fairlead_chaos_tests::cluster::process::Target;
 
-use crate::isolation;
-use crate::layout::{Layout, TOKEN};
-use crate::mix::{Agent, Mix, Origin};
+use super::isolation;
+use super::mix::{Agent, Mix, Origin};
+use crate::upstream::layout::{Layout, TOKEN};
 
 const STORE: &str = "http://127.0.0.1:2379";
 const READY_WITHIN: Duration = Duration::from_secs(180);

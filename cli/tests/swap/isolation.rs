@@ -4,7 +4,6 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, PoisonError};
 
 use anyhow::ensure;
 
@@ -20,9 +19,6 @@ for _ in $(seq 600); do
     find $groups -depth -type d -exec rmdir {} + 2>/dev/null || sleep 0.1
 done
 exit 1"#;
-
-/// A cluster keeps a small machine busy, so they take turns.
-static TURN: Mutex<()> = Mutex::new(());
 
 /// Why no cluster can run on this machine.
 pub(crate) fn obstacle() -> Option<String> {
@@ -51,7 +47,9 @@ pub(crate) fn cgroup(directory: &Path) -> String {
 
 /// Runs one test of this program on a mix, prints its output, and returns whether it passed.
 pub(crate) fn run(test: &str, mix: &str) -> anyhow::Result<bool> {
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    // A cluster keeps a small machine busy, so they take turns, also across test processes.
+    let turn = std::fs::File::create(Path::new(env!("CARGO_TARGET_TMPDIR")).join("swap.lock"))?;
+    turn.lock()?;
     let directory = tempfile::Builder::new().prefix("fairlead-swap-").tempdir()?;
     let (log, cgroup) = (directory.path().join("test.log"), cgroup(directory.path()));
     let output = std::fs::File::create(&log)?;

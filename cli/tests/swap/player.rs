@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::layout::Layout;
-use crate::level::level;
-use crate::transcript::{Step, Transcript};
+use crate::kubectl::level::level;
+use crate::kubectl::transcript::{Step, Transcript};
+use crate::upstream::layout::Layout;
 
 /// How long a step marked `~$` may keep the same wrong output.
 const PATIENCE: Duration = Duration::from_secs(180);

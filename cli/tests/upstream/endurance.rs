@@ -11,7 +11,7 @@ use fairlead_client::etcd::{self, kv};
 use fairlead_client::rest::{Api, Event, ListOptions, Resource, Selection, Watch};
 use tokio::time::{sleep, timeout};
 
-use crate::stage::{Make, Stage};
+use super::stage::{Make, Stage};
 
 const CONFIG_MAPS: Resource = Resource::namespaced("", "v1", "configmaps", "ConfigMap");
 /// In each act.

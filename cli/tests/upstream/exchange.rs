@@ -8,7 +8,7 @@ use anyhow::ensure;
 use fairlead_chaos_tests::cluster::process::Port;
 use serde_json::Value;
 
-use crate::stage::{Make, Stage};
+use super::stage::{Make, Stage};
 
 /// One object of many kinds; `WHO` becomes the name of the apiserver that makes them.
 const OBJECTS: &str = include_str!("exchange.yaml");

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use fairlead_chaos_tests::cluster::process::{Port, Supervised};
 
-use crate::layout::TOKEN;
-use crate::stage::Stage;
+use super::layout::TOKEN;
+use super::stage::Stage;
 
 /// What it runs in.
 const WRAPPER: [&str; 8] = [

@@ -8,7 +8,7 @@ use fairlead_chaos_tests::cluster::process::{Cluster, Config, Port, Supervised, 
 use fairlead_client::rest::{self, Client, Options};
 use tokio::time::{Instant, sleep};
 
-use crate::layout::Layout;
+use super::layout::Layout;
 
 /// Patient elections: a machine that runs all this at once is slow.
 const ARGS: [&str; 2] = ["--heartbeat-interval=300", "--election-timeout=3000"];

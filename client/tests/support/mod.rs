@@ -17,8 +17,13 @@ pub(crate) fn program() -> String {
     std::env::var("FAIRLEAD_ETCD").unwrap_or_else(|_| "/usr/bin/etcd".to_owned())
 }
 
+/// The port is left in TIME_WAIT: for a minute the kernel assigns it to no other test, but etcd can bind it.
 pub(crate) fn free_address() -> SocketAddr {
-    StdListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("loopback has a free port")
+    let listener = StdListener::bind("127.0.0.1:0").expect("loopback has a free port");
+    let address = listener.local_addr().expect("it is bound");
+    let _client = std::net::TcpStream::connect(address).expect("it listens");
+    drop(listener.accept().expect("a connection is waiting"));
+    address
 }
 
 /// Generous bounds: no member is silent here, and some reads, such as a login, wait for etcd's disk.

@@ -20,6 +20,9 @@ impl Cluster {
         self.machines.run(machine, &self.issue);
         self.machines.run(machine, "mkdir -p /etc/fairlead; cp ca.crt $NAME.crt $NAME.key /etc/fairlead");
         self.machines.run(machine, &self.configure);
+        // With the default, a machine that stalls for a second can cause an election, which fails requests.
+        self.machines
+            .run(machine, "printf 'heartbeat-interval: 300\\nelection-timeout: 3000\\n' >>/etc/fairlead/store.yml");
     }
 
     fn start_three(&mut self) {
@@ -29,13 +32,13 @@ impl Cluster {
 
     fn get(&self, machine: u8, key: &str) -> String {
         let command = format!("ETCDCTL_ENDPOINTS=https://10.0.0.{machine}:2379 etcdctl get --print-value-only {key}");
-        self.machines.retry(&command).trim().to_owned()
+        self.machines.run(1, &command).trim().to_owned()
     }
 
     /// The lines of `etcdctl member list` on the first machine, once it has applied all earlier changes.
     fn member_list(&self) -> Vec<String> {
         let command = "ETCDCTL_ENDPOINTS=https://10.0.0.1:2379; etcdctl get none; etcdctl member list";
-        self.machines.retry(command).lines().map(str::to_owned).collect()
+        self.machines.run(1, command).lines().map(str::to_owned).collect()
     }
 
     fn member(&self, name: &str) -> String {
@@ -51,7 +54,7 @@ fn set_up() -> Cluster {
     (1..=3).for_each(|machine| cluster.install(machine));
     cluster.start_three();
     cluster.machines.profile = page.next("export ETCDCTL_ENDPOINTS");
-    cluster.machines.retry(&page.next("etcdctl put greeting"));
+    cluster.machines.run(1, &page.next("etcdctl put greeting"));
     assert!(!cluster.members[0].stderr().contains("unknown key"), "{}", cluster.members[0].stderr());
 
     let request = |port: u16, certificate: &str| {
@@ -68,7 +71,9 @@ fn set_up() -> Cluster {
     assert!(request(2379, "admin"));
 
     let _apiserver = cluster.machines.start(1, &page.next("fairlead apiserver"));
-    cluster.machines.retry("curl -fsS --cacert pki/ca.crt https://10.0.0.1:6443/readyz; test -s pki/admin.kubeconfig");
+    cluster
+        .machines
+        .wait_until("curl -fsS --cacert pki/ca.crt https://10.0.0.1:6443/readyz; test -s pki/admin.kubeconfig");
     cluster
 }
 
@@ -81,21 +86,20 @@ fn monitor(cluster: &Cluster) {
     // It has no series until an alarm is raised.
     missing.retain(|name| name != "etcd_debugging_server_alarms");
     let all_are_served = eventually(|| {
-        let metrics = cluster.machines.retry(&scrape);
+        let metrics = cluster.machines.run(1, &scrape);
         missing.retain(|name| !metrics.contains(&format!("# TYPE {} ", name.trim_end_matches("_bucket"))));
         missing.is_empty()
     });
     assert!(all_are_served, "{missing:?}");
-    assert!(cluster.machines.retry(&Page::open("upgrading.md").next("endpoint status")).contains("IS LEADER"));
+    assert!(cluster.machines.run(1, &Page::open("upgrading.md").next("endpoint status")).contains("IS LEADER"));
 }
 
 fn troubleshoot(cluster: &Cluster) {
     let mut page = Page::open("troubleshooting.md");
-    assert!(cluster.machines.retry(&page.next("doctor --config-file")).contains("cert-chain"));
-    assert!(cluster.machines.retry(&page.next("doctor --endpoints")).contains("cluster"));
-    // A repetition needs a revision that is not compacted yet.
+    assert!(cluster.machines.run(1, &page.next("doctor --config-file")).contains("cert-chain"));
+    assert!(cluster.machines.run(1, &page.next("doctor --endpoints")).contains("cluster"));
     let revision = "REVISION=$(etcdctl put scratch 1 -w fields | sed -n 's/^\"Revision\" : //p')";
-    let output = cluster.machines.retry(&format!("{revision}\n{}", page.next("etcdctl compaction")));
+    let output = cluster.machines.run(1, &format!("{revision}\n{}", page.next("etcdctl compaction")));
     assert!(output.contains("compacted revision"), "{output}");
 }
 
@@ -121,7 +125,8 @@ fn change_members(cluster: &mut Cluster) {
     assert_ne!(cluster.member("n3"), old);
 
     cluster.install(4);
-    cluster.machines.retry(&page.next("member add"));
+    // Changes are rejected until the members have been connected for 5 s, and a promotion until the learner has caught up.
+    cluster.machines.wait_until(&page.next("member add"));
     cluster.machines.run(4, "mv member.env /etc/fairlead");
     let mut fourth = cluster.machines.start(4, &join);
     let id = cluster.member_list().into_iter().find(|line| line.contains(".4:2380")).unwrap();
@@ -129,7 +134,7 @@ fn change_members(cluster: &mut Cluster) {
     for (command, expected) in
         [("member promote", "promoted"), ("member update", "updated"), ("member remove", "removed")]
     {
-        assert!(cluster.machines.retry(&format!("ID={id}\n{}", page.next(command))).contains(expected));
+        assert!(cluster.machines.wait_until(&format!("ID={id}\n{}", page.next(command))).contains(expected));
     }
     assert!(fourth.succeeds(), "{}", fourth.stderr());
 
@@ -147,9 +152,10 @@ fn the_production_cluster_is_set_up_monitored_changed_and_restored() {
 
     let mut backup = Page::open("backup.md");
     cluster.get(1, "greeting");
-    cluster.machines.retry(&backup.next("snapshot save"));
+    cluster.machines.run(1, &backup.next("snapshot save"));
     assert!(cluster.machines.run(1, &backup.next("snapshot status")).contains("TOTAL KEYS"));
-    cluster.machines.retry("etcdctl put later 1; ls /var/backups/fairlead/*.db");
+    cluster.machines.run(1, "etcdctl put later 1");
+    cluster.machines.wait_until("ls /var/backups/fairlead/*.db");
 
     change_members(&mut cluster);
 

@@ -30,13 +30,14 @@ fn single_machine() -> Machines {
 fn an_etcd_data_directory_is_imported_with_the_same_hash() {
     let (mut page, machines) = (Page::open("moving-from-etcd.md"), single_machine());
     let etcd = machines.start(1, "exec etcd --config-file /etc/etcd/etcd.yml");
-    machines.retry("etcdctl put greeting hello");
+    machines.wait_until("etcdctl endpoint health");
+    machines.run(1, "etcdctl put greeting hello");
     let hash = format!("REVISION=2\n{}", page.next("hashkv"));
-    let before = machines.retry(&hash);
+    let before = machines.run(1, &hash);
     drop(etcd);
     let member = machines.start(1, &page.next("fairlead store"));
     member.wait_for_log(READY);
-    assert_eq!(machines.retry(&hash), before);
+    assert_eq!(machines.run(1, &hash), before);
     machines.run(1, "test -d /var/lib/etcd/member.etcd");
 }
 

@@ -169,9 +169,9 @@ impl Machines {
         process.stdout()
     }
 
-    /// Repeats a block on the first machine until it succeeds, and returns its output.
+    /// Polls on the first machine with a block that is expected to fail until a server is ready for it, and returns its output.
     #[track_caller]
-    pub(super) fn retry(&self, block: &str) -> String {
+    pub(super) fn wait_until(&self, block: &str) -> String {
         let mut last = None;
         let succeeded = eventually(|| last.insert(self.start(1, block)).succeeds());
         let last = last.unwrap();

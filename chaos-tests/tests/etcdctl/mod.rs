@@ -10,11 +10,10 @@ mod script;
 use fairlead_chaos_tests::cluster::process::{Cluster, Config, Target};
 use player::{Step, play};
 
-/// Patient elections: the script names the leader.
-const ARGS: [&str; 3] = ["--heartbeat-interval=300", "--election-timeout=3000", "--bcrypt-cost=4"];
+use crate::settings::PATIENT;
 
 async fn cluster(target: Target) -> anyhow::Result<Cluster> {
-    let args = ARGS.iter().map(|arg| (*arg).to_owned()).collect();
+    let args = PATIENT.iter().chain(&["--bcrypt-cost=4"]).map(|arg| (*arg).to_owned()).collect();
     Ok(Cluster::start(Config { args, ..Config::new(target) }).await?)
 }
 

@@ -18,12 +18,14 @@ use fairlead_client::etcd::{Client, Options};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use crate::settings::PATIENT;
+
 /// How long a leader may take.
 const LEADER_WITHIN: Duration = Duration::from_secs(20);
 
 /// A cluster of so many members, and a client of them all.
 async fn start(target: Target, members: usize) -> anyhow::Result<(Cluster, Client)> {
-    let args = vec!["--heartbeat-interval=300".to_owned(), "--election-timeout=3000".to_owned()];
+    let args = PATIENT.map(str::to_owned).to_vec();
     let cluster = Cluster::start(Config { members, args, direct_peers: true, ..Config::new(target) }).await?;
     cluster.wait_leader(LEADER_WITHIN).await?;
     let urls = cluster.members().iter().map(|member| member.client_url());

@@ -24,8 +24,8 @@ use fairlead_client::etcd;
 use told::State;
 use writer::Writer;
 
-/// Patient elections: this is not about the store's.
-const ARGS: [&str; 2] = ["--heartbeat-interval=300", "--election-timeout=3000"];
+use crate::settings::{PATIENT, is_proof};
+
 const LEADER_WITHIN: Duration = Duration::from_secs(20);
 
 struct Size {
@@ -42,9 +42,9 @@ const PROOF: Size = Size { informers: 100, objects: 10_000, changes: 2_000, roun
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whatever_breaks_informers_end_with_the_live_state_and_ask_for_it_only_when_changes_were_lost()
 -> anyhow::Result<()> {
-    let size = if std::env::var_os("FAIRLEAD_PROOF").is_some() { PROOF } else { TEST };
+    let size = if is_proof() { PROOF } else { TEST };
     let target = Target::fairlead()?;
-    let args = ARGS.map(str::to_owned).to_vec();
+    let args = PATIENT.map(str::to_owned).to_vec();
     let cluster = Cluster::start(Config { args, direct_peers: true, ..Config::new(target.clone()) }).await?;
     cluster.wait_leader(LEADER_WITHIN).await?;
     let audit = Audit::new(cluster.dir())?;

@@ -13,16 +13,10 @@ mod complaints;
 mod endurance;
 mod exchange;
 mod join;
-mod layout;
-#[path = "../kubectl/level.rs"]
-mod level;
+pub(crate) mod layout;
 mod node;
-#[path = "../kubectl/player.rs"]
-mod player;
-mod programs;
+pub(crate) mod programs;
 mod stage;
-#[path = "../kubectl/transcript.rs"]
-mod transcript;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -30,8 +24,9 @@ use std::path::Path;
 use anyhow::ensure;
 use complaints::Complaints;
 use join::Node;
-use player::Player;
 use stage::{Make, Stage};
+
+use crate::kubectl::player::Player;
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 /// How many more runs on each apiserver must confirm a difference. A complaint that is equally likely on both is then mistaken

@@ -8,14 +8,13 @@ use std::time::Duration;
 
 use fairlead_chaos_tests::cluster::process::{Cluster, Config, Target};
 
-/// Patient elections: no script waits for one.
-const ARGS: [&str; 2] = ["--heartbeat-interval=300", "--election-timeout=3000"];
+use crate::settings::PATIENT;
 
 /// How long the first election may take.
 const LEADER_WITHIN: Duration = Duration::from_secs(20);
 
 async fn cluster(target: Target) -> anyhow::Result<Cluster> {
-    let args = ARGS.iter().map(|arg| (*arg).to_owned()).collect();
+    let args = PATIENT.iter().map(|arg| (*arg).to_owned()).collect();
     let cluster = Cluster::start(Config { args, ..Config::new(target) }).await?;
     cluster.wait_leader(LEADER_WITHIN).await?;
     Ok(cluster)

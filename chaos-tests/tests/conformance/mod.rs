@@ -26,8 +26,7 @@ mod watching;
 use fairlead_chaos_tests::cluster::process::Target;
 use table::{Table, check};
 
-/// Patient elections: the machine may be busy, and no row of these tables waits for one.
-const PATIENT: &[&str] = &["--heartbeat-interval=300", "--election-timeout=3000"];
+use crate::settings::PATIENT;
 
 /// Everything that shares one cluster with default flags; the fresh cluster's rows come first.
 fn shared() -> Table {
@@ -45,12 +44,12 @@ fn shared() -> Table {
         election::rows(),
         errors::rows(),
     ];
-    Table { title: "shared cluster", members: 3, args: PATIENT, rows: rows.into_iter().flatten().collect() }
+    Table { title: "shared cluster", members: 3, args: &PATIENT, rows: rows.into_iter().flatten().collect() }
 }
 
 /// Transactions refused at apply: see [`txn::refused_at_apply_rows`].
 fn refused(members: usize) -> Table {
-    Table { title: "refused at apply", members, args: PATIENT, rows: txn::refused_at_apply_rows() }
+    Table { title: "refused at apply", members, args: &PATIENT, rows: txn::refused_at_apply_rows() }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -11,9 +11,9 @@
 #![allow(clippy::unwrap_used, reason = "the helpers below are part of tests")]
 
 mod cluster;
-mod level;
-mod player;
-mod transcript;
+pub(crate) mod level;
+pub(crate) mod player;
+pub(crate) mod transcript;
 
 use std::path::PathBuf;
 use std::process::Command;

@@ -17,17 +17,9 @@
 
 mod cluster;
 mod isolation;
-#[path = "../upstream/layout.rs"]
-mod layout;
-#[path = "../kubectl/level.rs"]
-mod level;
 mod mix;
 mod nodes;
 mod player;
-#[path = "../upstream/programs.rs"]
-mod programs;
-#[path = "../kubectl/transcript.rs"]
-mod transcript;
 
 use std::path::Path;
 use std::time::Instant;
@@ -37,6 +29,8 @@ use cluster::Cluster;
 use mix::Mix;
 use player::Player;
 
+use crate::upstream::programs;
+
 /// Played at the same time, each in the namespace of its name, after `setup`.
 const SCRIPT: [&str; 10] =
     ["deployments", "sets", "jobs", "services", "policy", "storage", "nodes", "scheduler", "pods", "failures"];
@@ -44,12 +38,12 @@ const SCRIPT: [&str; 10] =
 #[test]
 fn the_script_gives_upstream_s_results() -> anyhow::Result<()> {
     let mixes = std::env::var("FAIRLEAD_MIXES").unwrap_or_else(|_| "ours".to_owned());
-    compare("the_script_gives_upstream_s_results", &mixes, &SCRIPT)
+    compare("swap::the_script_gives_upstream_s_results", &mixes, &SCRIPT)
 }
 
 #[test]
 fn fifty_pods_on_containerd_outlive_the_node_agent() -> anyhow::Result<()> {
-    compare("fifty_pods_on_containerd_outlive_the_node_agent", "ours-containerd", &["restart"])
+    compare("swap::fifty_pods_on_containerd_outlive_the_node_agent", "ours-containerd", &["restart"])
 }
 
 /// Runs the test of this name again in new namespaces, once per mix. There it plays the transcripts.

@@ -1,0 +1,9 @@
+//! Tests of whole clusters and of `fairlead chaos`, linked as one binary. The store's process tests are in `process`.
+
+mod chaos;
+mod chaos_controller;
+mod demo;
+mod dev;
+mod kubectl;
+mod swap;
+mod upstream;
