@@ -13,6 +13,8 @@ CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/fairlead
 export CARGO_TARGET_DIR ?= $(CACHE)/target
 export FUZZ_SECONDS ?= 600
 DIST ?= $(CACHE)/dist
+# The released commits, whose public Rust API must keep working.
+RELEASES := 469ad0c 993ad326
 
 # What developers and the demo run: crash points in, debug assertions on.
 DEV := --workspace --features failpoints --locked
@@ -29,7 +31,7 @@ scripts/setup.sh $(1)
 . scripts/rocksdb.sh "$(CARGO_TARGET_DIR)"
 endef
 
-.PHONY: help setup demo test conformance machines network patroni lint build dist distcheck verify fix proof fuzz
+.PHONY: help setup demo test conformance machines network patroni lint compat store build dist distcheck verify fix proof fuzz
 
 help: ## this list
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 20
@@ -39,13 +41,13 @@ demo: ## a whole cluster and a prompt to break it with; ARGS="--keep DIR" goes t
 	cargo build $(DEV_BINARY)
 	exec "$(BINARY)" demo $(ARGS)
 
-test: ## all tests; TEST=words runs those whose names hold them
+test: ## all tests; TEST=words runs those whose names hold them, ARGS="--only cli:tidy" one binary
 	@$(call prepare,test,debug)
 	[ ! -x "$(KUBERNETES_BIN)/kube-apiserver" ] || export FAIRLEAD_KUBERNETES_BIN=$${FAIRLEAD_KUBERNETES_BIN:-$(KUBERNETES_BIN)}
-	cargo test --no-fail-fast $(DEV) -- --show-output $(TEST) 2>&1 | scripts/test-report.sh
+	exec scripts/test.py --cargo='$(DEV)' $(ARGS) -- $(TEST)
 
 conformance: ## one kubectl script on every mix of our components and upstream's, as root; MIXES=names runs some
-	@FAIRLEAD_MIXES=$(or $(MIXES),all) $(MAKE) --no-print-directory test TEST=the_script_gives_upstream_s_results
+	@FAIRLEAD_MIXES=$(or $(MIXES),all) $(MAKE) --no-print-directory test ARGS=--only=cli:integration TEST=the_script_gives_upstream_s_results
 
 machines: ## follow the manual on three machines in network namespaces, as root; PACKAGE=FILE.deb tests that package
 	@if [ -n "$(PACKAGE)" ]; then FAIRLEAD_PACKAGE="$(PACKAGE)" exec cli/tests/machines/run.sh $(ARGS); fi
@@ -54,7 +56,7 @@ machines: ## follow the manual on three machines in network namespaces, as root;
 	FAIRLEAD_BIN="$(BINARY)" cli/tests/machines/run.sh $(ARGS)
 
 network: ## an application on three nodes with each network backend, as root; BACKENDS=names runs some
-	@FAIRLEAD_BACKENDS="$(or $(BACKENDS),vxlan host-gw ipip bgp vxlan+bridge host-gw+plugins)" $(MAKE) --no-print-directory test TEST=an_application_works_across_nodes
+	@FAIRLEAD_BACKENDS="$(or $(BACKENDS),vxlan host-gw ipip bgp vxlan+bridge host-gw+plugins)" $(MAKE) --no-print-directory test ARGS=--only=cli:integration TEST=an_application_works_across_nodes
 
 patroni: ## Patroni and PostgreSQL elect a leader and fail over through the JSON gateway
 	@$(call prepare,build,debug)
@@ -65,6 +67,18 @@ lint: ## rustfmt's check and clippy, tests included
 	@$(call prepare,build,debug)
 	scripts/lint.sh $(DEV)
 
+compat: ## check every library's public API against the releases, with cargo-semver-checks
+	@$(call prepare,compat,compat)
+	scripts/compat.py $(RELEASES)
+
+store: ## bin/etcd: the store and its commands, without Kubernetes (release profile)
+	@$(call prepare,store,release)
+	FAIRLEAD_COMMIT=$$(scripts/commit.sh) cargo build --release --locked --package fairlead-store-cli --bin etcd
+	mkdir -p bin
+	# `make build` leaves a link to bin/fairlead here.
+	rm -f bin/etcd
+	install -m 755 "$(CARGO_TARGET_DIR)/release/etcd" bin/etcd
+
 build: ## bin/fairlead, and bin/etcd, a link to it (release profile)
 	@$(call prepare,build,release)
 	FAIRLEAD_COMMIT=$$(scripts/commit.sh) cargo build --release --locked --package fairlead-cli --bin fairlead
@@ -72,9 +86,18 @@ build: ## bin/fairlead, and bin/etcd, a link to it (release profile)
 	install -m 755 "$(CARGO_TARGET_DIR)/release/fairlead" bin/fairlead
 	ln -sfn fairlead bin/etcd
 
-dist: $(if $(FROM),,build) ## a tarball, a Debian package and an OCI image in DIST (~/.cache/fairlead/dist); FROM=binary skips the build
+dist: ## tarballs, a Debian package and OCI images in DIST (~/.cache/fairlead/dist); FROM=fairlead or STORE_FROM=etcd skips the build
+ifeq ($(FROM)$(STORE_FROM),)
+	@$(call prepare,dist,dist)
+	FAIRLEAD_COMMIT=$$(scripts/commit.sh) cargo build --profile dist --locked --package fairlead-cli --package fairlead-store-cli --bin fairlead --bin etcd
+	scripts/dist.sh "$(CARGO_TARGET_DIR)/dist/fairlead" "$(DIST)"
+	scripts/dist.sh "$(CARGO_TARGET_DIR)/dist/etcd" "$(DIST)/store"
+else
 	@scripts/setup.sh dist
-	scripts/dist.sh "$(or $(FROM),bin/fairlead)" "$(DIST)"
+	[ ! -L "$(STORE_FROM)" ] || [ "$$(readlink "$(STORE_FROM)")" != fairlead ] || { echo "make: $(STORE_FROM) is a link to fairlead: run make store" >&2; exit 1; }
+	[ -z "$(FROM)" ] || scripts/dist.sh "$(FROM)" "$(DIST)"
+	[ -z "$(STORE_FROM)" ] || scripts/dist.sh "$(STORE_FROM)" "$(DIST)/store"
+endif
 
 distcheck: ## install and run what `make dist` wrote, and `cargo install`, as root; STEPS="deb image:demo" runs some
 	@scripts/setup.sh distcheck

@@ -1,0 +1,360 @@
+#!/usr/bin/env python3
+"""Builds the workspace's tests and runs them side by side. docs/testing.md describes the schedule and the report.
+
+Most integration tests wait more than they compute. So they are built first, and the unit tests compile beside them at a low
+priority. No test is run twice. A build error, a crash, a timeout and an empty selection all fail the run.
+"""
+
+import argparse
+import contextlib
+import json
+import os
+import re
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+CORES = len(os.sched_getaffinity(0))
+# Beyond one job per core, another starts only while less than this share of the CPU is used at normal priority.
+BUSY_MAX = 0.65
+SAMPLE_SECONDS = 0.5
+POLL_SECONDS = 0.05
+STOP_SECONDS = 5
+LOW_PRIORITY = 12
+REPEATED_LINES, REPEATED_WIDTH = 40, 600
+REPORTED_JOBS = 15
+
+# The patterns below match a job's name: `DIRECTORY:TARGET`, followed by the test's name if the job is a single test.
+# Binaries whose tests each start their own servers. Each of these tests gets a process.
+SPLIT = r"^(cli:(integration|process)|chaos-tests:integration)$"
+# Whole Kubernetes clusters. Their load comes in bursts that BUSY_MAX does not foresee, so at most one runs per core.
+CLUSTERS = r"^cli:integration (swap|upstream|kubectl|dev::network)::"
+# These run in simulated time, so a low priority cannot change their results.
+SIMULATED = r":simulation$"
+# Long jobs start first, in this order, so that none is left to run alone at the end.
+LONG = [
+    r" swap::the_script",
+    r" (upstream::upstream_s_(controllers|kubelet)|dev::network)",
+    CLUSTERS,
+    r" (smoke::|failover::|manual::|kubernetes::|etcdctl::etcdctl_check_perf|chaos_controller::)",
+    r"^\S+$",
+    r" (conformance|etcdctl|informers|power|demo|chaos)::",
+]
+
+
+class Job:
+    """A command with its output in a log file. It passes if it exits with 0."""
+
+    def __init__(self, name, command, directory=".", niceness=0):
+        self.name, self.command, self.directory, self.niceness = name, command, directory, niceness
+        self.process = self.log = self.started = self.error = None
+        self.wall = self.cpu = 0.0
+
+    def start(self, logs):
+        self.log = logs / (re.sub(r"\W+", "-", self.name)[:200] + ".log")
+        self.started = time.monotonic()
+        with self.log.open("wb") as log:
+            self.spawn(log, log)
+
+    def spawn(self, stdout, stderr):
+        def prepare():
+            # Not a new session: with Linux's autogroups, niceness only counts within one.
+            os.setpgid(0, 0)
+            os.nice(self.niceness)
+
+        self.process = subprocess.Popen(
+            self.command, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr, preexec_fn=prepare
+        )
+
+    def has_exited(self):
+        if self.process.returncode is not None:
+            return True
+        self.wall = time.monotonic() - self.started
+        pid, status, usage = os.wait4(self.process.pid, os.WNOHANG)
+        if pid:
+            code = self.process.returncode = os.waitstatus_to_exitcode(status)
+            self.cpu = usage.ru_utime + usage.ru_stime
+            if code and not self.error:
+                self.error = f"exit status {code}" if code > 0 else f"killed by signal {-code}"
+        return bool(pid)
+
+    def send(self, number):
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(self.process.pid, number)
+
+    def output(self):
+        return self.log.read_text(errors="replace")
+
+    def finish(self):
+        print(self.output(), end="")
+
+    def failure(self):
+        return tail(self.output())
+
+
+class Build(Job):
+    """`cargo build`. Its progress and errors go to the terminal, and its JSON messages to the log."""
+
+    def __init__(self, name, arguments, niceness=0):
+        command = ["cargo", "build", "--keep-going", "--message-format=json-render-diagnostics", *arguments]
+        super().__init__(name, command, niceness=niceness)
+        self.bytes_read = 0
+
+    def spawn(self, stdout, stderr):
+        super().spawn(stdout, None)
+
+    def new_test_binaries(self):
+        with self.log.open("rb") as log:
+            log.seek(self.bytes_read)
+            lines = [line for line in log if line.endswith(b"\n")]
+        self.bytes_read += sum(map(len, lines))
+        messages = [json.loads(line) for line in lines if line.startswith(b"{")]
+        return [message for message in messages if message.get("executable") and message["profile"]["test"]]
+
+    def finish(self):
+        pass
+
+    def failure(self):
+        return "cargo's errors are above"
+
+
+class Tests(Job):
+    """A command that prints libtest's output, with `--show-output`."""
+
+    passed = failed = 0
+    skipped = failures = ()
+
+    def finish(self):
+        output = self.output()
+        # A test that runs its binary again may print that run's summary, so only rustdoc's summaries add up.
+        results = re.findall(r"^test result: \w+\. (\d+) passed; (\d+) failed;", output, re.M)
+        for passed, failed in results if self.name == "doc" else results[-1:]:
+            self.passed += int(passed)
+            self.failed += int(failed)
+        if not results:
+            self.error = self.error or "exited without a test result"
+        failed_names = re.findall(r"^test (.*?)(?: - should panic)? \.\.\. FAILED$", output, re.M)
+        sections = r"^---- ([^\n]*) stdout ----\n(.*?)(?=^---- [^\n]* stdout ----$|^(?:successes|failures):$|\Z)"
+        printed = dict(re.findall(sections, output, re.M | re.S))
+        self.failures = [(name, printed.pop(name, output)) for name in failed_names]
+        # libtest counts a test that returns early as passed.
+        reasons = {name: re.search(r"^(?:[a-z]+: )?skipped: (.*)", text, re.M) for name, text in printed.items()}
+        self.skipped = [f"skipped {name}: {reason[1]}" for name, reason in reasons.items() if reason]
+        self.passed -= len(self.skipped)
+        if self.error:
+            self.failed = max(self.failed, 1)
+            print("\n".join(f"---- {name} ----\n{text}" for name, text in self.failures) or tail(output))
+
+    def failure(self):
+        messages = [(name, re.split(r"(?m)^[Ss]tack backtrace:$", text)[0]) for name, text in self.failures]
+        return "\n".join(f"{tail(text)}\ntest {name} ... FAILED" for name, text in messages) or super().failure()
+
+
+class Load:
+    """The share of the machine's CPU that is used at normal priority, averaged over about two seconds."""
+
+    def __init__(self):
+        self.sampled, self.ticks, self.busy = time.monotonic(), self.read(), 1.0
+
+    @staticmethod
+    def read():
+        with open("/proc/stat") as stat:
+            ticks = [int(field) for field in stat.readline().split()[1:9]]
+        _user, nice, _system, idle, *_ = ticks
+        return sum(ticks) - nice - idle, sum(ticks)
+
+    def admits_job(self):
+        """True at most once per sample, so that a new job's load can show before the next one starts."""
+        if time.monotonic() - self.sampled < SAMPLE_SECONDS:
+            return False
+        before, self.ticks, self.sampled = self.ticks, self.read(), time.monotonic()
+        busy, total = (now - then for now, then in zip(self.ticks, before))
+        self.busy += (busy / max(total, 1) - self.busy) / 4
+        return self.busy < BUSY_MAX
+
+
+class Run:
+    """Runs the steps that need cargo's lock one after another, and the tests beside them."""
+
+    def __init__(self, options):
+        metadata = json.loads(subprocess.check_output(["cargo", "metadata", "--no-deps", "--format-version=1"]))
+        self.options, self.root, self.started = options, metadata["workspace_root"], time.monotonic()
+        self.logs = Path(metadata["target_directory"], "test-logs")
+        shutil.rmtree(self.logs, ignore_errors=True)
+        self.logs.mkdir(parents=True, exist_ok=True)
+        self.step, self.steps = None, list(self.plan(metadata["packages"]))
+        self.waiting, self.running, self.finished, self.binaries = [], [], [], set()
+        self.load = Load()
+
+    def name(self, manifest, target):
+        suffix = target["name"] if target["kind"][0] in ("test", "bin") else "lib"
+        return f"{os.path.relpath(Path(manifest).parent, self.root)}:{suffix}"
+
+    def is_selected(self, name):
+        return not self.options.only or any(re.fullmatch(pattern, name) for pattern in self.options.only)
+
+    def plan(self, packages):
+        cargo = self.options.cargo
+        targets = [
+            target
+            for package in packages
+            for target in package["targets"]
+            if target["test"] and self.is_selected(self.name(package["manifest_path"], target))
+        ]
+        integration = sorted({f"--test={target['name']}" for target in targets if target["kind"] == ["test"]})
+        if integration:
+            yield Build("build programs and integration tests", [*cargo, "--bins", *integration])
+        if any(target["kind"] != ["test"] for target in targets):
+            yield Build("build unit tests", [*cargo, "--tests"], LOW_PRIORITY)
+        if self.is_selected("doc"):
+            command = ["cargo", "test", "--doc", "--no-fail-fast", *cargo, "--", "--show-output", *self.options.filter]
+            yield Tests("doc", command, niceness=LOW_PRIORITY)
+        if self.options.lint:
+            yield Job("lint", ["scripts/lint.sh", *cargo], self.root, LOW_PRIORITY)
+
+    def add(self, binary):
+        name, program = self.name(binary["manifest_path"], binary["target"]), binary["executable"]
+        if program in self.binaries or not self.is_selected(name):
+            return
+        self.binaries.add(program)
+        directory, jobs = Path(binary["manifest_path"]).parent, {name: self.options.filter}
+        if re.search(SPLIT, name):
+            listed = subprocess.check_output([program, "--list", *self.options.filter], cwd=directory, text=True)
+            jobs = {f"{name} {test}": ["--exact", test] for test in re.findall(r"^(.*): test$", listed, re.M)}
+        niceness = LOW_PRIORITY if re.search(SIMULATED, name) else 0
+        for job, arguments in jobs.items():
+            self.waiting.append(Tests(job, [program, "--show-output", *arguments], directory, niceness))
+        self.waiting.sort(key=lambda job: [not re.search(pattern, job.name) for pattern in LONG])
+
+    def advance_steps(self):
+        if not self.step and self.steps:
+            self.step = self.steps.pop(0)
+            self.step.start(self.logs)
+        if not self.step:
+            return
+        has_exited, is_build = self.step.has_exited(), isinstance(self.step, Build)
+        # Integration tests find the programs by path, so they wait until all of those are up to date.
+        if is_build and ("--bins" not in self.step.command or has_exited and not self.step.error):
+            for binary in self.step.new_test_binaries():
+                self.add(binary)
+        if has_exited:
+            if is_build and self.step.error:
+                self.steps.clear()
+            self.finish(self.step)
+            self.step = None
+
+    def advance_tests(self):
+        for job in list(self.running):
+            if not job.has_exited() and job.wall > self.options.timeout:
+                job.error = f"timed out after {self.options.timeout:.0f} s"
+                stop([job])
+            if job.has_exited():
+                self.running.remove(job)
+                self.finish(job)
+        has_capacity = self.load.admits_job() or sum(not job.niceness for job in self.running) < CORES
+        if not has_capacity or len(self.running) >= self.options.jobs:
+            return
+        clusters = sum(bool(re.search(CLUSTERS, job.name)) for job in self.running)
+        job = next((job for job in self.waiting if clusters < CORES or not re.search(CLUSTERS, job.name)), None)
+        if job:
+            self.waiting.remove(job)
+            job.start(self.logs)
+            self.running.append(job)
+
+    def finish(self, job):
+        job.finish()
+        self.finished.append(job)
+        verdict = "FAILED" if job.error else "ok"
+        if isinstance(job, Tests) and not job.error and not job.passed:
+            if not job.skipped:
+                return
+            verdict = "skipped"
+        print(f"[{time.monotonic() - self.started:4.0f} s] {verdict} {job.name} ({job.wall:.1f} s, CPU {job.cpu:.1f} s)")
+
+    def execute(self):
+        """Returns the number of the signal that interrupted the run, if one did."""
+        signals = []
+        for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
+            signal.signal(number, lambda number, _frame: signals.append(number))
+        try:
+            while not signals and (self.step or self.steps or self.waiting or self.running):
+                self.advance_steps()
+                self.advance_tests()
+                time.sleep(POLL_SECONDS)
+        finally:
+            stop([job for job in [self.step, *self.running] if job and job.process])
+        return signals[0] if signals else None
+
+    def report(self):
+        """Prints the times, the failures and the totals, and returns whether the run passed."""
+        tests = [job for job in self.finished if isinstance(job, Tests)]
+        steps = [(job.name, [job]) for job in self.finished if job not in tests]
+        binaries = {}
+        for job in tests:
+            binaries.setdefault(job.name.split()[0], []).append(job)
+        print_times(f"steps, overlapping in {time.monotonic() - self.started:.0f} s", [*steps, ("tests, summed", tests)])
+        print_times("binaries by CPU", sorted(binaries.items(), key=lambda row: -sum(job.cpu for job in row[1])))
+        print_times("longest jobs", [(job.name, [job]) for job in sorted(tests, key=lambda job: -job.wall)])
+        print(f"\nlogs: {self.logs}")
+        # Failures come last, where a truncated log still has them.
+        errors = [job for job in self.finished if job.error]
+        for job in errors:
+            print(f"\n---- {job.name} ----\n{job.failure()}")
+        for job in errors:
+            print(f"FAILED {job.name}: {job.error}")
+        skipped = sorted(line for job in tests for line in job.skipped)
+        passed, failed = sum(job.passed for job in tests), sum(job.failed for job in tests)
+        is_empty = not (passed or skipped or errors)
+        if is_empty:
+            print("FAILED: no test matches the selection")
+        print(*skipped, f"tests: {passed} passed, {failed} failed, {len(skipped)} skipped", sep="\n")
+        return not errors and not is_empty
+
+
+def stop(jobs):
+    """Terminates the jobs' process groups, and kills what is left of them after a grace period."""
+    for job in jobs:
+        job.send(signal.SIGTERM)
+    deadline = time.monotonic() + STOP_SECONDS
+    while time.monotonic() < deadline and not all(job.has_exited() for job in jobs):
+        time.sleep(POLL_SECONDS)
+    for job in jobs:
+        job.send(signal.SIGKILL)
+
+
+def tail(text):
+    return "\n".join(line[:REPEATED_WIDTH] for line in text.strip().splitlines()[-REPEATED_LINES:])
+
+
+def print_times(title, rows):
+    print(f"\n wall s   CPU s  {title}")
+    for name, jobs in rows[:REPORTED_JOBS]:
+        print(f"{sum(job.wall for job in jobs):7.0f} {sum(job.cpu for job in jobs):7.0f}  {name}")
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("--cargo", type=shlex.split, default="--workspace", help="cargo's package and feature flags")
+    parser.add_argument("--only", action="append", metavar="REGEX", help="binaries to run, such as cli:tidy, store:lib or doc")
+    parser.add_argument("--jobs", type=int, default=4 * CORES, help="the most test processes at once (%(default)s)")
+    parser.add_argument("--timeout", type=float, default="inf", metavar="SECONDS", help="the time limit of a test process")
+    parser.add_argument("--lint", action="store_true", help="run scripts/lint.sh beside the last tests")
+    parser.add_argument("filter", nargs="*", help="libtest's filters, after --")
+    options = parser.parse_args()
+    if options.jobs < 1:
+        parser.error("--jobs must be at least 1")
+    sys.stdout.reconfigure(line_buffering=True)
+    run = Run(options)
+    interrupted = run.execute()
+    if interrupted:
+        print("tests: interrupted", *(f"  was running: {job.name}" for job in run.running), sep="\n")
+        return 128 + interrupted
+    return 0 if run.report() else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
