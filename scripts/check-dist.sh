@@ -6,7 +6,9 @@
 #
 # A step is SOURCE, SOURCE:demo or SOURCE:smoke. The first installs and inspects; the others then also run the demo or
 # `chaos run smoke` (4 minutes). The sources are tarball, deb, image and cargo. The last is `cargo install --git` of this
-# checkout's HEAD, a release build from nothing that takes about an hour on two cores. Without steps, all twelve run.
+# checkout's HEAD, a release build from nothing that takes about an hour on two cores.
+# The steps store and kubeadm check the store-only tarball and image in DIRECTORY/store, and store:smoke runs the full tarball's
+# `chaos run smoke` against that binary. Without steps, all run.
 set -euo pipefail
 shopt -s inherit_errexit
 
@@ -112,9 +114,10 @@ with_containerd() {
 
 ctr() { command ctr --address /run/containerd/containerd.sock "$@"; }
 
-# container [ARGUMENT...]: on the namespace's loopback, below the caller's cgroup, with a volume for the data.
+# container [ARGUMENT...]: on the namespace's loopback, below the caller's cgroup, with volumes for data and certificates.
 container() {
-    ctr run --rm --net-host --cgroup '' --mount "type=bind,src=$work/volume,dst=/var/lib/etcd,options=rbind:rw" "$image" "$name" "$@"
+    ctr run --rm --net-host --cgroup '' --mount "type=bind,src=$work/volume,dst=/var/lib/etcd,options=rbind:rw" \
+        --mount "type=bind,src=$work/pki,dst=/etc/kubernetes/pki/etcd,options=rbind:rw" "$image" "$name" "$@"
 }
 
 eventually() {
@@ -129,7 +132,8 @@ start_containerd() {
     ip link set lo up
     # containerd's shims use /run whatever its configuration says.
     mount -t tmpfs tmpfs /run
-    mkdir -p "$work/containerd" "$work/volume"
+    rm -rf "$work/volume"
+    mkdir -p "$work/containerd" "$work/volume" "$work/pki"
     mount -t tmpfs tmpfs "$work/containerd"
     cat >"$work/containerd/config.toml" <<END
 version = 2
@@ -171,6 +175,71 @@ install_image() {
 # A shell is the first process: the demo's children must be reaped, and signals must act on them as elsewhere.
 run_image() { with_containerd container sh -c 'fairlead "$@"; exit' sh "$@"; }
 
+install_store() {
+    local etcd=$work/store/bin/etcd command
+    mkdir "$work/store"
+    tar --extract --file "$(dist=$dist/store artifact .tar.gz)" --directory "$work/store" --strip-components=1
+    expect "a stripped binary" test -z "$(readelf --sections "$etcd" | grep -E '\.symtab|\.debug_info')"
+    expect "a binary without Kubernetes" test "$("$etcd" version -o json | jq 'has("kubernetes")')" = false
+    expect "etcd's version" grep -q '^etcd Version: ' <("$etcd" --version)
+    expect "etcdutl under its name" grep -q '^etcdutl version: ' <("$work/store/bin/etcdutl" version)
+    for command in snapshot member certs doctor; do
+        expect "the command $command" grep -q "^Usage: etcd $command" <("$etcd" $command --help)
+    done
+}
+
+run_store() {
+    install_once tarball
+    run_tarball "$@" --target "store=$work/store/bin/etcd"
+}
+
+# The command, volumes and probes of the manifest that `kubeadm init phase etcd local` writes in Kubernetes 1.34.
+kubeadm_pod() {
+    local pki=/etc/kubernetes/pki/etcd node=127.0.0.2 certificate round probe run
+    local command=(
+        etcd --name=n1 --data-dir=/var/lib/etcd --initial-cluster=n1=https://$node:2380
+        --listen-client-urls=https://127.0.0.1:2379,https://$node:2379 --advertise-client-urls=https://$node:2379
+        --listen-peer-urls=https://$node:2380 --initial-advertise-peer-urls=https://$node:2380
+        --listen-metrics-urls=http://127.0.0.1:2381
+        --cert-file=$pki/server.crt --key-file=$pki/server.key --trusted-ca-file=$pki/ca.crt --client-cert-auth=true
+        --peer-cert-file=$pki/peer.crt --peer-key-file=$pki/peer.key --peer-trusted-ca-file=$pki/ca.crt --peer-client-cert-auth=true
+        --feature-gates=InitialCorruptCheck=true --snapshot-count=10000 --watch-progress-notify-interval=5s
+    )
+    for certificate in init "member "{server,peer}" --hosts=127.0.0.1,$node" "client apiserver"; do
+        container etcd certs --dir $pki $certificate </dev/null >/dev/null
+    done
+    expect "a container that runs as root" test "$(stat -c%u "$work/pki/ca.key")" = 0
+    export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=https://$node:2379 no_proxy='*'
+    export ETCDCTL_CACERT=$work/pki/ca.crt ETCDCTL_CERT=$work/pki/apiserver.crt ETCDCTL_KEY=$work/pki/apiserver.key
+    for round in first second; do
+        container "${command[@]}" </dev/null >"$work/store.log" 2>&1 &
+        run=$!
+        eventually curl -fsS http://127.0.0.1:2381/readyz || fail "the startup probe failed: $(<"$work/store.log")"
+        # Older manifests probe /health.
+        for probe in livez 'health?exclude=NOSPACE&serializable=true' 'health?serializable=false'; do
+            expect "the probe /$probe to pass" curl -fsS -o /dev/null "http://127.0.0.1:2381/$probe"
+        done
+        [ $round = second ] || etcdctl put greeting hello >/dev/null
+        expect "the value in the $round container" test "$(etcdctl get greeting --print-value-only)" = hello
+        ctr tasks kill "$name"
+        wait $run || expect "exit status 143 after SIGTERM" test $? = 143
+    done
+}
+
+install_kubeadm() {
+    local dist=$dist/store
+    expect "an archive that other tools read" skopeo inspect "oci-archive:$(artifact .oci.tar)" >/dev/null
+    with_containerd kubeadm_pod
+}
+
+declare -A installed=()
+install_once() {
+    [ -n "${installed[$1]:-}" ] || "install_$1"
+    installed[$1]=yes
+}
+
+verify_sums() { (cd "$1" && sha256sum --check --quiet SHA256SUMS) || fail "$1 has no intact artifacts: run make dist"; }
+
 demo() {
     local line
     printf '%s\n' 'kill leader' status quit | "run_$1" demo | tee "$work/demo.log"
@@ -193,21 +262,24 @@ fi
 script=$(realpath "$0") dist=$(realpath -m "$1")
 checkout=$(dirname "$(dirname "$script")")
 shift
-[ $# -gt 0 ] || set -- {tarball,deb,image,cargo}{,:demo,:smoke}
+if [ $# -eq 0 ]; then
+    set -- {tarball,deb,image,cargo}{,:demo,:smoke}
+    # `make dist FROM=` writes no store-only artifacts.
+    if [ -d "$dist/store" ]; then set -- store kubeadm store:smoke "$@"; else echo "check-dist: store and kubeadm skipped: $dist/store does not exist"; fi
+fi
 for step in "$@"; do
-    [[ $step =~ ^(tarball|deb|image|cargo)(:demo|:smoke)?$ ]] || fail "unknown step $step: see the head of $0"
+    [[ $step =~ ^((tarball|deb|image|cargo)(:demo|:smoke)?|store(:smoke)?|kubeadm)$ ]] || fail "unknown step $step: see the head of $0"
 done
-[[ ! $* =~ tarball|deb|image ]] || (cd "$dist" && sha256sum --check --quiet SHA256SUMS) || fail "$dist has no intact artifacts: run make dist"
+[[ ! $* =~ tarball|deb|image|store:smoke ]] || verify_sums "$dist"
+[[ ! $* =~ store|kubeadm ]] || verify_sums "$dist/store"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cd "$work"
 unset FAIRLEAD_BIN
 
-declare -A installed=()
 for step in "$@"; do
     source=${step%:*}
-    [ -n "${installed[$source]:-}" ] || "install_$source"
-    installed[$source]=yes
+    install_once "$source"
     [ "$step" = "$source" ] || "${step#*:}" "$source"
     echo "check-dist: $step passed"
 done

@@ -1,13 +1,12 @@
 #!/usr/bin/env bash
-# Packages a binary that was built on this machine, as a tarball, a Debian package and an OCI image archive.
+# Packages a binary that was built on this machine, as a tarball, a Debian package and an OCI image archive. The store-only
+# binary gets a tarball and an image, named fairlead-store.
 #
 # The version, the man pages and the completions come from the binary. The package's dependencies and the image's libraries are
 # this machine's, so build on the oldest system that should run them. scripts/check-dist.sh tests the results.
-# Usage: scripts/dist.sh BINARY DIRECTORY [tarball] [deb] [image]      (default: all three)
+# Usage: scripts/dist.sh BINARY DIRECTORY [tarball] [deb] [image]      (default: all that the binary gets)
 set -euo pipefail
 umask 022
-
-readonly other_names=(etcd etcdutl kube-apiserver kube-controller-manager cloud-controller-manager kube-scheduler kube-proxy kubelet)
 
 fail() {
     printf 'dist: %s\n' "$*" >&2
@@ -18,7 +17,6 @@ fail() {
 [ -x "$1" ] || fail "$1 is not an executable"
 binary=$(realpath "$1") out=$(realpath -m "$2")
 shift 2
-[ $# -gt 0 ] || set -- tarball deb image
 for kind in "$@"; do
     [[ $kind =~ ^(tarball|deb|image)$ ]] || fail "unknown artifact $kind: choose from tarball, deb and image"
 done
@@ -30,7 +28,17 @@ done
 about=$("$binary" version -o json) || fail "$binary cannot report its version"
 version=$(jq -r .version <<<"$about")
 architecture=$(dpkg --print-architecture)
-name=fairlead-$version-linux-$architecture
+if jq -e .kubernetes <<<"$about" >/dev/null; then
+    product=fairlead program=fairlead default_command='["fairlead", "store"]'
+    other_names=(etcd etcdutl kube-apiserver kube-controller-manager cloud-controller-manager kube-scheduler kube-proxy kubelet)
+    [ $# -gt 0 ] || set -- tarball deb image
+else
+    product=fairlead-store program=etcd default_command='["etcd"]'
+    other_names=(etcdutl)
+    [ $# -gt 0 ] || set -- tarball image
+    [[ $* != *deb* ]] || fail "the store-only binary has no Debian package: choose from tarball and image"
+fi
+name=$product-$version-linux-$architecture
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
 export SOURCE_DATE_EPOCH
 work=$(mktemp -d)
@@ -43,19 +51,24 @@ archive() { tar --create --sort=name --owner=0 --group=0 --numeric-owner --mtime
 # The files below a prefix such as /usr or /usr/local.
 stage() (
     local prefix=$work/prefix docs=$work/prefix/share/doc/fairlead other
-    mkdir -p "$prefix"/{bin,lib/fairlead/bin,share/{bash-completion/completions,zsh/site-functions,fish/vendor_completions.d}}
+    mkdir -p "$prefix/bin"
     objcopy --strip-debug "$binary" "$work/named"
     objcopy --only-keep-debug "$work/named" "$work/out/$name.debug"
     chmod 644 "$work/out/$name.debug"
-    objcopy --strip-all --add-gnu-debuglink="$work/out/$name.debug" "$work/named" "$prefix/bin/fairlead"
-    chmod 755 "$prefix/bin/fairlead"
+    objcopy --strip-all --add-gnu-debuglink="$work/out/$name.debug" "$work/named" "$prefix/bin/$program"
+    chmod 755 "$prefix/bin/$program"
+    install -Dm644 -t "$prefix/share/fairlead" docs/alerts.yml docs/dashboard.json
+    install -Dm644 -t "$docs" README.md ARCHITECTURE.md CONTRIBUTING.md CHANGELOG.md LICENSE
+    cp -r --no-preserve=mode docs "$docs"
+    if [ $program = etcd ]; then
+        ln -s etcd "$prefix/bin/etcdutl"
+        return
+    fi
+    mkdir -p "$prefix"/{lib/fairlead/bin,share/{bash-completion/completions,zsh/site-functions,fish/vendor_completions.d}}
     for other in "${other_names[@]}"; do ln -s ../../../bin/fairlead "$prefix/lib/fairlead/bin/$other"; done
     install -Dm644 -t "$prefix/lib/systemd/system" packaging/systemd/*.service
     install -Dm644 packaging/systemd/sysusers.conf "$prefix/lib/sysusers.d/fairlead.conf"
     install -Dm644 packaging/systemd/tmpfiles.conf "$prefix/lib/tmpfiles.d/fairlead.conf"
-    install -Dm644 -t "$prefix/share/fairlead" docs/alerts.yml docs/dashboard.json
-    install -Dm644 -t "$docs" README.md ARCHITECTURE.md CONTRIBUTING.md CHANGELOG.md LICENSE
-    cp -r --no-preserve=mode docs "$docs"
     cd "$prefix/share"
     "$binary" man man/man1
     gzip -9n man/man1/*.1
@@ -108,21 +121,27 @@ blob() {
     mv "$work/blob" "$work/oci/blobs/sha256/$digest"
 }
 
-image() {
-    local root=$work/image busybox strace file layer config manifest
+add_tools() {
+    local root=$work/image busybox strace file
     busybox=$(command -v busybox) && ! ldd "$busybox" >/dev/null 2>&1 || fail "the image needs a static busybox: run scripts/setup.sh dist"
     strace=$(command -v strace) || fail "the image needs strace: run scripts/setup.sh dist"
-    mkdir -p "$root"/{bin,etc,tmp,usr/local/bin,var/lib/etcd} "$work/oci/blobs/sha256"
-    chmod 1777 "$root/tmp"
-    ln "$work/prefix/bin/fairlead" "$root/usr/local/bin"
-    # Charts and kubeadm expect etcd there.
-    for file in "${other_names[@]}"; do ln -s fairlead "$root/usr/local/bin/$file"; done
-    for file in $(ldd "$binary" | grep -o '/[^ ]*') /etc/ssl/certs/ca-certificates.crt "$busybox"; do borrow "$file"; done
+    borrow "$busybox"
     # The chaos suite injects faults of disk syncs with it.
     for file in $(ldd "$strace" | grep -o '/[^ ]*') "$strace"; do borrow "$file"; done
     [ -e "$root/bin/strace" ] || ln -s "$strace" "$root/bin/strace"
     # The demo and the chaos suite need a shell, and health checks an HTTP client.
     for file in $("$busybox" --list); do [ -e "$root/bin/$file" ] || ln -s "$busybox" "$root/bin/$file"; done
+}
+
+image() {
+    local root=$work/image file layer config manifest
+    mkdir -p "$root"/{bin,etc,tmp,usr/local/bin,var/lib/etcd} "$work/oci/blobs/sha256"
+    chmod 1777 "$root/tmp"
+    ln "$work/prefix/bin/$program" "$root/usr/local/bin"
+    # Charts and kubeadm expect etcd there.
+    for file in "${other_names[@]}"; do ln -s $program "$root/usr/local/bin/$file"; done
+    for file in $(ldd "$binary" | grep -o '/[^ ]*') /etc/ssl/certs/ca-certificates.crt; do borrow "$file"; done
+    [ $program = etcd ] || add_tools
     install -Dm644 LICENSE "$root/usr/share/doc/fairlead/copyright"
     printf 'root:x:0:0::/:/bin/sh\nnonroot:x:65532:65532::/tmp:/bin/sh\n' >"$root/etc/passwd"
     printf 'root:x:0:\nnonroot:x:65532:\n' >"$root/etc/group"
@@ -130,19 +149,20 @@ image() {
 
     archive --directory "$root" . >"$work/layer"
     layer=$(gzip -n <"$work/layer" | blob layer.v1.tar+gzip)
-    config=$(jq -c --arg architecture "$architecture" --arg layer "sha256:$(sha256sum "$work/layer" | cut -d' ' -f1)" '{
+    config=$(jq -c --arg architecture "$architecture" --argjson command "$default_command" \
+        --arg layer "sha256:$(sha256sum "$work/layer" | cut -d' ' -f1)" '{
         architecture: $architecture, os: "linux", created: (env.SOURCE_DATE_EPOCH | tonumber | todate),
         rootfs: {type: "layers", diff_ids: [$layer]},
         config: {
-            Cmd: ["fairlead", "store"], Env: ["PATH=/usr/local/bin:/bin"], WorkingDir: "/var/lib/etcd",
+            Cmd: $command, Env: ["PATH=/usr/local/bin:/bin"], WorkingDir: "/var/lib/etcd",
             ExposedPorts: {"2379/tcp": {}, "2380/tcp": {}},
             Labels: ({version, revision: .commit} | with_entries(select(.value) | .key |= "org.opencontainers.image." + .))
         }}' <<<"$about" | blob config.v1+json)
     manifest=$(jq -nc --argjson config "$config" --argjson layer "$layer" \
         '{schemaVersion: 2, mediaType: "application/vnd.oci.image.manifest.v1+json", config: $config, layers: [$layer]}' |
         blob manifest.v1+json)
-    jq -c --arg version "$version" '{schemaVersion: 2, manifests: [. + {annotations: {
-        "io.containerd.image.name": ("localhost/fairlead:" + $version), "org.opencontainers.image.ref.name": $version}}]}' \
+    jq -c --arg version "$version" --arg image "localhost/$product:$version" '{schemaVersion: 2, manifests: [. + {annotations: {
+        "io.containerd.image.name": $image, "org.opencontainers.image.ref.name": $version}}]}' \
         <<<"$manifest" >"$work/oci/index.json"
     echo '{"imageLayoutVersion":"1.0.0"}' >"$work/oci/oci-layout"
     archive --directory "$work/oci" blobs index.json oci-layout >"$work/out/$name.oci.tar"

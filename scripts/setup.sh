@@ -3,8 +3,8 @@
 #
 # Each need is found by what is used (a program, a header), so that other ways of installing count too. Installs with apt
 # as root, or through a password-less sudo; otherwise says what is missing. Never installs a Rust toolchain: that choice
-# is yours. Usage: scripts/setup.sh [build|dist|test|proof|distcheck|patroni]   (each includes build; proof and distcheck
-# include test, the default; patroni is what scripts/patroni.sh runs, and nothing else)
+# is yours. Usage: scripts/setup.sh [store|build|compat|dist|test|proof|distcheck|patroni]   (each after store includes build;
+# proof and distcheck include test, the default; patroni is what scripts/patroni.sh runs, and nothing else)
 set -euo pipefail
 
 readonly what=${1:-test}
@@ -43,6 +43,7 @@ find_missing() {
     has_libclang || need libclang-dev
     has protoc || need protobuf-compiler
     [ -e /usr/include/google/protobuf/descriptor.proto ] || [ -e /usr/local/include/google/protobuf/descriptor.proto ] || need libprotobuf-dev
+    [ "$what" != store ] || return 0
     # The embedded container runtime, and the demo's image.
     has pkg-config || need pkg-config
     [ -e /usr/include/seccomp.h ] || need libseccomp-dev
@@ -58,7 +59,8 @@ find_missing() {
         has jq || need jq
         [ -e /etc/ssl/certs/ca-certificates.crt ] || need ca-certificates
     fi
-    [[ $what != build && $what != dist ]] || return 0
+    [ "$what" != compat ] || has python3 || need python3
+    [[ $what != build && $what != compat && $what != dist ]] || return 0
     # Tests of the node agent compare with containerd, and pull from a registry on loopback.
     has containerd || need containerd
     has runc || need runc
@@ -154,4 +156,4 @@ fi
 check_rust
 find_missing
 [ ${#missing[@]} -eq 0 ] || install_missing
-[[ $what == build || $what == dist* ]] || install_kubernetes
+[[ $what == store || $what == build || $what == compat || $what == dist* ]] || install_kubernetes
