@@ -3,6 +3,9 @@
 //! etcd's files are compiled twice: once as they are, for clients; once with `KeyValue` and `Event` replaced by their
 //! encoded bytes, for the server, which splices records that it stores in wire form.
 
+#[path = "build/share_unary.rs"]
+mod share_unary;
+
 use std::path::{Path, PathBuf};
 
 const ETCD: [&str; 3] = ["etcd/rpc.proto", "etcd/lock.proto", "etcd/election.proto"];
@@ -21,7 +24,10 @@ fn main() -> std::io::Result<()> {
         .compile_protos(&ETCD, &["protos"])?;
     builder().out_dir(folder(&out, "health")?).compile_protos(&["health/health.proto"], &["protos"])?;
     builder().out_dir(folder(&out, "kms")?).compile_protos(&["kms/kms.proto"], &["protos"])?;
-    builder().out_dir(folder(&out, "peer")?).compile_protos(&["peer/peer.proto"], &["protos"])
+    builder().out_dir(folder(&out, "peer")?).compile_protos(&["peer/peer.proto"], &["protos"])?;
+    ["etcd", "served", "health", "kms", "peer"]
+        .iter()
+        .try_for_each(|name| share_unary::rewrite(&out.join(name), "crate::unary"))
 }
 
 fn folder(out: &Path, name: &str) -> std::io::Result<PathBuf> {

@@ -7,6 +7,7 @@
 
 pub mod encoded;
 pub mod gather;
+pub mod unary;
 
 /// etcd's messages and client stubs.
 pub mod etcd {
