@@ -30,7 +30,7 @@ pub(crate) async fn channel(url: &str) -> Result<Channel, Error> {
     let endpoint = Endpoint::from_shared(url.to_owned()).map_err(failed)?;
     // As Go's client does, which has no fixed windows either.
     let endpoint = endpoint.tcp_nodelay(true).http2_adaptive_window(true);
-    endpoint.connect_timeout(CONNECT_WITHIN).timeout(ANSWER_WITHIN).connect().await.map_err(failed)
+    fairlead_http::grpc::connect(&endpoint.connect_timeout(CONNECT_WITHIN).timeout(ANSWER_WITHIN)).await.map_err(failed)
 }
 
 /// A client for keys.

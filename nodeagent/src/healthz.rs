@@ -3,9 +3,9 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use fairlead_http::server::{Handler, Server};
 use futures::StreamExt as _;
 use http::{Request, Response, StatusCode};
-use hyper_util::rt::TokioIo;
 use tokio::net::{TcpListener, TcpStream};
 
 /// Further connections wait in the listen queue.
@@ -27,7 +27,7 @@ pub(crate) async fn serve(listener: TcpListener) {
 
 async fn respond(stream: Option<TcpStream>) {
     let Some(stream) = stream else { return };
-    let service = hyper::service::service_fn(|request: Request<hyper::body::Incoming>| {
+    let service = Handler::new(|request: Request<_>| {
         let (status, body) = match request.uri().path() {
             "/healthz" | "/healthz/ping" => (StatusCode::OK, "ok"),
             _ => (StatusCode::NOT_FOUND, "404 page not found\n"),
@@ -36,8 +36,9 @@ async fn respond(stream: Option<TcpStream>) {
         *response.status_mut() = status;
         std::future::ready(Ok::<_, Infallible>(response))
     });
-    let mut builder = hyper::server::conn::http1::Builder::new();
-    let connection = builder.keep_alive(false).serve_connection(TokioIo::new(stream), service);
+    let mut server = Server::default();
+    server.http1.keep_alive(false);
+    let connection = server.serve_http1(Box::new(stream), service);
     if !matches!(tokio::time::timeout(CONNECTION_TIME_MAX, connection).await, Ok(Ok(()))) {
         tracing::debug!("a health check connection ended without a response");
     }

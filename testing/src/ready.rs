@@ -9,13 +9,12 @@ use fairlead_client::cache::InformerOptions;
 use fairlead_client::rest::{Client, ListOptions};
 use fairlead_client::tls::{Trust, client_config};
 use fairlead_client::typed::{Api, Informer};
+use fairlead_http::Body;
 use fairlead_typed::ResourceKind;
 use fairlead_typed::core_v1::{ConfigMap, Node, ServiceAccount};
 use http_body_util::BodyExt as _;
-use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -37,17 +36,17 @@ impl Pki {
         let admin = self.client("kubernetes-admin", crate::pki::MASTERS)?;
         let identity =
             fairlead_client::tls::Identity { certificate: admin.certificate.into_bytes(), key: admin.key.into_bytes() };
-        let tls = TlsConnector::from(Arc::new(client_config(trust, Some(&identity), &[b"http/1.1"]).during(CONNECT)?));
+        let tls = Arc::new(client_config(trust, Some(&identity), &[b"http/1.1"]).during(CONNECT)?);
         let mut checks = String::new();
         let poll = async {
             let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.during(CONNECT)?;
             stream.set_nodelay(true).during(CONNECT)?;
-            let stream = tls.connect(Ipv4Addr::LOCALHOST.into(), stream).await.during(CONNECT)?;
-            let (mut sender, connection) =
-                hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.during(CONNECT)?;
+            let (stream, _) =
+                fairlead_http::tls::connect(tls, Ipv4Addr::LOCALHOST.into(), Box::new(stream)).await.during(CONNECT)?;
+            let (mut sender, connection) = fairlead_http::client::http1(stream).await.during(CONNECT)?;
             let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
             loop {
-                let request = http::Request::get("/readyz").header("host", "127.0.0.1").body(String::new());
+                let request = http::Request::get("/readyz").header("host", "127.0.0.1").body(Body::empty());
                 sender.ready().await.during("request /readyz")?;
                 let response =
                     sender.send_request(request.during("request /readyz")?).await.during("request /readyz")?;

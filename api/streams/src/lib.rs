@@ -6,6 +6,7 @@
 //! Neither transport has flow control as Kubernetes uses it. Every buffer here is bounded, so a stream that is not read stops its whole
 //! connection, as it does in client-go. Serving spawns no task: dropping the future closes the connection.
 
+mod body;
 pub mod command;
 mod link;
 pub mod port_forward;
@@ -13,12 +14,7 @@ mod spdy;
 pub mod upgrade;
 mod websocket;
 
-use tokio::io::{AsyncRead, AsyncWrite};
-
-/// A byte stream in both directions.
-pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
+pub use fairlead_http::Io;
 
 #[cfg(test)]
 mod streams_test;

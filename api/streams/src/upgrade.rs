@@ -9,6 +9,7 @@ use hyper_util::rt::TokioIo;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 
 use crate::Io;
+use crate::body::BytesBody;
 
 const SPDY: &str = "SPDY/3.1";
 const STREAM_PROTOCOL: HeaderName = HeaderName::from_static("x-stream-protocol-version");
@@ -125,8 +126,9 @@ where
         Some(cause) => io::Error::other(format!("{error}: {cause}")),
         None => io::Error::other(error),
     };
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(io)).await.map_err(with_cause)?;
-    tokio::spawn(connection.with_upgrades());
+    let (mut sender, connection) = fairlead_http::client::http1(Box::new(io)).await.map_err(with_cause)?;
+    tokio::spawn(connection);
+    let request = request.map(|body| fairlead_http::Body::new(BytesBody(Box::pin(body))));
     sender.send_request(request).await.map_err(with_cause)
 }
 

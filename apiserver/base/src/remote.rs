@@ -15,14 +15,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fairlead_client::tls::{self, Identity, Trust};
+use fairlead_http::{Body, Stream};
 use http::{HeaderValue, Request, Response, Uri, header};
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
-use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use socket2::{SockRef, TcpKeepalive};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsConnector;
@@ -172,7 +171,7 @@ impl Remote {
             Error::Connect(host.to_owned(), std::io::Error::other(format!("{CALLS_MAX} calls are already in flight")))
         })?;
 
-        let (connection, response) = self.start(request.map(Full::new), host, &destination).await?;
+        let (connection, response) = self.start(request, host, &destination).await?;
         let (head, body) = response.into_parts();
         let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
         let body = body.map_err(|error| Error::Answer(host.to_owned(), error.to_string()))?;
@@ -193,25 +192,25 @@ impl Remote {
     /// Sends the request and waits for the head of the response.
     async fn start(
         &self,
-        request: Request<Full<Bytes>>,
+        request: Request<Bytes>,
         called: &str,
         destination: &Destination,
     ) -> Result<(Connection, Response<Incoming>), Error> {
         // The server may close an idle connection at any moment, also while the request is on its way.
         if let Some(mut idle) = self.pool.take(destination)
             && idle.ready().await.is_ok()
-            && let Ok(response) = idle.send_request(request.clone()).await
+            && let Ok(response) = idle.send_request(request.clone().map(Body::from)).await
         {
             return Ok((idle, response));
         }
         let address = (destination.host.as_str(), destination.port);
         let connection = match &destination.server_name {
-            Some(name) => handshake(self.connect(name, called, address).await?).await,
-            None => handshake(socket(called, address).await?).await,
+            Some(name) => handshake(Box::new(self.connect(name, called, address).await?)).await,
+            None => handshake(Box::new(socket(called, address).await?)).await,
         };
         let broke = |error| Error::Exchange(called.to_owned(), error);
         let mut connection = connection.map_err(broke)?;
-        let response = connection.send_request(request).await.map_err(broke)?;
+        let response = connection.send_request(request.map(Body::from)).await.map_err(broke)?;
         Ok((connection, response))
     }
 }
@@ -226,8 +225,8 @@ async fn socket(called: &str, address: (&str, u16)) -> Result<TcpStream, Error> 
 }
 
 /// Starts HTTP/1.1 on a stream. The connection's task ends when the returned handle is dropped.
-async fn handshake(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> hyper::Result<Connection> {
-    let (handle, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+async fn handshake(stream: Stream) -> hyper::Result<Connection> {
+    let (handle, connection) = fairlead_http::client::http1(stream).await?;
     // Its errors reach the caller through the response.
     tokio::spawn(connection);
     Ok(handle)
@@ -248,12 +247,12 @@ pub mod testing {
 
     use std::sync::Mutex;
 
+    use fairlead_http::server;
     use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
     use rustls::ServerConfig;
     use rustls::pki_types::PrivateKeyDer;
     use tokio::net::TcpListener;
     use tokio::task::JoinSet;
-    use tokio_rustls::TlsAcceptor;
 
     use super::*;
 
@@ -279,7 +278,7 @@ pub mod testing {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let tls = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
         let tls = tls.with_no_client_auth().with_single_cert(vec![cert.der().clone()], key).unwrap();
-        let (acceptor, listener) = (TlsAcceptor::from(Arc::new(tls)), TcpListener::bind("127.0.0.1:0").await.unwrap());
+        let (tls, listener) = (Arc::new(tls), TcpListener::bind("127.0.0.1:0").await.unwrap());
         let url = format!("https://localhost:{}", listener.local_addr().unwrap().port());
         let (answers, mut tasks): (Answers, _) = (Arc::new(Mutex::new(answer)), JoinSet::new());
         tasks.spawn(async move {
@@ -287,9 +286,11 @@ pub mod testing {
             loop {
                 let (socket, _) = listener.accept().await.unwrap();
                 // A client that does not trust us hangs up.
-                let Ok(stream) = acceptor.accept(socket).await else { continue };
+                let Ok((stream, _)) = fairlead_http::tls::accept(Arc::clone(&tls), Box::new(socket)).await else {
+                    continue;
+                };
                 let answers = Arc::clone(&answers);
-                let service = hyper::service::service_fn(move |request: Request<hyper::body::Incoming>| {
+                let service = server::Handler::new(move |request: Request<hyper::body::Incoming>| {
                     let answers = Arc::clone(&answers);
                     async move {
                         let (head, body) = request.into_parts();
@@ -297,13 +298,10 @@ pub mod testing {
                         let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
                         let said = (answers.lock().unwrap())(path, &body);
                         let status = if said.is_empty() { 404 } else { 200 };
-                        Ok::<_, hyper::Error>(
-                            Response::builder().status(status).body(Full::new(Bytes::from(said))).unwrap(),
-                        )
+                        Ok::<_, hyper::Error>(Response::builder().status(status).body(Body::from(said)).unwrap())
                     }
                 });
-                let served = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service);
-                connections.spawn(served);
+                connections.spawn(server::Server::default().serve_http1(stream, service));
             }
         });
         Server { url, authority: cert.pem(), _tasks: tasks }

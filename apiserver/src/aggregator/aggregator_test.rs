@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::body::{Body, to_bytes};
 use fairlead_api::object::Value;
 use fairlead_api::user::User;
+use fairlead_http::server;
 use http::header::{CONNECTION, UPGRADE};
 use http::{Request, Response, StatusCode};
 use hyper::body::Incoming;
@@ -14,7 +15,6 @@ use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
-use tokio_rustls::TlsAcceptor;
 
 use super::*;
 use crate::endpoints::testing::Server;
@@ -67,14 +67,14 @@ async fn serve() -> (u16, String) {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let tls = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let tls = tls.with_no_client_auth().with_single_cert(vec![cert.der().clone()], key).unwrap();
-    let (acceptor, listener) = (TlsAcceptor::from(Arc::new(tls)), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let (tls, listener) = (Arc::new(tls), TcpListener::bind("127.0.0.1:0").await.unwrap());
     let port = listener.local_addr().unwrap().port();
     tokio::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
-            let Ok(stream) = acceptor.accept(socket).await else { continue };
-            let http = hyper::server::conn::http1::Builder::new();
-            let service = hyper::service::service_fn(answer);
-            tokio::spawn(http.serve_connection(TokioIo::new(stream), service).with_upgrades());
+            let Ok((stream, _)) = fairlead_http::tls::accept(Arc::clone(&tls), Box::new(socket)).await else {
+                continue;
+            };
+            tokio::spawn(server::Server::default().serve_http1(stream, server::Handler::new(answer)));
         }
     });
     (port, cert.pem())
@@ -197,16 +197,15 @@ async fn connections_that_change_their_protocol_reach_the_other_server() {
     }
     let (client, server) = tokio::io::duplex(1 << 10);
     let all = Arc::clone(&setting.all);
-    let service = hyper::service::service_fn(move |request: Request<Incoming>| {
+    let service = server::Handler::new(move |request: Request<Incoming>| {
         let (all, mut request) = (Arc::clone(&all), request.map(Body::new));
         dress(&mut request);
         async move { Ok::<_, std::convert::Infallible>(all.serve(request).await) }
     });
-    let serving = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(server), service);
-    tokio::spawn(serving.with_upgrades());
+    tokio::spawn(server::Server::default().serve_http1(Box::new(server), service));
 
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(client)).await.unwrap();
-    tokio::spawn(connection.with_upgrades());
+    let (mut sender, connection) = fairlead_http::client::http1(Box::new(client)).await.unwrap();
+    tokio::spawn(connection);
     let request = Request::get("/apis/wardle.example.com/v1alpha1/echo").header("host", "x");
     let request = request.header(CONNECTION, "Upgrade").header(UPGRADE, "echo").body(Body::empty()).unwrap();
     let mut response = sender.send_request(request).await.unwrap();

@@ -5,26 +5,20 @@
 //! Source: kube-aggregator `pkg/apiserver/handler_proxy.go`, client-go `transport/round_trippers.go` (`SetAuthProxyHeaders`).
 
 use std::fmt;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::Body;
 use fairlead_api::object::{Map, Value};
 use fairlead_api::user::User;
-use futures::future::BoxFuture;
+use fairlead_http::Stream;
+use fairlead_http::client::{Connector, Pool};
 use http::header::HOST;
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Uri, Version};
 use hyper::body::Incoming;
-use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::{Connected, Connection};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use tokio::net::TcpStream;
-use tokio_rustls::client::TlsStream;
-use tower_service::Service;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
 
 use crate::objects::Objects;
 use crate::remote::{self, Remote};
@@ -76,7 +70,7 @@ pub(super) struct Backend {
     pub(super) target: Target,
     pub(super) objects: Arc<dyn Objects>,
     routing: Routing,
-    client: Result<Client<Connector, Body>, String>,
+    client: Result<Pool, String>,
 }
 
 impl Backend {
@@ -93,7 +87,7 @@ impl Backend {
                 .pool_timer(TokioTimer::new())
                 .pool_idle_timeout(IDLE_MAX)
                 .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX);
-            builder.build(Connector { remote, name })
+            Pool::new(&builder, Connector::new(move |url| connect(remote.clone(), Arc::clone(&name), url)))
         });
         Backend { target, objects, routing, client }
     }
@@ -170,66 +164,13 @@ fn escaped(key: &str) -> String {
 }
 
 /// Connects to wherever the URL says, and has the other end prove that it is the Service.
-#[derive(Clone, Debug)]
-struct Connector {
-    remote: Remote,
-    name: Arc<str>,
-}
-
-impl Service<Uri> for Connector {
-    type Response = Link;
-    type Error = remote::Error;
-    type Future = BoxFuture<'static, Result<Link, remote::Error>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), remote::Error>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, url: Uri) -> Self::Future {
-        let Connector { remote, name } = self.clone();
-        Box::pin(async move {
-            let host = url.host().unwrap_or_default().trim_start_matches('[').trim_end_matches(']');
-            let called = url.authority().map(ToString::to_string).unwrap_or_default();
-            let connecting = remote.connect(&name, &called, (host, url.port_u16().unwrap_or(PORT)));
-            match tokio::time::timeout(CONNECT_MAX, connecting).await {
-                Ok(stream) => stream.map(|stream| Link(TokioIo::new(stream))),
-                Err(_) => Err(remote::Error::TimedOut(name.to_string())),
-            }
-        })
-    }
-}
-
-/// A connection.
-#[derive(Debug)]
-struct Link(TokioIo<TlsStream<TcpStream>>);
-
-impl Connection for Link {
-    fn connected(&self) -> Connected {
-        Connected::new()
-    }
-}
-
-impl Read for Link {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        to: ReadBufCursor<'_>,
-    ) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(context, to)
-    }
-}
-
-impl Write for Link {
-    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, from: &[u8]) -> Poll<std::io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(context, from)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(context)
+async fn connect(remote: Remote, name: Arc<str>, url: Uri) -> Result<Stream, remote::Error> {
+    let host = url.host().unwrap_or_default().trim_start_matches('[').trim_end_matches(']');
+    let called = url.authority().map(ToString::to_string).unwrap_or_default();
+    let connecting = remote.connect(&name, &called, (host, url.port_u16().unwrap_or(PORT)));
+    match tokio::time::timeout(CONNECT_MAX, connecting).await {
+        Ok(stream) => Ok(Box::new(stream?)),
+        Err(_) => Err(remote::Error::TimedOut(name.to_string())),
     }
 }
 

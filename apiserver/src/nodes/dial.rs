@@ -17,7 +17,6 @@ use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, timeout};
-use tokio_rustls::TlsConnector;
 
 use crate::config::Kubelet;
 
@@ -203,8 +202,8 @@ impl Dialer {
         socket2::SockRef::from(&stream).set_tcp_keepalive(&socket2::TcpKeepalive::new().with_time(CONNECT_TIMEOUT))?;
         let Some(config) = self.tls(target.security) else { return Ok(Box::new(stream)) };
         let name = ServerName::try_from(host.clone()).map_err(io::Error::other)?;
-        let stream = TlsConnector::from(config).connect(name, stream).await;
-        Ok(Box::new(stream.map_err(|error| io::Error::other(format!("tls: {error}")))?))
+        let stream = fairlead_http::tls::connect(config, name, Box::new(stream)).await;
+        Ok(stream.map_err(|error| io::Error::other(format!("tls: {error}")))?.0)
     }
 
     /// Sends a request whose URI is a path and a query.

@@ -6,21 +6,20 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::body::Body;
+use fairlead_http::server::{self, Server};
+use fairlead_http::{Stream, tls};
 use fairlead_proto::gather::Gather;
 use http::header::CONNECTION;
 use http::{HeaderValue, Request, Response, Version};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::server::conn::auto::Builder;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::cutoff::{self, Executor, SendLimit};
+use super::cutoff::{self, SendLimit};
 use super::idle::Activity;
 use super::{Options, Tls, unread};
 use crate::authn::Peer;
@@ -55,7 +54,7 @@ const HEADER_BYTES_MAX: u32 = 1 << 20;
 pub(super) struct Serving {
     tls: Tls,
     handler: Arc<dyn Handler>,
-    http: Builder<Executor>,
+    http: Server,
     slots: Arc<Semaphore>,
     metrics: Metrics,
     draining: CancellationToken,
@@ -63,11 +62,11 @@ pub(super) struct Serving {
     cut: CancellationToken,
 }
 
-fn http(options: &Options) -> Builder<Executor> {
-    let mut builder = Builder::new(Executor);
-    builder.http1().header_read_timeout(None).max_headers(HEADER_FIELDS_MAX);
+fn http(options: &Options) -> Server {
+    let mut builder = Server::with_spawner(cutoff::spawn);
+    builder.http1.header_read_timeout(None).max_headers(HEADER_FIELDS_MAX);
     builder
-        .http2()
+        .http2
         .timer(TokioTimer::new())
         .keep_alive_interval(PING.0)
         .keep_alive_timeout(PING.1)
@@ -134,7 +133,7 @@ impl Serving {
         let address = SocketAddr::new(address.ip().to_canonical(), address.port());
         let handshake = async {
             socket.set_nodelay(true)?;
-            TlsAcceptor::from(self.tls.current()).accept(socket).await
+            tls::accept(self.tls.current(), Box::new(socket)).await
         };
         let stream = tokio::select! {
             biased;
@@ -142,7 +141,7 @@ impl Serving {
             stream = tokio::time::timeout(HANDSHAKE_MAX, handshake) => stream,
         };
         match stream {
-            Ok(Ok(stream)) => cutoff::run(self.serve(stream, address)).await,
+            Ok(Ok((stream, session))) => cutoff::run(self.serve(stream, session, address)).await,
             failed => {
                 self.metrics.requests.tls_handshake_errors.inc();
                 let error = failed.map_or("timed out".to_owned(), |failed| {
@@ -153,9 +152,8 @@ impl Serving {
         }
     }
 
-    async fn serve(&self, stream: TlsStream<TcpStream>, address: SocketAddr) {
-        let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
-        let certificates = certificates.iter().map(|certificate| certificate.to_vec()).collect();
+    async fn serve(&self, stream: Stream, session: tls::Session, address: SocketAddr) {
+        let certificates = session.peer_certificates.into_iter().map(|certificate| certificate.to_vec()).collect();
         let peer = Arc::new(Peer { address: address.to_string(), certificates });
         // Set when an answer asks the client to connect anew.
         let leave = CancellationToken::new();
@@ -164,7 +162,7 @@ impl Serving {
         let opened = Arc::clone(&socket);
         let activity = Activity::new();
         let requests = activity.clone();
-        let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
+        let service = server::Handler::new(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(Arc::clone(&peer));
             let (handler, leave, opened) = (Arc::clone(&handler), told.clone(), Arc::clone(&opened));
             let requests = requests.clone();
@@ -183,9 +181,7 @@ impl Serving {
                 Ok::<_, std::convert::Infallible>(cutoff::limited(goodbye(response, version, &leave), in_flight))
             }
         });
-        let stream = Gather::accepted(stream);
-        let serving = self.http.serve_connection_with_upgrades(TokioIo::new(stream), service);
-        let mut serving = std::pin::pin!(serving);
+        let mut serving = self.http.serve(Box::new(Gather::accepted(stream)), service);
         // Yields how long the connection may then stay idle.
         let closing = async {
             tokio::select! {
@@ -196,9 +192,9 @@ impl Serving {
         };
         let ended = tokio::select! {
             biased;
-            ended = serving.as_mut() => ended,
+            ended = &mut serving => ended,
             idle_max = closing => {
-                serving.as_mut().graceful_shutdown();
+                serving.graceful_shutdown();
                 tokio::select! {
                     ended = serving => ended,
                     () = async { tokio::time::sleep(CLOSE_MAX).await; activity.idle_for(idle_max).await } => return,

@@ -12,7 +12,8 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::body::Body;
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::Response;
 use http_body::{Body as _, Frame, SizeHint};
 use tokio::sync::oneshot;
@@ -71,14 +72,9 @@ pub(super) async fn run(task: impl Future<Output = ()>) {
     CUTOFF.scope(Cell::new(None), limited).await;
 }
 
-/// Spawns the tasks of HTTP/2 streams within [`run`].
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Executor;
-
-impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Executor {
-    fn execute(&self, stream: F) {
-        tokio::spawn(run(stream));
-    }
+/// Spawns the task of an HTTP/2 stream within [`run`].
+pub(super) fn spawn(stream: BoxFuture<'static, ()>) {
+    tokio::spawn(run(stream));
 }
 
 /// A response body under its [`SendLimit`].
@@ -102,16 +98,19 @@ pub(super) fn limited(response: Response<Body>, request: InFlight) -> Response<L
 }
 
 impl http_body::Body for Limited {
-    type Data = Chunk;
+    type Data = Bytes;
     type Error = axum::Error;
 
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Chunk>, axum::Error>>> {
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let this = self.get_mut();
         if let Some(frame) = ready!(Pin::new(&mut this.body).poll_frame(cx)) {
             if let Some(limit @ SendLimit::Stall(_)) = this.limit {
                 limit.start();
             }
-            let chunk = |bytes| Chunk { bytes, _unwritten: this.unwritten.clone() };
+            let chunk = |bytes| match &this.unwritten {
+                Some(unwritten) => Bytes::from_owner(Chunk { bytes, _unwritten: Arc::clone(unwritten) }),
+                None => bytes,
+            };
             return Poll::Ready(Some(frame.map(|frame| frame.map_data(chunk))));
         }
         (this.body, this.unwritten) = (Body::empty(), None);
@@ -139,21 +138,13 @@ impl Drop for Limited {
 }
 
 /// Bytes of a body; hyper drops them when they have been written.
-pub(super) struct Chunk {
+struct Chunk {
     bytes: Bytes,
-    _unwritten: Option<Arc<oneshot::Sender<()>>>,
+    _unwritten: Arc<oneshot::Sender<()>>,
 }
 
-impl Buf for Chunk {
-    fn remaining(&self) -> usize {
-        self.bytes.remaining()
-    }
-
-    fn chunk(&self) -> &[u8] {
-        self.bytes.chunk()
-    }
-
-    fn advance(&mut self, count: usize) {
-        self.bytes.advance(count);
+impl AsRef<[u8]> for Chunk {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
     }
 }

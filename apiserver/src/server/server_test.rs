@@ -5,10 +5,11 @@ use std::path::Path;
 
 use async_trait::async_trait;
 use axum::body::Body;
+use fairlead_http::{Stream, client};
 use http::header::CONNECTION;
 use http::{HeaderValue, Request, Response, Version as HttpVersion};
-use http_body_util::{BodyExt as _, Empty, Full};
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use http_body_util::BodyExt as _;
+use hyper_util::rt::TokioExecutor;
 use prometheus::Registry;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
@@ -16,8 +17,6 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 
 use super::*;
 use crate::authn::Peer;
@@ -113,7 +112,7 @@ impl World {
         World { folder: place, address, handler, draining, task }
     }
 
-    async fn connect(&self, ca: &Path, host: &'static str, protocol: &[u8]) -> std::io::Result<TlsStream<TcpStream>> {
+    async fn connect(&self, ca: &Path, host: &'static str, protocol: &[u8]) -> std::io::Result<Stream> {
         let mut roots = RootCertStore::empty();
         roots.add(tls::chain(ca).unwrap().remove(0)).unwrap();
         let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -125,21 +124,20 @@ impl World {
         let mut config = config.with_root_certificates(roots).with_client_cert_resolver(pair);
         config.alpn_protocols = vec![protocol.to_vec()];
         let socket = TcpStream::connect(self.address).await?;
-        TlsConnector::from(Arc::new(config)).connect(ServerName::try_from(host).unwrap(), socket).await
+        Ok(fairlead_http::tls::connect(Arc::new(config), ServerName::try_from(host).unwrap(), Box::new(socket))
+            .await?
+            .0)
     }
 
-    async fn http2(
-        &self,
-    ) -> (hyper::client::conn::http2::SendRequest<Empty<bytes::Bytes>>, JoinHandle<hyper::Result<()>>) {
+    async fn http2(&self) -> (client::Http2Sender, JoinHandle<hyper::Result<()>>) {
         let stream = self.connect(&self.folder.path().join("ca.crt"), "localhost", b"h2").await.unwrap();
-        let http = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
-        let (send, connection) = http.handshake(TokioIo::new(stream)).await.unwrap();
+        let (send, connection) = client::http2(stream).await.unwrap();
         (send, tokio::spawn(connection))
     }
 }
 
-fn get(path: &str) -> Request<Empty<bytes::Bytes>> {
-    Request::get(format!("https://localhost{path}")).body(Empty::new()).unwrap()
+fn get(path: &str) -> Request<Body> {
+    Request::get(format!("https://localhost{path}")).body(Body::empty()).unwrap()
 }
 
 #[tokio::test]
@@ -150,7 +148,7 @@ async fn clients_speak_either_http_and_show_any_certificate_that_is_theirs() {
     assert_eq!(response.version(), HttpVersion::HTTP_2);
     assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), "1");
     let stream = world.connect(&world.folder.path().join("ca.crt"), "localhost", b"http/1.1").await.unwrap();
-    let (mut http1, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
+    let (mut http1, connection) = client::http1(stream).await.unwrap();
     let connection = tokio::spawn(connection);
     assert_eq!(http1.send_request(get("/leave")).await.unwrap().version(), HttpVersion::HTTP_11);
     connection.await.unwrap().unwrap();
@@ -175,12 +173,11 @@ async fn an_answer_before_the_body_was_read_does_not_break_the_next_request() {
     let world = World::new().await;
     let ca = world.folder.path().join("ca.crt");
     let connect = || world.connect(&ca, "localhost", b"http/1.1");
-    let (mut http1, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(connect().await.unwrap())).await.unwrap();
+    let (mut http1, connection) = client::http1(connect().await.unwrap()).await.unwrap();
     tokio::spawn(connection);
     for _ in 0..3 {
         http1.ready().await.unwrap();
-        let post = Request::post("/").body(Full::new(bytes::Bytes::from(vec![b'x'; 200 * 1024]))).unwrap();
+        let post = Request::post("/").body(Body::from(vec![b'x'; 200 * 1024])).unwrap();
         let response = http1.send_request(post).await.unwrap();
         assert!(!response.headers().contains_key(CONNECTION));
         assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), "1");
@@ -243,7 +240,7 @@ async fn skip(seconds: u64) {
 
 impl World {
     /// A connection that has sent these bytes, and whose handshake the server has finished.
-    async fn sending(&self, bytes: &str) -> TlsStream<TcpStream> {
+    async fn sending(&self, bytes: &str) -> Stream {
         let mut stream = self.connect(&self.folder.path().join("ca.crt"), "localhost", b"http/1.1").await.unwrap();
         stream.write_all(bytes.as_bytes()).await.unwrap();
         self.http2().await.0.send_request(get("/")).await.unwrap();
@@ -259,7 +256,7 @@ impl World {
 }
 
 /// Reads what has arrived; returns whether the server has closed the connection.
-async fn is_closed(stream: &mut TlsStream<TcpStream>) -> bool {
+async fn is_closed(stream: &mut Stream) -> bool {
     tokio::time::timeout(Duration::from_millis(100), stream.read_to_end(&mut Vec::new())).await.is_ok()
 }
 
@@ -313,8 +310,7 @@ async fn unread_http2_stream_is_reset_at_its_deadline_and_its_connection_goes_on
     for path in ["/endless", "/one-event"] {
         let stream = world.connect(&world.folder.path().join("ca.crt"), "localhost", b"h2").await.unwrap();
         let mut http = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
-        let (mut send, connection) =
-            http.initial_stream_window_size(1_000).handshake(TokioIo::new(stream)).await.unwrap();
+        let (mut send, connection) = client::http2_with(http.initial_stream_window_size(1_000), stream).await.unwrap();
         tokio::spawn(connection);
         let released = world.next_release();
         let unread = send.send_request(get(path)).await.unwrap();
@@ -333,8 +329,7 @@ async fn stream_that_was_read_in_time_ends_cleanly_and_its_deadline_with_it() {
     let (mut http2, _) = world.http2().await;
     let body = http2.send_request(get("/one-event")).await.unwrap().into_body();
     assert_eq!(body.collect().await.unwrap().to_bytes().len(), 100_000);
-    let (mut http1, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(world.sending("").await)).await.unwrap();
+    let (mut http1, connection) = client::http1(world.sending("").await).await.unwrap();
     tokio::spawn(connection);
     let body = http1.send_request(get("/one-event")).await.unwrap().into_body();
     assert_eq!(body.collect().await.unwrap().to_bytes().len(), 100_000);

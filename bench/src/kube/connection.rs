@@ -13,16 +13,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use fairlead_client::rest::{Config, Source, chain};
 use fairlead_client::tls::{Identity, Trust, client_config};
+use fairlead_http::{Body, Stream, client, tls};
 use http::header::{ACCEPT, CONTENT_TYPE, USER_AGENT};
 use http::{Method, Request, StatusCode};
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
-use hyper::client::conn::http2::{Builder, SendRequest};
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper::client::conn::http2::Builder;
+use hyper_util::rt::TokioExecutor;
+use rustls::ClientConfig;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status};
 
@@ -46,7 +46,7 @@ const REFUSAL_CHARS_SHOWN: usize = 400;
 #[derive(Clone)]
 pub(super) struct Door {
     address: SocketAddrV4,
-    tls: TlsConnector,
+    tls: Arc<ClientConfig>,
 }
 
 impl Door {
@@ -61,28 +61,25 @@ impl Door {
         let identity = Identity { certificate: read(certificate).await?, key: read(key).await? };
         let config = client_config(Trust::Authorities(&ca), Some(&identity), &[b"h2"]);
         let config = config.map_err(Error::apiserver(WHAT))?;
-        Ok(Door { address, tls: TlsConnector::from(Arc::new(config)) })
+        Ok(Door { address, tls: Arc::new(config) })
     }
 
     pub(super) fn url(&self) -> String {
         format!("https://{}", self.address)
     }
 
-    async fn secured(&self) -> io::Result<TlsStream<TcpStream>> {
+    async fn secured(&self) -> io::Result<Stream> {
         let stream = TcpStream::connect(self.address).await?;
         stream.set_nodelay(true)?;
-        self.tls.connect(IpAddr::from(*self.address.ip()).into(), stream).await
+        Ok(tls::connect(Arc::clone(&self.tls), IpAddr::from(*self.address.ip()).into(), Box::new(stream)).await?.0)
     }
 
     pub(super) async fn connect(&self) -> Result<Connection, Error> {
         const WHAT: &str = "connect to the apiserver";
         let stream = self.secured().await.map_err(Error::apiserver(WHAT))?;
-        let (requests, driver) = Builder::new(TokioExecutor::new())
-            .initial_stream_window_size(STREAM_WINDOW)
-            .initial_connection_window_size(CONNECTION_WINDOW)
-            .handshake(TokioIo::new(stream))
-            .await
-            .map_err(Error::apiserver(WHAT))?;
+        let mut builder = Builder::new(TokioExecutor::new());
+        builder.initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
+        let (requests, driver) = client::http2_with(&builder, stream).await.map_err(Error::apiserver(WHAT))?;
         let driver = tokio::spawn(async move {
             if let Err(error) = driver.await {
                 tracing::debug!(%error, "a connection has ended");
@@ -95,7 +92,7 @@ impl Door {
 /// One connection, shared by its clones; answers that are still coming end with the last of them.
 #[derive(Clone)]
 pub(super) struct Connection {
-    requests: SendRequest<Full<Bytes>>,
+    requests: client::Http2Sender,
     origin: Arc<str>,
     _driver: Arc<AbortOnDropHandle<()>>,
 }
@@ -137,7 +134,7 @@ impl Connection {
         if !body.is_empty() {
             request = request.header(CONTENT_TYPE, JSON);
         }
-        let request = request.body(Full::from(body)).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let request = request.body(Body::from(body)).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let answer = timeout(ANSWER_WITHIN, self.requests.send_request(request)).await;
         let answer = answer.map_err(|_| Status::deadline_exceeded("no response"))?.map_err(broken)?;
         let status = answer.status();

@@ -79,7 +79,7 @@ impl Fault for NoSpace {
 }
 
 async fn defragment(url: String) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    let channel = Endpoint::from_shared(url)?.connect().await?;
+    let channel = fairlead_http::grpc::connect(&Endpoint::from_shared(url)?).await?;
     MaintenanceClient::new(channel).defragment(pb::DefragmentRequest {}).await?;
     Ok(())
 }

@@ -3,7 +3,8 @@
 //! Guarantees: nothing outside a given list is offered. A list of which nothing is supported is reported.
 //! Source: apiserver `pkg/server/options/serving.go`.
 
-use hyper_util::server::conn::auto;
+use fairlead_http::Stream;
+use fairlead_http::server::{Connection, Handler, Server};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::{ProtocolVersion, SupportedCipherSuite};
 
@@ -51,12 +52,12 @@ impl ListenerLimits {
         offered.iter().map(|protocol| protocol.to_vec()).collect()
     }
 
-    /// Applies the HTTP restrictions.
-    pub(crate) fn restrict<E>(&self, mut builder: auto::Builder<E>) -> auto::Builder<E> {
+    /// Serves a connection within the HTTP restrictions.
+    pub(crate) fn serve<'a>(&self, mut server: Server, stream: Stream, handler: Handler<'a>) -> Connection<'a> {
         if self.streams_max > 0 {
-            builder.http2().max_concurrent_streams(self.streams_max);
+            server.http2.max_concurrent_streams(self.streams_max);
         }
-        if self.http1_only { builder.http1_only() } else { builder }
+        if self.http1_only { server.serve_http1(stream, handler) } else { server.serve(stream, handler) }
     }
 
     /// The names of the flags that restrict something.

@@ -14,20 +14,18 @@ use fairlead_api::gvk::{GroupResource, GroupVersionKind};
 use fairlead_api::object::{Map, Object, Value};
 use fairlead_api::status::Status;
 use fairlead_client::rest::{self, Client, Options, Resource, chain};
+use fairlead_http::server::Handler;
 use fairlead_tls::{PrivateKey, certified_key, pem};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper_util::server::conn::auto;
+use hyper_util::rt::TokioTimer;
 use rustls::sign::SingleCertAndKey;
 use rustls::version::{TLS12, TLS13};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
-use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 use crate::{Error, ListenerLimits, Metrics, Serving};
@@ -53,7 +51,7 @@ pub struct Server {
 }
 
 struct Door {
-    tls: TlsAcceptor,
+    tls: Arc<rustls::ServerConfig>,
     limits: ListenerLimits,
     open_paths: Vec<String>,
     authentication: Option<Client>,
@@ -81,7 +79,7 @@ impl Server {
             Ok(Some(Client::new(rest::Config::of_component(Some(path), None)?, Options::default())?))
         };
         let door = Door {
-            tls: TlsAcceptor::from(Arc::new(tls(serving, &limits)?)),
+            tls: Arc::new(tls(serving, &limits)?),
             limits,
             open_paths: serving.open_paths.clone(),
             authentication: client(&serving.authentication)?,
@@ -135,23 +133,24 @@ impl Server {
 
 impl Door {
     async fn serve(self: Arc<Self>, stream: TcpStream) {
-        let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE_TIME_MAX, self.tls.accept(stream)).await else { return };
-        let mut builder = self.limits.restrict(auto::Builder::new(TokioExecutor::new()));
-        builder.http1().timer(TokioTimer::new()).header_read_timeout(HANDSHAKE_TIME_MAX);
-        builder.http2().timer(TokioTimer::new()).keep_alive_interval(HANDSHAKE_TIME_MAX);
+        let handshake = fairlead_http::tls::accept(Arc::clone(&self.tls), Box::new(stream));
+        let Ok(Ok((stream, _))) = tokio::time::timeout(HANDSHAKE_TIME_MAX, handshake).await else { return };
+        let mut server = fairlead_http::server::Server::default();
+        server.http1.timer(TokioTimer::new()).header_read_timeout(HANDSHAKE_TIME_MAX);
+        server.http2.timer(TokioTimer::new()).keep_alive_interval(HANDSHAKE_TIME_MAX);
         let requested = Notify::new();
-        let answer = service_fn(|request| {
+        let answer = Handler::new(|request| {
             requested.notify_one();
             let door = Arc::clone(&self);
             async move { Ok::<_, std::convert::Infallible>(door.answer(&request).await) }
         });
         // hyper's own timers start only once the first bytes have shown the protocol, and HTTP/2 has none for idle connections.
         let idle = async { while tokio::time::timeout(IDLE_TIME_MAX, requested.notified()).await.is_ok() {} };
-        let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), answer));
+        let mut connection = self.limits.serve(server, stream, answer);
         let ended = tokio::select! {
-            ended = connection.as_mut() => ended,
+            ended = &mut connection => ended,
             () = idle => {
-                connection.as_mut().graceful_shutdown();
+                connection.graceful_shutdown();
                 tokio::time::timeout(IDLE_TIME_MAX, connection).await.unwrap_or(Ok(()))
             }
         };
@@ -268,14 +267,16 @@ fn tls(serving: &Serving, limits: &ListenerLimits) -> Result<rustls::ServerConfi
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    use tokio_rustls::TlsConnector;
 
     use super::*;
 
+    async fn connect(server: SocketAddr, trust: &rustls::ClientConfig) -> fairlead_http::Stream {
+        let socket = Box::new(TcpStream::connect(server).await.unwrap());
+        fairlead_http::tls::connect(Arc::new(trust.clone()), "localhost".try_into().unwrap(), socket).await.unwrap().0
+    }
+
     async fn ask(server: SocketAddr, trust: &rustls::ClientConfig, path: &str) -> String {
-        let stream = TcpStream::connect(server).await.unwrap();
-        let connector = TlsConnector::from(Arc::new(trust.clone()));
-        let mut stream = connector.connect("localhost".try_into().unwrap(), stream).await.unwrap();
+        let mut stream = connect(server, trust).await;
         let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut answer = String::new();
@@ -312,9 +313,7 @@ mod tests {
         assert!(refused.starts_with("HTTP/1.1 401 ") && refused.contains(r#""reason":"Unauthorized""#), "{refused}");
 
         for first_bytes in ["", "PRI * HT", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"] {
-            let connector = TlsConnector::from(Arc::new(trust.clone()));
-            let socket = TcpStream::connect(server).await.unwrap();
-            let mut silent = connector.connect("localhost".try_into().unwrap(), socket).await.unwrap();
+            let mut silent = connect(server, &trust).await;
             silent.write_all(first_bytes.as_bytes()).await.unwrap();
             // Once a later connection has been served, the server has finished this handshake too.
             ask(server, &trust, "/healthz").await;

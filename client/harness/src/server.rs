@@ -15,6 +15,7 @@ use fairlead_api::status::Status;
 use fairlead_client::cache::Key;
 use fairlead_client::chance::Chance;
 use fairlead_client::rest::{Client, FENCE_HEADER, Options, Resource};
+use fairlead_http::server::{Handler, Server};
 use fairlead_kinds::Part;
 use fairlead_typed::core_v1::{Binding, Pod, PodCondition};
 use fairlead_typed::meta_v1::DeleteOptions;
@@ -25,7 +26,6 @@ use http::{Method, Request, Response};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
-use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::Cluster;
@@ -87,9 +87,8 @@ impl Cluster {
         let pipe = move || {
             let (ours, theirs) = tokio::io::duplex(1 << 16);
             let (cluster, killed) = (cluster.clone(), process.clone());
-            let service = hyper::service::service_fn(move |request| cluster.clone().serve(request, killed.clone()));
-            let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
-            let connection = server.serve_connection(TokioIo::new(ours), service);
+            let service = Handler::new(move |request| cluster.clone().serve(request, killed.clone()));
+            let connection = Server::default().serve_http2(Box::new(ours), service);
             tokio::spawn(process.clone().run_until_cancelled_owned(connection));
             Ok(theirs)
         };

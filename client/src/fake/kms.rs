@@ -6,13 +6,13 @@ use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use fairlead_http::server::Listener;
 use fairlead_proto::kms::key_management_service_server::{KeyManagementService, KeyManagementServiceServer};
 use fairlead_proto::kms::{
     DecryptRequest, DecryptResponse, EncryptRequest, EncryptResponse, StatusRequest, StatusResponse,
 };
-use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
+use futures::future::{BoxFuture, FutureExt as _};
 use tokio::net::UnixListener;
-use tokio_stream::wrappers::UnixListenerStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
@@ -70,11 +70,9 @@ impl Plugin {
         socket: &Path,
         end: CancellationToken,
     ) -> std::io::Result<BoxFuture<'static, std::io::Result<()>>> {
-        let listener = UnixListenerStream::new(UnixListener::bind(socket)?);
+        let listener = Listener::Unix(UnixListener::bind(socket)?);
         let service = KeyManagementServiceServer::new(self.clone());
-        let server = tonic::transport::Server::builder().add_service(service);
-        let serving = server.serve_with_incoming_shutdown(listener, end.cancelled_owned());
-        Ok(serving.map_err(std::io::Error::other).boxed())
+        Ok(listener.serve(service, &end).map(Ok).boxed())
     }
 
     fn works(&self) -> Result<(), Status> {

@@ -3,9 +3,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use hyper::server::conn::http2;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use fairlead_http::server::Handler;
+use hyper_util::rt::TokioTimer;
 use tokio::io::DuplexStream;
 use tokio_util::sync::CancellationToken;
 
@@ -58,16 +57,17 @@ impl Link {
         let (link, cut) = (self.clone(), state.connections.clone());
         // Ends with its connection, or when that is cut.
         tokio::spawn(async move {
-            let answer = service_fn(move |request| {
+            let answer = Handler::new(move |request| {
                 let link = link.clone();
                 async move {
                     let delay = lock(&link.state).delay;
                     Ok::<_, std::convert::Infallible>(link.server.answer(request, delay).await)
                 }
             });
-            let builder = http2::Builder::new(TokioExecutor::new()).timer(TokioTimer::new()).clone();
+            let mut server = fairlead_http::server::Server::default();
+            server.http2.timer(TokioTimer::new());
             tokio::select! {
-                _ = builder.serve_connection(TokioIo::new(ours), answer) => {}
+                _ = server.serve_http2(Box::new(ours), answer) => {}
                 () = cut.cancelled() => {}
             }
         });

@@ -10,6 +10,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use fairlead_http::Body;
+use fairlead_http::client::{self, Pool};
 use http::{Request, Response};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -38,7 +40,7 @@ const IDLE_TIME_MAX: Duration = Duration::from_secs(90);
 
 #[derive(Clone)]
 struct Lane {
-    client: Client<Connector, Full<Bytes>>,
+    client: Pool,
     /// As many clones as there are streams, and one.
     streams: Arc<()>,
 }
@@ -69,7 +71,7 @@ impl Lanes {
     /// Sends a request that will be answered soon.
     pub(super) async fn send(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>, legacy::Error> {
         let lane = self.lanes.lock().unwrap_or_else(PoisonError::into_inner)[0].clone();
-        lane.client.request(request).await
+        lane.client.request(request.map(Body::new)).await
     }
 
     /// Sends a request whose answer goes on and on, for as long as its place is kept.
@@ -79,7 +81,7 @@ impl Lanes {
     ) -> (Result<Response<Incoming>, legacy::Error>, Place) {
         let lane = self.roomy();
         let place = Place { _stream: lane.streams };
-        (lane.client.request(request).await, place)
+        (lane.client.request(request.map(Body::new)).await, place)
     }
 
     fn roomy(&self) -> Lane {
@@ -94,14 +96,15 @@ impl Lanes {
 }
 
 fn lane(connector: Connector) -> Lane {
-    let client = Client::builder(TokioExecutor::new())
+    let mut builder = Client::builder(TokioExecutor::new());
+    builder
         .timer(TokioTimer::new())
         .pool_timer(TokioTimer::new())
         .pool_idle_timeout(IDLE_TIME_MAX)
         .http2_initial_stream_window_size(STREAM_WINDOW)
         .http2_initial_connection_window_size(CONNECTION_WINDOW)
         .http2_keep_alive_interval(PING_INTERVAL)
-        .http2_keep_alive_timeout(PING_TIME_MAX)
-        .build(connector);
+        .http2_keep_alive_timeout(PING_TIME_MAX);
+    let client = Pool::new(&builder, client::Connector::negotiating(move |uri| connector.clone().open(uri)));
     Lane { client, streams: Arc::new(()) }
 }

@@ -42,11 +42,11 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
+    use fairlead_http::server::{Handler, Server};
     use futures::stream::{self, StreamExt as _};
     use http::header::CONTENT_LENGTH;
     use http_body_util::StreamBody;
     use hyper::body::Frame;
-    use hyper_util::rt::{TokioExecutor, TokioIo};
 
     use super::*;
     use crate::rest::{Client, Error, Options, Resource, chain};
@@ -61,16 +61,15 @@ mod tests {
     async fn endless_response(code: u16, length: Option<u64>) -> (Error, usize) {
         let requests = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&requests);
-        let service = hyper::service::service_fn(move |_| {
+        let service = move |_| {
             count.fetch_add(1, Ordering::Relaxed);
             let mut response = http::Response::builder().status(code).body(mebibytes(usize::MAX)).unwrap();
             response.headers_mut().extend(length.map(|length| (CONTENT_LENGTH, length.into())));
             std::future::ready(Ok::<_, Infallible>(response))
-        });
+        };
         let pipe = move || {
             let (ours, theirs) = tokio::io::duplex(1 << 16);
-            let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
-            tokio::spawn(server.serve_connection(TokioIo::new(theirs), service.clone()));
+            tokio::spawn(Server::default().serve_http2(Box::new(theirs), Handler::new(service.clone())));
             Ok(ours)
         };
         let client = Client::piped(Arc::new(pipe), Options::default()).unwrap();

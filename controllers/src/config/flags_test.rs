@@ -18,11 +18,11 @@ use fairlead_api::object::{Map, Object, Value};
 use fairlead_client::cache::Key;
 use fairlead_client::fake::{Link, Server};
 use fairlead_client::rest::Resource;
+use fairlead_http::server;
 use futures::{StreamExt as _, stream};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
-use hyper_util::rt::TokioIo;
 use rustls::crypto::CryptoProvider;
 use rustls::version::{TLS12, TLS13};
 use rustls::{CipherSuite, NamedGroup, SupportedProtocolVersion};
@@ -284,9 +284,8 @@ impl Scripted {
             loop {
                 let (socket, _) = listener.accept().await.unwrap();
                 let recorded = Arc::clone(&recorded);
-                let service = hyper::service::service_fn(move |request| respond(Arc::clone(&recorded), request));
-                connections
-                    .spawn(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(socket), service));
+                let service = server::Handler::new(move |request| respond(Arc::clone(&recorded), request));
+                connections.spawn(server::Server::default().serve_http1(Box::new(socket), service));
             }
         });
         Scripted { url, calls, _task: task }

@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use fairlead_api::selector::label_words::{key_problems, value_problems};
 use fairlead_client::rest::chain;
-use hyper_util::rt::TokioIo;
+use fairlead_http::Stream;
+use fairlead_http::client::Connector;
+use futures::TryFutureExt as _;
 use tokio::net::UnixStream;
-use tonic::transport::Endpoint;
+use tonic::client::Grpc;
+use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
 use crate::messages::{Empty, NodeCapabilities, NodeInfo, PluginInfo, Undo};
@@ -15,26 +18,29 @@ use crate::messages::{Empty, NodeCapabilities, NodeInfo, PluginInfo, Undo};
 pub(crate) const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(120);
 
+async fn connect(socket: &Path) -> Result<Grpc<Channel>, Status> {
+    let path = socket.to_owned();
+    let connector =
+        Connector::new(move |_| UnixStream::connect(path.clone()).map_ok(|stream| Box::new(stream) as Stream));
+    let unavailable = |error| Status::unavailable(format!("cannot connect to {}: {}", socket.display(), chain(&error)));
+    let channel = fairlead_http::grpc::connect_with(&Endpoint::from_static("http://localhost"), connector).await;
+    let mut grpc = Grpc::new(channel.map_err(unavailable)?);
+    grpc.ready().await.map_err(unavailable)?;
+    Ok(grpc)
+}
+
 /// Makes one call on a connection of its own, since a driver may be restarted at any time.
 pub(crate) async fn call<Q, A>(socket: &Path, method: &'static str, request: Q, timeout: Duration) -> Result<A, Status>
 where
     Q: prost::Message + 'static,
     A: prost::Message + Default + 'static,
 {
-    let path = socket.to_owned();
-    let connector = tower::service_fn(move |_: http::Uri| {
-        let path = path.clone();
-        async move { UnixStream::connect(path).await.map(TokioIo::new) }
-    });
-    let unavailable = |error| Status::unavailable(format!("cannot connect to {}: {}", socket.display(), chain(&error)));
     let exchange = async {
-        let channel = Endpoint::from_static("http://localhost").connect_with_connector(connector).await;
-        let mut grpc = tonic::client::Grpc::new(channel.map_err(unavailable)?);
-        grpc.ready().await.map_err(unavailable)?;
+        let mut grpc = connect(socket).await?;
         let mut request = tonic::Request::new(request);
         request.set_timeout(timeout);
         let method = http::uri::PathAndQuery::from_static(method);
-        Ok(grpc.unary(request, method, tonic_prost::ProstCodec::default()).await?.into_inner())
+        Ok(fairlead_proto::unary::call(&mut grpc, request, method).await?.into_inner())
     };
     let late = |_| Err(Status::deadline_exceeded(format!("no response within {} s", timeout.as_secs())));
     tokio::time::timeout(timeout, exchange).await.unwrap_or_else(late)

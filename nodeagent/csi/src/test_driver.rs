@@ -5,8 +5,9 @@ use std::fs;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
+use fairlead_http::server::Listener;
 use tokio::net::UnixListener;
-use tokio_stream::wrappers::UnixListenerStream;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 use tonic::body::Body;
@@ -123,13 +124,12 @@ impl TestDriver {
         fs::create_dir_all(root.join("plugins_registry")).unwrap();
         let servers = [endpoint, root.join("plugins_registry").join(file)].map(|path| {
             let (plugin, log) = (plugin.clone(), log.clone());
-            let service = tower::service_fn(move |request| {
-                let response = respond(plugin.clone(), log.clone(), request);
+            let service = tower::service_fn(move |request: http::Request<_>| {
+                let response = respond(plugin.clone(), log.clone(), request.map(Body::new));
                 async move { Ok::<_, Infallible>(response.await) }
             });
-            let incoming = UnixListenerStream::new(UnixListener::bind(path).unwrap());
-            let server = tonic::transport::Server::builder().serve_with_incoming(service, incoming);
-            AbortOnDropHandle::new(tokio::spawn(async move { server.await.unwrap() }))
+            let listener = Listener::Unix(UnixListener::bind(path).unwrap());
+            AbortOnDropHandle::new(tokio::spawn(listener.serve(service, &CancellationToken::new())))
         });
         TestDriver { log, _servers: servers }
     }

@@ -2,6 +2,7 @@
 
 use fairlead_cri::v1;
 use fairlead_harness::parse;
+use fairlead_http::server::Listener;
 use fairlead_proto::health::health_check_response::ServingStatus;
 use fairlead_proto::health::{HealthCheckRequest, HealthCheckResponse, health_server};
 use fairlead_typed::IntOrString;
@@ -234,8 +235,8 @@ impl health_server::Health for OneService {
 async fn a_grpc_probe_asks_for_its_service() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let action = GRPCAction::default().with_port(i64::from(listener.local_addr().unwrap().port()));
-    let router = tonic::transport::Server::builder().add_service(health_server::HealthServer::new(OneService));
-    let server = tokio::spawn(router.serve_with_incoming(tonic::transport::server::TcpIncoming::from(listener)));
+    let service = health_server::HealthServer::new(OneService);
+    let server = tokio::spawn(Listener::Tcp(listener).serve(service, &tokio_util::sync::CancellationToken::new()));
     let check = async |service: &str| {
         handler::grpc(&action.clone().with_service(service), &Container::default(), "127.0.0.1").await
     };

@@ -2,17 +2,15 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use fairlead_client::rest::chain;
 use fairlead_client::tls::{Trust, client_config};
+use fairlead_http::{Body, Stream, client, tls};
 use fairlead_proto::health::health_check_response::ServingStatus;
 use fairlead_proto::health::{HealthCheckRequest, health_client::HealthClient};
 use fairlead_typed::IntOrString;
 use fairlead_typed::core_v1::{Container, GRPCAction, HTTPGetAction, TCPSocketAction};
 use http::header::{ACCEPT, CONNECTION, HOST, LOCATION, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Uri};
-use http_body_util::Empty;
-use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 
@@ -54,8 +52,7 @@ pub(crate) async fn grpc(action: &GRPCAction, container: &Container, pod_ip: &st
     let authority = authority(container, "", pod_ip, Some(IntOrString::Int(action.port())))?;
     let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{authority}"));
     let endpoint = endpoint.and_then(|endpoint| endpoint.user_agent(PROBE_AGENT)).map_err(|error| chain(&error))?;
-    let channel = endpoint
-        .connect()
+    let channel = fairlead_http::grpc::connect(&endpoint)
         .await
         .map_err(|error| format!("failed to connect service {authority:?}: {}", chain(&error)))?;
     let request = HealthCheckRequest { service: action.service().unwrap_or_default().into() };
@@ -84,19 +81,18 @@ async fn get(uri: &Uri, headers: &HeaderMap) -> Result<Response<()>, String> {
     let is_secure = uri.scheme_str() == Some("https");
     let host = uri.host().unwrap_or_default();
     let authority = format!("{host}:{}", uri.port_u16().unwrap_or(if is_secure { 443 } else { 80 }));
-    let mut stream: Box<dyn fairlead_cri::Connection> = Box::new(connect(&authority).await?);
+    let mut stream: Stream = Box::new(connect(&authority).await?);
     if is_secure {
         // A pod's certificate is not issued for its address.
         let config = client_config(Trust::Everybody, None, &[b"http/1.1"]).map_err(|error| chain(&error))?;
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(|error| chain(&error))?;
-        let secured = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, stream).await;
-        stream = Box::new(secured.map_err(|error| chain(&error))?);
+        (stream, _) = tls::connect(Arc::new(config), name, stream).await.map_err(|error| chain(&error))?;
     }
-    let request = Request::get(uri.path_and_query().map_or("/", |target| target.as_str())).body(Empty::<Bytes>::new());
+    let request = Request::get(uri.path_and_query().map_or("/", |target| target.as_str())).body(Body::empty());
     let mut request = request.map_err(|error| chain(&error))?;
     *request.headers_mut() = headers.clone();
     request.headers_mut().entry(HOST).or_insert(HeaderValue::from_str(&authority).map_err(|error| chain(&error))?);
-    let handshake = hyper::client::conn::http1::Builder::new().title_case_headers(true).handshake(TokioIo::new(stream));
+    let handshake = client::http1_with(hyper::client::conn::http1::Builder::new().title_case_headers(true), stream);
     let (mut sender, connection) = handshake.await.map_err(|error| chain(&error))?;
     let _connection = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(connection));
     sender.send_request(request).await.map(|response| response.map(drop)).map_err(|error| chain(&error))

@@ -13,7 +13,8 @@ use std::time::Duration;
 use fairlead_cri::v1::image_service_client::ImageServiceClient;
 use fairlead_cri::v1::runtime_service_client::RuntimeServiceClient;
 use fairlead_cri::{Error, Event};
-use hyper_util::rt::TokioIo;
+use fairlead_http::client::Connector;
+use fairlead_http::{Stream, grpc};
 use tokio::net::UnixStream;
 use tokio::sync::broadcast;
 use tokio_util::task::AbortOnDropHandle;
@@ -42,15 +43,15 @@ impl Remote {
         let socket = socket.as_ref();
         let socket: Arc<Path> =
             socket.to_str().and_then(|url| url.strip_prefix("unix://")).map_or(socket, Path::new).into();
-        let connector = tower::service_fn(move |_: http::Uri| {
+        let connector = Connector::new(move |_| {
             let socket = Arc::clone(&socket);
             async move {
                 let stream = UnixStream::connect(&socket).await;
                 let named = |error| std::io::Error::other(format!("dial unix {}: {error}", socket.display()));
-                stream.map(TokioIo::new).map_err(named)
+                stream.map(|stream| Box::new(stream) as Stream).map_err(named)
             }
         });
-        let channel = Endpoint::from_static("http://localhost").connect_with_connector_lazy(connector);
+        let channel = grpc::connect_lazy_with(&Endpoint::from_static("http://localhost"), connector);
         let events = broadcast::Sender::new(EVENT_QUEUE);
         let watching = tokio::spawn(events::watch(runtime_client(&channel), events.clone()));
         Remote { channel, request_timeout: REQUEST_TIMEOUT, events, _watching: AbortOnDropHandle::new(watching) }

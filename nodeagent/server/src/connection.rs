@@ -7,15 +7,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use fairlead_http::server::{Handler, Server};
+use fairlead_http::tls;
+use hyper_util::rt::TokioTimer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Sleep, sleep, timeout};
-use tokio_rustls::TlsAcceptor;
 
 use crate::{Shared, routes};
 
@@ -57,18 +56,18 @@ async fn serve(shared: Arc<Shared>, stream: TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     socket2::SockRef::from(&stream).set_tcp_keepalive(&socket2::TcpKeepalive::new().with_time(KEEPALIVE))?;
     let stream = WriteTimeout { stream, limit: shared.idle_timeout(), stalled: None };
-    let acceptor = TlsAcceptor::from(Arc::clone(&shared.tls.current(&shared.settings).config));
-    let stream = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await??;
-    let certificates = Arc::new(stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec());
+    let config = Arc::clone(&shared.tls.current(&shared.settings).config);
+    let (stream, session) = timeout(HANDSHAKE_TIMEOUT, tls::accept(config, Box::new(stream))).await??;
+    let certificates = Arc::new(session.peer_certificates);
     // An upgraded connection goes on in this task, so that it stays within the limit and ends with the server.
     let (sessions, mut upgraded) = mpsc::channel(1);
-    let service = service_fn(move |request| {
+    let service = Handler::new(move |request| {
         let (shared, certificates, sessions) = (Arc::clone(&shared), Arc::clone(&certificates), sessions.clone());
         async move { Ok::<_, Infallible>(routes::handle(&shared, &certificates, request, &sessions).await) }
     });
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).max_buf_size(HEADER_BYTES_MAX);
-    http.serve_connection(TokioIo::new(stream), service).with_upgrades().await.map_err(io::Error::other)?;
+    let mut server = Server::default();
+    server.http1.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).max_buf_size(HEADER_BYTES_MAX);
+    server.serve_http1(stream, service).await.map_err(io::Error::other)?;
     if let Ok(session) = upgraded.try_recv() {
         session.await;
     }

@@ -23,7 +23,6 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
-use tokio_rustls::TlsConnector;
 
 use crate::{Authorization, Host, NodeUsage, Server, ServingCertificate, Settings};
 
@@ -145,7 +144,8 @@ impl Node {
     ) -> std::io::Result<Response<Incoming>> {
         let config = client_config(Trust::Authorities(self.ca.0.pem().as_bytes()), identity, &[]).unwrap();
         let stream = TcpStream::connect(self.address).await?;
-        let stream = TlsConnector::from(Arc::new(config)).connect("localhost".try_into().unwrap(), stream).await?;
+        let (stream, _) =
+            fairlead_http::tls::connect(Arc::new(config), "localhost".try_into().unwrap(), Box::new(stream)).await?;
         let mut request = Request::get(path).body(String::new()).unwrap();
         *request.headers_mut() = headers;
         upgrade::send(stream, request).await

@@ -16,7 +16,9 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use fairlead_http::server::Listener;
 use http::{Method, Request, StatusCode};
+use tokio_util::sync::CancellationToken;
 
 use crate::failpoints::{Error, Failpoints};
 
@@ -40,7 +42,10 @@ pub fn serve(address: &str, failpoints: Arc<Failpoints>) -> io::Result<SocketAdd
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let door = router(failpoints);
     std::thread::Builder::new().name("failpoints".into()).spawn(move || {
-        let served = runtime.block_on(async { axum::serve(tokio::net::TcpListener::from_std(listener)?, door).await });
+        let served = runtime.block_on(async {
+            Listener::Tcp(tokio::net::TcpListener::from_std(listener)?).serve(door, &CancellationToken::new()).await;
+            io::Result::Ok(())
+        });
         if let Err(error) = served {
             tracing::error!(%error, "the failpoint HTTP server has stopped");
         }

@@ -4,17 +4,9 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use tokio::io::{AsyncRead, AsyncWrite};
+pub use fairlead_http::{Io, Stream};
 
 use super::tls::Certificate;
-
-/// A byte stream of any kind: TCP, unix socket, TLS over either.
-pub trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
-
-/// A byte stream whose kind no longer matters.
-pub type Stream = Box<dyn Io>;
 
 /// The other end's address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use fairlead_http::{client, grpc};
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use tokio::net::{TcpStream, UnixStream};
@@ -98,7 +99,8 @@ impl Connector {
     /// A channel that dials when it is first used.
     #[must_use]
     pub fn channel(&self, url: &Url) -> Channel {
-        self.endpoint(url).connect_with_connector_lazy(self.dial(url))
+        let dial = self.dial(url);
+        grpc::connect_lazy_with(&self.endpoint(url), client::Connector::new(move |_| dial.clone().connect()))
     }
 }
 
@@ -137,15 +139,14 @@ impl Dial {
             );
             return Err(Error::Handshake { url, source });
         };
-        let stream = tls.connect(server_name.as_deref().unwrap_or(url.host()), stream).await.map_err(|source| {
+        tls.connect(server_name.as_deref().unwrap_or(url.host()), stream).await.map_err(|source| {
             let mut warned = warned.lock().expect("no holder of the lock panics");
             if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
                 *warned = Some(Instant::now());
                 tracing::warn!(%url, error = handshake_error::describe(&source), "TLS handshake with peer failed");
             }
             Error::Handshake { url, source }
-        })?;
-        Ok(Box::new(stream))
+        })
     }
 }
 

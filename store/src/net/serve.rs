@@ -15,13 +15,13 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::response::Response;
+use fairlead_http::server::{self, Server};
 use fairlead_proto::gather::Gather;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::Request;
 use hyper::body::Incoming;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper_util::server::conn::auto::Builder;
+use hyper_util::rt::TokioTimer;
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -144,7 +144,7 @@ struct Shared {
     options: Options,
     extras: Extras,
     router: Router,
-    http: Builder<TokioExecutor>,
+    http: Server,
     slots: Arc<Semaphore>,
     handshakes: Semaphore,
     shutdown: CancellationToken,
@@ -166,11 +166,11 @@ enum Rejected {
     NoTls,
 }
 
-fn http_builder(options: &Options) -> Builder<TokioExecutor> {
-    let mut builder = Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADERS_SECONDS_MAX);
+fn http_builder(options: &Options) -> Server {
+    let mut builder = Server::default();
+    builder.http1.timer(TokioTimer::new()).header_read_timeout(HEADERS_SECONDS_MAX);
     builder
-        .http2()
+        .http2
         .timer(TokioTimer::new())
         .auto_date_header(false)
         .keep_alive_interval(options.keepalive_interval)
@@ -339,7 +339,7 @@ async fn serve_http(shared: &Arc<Shared>, stream: Stream, connection: Connection
     };
     let remote = connection.remote;
     let whitelist = if connection.is_tls { &[] } else { extras.policy.host_whitelist.as_slice() };
-    let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
+    let service = server::Handler::boxed(move |mut request: Request<Incoming>| {
         if let Some(rejection) = host_whitelist::rejection(whitelist, &request) {
             return std::future::ready(Ok(rejection)).boxed();
         }
@@ -359,14 +359,13 @@ async fn serve_http(shared: &Arc<Shared>, stream: Stream, connection: Connection
         min_time => Box::new(PingLimit::new(stream, remote, min_time)),
     };
     let opening_max = Duration::from_secs(shared.options.limits.first_byte_seconds_max);
-    let stream = TokioIo::new(Repaired::new(Gather::accepted(stream)).opening_within(opening_max));
-    let serving = shared.http.serve_connection_with_upgrades(stream, service);
-    let mut serving = std::pin::pin!(serving);
+    let stream = Box::new(Repaired::new(Gather::accepted(stream)).opening_within(opening_max));
+    let mut serving = shared.http.serve(stream, service);
     let ended = tokio::select! {
         biased;
-        ended = serving.as_mut() => ended,
+        ended = &mut serving => ended,
         () = shared.shutdown.cancelled() => {
-            serving.as_mut().graceful_shutdown();
+            serving.graceful_shutdown();
             serving.await
         }
     };

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use fairlead_http::server::Listener;
 use fairlead_proto::peer::forward_server::{Forward, ForwardServer};
 use fairlead_proto::peer::{
     LeaseRemainingReply, LeaseRemainingRequest, ProbeReply, ProbeRequest, ProposeReply, ProposeRequest, ReadIndexReply,
@@ -16,7 +17,6 @@ use openraft::storage::RaftStateMachine;
 use openraft::{RaftNetworkFactory, RaftNetworkV2};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tokio_stream::wrappers::TcpListenerStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Endpoint;
 use tonic::{Request, Response, Status};
@@ -112,8 +112,7 @@ async fn a_batch_whose_entry_came_in_a_snapshot_does_not_hold_up_those_behind_it
     let (target, me) = (ids[0].1, ids[1].1);
     let proposals = Proposals(watch::Sender::new(Vec::new()));
     let over = CancellationToken::new();
-    let server = tonic::transport::Server::builder().add_service(ForwardServer::new(proposals.clone()));
-    tokio::spawn(server.serve_with_incoming_shutdown(TcpListenerStream::new(socket), over.clone().cancelled_owned()));
+    tokio::spawn(Listener::Tcp(socket).serve(ForwardServer::new(proposals.clone()), &over));
     let (stop, mut seen) = (CancellationToken::new(), proposals.0.subscribe());
     let shutdown = stop.clone();
     let member = tokio::spawn(async move { Store::build(config).await?.run(shutdown).await });

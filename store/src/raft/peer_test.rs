@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use fairlead_http::server::Listener;
 use fairlead_proto::etcd::etcdserverpb as pb;
 use fairlead_proto::peer::Frame;
 use fairlead_proto::peer::raft_server::{Raft, RaftServer};
@@ -12,7 +13,6 @@ use pb::kv_client::KvClient;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tokio_stream::wrappers::TcpListenerStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::Endpoint;
 use tonic::{Request, Response, Status, Streaming};
@@ -197,9 +197,7 @@ impl Scene {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             urls.push(format!("http://{}", listener.local_addr().unwrap()));
             let peer = RaftServer::new(Peer { peers: peers.clone(), last: Arc::default() });
-            let server = tonic::transport::Server::builder().add_service(peer);
-            let ended = over.clone().cancelled_owned();
-            tokio::spawn(server.serve_with_incoming_shutdown(TcpListenerStream::new(listener), ended));
+            tokio::spawn(Listener::Tcp(listener).serve(peer, &over));
         }
         let folder = tempfile::tempdir().unwrap();
         let mut free = Vec::new();

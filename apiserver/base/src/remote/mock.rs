@@ -5,18 +5,18 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use fairlead_http::Stream;
+use fairlead_http::server::{Handler, Server};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::{HeaderMap, Request, Response};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
-use hyper_util::rt::TokioIo;
 use rcgen::{BasicConstraints, Certificate, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
@@ -161,11 +161,11 @@ impl Mock {
                 let (tls, state) = (tls.clone(), Arc::clone(&state));
                 connections.spawn(async move {
                     match tls {
-                        None => state.serve(socket, None).await,
+                        None => state.serve(Box::new(socket), None).await,
                         Some(tls) => {
-                            if let Ok(stream) = tls.accept(socket).await {
-                                let certificate = stream.get_ref().1.peer_certificates().map(|chain| chain[0].clone());
-                                state.serve(stream, certificate).await;
+                            let handshake = fairlead_http::tls::accept(Arc::clone(tls.config()), Box::new(socket));
+                            if let Ok((stream, session)) = handshake.await {
+                                state.serve(stream, session.peer_certificates.first().cloned()).await;
                             }
                         }
                     }
@@ -194,20 +194,20 @@ impl Mock {
 }
 
 impl Shared {
-    async fn serve(&self, stream: impl AsyncRead + AsyncWrite + Unpin, certificate: Option<CertificateDer<'static>>) {
-        let service = hyper::service::service_fn(|request: Request<Incoming>| {
-            let client_certificate = certificate.clone();
+    async fn serve(self: &Arc<Self>, stream: Stream, certificate: Option<CertificateDer<'static>>) {
+        let service = Handler::new(|request: Request<Incoming>| {
+            let (shared, client_certificate) = (Arc::clone(self), certificate.clone());
             async move {
                 let (head, body) = request.into_parts();
                 let body = body.collect().await.map_err(std::io::Error::other)?.to_bytes();
                 let (path, body) = (head.uri.path().to_owned(), String::from_utf8_lossy(&body).into_owned());
                 let call = Call { at: Instant::now(), path, headers: head.headers, body, client_certificate };
-                self.calls.lock().unwrap().push(call.clone());
-                let reply = (self.handler)(call).await;
+                shared.calls.lock().unwrap().push(call.clone());
+                let reply = (shared.handler)(call).await;
                 reply.map(|response| response.map(Full::new)).ok_or_else(|| std::io::Error::other("closed on purpose"))
             }
         });
         // A broken connection is a case that tests bring about.
-        drop(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service).await);
+        drop(Server::default().serve_http1(stream, service).await);
     }
 }

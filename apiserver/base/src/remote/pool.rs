@@ -8,9 +8,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
-use http_body_util::Full;
-use hyper::client::conn::http1::SendRequest;
+use fairlead_http::client::Http1Sender;
 use tokio::time::{Instant, sleep_until};
 
 /// Beyond this many, the connection that has been idle longest is closed.
@@ -19,7 +17,7 @@ pub(super) const IDLE_CONNECTIONS_MAX: usize = 64;
 pub(super) const IDLE_TIME_MAX: Duration = Duration::from_secs(90);
 
 /// The handle of a connection; dropping it closes the connection.
-pub(super) type Connection = SendRequest<Full<Bytes>>;
+pub(super) type Connection = Http1Sender;
 
 /// Where a connection leads.
 #[derive(Clone, Debug, PartialEq, Eq)]

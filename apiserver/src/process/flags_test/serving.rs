@@ -2,10 +2,7 @@
 
 use std::net::IpAddr;
 
-use bytes::Bytes;
 use http::Request;
-use http_body_util::Empty;
-use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls::crypto::CryptoProvider;
 use rustls::version::{TLS12, TLS13};
 use rustls::{CipherSuite, NamedGroup};
@@ -119,12 +116,12 @@ async fn max_concurrent_streams(mut stream: TlsStream<TcpStream>) -> Option<u32>
 
 /// Whether the server closes an HTTP/2 connection in good order. At 2 % a request, the chance to miss that is below 1e-13.
 async fn sends_goaway(checks: &Checks, server: &Apiserver) -> bool {
-    let stream = TokioIo::new(checks.handshake(server, ADDRESS, &TLS13, |_| {}).await.unwrap());
-    let (mut sender, connection) = hyper::client::conn::http2::handshake(TokioExecutor::new(), stream).await.unwrap();
+    let stream = Box::new(checks.handshake(server, ADDRESS, &TLS13, |_| {}).await.unwrap());
+    let (mut sender, connection) = fairlead_http::client::http2(stream).await.unwrap();
     let connection = tokio::spawn(connection);
     for _ in 0..1_500 {
         let request = Request::get(format!("https://{ADDRESS}/livez/ping")).header("authorization", "Bearer admin");
-        if sender.send_request(request.body(Empty::<Bytes>::new()).unwrap()).await.is_err() {
+        if sender.send_request(request.body(fairlead_http::Body::empty()).unwrap()).await.is_err() {
             drop(sender);
             return connection.await.unwrap().is_ok();
         }

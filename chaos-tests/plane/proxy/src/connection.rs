@@ -9,10 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_client::tls::{Trust, client_config};
+use fairlead_http::Stream;
+use fairlead_http::server::{Handler, Server};
 use fairlead_tls::{ClientVerifier, PrivateKey, pem};
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use hyper_util::server::conn::auto;
 use rustls::pki_types::CertificateDer;
 use rustls::server::Acceptor;
 use rustls::sign::SingleCertAndKey;
@@ -116,23 +115,23 @@ async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin,
 }
 
 async fn serve(io: DuplexStream, route: Arc<Route>, tls: Arc<Tls>, closed: CancellationToken) -> io::Result<()> {
-    let start = LazyConfigAcceptor::new(Acceptor::default(), io).await?;
+    let start = LazyConfigAcceptor::new(Acceptor::default(), Box::new(io) as Stream).await?;
     let offers_h2 = start.client_hello().alpn().is_some_and(|mut offered| offered.any(|protocol| protocol == H2));
     let protocol = if offers_h2 { H2 } else { HTTP1 };
     let mut upstream = Upstream::connect(route.clone(), tls.upstream(true, protocol)).await?;
-    let stream = start.into_stream(tls.serving.clone()).await?;
+    let (stream, session) = fairlead_http::tls::accept_started(tls.serving.clone(), start).await?;
     // The handshake has proved possession of the key, so equal certificates mean the same identity.
-    if stream.get_ref().1.peer_certificates().and_then(<[_]>::first) != tls.certificate.as_ref() {
+    if session.peer_certificates.first() != tls.certificate.as_ref() {
         upstream = Upstream::connect(route.clone(), tls.upstream(false, protocol)).await?;
     }
     let connection = Arc::new(Connection { route, upstream, closed });
-    let service = service_fn(|request| exchange::handle(connection.clone(), request));
-    let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder.http2().max_concurrent_streams(STREAMS_MAX);
-    let mut serving = pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
+    let service = Handler::new(|request| exchange::handle(connection.clone(), request));
+    let mut server = Server::default();
+    server.http2.max_concurrent_streams(STREAMS_MAX);
+    let mut serving = server.serve(stream, service);
     tokio::select! {
         done = &mut serving => return done.map_err(io::Error::other),
-        () = connection.upstream.lost() => serving.as_mut().graceful_shutdown(),
+        () = connection.upstream.lost() => serving.graceful_shutdown(),
     }
     serving.await.map_err(io::Error::other)
 }

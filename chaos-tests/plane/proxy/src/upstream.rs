@@ -9,18 +9,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fairlead_http::{Body, client, tls};
 use futures::future::Either;
 use http::header::HOST;
 use http::{HeaderValue, Request, Response, Uri, Version};
 use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::client::conn::{http1, http2};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper::client::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
-use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
 
 use crate::proxy::Route;
@@ -35,8 +35,8 @@ pub(crate) const STREAMS_MAX: u32 = 250;
 const STREAM_WINDOW: u32 = 256 << 10;
 
 enum Sender {
-    Http1(http1::SendRequest<Full<Bytes>>),
-    Http2(http2::SendRequest<Full<Bytes>>),
+    Http1(client::Http1Sender),
+    Http2(client::Http2Sender),
 }
 
 struct Link {
@@ -79,7 +79,7 @@ impl Upstream {
         if !usable {
             *link = self.dialer.connect().await?;
         }
-        let address = link.address;
+        let (address, request) = (link.address, request.map(Body::new));
         let response = match &mut link.sender {
             Sender::Http1(sender) => Either::Left(sender.send_request(addressed(request, address, Version::HTTP_11)?)),
             Sender::Http2(sender) => Either::Right(sender.send_request(addressed(request, address, Version::HTTP_2)?)),
@@ -102,7 +102,7 @@ impl Dialer {
         Err(failure)
     }
 
-    fn drive(&self, connection: impl Future<Output = hyper::Result<()>> + Send + 'static) {
+    fn drive(&self, connection: client::Driver) {
         let lost = self.lost.clone();
         self.route.shared.spawn(async move {
             if let Err(error) = connection.await {
@@ -115,22 +115,21 @@ impl Dialer {
     async fn handshake(&self, address: SocketAddr) -> io::Result<Sender> {
         let tcp = TcpStream::connect(address).await?;
         tcp.set_nodelay(true)?;
-        let tls = TlsConnector::from(self.tls.clone()).connect(ServerName::from(address.ip()), tcp).await?;
-        if tls.get_ref().1.alpn_protocol() != Some(b"h2") {
-            let (sender, connection) = http1::handshake(TokioIo::new(tls)).await.map_err(io::Error::other)?;
-            self.drive(connection.with_upgrades());
+        let (stream, session) = tls::connect(self.tls.clone(), ServerName::from(address.ip()), Box::new(tcp)).await?;
+        if !session.is_http2 {
+            let (sender, connection) = client::http1(stream).await.map_err(io::Error::other)?;
+            self.drive(connection);
             return Ok(Sender::Http1(sender));
         }
         // The connection window covers all streams, so a withheld watch never stalls another request.
-        let (sender, connection) = http2::Builder::new(TokioExecutor::new())
+        let mut builder = http2::Builder::new(TokioExecutor::new());
+        builder
             .timer(TokioTimer::new())
             .keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)
             .initial_stream_window_size(STREAM_WINDOW)
-            .initial_connection_window_size(STREAM_WINDOW * (STREAMS_MAX + 1))
-            .handshake(TokioIo::new(tls))
-            .await
-            .map_err(io::Error::other)?;
+            .initial_connection_window_size(STREAM_WINDOW * (STREAMS_MAX + 1));
+        let (sender, connection) = client::http2_with(&builder, stream).await.map_err(io::Error::other)?;
         self.drive(connection);
         Ok(Sender::Http2(sender))
     }

@@ -399,7 +399,7 @@ fn arguments(member: &Member, peers: &str, token: &str, further: &[String]) -> V
 /// The term in which the member at `url` says it leads.
 async fn leads(url: &str) -> Option<u64> {
     let ask = async {
-        let channel = Endpoint::from_shared(url.to_owned()).ok()?.connect().await.ok()?;
+        let channel = fairlead_http::grpc::connect(&Endpoint::from_shared(url.to_owned()).ok()?).await.ok()?;
         let status = MaintenanceClient::new(channel).status(StatusRequest {}).await.ok()?.into_inner();
         let me = status.header?.member_id;
         (status.leader == me).then_some(status.raft_term)

@@ -15,6 +15,7 @@ use fairlead_client::controller::Context;
 use fairlead_client::fake;
 use fairlead_client::rest::Resource;
 use fairlead_client::typed::resource;
+use fairlead_http::{Body, Stream, client, server};
 use fairlead_typed::Kind;
 use fairlead_typed::core_v1::{Event, Namespace, Node, Secret, Service};
 use fairlead_typed::discovery_v1::EndpointSlice;
@@ -23,13 +24,11 @@ use futures::{SinkExt, StreamExt};
 use http::{HeaderMap, Request, Response, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use hyper::client::conn::{http1, http2};
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::rt::TokioIo;
 use rustls::RootCertStore;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
-use tokio_rustls::client::TlsStream;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::Role;
@@ -170,14 +169,11 @@ impl Backend {
             while let Ok((stream, _)) = listener.accept().await {
                 accepted.fetch_add(1, Relaxed);
                 let (name, served) = (name.clone(), served.clone());
-                let service = hyper::service::service_fn(move |request| {
+                let service = server::Handler::new(move |request| {
                     served.fetch_add(1, Relaxed);
                     describe(name.clone(), request)
                 });
-                tasks.spawn(async move {
-                    let builder = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new());
-                    drop(builder.serve_connection_with_upgrades(TokioIo::new(stream), service).await);
-                });
+                tasks.spawn(server::Server::default().serve(Box::new(stream), service));
             }
         });
         Backend { address, connections, requests, _task: AbortOnDropHandle::new(task) }
@@ -223,8 +219,8 @@ impl Reply {
 
 /// One client connection. It never reconnects.
 pub(crate) enum Connection {
-    Http1(http1::SendRequest<Full<Bytes>>),
-    Http2(http2::SendRequest<Full<Bytes>>),
+    Http1(client::Http1Sender),
+    Http2(client::Http2Sender),
 }
 
 impl Connection {
@@ -233,11 +229,11 @@ impl Connection {
         is_http2: bool,
     ) -> Connection {
         if is_http2 {
-            let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
+            let (sender, connection) = client::http2(Box::new(stream)).await.unwrap();
             tokio::spawn(connection);
             return Connection::Http2(sender);
         }
-        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.unwrap();
+        let (sender, connection) = client::http1(Box::new(stream)).await.unwrap();
         tokio::spawn(connection);
         Connection::Http1(sender)
     }
@@ -251,7 +247,7 @@ impl Connection {
         for (name, value) in words.map(|word| word.split_once(':').unwrap()) {
             request = request.header(name, value);
         }
-        let body = Full::from(body.to_owned());
+        let body = Body::from(body.to_owned());
         let response = match self {
             Connection::Http1(sender) => {
                 sender.ready().await.unwrap();
@@ -291,18 +287,13 @@ impl Proxy {
         Connection::new(self.tcp(HTTP).await, false).await
     }
 
-    pub(crate) async fn handshake(
-        &self,
-        name: &str,
-        roots: &RootCertStore,
-        protocol: &str,
-    ) -> std::io::Result<TlsStream<TcpStream>> {
+    pub(crate) async fn handshake(&self, name: &str, roots: &RootCertStore, protocol: &str) -> std::io::Result<Stream> {
         let builder = rustls::ClientConfig::builder_with_provider(Arc::new(fairlead_tls::provider()));
         let builder = builder.with_safe_default_protocol_versions().unwrap();
         let mut config = builder.with_root_certificates(roots.clone()).with_no_client_auth();
         config.alpn_protocols = vec![protocol.into()];
-        let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
-        connector.connect(name.to_owned().try_into().unwrap(), self.tcp(HTTPS).await).await
+        let socket = Box::new(self.tcp(HTTPS).await);
+        Ok(fairlead_http::tls::connect(Arc::new(config), name.to_owned().try_into().unwrap(), socket).await?.0)
     }
 
     /// Connects, as soon as the certificate for `name` is one that `roots` trust.

@@ -5,11 +5,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use fairlead_http::server::{Handler, Server};
 use futures::StreamExt as _;
 use http::header::{CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderValue, Request, Response, StatusCode};
-use hyper::body::Incoming;
-use hyper_util::rt::TokioIo;
 use socket2::{Domain, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -62,11 +61,12 @@ pub(crate) async fn serve(
     let (is_open, respond) = (&is_open, &respond);
     let connection = |stream: TcpStream| async move {
         if stream.local_addr().is_ok_and(is_open) {
-            let service = hyper::service::service_fn(|request: Request<Incoming>| {
+            let service = Handler::new(|request: Request<_>| {
                 std::future::ready(Ok::<_, Infallible>(respond(request.uri().path())))
             });
-            let mut builder = hyper::server::conn::http1::Builder::new();
-            let served = builder.keep_alive(false).serve_connection(TokioIo::new(stream), service);
+            let mut server = Server::default();
+            server.http1.keep_alive(false);
+            let served = server.serve_http1(Box::new(stream), service);
             // A client that goes away is no error of ours.
             let _ = tokio::time::timeout(CONNECTION_TIME_MAX, served).await;
         }

@@ -149,7 +149,7 @@ async fn plain_and_tls_share_a_port_when_both_are_listed() {
     assert!(get_path(dial(&served).await, "/").await.unwrap().ends_with("nobody"));
     let ca = authority.write(&folder.path().join("ca.pem"));
     let client = tls::Client::new(&Tls { trusted_ca_file: Some(ca), ..Tls::default() }).unwrap();
-    let stream = client.connect("127.0.0.1", dial(&served).await).await;
+    let stream = client.connect("127.0.0.1", Box::new(dial(&served).await)).await;
     assert!(stream.is_ok(), "{:?}", stream.err());
     served.stop().await;
 }
@@ -205,7 +205,7 @@ async fn connection_that_stalls_before_http_is_closed_and_an_idle_one_is_not() {
 
     let ca = authority.write(&directory.path().join("ca.pem"));
     let client = tls::Client::new(&Tls { trusted_ca_file: Some(ca), ..Tls::default() }).unwrap();
-    let after_handshake = client.connect("127.0.0.1", dial(&served).await).await.unwrap();
+    let after_handshake = client.connect("127.0.0.1", Box::new(dial(&served).await)).await.unwrap();
     let mut stalled = Vec::new();
     for start in [&frame::PREFACE[..3], frame::PREFACE, &[frame::PREFACE, &[0, 0, 6, 4, 0, 0, 0, 0, 0]].concat()] {
         let mut stream = dial(&served).await;

@@ -7,12 +7,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use fairlead_http::Stream;
 use fairlead_tls::ServerVerifier;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 
 use crate::config::Tls;
 
@@ -43,13 +41,10 @@ impl Client {
     ///
     /// # Errors
     /// When the handshake fails or the server is not believed.
-    pub(in crate::net) async fn connect<I>(&self, host: &str, io: I) -> io::Result<TlsStream<I>>
-    where
-        I: AsyncRead + AsyncWrite + Unpin,
-    {
+    pub(in crate::net) async fn connect(&self, host: &str, io: Stream) -> io::Result<Stream> {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
-        TlsConnector::from(self.state.current().await).connect(name, io).await
+        Ok(fairlead_http::tls::connect(self.state.current().await, name, io).await?.0)
     }
 }
 

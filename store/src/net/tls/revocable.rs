@@ -27,7 +27,7 @@ pub(super) struct Settings {
     pub(super) verifier: Arc<dyn ClientCertVerifier>,
 }
 
-/// The socket under a TLS session. Reads and writes fail once the client's certificate is rejected.
+/// A TLS stream. Reads and writes fail once the client's certificate is rejected.
 pub(in crate::net) struct Revocable<I> {
     io: I,
     /// Dropping it ends the task that checks.

@@ -5,12 +5,10 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use fairlead_http::Stream;
 use fairlead_tls::ClientVerifier;
 use rustls::ServerConfig;
 use rustls::server::{NoClientAuth, NoServerSessionStorage};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
 
 use crate::config::{Config, Tls, Url};
 
@@ -89,22 +87,18 @@ impl Server {
     ///
     /// # Errors
     /// When the handshake fails, the certificate is refused or does not fit `remote`.
-    pub(in crate::net) async fn accept<I>(
+    pub(in crate::net) async fn accept(
         &self,
-        io: I,
+        io: Stream,
         remote: Option<IpAddr>,
-    ) -> io::Result<(TlsStream<Revocable<I>>, Option<Certificate>)>
-    where
-        I: AsyncRead + AsyncWrite + Unpin,
-    {
+    ) -> io::Result<(Revocable<Stream>, Option<Certificate>)> {
         let settings = self.state.current().await;
-        let mut stream = TlsAcceptor::from(Arc::clone(&settings.config)).accept(Revocable::new(io)).await?;
-        let (io, session) = stream.get_mut();
-        if let Some(chain) = session.peer_certificates() {
-            io.watch(Arc::clone(&self.state), settings, chain.to_vec());
+        let (stream, session) = fairlead_http::tls::accept(Arc::clone(&settings.config), io).await?;
+        let (mut stream, chain) = (Revocable::new(stream), session.peer_certificates);
+        let certificate = chain.first().and_then(Certificate::from_der);
+        if !chain.is_empty() {
+            stream.watch(Arc::clone(&self.state), settings, chain);
         }
-        let leaf = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-        let certificate = leaf.and_then(Certificate::from_der);
         if self.checks_address
             && let (Some(certificate), Some(remote)) = (&certificate, remote)
         {

@@ -68,7 +68,7 @@ async fn ask_as(served: &Served, client: &Tls, host: &str) -> Result<String, Str
     };
     let client = Client::new(client).map_err(|error| error.to_string())?;
     let socket = TcpStream::connect(served.address).await.map_err(told)?;
-    let stream = client.connect(host, socket).await.map_err(told)?;
+    let stream = client.connect(host, Box::new(socket)).await.map_err(told)?;
     let answer = get_path(stream, "/").await.map_err(told)?;
     answer.rsplit_once("\r\n\r\n").map(|(_, body)| body.to_owned()).ok_or_else(|| format!("no answer: {answer:?}"))
 }
@@ -265,7 +265,8 @@ async fn open_connection_is_closed_when_its_ca_is_removed_or_its_certificate_rev
         let pair = authority.issue(world.folder.path(), "client", &Leaf::local("client", serial));
         let client = Client::new(&dialling(Some(world.ca.clone()), Some(pair))).unwrap();
         let (near, far) = tokio::io::duplex(1 << 16);
-        let (client, accepted) = tokio::join!(client.connect("localhost", near), server.accept(far, None));
+        let (client, accepted) =
+            tokio::join!(client.connect("localhost", Box::new(near)), server.accept(Box::new(far), None));
         open.push((client.unwrap(), accepted.unwrap().0));
     }
     // The server waits for a request on each: an open connection stays silent, a closed one fails.
@@ -294,7 +295,7 @@ async fn a_dialling_member_shows_its_renewed_certificate() {
     for cn in ["old", "new"] {
         world.leaf("client", &Leaf::local(cn, 3));
         let socket = TcpStream::connect(served.address).await.unwrap();
-        let answer = get_path(client.connect("127.0.0.1", socket).await.unwrap(), "/").await.unwrap();
+        let answer = get_path(client.connect("127.0.0.1", Box::new(socket)).await.unwrap(), "/").await.unwrap();
         assert!(answer.ends_with(cn), "{answer}");
     }
     served.stop().await;

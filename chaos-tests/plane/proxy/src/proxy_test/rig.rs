@@ -8,15 +8,14 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use fairlead_api::body::{self, Form};
 use fairlead_client::tls::{Trust, client_config};
+use fairlead_http::server::{Handler, Server};
+use fairlead_http::{Body, client, tls};
 use fairlead_plane_history::{Event, Header, History, Recorder, WatchStep};
 use fairlead_tls::{Certificate, ClientVerifier, PrivateKey, pem};
 use http::{Request, Response};
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
-use hyper::client::conn::{http1, http2};
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use hyper_util::server::conn::auto;
 use rustls::pki_types::ServerName;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex as AsyncMutex, mpsc};
@@ -83,21 +82,21 @@ async fn apiserver(name: &'static str, serving: &Identity, seen: Arc<Seen>) -> S
         .with_client_cert_verifier(Arc::new(ClientVerifier::unverified(vec![vec![0x30, 0].into()])))
         .with_cert_resolver(Arc::new(rustls::sign::SingleCertAndKey::from(pair)));
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
+    let config = Arc::new(config);
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap();
     tokio::spawn(async move {
         while let Ok((tcp, _)) = socket.accept().await {
-            let (acceptor, seen) = (acceptor.clone(), seen.clone());
+            let (config, seen) = (config.clone(), seen.clone());
             tokio::spawn(async move {
-                let Ok(tls) = acceptor.accept(tcp).await else { return };
-                let leaf = tls.get_ref().1.peer_certificates().map(|chain| Certificate::from_der(&chain[0]).unwrap());
+                let Ok((stream, session)) = tls::accept(config, Box::new(tcp)).await else { return };
+                let leaf = session.peer_certificates.first().map(|leaf| Certificate::from_der(leaf).unwrap());
                 let caller = format!("{name} {}", leaf.as_ref().map_or("anonymous", Certificate::common_name));
-                let service = hyper::service::service_fn(move |request| {
+                let service = Handler::new(move |request| {
                     let (seen, caller) = (seen.clone(), caller.clone());
                     async move { Ok::<_, Infallible>(respond(&seen, &caller, request).await) }
                 });
-                drop(auto::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(tls), service).await);
+                drop(Server::default().serve(stream, service).await);
             });
         }
     });
@@ -152,14 +151,13 @@ impl Rig {
 
     pub(super) async fn connect(&self, protocol: &[u8], identity: Option<&Identity>) -> std::io::Result<Client> {
         let config = client_config(Trust::Authorities(&self.ca), identity, &[protocol]).unwrap();
-        let (connector, tcp) =
-            (tokio_rustls::TlsConnector::from(Arc::new(config)), TcpStream::connect(self.address).await?);
-        let io = TokioIo::new(connector.connect(ServerName::from(self.address.ip()), tcp).await?);
+        let tcp = Box::new(TcpStream::connect(self.address).await?);
+        let (io, _) = tls::connect(Arc::new(config), ServerName::from(self.address.ip()), tcp).await?;
         let (sender, task) = if protocol == b"h2" {
-            let (sender, connection) = http2::handshake(TokioExecutor::new(), io).await.unwrap();
+            let (sender, connection) = client::http2(io).await.unwrap();
             (Sender::Http2(sender), tokio::spawn(connection))
         } else {
-            let (sender, connection) = http1::handshake(io).await.unwrap();
+            let (sender, connection) = client::http1(io).await.unwrap();
             (Sender::Http1(AsyncMutex::new(sender)), tokio::spawn(connection))
         };
         Ok(Client { sender, task })
@@ -223,8 +221,8 @@ fn word(step: &WatchStep) -> String {
 }
 
 enum Sender {
-    Http1(AsyncMutex<http1::SendRequest<Full<Bytes>>>),
-    Http2(http2::SendRequest<Full<Bytes>>),
+    Http1(AsyncMutex<client::Http1Sender>),
+    Http2(client::Http2Sender),
 }
 
 /// One connection; dropping it is the client's death.
@@ -250,7 +248,7 @@ impl Client {
         let request = Request::builder().method(method).uri(format!("https://127.0.0.1{target}"));
         let request =
             request.header("accept", form.media_type()).header("fairlead-lease-epoch", "kube-system/leader/4");
-        let request = request.body(Full::from(body)).unwrap();
+        let request = request.body(Body::from(body)).unwrap();
         match &self.sender {
             Sender::Http2(sender) => sender.clone().send_request(request).await,
             Sender::Http1(sender) => {

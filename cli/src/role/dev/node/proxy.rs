@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use fairlead_http::Body;
+use fairlead_http::server::{Handler, Server};
 use http::header::PROXY_AUTHORIZATION;
 use http::{Method, Request, Response, StatusCode, Uri};
-use http_body_util::Either;
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
@@ -22,8 +23,6 @@ use crate::role::process::complain;
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(30);
 
-type Body = Either<Incoming, String>;
-
 pub(super) struct Proxy {
     host: Host,
     upstream: Matcher,
@@ -35,17 +34,18 @@ impl Proxy {
     }
 
     pub(super) async fn serve(self: Arc<Proxy>, client: TcpStream) -> io::Result<()> {
-        let service = hyper::service::service_fn(|request| async {
-            io::Result::Ok(self.forward(request).await.unwrap_or_else(|error| {
-                // A client discards the body of a failed CONNECT.
-                complain(format_args!("image pull: {error:#}"));
-                let mut response = Response::new(Body::Right(format!("{error:#}")));
-                *response.status_mut() = StatusCode::BAD_GATEWAY;
-                response
-            }))
-        });
-        let connection = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(client), service);
-        connection.with_upgrades().await.map_err(io::Error::other)
+        let service = Handler::new(|request| Arc::clone(&self).respond(request));
+        Server::default().serve_http1(Box::new(client), service).await.map_err(io::Error::other)
+    }
+
+    async fn respond(self: Arc<Proxy>, request: Request<Incoming>) -> io::Result<Response<Body>> {
+        Ok(self.forward(request).await.unwrap_or_else(|error| {
+            // A client discards the body of a failed CONNECT.
+            complain(format_args!("image pull: {error:#}"));
+            let mut response = Response::new(Body::from(format!("{error:#}")));
+            *response.status_mut() = StatusCode::BAD_GATEWAY;
+            response
+        }))
     }
 
     fn upstream(&self, target: &Uri) -> anyhow::Result<Option<Intercept>> {
@@ -72,11 +72,11 @@ impl Proxy {
         match (&upstream, tunnel) {
             (None, Some(client)) => {
                 tokio::spawn(copy(client, server));
-                Ok(Response::new(Body::Right(String::new())))
+                Ok(Response::new(Body::empty()))
             }
             (None, None) => {
                 *request.uri_mut() = request.uri().path_and_query().map_or("/", |path| path.as_str()).parse()?;
-                Ok(send(server, request).await?.map(Body::Left))
+                Ok(send(server, request).await?.map(Body::new))
             }
             (Some(upstream), tunnel) => {
                 request.headers_mut().extend(upstream.basic_auth().map(|value| (PROXY_AUTHORIZATION, value.clone())));
@@ -84,16 +84,16 @@ impl Proxy {
                 if let Some(client) = tunnel.filter(|_| response.status().is_success()) {
                     tokio::spawn(copy(client, TokioIo::new(hyper::upgrade::on(&mut response).await?)));
                 }
-                Ok(response.map(Body::Left))
+                Ok(response.map(Body::new))
             }
         }
     }
 }
 
 async fn send(server: TcpStream, request: Request<Incoming>) -> hyper::Result<Response<Incoming>> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(server)).await?;
-    tokio::spawn(connection.with_upgrades());
-    sender.send_request(request).await
+    let (mut sender, connection) = fairlead_http::client::http1(Box::new(server)).await?;
+    tokio::spawn(connection);
+    sender.send_request(request.map(Body::new)).await
 }
 
 async fn copy(client: OnUpgrade, mut server: impl AsyncRead + AsyncWrite + Unpin) -> anyhow::Result<()> {

@@ -7,6 +7,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use fairlead_http::Body;
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 
 use super::pool::Lease;
@@ -64,42 +65,36 @@ impl Activity {
 }
 
 /// The body of a request to a backend, or of a response to a client.
-pub(super) enum Body {
-    Text(Option<Bytes>),
+enum Relayed {
     Upload(Incoming, Arc<Activity>),
     /// Returns the backend connection to its pool at the end. If it is dropped earlier, that connection is closed.
     Download(Incoming, Arc<Activity>, Option<Lease>),
 }
 
-impl Body {
-    pub(super) const EMPTY: Body = Body::Text(None);
-
-    pub(super) fn upload(body: Incoming, activity: &Arc<Activity>) -> Body {
-        if body.is_end_stream() { Body::EMPTY } else { Body::Upload(body, activity.clone()) }
-    }
-
-    pub(super) fn download(body: Incoming, activity: &Arc<Activity>, mut lease: Option<Lease>) -> Body {
-        if let Some(lease) = lease.take_if(|_| body.is_end_stream()) {
-            lease.release();
-        }
-        Body::Download(body, activity.clone(), lease)
-    }
+pub(super) fn upload(body: Incoming, activity: &Arc<Activity>) -> Body {
+    if body.is_end_stream() { Body::empty() } else { Body::new(Relayed::Upload(body, activity.clone())) }
 }
 
-impl hyper::body::Body for Body {
+pub(super) fn download(body: Incoming, activity: &Arc<Activity>, mut lease: Option<Lease>) -> Body {
+    if let Some(lease) = lease.take_if(|_| body.is_end_stream()) {
+        lease.release();
+    }
+    Body::new(Relayed::Download(body, activity.clone(), lease))
+}
+
+impl hyper::body::Body for Relayed {
     type Data = Bytes;
     type Error = hyper::Error;
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
         Poll::Ready(match self.get_mut() {
-            Body::Text(text) => text.take().map(Frame::data).map(Ok),
-            Body::Upload(body, activity) => {
+            Relayed::Upload(body, activity) => {
                 let frame = ready!(Pin::new(body).poll_frame(context));
                 activity.uploads.fetch_add(1, Relaxed);
                 activity.touch();
                 frame
             }
-            Body::Download(body, activity, lease) => {
+            Relayed::Download(body, activity, lease) => {
                 let frame = ready!(Pin::new(&mut *body).poll_frame(context));
                 activity.touch();
                 let is_last = |frame: &Frame<Bytes>| frame.is_trailers() || body.is_end_stream();
@@ -113,15 +108,13 @@ impl hyper::body::Body for Body {
 
     fn is_end_stream(&self) -> bool {
         match self {
-            Body::Text(text) => text.is_none(),
-            Body::Upload(body, _) | Body::Download(body, ..) => body.is_end_stream(),
+            Relayed::Upload(body, _) | Relayed::Download(body, ..) => body.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
-            Body::Text(text) => SizeHint::with_exact(text.as_ref().map_or(0, |text| text.len() as u64)),
-            Body::Upload(body, _) | Body::Download(body, ..) => body.size_hint(),
+            Relayed::Upload(body, _) | Relayed::Download(body, ..) => body.size_hint(),
         }
     }
 }

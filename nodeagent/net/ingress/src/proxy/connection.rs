@@ -2,14 +2,12 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_http::server::{Connection, Handler, Server};
+use fairlead_http::{Stream, tls};
 use http::HeaderValue;
-use hyper::server::conn::{http1, http2};
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
@@ -49,43 +47,45 @@ pub(super) async fn serve(
     let ip = HeaderValue::try_from(address.ip().to_canonical().to_string()).map_err(io::Error::other)?;
     let peer = Peer { ip, port: port.number.into(), is_tls };
     let mut client = Client { port, pool, peer, server_name: None, activity: Arc::default(), _permit: permit };
-    if is_tls {
-        let stream = timeout(idle, client.port.acceptor.accept(stream)).await??;
-        client.server_name =
-            stream.get_ref().1.server_name().map(|name| name.trim_end_matches('.').to_ascii_lowercase());
-        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-        Box::pin(serve_http(stream, is_http2, Arc::new(client))).await;
+    let (stream, is_http2) = if is_tls {
+        let (stream, session) = timeout(idle, tls::accept(client.port.tls.clone(), Box::new(stream))).await??;
+        client.server_name = session.server_name.map(|name| name.trim_end_matches('.').to_ascii_lowercase());
+        (stream, session.is_http2)
     } else {
         let mut start = [0; 4];
         timeout(idle, stream.peek(&mut start)).await??;
-        Box::pin(serve_http(stream, start == *b"PRI ", Arc::new(client))).await;
-    }
+        (Box::new(stream) as Stream, start == *b"PRI ")
+    };
+    let client = Arc::new(client);
+    supervise(serve_http(stream, is_http2, &client), &client).await;
     Ok(())
 }
 
-async fn serve_http(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, is_http2: bool, client: Arc<Client>) {
-    let (io, shared) = (TokioIo::new(stream), client.clone());
-    let service = hyper::service::service_fn(move |request| forward::respond(shared.clone(), request));
+fn serve_http(stream: Stream, is_http2: bool, client: &Arc<Client>) -> Connection<'_> {
+    let handler = Handler::boxed(move |request| Box::pin(forward::respond(client.clone(), request)));
+    let mut server = Server::default();
     if is_http2 {
-        let mut builder = http2::Builder::new(TokioExecutor::new());
-        builder.max_concurrent_streams(STREAMS_MAX).max_header_list_size(HEAD_MAX as u32).max_send_buf_size(HEAD_MAX);
-        supervise(builder.serve_connection(io, service), |it| it.graceful_shutdown(), &client).await;
+        server
+            .http2
+            .max_concurrent_streams(STREAMS_MAX)
+            .max_header_list_size(HEAD_MAX as u32)
+            .max_send_buf_size(HEAD_MAX);
+        server.serve_http2(stream, handler)
     } else {
-        let mut builder = http1::Builder::new();
-        builder.max_buf_size(HEAD_MAX).header_read_timeout(None);
-        supervise(builder.serve_connection(io, service).with_upgrades(), |it| it.graceful_shutdown(), &client).await;
+        server.http1.max_buf_size(HEAD_MAX).header_read_timeout(None);
+        server.serve_http1(stream, handler)
     }
 }
 
-async fn supervise<C: Future>(connection: C, close: impl FnOnce(Pin<&mut C>), client: &Client) {
-    let (mut connection, shared) = (pin!(connection), &client.port.shared);
+async fn supervise(mut connection: Connection<'_>, client: &Client) {
+    let shared = &client.port.shared;
     let remaining = tokio::select! {
         biased;
         _ = &mut connection => return,
         () = client.activity.stalled(shared.config.idle_timeout) => CLOSE_TIMEOUT,
         () = shared.draining.cancelled() => Duration::MAX,
     };
-    close(connection.as_mut());
+    connection.graceful_shutdown();
     // A request that began just now still gets its response.
     tokio::select! {
         _ = connection => {}

@@ -6,13 +6,14 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_http::Body;
 use http::{HeaderValue, Request, Response, StatusCode, Version, header};
 use hyper::body::{Body as _, Incoming};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use super::body::{Activity, Body};
+use super::body::{self, Activity};
 use super::connection::Client;
 use super::headers;
 use super::pool::Lease;
@@ -23,7 +24,7 @@ const WEBSOCKET_IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
 pub(super) async fn respond(client: Arc<Client>, request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
     let _waiting = client.activity.wait();
     forward(&client, request).await.or_else(|status| {
-        let mut response = Response::new(Body::Text(Some(format!("{status}\n").into())));
+        let mut response = Response::new(Body::from(format!("{status}\n")));
         *response.status_mut() = status;
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
         Ok(response)
@@ -43,7 +44,7 @@ async fn forward(client: &Arc<Client>, request: Request<Incoming>) -> Result<Res
     let target = rule.action.choose().ok_or(StatusCode::INTERNAL_SERVER_ERROR)?;
     if let Some(redirect) = &target.filters.redirect {
         let headers = redirect.headers(client.peer.is_tls, &host, client.port.number, &rule.matcher.path, &head.uri);
-        let mut response = Response::new(Body::EMPTY);
+        let mut response = Response::new(Body::empty());
         *response.status_mut() = redirect.status;
         *response.headers_mut() = headers.ok_or(StatusCode::BAD_REQUEST)?;
         edit_headers(&target.filters.response, response.headers_mut());
@@ -55,7 +56,7 @@ async fn forward(client: &Arc<Client>, request: Request<Incoming>) -> Result<Res
 
     headers::rewrite(&mut head, &authority, &client.peer);
     target.filters.edit_request(&rule.matcher.path, &mut head)?;
-    let body = Body::upload(body, &client.activity);
+    let body = body::upload(body, &client.activity);
     let has_body = !body.is_end_stream();
     match is_http2 {
         true => headers::to_http2(&mut head)?,
@@ -85,12 +86,12 @@ async fn forward(client: &Arc<Client>, request: Request<Incoming>) -> Result<Res
     edit_headers(&target.filters.response, response.headers_mut());
     *response.version_mut() = Version::HTTP_11;
     if !is_switching {
-        return Ok(response.map(|body| Body::download(body, &client.activity, lease)));
+        return Ok(response.map(|body| body::download(body, &client.activity, lease)));
     }
     let sides = (upgrade.ok_or(StatusCode::BAD_GATEWAY)?, hyper::upgrade::on(&mut response));
     tokio::spawn(tunnel(sides, client.clone(), lease));
     headers::set_websocket(response.headers_mut());
-    Ok(response.map(|_| Body::EMPTY))
+    Ok(response.map(|_| Body::empty()))
 }
 
 /// Holds `client` so that the tunnel counts as a connection, and the lease so that the upgrade can complete.

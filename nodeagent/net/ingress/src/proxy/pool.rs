@@ -8,16 +8,17 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use fairlead_http::Body;
+use fairlead_http::client::{self, Driver, Http1Sender, Http2Sender};
 use http::{Request, Response, StatusCode, Version};
 use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::{http1, http2};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustc_hash::FxHashMap;
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::body::Body;
 use super::connection::HEAD_MAX;
 use crate::backend::Backend;
 
@@ -36,13 +37,13 @@ const AVOID_SWEEPS: u64 = 2;
 
 /// Dropping it closes the connection.
 struct Http1 {
-    sender: http1::SendRequest<Body>,
+    sender: Http1Sender,
     _task: AbortOnDropHandle<hyper::Result<()>>,
 }
 
 enum Link {
     Http1(Http1),
-    Http2(http2::SendRequest<Body>),
+    Http2(Http2Sender),
 }
 
 /// Times are counted in sweeps, which spares each request a reading of the clock.
@@ -50,7 +51,7 @@ enum Link {
 struct State {
     now: u64,
     idle: FxHashMap<SocketAddr, Vec<(Http1, u64)>>,
-    multiplexed: FxHashMap<SocketAddr, (http2::SendRequest<Body>, u64)>,
+    multiplexed: FxHashMap<SocketAddr, (Http2Sender, u64)>,
     unreachable: FxHashMap<SocketAddr, u64>,
 }
 
@@ -98,12 +99,12 @@ impl State {
     }
 }
 
-async fn holding<F: Future>(_permit: OwnedSemaphorePermit, connection: F) -> F::Output {
+async fn holding(_permit: OwnedSemaphorePermit, connection: Driver) -> hyper::Result<()> {
     connection.await
 }
 
 fn copy_without_body(request: &Request<Body>) -> Request<Body> {
-    let mut copy = Request::new(Body::EMPTY);
+    let mut copy = Request::new(Body::empty());
     *copy.method_mut() = request.method().clone();
     *copy.uri_mut() = request.uri().clone();
     *copy.version_mut() = request.version();
@@ -148,13 +149,13 @@ impl Pool {
         let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
         stream.set_nodelay(true)?;
         self.state().unreachable.remove(&address);
-        let io = TokioIo::new(stream);
+        let io = Box::new(stream);
         if is_http2 {
             let mut builder = http2::Builder::new(TokioExecutor::new());
             // gRPC servers close connections that are pinged more often.
             builder.timer(TokioTimer::new()).keep_alive_interval(Duration::from_secs(300));
             builder.max_header_list_size(HEAD_MAX as u32).max_send_buf_size(HEAD_MAX);
-            let (sender, connection) = builder.handshake(io).await.map_err(io::Error::other)?;
+            let (sender, connection) = client::http2_with(&builder, io).await.map_err(io::Error::other)?;
             // It ends when its last sender and stream are gone.
             tokio::spawn(holding(permit, connection));
             let mut state = self.state();
@@ -162,12 +163,9 @@ impl Pool {
             state.multiplexed.insert(address, (sender.clone(), now));
             return Ok(Link::Http2(sender));
         }
-        let handshake = http1::Builder::new().max_buf_size(HEAD_MAX).handshake(io);
+        let handshake = client::http1_with(http1::Builder::new().max_buf_size(HEAD_MAX), io);
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
-        Ok(Link::Http1(Http1 {
-            sender,
-            _task: AbortOnDropHandle::new(tokio::spawn(holding(permit, connection.with_upgrades()))),
-        }))
+        Ok(Link::Http1(Http1 { sender, _task: AbortOnDropHandle::new(tokio::spawn(holding(permit, connection))) }))
     }
 
     /// Sends a request, in the HTTP version that it has, to one of the backend's endpoints.

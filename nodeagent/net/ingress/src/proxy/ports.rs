@@ -11,7 +11,6 @@ use rustls::sign::CertifiedKey;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
-use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
@@ -66,7 +65,7 @@ pub(super) struct Shared {
 pub(super) struct Port {
     pub(super) number: u16,
     pub(super) routing: Arc<Routing>,
-    pub(super) acceptor: TlsAcceptor,
+    pub(super) tls: Arc<rustls::ServerConfig>,
     pub(super) shared: Arc<Shared>,
 }
 
@@ -160,7 +159,7 @@ impl Ports {
         let builder = builder.with_safe_default_protocol_versions().map_err(io::Error::other)?;
         let mut tls = builder.with_no_client_auth().with_cert_resolver(routing.clone());
         tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"http/1.0".to_vec()];
-        let port = Port { number, routing, acceptor: Arc::new(tls).into(), shared: self.shared.clone() };
+        let port = Port { number, routing, tls: Arc::new(tls), shared: self.shared.clone() };
         tracing::info!(%address, "ingress is listening");
         Ok(AbortOnDropHandle::new(tokio::spawn(accept(listener, Arc::new(port)))))
     }

@@ -1,0 +1,62 @@
+//! The detection of the HTTP version. Not unit tests, because those would compile hyper's connections a second time.
+
+use std::future::ready;
+use std::io;
+
+use fairlead_http::server::{Handler, Server};
+use fairlead_http::{Body, client};
+use http::{Request, Response, Version};
+use tokio::io::{AsyncWriteExt as _, duplex};
+
+/// Responds with the request's method.
+fn handler() -> Handler<'static> {
+    Handler::new(|request| ready(io::Result::Ok(Response::new(request.method().to_string()))))
+}
+
+#[tokio::test]
+async fn the_version_is_detected_however_the_first_bytes_are_split() {
+    for version in [Version::HTTP_11, Version::HTTP_2] {
+        for read_max in [1, 5, 4096] {
+            let ((near, mut left), (mut right, far)) = (duplex(4096), duplex(read_max));
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut left, &mut right).await });
+            tokio::spawn(Server::default().serve(Box::new(far), handler()));
+            // This method starts like the preface of HTTP/2.
+            let request = Request::builder().method("PRINT").uri("http://localhost/").body(Body::empty()).unwrap();
+            let response = if version == Version::HTTP_2 {
+                let (mut sender, driver) = client::http2(Box::new(near)).await.unwrap();
+                tokio::spawn(driver);
+                sender.send_request(request).await.unwrap()
+            } else {
+                let (mut sender, driver) = client::http1(Box::new(near)).await.unwrap();
+                tokio::spawn(driver);
+                sender.send_request(request).await.unwrap()
+            };
+            assert_eq!(response.version(), version);
+            assert_eq!(response.headers()["content-length"], "5");
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_incomplete_preface_ends_with_the_stream_or_at_shutdown() {
+    for is_closed in [true, false] {
+        let (mut near, far) = duplex(4096);
+        near.write_all(b"PRI * HT").await.unwrap();
+        let mut connection = Server::default().serve(Box::new(far), handler());
+        assert!(futures::poll!(&mut connection).is_pending());
+        if is_closed {
+            drop(near)
+        } else {
+            connection.graceful_shutdown()
+        }
+        assert!(connection.await.is_err());
+    }
+}
+
+#[tokio::test]
+async fn an_http1_server_rejects_http2() {
+    let (mut near, far) = duplex(4096);
+    near.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
+    let error = Server::default().serve_http1(Box::new(far), handler()).await.unwrap_err();
+    assert!(error.downcast_ref::<hyper::Error>().unwrap().is_parse(), "{error}");
+}
