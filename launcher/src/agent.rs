@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use fairlead_assembly::Component;
 use fairlead_client::rest::{self, Client, Login, Source, chain};
 use fairlead_pki::files::{self, PUBLIC};
 use fairlead_pki::{Credentials, kubeconfig};
@@ -99,7 +100,7 @@ async fn serve(
     let mut routes = servers.filter_map(|server| host::source_address(server.ip()));
     let address = options.node_ip.or_else(|| routes.find(|address| !address.is_loopback()));
     let node = Node { name: &state.name, address, cluster_cidr: &state.cluster_cidr, is_server: false };
-    supervisor.start("nodeagent", flags::nodeagent(data, &node, options), GiveUp::BeforeFirstRun);
+    supervisor.start(Component::NodeAgent, flags::nodeagent(data, &node, options), GiveUp::BeforeFirstRun);
 
     let balancer = Balancer::new(state.servers.clone());
     let announce = async {

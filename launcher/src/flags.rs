@@ -1,8 +1,9 @@
 //! The command lines of the components. The operator's extra flags come last, so they win.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
 
+use fairlead_assembly::{ApiserverFlags, ManagerFlags, NodeFlags, PairFiles, StoreFlags};
 use fairlead_pki::MEMBER_NAME;
 
 use crate::certificates::{BOOTSTRAP_KUBECONFIG, FRONT_PROXY_USER};
@@ -15,36 +16,8 @@ use crate::token::hex;
 /// The node agent's client certificate and key.
 pub(crate) const NODE_IDENTITY: &str = "pki/node/kubelet-client-current.pem";
 
-pub(crate) struct Flags<'a> {
-    data: &'a DataDir,
-    flags: Vec<OsString>,
-}
-
-impl<'a> Flags<'a> {
-    pub(crate) fn new(data: &'a DataDir) -> Flags<'a> {
-        Flags { data, flags: Vec::new() }
-    }
-
-    pub(crate) fn set(&mut self, name: &str, value: impl AsRef<OsStr>) -> &mut Self {
-        let mut flag = OsString::from(format!("--{name}="));
-        flag.push(value);
-        self.flags.push(flag);
-        self
-    }
-
-    /// A file in the data directory.
-    pub(crate) fn file(&mut self, name: &str, file: &str) -> &mut Self {
-        self.set(name, self.data.file(file))
-    }
-
-    /// `pki/STEM.crt` and `pki/STEM.key`.
-    fn pair(&mut self, certificate: &str, key: &str, stem: &str) -> &mut Self {
-        self.file(certificate, &format!("pki/{stem}.crt")).file(key, &format!("pki/{stem}.key"))
-    }
-
-    pub(crate) fn finish(&mut self, extra: &[OsString]) -> Vec<OsString> {
-        [&self.flags, extra].concat()
-    }
+fn pair(data: &DataDir, stem: &str) -> PairFiles {
+    PairFiles::new(&data.file("pki"), stem)
 }
 
 pub(crate) fn store(data: &DataDir, state: &ServerState, secrets: &Secrets, options: &ServerOptions) -> Vec<OsString> {
@@ -53,91 +26,84 @@ pub(crate) fn store(data: &DataDir, state: &ServerState, secrets: &Secrets, opti
         Stage::Joining(learner) => (learner.initial_cluster.clone(), "existing"),
         Stage::Founding | Stage::Member => (format!("{}={peers}", state.name), "new"),
     };
-    Flags::new(data)
+    StoreFlags::default()
         .set("name", &state.name)
-        .file("data-dir", STORE)
-        .file("backup-dir", "backups")
-        .set("listen-client-urls", &clients)
-        .set("advertise-client-urls", &clients)
-        .set("listen-peer-urls", &peers)
-        .set("initial-advertise-peer-urls", &peers)
-        .set("listen-metrics-urls", format!("http://{}", SocketAddr::new(LOOPBACK, STORE_METRICS_PORT)))
-        .set("initial-cluster", members)
+        .data_dir(&data.file(STORE))
+        .file("backup-dir", &data.file("backups"))
+        .client_url(&clients)
+        .peer_url(&peers)
+        .set("listen-metrics-urls", &format!("http://{}", SocketAddr::new(LOOPBACK, STORE_METRICS_PORT)))
+        .initial_cluster(&members)
         .set("initial-cluster-state", cluster_state)
-        .set("initial-cluster-token", hex(&secrets.token().derive("store").as_ref()[..8]))
-        .pair("cert-file", "key-file", "store")
-        .pair("peer-cert-file", "peer-key-file", "store")
-        .file("trusted-ca-file", "pki/store-ca.crt")
-        .file("peer-trusted-ca-file", "pki/store-ca.crt")
-        .set("client-cert-auth", "true")
-        .set("peer-client-cert-auth", "true")
+        .set("initial-cluster-token", &hex(&secrets.token().derive("store").as_ref()[..8]))
+        .mutual_tls(&pair(data, "store"), &data.file("pki/store-ca.crt"))
         .set("peer-cert-allowed-cn", MEMBER_NAME)
         // Only servers have certificates of this CA, and one with several addresses may connect from any of them.
         .set("peer-skip-client-san-verification", "true")
         .set("log-format", "console")
-        .finish(&options.store_arg)
+        .extend(&options.store_arg)
+        .args()
 }
 
 pub(crate) fn apiserver(data: &DataDir, address: IpAddr, secrets: &Secrets, options: &ServerOptions) -> Vec<OsString> {
-    Flags::new(data)
-        .set("bind-address", unspecified(address).to_string())
-        .set("advertise-address", address.to_string())
-        .set("service-cluster-ip-range", &secrets.service_cidr)
-        .file("cert-dir", "pki")
-        .pair("tls-cert-file", "tls-private-key-file", "apiserver")
-        .file("client-ca-file", "pki/ca.crt")
-        .set("etcd-servers", https(address, STORE_PORT))
-        .file("etcd-cafile", "pki/store-ca.crt")
-        .pair("etcd-certfile", "etcd-keyfile", "store-client")
-        .set("service-account-issuer", "https://kubernetes.default.svc.cluster.local")
-        .file("service-account-key-file", "pki/sa.pub")
-        .file("service-account-signing-key-file", "pki/sa.key")
-        .set("authorization-mode", "Node,RBAC")
-        .set("enable-admission-plugins", "NodeRestriction")
-        .set("enable-bootstrap-token-auth", "true")
-        .set("kubelet-preferred-address-types", "InternalIP")
-        .file("kubelet-certificate-authority", "pki/node-ca.crt")
-        .pair("kubelet-client-certificate", "kubelet-client-key", "node-client")
-        .file("requestheader-client-ca-file", "pki/front-proxy-ca.crt")
+    ApiserverFlags::default()
+        .bind(unspecified(address))
+        .advertise(address)
+        .service_cidr(&secrets.service_cidr)
+        .cert_dir(&data.file("pki"))
+        .tls(&pair(data, "apiserver"), &data.file("pki/ca.crt"))
+        .store(&[https(address, STORE_PORT)])
+        .store_tls(&pair(data, "store-client"), &data.file("pki/store-ca.crt"))
+        .service_accounts("https://kubernetes.default.svc.cluster.local", &data.file("pki"))
+        .authorization()
+        .joining_nodes()
+        .node_connections("InternalIP", &data.file("pki/node-ca.crt"))
+        .pair("kubelet-client-certificate", "kubelet-client-key", &pair(data, "node-client"))
+        .file("requestheader-client-ca-file", &data.file("pki/front-proxy-ca.crt"))
         .set("requestheader-allowed-names", FRONT_PROXY_USER)
-        .pair("proxy-client-cert-file", "proxy-client-key-file", "front-proxy-client")
-        .finish(&options.apiserver_arg)
+        .pair("proxy-client-cert-file", "proxy-client-key-file", &pair(data, "front-proxy-client"))
+        .extend(&options.apiserver_arg)
+        .args()
 }
 
 pub(crate) fn controllers(data: &DataDir, secrets: &Secrets, options: &ServerOptions) -> Vec<OsString> {
-    let mut flags = Flags::new(data);
+    let mut flags = ManagerFlags::default();
     for (signer, ca) in [("kubelet-client", "ca"), ("kube-apiserver-client", "ca"), ("kubelet-serving", "node-ca")] {
-        flags.pair(&format!("cluster-signing-{signer}-cert-file"), &format!("cluster-signing-{signer}-key-file"), ca);
+        flags.pair(
+            &format!("cluster-signing-{signer}-cert-file"),
+            &format!("cluster-signing-{signer}-key-file"),
+            &pair(data, ca),
+        );
     }
     flags
-        .set("cluster-signing-duration", format!("{}s", options.certificate_lifetime.as_secs()))
-        .file("kubeconfig", "pki/controllers.kubeconfig")
-        .set("bind-address", LOOPBACK.to_string())
+        .set("cluster-signing-duration", &format!("{}s", options.certificate_lifetime.as_secs()))
+        .kubeconfig(&data.file("pki/controllers.kubeconfig"))
+        .bind_loopback()
         .set("use-service-account-credentials", "true")
-        .file("root-ca-file", "pki/ca.crt")
-        .file("service-account-private-key-file", "pki/sa.key")
-        .set("controllers", "*,bootstrapsigner,tokencleaner")
-        .set("allocate-node-cidrs", "true")
-        .set("cluster-cidr", &secrets.cluster_cidr)
-        .set("service-cluster-ip-range", &secrets.service_cidr)
-        .finish(&options.controllers_arg)
+        .service_accounts(&data.file("pki"))
+        .joining_nodes()
+        .cluster_cidr(&secrets.cluster_cidr)
+        .service_cidr(&secrets.service_cidr)
+        .extend(&options.controllers_arg)
+        .args()
 }
 
 pub(crate) fn scheduler(data: &DataDir, options: &ServerOptions) -> Vec<OsString> {
-    Flags::new(data)
-        .file("kubeconfig", "pki/scheduler.kubeconfig")
-        .set("bind-address", LOOPBACK.to_string())
-        .finish(&options.scheduler_arg)
+    ManagerFlags::default()
+        .kubeconfig(&data.file("pki/scheduler.kubeconfig"))
+        .bind_loopback()
+        .extend(&options.scheduler_arg)
+        .args()
 }
 
 pub(crate) fn cloud(data: &DataDir, secrets: &Secrets, pool: &str) -> Vec<OsString> {
-    Flags::new(data)
-        .file("kubeconfig", "pki/cloud.kubeconfig")
-        .set("bind-address", LOOPBACK.to_string())
+    ManagerFlags::default()
+        .kubeconfig(&data.file("pki/cloud.kubeconfig"))
+        .bind_loopback()
         .set("load-balancer-pool", pool)
-        .set("cluster-cidr", &secrets.cluster_cidr)
-        .set("service-cluster-ip-range", &secrets.service_cidr)
-        .finish(&[])
+        .cluster_cidr(&secrets.cluster_cidr)
+        .service_cidr(&secrets.service_cidr)
+        .args()
 }
 
 /// What the node agent needs to know about its machine and its cluster.
@@ -149,15 +115,15 @@ pub(crate) struct Node<'a> {
 }
 
 pub(crate) fn nodeagent(data: &DataDir, node: &Node<'_>, options: &Common) -> Vec<OsString> {
-    let mut flags = Flags::new(data);
+    let mut flags = NodeFlags::default();
     if let Some(address) = node.address {
-        flags.set("node-ip", address.to_string());
+        flags.node_ip(address);
     }
     if node.is_server {
         flags.set("node-labels", "fairlead.io/server=true");
     }
     for archive in &options.image_archive {
-        flags.set("image-archive", archive);
+        flags.image_archive(archive);
     }
     if options.runs(Part::Network) {
         flags.set("network", "true").set("cluster-cidr", node.cluster_cidr);
@@ -167,14 +133,15 @@ pub(crate) fn nodeagent(data: &DataDir, node: &Node<'_>, options: &Common) -> Ve
         }
     }
     flags
-        .set("hostname-override", node.name)
-        .file("bootstrap-kubeconfig", BOOTSTRAP_KUBECONFIG)
-        .file("kubeconfig", "pki/node.kubeconfig")
-        .file("cert-dir", "pki/node")
-        .file("client-ca-file", "pki/ca.crt")
+        .name(node.name)
+        .file("bootstrap-kubeconfig", &data.file(BOOTSTRAP_KUBECONFIG))
+        .kubeconfig(&data.file("pki/node.kubeconfig"))
+        .cert_dir(&data.file("pki/node"))
+        .client_ca(&data.file("pki/ca.crt"))
         .set("rotate-certificates", "true")
         .set("rotate-server-certificates", "true")
-        .set("fail-swap-on", "false")
-        .file("local-volume-dir", "volumes")
-        .finish(&options.nodeagent_arg)
+        .allow_swap()
+        .local_volumes(&data.file("volumes"))
+        .extend(&options.nodeagent_arg)
+        .args()
 }

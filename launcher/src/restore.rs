@@ -7,10 +7,10 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::process::Stdio;
 
+use fairlead_assembly::StoreFlags;
 use jiff::Timestamp;
 
 use crate::error::{During as _, Error, Result};
-use crate::flags::Flags;
 use crate::host::{self, PEER_PORT, https};
 use crate::options::Common;
 use crate::secrets::Secrets;
@@ -76,14 +76,15 @@ pub(crate) async fn restore(data: &DataDir, options: &Common, executable: &Path,
     let bump = bump(revision, Timestamp::now());
     let (now, peer) = (Timestamp::now().as_millisecond(), https(address, PEER_PORT));
     let (store, staged) = (data.file(STORE), format!("{STORE}.new-{now}"));
-    let flags = Flags::new(data)
-        .file("data-dir", &staged)
+    let flags = StoreFlags::default()
+        .data_dir(&data.file(&staged))
         .set("name", &name)
         .set("initial-advertise-peer-urls", &peer)
-        .set("initial-cluster", format!("{name}={peer}"))
-        .set("initial-cluster-token", format!("restored-{now}"))
-        .set("bump-revision", bump.to_string())
-        .finish(&["--mark-compacted".into()]);
+        .initial_cluster(&format!("{name}={peer}"))
+        .set("initial-cluster-token", &format!("restored-{now}"))
+        .set("bump-revision", &bump.to_string())
+        .extend(&["--mark-compacted".into()])
+        .args();
     // Its output explains how to start a store by hand, which does not apply here.
     snapshot(executable, "restore", &flags, backup).await?;
     data.save(&ServerState { name, address, stage: Stage::Member })?;

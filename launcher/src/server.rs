@@ -6,6 +6,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use fairlead_assembly::Component;
 use fairlead_client::rest::{self, Client, Source};
 use ipnet::IpNet;
 use tokio_util::sync::CancellationToken;
@@ -25,7 +26,6 @@ use crate::{approver, membership, objects, restore};
 
 const CLUSTER_CIDR: &str = "10.42.0.0/16";
 const SERVICE_CIDR: &str = "10.43.0.0/16";
-const CLOUD: &str = "cloud-controller-manager";
 const RENEWAL_CHECK_MAX: Duration = Duration::from_secs(600);
 
 /// Runs a server until `stop` is cancelled. `ready` is awaited once the API serves and the node agent, if any, has a certificate.
@@ -200,7 +200,7 @@ async fn start_store(
     {
         learner.initial_cluster = members;
     }
-    supervisor.start("store", flags::store(data, &state, secrets, options), GiveUp::Always);
+    supervisor.start(Component::Store, flags::store(data, &state, secrets, options), GiveUp::Always);
     if let Stage::Joining(learner) = &state.stage {
         membership::promote(secrets, learner).await?;
     }
@@ -231,14 +231,14 @@ async fn serve(
     let give_up = if matches!(state.stage, Stage::Joining(_)) { GiveUp::Never } else { GiveUp::BeforeFirstRun };
     let run = async {
         start_store(data, state, secrets, options, supervisor).await?;
-        supervisor.start("apiserver", flags::apiserver(data, state.address, secrets, options), give_up);
+        supervisor.start(Component::Apiserver, flags::apiserver(data, state.address, secrets, options), give_up);
         let url = https(state.address, APISERVER_PORT);
         retry("the apiserver", Duration::MAX, async || objects::publish(&admin, secrets, &url).await).await?;
         retry("the apiserver", Duration::MAX, async || objects::check_default_roles(&admin).await).await?;
-        supervisor.start("controllers", flags::controllers(data, secrets, options), give_up);
-        supervisor.start("scheduler", flags::scheduler(data, options), give_up);
+        supervisor.start(Component::Controllers, flags::controllers(data, secrets, options), give_up);
+        supervisor.start(Component::Scheduler, flags::scheduler(data, options), give_up);
         if let Some(pool) = &options.load_balancer_pool {
-            supervisor.start(CLOUD, flags::cloud(data, secrets, pool), give_up);
+            supervisor.start(Component::Cloud, flags::cloud(data, secrets, pool), give_up);
         }
         let network = async {
             if options.common.runs(Part::Network) {
@@ -251,7 +251,7 @@ async fn serve(
                 let (address, cluster_cidr) = (Some(state.address), &secrets.cluster_cidr);
                 let node = Node { name: &state.name, address, cluster_cidr, is_server: true };
                 // The cluster's quorum may depend on this server's store, whatever is wrong with its node.
-                supervisor.start("nodeagent", flags::nodeagent(data, &node, &options.common), GiveUp::Never);
+                supervisor.start(Component::NodeAgent, flags::nodeagent(data, &node, &options.common), GiveUp::Never);
                 wait_for_node(data).await?;
             }
             tracing::info!(url, kubeconfig = %data.file(ADMIN_KUBECONFIG).display(), "the server is ready");
@@ -279,7 +279,9 @@ async fn renew(certificates: &Certificates<'_>, supervisor: &Supervisor, admin: 
             // A failed attempt may have replaced some.
             Ok(is_changed) if std::mem::take(&mut has_failed) || is_changed => {
                 tracing::info!("renewed this server's certificates; restarting the components that use them");
-                ["apiserver", "controllers", "scheduler", CLOUD].into_iter().for_each(|it| supervisor.restart(it));
+                [Component::Apiserver, Component::Controllers, Component::Scheduler, Component::Cloud]
+                    .into_iter()
+                    .for_each(|it| supervisor.restart(it));
                 admin.reconnect();
             }
             Ok(_) => {}

@@ -11,6 +11,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_assembly::Component;
 use rustix::process::{Pid, Signal, getppid, kill_process, set_parent_process_death_signal};
 use tokio::process::{Child, Command};
 use tokio::sync::{Notify, watch};
@@ -107,20 +108,22 @@ impl Supervisor {
     }
 
     /// Starts `fairlead COMMAND FLAGS`, and keeps it running.
-    pub(crate) fn start(&self, command: &'static str, flags: Vec<OsString>, give_up: GiveUp) {
+    pub(crate) fn start(&self, component: Component, flags: Vec<OsString>, give_up: GiveUp) {
+        let command = component.command();
         let (stop, restart) = (CancellationToken::new(), Arc::new(Notify::new()));
         let executable = self.executable.clone();
-        let component = Component { executable, command, flags, stop: stop.clone(), restart: restart.clone() };
+        let process = Process { executable, command, flags, stop: stop.clone(), restart: restart.clone() };
         let failure = self.failure.clone();
         let task = tokio::spawn(async move {
-            if let Err(error) = component.keep_running(Starts { give_up, failed: 0 }).await {
+            if let Err(error) = process.keep_running(Starts { give_up, failed: 0 }).await {
                 failure.send_replace(Some(error));
             }
         });
         self.running.borrow_mut().push(Running { command, stop, restart, task: AbortOnDropHandle::new(task) });
     }
 
-    pub(crate) fn restart(&self, command: &str) {
+    pub(crate) fn restart(&self, component: Component) {
+        let command = component.command();
         self.running.borrow().iter().filter(|it| it.command == command).for_each(|it| it.restart.notify_one());
     }
 
@@ -140,7 +143,7 @@ impl Supervisor {
     }
 }
 
-struct Component {
+struct Process {
     executable: PathBuf,
     command: &'static str,
     flags: Vec<OsString>,
@@ -156,7 +159,7 @@ enum Ended {
     Failed(String),
 }
 
-impl Component {
+impl Process {
     async fn keep_running(&self, mut starts: Starts) -> Result<()> {
         let component = self.command;
         loop {
@@ -206,7 +209,7 @@ impl Component {
             }
         };
         drop(timeout(DRAIN_WITHIN, last_line.wait_for(|_| false)).await);
-        if component == "store" && status.success() {
+        if component == Component::Store.command() && status.success() {
             let advice = "to join again, move its data directory away";
             return Err(Error::permanent(format_args!(
                 "this server has been removed from the store's cluster; {advice}"
@@ -291,7 +294,7 @@ mod tests {
     async fn a_program_that_cannot_be_run_stops_the_launcher_only_by_policy() {
         for (give_up, is_final) in [(GiveUp::Always, true), (GiveUp::Never, false)] {
             let supervisor = Supervisor { executable: "/nonexistent/fairlead".into(), ..Supervisor::new().unwrap() };
-            supervisor.start("nodeagent", Vec::new(), give_up);
+            supervisor.start(Component::NodeAgent, Vec::new(), give_up);
             let ten_minutes = async {
                 sleep(Duration::from_secs(600)).await;
                 Ok(())

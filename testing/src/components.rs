@@ -9,6 +9,7 @@ use std::time::Duration;
 use fairlead_apiserver::admission::check_types;
 use fairlead_apiserver::config::{Command, Settings};
 use fairlead_apiserver::process::Process;
+use fairlead_assembly::{ApiserverFlags, ManagerFlags, NodeFlags};
 use fairlead_client::rest::{self, Client, Options};
 use fairlead_controllers::Manager;
 use fairlead_nodeagent::Agent;
@@ -20,7 +21,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::pki::{LIFETIME, MASTERS, flag, local_server, write_pair, write_private};
+use crate::pki::{LIFETIME, MASTERS, local_server, write_pair, write_private};
 use crate::{Builder, During as _, Error, NodeWaiter, Pki, node_name};
 
 /// Above this, one agent with one identity is all the nodes.
@@ -52,11 +53,6 @@ pub(crate) fn connect(kubeconfig: &Path) -> Result<Client, Error> {
 /// For flags that ask for help instead of a component, which ours do not.
 fn not_settings(component: &str) -> Error {
     Error(format!("the flags of the {component} do not start it"))
-}
-
-/// A single replica, with no rate limit.
-fn unthrottled() -> [OsString; 2] {
-    [flag("leader-elect", "false"), flag("kube-api-qps", "-1")]
 }
 
 impl Components {
@@ -114,18 +110,17 @@ impl Components {
 
     /// Returns the apiserver's flags for reaching the store. It requires client certificates from a CA of its own, because
     /// other users of the machine can connect to its ports.
-    async fn start_store(&mut self, directory: &Path, is_durable: bool) -> Result<Vec<OsString>, Error> {
+    async fn start_store(&mut self, directory: &Path, is_durable: bool) -> Result<ApiserverFlags, Error> {
         // A directory for each run, so that a second cluster on the same data disturbs nothing before it meets the lock.
         std::fs::create_dir_all(directory).during(format_args!("create {}", directory.display()))?;
         let keys = tempfile::TempDir::with_prefix_in("store-pki-", directory).during("create a directory")?;
         let authority = Authority::generate("store-ca", LIFETIME).during("generate the store's CA")?;
         let ca = write_private(keys.path(), "ca.crt", authority.certificate())?;
-        let (certificate, key) = write_pair(&authority, &local_server("store"), keys.path(), "server")?;
-        let (client_certificate, client_key) =
-            write_pair(&authority, &Subject::client("apiserver", None), keys.path(), "client")?;
+        let server = write_pair(&authority, &local_server("store"), keys.path(), "server")?;
+        let client = write_pair(&authority, &Subject::client("apiserver", None), keys.path(), "client")?;
         let tls = store_config::Tls {
-            cert_file: Some(certificate),
-            key_file: Some(key),
+            cert_file: Some(server.certificate),
+            key_file: Some(server.key),
             trusted_ca_file: Some(ca.clone()),
             client_cert_auth: true,
             ..Default::default()
@@ -146,19 +141,14 @@ impl Components {
             store.run(stop).await
         });
         ready.await;
-        Ok(vec![
-            flag("etcd-servers", url),
-            flag("etcd-cafile", ca),
-            flag("etcd-certfile", client_certificate),
-            flag("etcd-keyfile", client_key),
-        ])
+        Ok(ApiserverFlags::default().store(&[url]).store_tls(&client, &ca).clone())
     }
 
     async fn start_kubernetes(
         &mut self,
         builder: &Builder,
         directory: &Path,
-        store: Vec<OsString>,
+        store: ApiserverFlags,
     ) -> Result<Started, Error> {
         let pki = Pki::open(&directory.join("pki"))?;
         let port = self.start_apiserver(&pki, store)?;
@@ -178,11 +168,9 @@ impl Components {
         Ok(Started { pki: Arc::new(pki), port, kubeconfig: admin })
     }
 
-    fn start_apiserver(&mut self, pki: &Pki, mut flags: Vec<OsString>) -> Result<u16, Error> {
-        flags.extend(pki.apiserver_flags());
-        flags.extend([flag("bind-address", "127.0.0.1"), flag("secure-port", "0")]);
-        flags.push(flag("service-cluster-ip-range", "10.0.0.0/16"));
-        let Command::Serve(settings) = Settings::parse(flags).during("configure the apiserver")? else {
+    fn start_apiserver(&mut self, pki: &Pki, mut flags: ApiserverFlags) -> Result<u16, Error> {
+        flags.extend(&pki.apiserver_flags()).listen((Ipv4Addr::LOCALHOST, 0).into()).service_cidr("10.0.0.0/16");
+        let Command::Serve(settings) = Settings::parse(flags.args()).during("configure the apiserver")? else {
             return Err(not_settings("apiserver"));
         };
         let process = Process::with_settings(*settings).during("start the apiserver")?;
@@ -203,9 +191,12 @@ impl Components {
 
     fn start_controllers(&mut self, pki: &Pki, kubeconfig: &Path) -> Result<(), Error> {
         use fairlead_controllers::config::{Request, parse_all};
-        let mut flags = pki.controllers_flags();
-        flags.extend([flag("kubeconfig", kubeconfig), flag("secure-port", "0")]);
-        flags.extend(unthrottled());
+        let flags = ManagerFlags::default()
+            .extend(&pki.controllers_flags())
+            .kubeconfig(kubeconfig)
+            .without_port()
+            .single_unthrottled()
+            .args();
         let (Request::Serve(config, _), extended) = parse_all(flags).during("configure the controllers")? else {
             return Err(not_settings("controller manager"));
         };
@@ -216,8 +207,8 @@ impl Components {
 
     fn start_scheduler(&mut self, pki: &Pki, port: u16) -> Result<(), Error> {
         use fairlead_scheduler::config::{Request, parse};
-        let mut flags = pki.scheduler_flags("scheduler", port)?;
-        flags.extend(unthrottled());
+        let flags =
+            ManagerFlags::default().extend(&pki.scheduler_flags("scheduler", port)?).single_unthrottled().args();
         let Request::Serve(config, _) = parse(flags).during("configure the scheduler")? else {
             return Err(not_settings("scheduler"));
         };
@@ -230,7 +221,7 @@ impl Components {
         if count > SEPARATE_AGENTS_MAX {
             let identity = pki.client("fake-nodes", MASTERS)?;
             let mut flags = pki.agent_flags("node", &directory.join("fake"), port, &identity)?;
-            flags.push(flag("fake-nodes", count.to_string()));
+            flags.push(format!("--fake-nodes={count}").into());
             return self.start_agent(flags).await;
         }
         for name in (0..count).map(node_name) {
@@ -240,7 +231,7 @@ impl Components {
     }
 
     async fn start_agent(&mut self, mut flags: Vec<OsString>) -> Result<(), Error> {
-        flags.push(flag("runtime", "fake"));
+        flags.extend(NodeFlags::default().fake_runtime().args());
         let fairlead_nodeagent::Request::Run(config, _) =
             fairlead_nodeagent::parse(flags).during("configure a node")?
         else {

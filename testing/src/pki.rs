@@ -2,7 +2,7 @@
 //!
 //! Certificates are issued directly by the CA that the apiserver keeps in its `--cert-dir`, so no component waits for a CSR.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::fs::{DirBuilder, OpenOptions};
 use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fairlead_apiserver::certificates::Folder;
+use fairlead_assembly::{ApiserverFlags, ManagerFlags, NodeFlags, PairFiles};
 use fairlead_pki::{Authority, Credentials, DAY, Pair, Subject};
 
 use crate::{During as _, Error};
@@ -24,12 +25,6 @@ pub(crate) const LIFETIME: Duration = DAY.saturating_mul(365);
 pub struct Pki {
     directory: PathBuf,
     pub(crate) authority: Authority,
-}
-
-pub(crate) fn flag(name: &str, value: impl AsRef<OsStr>) -> OsString {
-    let mut flag = OsString::from(format!("--{name}="));
-    flag.push(value);
-    flag
 }
 
 /// Writes a file that only its owner can read, and returns its path.
@@ -55,10 +50,11 @@ pub(crate) fn write_pair(
     subject: &Subject,
     directory: &Path,
     name: &str,
-) -> Result<(PathBuf, PathBuf), Error> {
+) -> Result<PairFiles, Error> {
     let pair = authority.issue(subject, LIFETIME).during("issue a certificate")?;
-    let certificate = write_private(directory, &format!("{name}.crt"), &pair.certificate)?;
-    Ok((certificate, write_private(directory, &format!("{name}.key"), &pair.key)?))
+    write_private(directory, &format!("{name}.crt"), &pair.certificate)?;
+    write_private(directory, &format!("{name}.key"), &pair.key)?;
+    Ok(PairFiles::new(directory, name))
 }
 
 /// A server on 127.0.0.1.
@@ -86,33 +82,24 @@ impl Pki {
         self.authority.issue(&Subject::client(user, group), LIFETIME).during("issue a client certificate")
     }
 
-    fn file_flag(&self, name: &str, file: &str) -> OsString {
-        flag(name, self.directory.join(file))
-    }
-
     /// The apiserver's flags for its certificates, and for restricting and reaching nodes.
     pub fn apiserver_flags(&self) -> Vec<OsString> {
-        vec![
-            flag("cert-dir", &self.directory),
-            flag("authorization-mode", "Node,RBAC"),
-            flag("enable-admission-plugins", "NodeRestriction"),
-            flag("enable-bootstrap-token-auth", "true"),
-            flag("kubelet-preferred-address-types", "ExternalIP,InternalIP"),
-            self.file_flag("kubelet-certificate-authority", "ca.crt"),
-        ]
+        ApiserverFlags::default()
+            .cert_dir(&self.directory)
+            .authorization()
+            .joining_nodes()
+            .node_connections("ExternalIP,InternalIP", &self.directory.join("ca.crt"))
+            .args()
     }
 
     /// The controller manager's flags for signing tokens and certificates, and for allocating pod CIDRs.
     pub fn controllers_flags(&self) -> Vec<OsString> {
-        vec![
-            self.file_flag("root-ca-file", "ca.crt"),
-            self.file_flag("service-account-private-key-file", "sa.key"),
-            self.file_flag("cluster-signing-cert-file", "ca.crt"),
-            self.file_flag("cluster-signing-key-file", "ca.key"),
-            flag("controllers", "*,bootstrapsigner,tokencleaner"),
-            flag("allocate-node-cidrs", "true"),
-            flag("cluster-cidr", CLUSTER_CIDR),
-        ]
+        ManagerFlags::default()
+            .service_accounts(&self.directory)
+            .pair("cluster-signing-cert-file", "cluster-signing-key-file", &PairFiles::new(&self.directory, "ca"))
+            .joining_nodes()
+            .cluster_cidr(CLUSTER_CIDR)
+            .args()
     }
 
     /// Writes credentials for the scheduler `name`, and returns its flags.
@@ -122,7 +109,7 @@ impl Pki {
     pub fn scheduler_flags(&self, name: &str, apiserver: u16) -> Result<Vec<OsString>, Error> {
         let kubeconfig = self.kubeconfig(&self.client("system:kube-scheduler", None)?, apiserver);
         let kubeconfig = write_private(&self.directory, &format!("{name}.kubeconfig"), &kubeconfig)?;
-        Ok(vec![flag("kubeconfig", kubeconfig), flag("secure-port", "0")])
+        Ok(ManagerFlags::default().kubeconfig(&kubeconfig).without_port().args())
     }
 
     /// Writes credentials for the node `name` into its `directory`, and returns its agent's flags, except for the runtime.
@@ -142,24 +129,16 @@ impl Pki {
         apiserver: u16,
         identity: &Pair,
     ) -> Result<Vec<OsString>, Error> {
-        let (certificate, key) = write_pair(&self.authority, &local_server(name), directory, "serving")?;
-        Ok(vec![
-            flag("hostname-override", name),
-            flag("kubeconfig", write_private(directory, "kubeconfig", &self.kubeconfig(identity, apiserver))?),
-            flag("root-dir", directory.join("agent")),
-            flag("pod-logs-dir", directory.join("logs")),
-            flag("tls-cert-file", certificate),
-            flag("tls-private-key-file", key),
-            self.file_flag("client-ca-file", "ca.crt"),
-            flag("address", "127.0.0.1"),
-            flag("port", "0"),
-            flag("healthz-port", "0"),
-            flag("kube-api-qps", "0"),
-            // A workstation has swap, and a disk that is mostly full of other things.
-            flag("fail-swap-on", "false"),
-            flag("eviction-hard", "memory.available<100Mi"),
-            flag("image-gc-high-threshold", "100"),
-        ])
+        let serving = write_pair(&self.authority, &local_server(name), directory, "serving")?;
+        Ok(NodeFlags::default()
+            .name(name)
+            .kubeconfig(&write_private(directory, "kubeconfig", &self.kubeconfig(identity, apiserver))?)
+            .tls(&serving, &self.directory.join("ca.crt"))
+            .sharing_machine(directory)
+            // A workstation's disk is mostly full of other things.
+            .set("eviction-hard", "memory.available<100Mi")
+            .set("image-gc-high-threshold", "100")
+            .args())
     }
 
     pub(crate) fn kubeconfig(&self, identity: &Pair, apiserver: u16) -> String {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use fairlead_assembly::Component;
 use fairlead_chaos_tests::run::target::Candidate;
 
 use crate::Error;
@@ -20,29 +21,28 @@ pub(crate) enum Kind {
 impl Kind {
     const ALL: [Kind; 4] = [Kind::Apiserver, Kind::Controllers, Kind::Scheduler, Kind::Node];
 
+    fn component(self) -> Component {
+        match self {
+            Kind::Apiserver => Component::Apiserver,
+            Kind::Controllers => Component::Controllers,
+            Kind::Scheduler => Component::Scheduler,
+            Kind::Node => Component::NodeAgent,
+        }
+    }
+
     /// The command of `fairlead`, which is also its name in `--target`.
     pub(crate) fn command(self) -> &'static str {
-        if self == Kind::Node { "nodeagent" } else { self.prefix() }
+        self.component().command()
     }
 
     /// Its processes are named `PREFIX-1` and so on.
     pub(crate) fn prefix(self) -> &'static str {
-        match self {
-            Kind::Apiserver => "apiserver",
-            Kind::Controllers => "controllers",
-            Kind::Scheduler => "scheduler",
-            Kind::Node => "node",
-        }
+        if self == Kind::Node { "node" } else { self.command() }
     }
 
     /// Upstream's program, which is also the name of its Lease. The kubelet has no fake runtime, and cannot take part.
     pub(crate) fn upstream(self) -> Option<&'static str> {
-        match self {
-            Kind::Apiserver => Some("kube-apiserver"),
-            Kind::Controllers => Some("kube-controller-manager"),
-            Kind::Scheduler => Some("kube-scheduler"),
-            Kind::Node => None,
-        }
+        (self != Kind::Node).then_some(self.component().upstream())
     }
 }
 
@@ -127,7 +127,9 @@ impl Target {
                 }
                 _ => {
                     let found = Candidate::find(choice, cache)?;
-                    if found.is_ours() && name != "store" {
+                    // The store-only binary is ours too, but has no other component.
+                    let has_all = path.map_or(found.is_ours(), |path| is_ours(Path::new(path)));
+                    if has_all && name != "store" {
                         programs.extend(Kind::ALL.map(|kind| (kind, found.program.program().to_owned())));
                     }
                     store = Some(found);

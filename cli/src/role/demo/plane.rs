@@ -4,12 +4,13 @@
 //! their servers through [`Relays`].
 
 use std::ffi::OsString;
-use std::net::{SocketAddr, SocketAddrV4};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Context;
+use fairlead_assembly::{ApiserverFlags, Component, ManagerFlags, NodeFlags};
 use fairlead_chaos_tests::cluster::process::{Cluster, Error, Port, Supervised};
 use fairlead_client::rest::{self, Client, Options};
 use fairlead_testing::{NodeWaiter, Pki};
@@ -51,8 +52,7 @@ pub(crate) fn places() -> Result<Vec<Place>, Error> {
 /// A process of the control plane.
 pub(crate) struct Part {
     process: Supervised,
-    /// Upstream's name for it, which is also the name of its Lease.
-    program: &'static str,
+    component: Component,
     words: Vec<OsString>,
     /// Where it serves, and what keeps that port.
     port: Option<Port>,
@@ -63,15 +63,16 @@ impl Part {
         &self.process
     }
 
+    /// Upstream's name for it, which is also the name of its Lease.
     pub(crate) fn program(&self) -> &'static str {
-        self.program
+        self.component.upstream()
     }
 
     pub(crate) fn spawn(&self) -> Result<(), Error> {
         let program = std::env::current_exe()
             .map_err(|source| Error::Spawn { program: "this program's own file".to_owned(), source })?;
         let mut command = Command::new(program);
-        command.args(&self.words);
+        command.arg(self.component.command()).args(&self.words);
         self.process.spawn(command, |_| {}, || {})
     }
 
@@ -161,9 +162,9 @@ impl Plane {
         try_join_all(self.apiservers.iter().map(|(_, address)| self.pki.wait_for_apiserver(address.port()))).await?;
         for (index, name) in ["s1", "s2"].into_iter().enumerate() {
             let relay = self.relays.add(name, in_turn(&self.apiservers, index)).await?;
-            let words = [vec!["scheduler".into()], self.pki.scheduler_flags(name, relay.port())?].concat();
+            let words = self.pki.scheduler_flags(name, relay.port())?;
             let process = cluster.beside(name, CANDIDATE_READY, READY_WITHIN);
-            let part = Part { process, program: "kube-scheduler", words, port: None };
+            let part = Part { process, component: Component::Scheduler, words, port: None };
             part.spawn()?;
             self.parts.push(part);
         }
@@ -192,13 +193,16 @@ impl Plane {
         for index in 0..usize::from(args.nodes) {
             let name = format!("w{}", index + 1);
             let apiserver = self.relays.add(&name, in_turn(&self.apiservers, index)).await?.port();
-            let mut flags = self.pki.node_flags(&name, &directory.join(&name), apiserver)?;
-            flags.extend([OsString::from("--local-volume-dir"), directory.join(&name).join("volumes").into()]);
-            flags.extend(archive.iter().flat_map(|archive| [OsString::from("--image-archive"), archive.into()]));
+            let mut flags = NodeFlags::default();
+            flags.extend(&self.pki.node_flags(&name, &directory.join(&name), apiserver)?);
+            flags.local_volumes(&directory.join(&name).join("volumes"));
+            if let Some(archive) = &archive {
+                flags.image_archive(archive);
+            }
             let log = cluster.dir().join(format!("{name}.log"));
             let uplink = self.fabric.as_mut().map(Fabric::connect);
             self.nodes.push(Node::start(
-                node::Settings { name, runtime, apiserver, flags, uplink, log },
+                node::Settings { name, runtime, apiserver, flags: flags.args(), uplink, log },
                 self.guard.as_ref(),
             )?);
         }
@@ -240,13 +244,13 @@ fn in_turn(servers: &[Server], index: usize) -> Vec<Server> {
 }
 
 /// An apiserver's `--etcd-servers`: a relay for each member.
-async fn store_urls(cluster: &Cluster, apiserver: &str, relays: &mut Relays) -> anyhow::Result<String> {
+async fn store_urls(cluster: &Cluster, apiserver: &str, relays: &mut Relays) -> anyhow::Result<Vec<String>> {
     let mut urls = Vec::new();
     for member in cluster.members() {
         let address: SocketAddr = member.client_url().trim_start_matches("http://").parse()?;
         urls.push(format!("http://{}", relays.add(apiserver, vec![(member.name().to_owned(), address)]).await?));
     }
-    Ok(urls.join(","))
+    Ok(urls)
 }
 
 /// Each apiserver writes its address into the same file, so what this one has written is kept under its name.
@@ -256,15 +260,11 @@ fn keep_kubeconfig(folder: &Path, server: &str) -> anyhow::Result<PathBuf> {
     Ok(own)
 }
 
-fn apiserver(cluster: &Cluster, name: &str, port: Port, folder: &Path, servers: &str) -> Part {
-    let address: SocketAddrV4 = port.address();
-    let mut words: Vec<OsString> = vec!["apiserver".into(), "--cert-dir".into(), folder.into()];
-    words.extend(["--etcd-servers".into(), servers.into()]);
-    words.extend(["--bind-address".into(), address.ip().to_string().into()]);
-    words.extend(["--secure-port".into(), address.port().to_string().into()]);
+fn apiserver(cluster: &Cluster, name: &str, port: Port, folder: &Path, servers: &[String]) -> Part {
+    let words = ApiserverFlags::default().cert_dir(folder).store(servers).listen(port.address().into()).args();
     Part {
         process: cluster.beside(name, APISERVER_READY, READY_WITHIN),
-        program: "kube-apiserver",
+        component: Component::Apiserver,
         words,
         port: Some(port),
     }
@@ -272,14 +272,15 @@ fn apiserver(cluster: &Cluster, name: &str, port: Port, folder: &Path, servers: 
 
 /// With the apiservers' key, by which they fill secrets with tokens.
 fn controllers(cluster: &Cluster, name: &str, folder: &Path, master: &str) -> Part {
-    let file = |name: &str| OsString::from(folder.join(name));
-    let mut words: Vec<OsString> = vec!["controllers".into(), "--kubeconfig".into(), file("a1.kubeconfig")];
-    words.extend(["--master".into(), master.into(), "--secure-port".into(), "0".into()]);
-    words.extend(["--root-ca-file".into(), file("ca.crt")]);
-    words.extend(["--service-account-private-key-file".into(), file("sa.key")]);
+    let words = ManagerFlags::default()
+        .kubeconfig(&folder.join("a1.kubeconfig"))
+        .set("master", master)
+        .without_port()
+        .service_accounts(folder)
+        .args();
     Part {
         process: cluster.beside(name, CANDIDATE_READY, READY_WITHIN),
-        program: "kube-controller-manager",
+        component: Component::Controllers,
         words,
         port: None,
     }

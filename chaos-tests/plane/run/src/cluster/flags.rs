@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
+use fairlead_assembly::{ApiserverFlags, ManagerFlags, NodeFlags};
 use fairlead_plane_history::Election;
 use serde_json::json;
 
@@ -14,71 +15,56 @@ use crate::error::During as _;
 /// The directory of a node's static pods, within its own.
 pub(crate) const MANIFESTS: &str = "manifests";
 
-fn path(flag: &str, path: &Path) -> String {
-    format!("--{flag}={}", path.display())
-}
-
-fn words(flags: &str) -> impl Iterator<Item = String> {
-    flags.split_whitespace().map(str::to_owned)
-}
-
-fn tls(pki: &Pki) -> Vec<String> {
-    let files =
-        [("client-ca-file", "ca.crt"), ("tls-cert-file", "serving.crt"), ("tls-private-key-file", "serving.key")];
-    files.map(|(flag, file)| path(flag, &pki.file(file))).into()
-}
-
 /// `store` has the URLs of the members.
 pub fn apiserver(layout: &Layout, pki: &Pki, name: &str, address: SocketAddr, store: &[String]) -> Vec<String> {
-    let toleration = layout.timing.toleration_seconds;
-    let mut flags = tls(pki);
-    flags.extend([
-        path("cert-dir", &pki.file(name)),
-        path("service-account-key-file", &pki.file("sa.pub")),
-        path("service-account-signing-key-file", &pki.file("sa.key")),
-        format!("--etcd-servers={}", store.join(",")),
-        format!("--bind-address={}", address.ip()),
-        format!("--advertise-address={}", address.ip()),
-        format!("--secure-port={}", address.port()),
-        format!("--default-not-ready-toleration-seconds={toleration}"),
-        format!("--default-unreachable-toleration-seconds={toleration}"),
-    ]);
-    // The store's history has to know of every compaction, so only faults compact. Endpoints cannot have a loopback address.
-    flags.extend(words(
-        "--service-account-issuer=https://kubernetes.default.svc --service-cluster-ip-range=10.96.0.0/16 \
-         --authorization-mode=Node,RBAC --disable-admission-plugins=ServiceAccount --etcd-compaction-interval=0 \
-         --endpoint-reconciler-type=none --shutdown-watch-termination-grace-period=1s",
-    ));
-    flags
+    let toleration = layout.timing.toleration_seconds.to_string();
+    ApiserverFlags::default()
+        .tls(&pki.serving_files(), &pki.file("ca.crt"))
+        .cert_dir(&pki.file(name))
+        .service_accounts("https://kubernetes.default.svc", &pki.directory)
+        .store(store)
+        .listen(address)
+        .advertise(address.ip())
+        .without_endpoint()
+        .service_cidr("10.96.0.0/16")
+        .authorization()
+        .set("default-not-ready-toleration-seconds", &toleration)
+        .set("default-unreachable-toleration-seconds", &toleration)
+        .set("disable-admission-plugins", "ServiceAccount")
+        // The store's history has to know of every compaction, so only faults compact.
+        .set("etcd-compaction-interval", "0")
+        .set("shutdown-watch-termination-grace-period", "1s")
+        .strings()
 }
 
-fn candidate(kubeconfig: &Path, election: &Election) -> Vec<String> {
-    let mut flags = vec![
-        path("kubeconfig", kubeconfig),
-        format!("--leader-elect-lease-duration={}ms", election.lease_duration_ms),
-        format!("--leader-elect-renew-deadline={}ms", election.renew_deadline_ms),
-        format!("--leader-elect-retry-period={}ms", election.retry_period_ms),
-    ];
-    flags.extend(words("--secure-port=0 --kube-api-qps=200 --kube-api-burst=400"));
-    flags
+fn candidate(kubeconfig: &Path, election: &Election) -> ManagerFlags {
+    ManagerFlags::default()
+        .kubeconfig(kubeconfig)
+        .set("leader-elect-lease-duration", &format!("{}ms", election.lease_duration_ms))
+        .set("leader-elect-renew-deadline", &format!("{}ms", election.renew_deadline_ms))
+        .set("leader-elect-retry-period", &format!("{}ms", election.retry_period_ms))
+        .without_port()
+        .set("kube-api-qps", "200")
+        .set("kube-api-burst", "400")
+        .clone()
 }
 
 /// The flags of a controller manager.
 pub fn controllers(layout: &Layout, pki: &Pki, kubeconfig: &Path, election: &Election) -> Vec<String> {
-    let mut flags = candidate(kubeconfig, election);
-    flags.extend([
-        path("root-ca-file", &pki.file("ca.crt")),
-        path("flex-volume-plugin-dir", &pki.file("volumes")),
-        format!("--node-monitor-grace-period={}ms", layout.timing.node_grace_ms),
-    ]);
-    flags.extend(words("--node-monitor-period=1s --node-eviction-rate=1"));
+    let mut flags = candidate(kubeconfig, election)
+        .root_ca(&pki.directory)
+        .file("flex-volume-plugin-dir", &pki.file("volumes"))
+        .set("node-monitor-grace-period", &format!("{}ms", layout.timing.node_grace_ms))
+        .set("node-monitor-period", "1s")
+        .set("node-eviction-rate", "1")
+        .strings();
     flags.extend(layout.controller_flags.iter().cloned());
     flags
 }
 
 /// The flags of a scheduler.
 pub fn scheduler(kubeconfig: &Path, election: &Election) -> Vec<String> {
-    candidate(kubeconfig, election)
+    candidate(kubeconfig, election).strings()
 }
 
 /// `journals` is where the fake runtime keeps its state, if the program can.
@@ -101,18 +87,17 @@ pub fn node(
         "staticPodPath": manifests.to_string_lossy(),
         "fileCheckFrequency": "1s",
     });
-    let mut flags = tls(pki);
-    flags.extend([
-        path("config", &pki.write(&format!("{name}.json"), config.to_string().as_bytes())?),
-        path("kubeconfig", kubeconfig),
-        path("root-dir", &directory.join("agent")),
-        path("pod-logs-dir", &directory.join("logs")),
-        format!("--hostname-override={name}"),
-    ]);
-    flags.extend(journals.map(|journals| path("fake-state-dir", journals)));
-    flags.extend(words(
-        "--runtime=fake --address=127.0.0.1 --port=0 --healthz-port=0 --kube-api-qps=0 --fail-swap-on=false \
-         --node-status-update-frequency=2s",
-    ));
-    Ok(flags)
+    let mut flags = NodeFlags::default();
+    flags
+        .name(name)
+        .tls(&pki.serving_files(), &pki.file("ca.crt"))
+        .config(&pki.write(&format!("{name}.json"), config.to_string().as_bytes())?)
+        .kubeconfig(kubeconfig)
+        .sharing_machine(directory)
+        .fake_runtime()
+        .set("node-status-update-frequency", "2s");
+    if let Some(journals) = journals {
+        flags.file("fake-state-dir", journals);
+    }
+    Ok(flags.strings())
 }

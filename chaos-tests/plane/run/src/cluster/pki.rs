@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use fairlead_assembly::PairFiles;
 use fairlead_client::tls::Identity;
 use fairlead_pki::{Authority, Credentials, DAY, Subject, files};
 
@@ -15,7 +16,7 @@ const LIFETIME: Duration = DAY.saturating_mul(3650);
 
 /// A CA, and a directory with `ca.crt`, `serving.crt`, `serving.key`, `sa.key` and `sa.pub`.
 pub struct Pki {
-    directory: PathBuf,
+    pub(super) directory: PathBuf,
     authority: Authority,
     /// The CA's certificate.
     pub ca: Vec<u8>,
@@ -51,6 +52,10 @@ impl Pki {
 
     pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.directory.join(name)
+    }
+
+    pub(super) fn serving_files(&self) -> PairFiles {
+        PairFiles::new(&self.directory, "serving")
     }
 
     pub(crate) fn write(&self, name: &str, content: &[u8]) -> Result<PathBuf, Error> {
