@@ -4,6 +4,8 @@ use std::path::Path;
 
 use fairlead_chaos_tests::run::Verdict;
 
+const STYLE: &str = include_str!("../../../report.css");
+
 /// One run on the page.
 #[derive(Clone, Debug)]
 pub struct IndexRow {
@@ -32,15 +34,15 @@ pub fn index(runs: &[IndexRow]) -> String {
     let mut runs: Vec<&IndexRow> = runs.iter().collect();
     runs.sort_by_key(|run| std::cmp::Reverse(run.verdict));
     let row = |run: &&IndexRow| {
-        let verdict = match run.verdict {
-            Verdict::Pass => "passed",
-            Verdict::Inconclusive => "inconclusive",
-            Verdict::Violated => "violated",
+        let (class, verdict) = match run.verdict {
+            Verdict::Pass => ("ok", "passed"),
+            Verdict::Inconclusive => ("unk", "inconclusive"),
+            Verdict::Violated => ("bad", "violated"),
         };
         let name = escape(&Path::new(&run.page).file_stem().unwrap_or_default().to_string_lossy());
         let (link, violated) = (link(&run.page), escape(&run.violated.join(", ")));
         format!(
-            "<tr><td><a href=\"{link}\">{name}</a></td><td class=\"{verdict}\">{verdict}</td><td>{violated}</td></tr>\n"
+            "<tr><td><a href=\"{link}\">{name}</a></td><td class=\"{class}\">{verdict}</td><td>{violated}</td></tr>\n"
         )
     };
     let passed = runs.iter().filter(|run| run.verdict == Verdict::Pass).count();
@@ -48,9 +50,7 @@ pub fn index(runs: &[IndexRow]) -> String {
     format!(
         "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\"><title>{title}</title>\
-         <style>:root{{color-scheme:light dark}}body{{font:16px system-ui;margin:2rem}}table{{border-collapse:collapse}}\
-         td,th{{padding:.3rem 1.5rem .3rem 0;text-align:left;border-bottom:1px solid #8884}}\
-         .violated,.inconclusive{{font-weight:bold}}</style></head>\n<body><h1>{title}</h1>\n\
+         <style>{STYLE}</style></head>\n<body><h1>{title}</h1>\n\
          <table><thead><tr><th>Run</th><th>Verdict</th><th>Violated guarantees</th></tr></thead><tbody>\n{}\
          </tbody></table></body></html>\n",
         runs.iter().map(row).collect::<String>()
