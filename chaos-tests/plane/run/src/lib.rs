@@ -17,6 +17,7 @@ mod run;
 pub mod scenario;
 mod soak;
 mod target;
+mod testbed;
 
 pub use cluster::{Cluster, Component, Layout, Options, Timing};
 pub use error::Error;
@@ -32,7 +33,10 @@ pub use target::Target;
 /// The parts of a cluster that need no real processes. The simulation builds its own cluster from them.
 pub mod parts {
     pub use crate::cluster::{
-        Journals, Observer, Pki, RawClient, State, admin_config, backends, flags, listen, matches, until,
+        Journals, Observer, Pki, ProcessSpec, READY_WITHIN, RawClient, State, admin_config, backends, flags,
+        is_standby, is_working, listen, matches, prepare_processes, until, until_serving,
     };
     pub use crate::error::During;
+    pub use crate::fault::{EFFECT_WITHIN, Injection};
+    pub use crate::testbed::{Testbed, converge, run_waves, start_workloads};
 }

@@ -1,20 +1,17 @@
 //! Carries out a plan: setup, faults, convergence, and the checks of both histories.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_chaos_tests::history::Phase as StorePhase;
 use fairlead_chaos_tests::run::Verdict;
-use fairlead_plane_check::unconverged;
-use fairlead_plane_history::{Container, Event, Header, Phase};
-use fairlead_plane_workload::{Context, Running, Workload, client_names};
+use fairlead_plane_history::{Event, Header};
+use fairlead_plane_workload::Workload;
 use tokio::time::sleep;
 
 use crate::error::During as _;
 use crate::fault::Nemesis;
-use crate::target::Kind;
+use crate::testbed::{converge, run_waves, start_workloads};
 use crate::{Cluster, Error, Options, Plan, Ran, Target, write_report};
 
 /// Where the runs of one command keep their files.
@@ -73,42 +70,12 @@ pub async fn run(plan: &Plan, target: &Target, options: &Options) -> Result<Ran,
 }
 
 async fn play(plan: &Plan, cluster: &Cluster) -> Result<(), Error> {
-    let recorder = cluster.recorder();
     let nemesis = Nemesis::new(cluster, &plan.steps()).await?;
-    let mut configs = BTreeMap::new();
-    for name in client_names(&plan.workloads) {
-        configs.insert(name.clone(), cluster.client(&name).await?);
-    }
-    let nodes = cluster.components().iter().filter(|it| it.kind == Kind::Node).map(|it| it.name().to_owned()).collect();
-    let context = Context { recorder: Arc::clone(recorder), seed: plan.seed, nodes, configs };
-    let mut workloads = Running::start(&plan.workloads, context).await.during("start the workloads")?;
-
-    recorder.record(Phase::Faults);
-    sleep(Duration::from_millis(plan.warm_up_ms)).await;
+    let mut workloads = start_workloads(&nemesis, plan).await?;
     cluster.host().recorder().phase(StorePhase::Safety);
-    let calm = Duration::from_millis(plan.calm_ms);
-    for (index, wave) in plan.waves.iter().enumerate() {
-        if index > 0 {
-            sleep(calm).await;
-        }
-        nemesis.run(wave).await;
-    }
-
-    recorder.record(Phase::Healed);
-    let (concluded, ()) = tokio::join!(cluster.host().conclude(), sleep(calm));
+    run_waves(&nemesis, plan).await;
+    let (concluded, ()) = tokio::join!(cluster.host().conclude(), sleep(Duration::from_millis(plan.calm_ms)));
     concluded?;
     workloads.stop().await;
-    for unmet in workloads.converge(Duration::from_millis(plan.limits.converge_ms), || is_converged(cluster)).await {
-        recorder.record(Event::Failure(unmet));
-    }
-    cluster.revision().await?;
-    recorder.record(Phase::Final);
-    workloads.finish().await;
-    Ok(())
-}
-
-fn is_converged(cluster: &Cluster) -> bool {
-    let objects = &cluster.observer.state().objects;
-    let has_pod = |container: &Container| objects.get(&container.pod).is_some_and(|pod| pod.uid == container.uid);
-    unconverged(objects).is_empty() && cluster.journals().running().all(has_pod)
+    converge(&nemesis, plan, workloads).await
 }

@@ -5,24 +5,26 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use fairlead_client::rest;
-use fairlead_plane_history::{
-    Container, Election, Event, Facts, Key, Phase, ProcessInfo, Recorder, Role, resource_name,
-};
+use fairlead_plane_history::{Phase, ProcessInfo, Recorder, Role};
 use fairlead_plane_os::System;
 use fairlead_plane_proxy::Proxy;
-use fairlead_plane_run::Layout;
-use fairlead_plane_run::parts::{Journals, Observer, Pki, RawClient, admin_config, flags, listen, until};
-use tokio::time::{Instant, sleep, timeout_at};
+use fairlead_plane_run::parts::{
+    Injection, Journals, Observer, Pki, ProcessSpec, READY_WITHIN, RawClient, Testbed, admin_config, is_standby,
+    is_working, listen, prepare_processes, until, until_serving,
+};
+use fairlead_plane_run::{Error, Layout};
+use futures::future::LocalBoxFuture;
+use tokio::time::sleep;
 
 use crate::component::{Component, Program};
+use crate::fault::Active;
 use crate::member::{self, Member};
 
-const READY_WITHIN: Duration = Duration::from_secs(120);
 const READYZ_EVERY: Duration = Duration::from_millis(250);
 const POLL_EVERY: Duration = Duration::from_millis(100);
 
@@ -32,7 +34,7 @@ pub(crate) struct Cluster {
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) proxy: Proxy,
     pub(crate) observer: Observer,
-    pub(crate) journals: RefCell<Journals>,
+    journals: Mutex<Journals>,
     /// In the order in which they start.
     pub(crate) components: Vec<Component>,
     /// The names of the proxy's clients.
@@ -40,20 +42,6 @@ pub(crate) struct Cluster {
     apiservers: BTreeMap<String, SocketAddr>,
     raw: RawClient,
     pki: Pki,
-}
-
-fn names(prefix: &str, count: usize) -> impl Iterator<Item = String> {
-    (1..=count).map(move |number| format!("{prefix}-{number}"))
-}
-
-fn election(layout: &Layout, lease: &str, index: usize) -> Election {
-    let (timing, extra) = (&layout.timing, layout.timing.lease_step_ms * index as u64);
-    Election {
-        lease: Key::new(resource_name("coordination.k8s.io", "leases"), "kube-system", lease),
-        lease_duration_ms: timing.lease_duration_ms + extra,
-        renew_deadline_ms: timing.renew_deadline_ms + extra,
-        retry_period_ms: timing.retry_period_ms,
-    }
 }
 
 impl Cluster {
@@ -66,50 +54,30 @@ impl Cluster {
     ) -> anyhow::Result<Cluster> {
         let (pki, proxy) = (Pki::generate(&directory.join("pki"))?, Proxy::new(Arc::clone(&recorder)));
         let (mut components, mut clients, mut apiservers) = (Vec::new(), Vec::new(), BTreeMap::new());
-        let mut add = |name, role, election, program| {
-            let info = ProcessInfo { role, foreign: false, election };
-            components.push(Component::new(name, info, program, &system, &recorder));
-        };
-        let mut kubeconfig = async |name: &str, user: &str, group| {
-            let identity = pki.client(user, group)?;
-            clients.push(name.to_owned());
-            pki.kubeconfig(name, &identity, listen(&proxy, &pki, layout, name, &identity).await?)
-        };
-
-        let members: Vec<String> = (0..layout.members).map(member::client_url).collect();
+        let mut add = |name, info, program| components.push(Component::new(name, info, program, &system, &recorder));
         for index in 0..layout.members {
             let member = Member::new(index, layout.members, directory)?;
-            add(member::name(index), Role::Store, None, Program::Store(Box::new(member)));
+            let info = ProcessInfo { role: Role::Store, ..ProcessInfo::default() };
+            add(member::name(index), info, Program::Store(Box::new(member)));
         }
-        for (port, name) in (6443..).zip(names("apiserver", layout.apiservers)) {
-            let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-            proxy.set_backend(&name, address);
-            apiservers.insert(name.clone(), address);
-            let flags = flags::apiserver(layout, &pki, &name, address, &members);
-            add(name, Role::Apiserver, None, Program::Flags(flags));
-        }
-        for (index, name) in names("controllers", layout.controllers).enumerate() {
-            let election = election(layout, "kube-controller-manager", index);
-            let flags =
-                flags::controllers(layout, &pki, &kubeconfig(&name, &name, Some("system:masters")).await?, &election);
-            let is_elected = !flags.iter().any(|flag| flag == "--leader-elect=false");
-            add(name, Role::Controller, is_elected.then_some(election), Program::Flags(flags));
-        }
-        for (index, name) in names("scheduler", layout.schedulers).enumerate() {
-            let election = election(layout, "kube-scheduler", index);
-            let flags = flags::scheduler(&kubeconfig(&name, "system:kube-scheduler", None).await?, &election);
-            add(name, Role::Scheduler, Some(election), Program::Flags(flags));
-        }
+
+        let members: Vec<String> = (0..layout.members).map(member::client_url).collect();
+        let addresses: Vec<_> =
+            (6443..).take(layout.apiservers).map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port))).collect();
         let runtimes = directory.join("runtimes");
         std::fs::create_dir_all(&runtimes).with_context(|| format!("cannot create {}", runtimes.display()))?;
-        for name in names("node", layout.nodes) {
-            let kubeconfig = kubeconfig(&name, &format!("system:node:{name}"), Some("system:nodes")).await?;
-            let flags = flags::node(layout, &pki, &name, &kubeconfig, &directory.join(&name), Some(&runtimes))?;
-            add(name, Role::Node, None, Program::Flags(flags));
+        let specs = prepare_processes(layout, &pki, &proxy, &members, &addresses, directory, Some(&runtimes)).await?;
+        for ProcessSpec { name, info, flags, address, .. } in specs {
+            if info.role == Role::Apiserver {
+                apiservers.insert(name.clone(), address);
+            } else {
+                clients.push(name.clone());
+            }
+            add(name, info, Program::Flags(flags));
         }
         Ok(Cluster {
             observer: Observer::start(members, Arc::clone(&recorder)).await?,
-            journals: RefCell::new(Journals::new(runtimes, names("node", layout.nodes))),
+            journals: Mutex::new(Journals::new(runtimes, layout.node_names())),
             clients: RefCell::new(clients),
             layout: layout.clone(),
             system,
@@ -134,56 +102,27 @@ impl Cluster {
             self.start_component(apiserver).await?;
         }
         let clients = self.components.iter().filter(|it| !it.is_alive());
-        let (firsts, others): (Vec<_>, Vec<_>) =
-            clients.partition(|it| it.info.election.is_none() || it.name.ends_with("-1"));
+        let (others, firsts): (Vec<_>, Vec<_>) = clients.partition(|it| is_standby(&it.name, &it.info));
         firsts.iter().try_for_each(|component| component.start())?;
         for component in firsts {
-            ensure!(until(READY_WITHIN, || self.works(component)).await, "{} is not ready", component.name);
+            let works = || is_working(&self.observer, &self.layout, &component.name, &component.info);
+            ensure!(until(READY_WITHIN, works).await, "{} is not ready", component.name);
         }
         others.into_iter().try_for_each(Component::start)
-    }
-
-    /// Whether a candidate's Lease is held, or a node takes pods.
-    fn works(&self, component: &Component) -> bool {
-        let key = match (&component.info.election, component.info.role) {
-            (Some(election), _) => election.lease.clone(),
-            (None, Role::Node) => Key::new("nodes", "", &component.name),
-            (None, _) => return true,
-        };
-        match self.observer.state().objects.get(&key).map(|object| &object.facts) {
-            Some(Facts::Lease(lease)) => !lease.holder.is_empty(),
-            Some(Facts::Node(node)) => {
-                node.ready == Some(true) && (node.taints.is_empty() || self.layout.controllers == 0)
-            }
-            _ => false,
-        }
     }
 
     /// Starts a component. An apiserver is ready on return.
     pub(crate) async fn start_component(&self, component: &Component) -> anyhow::Result<()> {
         component.start()?;
         let Some(address) = self.apiservers.get(&component.name) else { return Ok(()) };
-        let deadline = Instant::now() + READY_WITHIN;
-        while !matches!(timeout_at(deadline, self.raw.get(*address, "/readyz")).await, Ok(Ok(_))) {
-            ensure!(Instant::now() < deadline && component.is_alive(), "{} is not ready", component.name);
-            sleep(READYZ_EVERY).await;
-        }
+        let is_ready = until_serving(&self.raw, *address, READYZ_EVERY, || component.is_alive()).await;
+        ensure!(is_ready, "{} is not ready", component.name);
         Ok(())
-    }
-
-    /// The configuration of an administrator with a new listener of the proxy.
-    pub(crate) async fn client(&self, name: &str) -> anyhow::Result<rest::Config> {
-        let address = listen(&self.proxy, &self.pki, &self.layout, name, &self.pki.admin).await?;
-        self.clients.borrow_mut().push(name.to_owned());
-        Ok(admin_config(&self.pki, address))
     }
 
     fn record_changes(&self) {
         self.components.iter().for_each(Component::record_exit);
-        match self.journals.borrow_mut().read() {
-            Ok(steps) => steps.into_iter().for_each(|step| self.recorder.record(step)),
-            Err(error) => self.recorder.record(Event::Doubt(format!("cannot read a node's journal: {error}"))),
-        }
+        self.journals().record(&self.recorder);
     }
 
     /// Records the exits of processes, and the starts and stops of containers.
@@ -192,12 +131,6 @@ impl Cluster {
             sleep(POLL_EVERY).await;
             self.record_changes();
         }
-    }
-
-    pub(crate) fn is_converged(&self) -> bool {
-        let objects = &self.observer.state().objects;
-        let has_pod = |container: &Container| objects.get(&container.pod).is_some_and(|pod| pod.uid == container.uid);
-        fairlead_plane_check::unconverged(objects).is_empty() && self.journals.borrow().running().all(has_pod)
     }
 
     /// Kills everything above the store, and ends the history.
@@ -210,5 +143,41 @@ impl Cluster {
         self.observer.sync().await?;
         self.recorder.record(Phase::End);
         Ok(())
+    }
+}
+
+impl Testbed for Cluster {
+    fn layout(&self) -> &Layout {
+        &self.layout
+    }
+
+    fn recorder(&self) -> &Arc<Recorder> {
+        &self.recorder
+    }
+
+    fn proxy(&self) -> &Proxy {
+        &self.proxy
+    }
+
+    fn observer(&self) -> &Observer {
+        &self.observer
+    }
+
+    fn journals(&self) -> MutexGuard<'_, Journals> {
+        self.journals.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn client<'a>(&'a self, name: &'a str) -> LocalBoxFuture<'a, Result<rest::Config, Error>> {
+        Box::pin(async move {
+            let address = listen(&self.proxy, &self.pki, &self.layout, name, &self.pki.admin).await?;
+            self.clients.borrow_mut().push(name.to_owned());
+            Ok(admin_config(&self.pki, address))
+        })
+    }
+
+    fn inject<'a>(&'a self, injection: &'a Injection<'a>) -> LocalBoxFuture<'a, Result<String, Error>> {
+        Box::pin(async move {
+            Active { cluster: self, injection }.inject().await.map_err(|error| Error::Harness(format!("{error:#}")))
+        })
     }
 }

@@ -1,6 +1,5 @@
 //! One seed: carries out its plan in a simulation, checks the history, and prints the result.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -8,14 +7,14 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use fairlead_chaos_tests::run::Verdict;
-use fairlead_plane_history::{Event, Header, Phase, Recorder, Role};
+use fairlead_plane_history::{Event, Header, Phase, Recorder};
 use fairlead_plane_os::{System, current_process, simulate};
+use fairlead_plane_run::parts::{converge, run_waves, start_workloads};
 use fairlead_plane_run::{Plan, check_file, write_report};
-use fairlead_plane_workload::{Context, Running, client_names};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::cluster::Cluster;
-use crate::{Arguments, INCONCLUSIVE, VIOLATED, fault};
+use crate::{Arguments, INCONCLUSIVE, VIOLATED};
 
 /// Returns the exit status.
 pub(crate) fn run(plan: Plan, arguments: &Arguments) -> anyhow::Result<u8> {
@@ -69,35 +68,16 @@ fn header(plan: &Plan, arguments: &Arguments) -> anyhow::Result<Header> {
 
 async fn play(plan: &Plan, system: System, directory: &Path, recorder: Arc<Recorder>) -> anyhow::Result<()> {
     recorder.record(Phase::Setup);
-    let cluster = Rc::new(Cluster::new(&plan.layout, system, directory, Arc::clone(&recorder)).await?);
+    let cluster = Rc::new(Cluster::new(&plan.layout, system, directory, recorder).await?);
     tokio::task::spawn_local(Rc::clone(&cluster).monitor());
     cluster.start().await?;
-    let mut configs = BTreeMap::new();
-    for name in client_names(&plan.workloads) {
-        configs.insert(name.clone(), cluster.client(&name).await?);
-    }
-    let nodes = cluster.with_role(Role::Node).map(|node| node.name.clone()).collect();
-    let context = Context { recorder: Arc::clone(&recorder), seed: plan.seed, nodes, configs };
-    let mut workloads = Running::start(&plan.workloads, context).await.context("cannot start the workloads")?;
-
-    recorder.record(Phase::Faults);
-    let mut pause = plan.warm_up_ms;
-    for wave in &plan.waves {
-        sleep(Duration::from_millis(pause)).await;
-        fault::run(&cluster, wave).await;
-        pause = plan.calm_ms;
-    }
-    recorder.record(Phase::Healed);
+    let mut workloads = start_workloads(&*cluster, plan).await?;
+    run_waves(&*cluster, plan).await;
     // Informers are checked against the store only once they have had their time to catch up.
     let caught_up = Instant::now() + Duration::from_millis(plan.limits.catch_up_ms);
     sleep(Duration::from_millis(plan.calm_ms)).await;
     workloads.stop().await;
     sleep_until(caught_up).await;
-    for unmet in workloads.converge(Duration::from_millis(plan.limits.converge_ms), || cluster.is_converged()).await {
-        recorder.record(Event::Failure(unmet));
-    }
-    cluster.observer.sync().await?;
-    recorder.record(Phase::Final);
-    workloads.finish().await;
+    converge(&*cluster, plan, workloads).await?;
     cluster.stop().await
 }

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
-use fairlead_plane_history::{Container, ContainerStep, Key};
+use fairlead_plane_history::{Container, ContainerStep, Event, Key, Recorder};
 use serde::Deserialize;
 
 /// The name of static pods, to which the agent appends the node's. The store does not know their UIDs, so they are not recorded.
@@ -68,6 +68,14 @@ impl Journals {
     /// The containers and sandboxes that run.
     pub fn running(&self) -> impl Iterator<Item = &Container> {
         self.nodes.values().flat_map(|journal| journal.running.values())
+    }
+
+    /// Adds the new steps to the history. A journal that cannot be read makes the run inconclusive.
+    pub fn record(&mut self, recorder: &Recorder) {
+        match self.read() {
+            Ok(steps) => steps.into_iter().for_each(|step| recorder.record(step)),
+            Err(error) => recorder.record(Event::Doubt(format!("cannot read a node's journal: {error}"))),
+        }
     }
 
     /// The steps since the last call, of all nodes in time order.

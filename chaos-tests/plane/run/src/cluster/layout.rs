@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::process_name;
 use crate::Error;
 use crate::target::Kind;
 
@@ -58,6 +59,11 @@ impl Layout {
             (Kind::Node, self.nodes),
         ];
         counts.into_iter().filter(|(_, count)| *count > 0)
+    }
+
+    /// The names of the nodes.
+    pub fn node_names(&self) -> impl Iterator<Item = String> {
+        (0..self.nodes).map(|index| process_name(Kind::Node, index))
     }
 
     pub(crate) fn validate(&self) -> Result<(), Error> {

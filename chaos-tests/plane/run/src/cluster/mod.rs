@@ -12,6 +12,8 @@ mod monitor;
 mod observer;
 mod pki;
 mod raw;
+mod ready;
+mod spec;
 mod start;
 mod store;
 
@@ -38,6 +40,8 @@ pub use layout::{Layout, Timing};
 pub use observer::{Observer, State};
 pub use pki::Pki;
 pub use raw::RawClient;
+pub use ready::{READY_WITHIN, is_standby, is_working, until_serving};
+pub use spec::{ProcessSpec, prepare_processes};
 pub(crate) use store::store_history;
 
 use crate::Error;
@@ -243,7 +247,7 @@ impl Cluster {
 
     /// A place for another process, which is killed with the cluster and logs to its directory.
     pub fn beside(&self, name: &str) -> Supervised {
-        self.store().beside(name, ANY_LINE, start::READY_WITHIN)
+        self.store().beside(name, ANY_LINE, READY_WITHIN)
     }
 
     /// Waits until all earlier writes are recorded, and returns the store's revision, which this raises by one.

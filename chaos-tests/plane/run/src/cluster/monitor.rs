@@ -15,10 +15,7 @@ const RESTARTS_MAX: u32 = 100;
 
 impl Parts {
     pub(super) fn record_containers(&self) {
-        match self.journals.lock().unwrap_or_else(PoisonError::into_inner).read() {
-            Ok(steps) => steps.into_iter().for_each(|step| self.recorder.record(step)),
-            Err(error) => self.recorder.record(Event::Doubt(format!("cannot read a node's journal: {error}"))),
-        }
+        self.journals.lock().unwrap_or_else(PoisonError::into_inner).record(&self.recorder);
     }
 }
 

@@ -1,4 +1,4 @@
-//! Faults between clients and apiservers: the proxy's rules, moves, watchers that stall, and a webhook that never responds.
+//! Faults between clients and apiservers: watchers that stall, and a webhook that never responds.
 
 use std::cell::Cell;
 use std::net::Ipv4Addr;
@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use fairlead_client::rest::DeleteOptions;
 use fairlead_client::typed::Api;
-use fairlead_plane_proxy::{Action, Rule};
 use fairlead_plane_workload::Backlog;
 use fairlead_typed::admissionregistration_v1::{
     RuleWithOperations, ValidatingWebhook, ValidatingWebhookConfiguration, WebhookClientConfig,
@@ -16,7 +15,6 @@ use fairlead_typed::core_v1::Container;
 use tokio::net::TcpListener;
 
 use super::{Active, no_effect};
-use crate::cluster::{backends, matches};
 use crate::error::During as _;
 use crate::{Cluster, Error};
 
@@ -25,41 +23,12 @@ const WEBHOOK: &str = "silent.chaos.fairlead.io";
 /// Connections that the webhook keeps open.
 const WEBHOOK_CONNECTIONS_MAX: usize = 64;
 
-pub(super) async fn rule(active: &Active<'_>, rule: &Rule, loses: bool) -> Result<String, Error> {
-    let injected = active.cluster.proxy().inject(rule.clone().client(&active.target));
-    let effects = active.stay(|| injected.effects()).await?;
-    if loses {
-        injected.discard();
-    } else {
-        injected.release();
-    }
-    Ok(format!("the rule applied {effects} times"))
-}
-
-pub(super) async fn stale_cache(active: &Active<'_>, age_ms: u64) -> Result<String, Error> {
-    let revision = active.cluster.observer.state().revision;
-    tokio::time::sleep(Duration::from_millis(age_ms)).await;
-    rule(active, &Rule::new(Action::StaleCache { revision }), false).await
-}
-
-pub(super) async fn move_clients(active: &Active<'_>, apiserver: &str) -> Result<String, Error> {
-    let (cluster, mut clients) = (active.cluster, active.cluster.clients().await);
-    clients.retain(|client| matches(&active.target, client));
-    let closed: usize = clients.iter().map(|client| cluster.proxy().move_client(client, &[apiserver])).sum();
-    let stayed = active.stay(|| closed as u64).await;
-    for client in &clients {
-        let usual = backends(&cluster.layout, client);
-        cluster.proxy().move_client(client, &usual.iter().map(String::as_str).collect::<Vec<_>>());
-    }
-    Ok(format!("{} connections were closed", stayed?))
-}
-
 pub(super) async fn write_backlog(cluster: &Cluster) -> Result<Backlog, Error> {
     Backlog::write(cluster.admin()).await.during("write the backlog for stalled watchers")
 }
 
 pub(super) async fn stall_watchers(active: &Active<'_>, count: u32) -> Result<String, Error> {
-    let backlog = active.nemesis.backlog.as_ref().ok_or_else(|| no_effect("there is no backlog"))?;
+    let backlog = active.backlog.ok_or_else(|| no_effect("there is no backlog"))?;
     let stalled =
         backlog.stall(&active.cluster.direct("apiserver-1")?, count as usize).await.during("open the watches")?;
     let accepted = active.stay(|| stalled.accepted() as u64).await?;

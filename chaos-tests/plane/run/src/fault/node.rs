@@ -1,4 +1,4 @@
-//! Faults of nodes: a deleted Node, force-deleted pods, a changed static pod, and a runtime that hangs.
+//! Faults of nodes: a deleted Node, force-deleted pods, and a changed static pod.
 
 use std::fs;
 use std::time::Duration;
@@ -59,15 +59,6 @@ pub(super) async fn force_delete_pods(active: &Active<'_>) -> Result<String, Err
         delete_surely(async || api.within(&pod.key.namespace).delete(&pod.key.name, &options).await).await?;
     }
     Ok(format!("{} pods were deleted without a grace period", active.stay(|| pods.len() as u64).await?))
-}
-
-pub(super) async fn hang_runtime(active: &Active<'_>) -> Result<String, Error> {
-    let hangs = || active.cluster.journals().hangs(&active.target);
-    let (before, switch) = (hangs(), active.cluster.journals().hang_switch(&active.target));
-    fs::write(&switch, "").during(format_args!("create {}", switch.display()))?;
-    let stayed = active.stay(|| hangs() - before).await;
-    fs::remove_file(&switch).during(format_args!("remove {}", switch.display()))?;
-    stayed.map(|_| "the runtime's journal shows a call that waited".to_owned())
 }
 
 /// Records a failure if the pods of the two manifests ever run together, or the new one does not start.

@@ -55,7 +55,7 @@ pub(super) async fn freeze_cache(active: &Active<'_>) -> Result<String, Error> {
 
 pub(super) async fn inject(active: &Active<'_>, on: Role, spec: &Spec) -> Result<String, Error> {
     let planned = Planned { number: active.id, at_ms: 0, for_ms: active.step.for_ms, on, fault: spec.clone() };
-    let nested = active.nemesis.track(&active.step.during, &active.target);
+    let nested = active.run_nested();
     join(active.cluster.host().inject(&planned), nested).await.0.map_err(Error::Harness)?;
     Ok(format!("witnessed as fault {} of the store's history", active.id))
 }

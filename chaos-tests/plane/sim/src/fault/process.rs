@@ -1,6 +1,4 @@
-//! Faults of single processes: a kill, a clean stop, a pause, and a container runtime that hangs.
-
-use anyhow::Context as _;
+//! Faults of single processes: a kill, a clean stop, and a pause.
 
 use super::Active;
 use crate::component::Component;
@@ -23,7 +21,8 @@ async fn restart(active: &Active<'_>, ended: &[&Component]) -> anyhow::Result<St
     for component in ended {
         active.cluster.start_component(component).await?;
     }
-    stayed.map(|_| format!("{} ended", names(ended)))
+    stayed?;
+    Ok(format!("{} ended", names(ended)))
 }
 
 pub(super) async fn pause(active: &Active<'_>, components: &[&Component]) -> anyhow::Result<String> {
@@ -31,17 +30,8 @@ pub(super) async fn pause(active: &Active<'_>, components: &[&Component]) -> any
     let held_up = || components.iter().filter(|it| active.cluster.system.is_held_up(&it.name)).count() as u64;
     let stayed = active.stay(held_up).await;
     components.iter().for_each(|component| component.set_paused(false));
-    stayed.map(|_| format!("{} had work waiting", names(components)))
-}
-
-pub(super) async fn hang_runtime(active: &Active<'_>) -> anyhow::Result<String> {
-    let journals = &active.cluster.journals;
-    let hangs = || journals.borrow().hangs(&active.target);
-    let (before, switch) = (hangs(), journals.borrow().hang_switch(&active.target));
-    std::fs::write(&switch, "").context("cannot create the switch")?;
-    let stayed = active.stay(|| hangs() - before).await;
-    std::fs::remove_file(&switch).context("cannot remove the switch")?;
-    stayed.map(|_| "the runtime's journal shows a call that waited".to_owned())
+    stayed?;
+    Ok(format!("{} had work waiting", names(components)))
 }
 
 pub(super) fn names(components: &[&Component]) -> String {
