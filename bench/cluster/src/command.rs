@@ -1,12 +1,11 @@
 //! The command line, and the run from the first sample to the files of the report.
 
-use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use tokio::signal::unix::{SignalKind, signal};
+use fairlead_bench_common::command::{self, FAILED, PRECONDITION, print, until_interrupted};
+use fairlead_bench_common::error::{Error, Result};
 
-use crate::error::{During as _, Error, Result};
 use crate::programs::{Programs, Side};
 use crate::report::{Measured, Report};
 use crate::text;
@@ -14,9 +13,6 @@ use crate::workload::{self, Workload};
 
 const INVALID: u8 = 1;
 const USAGE: u8 = 2;
-const FAILED: u8 = 3;
-const PRECONDITION: u8 = 4;
-const INTERRUPTED: u8 = 130;
 
 /// Measures the scheduler, the controllers, the node agent and `fairlead dev` beside upstream's programs.
 #[derive(Debug, clap::Args)]
@@ -80,30 +76,7 @@ fn prepare_and_measure(args: &Args) -> std::result::Result<u8, (u8, Error)> {
     let programs = Programs::new(args).map_err(|error| (PRECONDITION, error))?;
     let versions = programs.check(&workloads).map_err(|error| (PRECONDITION, error))?;
     let mut report = Report::new(versions, args.scale, args.repetitions);
-    // One thread, because a sandbox moves the calling thread into its network namespace.
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let status = runtime.during("start the runtime").and_then(|runtime| {
-        runtime.block_on(async {
-            tokio::select! {
-                biased;
-                signal = interrupted() => signal.map(|()| INTERRUPTED),
-                status = measure(args, &workloads, &programs, &mut report) => status,
-            }
-        })
-    });
-    status.map_err(|error| (FAILED, error))
-}
-
-async fn interrupted() -> Result<()> {
-    let listen = |kind| signal(kind).during("listen for signals");
-    let mut interrupt = listen(SignalKind::interrupt())?;
-    let mut terminate = listen(SignalKind::terminate())?;
-    let mut hangup = listen(SignalKind::hangup())?;
-    tokio::select! {
-        _ = interrupt.recv() => Ok(()),
-        _ = terminate.recv() => Ok(()),
-        _ = hangup.recv() => Ok(()),
-    }
+    until_interrupted(measure(args, &workloads, &programs, &mut report)).map_err(|error| (FAILED, error))
 }
 
 async fn measure(args: &Args, workloads: &[Workload], programs: &Programs, report: &mut Report) -> Result<u8> {
@@ -128,19 +101,9 @@ async fn measure(args: &Args, workloads: &[Workload], programs: &Programs, repor
     Ok(if report.measured.iter().all(Measured::is_valid) { 0 } else { INVALID })
 }
 
-fn print(text: &str) -> Result<()> {
-    writeln!(std::io::stdout(), "{text}").during("write to standard output")
-}
-
 /// Writes what has been measured so far, so that an interrupted run keeps it.
 fn save(args: &Args, report: &Report) -> Result<()> {
-    let json = serde_json::to_string_pretty(report).during("encode the report")?;
-    for (path, content) in [(&args.json, json), (&args.markdown, text::markdown(report))] {
-        if let Some(path) = path {
-            std::fs::write(path, content).during(format_args!("write {}", path.display()))?;
-        }
-    }
-    Ok(())
+    command::save(args.json.as_deref(), report, args.markdown.as_deref(), text::markdown(report))
 }
 
 #[cfg(test)]

@@ -4,17 +4,19 @@
 
 use std::time::{Duration, Instant};
 
+use fairlead_assembly::Component;
+use fairlead_bench_common::control_plane::until;
+use fairlead_bench_common::error::{During as _, Result};
+use fairlead_bench_common::sandbox::Sandbox;
 use fairlead_client::rest::Patch;
 use fairlead_client::typed::Api;
 use fairlead_typed::Kind as _;
 use fairlead_typed::apps_v1::Deployment;
 
-use crate::control_plane::{self, PodWatch, api, create_all, until};
-use crate::error::{During as _, Result};
+use crate::control_plane::{self, PodWatch, api, create_all};
 use crate::objects;
 use crate::programs::{Programs, Side};
 use crate::report::{Figure, Figures};
-use crate::sandbox::Sandbox;
 use crate::simulator::Simulator;
 
 const OLD_IMAGE: &str = "registry.invalid/web:1";
@@ -30,7 +32,7 @@ pub(crate) async fn measure(sandbox: &Sandbox, programs: &Programs, side: Side, 
     create_all(&deployments, [objects::deployment(0, OLD_IMAGE)]).await?;
     let steps = async {
         sandbox.step("starting the controllers");
-        let controllers = control_plane::start_component(sandbox, "controllers", &programs.controllers(side))?;
+        let controllers = control_plane::start_component(sandbox, Component::Controllers, &programs.controllers(side))?;
         roll_out(&deployments, &simulator, 0, OLD_IMAGE).await?;
         let started = controllers.cpu_when_quiet().await?;
         sandbox.step("scaling up");

@@ -2,10 +2,10 @@
 
 use std::io;
 
+use fairlead_bench_common::error::{During as _, Result};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use crate::error::{During as _, Result};
 use crate::programs::on_path;
 
 pub(crate) const NAME: &str = "fairlead.local/busybox:1";

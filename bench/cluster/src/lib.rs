@@ -11,7 +11,6 @@
 mod command;
 mod control_plane;
 mod deployment;
-mod error;
 mod image;
 mod node;
 mod objects;
@@ -19,11 +18,9 @@ mod one_node;
 mod pod_start;
 mod programs;
 mod report;
-mod sandbox;
 mod schedule;
 mod simulator;
 mod text;
-mod usage;
 mod workload;
 
 pub use command::{Args, run};

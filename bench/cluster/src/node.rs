@@ -1,14 +1,19 @@
 //! A real node in an isolated sandbox: containerd, and the settings that the kubelet and our agent both take.
 
+use std::path::Path;
+
+use fairlead_assembly::{Component, NodeFlags};
+use fairlead_bench_common::control_plane::{KUBECONFIG, until};
+use fairlead_bench_common::error::{During as _, Result};
+use fairlead_bench_common::program::Program;
+use fairlead_bench_common::sandbox::{Sandbox, Stop};
 use fairlead_client::rest::{Client, ListOptions};
 use fairlead_typed::core_v1::Node;
 use serde_json::json;
 
-use crate::control_plane::{KUBECONFIG, api, until};
-use crate::error::{During as _, Result};
+use crate::control_plane::api;
 use crate::image;
-use crate::programs::{Program, cni_plugins};
-use crate::sandbox::{Sandbox, Stop};
+use crate::programs::cni_plugins;
 
 /// The sandbox's host name.
 pub(crate) const NAME: &str = "bench";
@@ -73,9 +78,15 @@ pub(crate) fn start_agent(sandbox: &Sandbox, program: &Program, more: &[&str]) -
         "volumePluginDir": path("volume-plugins"),
     });
     sandbox.write("kubelet.json", config.to_string())?;
-    let (root, certificates) = (path("kubelet"), path("kubelet/pki"));
-    let files = ["--config=kubelet.json", "--kubeconfig", KUBECONFIG, "--root-dir", &root, "--cert-dir", &certificates];
-    sandbox.start("nodeagent", program, &[&files[..], &["--node-ip", ADDRESS], more].concat(), Stop::Kill).map(drop)
+    let root = sandbox.directory().join("kubelet");
+    let flags = NodeFlags::default()
+        .config(Path::new("kubelet.json"))
+        .kubeconfig(Path::new(KUBECONFIG))
+        .root_dir(&root)
+        .cert_dir(&root.join("pki"))
+        .node_ip(ADDRESS.parse().expect("the constant is an address"))
+        .strings();
+    sandbox.start_component(Component::NodeAgent, program, &flags, more).map(drop)
 }
 
 /// Whether the cluster has one node, and that is Ready.

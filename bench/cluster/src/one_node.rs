@@ -3,17 +3,21 @@
 //! Upstream's programs are set up as `fairlead dev` sets up its own: no leader election, and a store that does not sync. Each
 //! starts as soon as what it needs is ready. Their certificates exist beforehand, while `fairlead dev` generates its own.
 
+use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
+use fairlead_assembly::Component;
+use fairlead_bench_common::control_plane::{ControlPlane, KUBECONFIG, connect, until};
+use fairlead_bench_common::error::{During as _, Result, require};
+use fairlead_bench_common::program::Program;
+use fairlead_bench_common::sandbox::{Sandbox, Stop};
+use fairlead_bench_common::usage::Cpu;
 use fairlead_client::rest::Client;
 
-use crate::control_plane::{self, ControlPlane, KUBECONFIG, connect, until};
-use crate::error::{During as _, Result, require};
+use crate::control_plane;
 use crate::node;
-use crate::programs::{Program, Programs, Side};
+use crate::programs::{Programs, Side};
 use crate::report::{Figure, Figures};
-use crate::sandbox::{Sandbox, Stop};
-use crate::usage::Cpu;
 
 /// The time for the work after the start to finish, as a fraction of the idle time.
 const SETTLING: f64 = 0.75;
@@ -71,13 +75,13 @@ async fn start_dev(sandbox: &Sandbox, programs: &Programs) -> Result<(Client, In
 }
 
 async fn start_upstream(sandbox: &Sandbox, programs: &Programs) -> Result<(Client, Instant)> {
-    let plane = ControlPlane::prepare(sandbox)?;
+    let plane = ControlPlane::prepare(sandbox, Ipv4Addr::LOCALHOST)?;
     let begun = Instant::now();
     node::start_containerd(sandbox)?;
     plane.start_store(&programs.etcd, &["--unsafe-no-fsync"]).await?;
-    let client = plane.start_apiserver(&programs.upstream("kube-apiserver"), &[]).await?;
-    control_plane::start_component(sandbox, "controllers", &programs.controllers(Side::Upstream))?;
-    control_plane::start_component(sandbox, "scheduler", &programs.scheduler(Side::Upstream))?;
+    let client = plane.start_apiserver(&programs.upstream(Component::Apiserver), &[]).await?;
+    control_plane::start_component(sandbox, Component::Controllers, &programs.controllers(Side::Upstream))?;
+    control_plane::start_component(sandbox, Component::Scheduler, &programs.scheduler(Side::Upstream))?;
     node::wait_for_containerd(sandbox).await?;
     node::start_agent(sandbox, &programs.nodeagent(Side::Upstream), &[node::CONTAINERD_FLAG])?;
     Ok((client, begun))

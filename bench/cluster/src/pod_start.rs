@@ -4,15 +4,18 @@
 
 use std::time::{Duration, Instant};
 
+use fairlead_bench_common::control_plane::until;
+use fairlead_bench_common::error::{During as _, Error, Result, require};
+use fairlead_bench_common::program::Program;
+use fairlead_bench_common::report::median;
+use fairlead_bench_common::sandbox::Sandbox;
 use fairlead_client::rest::{Client, ListOptions};
 use fairlead_typed::core_v1::{ConfigMap, Node, Pod};
 
-use crate::control_plane::{self, PodWatch, api, create_all, until};
-use crate::error::{During as _, Error, Result, require};
+use crate::control_plane::{self, PodWatch, api, create_all};
 use crate::objects::{self, NAMESPACE};
-use crate::programs::{Program, Programs, Side};
-use crate::report::{Figure, Figures, median};
-use crate::sandbox::Sandbox;
+use crate::programs::{Programs, Side};
+use crate::report::{Figure, Figures};
 use crate::{image, node};
 
 const ARCHIVE: &str = "image.tar";
@@ -72,7 +75,7 @@ async fn start_pod(client: &Client, running: &mut PodWatch, name: &str) -> Resul
             return Ok(begun.elapsed());
         }
     }
-    Err(Error("the watch of pods has ended".to_owned()))
+    Err(Error::new("the watch of pods has ended".to_owned()))
 }
 
 fn verify(pod: &Pod) -> Result<()> {

@@ -1,11 +1,12 @@
 //! Where the programs of both sides are, and whether the selected workloads can run.
 
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+
+use fairlead_assembly::Component;
+use fairlead_bench_common::error::{During as _, Error, Result, require};
+use fairlead_bench_common::program::{Program, fairlead_path};
 
 use crate::command::Args;
-use crate::error::{During as _, Error, Result, require};
 use crate::workload::Workload;
 
 /// Debian's directory for CNI plugins, then upstream's.
@@ -15,36 +16,6 @@ const CNI_DIRECTORIES: [&str; 2] = ["/usr/lib/cni", "/opt/cni/bin"];
 pub(crate) enum Side {
     Fairlead,
     Upstream,
-}
-
-/// A path, and the role if the file is Fairlead.
-#[derive(Clone, Debug)]
-pub(crate) struct Program {
-    pub(crate) path: PathBuf,
-    role: Option<&'static str>,
-}
-
-impl Program {
-    pub(crate) fn plain(path: impl Into<PathBuf>) -> Program {
-        Program { path: path.into(), role: None }
-    }
-
-    pub(crate) fn fairlead(path: &Path, role: &'static str) -> Program {
-        Program { path: path.to_owned(), role: Some(role) }
-    }
-
-    /// The start of its command line.
-    pub(crate) fn words(&self) -> impl Iterator<Item = OsString> {
-        [self.path.clone().into()].into_iter().chain(self.role.map(OsString::from))
-    }
-
-    /// The first line of `--version`.
-    fn version(&self) -> Result<String> {
-        let output = Command::new(&self.path).arg("--version").stdin(Stdio::null()).output();
-        let output = output.during(format_args!("run {}", self.path.display()))?;
-        require(output.status.success(), format_args!("{} --version failed: {}", self.path.display(), output.status))?;
-        Ok(String::from_utf8_lossy(&output.stdout).lines().next().unwrap_or_default().trim().to_owned())
-    }
 }
 
 #[derive(Debug)]
@@ -63,10 +34,7 @@ impl Programs {
         // Programs run in their sandbox's directory. Links are not resolved, because the name selects the role.
         let absolute = |path: &Path| std::path::absolute(path).during(format_args!("resolve {path:?}"));
         let given = |path: &Option<PathBuf>| path.as_deref().map(absolute).transpose();
-        let fairlead = match given(&args.fairlead)? {
-            Some(path) => path,
-            None => std::env::current_exe().during("find the running executable")?,
-        };
+        let fairlead = fairlead_path(args.fairlead.as_deref())?;
         let ours = |path: &Option<PathBuf>, role| -> Result<Program> {
             Ok(given(path)?.map_or_else(|| Program::fairlead(&fairlead, role), |path| substitute(path, role)))
         };
@@ -85,24 +53,24 @@ impl Programs {
         Program::fairlead(&self.server, role)
     }
 
-    pub(crate) fn upstream(&self, name: &str) -> Program {
-        Program::plain(self.kubernetes.join(name))
+    pub(crate) fn upstream(&self, component: Component) -> Program {
+        Program::plain(self.kubernetes.join(component.upstream()))
     }
 
     pub(crate) fn scheduler(&self, side: Side) -> Program {
-        self.choose(side, &self.scheduler, "kube-scheduler")
+        self.choose(side, &self.scheduler, Component::Scheduler)
     }
 
     pub(crate) fn controllers(&self, side: Side) -> Program {
-        self.choose(side, &self.controllers, "kube-controller-manager")
+        self.choose(side, &self.controllers, Component::Controllers)
     }
 
     pub(crate) fn nodeagent(&self, side: Side) -> Program {
-        self.choose(side, &self.nodeagent, "kubelet")
+        self.choose(side, &self.nodeagent, Component::NodeAgent)
     }
 
-    fn choose(&self, side: Side, ours: &Program, upstream: &str) -> Program {
-        if side == Side::Fairlead { ours.clone() } else { self.upstream(upstream) }
+    fn choose(&self, side: Side, ours: &Program, component: Component) -> Program {
+        if side == Side::Fairlead { ours.clone() } else { self.upstream(component) }
     }
 
     /// Checks that the workloads can run, and returns the distinct versions of their programs.
@@ -112,7 +80,7 @@ impl Programs {
             let checked =
                 self.needed(workload).and_then(|all| all.iter().map(Program::version).collect::<Result<Vec<_>>>());
             let advice =
-                |error| Error(format!("workload {}: {error}; --only selects other workloads", workload.name()));
+                |error| Error::new(format!("workload {}: {error}; --only selects other workloads", workload.name()));
             for version in checked.map_err(advice)? {
                 if !versions.contains(&version) {
                     versions.push(version);
@@ -133,9 +101,10 @@ impl Programs {
                 needed.extend(sides.map(|side| self.nodeagent(side)));
             }
             Workload::Idle | Workload::Start => {
-                let upstream = ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet"];
+                let upstream =
+                    [Component::Apiserver, Component::Controllers, Component::Scheduler, Component::NodeAgent];
                 needed = vec![Program::fairlead(&self.fairlead, "dev"), self.etcd.clone()];
-                needed.extend(upstream.map(|name| self.upstream(name)));
+                needed.extend(upstream.map(|component| self.upstream(component)));
             }
         }
         if workload.runs_a_node() {
@@ -150,18 +119,18 @@ impl Programs {
 
 fn substitute(path: PathBuf, role: &'static str) -> Program {
     let has_roles = path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("fairlead"));
-    Program { path, role: has_roles.then_some(role) }
+    if has_roles { Program::fairlead(&path, role) } else { Program::plain(path) }
 }
 
 pub(crate) fn on_path(name: &str) -> Result<PathBuf> {
     let directories = std::env::var_os("PATH").unwrap_or_default();
     let found = std::env::split_paths(&directories).map(|directory| directory.join(name)).find(|path| path.is_file());
-    found.ok_or_else(|| Error(format!("{name} is not on PATH")))
+    found.ok_or_else(|| Error::new(format!("{name} is not on PATH")))
 }
 
 pub(crate) fn cni_plugins() -> Result<&'static str> {
     let found = CNI_DIRECTORIES.into_iter().find(|directory| Path::new(directory).join("bridge").is_file());
-    found.ok_or_else(|| Error(format!("the CNI bridge plugin is not in {}", CNI_DIRECTORIES.join(" or "))))
+    found.ok_or_else(|| Error::new(format!("the CNI bridge plugin is not in {}", CNI_DIRECTORIES.join(" or "))))
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use fairlead_bench_common::report::{Machine, Target, median};
 use serde::Serialize;
 
 use crate::workload::Workload;
@@ -39,14 +40,6 @@ pub(crate) enum Sample {
     Invalid(String),
 }
 
-/// A bound on the ratio of our figure to upstream's.
-#[derive(Clone, Copy, Debug, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Target {
-    AtMost(f64),
-    AtLeast(f64),
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Verdict {
@@ -55,14 +48,13 @@ pub(crate) enum Verdict {
     Unknown,
 }
 
-impl Target {
-    fn verdict(self, ratio: Option<Ratio>) -> Verdict {
-        let Some(Ratio { of_medians, .. }) = ratio else { return Verdict::Unknown };
-        let is_met = match self {
-            Target::AtMost(bound) => of_medians <= bound,
-            Target::AtLeast(bound) => of_medians >= bound,
-        };
-        if is_met { Verdict::Met } else { Verdict::Missed }
+impl Verdict {
+    fn new(target: Target, ratio: Option<Ratio>) -> Verdict {
+        match ratio {
+            Some(ratio) if target.is_met(ratio.of_medians) => Verdict::Met,
+            Some(_) => Verdict::Missed,
+            None => Verdict::Unknown,
+        }
     }
 }
 
@@ -80,13 +72,6 @@ impl Ratio {
         let (least, most) = (singles().reduce(f64::min)?, singles().reduce(f64::max)?);
         singles().all(f64::is_finite).then_some(Ratio { of_medians: median(ours)? / median(upstream)?, least, most })
     }
-}
-
-pub(crate) fn median(values: &[f64]) -> Option<f64> {
-    let mut sorted = values.to_vec();
-    sorted.sort_by(f64::total_cmp);
-    let upper = *sorted.get(sorted.len() / 2)?;
-    Some(f64::midpoint(sorted[(sorted.len() - 1) / 2], upper))
 }
 
 #[derive(Debug, Serialize)]
@@ -107,7 +92,7 @@ impl Row {
         let values =
             samples.each_ref().map(|side| side.iter().map(value).collect::<Option<Vec<_>>>().unwrap_or_default());
         let ratio = Ratio::new(&values[0], &values[1]);
-        let target = target.map(|target| (target, target.verdict(ratio)));
+        let target = target.map(|target| (target, Verdict::new(target, ratio)));
         Row { figure, medians: values.map(|side| median(&side)), ratio, target }
     }
 }
@@ -148,26 +133,14 @@ pub(crate) struct Report {
     pub(crate) versions: Vec<String>,
     pub(crate) scale: f64,
     pub(crate) repetitions: u16,
-    pub(crate) cores: usize,
-    pub(crate) kernel: String,
-    /// Before the run.
-    pub(crate) load_average: Option<f64>,
+    #[serde(flatten)]
+    pub(crate) machine: Machine,
     pub(crate) measured: Vec<Measured>,
 }
 
 impl Report {
     pub(crate) fn new(versions: Vec<String>, scale: f64, repetitions: u16) -> Report {
-        let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
-        Report {
-            sides: SIDES,
-            versions,
-            scale,
-            repetitions,
-            cores: std::thread::available_parallelism().map_or(1, usize::from),
-            kernel: rustix::system::uname().release().to_string_lossy().into_owned(),
-            load_average: load.split(' ').next().and_then(|load| load.parse().ok()),
-            measured: Vec::new(),
-        }
+        Report { sides: SIDES, versions, scale, repetitions, machine: Machine::read(), measured: Vec::new() }
     }
 }
 
@@ -184,14 +157,6 @@ mod tests {
             Row::new(Figure::Millis, Some(target), &[ours, upstream].map(|side| side.iter().map(sample).collect()));
         let verdict = row.target.unwrap().1;
         (row, verdict)
-    }
-
-    #[test]
-    fn the_median_is_the_middle() {
-        assert_eq!(
-            [median(&[]), median(&[9.0, 1.0, 2.0]), median(&[9.0, 1.0, 2.0, 4.0])],
-            [None, Some(2.0), Some(3.0)]
-        );
     }
 
     #[test]

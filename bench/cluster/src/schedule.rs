@@ -6,15 +6,16 @@
 use std::collections::HashMap;
 use std::time::Instant;
 
+use fairlead_assembly::Component;
+use fairlead_bench_common::error::{Error, Result, require};
+use fairlead_bench_common::sandbox::Sandbox;
+use fairlead_bench_common::usage::Cpu;
 use fairlead_typed::Kind as _;
 
 use crate::control_plane::{self, PodWatch, api, create_all};
-use crate::error::{Error, Result, require};
 use crate::objects::{self, GROUP_LABEL, PODS_PER_NODE_MAX, Placement, ZONES};
 use crate::programs::{Programs, Side};
 use crate::report::{Figure, Figures};
-use crate::sandbox::Sandbox;
-use crate::usage::Cpu;
 
 pub(crate) fn nodes_for(pods: usize) -> usize {
     pods / 2
@@ -34,10 +35,10 @@ pub(crate) async fn measure(
     let mut watch = PodWatch::open(&client, "spec.nodeName!=").await;
 
     sandbox.step("waiting for all pods to be bound");
-    let scheduler = control_plane::start_component(sandbox, "scheduler", &programs.scheduler(side))?;
+    let scheduler = control_plane::start_component(sandbox, Component::Scheduler, &programs.scheduler(side))?;
     let (mut bound, mut first) = (HashMap::new(), None);
     while bound.len() < pods {
-        let change = watch.changes.next().await.ok_or_else(|| Error("the watch of pods has ended".to_owned()))?;
+        let change = watch.changes.next().await.ok_or_else(|| Error::new("the watch of pods has ended".to_owned()))?;
         first.get_or_insert_with(Instant::now);
         bound.insert(change.key(), change.object().clone());
     }
@@ -59,7 +60,8 @@ fn verify<'a>(placement: Placement, nodes: usize, bindings: impl Iterator<Item =
     let mut groups_on_node = vec![Vec::new(); nodes];
     let mut zones_of_group = HashMap::<_, [usize; ZONES]>::new();
     for (group, node) in bindings {
-        let index = *indexes.get(node).ok_or_else(|| Error(format!("a pod is bound to the unknown node {node:?}")))?;
+        let index =
+            *indexes.get(node).ok_or_else(|| Error::new(format!("a pod is bound to the unknown node {node:?}")))?;
         let neighbours = &mut groups_on_node[index];
         require(neighbours.len() < PODS_PER_NODE_MAX, format_args!("{node} has too many pods"))?;
         let is_allowed = placement != Placement::AntiAffinity || !neighbours.contains(&group);
@@ -78,7 +80,7 @@ mod tests {
     use super::*;
 
     fn error(placement: Placement, bindings: &[(&str, &str)]) -> Option<String> {
-        verify(placement, 10, bindings.iter().copied()).err().map(|error| error.0)
+        verify(placement, 10, bindings.iter().copied()).err().map(|error| error.to_string())
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
 use std::time::Duration;
 
+use fairlead_bench_common::error::{During as _, Error, Result};
 use fairlead_client::clock;
 use fairlead_client::rest::{self, Client, DeleteOptions, Patch};
 use fairlead_client::typed::{Api, Cached, Delta};
@@ -16,7 +17,6 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 
 use crate::control_plane::{CONCURRENCY, PodWatch, api, create_all};
-use crate::error::{During as _, Error, Result};
 use crate::objects::{self, NAMESPACE};
 
 const LEASE_NAMESPACE: &str = "kube-node-lease";
@@ -94,7 +94,7 @@ impl Simulator {
             tokio::select! {
                 Some(result) = running.next() => result?,
                 change = watch.changes.next() => {
-                    let change = change.ok_or_else(|| Error("the watch of pods has ended".to_owned()))?;
+                    let change = change.ok_or_else(|| Error::new("the watch of pods has ended".to_owned()))?;
                     self.record(&change);
                     waiting.extend(match change {
                         Delta::Added(pod) if pod.is_terminating() => Some(Action::Remove(pod)),

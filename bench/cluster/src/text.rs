@@ -1,11 +1,11 @@
 //! The report as aligned text and as Markdown.
 
-use crate::report::{Figure, Measured, Report, Row, SIDES, Target, Verdict};
+use crate::report::{Figure, Measured, Report, Row, SIDES, Verdict};
 
 const COLUMNS: [&str; 6] = ["figure", SIDES[0], SIDES[1], "ratio", "spread", "target"];
 
 pub(crate) fn heading(report: &Report) -> String {
-    let load = report.load_average.map_or_else(|| "?".to_owned(), |load| format!("{load:.2}"));
+    let load = report.machine.load();
     let scale = if report.scale < 1.0 {
         format!(" Scale {}: the targets are meant for 1.", report.scale)
     } else {
@@ -14,8 +14,8 @@ pub(crate) fn heading(report: &Report) -> String {
     format!(
         "{}.\n{} cores, Linux {}, load average {load} at the start. Repetitions: {}.{scale}\n",
         report.versions.join("; "),
-        report.cores,
-        report.kernel,
+        report.machine.cores,
+        report.machine.kernel,
         report.repetitions,
     )
 }
@@ -69,10 +69,7 @@ fn cells(row: &Row) -> [String; 6] {
             Verdict::Missed => "MISSED",
             Verdict::Unknown => "unknown",
         };
-        match target {
-            Target::AtMost(bound) => format!("≤ {bound} × {verdict}"),
-            Target::AtLeast(bound) => format!("≥ {bound} × {verdict}"),
-        }
+        format!("{target} {verdict}")
     });
     let [ratio, spread, target] = [ratio, spread, target].map(Option::unwrap_or_default);
     [label(row.figure).to_owned(), ours, upstream, ratio, spread, target]

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use crate::error::{Error, Result, require};
+use fairlead_bench_common::error::{Error, Result, require};
+use fairlead_bench_common::report::Target;
+use fairlead_bench_common::sandbox::Sandbox;
+
 use crate::objects::Placement;
 use crate::programs::{Programs, Side};
-use crate::report::{Figure, Figures, Sample, Target};
-use crate::sandbox::Sandbox;
+use crate::report::{Figure, Figures, Sample};
 use crate::text::number;
 use crate::{deployment, one_node, pod_start, schedule};
 
@@ -127,10 +129,10 @@ impl Workload {
                 return self.measure(programs, side, scale).await;
             }
             let tenth = self.measure(programs, side, scale / 10.0).await;
-            let tenth = tenth.map_err(|error| Error(format!("at a tenth of the size: {error}")))?;
+            let tenth = tenth.map_err(|error| Error::new(format!("at a tenth of the size: {error}")))?;
             with_growth(self.measure(programs, side, scale).await?, &tenth)
         };
-        figures.await.map_or_else(|error| Sample::Invalid(error.0), Sample::Valid)
+        figures.await.map_or_else(|error| Sample::Invalid(error.to_string()), Sample::Valid)
     }
 
     async fn measure(self, programs: &Programs, side: Side, scale: f64) -> Result<Figures> {
@@ -151,7 +153,8 @@ impl Workload {
 /// Adds by what factor the cost per pod has grown from a tenth of the size.
 fn with_growth(mut full: Figures, tenth: &Figures) -> Result<Figures> {
     let cost = |figures: &Figures| figures.get(&Figure::CpuPerPod).copied().filter(|cost| *cost > 0.0);
-    let (large, small) = cost(&full).zip(cost(tenth)).ok_or_else(|| Error("no CPU time was measured".to_owned()))?;
+    let (large, small) =
+        cost(&full).zip(cost(tenth)).ok_or_else(|| Error::new("no CPU time was measured".to_owned()))?;
     full.extend([(Figure::CpuPerPodAtTenth, small), (Figure::Growth, large / small)]);
     Ok(full)
 }
@@ -168,7 +171,12 @@ mod tests {
         };
         assert_eq!(names(&["start", "schedule-s", "start"]).unwrap(), ["schedule-spread", "start"]);
         assert_eq!(names(&[]).unwrap().len(), ALL.len());
-        assert!(names(&["idle", "pods"]).unwrap_err().0.starts_with("--only: \"pods\" is none of schedule-plain, "));
+        assert!(
+            names(&["idle", "pods"])
+                .unwrap_err()
+                .to_string()
+                .starts_with("--only: \"pods\" is none of schedule-plain, ")
+        );
         names(&[""]).unwrap_err();
     }
 

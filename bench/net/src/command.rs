@@ -1,20 +1,16 @@
 //! The command line, and the run of the selected workloads.
 
-use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::ValueEnum as _;
+use fairlead_bench_common::command::{self, FAILED, PRECONDITION, print, until_interrupted};
+use fairlead_bench_common::error::Result;
 use fairlead_client::rest::chain;
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::bench::Bench;
 use crate::report::{Measured, Report};
-use crate::{Result, dns, ingress, services};
-
-const FAILED: u8 = 3;
-const PRECONDITION: u8 = 4;
-const INTERRUPTED: u8 = 130;
+use crate::{dns, ingress, services};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Workload {
@@ -24,7 +20,7 @@ enum Workload {
 }
 
 impl Workload {
-    async fn measure(self, bench: &Bench<'_>) -> Result<Measured> {
+    async fn measure(self, bench: &Bench<'_>) -> crate::Result<Measured> {
         match self {
             Workload::Services => services::measure(bench).await,
             Workload::Dns => dns::measure(bench).await,
@@ -77,19 +73,8 @@ pub fn run(args: &Args) -> ExitCode {
         eprintln!("fairlead bench net: it needs root, to create network namespaces");
         return ExitCode::from(PRECONDITION);
     }
-    let until_interrupted = async {
-        let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-        tokio::select! {
-            biased;
-            _ = interrupt.recv() => Ok(INTERRUPTED),
-            _ = terminate.recv() => Ok(INTERRUPTED),
-            status = measure(args) => status,
-        }
-    };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let status = runtime.map_err(Into::into).and_then(|runtime| runtime.block_on(until_interrupted));
-    ExitCode::from(status.unwrap_or_else(|error| {
-        eprintln!("fairlead bench net: {}", chain(&*error));
+    ExitCode::from(until_interrupted(measure(args)).unwrap_or_else(|error| {
+        eprintln!("fairlead bench net: {error}");
         FAILED
     }))
 }
@@ -98,11 +83,11 @@ async fn measure(args: &Args) -> Result<u8> {
     let (mut report, mut status) = (Report::new(), 0);
     // A path that cannot be written fails at once, not after minutes.
     save(args, &report)?;
-    writeln!(std::io::stdout(), "{}", report.machine)?;
+    print(&report.machine)?;
     for workload in Workload::value_variants().iter().filter(|each| args.only.is_empty() || args.only.contains(each)) {
         match workload.measure(&Bench::start(args).await?).await {
             Ok(measured) => {
-                write!(std::io::stdout(), "\n{}", measured.markdown())?;
+                print(&format!("\n{}", measured.markdown().trim_end()))?;
                 report.workloads.push(measured);
                 save(args, &report)?;
             }
@@ -116,10 +101,5 @@ async fn measure(args: &Args) -> Result<u8> {
 }
 
 fn save(args: &Args, report: &Report) -> Result<()> {
-    for (path, content) in [(&args.json, serde_json::to_string_pretty(report)?), (&args.markdown, report.markdown())] {
-        if let Some(path) = path {
-            std::fs::write(path, content).map_err(|error| format!("cannot write {}: {error}", path.display()))?;
-        }
-    }
-    Ok(())
+    command::save(args.json.as_deref(), report, args.markdown.as_deref(), report.markdown())
 }

@@ -7,6 +7,9 @@ use std::fmt::Write as _;
 use std::fs;
 use std::net::SocketAddr;
 
+use fairlead_bench_common::program::Program;
+use fairlead_bench_common::report::Target;
+use fairlead_bench_common::sandbox::Stop;
 use fairlead_client::controller::Context;
 use fairlead_client::typed::Api;
 use fairlead_dns::{Config, Server};
@@ -16,8 +19,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use crate::Result;
 use crate::bench::Bench;
 use crate::load::{Load, START_LIMIT, compare, number_after, output};
-use crate::process::Process;
-use crate::report::{Measured, Target};
+use crate::report::Measured;
 
 const SERVICES: usize = 1_000;
 const PORTS: [u16; 2] = [5301, 5302];
@@ -45,7 +47,7 @@ fn parse(report: &str) -> Result<Load> {
 }
 
 pub(crate) async fn measure(bench: &Bench<'_>) -> Result<Measured> {
-    let (directory, services) = (bench.directory(), Api::new(&bench.client));
+    let (directory, services) = (bench.sandbox.directory(), Api::new(&bench.client));
     let version = output(directory, "dnsmasq", &["--version"]).await?;
     let create = async |index| {
         let mut service = Service::named("default", &format!("s{index}"));
@@ -61,7 +63,8 @@ pub(crate) async fn measure(bench: &Bench<'_>) -> Result<Measured> {
     fs::write(directory.join("hosts"), hosts)?;
     fs::write(directory.join("queries"), queries)?;
     let own = [format!("--port={}", PORTS[1]), format!("--addn-hosts={}", directory.join("hosts").display())];
-    let mut dnsmasq = Process::start("dnsmasq", directory, "dnsmasq", &[&DNSMASQ[..], &[&own[0], &own[1]]].concat())?;
+    let flags = [&DNSMASQ[..], &[&own[0], &own[1]]].concat();
+    let dnsmasq = bench.sandbox.start("dnsmasq", &Program::plain("dnsmasq"), &flags, Stop::Kill)?;
 
     let dnsperf = async |port: u16, extent: &[&str]| {
         let args = ["-s", "127.0.0.1", "-p", &port.to_string(), "-d", "queries", "-c", "4", "-q", "64", "-t", "1"];
@@ -73,7 +76,7 @@ pub(crate) async fn measure(bench: &Bench<'_>) -> Result<Measured> {
         dnsperf(PORTS[0], &["-n", "1"]).await?;
         for port in PORTS {
             let is_ready = async || dnsperf(port, &["-n", "1", "-l", "5"]).await.and_then(|it| parse(&it)).is_ok();
-            dnsmasq.until("both servers knew all Services", START_LIMIT, is_ready).await?;
+            bench.sandbox.wait("waiting for both servers to know all Services", START_LIMIT, is_ready).await?;
         }
         let load = async |port| parse(&dnsperf(port, &["-l", &seconds]).await?);
         compare(["queries/s", "CPU us per query"], Target::AtLeast(1.0), ("dnsmasq", &dnsmasq), PORTS, load).await

@@ -3,8 +3,10 @@
 //! Both route by host and path to the same backend, which is another nginx. Both keep their connections open, set the same
 //! headers, and write no access log.
 
-use std::fs;
-
+use fairlead_bench_common::program::Program;
+use fairlead_bench_common::report::Target;
+use fairlead_bench_common::sandbox::Stop;
+use fairlead_bench_common::usage::Process;
 use fairlead_client::controller::Context;
 use fairlead_client::typed::Api;
 use fairlead_typed::Kind as _;
@@ -16,8 +18,7 @@ use tokio::net::TcpStream;
 use crate::Result;
 use crate::bench::Bench;
 use crate::load::{Load, START_LIMIT, compare, number_after, output};
-use crate::process::Process;
-use crate::report::{Measured, Target};
+use crate::report::Measured;
 
 const PORTS: [u16; 2] = [8081, 8082];
 const HOST: &str = "bench.test";
@@ -45,8 +46,8 @@ fn nginx(bench: &Bench<'_>, name: &'static str, servers: &str) -> Result<Process
         paths.join(" ")
     );
     let file = format!("{name}.conf");
-    fs::write(bench.directory().join(&file), config)?;
-    Process::start(name, bench.directory(), "nginx", &["-p", ".", "-e", "stderr", "-c", &file])
+    bench.sandbox.write(&file, config)?;
+    Ok(bench.sandbox.start(name, &Program::plain("nginx"), &["-p", ".", "-e", "stderr", "-c", &file], Stop::Kill)?)
 }
 
 async fn create_objects(bench: &Bench<'_>) -> Result<()> {
@@ -69,9 +70,9 @@ async fn create_objects(bench: &Bench<'_>) -> Result<()> {
 }
 
 pub(crate) async fn measure(bench: &Bench<'_>) -> Result<Measured> {
-    let version = output(bench.directory(), "nginx", &["-v"]).await?;
+    let version = output(bench.sandbox.directory(), "nginx", &["-v"]).await?;
     let ((ip, port), front, body) = (BACKEND, PORTS[1], "x".repeat(BODY_SIZE));
-    let mut backend = nginx(bench, "backend", &format!("server {{ listen {ip}:{port}; return 200 {body}; }}"))?;
+    nginx(bench, "backend", &format!("server {{ listen {ip}:{port}; return 200 {body}; }}"))?;
     let servers = format!(
         "upstream web {{ server {ip}:{port}; keepalive 256; keepalive_requests 1000000000; }}
          server {{ listen {front}; server_name {HOST}; location /api/ {{
@@ -81,22 +82,20 @@ pub(crate) async fn measure(bench: &Bench<'_>) -> Result<Measured> {
              proxy_set_header X-Forwarded-Proto $scheme;
          }} }}"
     );
-    let mut baseline = nginx(bench, "nginx", &servers)?;
+    let baseline = nginx(bench, "nginx", &servers)?;
     create_objects(bench).await?;
 
     let (host, duration) = (format!("Host: {HOST}"), format!("-d{}s", bench.args.seconds));
     let load = async |port| {
         let args = ["-t1", "-c64", "--timeout=30s", &duration, "-H", &host, &format!("http://{ip}:{port}/api/item")];
-        parse(&output(bench.directory(), "wrk", &args).await?)
+        parse(&output(bench.sandbox.directory(), "wrk", &args).await?)
     };
     let context = Context::new(bench.client.clone(), Default::default());
     let rounds = async {
         let _stop = context.shutdown().drop_guard_ref();
         let listens = async |port| TcpStream::connect((ip, port)).await.is_ok();
-        backend.until("it listened", START_LIMIT, async || listens(port).await).await?;
-        baseline
-            .until("both proxies listened", START_LIMIT, async || listens(front).await && listens(PORTS[0]).await)
-            .await?;
+        let is_ready = async || listens(port).await && listens(front).await && listens(PORTS[0]).await;
+        bench.sandbox.wait("waiting for the backend and both proxies to listen", START_LIMIT, is_ready).await?;
         compare(["requests/s", "CPU us per request"], Target::AtLeast(0.8), ("nginx", &baseline), PORTS, load).await
     };
     let mut config = fairlead_ingress::Config::new("node");

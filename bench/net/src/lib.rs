@@ -8,7 +8,6 @@ mod command;
 mod dns;
 mod ingress;
 mod load;
-mod process;
 mod report;
 mod services;
 

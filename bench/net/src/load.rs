@@ -6,11 +6,12 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
+use fairlead_bench_common::report::Target;
+use fairlead_bench_common::usage::Process;
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::Result;
-use crate::process::Process;
-use crate::report::{Row, Target, median};
+use crate::report::{Row, median};
 
 const ROUNDS: usize = 3;
 pub(crate) const START_LIMIT: Duration = Duration::from_secs(120);
@@ -50,7 +51,7 @@ pub(crate) async fn compare(
 ) -> Result<Vec<Row>> {
     let (mut rates, mut costs) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
     for side in (0..ROUNDS).flat_map(|round| [round % 2, 1 - round % 2]) {
-        let cpu = || if side == 0 { own_cpu() } else { baseline.cpu() };
+        let cpu = || if side == 0 { own_cpu() } else { Ok(baseline.cpu()?.total()) };
         let (before, load) = (cpu()?, load(ports[side]).await?);
         costs[side].push((cpu()? - before).as_secs_f64() * 1e6 / load.responses);
         rates[side].push(load.per_second);

@@ -1,14 +1,7 @@
 //! Figures, ratios and verdicts. The JSON report is these types.
 
+use fairlead_bench_common::report::{self, Machine, Target};
 use serde::Serialize;
-
-/// A bound on the ratio of our figure to the baseline's.
-#[derive(Clone, Copy, Debug, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Target {
-    AtMost(f64),
-    AtLeast(f64),
-}
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Row {
@@ -31,12 +24,8 @@ impl Row {
         target: impl Into<Option<Target>>,
     ) -> Row {
         let (ratio, target) = (fairlead / baseline, target.into());
-        let is_within = |target| match target {
-            Target::AtMost(bound) => ratio <= bound,
-            Target::AtLeast(bound) => ratio >= bound,
-        };
         // A figure of zero means that nothing was measured.
-        let is_met = target.map(|target| is_within(target) && ratio.is_normal());
+        let is_met = target.map(|target| target.is_met(ratio) && ratio.is_normal());
         Row { figure, fairlead, baseline_name, baseline, ratio, target, is_met }
     }
 }
@@ -52,11 +41,7 @@ impl Measured {
     pub(crate) fn markdown(&self) -> String {
         let line = |Row { figure, fairlead, baseline_name, baseline, ratio, target, is_met }: &Row| {
             let verdict = if *is_met == Some(true) { "met" } else { "MISSED" };
-            let target = match target {
-                Some(Target::AtMost(bound)) => format!("≤ {bound} × {verdict}"),
-                Some(Target::AtLeast(bound)) => format!("≥ {bound} × {verdict}"),
-                None => String::new(),
-            };
+            let target = target.map(|target| format!("{target} {verdict}")).unwrap_or_default();
             format!("| {figure} | {fairlead:.1} | {baseline:.1} ({baseline_name}) | {ratio:.3} | {target} |\n")
         };
         let rows: String = self.rows.iter().map(line).collect();
@@ -75,13 +60,9 @@ pub(crate) struct Report {
 
 impl Report {
     pub(crate) fn new() -> Report {
-        let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
-        let machine = format!(
-            "{} cores, Linux {}, load average {} at the start.",
-            std::thread::available_parallelism().map_or(1, usize::from),
-            rustix::system::uname().release().to_string_lossy(),
-            load.split(' ').next().unwrap_or_default(),
-        );
+        let machine = Machine::read();
+        let machine =
+            format!("{} cores, Linux {}, load average {} at the start.", machine.cores, machine.kernel, machine.load());
         Report { machine, workloads: Vec::new() }
     }
 
@@ -91,9 +72,8 @@ impl Report {
 }
 
 /// NaN if there are no values.
-pub(crate) fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values.get(values.len() / 2).map_or(f64::NAN, |upper| f64::midpoint(values[(values.len() - 1) / 2], *upper))
+pub(crate) fn median(values: Vec<f64>) -> f64 {
+    report::median(&values).unwrap_or(f64::NAN)
 }
 
 #[cfg(test)]

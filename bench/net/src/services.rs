@@ -6,9 +6,13 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::ops::Range;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
+use fairlead_bench_common::control_plane::KUBECONFIG;
+use fairlead_bench_common::program::{Program, fairlead_path};
+use fairlead_bench_common::report::Target;
+use fairlead_bench_common::sandbox::{Sandbox, Stop};
+use fairlead_bench_common::usage::Process;
 use fairlead_client::typed::Api;
 use fairlead_nft::lab::Namespace;
 use fairlead_typed::Kind as _;
@@ -17,9 +21,8 @@ use fairlead_typed::discovery_v1::{Endpoint, EndpointPort, EndpointSlice};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::Result;
-use crate::bench::{Bench, KUBECONFIG, fairlead};
-use crate::process::{Process, version};
-use crate::report::{Measured, Row, Target, median};
+use crate::bench::Bench;
+use crate::report::{Measured, Row, median};
 
 const FEW_SERVICES: u32 = 10;
 const PORT: u16 = 8080;
@@ -34,9 +37,7 @@ const TRIES_PER_ENDPOINT: u32 = 3;
 const SYNC_LIMIT: Duration = Duration::from_secs(1_800);
 /// Longer than kube-proxy's least time between syncs, so that each change is a sync of its own.
 const CHANGE_PAUSE: Duration = Duration::from_millis(1_100);
-const FLAGS: [&str; 10] = [
-    "--kubeconfig",
-    KUBECONFIG,
+const FLAGS: [&str; 8] = [
     "--proxy-mode=nftables",
     "--hostname-override=node",
     "--cluster-cidr=100.64.0.0/10",
@@ -47,6 +48,12 @@ const FLAGS: [&str; 10] = [
     "--conntrack-tcp-timeout-close-wait=0",
     "--oom-score-adj=0",
 ];
+
+/// A Service proxy, in a sandbox within its node's namespace. Dropping it ends the process and leaves its rules.
+struct Proxy {
+    sandbox: Sandbox,
+    process: Process,
+}
 
 struct Run<'a> {
     bench: &'a Bench<'a>,
@@ -63,10 +70,10 @@ fn nth(first: Ipv4Addr, offset: u32) -> Ipv4Addr {
 
 pub(crate) async fn measure(bench: &Bench<'_>) -> Result<Measured> {
     let args = bench.args;
-    let ours = fairlead(args.fairlead.as_deref())?;
+    let ours = Program::fairlead(&fairlead_path(args.fairlead.as_deref())?, "proxy");
     let directory = args.kubernetes.as_ref().map(std::path::absolute).transpose()?;
-    let upstream = directory.unwrap_or_default().join("kube-proxy");
-    let versions = format!("{} beside kube-proxy of {}", version(&ours)?, version(&upstream)?);
+    let upstream = Program::plain(directory.unwrap_or_default().join("kube-proxy"));
+    let versions = format!("{} beside kube-proxy of {}", ours.version()?, upstream.version()?);
     bench.network.shell("ip route add local 100.64.0.0/10 dev lo");
     let mut node = Node::named("", "node");
     node.status_mut().addresses_mut().push(NodeAddress::default().with_type("InternalIP").with_address("198.18.1.1"));
@@ -76,14 +83,14 @@ pub(crate) async fn measure(bench: &Bench<'_>) -> Result<Measured> {
 
     // The rules for few Services stay in their namespace, so that both sizes can be timed in turns.
     run.create(0..FEW_SERVICES).await?;
-    let (few, _) = run.start("fairlead", &ours, &["proxy"]).await?;
+    let (few, _) = run.start("fairlead", &ours).await?;
     run.create(FEW_SERVICES..args.services).await?;
-    let (many, mut proxy) = run.start("fairlead", &ours, &["proxy"]).await?;
-    let ours = run.cpu_millis(&many, &mut proxy).await?;
+    let (many, proxy) = run.start("fairlead", &ours).await?;
+    let ours = run.cpu_millis(&many, &proxy).await?;
     drop(proxy);
     let [at_few, at_many] = run.connect_micros([(&few, FEW_SERVICES), (&many, args.services)])?;
-    let (node, mut proxy) = run.start("kube-proxy", &upstream, &[]).await?;
-    let theirs = run.cpu_millis(&node, &mut proxy).await?;
+    let (node, proxy) = run.start("kube-proxy", &upstream).await?;
+    let theirs = run.cpu_millis(&node, &proxy).await?;
 
     Ok(Measured {
         description: format!(
@@ -137,21 +144,22 @@ impl Run<'_> {
     }
 
     /// Starts a proxy on a new node, and waits until the first and the last Service work.
-    async fn start(&mut self, name: &'static str, program: &Path, role: &[&str]) -> Result<(Namespace, Process)> {
+    async fn start(&mut self, name: &'static str, program: &Program) -> Result<(Namespace, Proxy)> {
         self.nodes += 1;
         let node = self.bench.network.attach(&format!("node{}", self.nodes), &[&format!("198.18.1.{}", self.nodes)]);
-        let mut proxy =
-            node.inside(|| Process::start(name, self.bench.directory(), program, &[role, &FLAGS].concat()))?;
+        let sandbox = node.inside(|| Sandbox::new(false))?;
+        let kubeconfig = format!("--kubeconfig={}", self.bench.sandbox.directory().join(KUBECONFIG).display());
+        let process = sandbox.start(name, program, &[&FLAGS[..], &[&kubeconfig]].concat(), Stop::Kill)?;
         let works =
             async || [self.cluster_ips.len() - 1, 0].iter().all(|service| self.connect(&node, *service).is_ok());
-        proxy.until("its Services worked", SYNC_LIMIT, works).await?;
-        Ok((node, proxy))
+        sandbox.wait("waiting for the first sync", SYNC_LIMIT, works).await?;
+        Ok((node, Proxy { sandbox, process }))
     }
 
     /// The CPU time of the full sync that a new proxy has done, and the mean of some changes.
-    async fn cpu_millis(&mut self, node: &Namespace, proxy: &mut Process) -> Result<[f64; 2]> {
+    async fn cpu_millis(&mut self, node: &Namespace, proxy: &Proxy) -> Result<[f64; 2]> {
         let (args, slices) = (self.bench.args, Api::new(&self.bench.client));
-        let full = proxy.cpu_when_quiet().await?;
+        let full = proxy.process.cpu_when_idle().await?.total();
         for service in 0..args.services {
             let own = |index| IpAddr::from(nth(FIRST_ENDPOINT, service * args.endpoints + index));
             let (_, endpoint) = self.connect(node, service as usize)?;
@@ -159,7 +167,7 @@ impl Run<'_> {
                 return Err(format!("Service s{service} leads to {endpoint}, which is not one of its endpoints").into());
             }
         }
-        let before = proxy.cpu_when_quiet().await?;
+        let before = proxy.process.cpu_when_idle().await?.total();
         for change in 0..args.changes {
             tokio::time::sleep(CHANGE_PAUSE).await;
             self.replacements += 1;
@@ -170,9 +178,9 @@ impl Run<'_> {
             slices.update(&slice).await?;
             let reaches_new = |_| self.connect(node, service as usize).is_ok_and(|(_, endpoint)| endpoint == new);
             let is_applied = async || (0..args.endpoints * TRIES_PER_ENDPOINT).any(reaches_new);
-            proxy.until("a change was applied", SYNC_LIMIT, is_applied).await?;
+            proxy.sandbox.wait("waiting for a change to be applied", SYNC_LIMIT, is_applied).await?;
         }
-        let change = (proxy.cpu_when_quiet().await? - before) / args.changes;
+        let change = (proxy.process.cpu_when_idle().await?.total() - before) / args.changes;
         Ok([full, change].map(|time| time.as_secs_f64() * 1e3))
     }
 

@@ -12,16 +12,19 @@ use crate::error::{During as _, Error, Result};
 const QUIET_WINDOW: Duration = Duration::from_millis(300);
 const QUIET_CPU: Duration = Duration::from_millis(10);
 const QUIET_ATTEMPTS: usize = 50;
+/// A process is idle when it has no child and uses at most one tick of CPU in this time.
+const IDLE_WINDOW: Duration = Duration::from_millis(500);
+const IDLE_ATTEMPTS: usize = 1_200;
 /// User and system time are each rounded down to a tick.
 const ROUNDING_TICKS: u64 = 2;
 
 /// A process's directory in `/proc`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Process(PathBuf);
+pub struct Process(PathBuf);
 
 /// The CPU time of a process at one moment. The default is its start.
 #[derive(Debug, Default)]
-pub(crate) struct Cpu {
+pub struct Cpu {
     /// Of all threads, including those that have exited.
     ticks: u64,
     /// Of the children that it has waited for.
@@ -30,10 +33,18 @@ pub(crate) struct Cpu {
     thread_nanos: HashMap<OsString, u64>,
 }
 
+fn time(ticks: u64) -> Duration {
+    Duration::from_nanos(ticks * (1_000_000_000 / rustix::param::clock_ticks_per_second()))
+}
+
 impl Cpu {
+    /// The time since the start in whole ticks, with that of the children that the process has waited for.
+    pub fn total(&self) -> Duration {
+        time(self.ticks + self.children_ticks)
+    }
+
     /// Ticks are rounded and exited threads are missing from the exact times, so this is the greater of two lower bounds.
-    pub(crate) fn since(&self, earlier: &Cpu) -> Duration {
-        let time = |ticks: u64| Duration::from_nanos(ticks * (1_000_000_000 / rustix::param::clock_ticks_per_second()));
+    pub fn since(&self, earlier: &Cpu) -> Duration {
         let spent = |(id, nanos): (&OsString, &u64)| nanos.saturating_sub(*earlier.thread_nanos.get(id).unwrap_or(&0));
         let threads = Duration::from_nanos(self.thread_nanos.iter().map(spent).sum());
         let rounding = if self.thread_nanos.is_empty() { 0 } else { ROUNDING_TICKS };
@@ -53,14 +64,16 @@ impl Process {
     }
 
     fn malformed(&self, file: &str) -> Error {
-        Error(format!("cannot parse {}", self.0.join(file).display()))
+        Error::new(format!("cannot parse {}", self.0.join(file).display()))
     }
 
-    pub(crate) fn is_running(&self) -> bool {
+    /// Whether the process exists and is not a zombie.
+    pub fn is_running(&self) -> bool {
         self.read("stat").is_ok_and(|stat| stat_fields(&stat).next().is_some_and(|state| state != "Z"))
     }
 
-    pub(crate) fn cpu(&self) -> Result<Cpu> {
+    /// The CPU time so far.
+    pub fn cpu(&self) -> Result<Cpu> {
         let (ticks, children_ticks) = parse_ticks(&self.read("stat")?).ok_or_else(|| self.malformed("stat"))?;
         let thread = |entry: fs::DirEntry| {
             let text = fs::read_to_string(entry.path().join("schedstat")).ok()?;
@@ -72,7 +85,7 @@ impl Process {
 
     /// The CPU time once work in the background, such as writing events, has finished. A process that stays busy is read after
     /// 15 seconds.
-    pub(crate) async fn cpu_when_quiet(&self) -> Result<Cpu> {
+    pub async fn cpu_when_quiet(&self) -> Result<Cpu> {
         let mut last = self.cpu()?;
         for _ in 0..QUIET_ATTEMPTS {
             tokio::time::sleep(QUIET_WINDOW).await;
@@ -84,13 +97,34 @@ impl Process {
         Ok(last)
     }
 
+    /// Like [`Self::cpu_when_quiet`], for a process that does its work in children. Fails if it is still busy after ten minutes.
+    pub async fn cpu_when_idle(&self) -> Result<Cpu> {
+        for _ in 0..IDLE_ATTEMPTS {
+            let before = self.cpu()?.total();
+            tokio::time::sleep(IDLE_WINDOW).await;
+            let (has_child, cpu) = (self.has_child()?, self.cpu()?);
+            if !has_child && cpu.total() <= before + time(1) {
+                return Ok(cpu);
+            }
+        }
+        Err(Error::new(format!("the process at {} does not become idle", self.0.display())))
+    }
+
+    fn has_child(&self) -> Result<bool> {
+        let id = self.0.file_name().and_then(|name| name.to_str());
+        let entries = fs::read_dir(self.0.join("..")).during("list processes")?.flatten();
+        Ok(entries
+            .filter_map(|entry| Process(entry.path()).read("stat").ok())
+            .any(|stat| stat_fields(&stat).nth(1) == id))
+    }
+
     /// Resident memory. Unlike the proportional size, it does not shrink when the store runs from the same executable.
-    pub(crate) fn rss_mib(&self) -> Result<f64> {
+    pub fn rss_mib(&self) -> Result<f64> {
         self.memory("Rss:")
     }
 
     /// Proportional memory, which can be summed over processes.
-    pub(crate) fn pss_mib(&self) -> Result<f64> {
+    pub fn pss_mib(&self) -> Result<f64> {
         self.memory("Pss:")
     }
 
@@ -119,6 +153,8 @@ fn parse_mib(rollup: &str, key: &str) -> Option<f64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::program::Program;
+    use crate::sandbox::{Sandbox, Stop};
 
     fn cpu(ticks: u64, children_ticks: u64, threads: &[(&str, u64)]) -> Cpu {
         let thread_nanos = threads.iter().map(|(id, millis)| (OsString::from(id), millis * 1_000_000)).collect();
@@ -155,5 +191,13 @@ mod tests {
         assert!(process.is_running());
         assert!(process.pss_mib().unwrap() > 0.0);
         process.cpu().unwrap();
+    }
+
+    #[tokio::test]
+    async fn cpu_includes_a_child_that_is_still_running() {
+        let sandbox = Sandbox::new(false).unwrap();
+        let script = "(ulimit -t 1; while :; do :; done); exec sleep 600";
+        let process = sandbox.start("shell", &Program::plain("sh"), &["-c", script], Stop::Kill).unwrap();
+        assert!(process.cpu_when_idle().await.unwrap().total() > Duration::from_millis(500));
     }
 }

@@ -14,29 +14,33 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
+use fairlead_assembly::Component;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tokio::time::sleep;
 
 use crate::error::{During as _, Error, Result};
-use crate::programs::Program;
+use crate::program::Program;
 use crate::usage::Process;
 
 const SCRIPT: &str = include_str!("sandbox.sh");
 const EXIT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+const WAIT_INTERVAL: Duration = Duration::from_millis(50);
 /// How much of a log an error message shows.
 const LOG_TAIL_LINES: usize = 3;
 const LOG_LINE_CHARS_MAX: usize = 300;
 
 /// How a program is stopped at the end.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Stop {
+#[non_exhaustive]
+pub enum Stop {
+    /// With SIGKILL.
     Kill,
     /// For a program that has something of its own to clean up.
     Terminate,
 }
 
 /// Dropping it waits until its processes, cgroups and files are gone.
-pub(crate) struct Sandbox {
+pub struct Sandbox {
     directory: PathBuf,
     shell: Child,
     answers: RefCell<BufReader<ChildStdout>>,
@@ -49,8 +53,10 @@ pub(crate) struct Sandbox {
 }
 
 impl Sandbox {
-    /// With `is_isolated`, the calling thread is in the sandbox's network namespace until the drop.
-    pub(crate) fn new(is_isolated: bool) -> Result<Sandbox> {
+    /// The programs run in the calling thread's network namespace.
+    ///
+    /// With `is_isolated`, that is a new one, in which the thread stays until the drop.
+    pub fn new(is_isolated: bool) -> Result<Sandbox> {
         let private = Permissions::from_mode(0o700);
         let temporary = tempfile::Builder::new().prefix("fairlead-bench-").permissions(private).tempdir();
         let temporary = temporary.during("create a temporary directory")?;
@@ -68,7 +74,7 @@ impl Sandbox {
         let (started, step) = (RefCell::default(), Cell::new("starting"));
         let mut sandbox = Sandbox { directory, shell, answers, proc: "/proc".into(), outside: None, started, step };
         let supervisor = sandbox.read_pid().map_err(|error| {
-            Error(format!("{error}: {}", tail(&std::io::read_to_string(&mut log_reader).unwrap_or_default())))
+            Error::new(format!("{error}: {}", tail(&std::io::read_to_string(&mut log_reader).unwrap_or_default())))
         })?;
         if is_isolated {
             sandbox.proc = format!("/proc/{supervisor}/root/proc").into();
@@ -83,39 +89,52 @@ impl Sandbox {
     fn read_pid(&self) -> Result<u32> {
         let mut line = String::new();
         self.answers.borrow_mut().read_line(&mut line).during("read from the sandbox")?;
-        line.trim().parse().map_err(|_| Error("the sandbox has exited".to_owned()))
+        line.trim().parse().map_err(|_| Error::new("the sandbox has exited".to_owned()))
     }
 
     /// The programs' working directory.
-    pub(crate) fn directory(&self) -> &Path {
+    pub fn directory(&self) -> &Path {
         &self.directory
     }
 
     /// The cgroup that an isolated sandbox has in each hierarchy.
-    pub(crate) fn cgroup(&self) -> String {
+    pub fn cgroup(&self) -> String {
         format!("/{}", self.directory.file_name().unwrap_or_default().to_string_lossy())
     }
 
     /// An absolute path as the programs of an isolated sandbox see it.
-    pub(crate) fn inside(&self, path: &str) -> PathBuf {
+    pub fn inside(&self, path: &str) -> PathBuf {
         self.proc.with_file_name(path.trim_start_matches('/'))
     }
 
-    pub(crate) fn write(&self, name: &str, content: impl AsRef<[u8]>) -> Result<()> {
+    /// Writes a file in the sandbox's directory, and creates its parents.
+    pub fn write(&self, name: &str, content: impl AsRef<[u8]>) -> Result<()> {
         let path = self.directory.join(name);
         let written = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, content));
         written.during(format_args!("write {}", path.display()))
     }
 
     /// Starts a program that must keep running until the end of the sample.
-    pub(crate) fn start(&self, name: &'static str, program: &Program, flags: &[&str], stop: Stop) -> Result<Process> {
+    pub fn start(&self, name: &'static str, program: &Program, flags: &[&str], stop: Stop) -> Result<Process> {
         let process = self.spawn(name, program, flags, stop)?;
         self.started.borrow_mut().push((name, process.clone()));
         Ok(process)
     }
 
+    /// Starts a component of the cluster with the flags of a builder, followed by `more`. It is killed at the end.
+    pub fn start_component(
+        &self,
+        component: Component,
+        program: &Program,
+        flags: &[String],
+        more: &[&str],
+    ) -> Result<Process> {
+        let flags: Vec<&str> = flags.iter().map(String::as_str).chain(more.iter().copied()).collect();
+        self.start(component.command(), program, &flags, Stop::Kill)
+    }
+
     /// Runs a program to its end, and returns the last lines of its output.
-    pub(crate) async fn run(&self, name: &'static str, program: &Program, flags: &[&str]) -> Result<String> {
+    pub async fn run(&self, name: &'static str, program: &Program, flags: &[&str]) -> Result<String> {
         let process = self.spawn(name, program, flags, Stop::Kill)?;
         while process.is_running() {
             sleep(Duration::from_millis(20)).await;
@@ -137,7 +156,7 @@ impl Sandbox {
     }
 
     /// Every process of an isolated sandbox except its supervisor.
-    pub(crate) fn processes(&self) -> Result<Vec<Process>> {
+    pub fn processes(&self) -> Result<Vec<Process>> {
         let entries = fs::read_dir(&self.proc).during("list the sandbox's processes")?.flatten();
         let is_program =
             |entry: &fs::DirEntry| entry.file_name().to_string_lossy().parse::<u32>().is_ok_and(|pid| pid > 1);
@@ -145,12 +164,12 @@ impl Sandbox {
     }
 
     /// Names what the sample is doing, for the message if it times out.
-    pub(crate) fn step(&self, step: &'static str) {
+    pub fn step(&self, step: &'static str) {
         self.step.set(step);
     }
 
     /// Runs a sample. It fails if it takes longer than `limit` or a started program exits.
-    pub(crate) async fn supervise<T>(&self, limit: Duration, sample: impl Future<Output = Result<T>>) -> Result<T> {
+    pub async fn supervise<T>(&self, limit: Duration, sample: impl Future<Output = Result<T>>) -> Result<T> {
         let exit = async {
             while self.check().is_ok() {
                 sleep(EXIT_CHECK_INTERVAL).await;
@@ -158,22 +177,34 @@ impl Sandbox {
         };
         let result = tokio::select! {
             result = sample => result,
-            () = exit => Err(Error("a program has exited".to_owned())),
+            () = exit => Err(Error::new("a program has exited".to_owned())),
             () = sleep(limit) => Err(self.timed_out(limit)),
         };
         self.check().and(result)
     }
 
+    /// Repeats `check` until it is true, as a supervised step.
+    pub async fn wait(&self, step: &'static str, limit: Duration, mut check: impl AsyncFnMut() -> bool) -> Result<()> {
+        self.step(step);
+        let poll = async {
+            while !check().await {
+                sleep(WAIT_INTERVAL).await;
+            }
+            Ok(())
+        };
+        self.supervise(limit, poll).await
+    }
+
     fn check(&self) -> Result<()> {
         match self.started.borrow().iter().find(|(_, process)| !process.is_running()) {
-            Some((name, _)) => Err(Error(format!("{name} has exited: {}", self.log_tail(name)))),
+            Some((name, _)) => Err(Error::new(format!("{name} has exited: {}", self.log_tail(name)))),
             None => Ok(()),
         }
     }
 
     fn timed_out(&self, limit: Duration) -> Error {
         let last = self.started.borrow().last().map(|(name, _)| format!("; log of {name}: {}", self.log_tail(name)));
-        Error(format!("timed out after {limit:?} while {}{}", self.step.get(), last.unwrap_or_default()))
+        Error::new(format!("timed out after {limit:?} while {}{}", self.step.get(), last.unwrap_or_default()))
     }
 
     fn log_tail(&self, name: &str) -> String {
@@ -184,11 +215,11 @@ impl Sandbox {
 impl Drop for Sandbox {
     fn drop(&mut self) {
         if let Some(Err(error)) = self.outside.as_ref().map(enter_network) {
-            eprintln!("fairlead bench cluster: {error}");
+            eprintln!("fairlead bench: {error}");
         }
         // This closes standard input first.
         if !self.shell.wait().is_ok_and(|status| status.success()) {
-            eprintln!("fairlead bench cluster: cannot remove {} or the cgroups of that name", self.directory.display());
+            eprintln!("fairlead bench: cannot remove {} or the cgroups of that name", self.directory.display());
         }
     }
 }
@@ -238,7 +269,7 @@ mod tests {
         let sandbox = Sandbox::new(false).unwrap();
         sandbox.start("scheduler", &Program::plain("sh"), &["-c", "echo unknown flag >&2"], Stop::Kill).unwrap();
         let error = sandbox.supervise::<()>(LONG, pending()).await.unwrap_err();
-        assert_eq!(error.0, "scheduler has exited: unknown flag");
+        assert_eq!(error.to_string(), "scheduler has exited: unknown flag");
     }
 
     #[tokio::test]
@@ -246,6 +277,14 @@ mod tests {
         let sandbox = Sandbox::new(false).unwrap();
         sandbox.step("creating pods");
         let error = sandbox.supervise::<()>(Duration::from_millis(1), pending()).await.unwrap_err();
-        assert_eq!(error.0, "timed out after 1ms while creating pods");
+        assert_eq!(error.to_string(), "timed out after 1ms while creating pods");
+    }
+
+    #[tokio::test]
+    async fn exit_fails_a_wait_with_the_log() {
+        let sandbox = Sandbox::new(false).unwrap();
+        sandbox.start("proxy", &Program::plain("sh"), &["-c", "echo unknown flag; exit 2"], Stop::Kill).unwrap();
+        let error = sandbox.wait("waiting for the proxy", LONG, async || false).await.unwrap_err();
+        assert_eq!(error.to_string(), "proxy has exited: unknown flag");
     }
 }
