@@ -137,6 +137,10 @@ class Tests(Job):
             self.failed += int(failed)
         if not results:
             self.error = self.error or "exited without a test result"
+        if "--exact" in self.command and " " in self.name and "running 1 test" not in output:
+            self.error = self.error or "the listed test did not run"
+        if "--nocapture" in self.command:
+            print(output)
         failed_names = re.findall(r"^test (.*?)(?: - should panic)? \.\.\. FAILED$", output, re.M)
         sections = r"^---- ([^\n]*) stdout ----\n(.*?)(?=^---- [^\n]* stdout ----$|^(?:successes|failures):$|\Z)"
         printed = dict(re.findall(sections, output, re.M | re.S))
@@ -183,11 +187,10 @@ class Run:
     def __init__(self, options):
         metadata = json.loads(subprocess.check_output(["cargo", "metadata", "--no-deps", "--format-version=1"]))
         self.options, self.root, self.started = options, metadata["workspace_root"], time.monotonic()
-        self.logs = Path(metadata["target_directory"], "test-logs")
-        shutil.rmtree(self.logs, ignore_errors=True)
-        self.logs.mkdir(parents=True, exist_ok=True)
+        self.logs = new_log_directory(Path(metadata["target_directory"], "test-logs"))
+        self.unbuilt = set()
         self.step, self.steps = None, list(self.plan(metadata["packages"]))
-        self.waiting, self.running, self.finished, self.binaries = [], [], [], set()
+        self.waiting, self.running, self.finished = [], [], []
         self.load = Load()
 
     def name(self, manifest, target):
@@ -199,12 +202,17 @@ class Run:
 
     def plan(self, packages):
         cargo = self.options.cargo
-        targets = [
-            target
+        named = {
+            self.name(package["manifest_path"], target): target
             for package in packages
             for target in package["targets"]
-            if target["test"] and self.is_selected(self.name(package["manifest_path"], target))
-        ]
+            if target["test"]
+        }
+        for pattern in self.options.only or ():
+            if not any(re.fullmatch(pattern, name) for name in [*named, "doc"]):
+                sys.exit(f"tests: --only {pattern} matches none of: doc {' '.join(sorted(named))}")
+        self.unbuilt.update(filter(self.is_selected, named))
+        targets = [named[name] for name in self.unbuilt]
         integration = sorted({f"--test={target['name']}" for target in targets if target["kind"] == ["test"]})
         if integration:
             yield Build("build programs and integration tests", [*cargo, "--bins", *integration])
@@ -218,13 +226,14 @@ class Run:
 
     def add(self, binary):
         name, program = self.name(binary["manifest_path"], binary["target"]), binary["executable"]
-        if program in self.binaries or not self.is_selected(name):
+        if name not in self.unbuilt:
             return
-        self.binaries.add(program)
+        self.unbuilt.remove(name)
         directory, jobs = Path(binary["manifest_path"]).parent, {name: self.options.filter}
         if re.search(SPLIT, name):
             listed = subprocess.check_output([program, "--list", *self.options.filter], cwd=directory, text=True)
-            jobs = {f"{name} {test}": ["--exact", test] for test in re.findall(r"^(.*): test$", listed, re.M)}
+            flags = [word for word in self.options.filter if word in ("--nocapture", "--ignored", "--include-ignored")]
+            jobs = {f"{name} {test}": [*flags, "--exact", test] for test in re.findall(r"^(.*): test$", listed, re.M)}
         niceness = LOW_PRIORITY if re.search(SIMULATED, name) else 0
         for job, arguments in jobs.items():
             self.waiting.append(Tests(job, [program, "--show-output", *arguments], directory, niceness))
@@ -306,13 +315,25 @@ class Run:
             print(f"\n---- {job.name} ----\n{job.failure()}")
         for job in errors:
             print(f"FAILED {job.name}: {job.error}")
+        if self.unbuilt:
+            print("FAILED: not built:", *sorted(self.unbuilt))
         skipped = sorted(line for job in tests for line in job.skipped)
         passed, failed = sum(job.passed for job in tests), sum(job.failed for job in tests)
         is_empty = not (passed or skipped or errors)
         if is_empty:
             print("FAILED: no test matches the selection")
         print(*skipped, f"tests: {passed} passed, {failed} failed, {len(skipped)} skipped", sep="\n")
-        return not errors and not is_empty
+        return not (errors or is_empty or self.unbuilt)
+
+
+def new_log_directory(parent):
+    """Creates this run's directory, and removes those of runs that have ended."""
+    for old in parent.glob("*"):
+        if not Path("/proc", old.name).exists():
+            shutil.rmtree(old, ignore_errors=True)
+    directory = parent / str(os.getpid())
+    directory.mkdir(parents=True, exist_ok=True)
+    return directory
 
 
 def stop(jobs):
