@@ -262,7 +262,9 @@ fi
 script=$(realpath "$0") dist=$(realpath -m "$1")
 checkout=$(dirname "$(dirname "$script")")
 shift
-if [ $# -eq 0 ]; then
+if [ $# -eq 0 ] && [ -d "$dist/store" ] && [ ! -e "$dist/SHA256SUMS" ]; then
+    set -- store kubeadm
+elif [ $# -eq 0 ]; then
     set -- {tarball,deb,image,cargo}{,:demo,:smoke}
     # `make dist FROM=` writes no store-only artifacts.
     if [ -d "$dist/store" ]; then set -- store kubeadm store:smoke "$@"; else echo "check-dist: store and kubeadm skipped: $dist/store does not exist"; fi
