@@ -268,8 +268,13 @@ fn a_later_run_removes_the_cgroups_of_a_killed_keeper() {
     killed.dev.end(Signal::KILL);
     until("the processes are gone", || killed.dev.processes().is_empty());
     // A run skips cgroups that are still emptying, or that another test's run is removing.
-    until("a later run has removed the cgroups", || {
-        Cluster::start("1").unwrap().dev.stop();
-        cgroups.iter().all(|cgroup| !cgroup.exists())
-    });
+    until("the cgroups are empty", || !cgroups.iter().any(|cgroup| is_populated(cgroup)));
+    Cluster::start("1").unwrap().dev.stop();
+    until("the cgroups are removed", || cgroups.iter().all(|cgroup| !cgroup.exists()));
+}
+
+fn is_populated(cgroup: &std::path::Path) -> bool {
+    let mut children = std::fs::read_dir(cgroup).into_iter().flatten().flatten();
+    std::fs::read(cgroup.join("cgroup.procs")).is_ok_and(|pids| !pids.is_empty())
+        || children.any(|child| is_populated(&child.path()))
 }
