@@ -173,7 +173,7 @@ mod tests {
     async fn pings_are_answered_while_there_is_nothing_to_tell() {
         let (mut client, server) = io::duplex(1 << 20);
         let body = Body::from_stream(pieces().chain(stream::pending()));
-        let telling = tokio::spawn(tell(server, body, Messages::Binary));
+        let telling = fairlead_task::spawn(tell(server, body, Messages::Binary));
         assert_eq!(read(&mut client, 5).await, b"\x82\x03{}\n");
         read(&mut client, 10 + 70_000).await;
         client.write_all(&[masked(1, b"nobody listens"), masked(PING, b"there?")].concat()).await.unwrap();

@@ -63,7 +63,7 @@ impl Apiserver {
         let own = admin.with_file_name(format!("{port}.kubeconfig"));
         std::fs::copy(admin, &own).unwrap();
         let shutdown = CancellationToken::new();
-        let task = tokio::spawn(process.run(shutdown.clone()));
+        let task = fairlead_task::spawn(process.run(shutdown.clone()));
         Apiserver { port, admin: own, shutdown, task }
     }
 
@@ -97,7 +97,7 @@ impl Apiserver {
         let stream = tokio_rustls::TlsConnector::from(std::sync::Arc::new(tls)).connect(name, socket).await.unwrap();
         let http = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
         let (mut send, connection) = http.handshake(TokioIo::new(stream)).await.unwrap();
-        let connection = tokio::spawn(connection);
+        let connection = fairlead_task::spawn(connection);
         let request = http::Request::builder()
             .method(method)
             .uri(format!("https://127.0.0.1:{}{path}", self.port))
@@ -187,7 +187,7 @@ impl Apiserver {
     async fn run_kubectl(&self, words: &[&str]) -> Option<Output> {
         let mut command = Command::new("kubectl");
         command.arg("--kubeconfig").arg(&self.admin).args(words).env("HOME", self.admin.parent().unwrap());
-        let output = tokio::task::spawn_blocking(move || command.output()).await.unwrap();
+        let output = fairlead_task::spawn_blocking(move || command.output()).await.unwrap();
         output.inspect_err(|_| println!("skipped: there is no kubectl here")).ok()
     }
 }

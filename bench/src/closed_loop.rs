@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::Status;
@@ -150,7 +151,7 @@ pub(crate) async fn drive<C: Client>(target: &Running, clients: Vec<C>, window: 
     let until = from + window.length;
     let mut tasks = JoinSet::new();
     for client in clients {
-        tasks.spawn(one(client, from, until));
+        tasks.spawn_boxed(one(client, from, until));
     }
     sleep_until(from).await;
     // Syncs belong to a little more than the window, so that the page is not made within it.

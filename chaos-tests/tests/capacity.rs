@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use fairlead_chaos_tests::cluster::process::{Cluster, Config, Member, Target};
 use fairlead_chaos_tests::traffic::cpu;
 use fairlead_proto::etcd::etcdserverpb as pb;
+use fairlead_task::SpawnBoxed as _;
 use pb::kv_client::KvClient;
 use tokio::task::JoinSet;
 use tonic::transport::{Channel, Endpoint};
@@ -56,7 +57,7 @@ async fn fill(member: &Member, set: &'static str, from: u64, to: u64) -> anyhow:
     let mut writers = JoinSet::new();
     for writer in 0..WRITERS {
         let mut kv = connect(member).await?;
-        writers.spawn(async move {
+        writers.spawn_boxed(async move {
             let step = usize::try_from(WRITERS * TXN_PUTS)?;
             for first in (from + writer * TXN_PUTS..to).step_by(step) {
                 let put = |at| pb::PutRequest {

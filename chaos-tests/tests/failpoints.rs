@@ -103,7 +103,7 @@ async fn a_slow_write_is_logged_with_the_guilty_phase() -> anyhow::Result<()> {
 
     // The second waits behind the first, whose sync alone is slow.
     arm(&door, "raftBeforeSave", &format!("1*sleep({DELAY_MS})")).await?;
-    let first = tokio::spawn(put(kv.clone(), "ahead"));
+    let first = fairlead_task::spawn(put(kv.clone(), "ahead"));
     while !first.is_finished() && Page::of(&member.client_url()).await?.sum("etcd_server_proposals_pending") < 1.0 {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }

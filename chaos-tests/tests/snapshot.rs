@@ -104,7 +104,7 @@ async fn a_follower_that_needs_a_snapshot_installs_it_and_its_watches_miss_nothi
         }
         let last = *revisions.last().expect("there are changes");
         // The watch is open on the lagging member while the snapshot replaces its state.
-        let watcher = tokio::spawn({
+        let watcher = fairlead_task::spawn({
             let url = url.clone();
             async move { tokio::time::timeout(PATIENCE, watched(&url, "w", from, last)).await }
         });

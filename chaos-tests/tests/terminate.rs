@@ -8,6 +8,7 @@ use std::time::Duration;
 use fairlead_chaos_tests::cluster::process::Cluster;
 use fairlead_chaos_tests::traffic::writers::Writers;
 use fairlead_proto::etcd::etcdserverpb as pb;
+use fairlead_task::SpawnBoxed as _;
 use pb::lease_client::LeaseClient;
 use pb::maintenance_client::MaintenanceClient;
 use pb::watch_client::WatchClient;
@@ -35,14 +36,14 @@ async fn open_streams(url: &str, streams: &mut JoinSet<()>) -> anyhow::Result<()
         let create = pb::WatchRequest { request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)) };
         let requests = tokio_stream::once(create).chain(tokio_stream::pending());
         let mut events = WatchClient::new(channel.clone()).watch(requests).await?.into_inner();
-        streams.spawn(async move { while let Ok(Some(_)) = events.message().await {} });
+        streams.spawn_boxed(async move { while let Ok(Some(_)) = events.message().await {} });
 
         let mut lease = LeaseClient::new(channel.clone());
         let id = lease.lease_grant(pb::LeaseGrantRequest { ttl: 60, id: 0 }).await?.into_inner().id;
         let requests = IntervalStream::new(interval(Duration::from_millis(50)));
         let requests = requests.map(move |_| pb::LeaseKeepAliveRequest { id });
         let mut renewals = lease.lease_keep_alive(requests).await?.into_inner();
-        streams.spawn(async move { while let Ok(Some(_)) = renewals.message().await {} });
+        streams.spawn_boxed(async move { while let Ok(Some(_)) = renewals.message().await {} });
     }
     Ok(())
 }

@@ -14,6 +14,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("gocompat", &[]),
     ("http", &[]),
     ("metrics", &[]),
+    ("task", &["task-macros"]),
+    ("task-macros", &[]),
     ("proto", &[]),
     ("yaml", &[]),
     ("api", &["proto", "yaml"]),
@@ -222,7 +224,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 ];
 
 /// Small crates without dependencies of ours, which any other may use.
-const SHARED: [&str; 3] = ["gocompat", "http", "metrics"];
+const SHARED: [&str; 5] = ["gocompat", "http", "metrics", "task", "task-macros"];
 
 /// The crates of `make store`, besides the shared ones.
 const STORE_ONLY: &[&str] = &[

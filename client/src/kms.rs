@@ -101,6 +101,7 @@ impl Plugin {
     ///
     /// # Errors
     /// [`Error`].
+    #[fairlead_task::compiled_once]
     pub async fn status(&self) -> Result<StatusResponse, Error> {
         self.call(self.stub.clone().status(StatusRequest {})).await
     }
@@ -109,6 +110,7 @@ impl Plugin {
     ///
     /// # Errors
     /// [`Error`].
+    #[fairlead_task::compiled_once]
     pub async fn encrypt(&self, request: EncryptRequest) -> Result<EncryptResponse, Error> {
         self.call(self.stub.clone().encrypt(request)).await
     }
@@ -117,6 +119,7 @@ impl Plugin {
     ///
     /// # Errors
     /// [`Error`].
+    #[fairlead_task::compiled_once]
     pub async fn decrypt(&self, request: DecryptRequest) -> Result<bytes::Bytes, Error> {
         Ok(self.call(self.stub.clone().decrypt(request)).await?.plaintext)
     }

@@ -281,7 +281,7 @@ async fn a_channel_can_be_a_pipe_in_the_process() {
     let pipe = move || async move {
         let (near, mut far) = tokio::io::duplex(64 * 1024);
         let mut outward = tokio::net::TcpStream::connect(address).await?;
-        tokio::spawn(async move { tokio::io::copy_bidirectional(&mut far, &mut outward).await });
+        fairlead_task::spawn(async move { tokio::io::copy_bidirectional(&mut far, &mut outward).await });
         Ok(near)
     };
     let channel = Channel::connector("http://in-process".parse().unwrap(), Default::default(), pipe);

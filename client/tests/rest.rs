@@ -7,6 +7,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use fairlead_client::rest::{Client, Config, Error, Options, Resource, Source};
+use fairlead_task::SpawnBoxed as _;
 use http::{Request, Response};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -55,11 +56,11 @@ async fn answer(request: Request<Incoming>, shown: bool) -> Result<Response<Full
 async fn serve(tls: Option<TlsAcceptor>, tasks: &mut JoinSet<()>) -> Result<SocketAddr> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
-    tasks.spawn(async move {
+    tasks.spawn_boxed(async move {
         let mut connections = JoinSet::new();
         while let Ok((stream, _)) = listener.accept().await {
             let tls = tls.clone();
-            connections.spawn(async move {
+            connections.spawn_boxed(async move {
                 let builder = auto::Builder::new(TokioExecutor::new());
                 let Some(tls) = tls else {
                     let answer = service_fn(|request| answer(request, false));

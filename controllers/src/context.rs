@@ -9,6 +9,7 @@ use fairlead_client::controller;
 use fairlead_client::events::{self, Recorder};
 use fairlead_client::rest::{Client, Resource};
 use fairlead_client::workqueue::{Queue, RateLimit};
+use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -108,7 +109,7 @@ impl Context {
 
     fn start(&self, informer: &Informer, stop: CancellationToken) {
         let running = informer.clone();
-        self.tasks().spawn(async move { running.run(stop).await });
+        self.tasks().spawn_boxed(async move { running.run(stop).await });
     }
 
     fn tasks(&self) -> MutexGuard<'_, JoinSet<()>> {

@@ -59,7 +59,7 @@ fn run(root: Client, election: Client) -> Running {
     let config = Config { root_ca: Some(Source::File(ca)), controllers, ..Config::default() };
     let stop = CancellationToken::new();
     let manager = Manager::over(config, root, election).run(stop.clone());
-    let task = tokio::spawn(async move {
+    let task = fairlead_task::spawn(async move {
         manager.await.unwrap();
         drop(folder);
     });
@@ -187,7 +187,7 @@ async fn controllers_that_never_found_their_server_stop_when_they_are_told() {
     let mut config = Config::default();
     config.leader_election.enabled = false;
     let stop = CancellationToken::new();
-    let running = tokio::spawn(Manager::over(config, link.client(1), link.client(2)).run(stop.clone()));
+    let running = fairlead_task::spawn(Manager::over(config, link.client(1), link.client(2)).run(stop.clone()));
     sleep(Duration::from_secs(60)).await;
     stop.cancel();
     tokio::time::timeout(Duration::from_secs(1), running).await.unwrap().unwrap().unwrap();

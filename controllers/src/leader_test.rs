@@ -25,7 +25,7 @@ const REPLICA_SET: &str = "{metadata: {name: web}, spec: {replicas: 2, selector:
 fn start(controller: &str, client: Client, election_client: Client, stop: CancellationToken) -> JoinHandle<()> {
     let config = Config { controllers: vec![controller.to_owned()], ..Config::default() };
     let running = Manager::over(config, client, election_client).run(stop);
-    tokio::spawn(async move { running.await.unwrap() })
+    fairlead_task::spawn(async move { running.await.unwrap() })
 }
 
 #[tokio::test(start_paused = true)]

@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use fairlead_client::rest::{self, Client, Options, Permit};
 use fairlead_component::{Candidate, Server};
+use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -142,6 +143,7 @@ impl Manager {
     ///
     /// # Errors
     /// When a controller cannot start, or has panicked.
+    #[fairlead_task::compiled_once]
     pub async fn run(mut self, shutdown: CancellationToken) -> Result<(), Error> {
         let mut serving = JoinSet::new();
         if let Some(server) = self.server.take() {
@@ -168,12 +170,14 @@ impl Manager {
         for (name, start) in CONTROLLERS.into_iter().filter(|(name, _)| self.config.runs(name)) {
             tracing::info!(controller = name, "starting a controller");
             let controller = start(context.clone());
-            running.spawn(async move { (name, controller.await) });
+            running.spawn_boxed(async move { (name, controller.await) });
         }
         for (name, start) in self.extended.controllers().into_iter().filter(|(name, _)| self.config.runs(name)) {
             tracing::info!(controller = name, "starting a controller");
             let controller = start(context.typed.clone());
-            running.spawn(async move { (name, controller.await.map_err(|source| Error::Controller { name, source })) });
+            running.spawn_boxed(async move {
+                (name, controller.await.map_err(|source| Error::Controller { name, source }))
+            });
         }
         let mut result = Ok(());
         while let Some(ended) = running.join_next().await {

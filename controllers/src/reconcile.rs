@@ -12,6 +12,7 @@ use std::time::Duration;
 use fairlead_client::cache::Processor;
 use fairlead_client::rest::chain;
 use fairlead_client::workqueue::Queue;
+use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -52,7 +53,7 @@ pub async fn work<R: Reconciler>(
     let reconciler = Arc::new(reconciler);
     let mut tasks = JoinSet::new();
     for _ in 0..workers {
-        tasks.spawn(worker(name, queue.clone(), Arc::clone(&reconciler)));
+        tasks.spawn_boxed(worker(name, queue.clone(), Arc::clone(&reconciler)));
     }
     let result = tokio::select! {
         biased;

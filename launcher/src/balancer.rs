@@ -6,6 +6,7 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
+use fairlead_task::SpawnBoxed as _;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::net::{TcpListener, TcpStream};
@@ -71,7 +72,7 @@ impl Balancer {
             tokio::select! {
                 Some(_) = connections.join_next() => {}
                 accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                    Ok((client, _)) => drop(connections.spawn(forward(client, self.current.subscribe()))),
+                    Ok((client, _)) => drop(connections.spawn_boxed(forward(client, self.current.subscribe()))),
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept a connection to the apiserver");
                         sleep(Duration::from_millis(100)).await;

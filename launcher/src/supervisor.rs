@@ -114,7 +114,7 @@ impl Supervisor {
         let executable = self.executable.clone();
         let process = Process { executable, command, flags, stop: stop.clone(), restart: restart.clone() };
         let failure = self.failure.clone();
-        let task = tokio::spawn(async move {
+        let task = fairlead_task::spawn(async move {
             if let Err(error) = process.keep_running(Starts { give_up, failed: 0 }).await {
                 failure.send_replace(Some(error));
             }

@@ -15,6 +15,7 @@ use fairlead_net::data_plane::{Access, Launch, Log};
 use fairlead_pods::{Dependencies, PodManager};
 use fairlead_runtime::Embedded;
 use fairlead_server::{Server, ServingCertificate};
+use fairlead_task::SpawnBoxed as _;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio::net::TcpListener;
@@ -97,6 +98,7 @@ impl Agent {
     ///
     /// # Errors
     /// If another agent uses the directory, or a file, a port, the machine or the embedded runtime cannot be used.
+    #[fairlead_task::compiled_once]
     pub async fn build(config: Config) -> Result<Agent, Error> {
         let environment = Environment {
             connect: Arc::new(connect),
@@ -166,18 +168,19 @@ impl Agent {
     ///
     /// # Errors
     /// If a part of the agent panics.
+    #[fairlead_task::compiled_once]
     pub async fn run(self, shutdown: CancellationToken) -> Result<(), Error> {
         let stop = shutdown.child_token();
         let _stop_when_dropped = stop.clone().drop_guard();
         let mut tasks = JoinSet::new();
         for manager in self.managers {
             let stop = stop.clone();
-            tasks.spawn(async move { manager.run(stop).await });
+            tasks.spawn_boxed(async move { manager.run(stop).await });
         }
         if let Some((network, client, mut joined)) = self.network {
             let (stop, embedded) = (stop.clone(), self.embedded);
             let sandboxes = move || embedded.iter().flat_map(|runtime| runtime.attached_sandboxes()).collect();
-            tasks.spawn(async move {
+            tasks.spawn_boxed(async move {
                 let has_joined = async { joined.wait_for(|joined| *joined).await.is_ok() };
                 if stop.run_until_cancelled(has_joined).await == Some(true) {
                     network.run(client, sandboxes, stop).await;
@@ -185,7 +188,7 @@ impl Agent {
             });
         }
         for task in self.tasks {
-            tasks.spawn(stop.clone().run_until_cancelled_owned(task).map(drop));
+            tasks.spawn_boxed(stop.clone().run_until_cancelled_owned(task).map(drop));
         }
         let mut result = Ok(());
         let all_ended = async {

@@ -79,7 +79,7 @@ impl Bench {
     /// Returns after a few milliseconds on the paused clock.
     pub(crate) async fn start(&self, line: &str) -> Running {
         let (agent, stop) = (self.build(line).await.unwrap(), CancellationToken::new());
-        let running = Running(stop.clone(), tokio::spawn(agent.run(stop)));
+        let running = Running(stop.clone(), fairlead_task::spawn(agent.run(stop)));
         tokio::time::sleep(Duration::from_millis(5)).await;
         running
     }
@@ -238,7 +238,7 @@ async fn a_reservation_above_the_capacity_is_rejected() {
 async fn healthz_responds_beside_a_client_that_stalls() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    tokio::spawn(crate::healthz::serve(listener));
+    fairlead_task::spawn(crate::healthz::serve(listener));
     let _stalled = TcpStream::connect(address).await.unwrap();
     for (path, expected) in [("/healthz", "HTTP/1.1 200"), ("/pods", "HTTP/1.1 404")] {
         let (mut stream, mut response) = (TcpStream::connect(address).await.unwrap(), String::new());

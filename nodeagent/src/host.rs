@@ -34,7 +34,7 @@ impl NodeHost {
         measure: impl FnOnce(&NodeHost) -> T + Send + 'static,
     ) -> T {
         let host = self.clone();
-        tokio::task::spawn_blocking(move || measure(&host)).await.unwrap_or_default()
+        fairlead_task::spawn_blocking(move || measure(&host)).await.unwrap_or_default()
     }
 
     async fn filesystem(&self) -> Option<FilesystemUsage> {

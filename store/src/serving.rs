@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -137,14 +138,14 @@ fn serve<E: Send + 'static>(
         Bound::Nothing => {}
         Bound::Socket(bound) => {
             let (listener, options) = *bound;
-            tasks.spawn(async move {
+            tasks.spawn_boxed(async move {
                 net::serve_with(listener, router, options, extras, stop).await;
                 Ok(())
             });
         }
         Bound::Name(fabric, url) => {
             let serving = fabric.serve(&url, net::served(router), stop);
-            tasks.spawn(async move {
+            tasks.spawn_boxed(async move {
                 serving.await;
                 Ok(())
             });

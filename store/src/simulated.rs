@@ -41,7 +41,7 @@ pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
     if here() {
         return Ok(work());
     }
-    tokio::task::spawn_blocking(work).await
+    fairlead_task::spawn_blocking(work).await
 }
 
 /// The bound of a channel that blocking work fills: none where the work is done before anybody can take from it.

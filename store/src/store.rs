@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use fairlead_proto::served::etcdserverpb as pb;
+use fairlead_task::SpawnBoxed as _;
 use futures::FutureExt as _;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -161,6 +162,7 @@ impl Store {
     ///
     /// # Errors
     /// As [`Store::build`].
+    #[fairlead_task::compiled_once]
     pub async fn build_with(config: Config, options: Options, seams: Seams) -> Result<Store, Error> {
         let Seams { disk, engine, mut rng, network, log, end } = seams;
         let auth = Auth::new(&options.auth, StdRng::from_rng(&mut rng));
@@ -217,6 +219,7 @@ impl Store {
     ///
     /// # Errors
     /// Why the member had to end.
+    #[fairlead_task::compiled_once]
     pub async fn run(self, shutdown: CancellationToken) -> Result<(), Error> {
         let Store { config, membership, mut running, context, rooms, mut listeners, stop, _dir } = self;
         let mut tasks: JoinSet<Result<(), Error>> = JoinSet::new();
@@ -228,12 +231,12 @@ impl Store {
         listeners.serve_peers(&routes, &mut tasks, &stop);
         spawn_rooms(&mut tasks, &config, &running.handle, rooms, &context.metrics, &stop);
         let alarming = context.clone();
-        tasks.spawn(async move {
+        tasks.spawn_boxed(async move {
             rpc::disk_alarm::run(alarming).await;
             Ok(())
         });
         let backing_up = context.clone();
-        tasks.spawn(async move {
+        tasks.spawn_boxed(async move {
             backup::run(backing_up).await;
             Ok(())
         });
@@ -249,8 +252,8 @@ impl Store {
                 running.advance_first_election();
             }
             listeners.serve_clients(&routes, &mut tasks, &stop);
-            tasks.spawn(publish(config, membership, handle.clone(), context.clone()));
-            tasks.spawn(corruption::run(context.clone(), handle.clone()).map(Ok));
+            tasks.spawn_boxed(publish(config, membership, handle.clone(), context.clone()));
+            tasks.spawn_boxed(corruption::run(context.clone(), handle.clone()).map(Ok));
             while let Some(task) = tasks.join_next().await {
                 finished(task)?;
             }
@@ -425,27 +428,27 @@ fn spawn_rooms(
     let Rooms { mvcc, compactor, hub, tables, reserve } = rooms;
     let failed = |what| move |reason: String| Error::Task { what, reason };
     let watching = stop.clone();
-    tasks.spawn(async move {
+    tasks.spawn_boxed(async move {
         let ended = hub.run(watching).await;
         ended.map_err(|error| failed("the watch hub")(error.to_string()))
     });
     let compacting = stop.clone();
-    tasks.spawn(async move { Ok(compactor.run(compacting).await?) });
+    tasks.spawn_boxed(async move { Ok(compactor.run(compacting).await?) });
     let expired = metrics.server.lease_expired_total.clone();
     let leases = lease::Config::new(config.election_timeout);
     let expiry = lease::Expiry::new(tables.lessor, Arc::new(handle.clone()), leases, expired);
     let expiring = stop.clone();
-    tasks.spawn(async move {
+    tasks.spawn_boxed(async move {
         expiry.run(expiring).await;
         Ok(())
     });
     let asking = stop.clone();
-    tasks.spawn(async move {
+    tasks.spawn_boxed(async move {
         disk::run(reserve, asking).await;
         Ok(())
     });
     let (mode, consensus, stop) = (config.auto_compaction, Arc::new(handle.clone()), stop.clone());
-    tasks.spawn(async move {
+    tasks.spawn_boxed(async move {
         auto_compaction::run(mode, consensus, mvcc, stop).await;
         Ok(())
     });

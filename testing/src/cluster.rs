@@ -198,7 +198,7 @@ impl TestCluster {
     /// If a component had failed.
     pub async fn stop(self) -> Result<(), Error> {
         let failed = self.threads.failed.clone();
-        tokio::task::spawn_blocking(move || drop(self)).await.during("stop the cluster")?;
+        fairlead_task::spawn_blocking(move || drop(self)).await.during("stop the cluster")?;
         failed.borrow().clone().map_or(Ok(()), Err)
     }
 }

@@ -75,9 +75,9 @@ impl Components {
         E: std::error::Error + Send + 'static,
     {
         let stop = CancellationToken::new();
-        let task = AbortOnDropHandle::new(tokio::spawn(run(stop.clone())));
+        let task = AbortOnDropHandle::new(fairlead_task::spawn(run(stop.clone())));
         let (stopped, failed) = (stop.clone(), self.failed.clone());
-        let supervisor = tokio::spawn(async move {
+        let supervisor = fairlead_task::spawn(async move {
             let operation = format!("run the {name}");
             let error = task.await.during(&operation).and_then(|result| result.during(&operation)).err();
             if !stopped.is_cancelled() {

@@ -44,7 +44,7 @@ impl Pki {
             let (stream, _) =
                 fairlead_http::tls::connect(tls, Ipv4Addr::LOCALHOST.into(), Box::new(stream)).await.during(CONNECT)?;
             let (mut sender, connection) = fairlead_http::client::http1(stream).await.during(CONNECT)?;
-            let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
+            let _connection = AbortOnDropHandle::new(fairlead_task::spawn(connection));
             loop {
                 let request = http::Request::get("/readyz").header("host", "127.0.0.1").body(Body::empty());
                 sender.ready().await.during("request /readyz")?;

@@ -221,7 +221,7 @@ impl Drop for CloseOnDrop {
 pub async fn connect(io: impl Io + 'static, port: u16) -> io::Result<Box<dyn Io>> {
     let (mut session, connection) = Session::new(io, Role::Client, None);
     let closer = CloseOnDrop(session.link());
-    tokio::spawn(connection);
+    fairlead_task::spawn(connection);
     let port = port.to_string();
     let headers = |kind| [("streamtype", kind), ("port", port.as_str()), ("requestid", "0")];
     let errors = timeout(PAIR_TIMEOUT, session.open(&headers("error"))).await??.reader;

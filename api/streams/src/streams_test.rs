@@ -37,7 +37,11 @@ where
     F: Future<Output = Outcome> + Send + 'static,
 {
     let (client, io) = duplex(4096);
-    tokio::spawn(command::Server::accept(headers, options).unwrap().serve(io, Some(Duration::from_secs(3600)), run));
+    fairlead_task::spawn(command::Server::accept(headers, options).unwrap().serve(
+        io,
+        Some(Duration::from_secs(3600)),
+        run,
+    ));
     client
 }
 
@@ -73,7 +77,7 @@ async fn the_server_keeps_its_side_of_stdin_open_until_the_command_ends() {
         Ok(0)
     });
     let (mut session, connection) = Session::new(io, Role::Client, None);
-    tokio::spawn(connection);
+    fairlead_task::spawn(connection);
     let _error = session.open(&[("streamtype", "error")]).await.unwrap();
     let (mut stdin, start) = (session.open(&[("streamtype", "stdin")]).await.unwrap(), Instant::now());
     assert_eq!(stdin.reader.next().await, None);
@@ -183,12 +187,12 @@ fn bad_requests_are_rejected_before_the_upgrade() {
 fn serve_ports(headers: &HeaderMap, ports: &[&str]) -> DuplexStream {
     let (client, io) = duplex(4096);
     let server = port_forward::Server::accept(headers, ports).unwrap();
-    tokio::spawn(server.serve(io, None, "web", |port| async move {
+    fairlead_task::spawn(server.serve(io, None, "web", |port| async move {
         if port != 7 {
             return Err(io::Error::other("connection refused"));
         }
         let (near, far) = duplex(64);
-        tokio::spawn(async move {
+        fairlead_task::spawn(async move {
             let (mut input, mut output) = tokio::io::split(far);
             tokio::io::copy(&mut input, &mut output).await
         });
@@ -217,12 +221,12 @@ async fn spdy_is_served_inside_websocket() {
         websocket(serve_ports(&websocket_headers("SPDY/3.1+portforward.k8s.io"), &[])).await.split();
     let (near, far) = duplex(7);
     let (mut input, mut output) = tokio::io::split(far);
-    tokio::spawn(async move {
+    fairlead_task::spawn(async move {
         while let Ok(byte) = input.read_u8().await {
             drop(sink.send(Message::binary(vec![byte])).await);
         }
     });
-    tokio::spawn(async move {
+    fairlead_task::spawn(async move {
         while let Some(Ok(message)) = source.next().await {
             drop(output.write_all(&message.into_data()).await);
         }
@@ -247,7 +251,7 @@ async fn websocket_channels_start_with_their_port() {
 async fn streams_beyond_the_limit_are_refused_until_unpaired_ones_expire() {
     let (mut session, connection) =
         Session::new(serve_ports(&port_forward::request_headers(), &[]), Role::Client, None);
-    tokio::spawn(connection);
+    fairlead_task::spawn(connection);
     let mut held = Vec::new();
     for request in 0..STREAMS_MAX {
         let request = request.to_string();
@@ -282,7 +286,7 @@ async fn pings_are_answered_and_malformed_frames_close_the_connection() {
 async fn an_oversized_header_block_closes_the_connection() {
     let (mut session, connection) =
         Session::new(serve_ports(&port_forward::request_headers(), &[]), Role::Client, None);
-    let connection = tokio::spawn(connection);
+    let connection = fairlead_task::spawn(connection);
     assert!(session.open(&[("padding", &"x".repeat(100_000))]).await.is_err());
     connection.await.unwrap();
 }

@@ -127,7 +127,7 @@ where
         None => io::Error::other(error),
     };
     let (mut sender, connection) = fairlead_http::client::http1(Box::new(io)).await.map_err(with_cause)?;
-    tokio::spawn(connection);
+    fairlead_task::spawn(connection);
     let request = request.map(|body| fairlead_http::Body::new(BytesBody(Box::pin(body))));
     sender.send_request(request).await.map_err(with_cause)
 }

@@ -107,7 +107,7 @@ mod tests {
         let refused = followed.now(&write).await.unwrap_err();
         assert_eq!(refused.message, r#"namespaces "x" is forbidden: not yet ready to handle request"#);
         let (following, objects) = (Arc::clone(&followed), Arc::clone(&all));
-        tokio::spawn(async move {
+        fairlead_task::spawn(async move {
             let names = |known: &[&Known], _: Option<&String>| known[0].keys().cloned().collect();
             following.follow(&*objects, &CancellationToken::new(), names).await;
         });

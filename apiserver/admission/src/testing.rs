@@ -62,7 +62,7 @@ pub(super) async fn said(plugin: &dyn Plugin, review: &mut Review) -> String {
 /// A plugin that follows what it decides by.
 pub(super) fn following(plugin: Arc<dyn Plugin>) -> Arc<dyn Plugin> {
     let follower = Arc::clone(&plugin);
-    tokio::spawn(async move { follower.follow(&CancellationToken::new()).await });
+    fairlead_task::spawn(async move { follower.follow(&CancellationToken::new()).await });
     plugin
 }
 

@@ -228,7 +228,7 @@ async fn socket(called: &str, address: (&str, u16)) -> Result<TcpStream, Error> 
 async fn handshake(stream: Stream) -> hyper::Result<Connection> {
     let (handle, connection) = fairlead_http::client::http1(stream).await?;
     // Its errors reach the caller through the response.
-    tokio::spawn(connection);
+    fairlead_task::spawn(connection);
     Ok(handle)
 }
 
@@ -248,6 +248,7 @@ pub mod testing {
     use std::sync::Mutex;
 
     use fairlead_http::server;
+    use fairlead_task::SpawnBoxed as _;
     use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
     use rustls::ServerConfig;
     use rustls::pki_types::PrivateKeyDer;
@@ -281,7 +282,7 @@ pub mod testing {
         let (tls, listener) = (Arc::new(tls), TcpListener::bind("127.0.0.1:0").await.unwrap());
         let url = format!("https://localhost:{}", listener.local_addr().unwrap().port());
         let (answers, mut tasks): (Answers, _) = (Arc::new(Mutex::new(answer)), JoinSet::new());
-        tasks.spawn(async move {
+        tasks.spawn_boxed(async move {
             let mut connections = JoinSet::new();
             loop {
                 let (socket, _) = listener.accept().await.unwrap();
@@ -301,7 +302,7 @@ pub mod testing {
                         Ok::<_, hyper::Error>(Response::builder().status(status).body(Body::from(said)).unwrap())
                     }
                 });
-                connections.spawn(server::Server::default().serve_http1(stream, service));
+                connections.spawn_boxed(server::Server::default().serve_http1(stream, service));
             }
         });
         Server { url, authority: cert.pem(), _tasks: tasks }

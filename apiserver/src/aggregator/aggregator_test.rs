@@ -49,7 +49,7 @@ async fn answer(mut request: Request<Incoming>) -> Result<Response<Body>, hyper:
         }
         "/apis/wardle.example.com/v1alpha1/echo" => {
             let upgraded = hyper::upgrade::on(&mut request);
-            tokio::spawn(async move {
+            fairlead_task::spawn(async move {
                 let (mut reader, mut writer) = tokio::io::split(TokioIo::new(upgraded.await.unwrap()));
                 drop(tokio::io::copy(&mut reader, &mut writer).await);
             });
@@ -69,12 +69,12 @@ async fn serve() -> (u16, String) {
     let tls = tls.with_no_client_auth().with_single_cert(vec![cert.der().clone()], key).unwrap();
     let (tls, listener) = (Arc::new(tls), TcpListener::bind("127.0.0.1:0").await.unwrap());
     let port = listener.local_addr().unwrap().port();
-    tokio::spawn(async move {
+    fairlead_task::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
             let Ok((stream, _)) = fairlead_http::tls::accept(Arc::clone(&tls), Box::new(socket)).await else {
                 continue;
             };
-            tokio::spawn(server::Server::default().serve_http1(stream, server::Handler::new(answer)));
+            fairlead_task::spawn(server::Server::default().serve_http1(stream, server::Handler::new(answer)));
         }
     });
     (port, cert.pem())
@@ -103,7 +103,7 @@ async fn setting() -> Setting {
     let aggregator = Aggregator::new(Arc::new(objects.clone()), Arc::new(Real), Config::default(), others);
     let all = Aggregated { routes: aggregator.routes(), own: Arc::new(own.api.clone()) };
     let end = CancellationToken::new();
-    tokio::spawn(aggregator.run(end.clone()));
+    fairlead_task::spawn(aggregator.run(end.clone()));
     Setting { objects, own, all: Arc::new(all), _end: end.drop_guard() }
 }
 
@@ -202,10 +202,10 @@ async fn connections_that_change_their_protocol_reach_the_other_server() {
         dress(&mut request);
         async move { Ok::<_, std::convert::Infallible>(all.serve(request).await) }
     });
-    tokio::spawn(server::Server::default().serve_http1(Box::new(server), service));
+    fairlead_task::spawn(server::Server::default().serve_http1(Box::new(server), service));
 
     let (mut sender, connection) = fairlead_http::client::http1(Box::new(client)).await.unwrap();
-    tokio::spawn(connection);
+    fairlead_task::spawn(connection);
     let request = Request::get("/apis/wardle.example.com/v1alpha1/echo").header("host", "x");
     let request = request.header(CONNECTION, "Upgrade").header(UPGRADE, "echo").body(Body::empty()).unwrap();
     let mut response = sender.send_request(request).await.unwrap();
@@ -233,7 +233,7 @@ async fn what_is_served_here_has_an_api_service_and_what_people_write_stays() {
     let mut services = objects.follow(&SERVICES);
     let registration = Registration::new(Arc::new(objects.clone()), &fairlead_api::schema::Registry::builtin());
     let _guard = end.clone().drop_guard();
-    tokio::spawn(registration.run(end));
+    fairlead_task::spawn(registration.run(end));
     // The last thing that is done.
     loop {
         if let Change::Gone(service) = services.next().await {

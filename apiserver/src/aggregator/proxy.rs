@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use fairlead_api::user::User;
+use fairlead_task::SpawnBoxed as _;
 use http::header::{AUTHORIZATION, CONNECTION, LOCATION, TE, TRAILER, TRANSFER_ENCODING, UPGRADE};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
 use hyper::upgrade::OnUpgrade;
@@ -52,7 +53,7 @@ impl Tunnels {
     /// Carries bytes both ways from now on.
     fn open(&self, ours: OnUpgrade, theirs: OnUpgrade) {
         let end = self.end.clone();
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             let carried = async {
                 let (ours, theirs) = tokio::try_join!(ours, theirs).map_err(std::io::Error::other)?;
                 tokio::io::copy_bidirectional(&mut TokioIo::new(ours), &mut TokioIo::new(theirs)).await

@@ -91,7 +91,7 @@ impl Server {
     /// Has what clients define served, until the guard is dropped.
     pub(crate) fn follow_definitions(&self) -> DropGuard {
         let end = CancellationToken::new();
-        tokio::spawn(Definitions::new(Arc::clone(&self.stores), None).run(end.clone()));
+        fairlead_task::spawn(Definitions::new(Arc::clone(&self.stores), None).run(end.clone()));
         end.drop_guard()
     }
 

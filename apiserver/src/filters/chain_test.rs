@@ -242,7 +242,7 @@ async fn masters_may_act_as_others_and_others_may_not() {
 async fn draining_ends_watches_cleanly_and_refuses_what_comes() {
     let world = World::new();
     let watch = world.ask(get("/api/v1/pods?watch=1"), "").await;
-    let watching = tokio::spawn(watch.into_body().collect());
+    let watching = fairlead_task::spawn(watch.into_body().collect());
     tokio::task::yield_now().await;
     assert!(!watching.is_finished());
     world.lifecycle.draining.cancel();

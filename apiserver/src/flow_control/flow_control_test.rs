@@ -164,7 +164,7 @@ async fn the_feed_follows_objects_and_says_which_dangle() {
     }
     let shutdown = tokio_util::sync::CancellationToken::new();
     let feed = Feed::new(Arc::clone(&control), Arc::new(objects.clone()), mandatory());
-    let feed = tokio::spawn(feed.run(shutdown.clone()));
+    let feed = fairlead_task::spawn(feed.run(shutdown.clone()));
     tokio::time::sleep(Duration::from_secs(1)).await;
     let config = control.config();
     assert!(config.levels.contains_key("catch-all") && !config.levels.contains_key("workload-low"));

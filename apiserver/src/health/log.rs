@@ -36,7 +36,7 @@ impl Log {
             let _turn = turn;
             flush()
         };
-        tokio::task::spawn_blocking(flushing).await?
+        fairlead_task::spawn_blocking(flushing).await?
     }
 }
 

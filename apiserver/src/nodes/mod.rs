@@ -18,6 +18,7 @@ use fairlead_api::gvk::GroupResource;
 use fairlead_api::object::Object;
 use fairlead_api::status::Status;
 use fairlead_streams::{Io, upgrade};
+use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Node, Pod};
 use futures::future::BoxFuture;
@@ -76,7 +77,7 @@ impl Nodes {
         backend: OnUpgrade,
         relay: impl FnOnce(Box<dyn Io>, Box<dyn Io>) -> BoxFuture<'static, ()> + Send + 'static,
     ) {
-        self.tunnels.spawn(self.closing.clone().run_until_cancelled_owned(async move {
+        self.tunnels.spawn_boxed(self.closing.clone().run_until_cancelled_owned(async move {
             match futures::future::try_join(upgrade::upgraded(client), upgrade::upgraded(backend)).await {
                 Ok((client, backend)) => relay(client, backend).await,
                 Err(error) => tracing::debug!(%error, "cannot switch protocols"),

@@ -15,12 +15,12 @@ use axum::body::Body;
 use bytes::Bytes;
 use fairlead_api::media;
 use fairlead_api::status::Status;
+use fairlead_task::spawn_blocking;
 use http::header::{
     ACCEPT, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, EXPIRES, IF_NONE_MATCH, LOCATION, VARY,
 };
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use tokio::sync::Mutex;
-use tokio::task::spawn_blocking;
 
 use documents::{Document, Documents, Form};
 

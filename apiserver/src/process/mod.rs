@@ -247,6 +247,7 @@ impl Process {
     }
 
     /// Serves until `shutdown`, and then ends in order.
+    #[fairlead_task::compiled_once]
     pub async fn run(self, shutdown: CancellationToken) {
         let admin = self.admin.as_deref().map(|path| path.display().to_string());
         tracing::info!(address = %self.address, admin, "serving securely");

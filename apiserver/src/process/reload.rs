@@ -93,7 +93,7 @@ mod tests {
             told.try_send(String::from_utf8_lossy(text).into_owned()).unwrap();
             if text == b"bad" { Err("it is bad") } else { Ok(()) }
         };
-        let following = tokio::spawn(file.follow(reloads.clone(), apply, end.clone()));
+        let following = fairlead_task::spawn(file.follow(reloads.clone(), apply, end.clone()));
         std::fs::write(folder.path().join("other"), "x").unwrap();
         std::fs::write(folder.path().join("b"), "2").unwrap();
         std::fs::rename(folder.path().join("b"), &path).unwrap();

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use fairlead_task::SpawnBoxed as _;
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -40,7 +41,7 @@ impl Tasks {
     pub(super) fn start(self, stopping: &CancellationToken) -> Running {
         let (mut set, drained) = (JoinSet::new(), CancellationToken::new());
         for (until, run) in self.0 {
-            set.spawn(run(if until == Until::Stopping { stopping.clone() } else { drained.clone() }));
+            set.spawn_boxed(run(if until == Until::Stopping { stopping.clone() } else { drained.clone() }));
         }
         Running { set, drained }
     }

@@ -292,9 +292,9 @@ impl Whole {
 async fn authorizer(objects: &Arc<dyn Objects>, end: &CancellationToken) -> Arc<dyn Authorizer> {
     let (rbac, node) = (Arc::<Rbac>::default(), Arc::<Node>::default());
     let (followed, all, ended) = (Arc::clone(&rbac), Arc::clone(objects), end.clone());
-    tokio::spawn(async move { followed.follow(&*all, &ended).await });
+    fairlead_task::spawn(async move { followed.follow(&*all, &ended).await });
     let (followed, all, ended) = (Arc::clone(&node), Arc::clone(objects), end.clone());
-    tokio::spawn(async move { followed.follow(&*all, &ended).await });
+    fairlead_task::spawn(async move { followed.follow(&*all, &ended).await });
     rbac.ready().await;
     Arc::new(Union(vec![Arc::new(Masters), node, rbac]))
 }

@@ -40,7 +40,7 @@ async fn cluster() -> Cluster {
         plugins.clone()
     });
     for plugin in plugins {
-        tokio::spawn(async move { plugin.follow(&CancellationToken::new()).await });
+        fairlead_task::spawn(async move { plugin.follow(&CancellationToken::new()).await });
     }
     let namespace =
         server.yaml("POST /api/v1/namespaces", "{apiVersion: v1, kind: Namespace, metadata: {name: a}}").await;

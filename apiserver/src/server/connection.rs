@@ -9,6 +9,7 @@ use axum::body::Body;
 use fairlead_http::server::{self, Server};
 use fairlead_http::{Stream, tls};
 use fairlead_proto::gather::Gather;
+use fairlead_task::SpawnBoxed as _;
 use http::header::CONNECTION;
 use http::{HeaderValue, Request, Response, Version};
 use hyper::body::Incoming;
@@ -106,7 +107,7 @@ impl Serving {
             match accepted {
                 Ok((socket, address)) => {
                     let serving = Arc::clone(&serving);
-                    connections.spawn(async move {
+                    connections.spawn_boxed(async move {
                         tokio::select! {
                             biased;
                             () = serving.cut.cancelled() => {}

@@ -108,7 +108,7 @@ impl World {
             (listener.local_addr().unwrap(), Arc::<Tell>::default(), CancellationToken::new());
         let (metrics, options) = (Metrics::new(&Registry::new()).unwrap(), Options::default());
         let serving = Arc::clone(&handler) as Arc<dyn Handler>;
-        let task = tokio::spawn(serve(listener, tls.unwrap(), serving, options, metrics, draining.clone()));
+        let task = fairlead_task::spawn(serve(listener, tls.unwrap(), serving, options, metrics, draining.clone()));
         World { folder: place, address, handler, draining, task }
     }
 
@@ -132,7 +132,7 @@ impl World {
     async fn http2(&self) -> (client::Http2Sender, JoinHandle<hyper::Result<()>>) {
         let stream = self.connect(&self.folder.path().join("ca.crt"), "localhost", b"h2").await.unwrap();
         let (send, connection) = client::http2(stream).await.unwrap();
-        (send, tokio::spawn(connection))
+        (send, fairlead_task::spawn(connection))
     }
 }
 
@@ -149,7 +149,7 @@ async fn clients_speak_either_http_and_show_any_certificate_that_is_theirs() {
     assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), "1");
     let stream = world.connect(&world.folder.path().join("ca.crt"), "localhost", b"http/1.1").await.unwrap();
     let (mut http1, connection) = client::http1(stream).await.unwrap();
-    let connection = tokio::spawn(connection);
+    let connection = fairlead_task::spawn(connection);
     assert_eq!(http1.send_request(get("/leave")).await.unwrap().version(), HttpVersion::HTTP_11);
     connection.await.unwrap().unwrap();
 }
@@ -174,7 +174,7 @@ async fn an_answer_before_the_body_was_read_does_not_break_the_next_request() {
     let ca = world.folder.path().join("ca.crt");
     let connect = || world.connect(&ca, "localhost", b"http/1.1");
     let (mut http1, connection) = client::http1(connect().await.unwrap()).await.unwrap();
-    tokio::spawn(connection);
+    fairlead_task::spawn(connection);
     for _ in 0..3 {
         http1.ready().await.unwrap();
         let post = Request::post("/").body(Body::from(vec![b'x'; 200 * 1024])).unwrap();
@@ -215,7 +215,7 @@ async fn an_answer_that_says_close_is_the_last_of_its_http2_connection() {
 async fn draining_answers_what_is_under_way_and_takes_nothing_new() {
     let world = World::new().await;
     let (mut http2, _) = world.http2().await;
-    let slow = tokio::spawn(http2.send_request(get("/slow")));
+    let slow = fairlead_task::spawn(http2.send_request(get("/slow")));
     world.handler.is_there.notified().await;
     world.draining.cancel();
     while TcpStream::connect(world.address).await.is_ok() {
@@ -278,7 +278,7 @@ async fn idle_connection_is_closed_after_90_seconds_and_a_busy_one_is_not() {
     let mut http1 = world.sending("GET / HTTP/1.1\r\nhost: localhost\r\n\r\n").await;
     let ((mut idle, idle_connection), (mut busy, _)) = (world.http2().await, world.http2().await);
     idle.send_request(get("/")).await.unwrap();
-    let slow = tokio::spawn(busy.send_request(get("/slow")));
+    let slow = fairlead_task::spawn(busy.send_request(get("/slow")));
     world.handler.is_there.notified().await;
     skip(60).await;
     assert!(!is_closed(&mut http1).await && !idle_connection.is_finished());
@@ -311,7 +311,7 @@ async fn unread_http2_stream_is_reset_at_its_deadline_and_its_connection_goes_on
         let stream = world.connect(&world.folder.path().join("ca.crt"), "localhost", b"h2").await.unwrap();
         let mut http = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
         let (mut send, connection) = client::http2_with(http.initial_stream_window_size(1_000), stream).await.unwrap();
-        tokio::spawn(connection);
+        fairlead_task::spawn(connection);
         let released = world.next_release();
         let unread = send.send_request(get(path)).await.unwrap();
         skip(200).await;
@@ -330,11 +330,11 @@ async fn stream_that_was_read_in_time_ends_cleanly_and_its_deadline_with_it() {
     let body = http2.send_request(get("/one-event")).await.unwrap().into_body();
     assert_eq!(body.collect().await.unwrap().to_bytes().len(), 100_000);
     let (mut http1, connection) = client::http1(world.sending("").await).await.unwrap();
-    tokio::spawn(connection);
+    fairlead_task::spawn(connection);
     let body = http1.send_request(get("/one-event")).await.unwrap().into_body();
     assert_eq!(body.collect().await.unwrap().to_bytes().len(), 100_000);
     http1.ready().await.unwrap();
-    let slow = tokio::spawn(http1.send_request(get("/slow")));
+    let slow = fairlead_task::spawn(http1.send_request(get("/slow")));
     world.handler.is_there.notified().await;
     skip(310).await;
     world.handler.go_on.notify_one();

@@ -35,7 +35,7 @@ impl Connection {
         let connector = tokio_rustls::TlsConnector::from(std::sync::Arc::new(tls));
         let stream = connector.connect("localhost".try_into().unwrap(), socket).await.unwrap();
         let (send, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
-        tokio::spawn(connection);
+        fairlead_task::spawn(connection);
         Connection(send)
     }
 
@@ -92,7 +92,7 @@ async fn openssl_certificates_authenticate_and_replaced_ca_files_apply_to_open_c
     let Ok(Request::Serve(config)) = Config::parse(flags.map(OsString::from)) else { panic!("the flags are valid") };
     let (process, shutdown) = (Process::build(*config).unwrap(), CancellationToken::new());
     let port = process.address().port();
-    let running = tokio::spawn(process.run(shutdown.clone()));
+    let running = fairlead_task::spawn(process.run(shutdown.clone()));
 
     for name in ["v1", "marked", "p521"] {
         assert_eq!(Connection::open(port, Some(name)).await.user(PLAIN).await, "admin", "{name}");

@@ -108,7 +108,7 @@ async fn caches_watches_informers_and_crds_recover_from_a_restore() {
     let informer =
         Arc::new(Informer::new(client.unwrap().api(&RESOURCE).within("default"), InformerOptions::default()));
     let running = Arc::clone(&informer);
-    tokio::spawn(async move { running.run(CancellationToken::new()).await });
+    fairlead_task::spawn(async move { running.run(CancellationToken::new()).await });
     let knows = async |expected: [&str; 2]| {
         let mut names: Vec<_> = informer.lister().list().iter().map(|map| map.name().to_owned()).collect();
         names.sort();
@@ -187,7 +187,7 @@ async fn paused_member_costs_no_write_no_event_and_no_lease_after_five_seconds()
     server.ready().await;
     let client = rest::Client::new(rest::Config::of_component(Some(&server.admin), None).unwrap(), Default::default());
     let mut term = Elector::new(&client.unwrap(), Election::new("test", "leader")).acquire().await;
-    let leading = tokio::spawn(async move { term.keep().await });
+    let leading = fairlead_task::spawn(async move { term.keep().await });
     // Each has a stream of its own to some member.
     let mut events = Vec::new();
     for _ in 0..6 {

@@ -45,7 +45,7 @@ impl PodWatch {
         let (informer, stop) = (Informer::new(&api::<Pod>(client), options), CancellationToken::new());
         let watch = PodWatch { changes: informer.changes(None), _stop: stop.clone().drop_guard() };
         let running = Informer::clone(&informer);
-        tokio::spawn(async move { running.run(stop).await });
+        fairlead_task::spawn(async move { running.run(stop).await });
         informer.synced().await;
         watch
     }

@@ -80,7 +80,7 @@ impl Door {
         let mut builder = Builder::new(TokioExecutor::new());
         builder.initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
         let (requests, driver) = client::http2_with(&builder, stream).await.map_err(Error::apiserver(WHAT))?;
-        let driver = tokio::spawn(async move {
+        let driver = fairlead_task::spawn(async move {
             if let Err(error) = driver.await {
                 tracing::debug!(%error, "a connection has ended");
             }

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use fairlead_proto::etcd::etcdserverpb as pb;
 use fairlead_proto::etcd::etcdserverpb::kv_client::KvClient;
+use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tonic::Status;
 use tonic::transport::Channel;
@@ -95,7 +96,7 @@ pub(super) async fn measure(target: &Running, window: Window) -> Result<Sample, 
     for url in &target.endpoints {
         let everything = (Bytes::from_static(b"bench/kube/"), Bytes::from_static(b"bench/kube0"));
         let mut stream = open(channel(url).await?, everything).await.map_err(Error::request("watch"))?;
-        watchers.spawn(async move { while let Ok(Some(_)) = stream.events.message().await {} });
+        watchers.spawn_boxed(async move { while let Ok(Some(_)) = stream.events.message().await {} });
     }
     let owned = |kind: &str, client: u64, keys: u64| -> Vec<Owned> {
         let key = |at| format!("bench/kube/{kind}/{client:03}/{at:03}").into();

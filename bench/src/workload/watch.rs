@@ -13,6 +13,7 @@ use fairlead_proto::etcd::etcdserverpb as pb;
 use fairlead_proto::etcd::etcdserverpb::kv_client::KvClient;
 use fairlead_proto::etcd::etcdserverpb::watch_client::WatchClient;
 use fairlead_proto::etcd::mvccpb::Event;
+use fairlead_task::SpawnBoxed as _;
 use pb::watch_request::RequestUnion;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -175,7 +176,7 @@ impl Writer {
 async fn write_all(writers: Vec<Writer>, pace: Pace, epoch: Instant) -> Written {
     let mut tasks = JoinSet::new();
     for writer in writers {
-        tasks.spawn(writer.write(pace, epoch));
+        tasks.spawn_boxed(writer.write(pace, epoch));
     }
     let mut all = Written::default();
     while let Some(done) = tasks.join_next().await {
@@ -207,7 +208,7 @@ pub(super) async fn measure(target: &Running, fan_out: FanOut, length: Duration)
     let mut tasks = JoinSet::new();
     let (begun, cpu) = (Instant::now(), target.cpu_seconds()?);
     for watcher in watchers {
-        tasks.spawn(watcher.follow(expected.clone(), epoch));
+        tasks.spawn_boxed(watcher.follow(expected.clone(), epoch));
     }
     let written = write_all(writers, fan_out.pace, epoch).await;
     told.send_replace(written.puts.count());

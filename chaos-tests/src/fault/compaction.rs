@@ -32,7 +32,7 @@ impl Fault for Compaction {
         let mut session = ground.session(0)?;
         let (every, done, stop) = (self.every, Arc::clone(&self.done), CancellationToken::new());
         let stopped = stop.clone();
-        let task = tokio::spawn(async move {
+        let task = fairlead_task::spawn(async move {
             // An operation is never left half way: it would stay open in the history.
             while !stopped.is_cancelled() {
                 let now = Request::Range(Range { key: "r/0".into(), ..Range::default() });

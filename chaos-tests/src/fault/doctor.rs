@@ -71,7 +71,7 @@ fn proxy() -> Result<String, String> {
     runtime.block_on(async {
         let echo = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(words)?;
         let SocketAddr::V4(upstream) = echo.local_addr().map_err(words)? else { return Err("no IPv4".to_owned()) };
-        let echoing = tokio::spawn(async move {
+        let echoing = fairlead_task::spawn(async move {
             let (mut stream, _) = echo.accept().await?;
             let (mut read, mut write) = stream.split();
             tokio::io::copy(&mut read, &mut write).await

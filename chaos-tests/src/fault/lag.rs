@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -41,7 +42,7 @@ impl Lag {
             // Another member than the lagging one to begin with; a failure moves the session on.
             let mut session = ground.session(first + (writer % 2) as usize)?;
             let (number, count) = (self.number, self.entries / 2 / self.writers.max(1) + 1);
-            writers.spawn(async move {
+            writers.spawn_boxed(async move {
                 let mut written = 0;
                 for change in 0..count {
                     let value = format!("lag{number}.{part}.{writer}.{change}");

@@ -59,7 +59,7 @@ impl Fault for Transfer {
     async fn apply(&mut self, ground: &Ground, _: &[String]) -> Result<Figures, Error> {
         let admins: Vec<Client> = ground.voters().iter().map(|name| ground.admin(name).clone()).collect();
         let (every, seen) = (self.every, Arc::clone(&self.seen));
-        self.task = Some(tokio::spawn(async move {
+        self.task = Some(fairlead_task::spawn(async move {
             loop {
                 hand_on(&admins, &seen).await;
                 sleep(every).await;

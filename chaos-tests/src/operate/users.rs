@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use fairlead_proto::etcd::etcdserverpb as pb;
+use fairlead_task::SpawnBoxed as _;
 use pb::auth_client::AuthClient;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -67,7 +68,7 @@ pub(super) fn start(operator: &Operator, users: &Users) -> anyhow::Result<JoinSe
             tokens: BTreeMap::new(),
             seat,
         };
-        tasks.spawn(client.run(users.clone(), operator.lull.clone()));
+        tasks.spawn_boxed(client.run(users.clone(), operator.lull.clone()));
     }
     Ok(tasks)
 }

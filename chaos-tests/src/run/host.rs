@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -61,7 +62,7 @@ impl Host {
             ground.recorder.member(number, MemberStep::Ready);
         }
         let mut watcher = JoinSet::new();
-        watcher.spawn(watcher::watch(Arc::clone(&ground)));
+        watcher.spawn_boxed(watcher::watch(Arc::clone(&ground)));
         let proxied = ground.seats().into_iter().zip(ground.cluster.members());
         let seats: Arc<Vec<Seat>> =
             Arc::new(proxied.map(|(seat, member)| Seat { url: member.client_proxy_url(), ..seat }).collect());

@@ -92,7 +92,7 @@ pub(super) async fn restore_member(
     if bump > 0 {
         restore.args([&format!("--bump-revision={bump}"), "--mark-compacted"]);
     }
-    let output = tokio::task::spawn_blocking(move || restore.output()).await.map_err(|error| error.to_string())?;
+    let output = fairlead_task::spawn_blocking(move || restore.output()).await.map_err(|error| error.to_string())?;
     let output = output.map_err(|error| format!("cannot run snapshot restore: {error}"))?;
     match output.status.success() {
         true => Ok(()),

@@ -85,7 +85,7 @@ pub async fn run(plan: &Plan, candidate: &Candidate, options: &Options) -> Resul
     let (path, report) = (options.history.clone(), Files::beside(&options.history));
     let files = report.clone();
     // Seconds of pure work: not on a thread that serves sockets.
-    let judging = tokio::task::spawn_blocking(move || {
+    let judging = fairlead_task::spawn_blocking(move || {
         let (history, judged) = judge_history(&path)?;
         let summary = report::write(&files, &path, &history, &judged)?;
         Ok::<_, Error>((is_logged(&history), judged, summary))
@@ -239,7 +239,7 @@ impl Playing {
         let seats: Vec<Seat> = proxied.map(|(seat, member)| Seat { url: member.client_proxy_url(), ..seat }).collect();
         let mut playing = Playing {
             ground: Arc::clone(ground),
-            watcher: tokio::spawn(watcher::watch(Arc::clone(ground))),
+            watcher: fairlead_task::spawn(watcher::watch(Arc::clone(ground))),
             scribes: Some(Scribes::start(&ground.recorder, &seats)?),
             seats: Arc::new(seats),
             processes: HashSet::new(),

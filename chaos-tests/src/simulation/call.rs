@@ -45,7 +45,7 @@ impl Service<Request<Body>> for Caller {
         let (head, body) = request.into_parts();
         self.network.post(self.from, opened.id, What::Ask(head));
         let caller = Arc::new(Half { network: self.network.clone(), from: self.from, call: opened.id });
-        drop(tokio::spawn(send_body(Arc::clone(&caller), body, What::ToServer, opened.over)));
+        drop(fairlead_task::spawn(send_body(Arc::clone(&caller), body, What::ToServer, opened.over)));
         Box::pin(async move {
             let head = opened.head.await.unwrap_or_else(|_| Err(reset().into()))?;
             let answer = Received { pieces: opened.down, _caller: Some(caller), ended: false };

@@ -222,7 +222,7 @@ fn play(plan: &Plan, number: usize, epoch: &Epoch<Strike>, stage: &mut Stage) ->
     let leader = Arc::new(AtomicUsize::new(0));
     let recorder = Arc::clone(&stage.recorder);
     let (looking, traffic, scribes) = stage.as_clients(|| {
-        let looking = tokio::spawn(look(clients, Arc::clone(&recorder), Arc::clone(&leader)));
+        let looking = fairlead_task::spawn(look(clients, Arc::clone(&recorder), Arc::clone(&leader)));
         let traffic = Traffic::start(&plan.crowds, number, plan.seed, REQUEST_WITHIN, &seats, &recorder, &stage.lull);
         Ok::<_, anyhow::Error>((looking, traffic?, Scribes::start(&recorder, &seats)?))
     })?;

@@ -31,7 +31,7 @@ impl Scripted {
         let result = Arc::new(Mutex::new(Figures::new()));
         let shared = Arc::clone(&result);
         let task = stage.as_clients(|| {
-            tokio::spawn(async move {
+            fairlead_task::spawn(async move {
                 let figures = work.await;
                 *shared.lock().unwrap_or_else(PoisonError::into_inner) = figures;
             })
@@ -94,7 +94,7 @@ pub(super) fn stale_replies(stage: &Stage, number: u64, mut leader: Host) -> any
 pub(super) fn operate(stage: &Stage, number: u64, operation: Operation, for_ms: u64) -> JoinHandle<Result<(), String>> {
     let (operator, machines) = (Arc::clone(&stage.operator), stage.machines.clone());
     let script = async move { operator.perform(&machines, number, operation, Duration::from_millis(for_ms)).await };
-    stage.as_clients(|| tokio::spawn(script))
+    stage.as_clients(|| fairlead_task::spawn(script))
 }
 
 /// Starts a backup of a member; the end of the run restores it.

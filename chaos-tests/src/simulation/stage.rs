@@ -175,7 +175,7 @@ impl Stage {
         steps: u64,
         work: impl Future<Output = T> + Send + 'static,
     ) -> anyhow::Result<T> {
-        let doing = self.as_clients(|| tokio::spawn(work));
+        let doing = self.as_clients(|| fairlead_task::spawn(work));
         for _ in 0..steps {
             if doing.is_finished() {
                 break;

@@ -145,7 +145,7 @@ impl InForce {
                 let clients = ways.collect::<anyhow::Result<Vec<_>>>()?;
                 let taken = Arc::clone(&self.taken);
                 stage.as_clients(|| {
-                    drop(tokio::spawn(async move {
+                    drop(fairlead_task::spawn(async move {
                         let Ok(status) = clients[to].status().await else { return };
                         let target = status.header.unwrap_or_default().member_id;
                         for client in &clients {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use fairlead_client::etcd::kv::{key, put};
 use fairlead_client::etcd::{Client, pb};
 use fairlead_store::config::Config;
+use fairlead_task::SpawnBoxed as _;
 use futures::FutureExt as _;
 use tokio::task::JoinSet;
 
@@ -136,7 +137,8 @@ impl Cluster {
         for step in 0..duration {
             if step.is_multiple_of(PUT_INTERVAL) {
                 let client = self.clients[host].clone();
-                self.stage.as_clients(|| puts.spawn(async move { client.put(put("key", "value")).await.is_ok() }));
+                self.stage
+                    .as_clients(|| puts.spawn_boxed(async move { client.put(put("key", "value")).await.is_ok() }));
             }
             self.stage.step().unwrap();
             longest = longest.max(self.now() - acknowledged);

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use fairlead_proto::etcd::etcdserverpb as pb;
+use fairlead_task::SpawnBoxed as _;
 use pb::kv_client::KvClient;
 use pb::lease_client::LeaseClient;
 use rand::rngs::StdRng;
@@ -51,7 +52,7 @@ impl Mixture {
                 leases: Vec::new(),
                 serial: 0,
             };
-            tasks.spawn(client.run(stop.clone()));
+            tasks.spawn_boxed(client.run(stop.clone()));
         }
         Ok(Mixture { stop, tasks })
     }

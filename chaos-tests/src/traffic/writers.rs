@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use fairlead_proto::etcd::etcdserverpb::PutRequest;
 use fairlead_proto::etcd::etcdserverpb::kv_client::KvClient;
+use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint};
@@ -58,7 +59,7 @@ impl Writers {
             let channels = channels.collect::<anyhow::Result<Vec<Channel>>>()?;
             let prefix = format!("{prefix}/{writer}");
             let (record, stop) = (Arc::clone(&record), stop.clone());
-            tasks.spawn(async move {
+            tasks.spawn_boxed(async move {
                 // `None`: the writers were stopped, which is how they end.
                 stop.run_until_cancelled(write(prefix, writer, channels, record)).await.unwrap_or_default();
             });

@@ -142,7 +142,8 @@ async fn locks(client: &mut Client) -> anyhow::Result<()> {
     let (first, second) = (client.lease_grant(60, None).await?.id(), client.lease_grant(60, None).await?.id());
     let locked = client.lock("door", Some(LockOptions::new().with_lease(first))).await?;
     let mut other = client.clone();
-    let waiter = tokio::spawn(async move { other.lock("door", Some(LockOptions::new().with_lease(second))).await });
+    let waiter =
+        fairlead_task::spawn(async move { other.lock("door", Some(LockOptions::new().with_lease(second))).await });
     client.unlock(locked.key()).await?;
     let locked = timeout(WITHIN, waiter).await.context("not woken")???;
     ensure!(locked.key().starts_with(b"door/"));

@@ -91,7 +91,7 @@ fn office_rows() -> Vec<Row> {
             |env| async move {
                 let (first, second) = (env.grant(1, 60).await?, env.grant(2, 60).await?);
                 let key = campaign(&env, "vote", first, "one").await?;
-                let waiter = tokio::spawn({
+                let waiter = fairlead_task::spawn({
                     let env = env.clone();
                     async move { campaign(&env, "vote", second, "two").await }
                 });
@@ -105,7 +105,7 @@ fn office_rows() -> Vec<Row> {
         row("1.13 an office goes with its lease", same("vote vote/L2 rev+2 L2"), |env| async move {
             let (first, second) = (env.grant(1, 60).await?, env.grant(2, 60).await?);
             campaign(&env, "vote", first, "one").await?;
-            let waiter = tokio::spawn({
+            let waiter = fairlead_task::spawn({
                 let env = env.clone();
                 async move { campaign(&env, "vote", second, "two").await }
             });

@@ -61,7 +61,7 @@ pub(crate) fn rows() -> Vec<Row> {
         row("1.13 a second owner waits for the unlock", same("r+3 lock/L2"), |env| async move {
             let (first, second) = (env.grant(1, 60).await?, env.grant(2, 60).await?);
             take(&env, "lock", first).await?;
-            let waiter = tokio::spawn({
+            let waiter = fairlead_task::spawn({
                 let env = env.clone();
                 async move { lock(&env, "lock", second).await }
             });
@@ -73,7 +73,7 @@ pub(crate) fn rows() -> Vec<Row> {
         row("1.13 a lock goes with its lease", same("r+3 lock/L2"), |env| async move {
             let (first, second) = (env.grant(1, 60).await?, env.grant(2, 60).await?);
             take(&env, "lock", first).await?;
-            let waiter = tokio::spawn({
+            let waiter = fairlead_task::spawn({
                 let env = env.elsewhere().await?;
                 async move { lock(&env, "lock", second).await }
             });
@@ -92,7 +92,7 @@ pub(crate) fn rows() -> Vec<Row> {
             for lease in leases[1..].iter().copied() {
                 let (env, served) = (env.clone(), served.clone());
                 let before = env.ask_range(range("lock/", "lock0")).await;
-                tokio::spawn({
+                fairlead_task::spawn({
                     let env = env.clone();
                     async move {
                         if lock(&env, "lock", lease).await.is_ok() {

@@ -25,7 +25,7 @@ impl<T: Send + 'static> Answers<T> {
         F: Future<Output = Result<Response<Streaming<T>>, Status>> + Send + 'static,
     {
         let (sink, queue) = mpsc::channel(ANSWERS_PENDING_MAX);
-        tokio::spawn(async move {
+        fairlead_task::spawn(async move {
             let ended = match open.await {
                 Ok(response) => forward(response.into_inner(), &sink).await,
                 Err(status) => Err(status),

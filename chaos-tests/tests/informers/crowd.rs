@@ -7,6 +7,7 @@ use anyhow::{Context as _, ensure};
 use fairlead_chaos_tests::cluster::process::Plane;
 use fairlead_client::cache::{Changes, Informer, InformerOptions};
 use fairlead_client::rest::{Client, Config, Options};
+use fairlead_task::SpawnBoxed as _;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -42,9 +43,9 @@ impl Crowd {
             let client =
                 Client::new(config, Options { user_agent: format!("informer-{number}"), ..Options::default() })?;
             let informer = Informer::new(client.api(&CONFIG_MAPS).within(NAMESPACE), InformerOptions::default());
-            readers.spawn(read(informer.changes(None), live.subscribe(), agree.clone()));
+            readers.spawn_boxed(read(informer.changes(None), live.subscribe(), agree.clone()));
             let (follower, shutdown) = (informer.clone(), shutdown.clone());
-            running.spawn(async move { follower.run(shutdown).await });
+            running.spawn_boxed(async move { follower.run(shutdown).await });
             informers.push(informer);
         }
         Ok(Crowd { informers, running, readers, live, agreed, shutdown })

@@ -78,7 +78,7 @@ async fn compactors_share_a_store(target: Target) -> anyhow::Result<()> {
     let first = update::create(&storage, &key, thing("ns", "a", "", 1), None).await?.revision;
     let shutdown = CancellationToken::new();
     let compactors: Vec<_> = (0..2)
-        .map(|_| tokio::spawn(Compactor::new(client.clone(), COMPACTION_INTERVAL).run(shutdown.clone())))
+        .map(|_| fairlead_task::spawn(Compactor::new(client.clone(), COMPACTION_INTERVAL).run(shutdown.clone())))
         .collect();
     let compacted = async {
         loop {

@@ -46,7 +46,7 @@ async fn a_rolling_restart_of_the_store_costs_no_event_and_no_list() -> anyhow::
 
     let (cacher, feed) = Cacher::new(backend, Arc::new(ThingCodec), collection.clone(), Config::default());
     let shutdown = CancellationToken::new();
-    let feed = tokio::spawn(feed.run(shutdown.clone()));
+    let feed = fairlead_task::spawn(feed.run(shutdown.clone()));
     let all = ListOptions::new(collection.everything(), At::MostRecent);
     let from = cacher.list(&all).await?.revision;
     let mut watches = Vec::new();

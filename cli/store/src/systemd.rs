@@ -18,7 +18,7 @@ pub(crate) fn is_supervising() -> bool {
 /// Sends `READY=1` to the socket in `NOTIFY_SOCKET`, if that is set. A failure is logged.
 pub async fn notify_ready() {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()) else { return };
-    let sent = tokio::task::spawn_blocking(move || send(&socket, b"READY=1")).await;
+    let sent = fairlead_task::spawn_blocking(move || send(&socket, b"READY=1")).await;
     match sent.unwrap_or_else(|error| Err(error.into())) {
         Ok(()) => tracing::info!("successfully notified init daemon"),
         Err(error) => tracing::error!(%error, "failed to notify systemd of readiness at NOTIFY_SOCKET"),

@@ -128,7 +128,7 @@ fn is_updated() -> bool {
 /// Plays a transcript in a namespace of its name. Whatever is written down is upstream's.
 async fn play(stage: &Stage, make: Make, name: &'static str) -> anyhow::Result<()> {
     let (kubeconfig, programs) = (stage.layout.admin(), stage.layout.programs().to_owned());
-    let wrong = tokio::task::spawn_blocking(move || {
+    let wrong = fairlead_task::spawn_blocking(move || {
         let file = std::env::current_dir().unwrap().join(format!("tests/upstream/{name}.txt"));
         Player::new(name, &kubeconfig, Some(&programs)).play(&file, is_updated() && make == Make::Upstream)
     });

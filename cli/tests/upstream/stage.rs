@@ -4,14 +4,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::ensure;
-use fairlead_chaos_tests::cluster::process::{Cluster, Config, Port, Supervised, Target};
+use fairlead_chaos_tests::cluster::process::{Cluster, Config, PATIENT, Port, Supervised, Target};
 use fairlead_client::rest::{self, Client, Options};
 use tokio::time::{Instant, sleep};
 
 use super::layout::Layout;
 
-/// Patient elections: a machine that runs all this at once is slow.
-const ARGS: [&str; 2] = ["--heartbeat-interval=300", "--election-timeout=3000"];
 const LEADER_WITHIN: Duration = Duration::from_secs(20);
 const READY_WITHIN: Duration = Duration::from_secs(120);
 const GONE_WITHIN: Duration = Duration::from_secs(60);
@@ -49,7 +47,7 @@ impl Stage {
     /// Returns when the apiserver is ready.
     pub(crate) async fn set(programs: &Path, make: Make) -> anyhow::Result<Stage> {
         let target = Target::fairlead()?;
-        let args = ARGS.map(str::to_owned).to_vec();
+        let args = PATIENT.map(str::to_owned).to_vec();
         let cluster = Cluster::start(Config { args, direct_peers: true, ..Config::new(target.clone()) }).await?;
         cluster.wait_leader(LEADER_WITHIN).await?;
         let layout = Layout::make(programs, &cluster.dir().join("kubernetes"), &cluster.client_urls())?;

@@ -15,6 +15,7 @@ use fairlead_api::object::{Map, Object, Value};
 use fairlead_api::status::Status;
 use fairlead_client::rest::{self, Client, Options, Resource, chain};
 use fairlead_http::server::Handler;
+use fairlead_task::SpawnBoxed as _;
 use fairlead_tls::{PrivateKey, certified_key, pem};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, Method, Request, Response, StatusCode};
@@ -96,6 +97,7 @@ impl Server {
     }
 
     /// Serves until `shutdown`.
+    #[fairlead_task::compiled_once]
     pub async fn run(self, shutdown: CancellationToken) {
         let listener = match tokio::net::TcpListener::from_std(self.listener) {
             Ok(listener) => listener,
@@ -115,7 +117,7 @@ impl Server {
             match accepted {
                 (Ok((stream, _)), place) => {
                     let door = Arc::clone(&self.door);
-                    connections.spawn(async move {
+                    connections.spawn_boxed(async move {
                         door.serve(stream).await;
                         drop(place);
                     });
@@ -298,7 +300,7 @@ mod tests {
         let server =
             Server::bind(&serving, ListenerLimits::default(), Arc::new(Metrics::new().unwrap())).unwrap().unwrap();
         let shutdown = CancellationToken::new();
-        let running = tokio::spawn(server.run(shutdown.clone()));
+        let running = fairlead_task::spawn(server.run(shutdown.clone()));
 
         let mut roots = rustls::RootCertStore::empty();
         roots.add(made.cert.der().clone()).unwrap();

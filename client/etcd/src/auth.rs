@@ -14,6 +14,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::put`].
+    #[fairlead_task::compiled_once]
     pub async fn auth_enable(&self) -> Result<pb::AuthEnableResponse, Error> {
         let request = pb::AuthEnableRequest {};
         self.call(Effect::Write, request, |channel, request| async move { stub(channel).auth_enable(request).await })
@@ -24,6 +25,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::put`].
+    #[fairlead_task::compiled_once]
     pub async fn auth_disable(&self) -> Result<pb::AuthDisableResponse, Error> {
         let request = pb::AuthDisableRequest {};
         self.call(Effect::Write, request, |channel, request| async move { stub(channel).auth_disable(request).await })
@@ -34,6 +36,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::range`].
+    #[fairlead_task::compiled_once]
     pub async fn auth_status(&self) -> Result<pb::AuthStatusResponse, Error> {
         let request = pb::AuthStatusRequest {};
         self.call(Effect::Read, request, |channel, request| async move { stub(channel).auth_status(request).await })
@@ -44,6 +47,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::put`].
+    #[fairlead_task::compiled_once]
     pub async fn user_add(&self, name: &str, password: Option<&str>) -> Result<pb::AuthUserAddResponse, Error> {
         let request = pb::AuthUserAddRequest {
             name: name.into(),
@@ -58,6 +62,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::range`].
+    #[fairlead_task::compiled_once]
     pub async fn user_get(&self, name: &str) -> Result<pb::AuthUserGetResponse, Error> {
         let request = pb::AuthUserGetRequest { name: name.into() };
         self.call(Effect::Read, request, |channel, request| async move { stub(channel).user_get(request).await }).await
@@ -67,6 +72,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::range`].
+    #[fairlead_task::compiled_once]
     pub async fn user_list(&self) -> Result<pb::AuthUserListResponse, Error> {
         let request = pb::AuthUserListRequest {};
         self.call(Effect::Read, request, |channel, request| async move { stub(channel).user_list(request).await }).await
@@ -76,6 +82,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::put`].
+    #[fairlead_task::compiled_once]
     pub async fn user_delete(&self, name: &str) -> Result<pb::AuthUserDeleteResponse, Error> {
         let request = pb::AuthUserDeleteRequest { name: name.into() };
         self.call(Effect::Write, request, |channel, request| async move { stub(channel).user_delete(request).await })
@@ -86,6 +93,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::put`].
+    #[fairlead_task::compiled_once]
     pub async fn user_change_password(
         &self,
         name: &str,
@@ -106,6 +114,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::put`].
+    #[fairlead_task::compiled_once]
     pub async fn user_grant_role(&self, user: &str, role: &str) -> Result<pb::AuthUserGrantRoleResponse, Error> {
         let request = pb::AuthUserGrantRoleRequest { user: user.into(), role: role.into() };
         self.call(
@@ -120,6 +129,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::put`].
+    #[fairlead_task::compiled_once]
     pub async fn user_revoke_role(&self, user: &str, role: &str) -> Result<pb::AuthUserRevokeRoleResponse, Error> {
         let request = pb::AuthUserRevokeRoleRequest { name: user.into(), role: role.into() };
         self.call(
@@ -134,6 +144,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::put`].
+    #[fairlead_task::compiled_once]
     pub async fn role_add(&self, role: &str) -> Result<pb::AuthRoleAddResponse, Error> {
         let request = pb::AuthRoleAddRequest { name: role.into() };
         self.call(Effect::Write, request, |channel, request| async move { stub(channel).role_add(request).await }).await
@@ -143,6 +154,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::range`].
+    #[fairlead_task::compiled_once]
     pub async fn role_get(&self, role: &str) -> Result<pb::AuthRoleGetResponse, Error> {
         let request = pb::AuthRoleGetRequest { role: role.into() };
         self.call(Effect::Read, request, |channel, request| async move { stub(channel).role_get(request).await }).await
@@ -152,6 +164,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::range`].
+    #[fairlead_task::compiled_once]
     pub async fn role_list(&self) -> Result<pb::AuthRoleListResponse, Error> {
         let request = pb::AuthRoleListRequest {};
         self.call(Effect::Read, request, |channel, request| async move { stub(channel).role_list(request).await }).await
@@ -161,6 +174,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::put`].
+    #[fairlead_task::compiled_once]
     pub async fn role_delete(&self, role: &str) -> Result<pb::AuthRoleDeleteResponse, Error> {
         let request = pb::AuthRoleDeleteRequest { role: role.into() };
         self.call(Effect::Write, request, |channel, request| async move { stub(channel).role_delete(request).await })
@@ -171,6 +185,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::put`].
+    #[fairlead_task::compiled_once]
     pub async fn role_grant_permission(
         &self,
         role: &str,
@@ -191,6 +206,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::put`].
+    #[fairlead_task::compiled_once]
     pub async fn role_revoke_permission(
         &self,
         role: &str,

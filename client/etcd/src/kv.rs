@@ -77,6 +77,7 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::Refused`] with etcd's code and text, or that no end-point has answered.
+    #[fairlead_task::compiled_once]
     pub async fn range(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse, Error> {
         self.call(Effect::Read, request, |channel, request| async move { stub(channel).range(request).await }).await
     }
@@ -85,6 +86,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::range`]; `Unimplemented` from an older member.
+    #[fairlead_task::compiled_once]
     pub async fn range_stream(&self, request: pb::RangeRequest) -> Result<RangeStream, Error> {
         let open = |channel, request| async move { stub(channel).range_stream(request).await };
         Ok(RangeStream { parts: self.call(Effect::Read, request, open).await? })
@@ -94,6 +96,7 @@ impl Client {
     ///
     /// # Errors
     /// Sorted by whether the write may have taken effect: see [`Error`].
+    #[fairlead_task::compiled_once]
     pub async fn put(&self, request: pb::PutRequest) -> Result<pb::PutResponse, Error> {
         self.call(Effect::Write, request, |channel, request| async move { stub(channel).put(request).await }).await
     }
@@ -102,6 +105,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::put`].
+    #[fairlead_task::compiled_once]
     pub async fn delete_range(&self, request: pb::DeleteRangeRequest) -> Result<pb::DeleteRangeResponse, Error> {
         let send = |channel, request| async move { stub(channel).delete_range(request).await };
         self.call(Effect::Write, request, send).await
@@ -111,6 +115,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::put`]; one that can only read is a read.
+    #[fairlead_task::compiled_once]
     pub async fn txn(&self, request: pb::TxnRequest) -> Result<pb::TxnResponse, Error> {
         let effect = if is_read_only(&request) { Effect::Read } else { Effect::Write };
         self.call(effect, request, |channel, request| async move { stub(channel).txn(request).await }).await
@@ -120,6 +125,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::put`].
+    #[fairlead_task::compiled_once]
     pub async fn compact(&self, request: pb::CompactionRequest) -> Result<pb::CompactionResponse, Error> {
         self.call(Effect::Write, request, |channel, request| async move { stub(channel).compact(request).await }).await
     }
@@ -147,6 +153,7 @@ impl RangeStream {
     ///
     /// # Cancel safety
     /// Nothing is lost.
+    #[fairlead_task::compiled_once]
     pub async fn next(&mut self) -> Result<Option<pb::RangeResponse>, Error> {
         let part = self.parts.message().await;
         let part = part.map_err(|status| Error::from_status(Effect::Read, "range stream", status))?;

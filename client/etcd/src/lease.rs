@@ -32,6 +32,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::put`].
+    #[fairlead_task::compiled_once]
     pub async fn lease_grant(&self, ttl: i64, id: i64) -> Result<pb::LeaseGrantResponse, Error> {
         let send = |channel, request| async move { stub(channel).lease_grant(request).await };
         self.call(Effect::Write, pb::LeaseGrantRequest { ttl, id }, send).await
@@ -41,6 +42,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::put`].
+    #[fairlead_task::compiled_once]
     pub async fn lease_revoke(&self, id: i64) -> Result<pb::LeaseRevokeResponse, Error> {
         let send = |channel, request| async move { stub(channel).lease_revoke(request).await };
         self.call(Effect::Write, pb::LeaseRevokeRequest { id }, send).await
@@ -50,6 +52,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::range`].
+    #[fairlead_task::compiled_once]
     pub async fn lease_time_to_live(&self, id: i64, keys: bool) -> Result<pb::LeaseTimeToLiveResponse, Error> {
         let send = |channel, request| async move { stub(channel).lease_time_to_live(request).await };
         self.call(Effect::Read, pb::LeaseTimeToLiveRequest { id, keys }, send).await
@@ -59,6 +62,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::range`].
+    #[fairlead_task::compiled_once]
     pub async fn leases(&self) -> Result<pb::LeaseLeasesResponse, Error> {
         let send = |channel, request| async move { stub(channel).lease_leases(request).await };
         self.call(Effect::Read, pb::LeaseLeasesRequest {}, send).await
@@ -68,6 +72,7 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::LeaseNotFound`], or that no end-point has answered.
+    #[fairlead_task::compiled_once]
     pub async fn lease_renew(&self, id: i64) -> Result<i64, Error> {
         // Renewing twice is renewing once, so this may fail over like a read.
         let send = |channel, id| async move {
@@ -96,12 +101,13 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::lease_renew`].
+    #[fairlead_task::compiled_once]
     pub async fn keep_alive(&self, id: i64) -> Result<KeepAlive, Error> {
         let sent = Instant::now();
         let ttl = seconds(self.lease_renew(id).await?);
         let (state, seen) = watch::channel(State::Alive { until: sent + ttl });
         let keeper = Keeper { client: self.clone(), id, ttl, sent, state };
-        Ok(KeepAlive { id, state: seen, task: tokio::spawn(keeper.run()) })
+        Ok(KeepAlive { id, state: seen, task: fairlead_task::spawn(keeper.run()) })
     }
 }
 
@@ -150,6 +156,7 @@ impl KeepAlive {
     ///
     /// # Cancel safety
     /// Nothing is lost; it can be awaited again.
+    #[fairlead_task::compiled_once]
     pub async fn lost(&mut self) -> Lost {
         match self.state.wait_for(|state| matches!(state, State::Lost(_))).await.as_deref() {
             Ok(State::Lost(lost)) => *lost,

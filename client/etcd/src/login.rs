@@ -170,6 +170,7 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::Refused`] for a wrong user or password and while authentication is disabled; otherwise as for [`Client::range`].
+    #[fairlead_task::compiled_once]
     pub async fn authenticate(&self, credentials: &Credentials) -> Result<String, Error> {
         let request =
             pb::AuthenticateRequest { name: credentials.user.clone(), password: credentials.password.clone() };

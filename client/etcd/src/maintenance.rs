@@ -21,6 +21,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::range`].
+    #[fairlead_task::compiled_once]
     pub async fn member_list(&self, linearizable: bool) -> Result<pb::MemberListResponse, Error> {
         let send = |channel, request| async move { ClusterClient::<Channel>::new(channel).member_list(request).await };
         self.call(Effect::Read, pb::MemberListRequest { linearizable }, send).await
@@ -30,6 +31,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::range`].
+    #[fairlead_task::compiled_once]
     pub async fn status(&self) -> Result<pb::StatusResponse, Error> {
         let send = |channel, request| async move { stub(channel).status(request).await };
         self.call(Effect::Read, pb::StatusRequest {}, send).await
@@ -39,6 +41,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::range`].
+    #[fairlead_task::compiled_once]
     pub async fn hash_kv(&self, revision: i64) -> Result<pb::HashKvResponse, Error> {
         let send = |channel, request| async move { stub(channel).hash_kv(request).await };
         self.call(Effect::Read, pb::HashKvRequest { revision }, send).await
@@ -48,6 +51,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::range`] when it lists, else as for [`Client::put`].
+    #[fairlead_task::compiled_once]
     pub async fn alarm(&self, request: pb::AlarmRequest) -> Result<pb::AlarmResponse, Error> {
         let effect = if request.action == AlarmAction::Get as i32 { Effect::Read } else { Effect::Write };
         self.call(effect, request, |channel, request| async move { stub(channel).alarm(request).await }).await
@@ -57,6 +61,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::put`].
+    #[fairlead_task::compiled_once]
     pub async fn move_leader(&self, target: u64) -> Result<pb::MoveLeaderResponse, Error> {
         let send = |channel, request| async move { stub(channel).move_leader(request).await };
         self.call(Effect::Write, pb::MoveLeaderRequest { target_id: target }, send).await
@@ -66,6 +71,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::range`].
+    #[fairlead_task::compiled_once]
     pub async fn snapshot(&self) -> Result<SnapshotStream, Error> {
         let open = |channel, request| async move { stub(channel).snapshot(request).await };
         Ok(SnapshotStream { parts: self.call(Effect::Read, pb::SnapshotRequest {}, open).await? })
@@ -86,6 +92,7 @@ impl SnapshotStream {
     ///
     /// # Cancel safety
     /// Nothing is lost.
+    #[fairlead_task::compiled_once]
     pub async fn next(&mut self) -> Result<Option<pb::SnapshotResponse>, Error> {
         let part = self.parts.message().await;
         part.map_err(|status| Error::from_status(Effect::Read, "snapshot stream", status))

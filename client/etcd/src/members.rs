@@ -14,6 +14,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::put`].
+    #[fairlead_task::compiled_once]
     pub async fn member_add(&self, peer_urls: Vec<String>, is_learner: bool) -> Result<pb::MemberAddResponse, Error> {
         let request = pb::MemberAddRequest { peer_ur_ls: peer_urls, is_learner };
         self.call(Effect::Write, request, |channel, request| async move { stub(channel).member_add(request).await })
@@ -24,6 +25,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::put`].
+    #[fairlead_task::compiled_once]
     pub async fn member_remove(&self, id: u64) -> Result<pb::MemberRemoveResponse, Error> {
         let request = pb::MemberRemoveRequest { id };
         self.call(Effect::Write, request, |channel, request| async move { stub(channel).member_remove(request).await })
@@ -34,6 +36,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::put`].
+    #[fairlead_task::compiled_once]
     pub async fn member_update(&self, id: u64, peer_urls: Vec<String>) -> Result<pb::MemberUpdateResponse, Error> {
         let request = pb::MemberUpdateRequest { id, peer_ur_ls: peer_urls };
         self.call(Effect::Write, request, |channel, request| async move { stub(channel).member_update(request).await })
@@ -44,6 +47,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::put`].
+    #[fairlead_task::compiled_once]
     pub async fn member_promote(&self, id: u64) -> Result<pb::MemberPromoteResponse, Error> {
         let request = pb::MemberPromoteRequest { id };
         self.call(Effect::Write, request, |channel, request| async move { stub(channel).member_promote(request).await })

@@ -157,6 +157,7 @@ impl Watch {
     ///
     /// # Cancel safety
     /// Nothing is lost.
+    #[fairlead_task::compiled_once]
     pub async fn next(&mut self) -> Result<Update, Error> {
         loop {
             self.open().await?;
@@ -173,6 +174,7 @@ impl Watch {
     ///
     /// # Cancel safety
     /// Nothing is lost.
+    #[fairlead_task::compiled_once]
     pub async fn open(&mut self) -> Result<(), Error> {
         while self.stream.is_none() {
             self.pause().await;
@@ -186,6 +188,7 @@ impl Watch {
     ///
     /// # Errors
     /// As for [`Watch::next`].
+    #[fairlead_task::compiled_once]
     pub async fn request_progress(&mut self) -> Result<(), Error> {
         self.open().await?;
         let progress = RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
@@ -314,6 +317,7 @@ impl Watch {
     ///
     /// # Cancel safety
     /// Nothing is lost.
+    #[fairlead_task::compiled_once]
     pub async fn receive(&mut self) -> Result<Option<Update>, Error> {
         let Some(stream) = &mut self.stream else { return Ok(None) };
         let endpoint = Arc::clone(&stream.endpoint);

@@ -37,7 +37,7 @@ impl Cluster {
         F: Future<Output = T> + Send + 'static,
     {
         let cluster = self.clone();
-        let task = tokio::spawn(async move {
+        let task = fairlead_task::spawn(async move {
             while cluster.state().failure.is_none() {
                 let process = CancellationToken::new();
                 let _killed = process.clone().drop_guard();

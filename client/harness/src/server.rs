@@ -89,7 +89,7 @@ impl Cluster {
             let (cluster, killed) = (cluster.clone(), process.clone());
             let service = Handler::new(move |request| cluster.clone().serve(request, killed.clone()));
             let connection = Server::default().serve_http2(Box::new(ours), service);
-            tokio::spawn(process.clone().run_until_cancelled_owned(connection));
+            fairlead_task::spawn(process.clone().run_until_cancelled_owned(connection));
             Ok(theirs)
         };
         let options = Options { rate: self.state().client_rate, chance: Chance::seeded(seed), ..Options::default() };

@@ -6,6 +6,7 @@ use std::time::Duration;
 use fairlead_api::gvk::GroupVersionKind;
 use fairlead_api::object::{Map, Object};
 use fairlead_api::status::Status;
+use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -32,7 +33,7 @@ fn key(name: &str) -> Key {
 fn informer(server: &Server, seed: u64, tasks: &mut JoinSet<()>) -> Informer {
     let informer = Informer::new(server.client(seed).api(&PODS), InformerOptions::default());
     let running = informer.clone();
-    tasks.spawn(async move { running.run(CancellationToken::new()).await });
+    tasks.spawn_boxed(async move { running.run(CancellationToken::new()).await });
     informer
 }
 
@@ -274,7 +275,7 @@ async fn whatever_breaks_readers_hear_each_life_once_and_end_with_the_servers_st
         let mut readers = JoinSet::new();
         for speed in [0, 200, 5_000] {
             let mut changes = informer.changes(None);
-            readers.spawn(async move {
+            readers.spawn_boxed(async move {
                 let (mut known, mut ended) = (BTreeMap::<String, u64>::new(), Vec::new());
                 while let Ok(Some(delta)) = timeout(Duration::from_secs(300), changes.next()).await {
                     let (uid, version) =

@@ -123,6 +123,7 @@ impl Informer {
     }
 
     /// Follows the server until `shutdown`; then every reader's changes end. A second call returns at once.
+    #[fairlead_task::compiled_once]
     pub async fn run(&self, shutdown: CancellationToken) {
         let Some(mut reflector) = lock(&self.shared.reflector).take() else { return };
         loop {
@@ -174,6 +175,7 @@ impl Informer {
     }
 
     /// Waits until a complete state has been there.
+    #[fairlead_task::compiled_once]
     pub async fn synced(&self) {
         let waited = self.shared.synced.subscribe().wait_for(|synced| *synced).await.map(drop);
         waited.expect("the sender is ours");

@@ -3,6 +3,7 @@
 //! Promises: a handler is called with one difference after the other; one that is slow or fails concerns neither the informer
 //! nor other handlers. A handler that panics is an error of [`Processor::join`], since its part of the work is no longer done.
 
+use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 
 use super::delta_fifo::Delta;
@@ -22,7 +23,7 @@ pub struct HandlerFailed(#[source] tokio::task::JoinError);
 impl Processor {
     /// Calls `handler` with each difference.
     pub fn add(&mut self, mut changes: Changes, mut handler: impl FnMut(Delta) + Send + 'static) {
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             while let Some(delta) = changes.next().await {
                 handler(delta);
             }

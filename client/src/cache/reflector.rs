@@ -72,6 +72,7 @@ impl Reflector {
     ///
     /// # Cancel safety
     /// Nothing is lost when the future is dropped; a list that was under way begins anew.
+    #[fairlead_task::compiled_once]
     pub async fn next(&mut self) -> Change {
         loop {
             if let Some(watch) = &mut self.watch {

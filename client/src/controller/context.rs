@@ -6,6 +6,7 @@ use std::hash::Hash;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use fairlead_api::time::Instant;
+use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::ResourceKind;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -146,7 +147,7 @@ impl Context {
 
     fn start(&self, informer: cache::Informer) -> cache::Informer {
         let (running, shutdown) = (informer.clone(), self.shutdown.clone());
-        self.tasks.spawn(async move { running.run(shutdown).await });
+        self.tasks.spawn_boxed(async move { running.run(shutdown).await });
         informer
     }
 

@@ -5,6 +5,8 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_task::BoxFuture;
+use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::ResourceKind;
 use tokio::task::JoinSet;
 
@@ -35,6 +37,17 @@ pub trait Reconciler: Send + Sync + 'static {
 
     /// Moves the cluster toward the desired state of one key. One worker has a key at a time. The future is dropped at shutdown.
     fn reconcile(&self, key: &Self::Key, writer: &Writer) -> impl Future<Output = Result<Next, Error>> + Send;
+}
+
+/// A [`Reconciler`] as a trait object, so that controllers with the same type of key share one reconcile loop.
+trait DynReconciler<Key>: Send + Sync {
+    fn reconcile_boxed<'a>(&'a self, key: &'a Key, writer: &'a Writer) -> BoxFuture<'a, Result<Next, Error>>;
+}
+
+impl<R: Reconciler> DynReconciler<R::Key> for R {
+    fn reconcile_boxed<'a>(&'a self, key: &'a R::Key, writer: &'a Writer) -> BoxFuture<'a, Result<Next, Error>> {
+        Box::pin(self.reconcile(key, writer))
+    }
 }
 
 type Handler = Box<dyn FnMut(cache::Delta) + Send>;
@@ -122,8 +135,13 @@ impl<Key: Clone + Hash + Ord + Display + Send + Sync + 'static> Controller<Key> 
     /// # Errors
     /// If a worker or a handler panics.
     pub async fn run(self, workers: usize, reconciler: impl Reconciler<Key = Key>) -> Result<(), Error> {
+        self.run_dyn(workers, Arc::new(reconciler)).await
+    }
+
+    #[fairlead_task::compiled_once]
+    async fn run_dyn(self, workers: usize, reconciler: Arc<dyn DynReconciler<Key>>) -> Result<(), Error> {
         let Controller { context, name, client, queue, caches, handlers } = self;
-        let (caches, reconciler): (Arc<[Cache]>, _) = (caches.into(), Arc::new(reconciler));
+        let caches: Arc<[Cache]> = caches.into();
         let (mut processor, mut tasks) = (Processor::default(), JoinSet::new());
         let running = async {
             let waits = !planted::is(Bug::ActsBeforeSync);
@@ -138,7 +156,13 @@ impl<Key: Clone + Hash + Ord + Display + Send + Sync + 'static> Controller<Key> 
                 let _ = synced.wait_for(|synced| *synced || !waits).await;
             }
             for _ in 0..workers.max(1) {
-                tasks.spawn(work(name, queue.clone(), client.clone(), Arc::clone(&caches), Arc::clone(&reconciler)));
+                tasks.spawn_boxed(work(
+                    name,
+                    queue.clone(),
+                    client.clone(),
+                    Arc::clone(&caches),
+                    Arc::clone(&reconciler),
+                ));
             }
             tokio::select! {
                 _ = tasks.join_next() => {}
@@ -152,20 +176,18 @@ impl<Key: Clone + Hash + Ord + Display + Send + Sync + 'static> Controller<Key> 
     }
 }
 
-async fn work<R: Reconciler>(
+async fn work<Key: Clone + Hash + Ord + Display + Send + Sync + 'static>(
     name: &'static str,
-    queue: Queue<R::Key>,
+    queue: Queue<Key>,
     client: Client,
     caches: Arc<[Cache]>,
-    reconciler: Arc<R>,
-) where
-    R::Key: Clone + Hash + Ord + Display + Send + Sync + 'static,
-{
+    reconciler: Arc<dyn DynReconciler<Key>>,
+) {
     // Keys whose writes have not reached the caches. They stay taken from the queue, so no worker gets them.
     let mut waiting = JoinSet::new();
     while let Some(key) = queue.get().await {
         let writer = Writer::new(client.clone(), Arc::clone(&caches));
-        match reconciler.reconcile(&key, &writer).await {
+        match reconciler.reconcile_boxed(&key, &writer).await {
             Ok(Next::Done) => queue.forget(&key),
             Ok(Next::After(delay)) => {
                 queue.forget(&key);
@@ -183,7 +205,7 @@ async fn work<R: Reconciler>(
         }
         while waiting.try_join_next().is_some() {}
         if writer.has_written() && !planted::is(Bug::OwnWritesIgnored) {
-            waiting.spawn(async move {
+            waiting.spawn_boxed(async move {
                 match planted::is(Bug::OwnWritesWaitExpires) {
                     true => drop(tokio::time::timeout(Duration::from_secs(1), writer.cached()).await),
                     false => writer.cached().await,

@@ -169,6 +169,7 @@ impl Writer {
             .map(K::from_object)
     }
 
+    #[fairlead_task::compiled_once]
     async fn write_untyped(
         &self,
         api: rest::Api,
@@ -287,6 +288,7 @@ impl Writer {
     }
 
     /// Waits until the caches contain every write.
+    #[fairlead_task::compiled_once]
     pub(super) async fn cached(self) {
         let pending = self.pending.into_inner().unwrap_or_else(PoisonError::into_inner);
         for Pending { informer, restores, expectation } in pending {

@@ -124,6 +124,7 @@ impl Reporter {
     }
 
     /// Sends events until `shutdown`, or until the last recorder is gone.
+    #[fairlead_task::compiled_once]
     pub async fn run(mut self, shutdown: CancellationToken) {
         loop {
             let note = tokio::select! {

@@ -56,7 +56,7 @@ impl Link {
         let (ours, theirs) = tokio::io::duplex(PIPE_BYTES);
         let (link, cut) = (self.clone(), state.connections.clone());
         // Ends with its connection, or when that is cut.
-        tokio::spawn(async move {
+        fairlead_task::spawn(async move {
             let answer = Handler::new(move |request| {
                 let link = link.clone();
                 async move {

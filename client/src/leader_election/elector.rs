@@ -40,6 +40,7 @@ impl Elector {
     ///
     /// # Cancel safety
     /// When the future is dropped we may have become the leader all the same, for one lease.
+    #[fairlead_task::compiled_once]
     pub async fn acquire(&mut self) -> Term {
         tracing::info!(
             lease = self.election.name,

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, advance, sleep};
 
@@ -136,7 +137,7 @@ async fn two_never_act_together_and_nobody_waits_for_ever() {
         let permits: Vec<Arc<Mutex<Option<Leadership>>>> = (0..3).map(|_| Arc::default()).collect();
         let mut candidates = JoinSet::new();
         for (at, (link, permit)) in links.iter().zip(&permits).enumerate() {
-            candidates.spawn(stand(link.clone(), "x".repeat(at + 1), Arc::clone(permit)));
+            candidates.spawn_boxed(stand(link.clone(), "x".repeat(at + 1), Arc::clone(permit)));
         }
         let acting = || {
             permits.iter().filter(|permit| permit.lock().unwrap().as_ref().is_some_and(Leadership::is_valid)).count()

@@ -96,6 +96,7 @@ impl Term {
     ///
     /// # Cancel safety
     /// The future may be dropped and asked for again; the permit lasts meanwhile as long as it would.
+    #[fairlead_task::compiled_once]
     pub async fn keep(&mut self) -> Loss {
         let loss = loop {
             let until = self.leadership.until();
@@ -167,6 +168,7 @@ impl Term {
     ///
     /// # Errors
     /// When the Lease cannot be written; it then ends by itself.
+    #[fairlead_task::compiled_once]
     pub async fn release(mut self) -> Result<(), Error> {
         if !self.leadership.is_valid() {
             return Ok(());

@@ -117,6 +117,7 @@ impl Api {
     ///
     /// # Errors
     /// When there is none of that name, among others.
+    #[fairlead_task::compiled_once]
     pub async fn get(&self, name: &str) -> Result<Object, Error> {
         let call = self.request(Method::GET, name, String::new(), None);
         self.one(&call).await
@@ -131,6 +132,7 @@ impl Api {
     }
 
     /// The same for those who have their own way to try again.
+    #[fairlead_task::compiled_once]
     pub(crate) async fn list_repeating(&self, options: &ListOptions, repeat: bool) -> Result<List, Error> {
         let mut call = self.request(Method::GET, "", options.query(), None);
         call.accept = if self.metadata { METADATA_LIST } else { JSON };
@@ -161,6 +163,7 @@ impl Api {
         self.pages(options, true).await
     }
 
+    #[fairlead_task::compiled_once]
     pub(crate) async fn pages(&self, options: &ListOptions, repeat: bool) -> Result<List, Error> {
         // A server's cache does not divide what it has at hand, and a limit would only send the request past it.
         let limit = if options.as_of == AsOf::Now { PAGE } else { 0 };
@@ -187,6 +190,7 @@ impl Api {
     ///
     /// # Errors
     /// [`Error::is_expired`] when the changes asked for are no longer kept, among others.
+    #[fairlead_task::compiled_once]
     pub async fn watch(&self, options: &WatchOptions) -> Result<Events, Error> {
         let mut call = self.request(Method::GET, "", options.query(), None);
         call.repeat = false;
@@ -219,6 +223,7 @@ impl Api {
         self.write(Method::PUT, object.name(), object).await
     }
 
+    #[fairlead_task::compiled_once]
     async fn write(&self, method: Method, name: &str, object: &Object) -> Result<Object, Error> {
         let api = if self.namespace.is_none() { &self.within(object.namespace()) } else { self };
         let json = self.encode(object);
@@ -229,6 +234,7 @@ impl Api {
     ///
     /// # Errors
     /// When the patch does not fit, among others.
+    #[fairlead_task::compiled_once]
     pub async fn patch(&self, name: &str, patch: &Patch) -> Result<Object, Error> {
         self.one(&self.request(Method::PATCH, name, String::new(), Some(patch.body()))).await
     }
@@ -237,6 +243,7 @@ impl Api {
     ///
     /// # Errors
     /// [`Error::is_conflict`] when others own a field and `force` is not set, among others.
+    #[fairlead_task::compiled_once]
     pub async fn apply(&self, object: &Object, manager: &str, force: bool) -> Result<Object, Error> {
         let api = if self.namespace.is_none() { &self.within(object.namespace()) } else { self };
         let json = self.encode(object);
@@ -248,6 +255,7 @@ impl Api {
     ///
     /// # Errors
     /// [`Error::is_conflict`] when a condition does not hold, among others.
+    #[fairlead_task::compiled_once]
     pub async fn delete(&self, name: &str, options: &DeleteOptions) -> Result<Option<Object>, Error> {
         let call = self.request(Method::DELETE, name, String::new(), Some((JSON, options.body())));
         let object = self.one(&call).await?;

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use fairlead_api::body::{self, Form};
 use fairlead_api::json::Unknown;
 use fairlead_api::status::{Reason, Status};
+use fairlead_task::SpawnBoxed as _;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, USER_AGENT};
 use http::{HeaderMap, Method, Request, Response, StatusCode, Uri};
 use http_body_util::Full;
@@ -215,6 +216,7 @@ impl Client {
     }
 
     /// Sends a request and gives the whole answer.
+    #[fairlead_task::compiled_once]
     pub(super) async fn call(&self, call: &Call) -> Result<Bytes, Error> {
         self.pace().await;
         self.in_time(call, || async move {
@@ -224,7 +226,7 @@ impl Client {
                     let shared = Arc::clone(&self.shared);
                     let send =
                         async move { tokio::time::timeout(shared.request_time_max, shared.lanes.send(request)).await };
-                    let sent = writes.spawn(send).await.map_err(|error| unanswered(call, error))?;
+                    let sent = writes.spawn_boxed(send).await.map_err(|error| unanswered(call, error))?;
                     sent.map_err(|error| unanswered(call, error))?
                 }
                 _ => self.shared.lanes.send(request).await,

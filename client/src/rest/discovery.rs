@@ -62,6 +62,7 @@ impl Client {
     ///
     /// # Errors
     /// When it does not answer; what only some groups do not answer is in [`Discovery::failures`].
+    #[fairlead_task::compiled_once]
     pub async fn discover(&self) -> Result<Discovery, Error> {
         let mut found = Discovery::default();
         for root in ["/api", "/apis"] {

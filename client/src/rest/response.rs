@@ -69,7 +69,7 @@ mod tests {
         };
         let pipe = move || {
             let (ours, theirs) = tokio::io::duplex(1 << 16);
-            tokio::spawn(Server::default().serve_http2(Box::new(theirs), Handler::new(service.clone())));
+            fairlead_task::spawn(Server::default().serve_http2(Box::new(theirs), Handler::new(service.clone())));
             Ok(ours)
         };
         let client = Client::piped(Arc::new(pipe), Options::default()).unwrap();

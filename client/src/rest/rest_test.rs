@@ -71,7 +71,7 @@ async fn what_a_server_puts_off_is_sent_again_when_it_says() {
     let server = Server::new([PODS]);
     server.refuse(Some(("POST", Status::too_many_requests("later", 2))));
     let (api, started) = (server.client(1).api(&PODS), Instant::now());
-    let made = tokio::spawn(async move { api.create(&object(&PODS, "a")).await });
+    let made = fairlead_task::spawn(async move { api.create(&object(&PODS, "a")).await });
     sleep(Duration::from_secs(5)).await;
     server.refuse(None);
     made.await.unwrap().unwrap();
@@ -85,8 +85,8 @@ async fn a_write_without_an_answer_is_sent_once_and_a_read_again() {
     let api = link.client(1).api(&PODS).within("x");
     link.set_delay(Duration::from_secs(1));
     let (writing, reading) = (api.clone(), api.clone());
-    let write = tokio::spawn(async move { writing.create(&object(&PODS, "a")).await });
-    let read = tokio::spawn(async move { reading.get("a").await });
+    let write = fairlead_task::spawn(async move { writing.create(&object(&PODS, "a")).await });
+    let read = fairlead_task::spawn(async move { reading.get("a").await });
     sleep(Duration::from_millis(500)).await;
     link.cut();
     link.set_delay(Duration::ZERO);
@@ -103,7 +103,7 @@ async fn nothing_was_done_by_a_server_that_cannot_be_reached() {
     link.set_reachable(false);
     let api = link.client(1).api(&PODS);
     assert!(matches!(api.create(&object(&PODS, "a")).await, Err(Error::Unreachable { .. })));
-    let made = tokio::spawn(async move { api.create(&object(&PODS, "a")).await });
+    let made = fairlead_task::spawn(async move { api.create(&object(&PODS, "a")).await });
     sleep(Duration::from_millis(250)).await;
     link.set_reachable(true);
     made.await.unwrap().unwrap();

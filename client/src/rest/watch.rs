@@ -96,6 +96,7 @@ impl Events {
     ///
     /// # Cancel safety
     /// Nothing is lost when the future is dropped.
+    #[fairlead_task::compiled_once]
     pub async fn next(&mut self) -> Option<Result<Event, Error>> {
         loop {
             if let Some(line) = self.line() {
@@ -253,6 +254,7 @@ impl Watch {
     ///
     /// # Cancel safety
     /// Nothing is lost when the future is dropped.
+    #[fairlead_task::compiled_once]
     pub async fn next(&mut self) -> Result<Event, Gap> {
         loop {
             let stream = match &mut self.stream {

@@ -250,6 +250,7 @@ impl<K: Clone + Hash + Ord> Drop for Work<K> {
 mod tests {
     use std::collections::HashSet;
 
+    use fairlead_task::SpawnBoxed as _;
     use tokio::time::timeout;
 
     use super::*;
@@ -280,7 +281,7 @@ mod tests {
         let mut workers = tokio::task::JoinSet::new();
         for _ in 0..8 {
             let (queue, busy) = (queue.clone(), Arc::clone(&busy));
-            workers.spawn(async move {
+            workers.spawn_boxed(async move {
                 let mut done = 0;
                 while let Some(work) = queue.get().await {
                     assert!(busy.lock().unwrap().insert(*work), "{} has two workers", *work);
@@ -307,7 +308,7 @@ mod tests {
         let queue = queue();
         let started = Instant::now();
         queue.add_after(9, Duration::from_secs(60));
-        let waiter = tokio::spawn({
+        let waiter = fairlead_task::spawn({
             let queue = queue.clone();
             async move { queue.get().await.map(|work| *work) }
         });

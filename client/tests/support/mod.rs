@@ -7,6 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use fairlead_client::etcd::{Client, ConnectOptions, Options, kv};
+use fairlead_task::SpawnBoxed as _;
 use tempfile::TempDir;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -146,12 +147,12 @@ impl Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback has a free port");
         let address = listener.local_addr().expect("it is bound");
         let (generation, current) = watch::channel(0);
-        let task = tokio::spawn(async move {
+        let task = fairlead_task::spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((mut inward, _)) = listener.accept().await {
                 let mut current = current.clone();
                 current.mark_unchanged();
-                connections.spawn(async move {
+                connections.spawn_boxed(async move {
                     let carry = async {
                         let mut outward = TcpStream::connect(upstream).await?;
                         tokio::io::copy_bidirectional(&mut inward, &mut outward).await

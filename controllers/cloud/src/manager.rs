@@ -144,7 +144,7 @@ impl Manager {
     /// When a controller has panicked.
     pub async fn run(mut self, shutdown: CancellationToken) -> Result<(), Error> {
         let _serving =
-            self.server.take().map(|server| AbortOnDropHandle::new(tokio::spawn(server.run(shutdown.clone()))));
+            self.server.take().map(|server| AbortOnDropHandle::new(fairlead_task::spawn(server.run(shutdown.clone()))));
         let candidate = Candidate {
             component: COMPONENT,
             settings: &self.config.common.leader_election,

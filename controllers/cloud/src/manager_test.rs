@@ -24,7 +24,7 @@ fn replica(cluster: &Cluster, stop: CancellationToken) -> JoinHandle<()> {
     let config = config("--load-balancer-pool=192.0.2.0/24");
     let provider = Arc::new(BareMetal::new(&config).unwrap());
     let running = Manager::over(config, provider, cluster.client(), cluster.client()).run(stop);
-    tokio::spawn(async move { running.await.unwrap() })
+    fairlead_task::spawn(async move { running.await.unwrap() })
 }
 
 fn holder(cluster: &Cluster) -> String {

@@ -7,6 +7,7 @@ use fairlead_client::cache::Key;
 use fairlead_client::clock::Clock;
 use fairlead_client::rest::{Client, chain};
 use fairlead_client::typed::Api;
+use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::core_v1::{Event, ObjectReference, Pod};
 use fairlead_typed::{Instant, Kind as _};
 use tokio::sync::mpsc;
@@ -88,7 +89,7 @@ async fn send(events: Api<Event>, mut notes: mpsc::Receiver<Note>, clock: Clock)
             writes.join_next().await;
         }
         let (events, event) = (events.clone(), event(note, host.trim(), clock.now()));
-        writes.spawn(async move {
+        writes.spawn_boxed(async move {
             match events.create(&event).await {
                 Err(error) if !error.is_namespace_terminating() => {
                     tracing::warn!(event = event.name(), error = chain(&error), "cannot create an event");

@@ -96,6 +96,7 @@ impl Scheduler {
     ///
     /// # Errors
     /// When a plugin cannot be created, or a task has panicked.
+    #[fairlead_task::compiled_once]
     pub async fn run(mut self, shutdown: CancellationToken) -> Result<(), Error> {
         let mut serving = JoinSet::new();
         if let Some(server) = self.server.take() {
@@ -122,7 +123,7 @@ impl Scheduler {
         let term =
             term::run(context.clone(), fenced(&self.event_client), Arc::clone(&self.config), Arc::clone(&self.metrics));
         // In a task of its own, so that a long cycle cannot delay the renewal of the Lease.
-        let result = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(term)).await;
+        let result = tokio_util::task::AbortOnDropHandle::new(fairlead_task::spawn(term)).await;
         stop.cancel();
         context.stopped().await;
         writes.close();

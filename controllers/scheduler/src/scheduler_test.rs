@@ -349,7 +349,7 @@ async fn only_the_leader_schedules_and_its_successor_starts_from_a_fresh_list() 
         config.serving.port = 0;
         let (scheduler, stop) =
             (Scheduler::with_clients(config, |_| Ok(cluster.client())).unwrap(), CancellationToken::new());
-        (scheduler.metrics(), stop.clone(), tokio::spawn(scheduler.run(stop)))
+        (scheduler.metrics(), stop.clone(), fairlead_task::spawn(scheduler.run(stop)))
     };
     let (first_metrics, stop, first) = replica();
     cluster.advance(1).await;
@@ -408,7 +408,7 @@ const LEASE: &str = "kube-system/kube-scheduler";
 fn stand_for_election(cluster: &Cluster, mut config: Config, stop: CancellationToken) -> JoinHandle<()> {
     config.serving.port = 0;
     let scheduler = Scheduler::with_clients(config, |_| Ok(cluster.client())).unwrap();
-    tokio::spawn(async move { scheduler.run(stop).await.unwrap() })
+    fairlead_task::spawn(async move { scheduler.run(stop).await.unwrap() })
 }
 
 /// Keeps the client that bindings are sent with, as a task does that was paused before its write.

@@ -10,6 +10,7 @@ use fairlead_client::controller::Context;
 use fairlead_client::events::{Recorder, Severity};
 use fairlead_client::planted::{self, Bug};
 use fairlead_client::rest::Client;
+use fairlead_task::SpawnBoxed as _;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -72,7 +73,7 @@ pub(crate) async fn run(
     let (announcer, sending) = Announcer::new(&event_client, context.clock());
     let (mut background, mut updates) = watch::start(context.client());
     let kinds = background.len();
-    background.spawn(sending);
+    background.spawn_boxed(sending);
     let mut term = Term {
         state: State::new(profiles, config.timings(), Arc::clone(&metrics)),
         cycles: Cycles::new(context.client().chance().clone()),
@@ -152,7 +153,7 @@ impl Term {
         let Place::Assumed { is_acknowledged, .. } = &mut entry.place else { return };
         *is_acknowledged = false;
         let (pod, client) = (Arc::clone(&entry.pod.info), self.context.client().clone());
-        self.writes.spawn(async move {
+        self.writes.spawn_boxed(async move {
             if bind::live_node(&client, &pod).await.is_none_or(|node| !node.is_empty()) {
                 return Outcome::Bound(pod);
             }
@@ -208,7 +209,7 @@ impl Term {
         let placement = Placement { pod, node, client: self.context.client().clone() };
         let (announcer, metrics) = (self.announcer.clone(), Arc::clone(&self.metrics));
         let tasks = if may_wait { &mut self.slow_bindings } else { &mut self.writes };
-        tasks.spawn(async move {
+        tasks.spawn_boxed(async move {
             if let Err(failure) = bind::run(&profile, &placement, &abort).await {
                 return Outcome::NotBound { pod: info, failure, started };
             }
@@ -298,7 +299,7 @@ impl Term {
         entry.is_reporting = true;
         let (client, announcer) = (self.context.client().clone(), self.announcer.clone());
         let report = Report { client, announcer, pod, status, victims, now: self.context.now() };
-        self.writes.spawn(async move {
+        self.writes.spawn_boxed(async move {
             let (is_complete, spared) = report.write().await;
             Outcome::Reported { pod: info, is_complete, spared }
         });

@@ -5,6 +5,7 @@
 use fairlead_client::cache::{Change, Reflector};
 use fairlead_client::rest::{Client, Selection};
 use fairlead_client::typed::resource;
+use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::ResourceKind;
 use fairlead_typed::apps_v1::{ReplicaSet, StatefulSet};
 use fairlead_typed::core_v1::{
@@ -52,7 +53,7 @@ impl Watches<'_> {
 
     fn spawn(&mut self, mut reflector: Reflector, apply: Apply) {
         let sender = self.sender.clone();
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             let mut is_first = true;
             while sender.send(Update { apply, change: reflector.next().await, is_first }).await.is_ok() {
                 is_first = false;

@@ -19,6 +19,7 @@ use fairlead_client::cache::Key;
 use fairlead_client::fake::{Link, Server};
 use fairlead_client::rest::Resource;
 use fairlead_http::server;
+use fairlead_task::SpawnBoxed as _;
 use futures::{StreamExt as _, stream};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full, StreamBody};
@@ -151,7 +152,7 @@ impl Checks {
 
 fn run(manager: Manager) -> JoinSet<()> {
     let mut task = JoinSet::new();
-    task.spawn(async move { manager.run(CancellationToken::new()).await.unwrap() });
+    task.spawn_boxed(async move { manager.run(CancellationToken::new()).await.unwrap() });
     task
 }
 
@@ -279,13 +280,13 @@ impl Scripted {
         let url = format!("http://{}", listener.local_addr().unwrap());
         let (calls, mut task) = (Arc::<Mutex<Vec<Call>>>::default(), JoinSet::new());
         let recorded = Arc::clone(&calls);
-        task.spawn(async move {
+        task.spawn_boxed(async move {
             let mut connections = JoinSet::new();
             loop {
                 let (socket, _) = listener.accept().await.unwrap();
                 let recorded = Arc::clone(&recorded);
                 let service = server::Handler::new(move |request| respond(Arc::clone(&recorded), request));
-                connections.spawn(server::Server::default().serve_http1(Box::new(socket), service));
+                connections.spawn_boxed(server::Server::default().serve_http1(Box::new(socket), service));
             }
         });
         Scripted { url, calls, _task: task }

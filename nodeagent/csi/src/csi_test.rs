@@ -78,7 +78,7 @@ spec:
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        let task = tokio::spawn(async move {
+        let task = fairlead_task::spawn(async move {
             tokio::join!(running.run(), follow);
         });
         until(|| csi.0.drivers.borrow().contains_key(DRIVER)).await;
@@ -215,7 +215,7 @@ async fn a_starting_agent_creates_the_drivers_directories_and_keeps_a_topology_l
     f.cluster.edit::<Node>("w", |node| node.metadata_mut().set_labels([("example.com/rack", "r2")]));
     let (sender, node) = watch::channel(None);
     let csi = Csi::new(f.root.path().into(), f.cluster.client(), node);
-    let _agent = AbortOnDropHandle::new(tokio::spawn(async move { csi.run().await }));
+    let _agent = AbortOnDropHandle::new(fairlead_task::spawn(async move { csi.run().await }));
     until(|| ["plugins", "pods"].iter().all(|name| f.root.path().join(name).is_dir())).await;
     tokio::time::sleep(MOMENT).await;
     assert!(f.driver.log.lock().unwrap().statuses.is_empty(), "it was registered before the Node was known");

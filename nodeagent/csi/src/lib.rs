@@ -68,6 +68,7 @@ impl Csi {
     }
 
     /// Registers drivers, and keeps the Node and its CSINode current. Never returns.
+    #[fairlead_task::compiled_once]
     pub async fn run(&self) {
         tokio::join!(registry::watch_sockets(&self.0), node::maintain(&self.0));
     }
@@ -79,5 +80,5 @@ fn sha256(parts: &[&str]) -> String {
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> std::io::Result<T> + Send + 'static) -> Result<T, String> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+    fairlead_task::spawn_blocking(work).await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
 }

@@ -42,7 +42,7 @@ type Turn = Arc<OwnedMutexGuard<()>>;
 /// Runs `work` to its end even if the caller is cancelled. Whoever locks the volume next waits for it.
 async fn finish(turn: &Turn, work: impl Future<Output = Result<(), String>> + Send + 'static) -> Result<(), String> {
     let turn = turn.clone();
-    let task = tokio::spawn(async move {
+    let task = fairlead_task::spawn(async move {
         let _turn = turn;
         work.await
     });
@@ -58,6 +58,7 @@ impl Csi {
     ///
     /// # Errors
     /// A message for the pod's events, if the driver is missing or fails, or the volume is not attached yet.
+    #[fairlead_task::compiled_once]
     pub async fn publish(&self, pod: &Pod, pod_directory: &Path, source: Source<'_>) -> Result<Published, String> {
         let driver = self.driver(source.driver()).await?;
         let object = Api::<CSIDriver>::new(&self.0.client).get(&driver.name).await.map_err(|error| chain(&error))?;
@@ -119,6 +120,7 @@ impl Csi {
     ///
     /// # Errors
     /// If a driver is missing or fails, or a volume's record is unreadable. The other volumes are done all the same.
+    #[fairlead_task::compiled_once]
     pub async fn unpublish(&self, pod_directory: &Path) -> Result<(), String> {
         let (pod_directory, mut result) = (pod_directory.to_owned(), Ok(()));
         // A record that appeared later would keep its volume attached for ever.

@@ -129,7 +129,7 @@ impl TestDriver {
                 async move { Ok::<_, Infallible>(response.await) }
             });
             let listener = Listener::Unix(UnixListener::bind(path).unwrap());
-            AbortOnDropHandle::new(tokio::spawn(listener.serve(service, &CancellationToken::new())))
+            AbortOnDropHandle::new(fairlead_task::spawn(listener.serve(service, &CancellationToken::new())))
         });
         TestDriver { log, _servers: servers }
     }

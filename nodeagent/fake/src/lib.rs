@@ -73,7 +73,7 @@ impl FakeRuntime {
             return state.exit(id, code, "");
         }
         let (runtime, id) = (self.clone(), id.to_owned());
-        tokio::spawn(async move {
+        fairlead_task::spawn(async move {
             if tokio::time::timeout(left, alive.changed()).await.is_err() {
                 runtime.exit(&id, code, "");
             }

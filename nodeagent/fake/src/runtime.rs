@@ -294,7 +294,7 @@ impl Runtime for FakeRuntime {
         self.call().await?.sandbox(sandbox_id)?;
         let (ours, theirs) = tokio::io::duplex(1 << 14);
         let (mut input, mut output) = tokio::io::split(ours);
-        tokio::spawn(async move { tokio::io::copy(&mut input, &mut output).await });
+        fairlead_task::spawn(async move { tokio::io::copy(&mut input, &mut output).await });
         Ok(Box::new(theirs))
     }
 

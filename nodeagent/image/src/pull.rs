@@ -8,9 +8,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
+use fairlead_task::spawn_blocking;
 use futures::{StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
-use tokio::task::spawn_blocking;
 
 use crate::digest::Digest;
 use crate::error::{Context, Result, failed};

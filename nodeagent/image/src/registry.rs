@@ -7,12 +7,12 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fairlead_task::spawn_blocking;
 use futures::{Stream, StreamExt};
 use reqwest::header::{ACCEPT, WWW_AUTHENTICATE};
 use reqwest::{Client, RequestBuilder, Response, StatusCode};
 use serde_json::Value;
 use tokio::sync::Mutex;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::digest::Digest;

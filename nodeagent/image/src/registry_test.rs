@@ -17,7 +17,7 @@ async fn serve(respond: impl Fn(&str, &str) -> (String, String) + Send + 'static
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let own = address.clone();
-    tokio::spawn(async move {
+    fairlead_task::spawn(async move {
         while let Ok((mut socket, _)) = listener.accept().await {
             let mut buffer = vec![0; 64 << 10];
             let count = socket.read(&mut buffer).await.unwrap_or(0);

@@ -265,7 +265,7 @@ async fn registry(tar: &[u8], served_layer: Vec<u8>) -> (String, Arc<Mutex<Vec<S
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, log) = (listener.local_addr().unwrap().to_string(), Arc::new(Mutex::new(Vec::new())));
     let served = log.clone();
-    tokio::spawn(async move {
+    fairlead_task::spawn(async move {
         while let Ok((mut socket, _)) = listener.accept().await {
             let mut buffer = [0; 8192];
             let count = socket.read(&mut buffer).await.unwrap_or(0);

@@ -41,7 +41,7 @@ pub struct Network {
 
 /// Runs a part on a task of its own, so that its work delays no other.
 pub(crate) async fn spawned<T: Send + 'static>(part: impl Future<Output = T> + Send + 'static) -> T {
-    AbortOnDropHandle::new(tokio::spawn(part))
+    AbortOnDropHandle::new(fairlead_task::spawn(part))
         .await
         .unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
 }

@@ -198,8 +198,9 @@ pub async fn prepare_cluster(admin: Client) {
     let sources = Sources::start(&context);
     let roles = context.partial_informer::<Role>("", with_fields(&format!("metadata.name={SECRETS_ROLE}")));
     let Sources { ingresses, classes, secrets, optional } = &sources;
-    let _tasks =
-        optional.clone().map(|informer| AbortOnDropHandle::new(tokio::spawn(run_once_served(informer, stop.clone()))));
+    let _tasks = optional
+        .clone()
+        .map(|informer| AbortOnDropHandle::new(fairlead_task::spawn(run_once_served(informer, stop.clone()))));
     let required = [ingresses.untyped(), classes.untyped(), secrets.untyped(), roles.untyped()];
     let mut changes: Vec<_> = required.into_iter().chain(optional).map(|informer| informer.changes(None)).collect();
     futures::future::join_all(required.map(cache::Informer::synced)).await;

@@ -178,7 +178,7 @@ fn no_parser_panics() {
 async fn network_probes_reach_a_server() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let number = i64::from(listener.local_addr().unwrap().port());
-    let server = tokio::spawn(async move {
+    let server = fairlead_task::spawn(async move {
         loop {
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut buffer = [0; 1024];
@@ -236,7 +236,8 @@ async fn a_grpc_probe_asks_for_its_service() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let action = GRPCAction::default().with_port(i64::from(listener.local_addr().unwrap().port()));
     let service = health_server::HealthServer::new(OneService);
-    let server = tokio::spawn(Listener::Tcp(listener).serve(service, &tokio_util::sync::CancellationToken::new()));
+    let server =
+        fairlead_task::spawn(Listener::Tcp(listener).serve(service, &tokio_util::sync::CancellationToken::new()));
     let check = async |service: &str| {
         handler::grpc(&action.clone().with_service(service), &Container::default(), "127.0.0.1").await
     };

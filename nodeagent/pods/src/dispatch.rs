@@ -11,6 +11,7 @@ use fairlead_client::cache::InformerOptions;
 use fairlead_client::planted::{self, Bug};
 use fairlead_client::rest::Selection;
 use fairlead_client::typed::{Api, Cached, Delta, Informer, Lister};
+use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::core_v1::Pod;
 use futures::FutureExt as _;
 use tokio::sync::{Notify, watch};
@@ -179,7 +180,7 @@ impl Dispatcher<'_> {
         lock(&self.shared.slots).insert(slot.uid.clone(), slot.clone());
         self.shared.pod_added.notify_one();
         let shared = self.shared.clone();
-        self.workers.spawn(async move {
+        self.workers.spawn_boxed(async move {
             let work = async {
                 tokio::select! {
                     () = Box::pin(worker::run(shared.clone(), slot.clone())) => {}

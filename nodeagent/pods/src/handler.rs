@@ -94,7 +94,7 @@ async fn get(uri: &Uri, headers: &HeaderMap) -> Result<Response<()>, String> {
     request.headers_mut().entry(HOST).or_insert(HeaderValue::from_str(&authority).map_err(|error| chain(&error))?);
     let handshake = client::http1_with(hyper::client::conn::http1::Builder::new().title_case_headers(true), stream);
     let (mut sender, connection) = handshake.await.map_err(|error| chain(&error))?;
-    let _connection = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(connection));
+    let _connection = tokio_util::task::AbortOnDropHandle::new(fairlead_task::spawn(connection));
     sender.send_request(request).await.map(|response| response.map(drop)).map_err(|error| chain(&error))
 }
 

@@ -49,6 +49,7 @@ impl PodManager {
     }
 
     /// Runs pods until `shutdown`, and leaves their containers running. A manager runs once.
+    #[fairlead_task::compiled_once]
     pub async fn run(&self, shutdown: CancellationToken) {
         let shared = &self.0;
         let (found, listed) = watch::channel(None);

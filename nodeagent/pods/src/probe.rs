@@ -195,7 +195,8 @@ impl Prober {
         let is_ready = is_started && (known.is_ready || !has(Container::readiness_probe));
         let results = Arc::new(Mutex::new(Results { is_started, is_ready, failed: None }));
         let has_work = !is_started || has(Container::readiness_probe) || has(Container::liveness_probe);
-        let task = has_work.then(|| AbortOnDropHandle::new(tokio::spawn(run(target, results.clone(), age, ending))));
+        let task =
+            has_work.then(|| AbortOnDropHandle::new(fairlead_task::spawn(run(target, results.clone(), age, ending))));
         Prober { results, _task: task }
     }
 

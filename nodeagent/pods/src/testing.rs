@@ -133,6 +133,6 @@ fn launch(
     let dependencies = Dependencies { client, recorder, clock: cluster.clock(), runtime, node: node.subscribe() };
     let manager = PodManager::new(settings.clone(), dependencies);
     let (running, token) = (manager.clone(), shutdown.clone());
-    tokio::spawn(async move { tokio::join!(running.run(token.clone()), reporter.run(token)) });
+    fairlead_task::spawn(async move { tokio::join!(running.run(token.clone()), reporter.run(token)) });
     (manager, shutdown)
 }

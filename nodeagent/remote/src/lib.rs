@@ -53,7 +53,7 @@ impl Remote {
         });
         let channel = grpc::connect_lazy_with(&Endpoint::from_static("http://localhost"), connector);
         let events = broadcast::Sender::new(EVENT_QUEUE);
-        let watching = tokio::spawn(events::watch(runtime_client(&channel), events.clone()));
+        let watching = fairlead_task::spawn(events::watch(runtime_client(&channel), events.clone()));
         Remote { channel, request_timeout: REQUEST_TIMEOUT, events, _watching: AbortOnDropHandle::new(watching) }
     }
 

@@ -60,7 +60,7 @@ impl Node {
         *lock(&sandbox.shim) = Some(process.clone());
         let (node, own) = (self.clone(), sandbox.clone());
         let connecting = async move { node.reconnect(&own, &process).await };
-        let connecting = tokio::spawn(self.closed.clone().run_until_cancelled_owned(connecting));
+        let connecting = fairlead_task::spawn(self.closed.clone().run_until_cancelled_owned(connecting));
         if timeout(RESPONSE_TIMEOUT, connecting).await.is_err() {
             tracing::warn!(sandbox = sandbox.id, "the pod's shim does not respond; using the statuses on disk");
         }

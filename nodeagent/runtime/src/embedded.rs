@@ -27,7 +27,9 @@ impl Embedded {
         let runtime = Self { node, lock };
         runtime.node.recover().await;
         let node = runtime.node.clone();
-        tokio::spawn(node.closed.clone().run_until_cancelled_owned(async move { node.repair_host_ports().await }));
+        fairlead_task::spawn(
+            node.closed.clone().run_until_cancelled_owned(async move { node.repair_host_ports().await }),
+        );
         Ok(runtime)
     }
 
@@ -46,7 +48,7 @@ impl Embedded {
         &self,
         change: impl FnOnce(Arc<Node>) -> F,
     ) -> Result<T> {
-        tokio::spawn(change(self.node.clone())).await.context("a runtime task failed")?
+        fairlead_task::spawn(change(self.node.clone())).await.context("a runtime task failed")?
     }
 }
 

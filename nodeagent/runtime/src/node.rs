@@ -205,7 +205,7 @@ impl Node {
         let mut child =
             command.arg(label).stdin(socket).spawn().context(format!("failed to start the shim {program:?}"))?;
         let pid = child.id().unwrap_or(0);
-        tokio::spawn(async move { child.wait().await });
+        fairlead_task::spawn(async move { child.wait().await });
         Ok(pid)
     }
 }

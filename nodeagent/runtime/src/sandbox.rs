@@ -330,7 +330,7 @@ impl Node {
 
     pub(crate) fn watch(self: &Arc<Self>, sandbox: &Arc<Sandbox>, channel: Channel) {
         let (node, sandbox) = (self.clone(), sandbox.clone());
-        tokio::spawn(self.closed.clone().run_until_cancelled_owned(async move {
+        fairlead_task::spawn(self.closed.clone().run_until_cancelled_owned(async move {
             while let Ok(Some(_)) = channel.receive().await {
                 node.refresh(&sandbox).await;
             }

@@ -44,7 +44,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    tokio::task::spawn_blocking(work).await.context("a runtime task failed")?
+    fairlead_task::spawn_blocking(work).await.context("a runtime task failed")?
 }
 
 /// Replaces a file atomically. It is not flushed: what it describes does not outlive the machine's power either.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use fairlead_http::server::{Handler, Server};
 use fairlead_http::tls;
+use fairlead_task::SpawnBoxed as _;
 use hyper_util::rt::TokioTimer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
@@ -38,7 +39,7 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
             }
             Ok((stream, peer)) => {
                 let shared = Arc::clone(&shared);
-                connections.spawn(async move {
+                connections.spawn_boxed(async move {
                     if let Err(error) = serve(shared, stream).await {
                         tracing::debug!(%peer, %error, "a connection to the HTTPS port failed");
                     }

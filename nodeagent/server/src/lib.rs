@@ -137,6 +137,7 @@ impl Server {
     }
 
     /// Never returns. Dropping the future closes every connection.
+    #[fairlead_task::compiled_once]
     pub async fn serve(self, listener: TcpListener) {
         connection::accept(self.0, listener).await;
     }

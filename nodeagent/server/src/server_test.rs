@@ -12,6 +12,7 @@ use fairlead_cri::{Labels, Runtime, label, v1};
 use fairlead_fake::FakeRuntime;
 use fairlead_harness::{Cluster, parse};
 use fairlead_streams::{Io, command, port_forward, upgrade};
+use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::Kind as _;
 use fairlead_typed::authentication_v1::TokenReview;
 use fairlead_typed::authorization_v1::SubjectAccessReview;
@@ -128,7 +129,9 @@ impl Node {
         let host = Arc::new(TestHost { runtime: runtime.clone(), pod: Arc::new(pod), started: Instant::now() });
         let (listener, mut server) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), JoinSet::new());
         let address = listener.local_addr().unwrap();
-        server.spawn(Server::new(settings, certificate.clone(), Some(cluster.client()), host).unwrap().serve(listener));
+        server.spawn_boxed(
+            Server::new(settings, certificate.clone(), Some(cluster.client()), host).unwrap().serve(listener),
+        );
         Node { address, ca, certificate, cluster, runtime, container, directory, server }
     }
 

@@ -119,7 +119,7 @@ impl SourceCache {
         all.retain(|_, watched| watched.strong_count() > 0);
         let published = Arc::<Published>::default();
         let api = Api::<K>::new(&self.client).within(&key.1).untyped().clone();
-        let task = AbortOnDropHandle::new(tokio::spawn(follow(api, key.2.clone(), published.clone())));
+        let task = AbortOnDropHandle::new(fairlead_task::spawn(follow(api, key.2.clone(), published.clone())));
         let watched = Arc::new(Watched { published, _task: task });
         all.insert(key.clone(), Arc::downgrade(&watched));
         watched

@@ -339,7 +339,8 @@ async fn a_provisioned_directory_is_created_once_and_deleted_only_by_name() {
     let (agent, in_pod) = (f.directory.path().to_owned(), f.directory.path().join("pods/p"));
     let plugins = Plugins::new(agent.clone(), f.cluster.client(), receiver.clone());
     let volumes = || PodVolumes::new(Some(in_pod.clone()), f.sources.clone()).with_plugins(Some(plugins.clone()));
-    let _server = tokio::spawn(serve_local_volumes(agent, Some(root.clone()), f.cluster.client(), recorder, receiver));
+    let _server =
+        fairlead_task::spawn(serve_local_volumes(agent, Some(root.clone()), f.cluster.client(), recorder, receiver));
     let cluster = f.cluster.clone();
     let publish = async || {
         let version = cluster.get::<Node>("n").resource_version().to_owned();

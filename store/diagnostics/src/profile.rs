@@ -46,7 +46,7 @@ pub enum Error {
 /// Dropping the future stops the sampling.
 pub async fn cpu(duration: Duration) -> Result<Vec<u8>, Error> {
     let (_wanted, abandoned) = mpsc::channel::<()>();
-    let sampling = tokio::task::spawn_blocking(move || {
+    let sampling = fairlead_task::spawn_blocking(move || {
         let _only = match SAMPLING.try_lock() {
             Ok(guard) => guard,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),

@@ -47,7 +47,7 @@ async fn convert(bytes: usize, work: impl FnOnce() -> Result<Bytes, Error> + Sen
     if bytes <= INLINE_BYTES_MAX {
         return work();
     }
-    tokio::task::spawn_blocking(work).await.map_err(|error| Error::new(Code::INTERNAL, error.to_string()))?
+    fairlead_task::spawn_blocking(work).await.map_err(|error| Error::new(Code::INTERNAL, error.to_string()))?
 }
 
 fn shortened(text: &str) -> String {

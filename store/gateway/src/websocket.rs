@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use fairlead_task::SpawnBoxed as _;
 use futures::stream::{SplitSink, SplitStream};
 use futures::{SinkExt as _, StreamExt as _};
 use http::request::Parts;
@@ -63,7 +64,7 @@ pub(crate) fn accept(gateway: Arc<Gateway>, request: Request) -> Result<Response
         head.headers.insert(header::AUTHORIZATION, token);
         response.headers_mut().insert(header::SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static("Bearer"));
     }
-    gateway.tasks.clone().spawn(async move {
+    gateway.tasks.clone().spawn_boxed(async move {
         let _slot = slot;
         let cut = async {
             gateway.shutdown.cancelled().await;

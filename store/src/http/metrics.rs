@@ -15,7 +15,7 @@ pub(super) async fn show(State(ctx): State<Context>, method: Method) -> Response
     if let Some(refused) = only_get(&method) {
         return refused;
     }
-    let encoded = tokio::task::spawn_blocking(move || {
+    let encoded = fairlead_task::spawn_blocking(move || {
         refresh(&ctx);
         TextEncoder::new().encode_to_string(&ctx.metrics.registry().gather())
     });

@@ -11,6 +11,7 @@ use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use bytes::Bytes;
 use fairlead_diagnostics::traces::{Span, Tracer};
+use fairlead_task::SpawnBoxed as _;
 use http::uri::Authority;
 use http::{HeaderMap, Request, header};
 use http_body::Frame;
@@ -36,10 +37,10 @@ impl Traces {
             "distributed tracing enabled"
         );
         let (stopping, shutdown) = (tracer.clone(), ctx.shutdown.clone());
-        ctx.tasks().spawn(async move {
+        ctx.tasks().spawn_boxed(async move {
             shutdown.cancelled().await;
             // A panic there has been logged.
-            tokio::task::spawn_blocking(move || stopping.stop(FLUSH_TIME_MAX)).await.ok();
+            fairlead_task::spawn_blocking(move || stopping.stop(FLUSH_TIME_MAX)).await.ok();
         });
         Ok(Traces(Some(tracer)))
     }

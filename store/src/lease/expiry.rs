@@ -8,6 +8,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use fairlead_task::SpawnBoxed as _;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -104,7 +105,7 @@ impl Expiry {
             let now = Instant::now();
             let (next_expiry, next_checkpoint) = self.next();
             if next_checkpoint.is_some_and(|due| due <= now) && checkpointing.is_empty() {
-                checkpointing.spawn(self.checkpoint());
+                checkpointing.spawn_boxed(self.checkpoint());
             }
             let room = self.config.revokes_inflight_max - inflight.len();
             if next_expiry.is_some_and(|due| due <= now) && room > 0 && pause <= now && budget.left(now) > 0 {
@@ -113,7 +114,7 @@ impl Expiry {
                     while inflight.try_join_next().is_some() {}
                     let room = self.config.revokes_inflight_max - inflight.len();
                     let ids = self.lessor().expired(Instant::now(), budget.take(Instant::now(), room));
-                    ids.into_iter().for_each(|id| _ = inflight.spawn(self.end(id, term)));
+                    ids.into_iter().for_each(|id| _ = inflight.spawn_boxed(self.end(id, term)));
                 } else {
                     pause = Instant::now() + self.config.retry_after;
                 }

@@ -91,7 +91,7 @@ fn start(term: Option<u64>) -> Running {
     let config = Config::new(Duration::from_secs(1));
     let expiry = Expiry::new(Arc::clone(&lessor), leadership, config, expired_total.clone());
     let shutdown = CancellationToken::new();
-    let service = tokio::spawn(expiry.run(shutdown.clone()));
+    let service = fairlead_task::spawn(expiry.run(shutdown.clone()));
     Running { log, lessor, expired_total, shutdown, service }
 }
 

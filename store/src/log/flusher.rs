@@ -28,7 +28,7 @@ pub(super) fn start(writer: Writer) -> Result<Flusher, Error> {
     };
     let thread = match drive {
         Drive::Task => {
-            drop(tokio::spawn(work));
+            drop(fairlead_task::spawn(work));
             None
         }
         Drive::Thread => {

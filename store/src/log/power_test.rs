@@ -150,7 +150,7 @@ impl Asked {
             }
         });
         if futures::poll!(&mut waiting).is_pending() {
-            drop(tokio::spawn(waiting));
+            drop(fairlead_task::spawn(waiting));
         }
     }
 

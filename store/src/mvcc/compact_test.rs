@@ -134,7 +134,7 @@ async fn reader_keeps_its_rows_and_does_not_delay_a_physical_compaction() {
     let (mvcc, mut writer) = Mvcc::open(engine, Config::default()).expect("opens");
     fill(&mut writer, 20);
     let shutdown = CancellationToken::new();
-    let service = tokio::spawn(mvcc.compactor().run(shutdown.clone()));
+    let service = fairlead_task::spawn(mvcc.compactor().run(shutdown.clone()));
     let (opened, is_open) = mpsc::sync_channel(1);
     let (go_on, told) = mpsc::sync_channel::<()>(1);
     let reader = std::thread::spawn({

@@ -341,7 +341,7 @@ mod tests {
     async fn through(bytes: &[u8], step: usize) -> Vec<u8> {
         let (mut write, read) = tokio::io::duplex(step);
         let bytes = bytes.to_vec();
-        let sent = tokio::spawn(async move {
+        let sent = fairlead_task::spawn(async move {
             tokio::io::AsyncWriteExt::write_all(&mut write, &bytes).await.expect("the other side reads");
         });
         let mut out = Vec::new();

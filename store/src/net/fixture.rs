@@ -124,7 +124,7 @@ impl Served {
         change(&mut options);
         let shutdown = CancellationToken::new();
         let router = Router::new().route("/", get(who)).route("/hang", get(std::future::pending::<String>));
-        let task = tokio::spawn(serve(listener, router, options, shutdown.clone()));
+        let task = fairlead_task::spawn(serve(listener, router, options, shutdown.clone()));
         Served { address, shutdown, task, metrics }
     }
 

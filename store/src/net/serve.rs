@@ -17,6 +17,7 @@ use axum::Router;
 use axum::response::Response;
 use fairlead_http::server::{self, Server};
 use fairlead_proto::gather::Gather;
+use fairlead_task::SpawnBoxed as _;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::Request;
@@ -197,7 +198,7 @@ async fn accept_all(bound: Bound, shared: &Arc<Shared>, connections: &TaskTracke
             Ok((socket, remote)) => {
                 let shared = Arc::clone(shared);
                 let speaks = bound.speaks;
-                connections.spawn(async move {
+                connections.spawn_boxed(async move {
                     tokio::select! {
                         biased;
                         () = shared.cut.cancelled() => {}

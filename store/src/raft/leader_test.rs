@@ -112,10 +112,10 @@ async fn a_batch_whose_entry_came_in_a_snapshot_does_not_hold_up_those_behind_it
     let (target, me) = (ids[0].1, ids[1].1);
     let proposals = Proposals(watch::Sender::new(Vec::new()));
     let over = CancellationToken::new();
-    tokio::spawn(Listener::Tcp(socket).serve(ForwardServer::new(proposals.clone()), &over));
+    fairlead_task::spawn(Listener::Tcp(socket).serve(ForwardServer::new(proposals.clone()), &over));
     let (stop, mut seen) = (CancellationToken::new(), proposals.0.subscribe());
     let shutdown = stop.clone();
-    let member = tokio::spawn(async move { Store::build(config).await?.run(shutdown).await });
+    let member = fairlead_task::spawn(async move { Store::build(config).await?.run(shutdown).await });
 
     let Storage { folder: _kept, mut machine, state, metrics, .. } = ahead(membership(&ids)).await;
     let cluster = cluster_id(&ids.iter().map(|(_, id, _)| *id).collect::<Vec<_>>());

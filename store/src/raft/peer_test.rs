@@ -197,7 +197,7 @@ impl Scene {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             urls.push(format!("http://{}", listener.local_addr().unwrap()));
             let peer = RaftServer::new(Peer { peers: peers.clone(), last: Arc::default() });
-            tokio::spawn(Listener::Tcp(listener).serve(peer, &over));
+            fairlead_task::spawn(Listener::Tcp(listener).serve(peer, &over));
         }
         let folder = tempfile::tempdir().unwrap();
         let mut free = Vec::new();
@@ -224,7 +224,7 @@ impl Scene {
         };
         let stop = CancellationToken::new();
         let shutdown = stop.clone();
-        let member = tokio::spawn(async move { Store::build(config).await?.run(shutdown).await });
+        let member = fairlead_task::spawn(async move { Store::build(config).await?.run(shutdown).await });
         Scene { peers, url: own[0].to_string(), stop, member, _ends: (folder, over.drop_guard()) }
     }
 
@@ -265,7 +265,7 @@ async fn a_hanging_stream_is_given_up(hang: Appends) {
     assert!(held.iter().all(|held| *held < 4 * ELECTION), "held too long: {held:?}");
     peers.until("heartbeats besides", |stage| stage.heartbeats > beats + 2).await;
     let leading = peers.change(|stage| stage.vote_terms.len());
-    let put = tokio::spawn({
+    let put = fairlead_task::spawn({
         let channel = Endpoint::from_shared(scene.url.clone()).unwrap().connect_lazy();
         let put = pb::PutRequest { key: "k".into(), value: "v".into(), ..Default::default() };
         async move { KvClient::new(channel).put(put).await }

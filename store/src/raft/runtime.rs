@@ -40,7 +40,7 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        TokioRuntime::spawn(future)
+        fairlead_task::spawn(future)
     }
 
     #[track_caller]

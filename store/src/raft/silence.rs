@@ -58,7 +58,7 @@ mod tests {
         gate.pass().await;
         shut.send_replace(true);
         let mut other = gate.clone();
-        let waiting = tokio::spawn(async move { other.pass().await });
+        let waiting = fairlead_task::spawn(async move { other.pass().await });
         tokio::task::yield_now().await;
         assert!(!waiting.is_finished());
         shut.send_replace(false);

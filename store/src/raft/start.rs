@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_task::SpawnBoxed as _;
 use openraft::Raft;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -80,6 +81,7 @@ pub struct Opened {
 ///
 /// # Errors
 /// [`Error`].
+#[fairlead_task::compiled_once]
 pub async fn open(log: Log, state: PathBuf, engine: super::OpenEngine) -> Result<Opened, Error> {
     let opened = simulated::blocking(move || StateDir::open(&state, engine)).await;
     let state = opened.map_err(|error| Error::State(error.to_string()))?;
@@ -282,20 +284,20 @@ pub(crate) async fn start_with(
     let node = Node::new(parts);
     let mut tasks = JoinSet::new();
     let followed = leader::Followed { leader, leading, silent };
-    tasks.spawn(leader::follow(Arc::clone(&node), followed, shutdown.clone()));
+    tasks.spawn_boxed(leader::follow(Arc::clone(&node), followed, shutdown.clone()));
     let members = node.tables().members.clone();
     members.set_initial_names(names);
     // For the calls that are made before raft runs.
     node.peers().learn(&members.roster().seats);
-    tasks.spawn(reconfigure::run(Arc::clone(&node), shutdown.clone()));
-    tasks.spawn(network::members::follow(node.peers().clone(), members, node.raft().clone(), shutdown.clone()));
-    tasks.spawn(network::probe::run(node.peers().clone(), shutdown.clone()));
-    tasks.spawn(proposer::run(Arc::clone(&node), shutdown.clone()));
-    tasks.spawn(reads::run(Arc::clone(&node), shutdown.clone()));
-    tasks.spawn(upgrade::run(Arc::clone(&node), shutdown.clone()));
-    tasks.spawn(Retention::new(config, opened.log.clone()).run(Arc::clone(&node), shutdown.clone()));
-    tasks.spawn(watchdog::watch_engine(engine, Arc::clone(&end), shutdown.clone()));
-    tasks.spawn(watchdog::watch(Arc::clone(&node), end, shutdown));
+    tasks.spawn_boxed(reconfigure::run(Arc::clone(&node), shutdown.clone()));
+    tasks.spawn_boxed(network::members::follow(node.peers().clone(), members, node.raft().clone(), shutdown.clone()));
+    tasks.spawn_boxed(network::probe::run(node.peers().clone(), shutdown.clone()));
+    tasks.spawn_boxed(proposer::run(Arc::clone(&node), shutdown.clone()));
+    tasks.spawn_boxed(reads::run(Arc::clone(&node), shutdown.clone()));
+    tasks.spawn_boxed(upgrade::run(Arc::clone(&node), shutdown.clone()));
+    tasks.spawn_boxed(Retention::new(config, opened.log.clone()).run(Arc::clone(&node), shutdown.clone()));
+    tasks.spawn_boxed(watchdog::watch_engine(engine, Arc::clone(&end), shutdown.clone()));
+    tasks.spawn_boxed(watchdog::watch(Arc::clone(&node), end, shutdown));
     Ok(Running { handle: Handle(node), exporter, tasks, log: opened.log })
 }
 
@@ -339,7 +341,7 @@ impl Running {
     /// Shortens the first election after a restart. Call after [`Running::go`].
     pub(crate) fn advance_first_election(&mut self) {
         let node = self.handle.clone();
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             node.shutdown().run_until_cancelled(first_election::advance(&node)).await;
         });
     }

@@ -89,7 +89,7 @@ mod tests {
     #[tokio::test]
     async fn the_alarm_follows_the_disk_also_when_the_first_try_fails() {
         let (ctx, single) = context_with(|parts| parts.disk = Reserve::new(Path::new("/"), 100));
-        let service = tokio::spawn(run(ctx.clone()));
+        let service = fairlead_task::spawn(run(ctx.clone()));
         single.refuse(Some(Unserved::Timeout));
         ctx.disk.judge(50, 10_000);
         settle().await;
@@ -111,7 +111,7 @@ mod tests {
             parts.disk = Reserve::new(Path::new("/"), 100);
             parts.quota = Quota::from_flag(1);
         });
-        tokio::spawn(run(ctx.clone()));
+        fairlead_task::spawn(run(ctx.clone()));
         ctx.disk.judge(50, 10_000);
         settle().await;
         assert!(ctx.alarms.is_active(MEMBER, NOSPACE));

@@ -129,7 +129,7 @@ fn only_reads_that_may_touch_many_keys_leave_the_runtime() {
 #[tokio::test]
 async fn errors_have_etcds_codes_and_texts() {
     let (ctx, single) = context();
-    let compactor = tokio::spawn(ctx.mvcc.compactor().run(ctx.shutdown.clone()));
+    let compactor = fairlead_task::spawn(ctx.mvcc.compactor().run(ctx.shutdown.clone()));
     let kv = KvService::new(ctx.clone());
     kv.put(Request::new(put("a", "1"))).await.unwrap();
     let (invalid, range) = (Code::InvalidArgument, Code::OutOfRange);

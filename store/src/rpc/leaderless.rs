@@ -44,7 +44,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_a_long_time_without_a_leader_counts() {
         let leader = watch::Sender::new(Some(MemberId(1)));
-        let waiting = tokio::spawn(without_leader(leader.subscribe(), Duration::from_secs(3)));
+        let waiting = fairlead_task::spawn(without_leader(leader.subscribe(), Duration::from_secs(3)));
         leader.send_replace(None);
         sleep(Duration::from_millis(2900)).await;
         leader.send_replace(Some(MemberId(2)));

@@ -126,7 +126,7 @@ async fn hashes_carry_the_current_revision_and_refuse_a_future_one() {
 #[tokio::test]
 async fn hash_kv_at_the_compact_revision_is_the_hash_from_before_the_compaction() {
     let (ctx, _) = context();
-    let compactor = tokio::spawn(ctx.mvcc.compactor().run(ctx.shutdown.clone()));
+    let compactor = fairlead_task::spawn(ctx.mvcc.compactor().run(ctx.shutdown.clone()));
     let (kv, maintenance) = (KvService::new(ctx.clone()), MaintenanceService::new(ctx.clone()));
     for (key, value) in [("a", "1"), ("a", "2"), ("b", "1")] {
         let put = pb::PutRequest { key: key.into(), value: value.into(), ..Default::default() };

@@ -9,6 +9,7 @@
 use bytes::Bytes;
 use fairlead_proto::etcd::mvccpb;
 use fairlead_proto::served::etcdserverpb as pb;
+use fairlead_task::SpawnBoxed as _;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::range_request::{SortOrder, SortTarget};
 use pb::request_op::Request as Op;
@@ -239,7 +240,7 @@ impl Drop for Abandon {
     fn drop(&mut self) {
         let Some(place) = self.place.take() else { return };
         let ctx = self.ctx.clone();
-        self.ctx.tasks().spawn(async move {
+        self.ctx.tasks().spawn_boxed(async move {
             let txn = pb::TxnRequest {
                 compare: vec![created_at(&place.key, place.created)],
                 success: vec![delete(&place.key)],

@@ -28,7 +28,7 @@ struct Room {
 fn room() -> Room {
     let (ctx, single) = context();
     let (hub, shutdown) = (ctx.hub.clone(), ctx.shutdown.clone());
-    tokio::spawn(async move { hub.run(shutdown).await });
+    fairlead_task::spawn(async move { hub.run(shutdown).await });
     Room { lock: LockService::new(ctx.clone()), election: ElectionService::new(ctx.clone()), ctx, single }
 }
 
@@ -51,7 +51,7 @@ impl Room {
     fn locking(&self, lease: i64) -> JoinHandle<Result<lockpb::LockResponse, Status>> {
         let lock = self.lock.clone();
         let request = lockpb::LockRequest { name: "l".into(), lease };
-        tokio::spawn(async move { lock.lock(Request::new(request)).await.map(Response::into_inner) })
+        fairlead_task::spawn(async move { lock.lock(Request::new(request)).await.map(Response::into_inner) })
     }
 
     async fn unlock(&self, key: &str) {
@@ -199,7 +199,7 @@ async fn a_candidate_leads_when_all_before_it_have_gone() {
     let first = room.campaign(1, "one").await.unwrap().leader.unwrap();
     assert_eq!((&first.key[..], first.rev, first.lease, &first.name[..]), (&b"e/1"[..], 2, 1, &b"e"[..]));
     let election = room.election.clone();
-    let second = tokio::spawn(async move {
+    let second = fairlead_task::spawn(async move {
         let request = epb::CampaignRequest { name: "e".into(), lease: 2, value: "two".into() };
         election.campaign(Request::new(request)).await.map(Response::into_inner)
     });
@@ -255,7 +255,7 @@ async fn an_observer_sees_each_leader_and_each_of_its_values() {
     for lease in [1, 2] {
         room.lease(lease).await;
     }
-    let waiting = tokio::spawn(async move {
+    let waiting = fairlead_task::spawn(async move {
         let first = next(&mut observed).await;
         (first, observed)
     });

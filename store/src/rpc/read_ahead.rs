@@ -41,7 +41,7 @@ impl ReadAhead {
             Ok(())
         };
         // One turn must take all that the connection read in its turn, which is more than tokio's budget of 128 writes.
-        let task = AbortOnDropHandle::new(tokio::spawn(tokio::task::unconstrained(copy)));
+        let task = AbortOnDropHandle::new(fairlead_task::spawn(tokio::task::unconstrained(copy)));
         ReadAhead { buffered: ReaderStream::with_capacity(reader, CHUNK_BYTES), task: Some(task) }
     }
 }

@@ -62,7 +62,7 @@ async fn burst(ctx: &Context, path: &str, streams: &[u32], request: &impl Messag
     let options = Options::new("client", &Config::default(), None, metrics);
     let stop = CancellationToken::new();
     let _stop = stop.clone().drop_guard();
-    tokio::spawn(net::serve(listener, routes(ctx), options, stop));
+    fairlead_task::spawn(net::serve(listener, routes(ctx), options, stop));
 
     let stream_window = |bytes: u32| frame(SETTINGS, 0, 0, &[&[0, 4][..], &bytes.to_be_bytes()].concat());
     let exchange = async {

@@ -275,7 +275,7 @@ pub(crate) async fn settle() {
         tokio::task::yield_now().await;
     }
     // Reads on blocking threads are no tasks of this runtime: give them real time, then run what they wake.
-    tokio::task::spawn_blocking(|| std::thread::sleep(std::time::Duration::from_millis(20))).await.unwrap();
+    fairlead_task::spawn_blocking(|| std::thread::sleep(std::time::Duration::from_millis(20))).await.unwrap();
     for _ in 0..50 {
         tokio::task::yield_now().await;
     }

@@ -143,7 +143,7 @@ async fn ids_are_given_from_zero_up_and_are_free_after_a_cancel() {
 async fn a_compacted_start_is_created_and_then_cancelled_with_the_compact_revision() {
     let (ctx, _) = context();
     let mut client = Client::new(ctx.clone());
-    let service = tokio::spawn({
+    let service = fairlead_task::spawn({
         let (hub, shutdown) = (ctx.hub.clone(), ctx.shutdown.clone());
         async move { hub.run(shutdown).await }
     });

@@ -367,7 +367,7 @@ async fn a_slow_stream_is_caught_up_and_never_slows_publishing() {
     let source = Arc::new(Fake::default());
     let hub = new_hub(&source, Config { stream_responses_max: 4, ..Config::default() });
     let shutdown = CancellationToken::new();
-    let service = tokio::spawn({
+    let service = fairlead_task::spawn({
         let (hub, shutdown) = (hub.clone(), shutdown.clone());
         async move { hub.run(shutdown).await }
     });
@@ -399,7 +399,7 @@ async fn watchers_made_under_a_writer_see_each_revision_once() {
     let source = Arc::new(Fake::default());
     let hub = new_hub(&source, Config::default());
     let shutdown = CancellationToken::new();
-    let service = tokio::spawn({
+    let service = fairlead_task::spawn({
         let (hub, shutdown) = (hub.clone(), shutdown.clone());
         async move { hub.run(shutdown).await }
     });
@@ -415,7 +415,7 @@ async fn watchers_made_under_a_writer_see_each_revision_once() {
     let mut readers = Vec::new();
     for n in 0..40 {
         let hub = hub.clone();
-        readers.push(tokio::spawn(async move {
+        readers.push(fairlead_task::spawn(async move {
             let mut stream = hub.open();
             let mut spec = spec(everything());
             spec.start_revision = if n % 2 == 0 { 0 } else { hub.source().revision() / 2 + 1 };

@@ -191,7 +191,7 @@ async fn a_policy_holds_from_when_its_watch_tells_of_it() {
     let plugin =
         Arc::new(Validating(Policies::new(Arc::clone(&objects) as _, Arc::new(AlwaysDeny), Registry::builtin())));
     let follower = Arc::clone(&plugin);
-    tokio::spawn(async move { follower.follow(&CancellationToken::new()).await });
+    fairlead_task::spawn(async move { follower.follow(&CancellationToken::new()).await });
     assert_eq!(said(&*plugin, &mut review(POD, None)).await, "");
     const KIND: &str = "ValidatingAdmissionPolicy";
     create(&objects, &policy(KIND, "validations: [{expression: 'false', message: m}]")).await;

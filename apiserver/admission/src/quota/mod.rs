@@ -232,7 +232,7 @@ mod tests {
             Arc::new(ResourceQuota::new(Arc::clone(&memory) as Arc<dyn Objects>, limited::Settings::default()));
         let write = || {
             let plugin = Arc::clone(&plugin);
-            tokio::spawn(async move {
+            fairlead_task::spawn(async move {
                 let map = "{apiVersion: v1, kind: ConfigMap, metadata: {name: m, namespace: a}}";
                 said(&*plugin, &mut review(map, None)).await.is_empty()
             })

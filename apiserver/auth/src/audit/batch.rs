@@ -157,7 +157,7 @@ mod tests {
     async fn events_go_out_in_batches_and_the_last_ones_at_shutdown() {
         let (sent, shutdown) = (Batches::default(), CancellationToken::new());
         let (queue, task) = batch("webhook", options(), sent.clone());
-        let task = tokio::spawn(task.run(shutdown.clone()));
+        let task = fairlead_task::spawn(task.run(shutdown.clone()));
         for _ in 0..10 {
             queue.take(&"event".into()).unwrap();
         }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fairlead_http::Stream;
 use fairlead_http::server::{Handler, Server};
+use fairlead_task::SpawnBoxed as _;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::{HeaderMap, Request, Response};
@@ -153,13 +154,13 @@ impl Mock {
         let url = format!("{}://127.0.0.1:{port}", if tls.is_some() { "https" } else { "http" });
         let shared = Arc::new(Shared { handler, calls: Mutex::default(), accepted: 0.into(), closed: 0.into() });
         let (mut task, state) = (JoinSet::new(), Arc::clone(&shared));
-        task.spawn(async move {
+        task.spawn_boxed(async move {
             let mut connections = JoinSet::new();
             loop {
                 let (socket, _) = listener.accept().await.unwrap();
                 state.accepted.fetch_add(1, Ordering::SeqCst);
                 let (tls, state) = (tls.clone(), Arc::clone(&state));
-                connections.spawn(async move {
+                connections.spawn_boxed(async move {
                     match tls {
                         None => state.serve(Box::new(socket), None).await,
                         Some(tls) => {

@@ -67,7 +67,7 @@ impl Pool {
         }
         state.idle.push_back(Idle { destination, connection, expires: Instant::now() + IDLE_TIME_MAX });
         if !std::mem::replace(&mut state.has_expiry_task, true) {
-            tokio::spawn(expire(Arc::downgrade(&self.0)));
+            fairlead_task::spawn(expire(Arc::downgrade(&self.0)));
         }
     }
 }

@@ -40,6 +40,7 @@ impl Repair {
     }
 
     /// Runs until `shutdown`.
+    #[fairlead_task::compiled_once]
     pub async fn run(self, shutdown: CancellationToken) {
         tokio::select! {
             biased;

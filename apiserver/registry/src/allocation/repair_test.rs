@@ -38,7 +38,7 @@ impl Repaired {
     fn begin(cluster: Cluster) -> Repaired {
         let (allocation, end) =
             (cluster.allocation_in(Arc::new(Clock(time::Instant::now()))), CancellationToken::new());
-        let task = tokio::spawn(Repair::new(Arc::clone(&allocation)).run(end.clone()));
+        let task = fairlead_task::spawn(Repair::new(Arc::clone(&allocation)).run(end.clone()));
         Repaired { cluster, allocation, end, task }
     }
 

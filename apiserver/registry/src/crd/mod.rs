@@ -22,6 +22,7 @@ use fairlead_api::gvk::GroupResource;
 use fairlead_api::object::{Object, Value};
 use fairlead_api::status::{Reason, Status};
 use fairlead_crd::{Definition, is_true, life};
+use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -94,6 +95,7 @@ impl Definitions {
     }
 
     /// Runs until `shutdown`.
+    #[fairlead_task::compiled_once]
     pub async fn run(mut self, shutdown: CancellationToken) {
         let mut definitions = self.stores.follow(&DEFINITIONS);
         let mut retry = Instant::now();
@@ -226,7 +228,7 @@ impl Definitions {
         }
         let read = Arc::clone(object);
         // Large ones have thousands of fields and hundreds of rules.
-        let definition = tokio::task::spawn_blocking(move || Definition::new(&read)).await;
+        let definition = fairlead_task::spawn_blocking(move || Definition::new(&read)).await;
         let Ok(Some(definition)) = definition else {
             tracing::error!(name = object.name(), "cannot serve a CRD");
             return;
@@ -249,7 +251,7 @@ impl Definitions {
         let serving = self.known.get(definition.name()).and_then(|known| known.serving.as_ref());
         let resources = serving.map(|serving| Arc::clone(&serving.resources));
         let (stores, definition) = (Arc::clone(&self.stores), Arc::clone(definition));
-        self.endings.spawn(async move {
+        self.endings.spawn_boxed(async move {
             let result = ending::end(&stores, &definition, resources.as_deref()).await;
             (definition.uid().to_owned(), result)
         });

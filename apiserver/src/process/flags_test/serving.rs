@@ -118,7 +118,7 @@ async fn max_concurrent_streams(mut stream: TlsStream<TcpStream>) -> Option<u32>
 async fn sends_goaway(checks: &Checks, server: &Apiserver) -> bool {
     let stream = Box::new(checks.handshake(server, ADDRESS, &TLS13, |_| {}).await.unwrap());
     let (mut sender, connection) = fairlead_http::client::http2(stream).await.unwrap();
-    let connection = tokio::spawn(connection);
+    let connection = fairlead_task::spawn(connection);
     for _ in 0..1_500 {
         let request = Request::get(format!("https://{ADDRESS}/livez/ping")).header("authorization", "Bearer admin");
         if sender.send_request(request.body(fairlead_http::Body::empty()).unwrap()).await.is_err() {

@@ -350,7 +350,7 @@ async fn initial_events_end_though_changes_never_do() {
     running.put("a", 0).await;
     let writer = {
         let running = Arc::clone(&running);
-        tokio::spawn(async move {
+        fairlead_task::spawn(async move {
             for n in 1.. {
                 running.put("a", n).await;
                 sleep(Duration::from_millis(1)).await;
@@ -430,7 +430,7 @@ async fn before_the_first_list_it_says_so_and_after_its_end_too() {
     assert!(matches!(cacher.list(&list).await, Err(Error::NotReady { .. })));
     assert!(!cacher.is_ready());
     let shutdown = CancellationToken::new();
-    let feed = tokio::spawn(feed.run(shutdown.clone()));
+    let feed = fairlead_task::spawn(feed.run(shutdown.clone()));
     assert!(cacher.list(&list).await.is_ok());
     assert!(cacher.is_ready());
     let options = WatchOptions::new(collection.everything(), WatchFrom::Any);
@@ -569,12 +569,12 @@ async fn under_load_every_client_sees_the_stores_history_from_where_it_began() {
         .map(|client| {
             let (running, end) = (Arc::clone(&running), end.clone());
             let at = if client % 2 == 0 { At::MostRecent } else { At::Any };
-            tokio::spawn(async move { follow(&running, at, &end).await })
+            fairlead_task::spawn(async move { follow(&running, at, &end).await })
         })
         .collect();
     let writers = (0..3).map(|writer| {
         let running = Arc::clone(&running);
-        tokio::spawn(async move {
+        fairlead_task::spawn(async move {
             for n in 0..WRITES {
                 let name = format!("{writer}-{}", n % 5);
                 let current = running.store_revision_of(&name).await;

@@ -53,6 +53,7 @@ impl Feed {
     }
 
     /// Keeps the cache until it is told to end; then all its watchers end.
+    #[fairlead_task::compiled_once]
     pub async fn run(self, shutdown: CancellationToken) {
         tokio::select! {
             biased;

@@ -130,7 +130,7 @@ impl World {
         let direct = Direct::sharing(Arc::clone(&store) as Arc<dyn Backend>, Arc::new(Opaque), Arc::clone(&backlogs));
         let config = Config { history_bytes_max: 8 * MIB, catch_up_watches_max: 2, ..Config::default() };
         let (cacher, feed) = Cacher::over(direct.clone(), things(), config);
-        tokio::spawn(feed.run(CancellationToken::new()));
+        fairlead_task::spawn(feed.run(CancellationToken::new()));
         settle().await;
         World { store, backlogs, direct, cacher, value: vec![b'x'; MIB].into() }
     }

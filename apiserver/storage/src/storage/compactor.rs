@@ -32,6 +32,7 @@ impl Compactor {
     }
 
     /// Compacts until it is told to end. What fails is tried again in the next interval.
+    #[fairlead_task::compiled_once]
     pub async fn run(self, shutdown: CancellationToken) {
         let mut seen = Seen::default();
         loop {

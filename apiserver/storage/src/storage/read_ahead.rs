@@ -108,7 +108,8 @@ impl ReadAhead {
                     return Err(error);
                 }
                 None => {
-                    let start = || AbortOnDropHandle::new(tokio::spawn(Arc::clone(&self.reader).run(self.position)));
+                    let start =
+                        || AbortOnDropHandle::new(fairlead_task::spawn(Arc::clone(&self.reader).run(self.position)));
                     self.task.get_or_insert_with(start);
                     self.reader.backlog.pushed().await;
                 }

@@ -81,7 +81,7 @@ pub(crate) async fn accept(socket: TcpListener, route: Arc<Route>, tls: Arc<Tls>
         let closed = route.connection_token();
         let (relayed, served) =
             (relay(tcp, far, route.clone()), serve(near, route.clone(), tls.clone(), closed.clone()));
-        tokio::spawn(closed.run_until_cancelled_owned(async move {
+        fairlead_task::spawn(closed.run_until_cancelled_owned(async move {
             if let (Err(error), _) | (_, Err(error)) = tokio::join!(relayed, served) {
                 tracing::debug!(%error, "a client connection failed");
             }

@@ -66,7 +66,7 @@ impl Shared {
 
     /// Runs a task until it finishes or the proxy shuts down.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        tokio::spawn(self.stop.clone().run_until_cancelled_owned(task));
+        fairlead_task::spawn(self.stop.clone().run_until_cancelled_owned(task));
     }
 }
 
@@ -125,6 +125,7 @@ impl Proxy {
     ///
     /// # Errors
     /// If a certificate or key is unusable, the client has a listener already, or no port is free.
+    #[fairlead_task::compiled_once]
     pub async fn listen(&self, listener: Listener) -> io::Result<SocketAddr> {
         let tls = Tls::new(&listener)?;
         let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;

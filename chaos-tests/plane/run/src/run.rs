@@ -61,7 +61,7 @@ pub async fn run(plan: &Plan, target: &Target, options: &Options) -> Result<Ran,
 
     let history = options.history.clone();
     let checked =
-        tokio::task::spawn_blocking(move || write_report(&history, None)).await.during("check the history")?;
+        fairlead_task::spawn_blocking(move || write_report(&history, None)).await.during("check the history")?;
     // A violation counts although the harness failed later, perhaps because of it.
     match checked {
         Ok(ran) if ran.verdict() == Verdict::Violated => Ok(ran),

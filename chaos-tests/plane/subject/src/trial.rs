@@ -12,6 +12,7 @@ use std::time::Duration;
 use fairlead_plane_history::Header;
 use fairlead_plane_proxy::{Action, Injected, Rule};
 use fairlead_plane_run::{Cluster, Layout, Options};
+use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -117,7 +118,7 @@ pub(crate) async fn run(
 
     let (state, traffic) = (Arc::new(Mutex::new(State::new(&workload.ignore))), Arc::new(Mutex::new(Traffic::new())));
     let (mut tasks, tapped) = (JoinSet::new(), traffic.clone());
-    tasks.spawn(state::follow(cluster.store_client().clone(), state.clone()));
+    tasks.spawn_boxed(state::follow(cluster.store_client().clone(), state.clone()));
     cluster.proxy().tap(move |event| locked(&tapped).observe(event));
     let trial = Trial {
         settings,

@@ -8,6 +8,7 @@ use fairlead_api::status::Reason;
 use fairlead_client::chance::Chance;
 use fairlead_client::rest::{self, Client, Options, chain};
 use fairlead_plane_history::{Event, Process, ProcessInfo, ProcessStep, Recorder, Role};
+use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::apps_v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
 use fairlead_typed::core_v1::Namespace;
 use futures::future::{join_all, try_join_all};
@@ -140,8 +141,8 @@ impl Running {
         try_join_all(actors.iter().map(|(me, actor)| insist(me, || actor.step(me)))).await?;
         for ((me, actor), kind) in actors.iter().cloned().zip(kinds) {
             match kind {
-                Kind::Probe => lasting.spawn(act(me, actor, finish.clone())),
-                _ => changing.spawn(act(me, actor, stop.clone())),
+                Kind::Probe => lasting.spawn_boxed(act(me, actor, finish.clone())),
+                _ => changing.spawn_boxed(act(me, actor, stop.clone())),
             };
         }
         let (mut elections, mut informers) = (Vec::new(), Vec::new());
@@ -150,7 +151,7 @@ impl Running {
                 record_start(&me, Role::Informer);
                 let (sender, current) = watch::channel(None);
                 informers.push((me.name.clone(), current));
-                lasting.spawn(informer::run(me, settings.clone(), sender, stop.clone(), finish.clone()));
+                lasting.spawn_boxed(informer::run(me, settings.clone(), sender, stop.clone(), finish.clone()));
             } else if let Kind::Elector(settings) = kind {
                 if elections.last() != Some(&index) {
                     elections.push(index);
@@ -158,7 +159,7 @@ impl Running {
                 let electing =
                     elector::run(me, settings.clone(), format!("election-{}", elections.len()), stop.clone());
                 let finish = finish.clone();
-                lasting.spawn(async move { finish.run_until_cancelled(electing).await.unwrap_or_default() });
+                lasting.spawn_boxed(async move { finish.run_until_cancelled(electing).await.unwrap_or_default() });
             }
         }
         Ok(Running { recorder: context.recorder, actors, informers, changing, lasting, stop, finish })

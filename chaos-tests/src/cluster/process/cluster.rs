@@ -86,6 +86,7 @@ impl Cluster {
     ///
     /// # Errors
     /// When ports, folder, processes or proxies cannot be had, or a member does not get ready.
+    #[fairlead_task::compiled_once]
     pub async fn start(config: Config) -> Result<Cluster, Error> {
         Cluster::start_with_spares(config, 0).await
     }
@@ -322,6 +323,7 @@ impl Cluster {
     ///
     /// # Errors
     /// When a process cannot be signalled.
+    #[fairlead_task::compiled_once]
     pub async fn shutdown(mut self) -> Result<(), Error> {
         self.heal();
         let end = |member: &Member| {

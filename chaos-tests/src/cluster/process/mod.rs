@@ -35,3 +35,6 @@ pub use plane::{Apiserver, Plane};
 pub use ports::Port;
 pub use supervised::{State, Supervised, Terminated};
 pub use target::Target;
+
+/// Store flags for tests that wait for no election. With the defaults, a machine that stalls for a second can cause one.
+pub const PATIENT: [&str; 2] = ["--heartbeat-interval=300", "--election-timeout=3000"];

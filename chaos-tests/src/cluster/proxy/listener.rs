@@ -8,6 +8,7 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use fairlead_task::SpawnBoxed as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::{JoinHandle, JoinSet};
@@ -44,7 +45,7 @@ impl Proxy {
         let address = v4(listener.local_addr()?)?;
         let shutdown = CancellationToken::new();
         let route = Arc::new(Route { backends, turn: AtomicUsize::new(0), address, links, roster });
-        let task = tokio::spawn(accept(listener, route, shutdown.clone()));
+        let task = fairlead_task::spawn(accept(listener, route, shutdown.clone()));
         Ok(Proxy { address, shutdown, task: Some(task) })
     }
 
@@ -113,7 +114,7 @@ async fn accept(listener: TcpListener, route: Arc<Route>, shutdown: Cancellation
             accepted = listener.accept() => match (accepted, slots.clone().try_acquire_owned()) {
                 (Ok((stream, from)), Ok(slot)) => {
                     let route = route.clone();
-                    connections.spawn(async move {
+                    connections.spawn_boxed(async move {
                         if let Err(error) = carry(stream, from, &route).await {
                             tracing::debug!(member = route.names(), %error, "proxied connection ended");
                         }
@@ -131,7 +132,7 @@ async fn accept(listener: TcpListener, route: Arc<Route>, shutdown: Cancellation
 async fn carry(mut inward: TcpStream, from: SocketAddr, route: &Arc<Route>) -> Result<(), Ended> {
     let from = v4(from)?;
     let lookup = route.clone();
-    let found = tokio::task::spawn_blocking(move || lookup.roster.owner(from, lookup.address)).await;
+    let found = fairlead_task::spawn_blocking(move || lookup.roster.owner(from, lookup.address)).await;
     let dialler = found.map_err(io::Error::other)??.unwrap_or_else(|| OUTSIDE.to_owned());
     let (there, back, mut outward) = match reach(route, &dialler).await {
         Ok(reached) => reached,
@@ -208,9 +209,9 @@ mod tests {
     async fn echoing() -> (Links, Proxy, TcpStream) {
         let server = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let upstream = v4(server.local_addr().unwrap()).unwrap();
-        tokio::spawn(async move {
+        fairlead_task::spawn(async move {
             while let Ok((mut stream, _)) = server.accept().await {
-                tokio::spawn(async move {
+                fairlead_task::spawn(async move {
                     let (mut source, mut sink) = stream.split();
                     tokio::io::copy(&mut source, &mut sink).await
                 });
@@ -331,7 +332,7 @@ mod tests {
                 .push(Backend { member: format!("n{number}"), upstream: v4(server.local_addr().unwrap()).unwrap() });
             // The third one does not listen.
             if number < 3 {
-                tokio::spawn(async move {
+                fairlead_task::spawn(async move {
                     while let Ok((mut stream, _)) = server.accept().await {
                         stream.write_u8(number).await.unwrap();
                     }

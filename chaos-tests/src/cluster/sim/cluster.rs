@@ -121,7 +121,7 @@ impl Cluster {
         }
         let seen: Option<Vec<Cut>> = seen.into_iter().collect();
         let remains: Vec<Remains> = places.iter().filter_map(|place| self.members[*place].take_life()).collect();
-        let buried = remains.into_iter().map(|life| tokio::task::spawn_blocking(|| life.bury()));
+        let buried = remains.into_iter().map(|life| fairlead_task::spawn_blocking(|| life.bury()));
         try_join_all(buried).await?.into_iter().collect::<anyhow::Result<()>>()?;
         seen.ok_or_else(|| anyhow::anyhow!("a member had no power to cut"))
     }

@@ -270,6 +270,6 @@ impl Remains {
         self.life.shutdown.cancel();
         let ended = timeout(GONE_WITHIN, self.life.ended.wait_for(Option::is_some)).await;
         ended.with_context(|| format!("{} does not end", self.name))?.context("its run has panicked")?;
-        tokio::task::spawn_blocking(|| self.bury()).await?
+        fairlead_task::spawn_blocking(|| self.bury()).await?
     }
 }

@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_client::etcd::Error;
+use fairlead_task::SpawnBoxed as _;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -155,7 +156,7 @@ impl Traffic {
                 lull: lull.clone(),
             };
             let (stop, kind) = (traffic.stop.clone(), crowd.kind);
-            traffic.tasks.spawn(async move {
+            traffic.tasks.spawn_boxed(async move {
                 // `None`: the traffic was stopped, which is how every worker ends.
                 stop.run_until_cancelled(worker.work(kind)).await.unwrap_or_default();
             });

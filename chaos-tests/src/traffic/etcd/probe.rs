@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_client::etcd::Error;
+use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -45,7 +46,7 @@ impl Probes {
         for seat in seats.iter().filter(|seat| seat.standing.is_voter()) {
             let mut session = Session::open(recorder, std::slice::from_ref(seat), 0, true, TIMEOUT)?;
             let key = format!("{}{}", prefix(fault), seat.member);
-            tasks.spawn(async move {
+            tasks.spawn_boxed(async move {
                 for round in 0u64.. {
                     let put = Put { key: key.clone(), value: format!("{key}.{round}"), ..Put::default() };
                     let get = Range { key: key.clone(), ..Range::default() };

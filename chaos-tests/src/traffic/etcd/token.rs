@@ -73,7 +73,7 @@ impl Token {
         state.is_logging_in = true;
         let token = self.clone();
         // Its own task, because a login may take longer than the client that caused it waits.
-        drop(tokio::spawn(async move {
+        drop(fairlead_task::spawn(async move {
             let request = pb::AuthenticateRequest { name: ROOT.to_owned(), password: ROOT_PASSWORD.to_owned() };
             match tokio::time::timeout(LOGIN_WITHIN, AuthClient::new(channel).authenticate(request)).await {
                 Ok(Ok(response)) => token.set(Some(&response.into_inner().token)),

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use fairlead_client::etcd::{Channel, ConnectOptions, Error};
 use fairlead_proto::etcd::etcdserverpb as pb;
+use fairlead_task::SpawnBoxed as _;
 use pb::watch_client::WatchClient;
 use pb::watch_create_request::FilterType;
 use pb::watch_request::RequestUnion;
@@ -338,7 +339,7 @@ impl Scribes {
             scribes.each.push(Scribe { member: seat.member, standing: seat.standing.clone(), revision });
             let (recorder, seat, channel, stop) =
                 (Arc::clone(recorder), seat.clone(), channel(seat)?, scribes.stop.clone());
-            scribes.tasks.spawn(async move {
+            scribes.tasks.spawn_boxed(async move {
                 // `None`: it was stopped, which is how it ends.
                 stop.run_until_cancelled(write_down(keys, &recorder, &seat, channel, &sender))
                     .await

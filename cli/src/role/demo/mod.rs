@@ -88,7 +88,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
 
 async fn demo(args: &Args, screen: &mut Screen) -> anyhow::Result<()> {
     let shutdown = CancellationToken::new();
-    let signals = tokio::spawn(obey_signals(Signals::listen()?, shutdown.clone()));
+    let signals = fairlead_task::spawn(obey_signals(Signals::listen()?, shutdown.clone()));
     let result = match shutdown.run_until_cancelled(start::start(args, screen)).await {
         None => screen.ok("stop", "while starting; no process is left", None).map_err(Into::into),
         Some(Err(error)) => Err(error),

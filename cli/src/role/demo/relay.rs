@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use fairlead_chaos_tests::cluster::process::Port;
+use fairlead_task::SpawnBoxed as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -67,7 +68,7 @@ impl Relays {
         let listener = TcpListener::bind(address).await.with_context(|| format!("listen on {address}"))?;
         self.links.extend(servers.iter().map(|(server, _)| (client.to_owned(), server.clone())));
         let route = Arc::new(Route { client: client.to_owned(), servers });
-        self.tasks.spawn(relay(port, listener, route, self.faults.subscribe()));
+        self.tasks.spawn_boxed(relay(port, listener, route, self.faults.subscribe()));
         Ok(address)
     }
 
@@ -109,7 +110,7 @@ async fn relay(port: Port, mut listener: TcpListener, route: Arc<Route>, faults:
             Some(_) = connections.join_next() => {}
             accepted = listener.accept() => match accepted {
                 Ok((client, _)) if connections.len() < CONNECTIONS_MAX => {
-                    connections.spawn(forward(client, Arc::clone(&route), faults.clone()));
+                    connections.spawn_boxed(forward(client, Arc::clone(&route), faults.clone()));
                 }
                 Ok(_) => {}
                 Err(_) => tokio::time::sleep(RETRY_DELAY).await,

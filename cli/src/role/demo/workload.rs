@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fairlead_client::etcd::{Client, Error, kv};
+use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -63,7 +64,7 @@ impl Workload {
         let mut writers = JoinSet::new();
         for writer in 0..members.len() * WRITERS_PER_MEMBER {
             let write = write(writer, Arc::clone(&members), Arc::clone(&stats));
-            writers.spawn(stop.clone().run_until_cancelled_owned(write));
+            writers.spawn_boxed(stop.clone().run_until_cancelled_owned(write));
         }
         let shown = Shown { at: Instant::now(), succeeded: 0 };
         Workload { stats, stop, writers, shown }

@@ -137,7 +137,7 @@ async fn serve_store(
     }
     let store = Store::build_with(config, options, Seams::real()).await?.with_client_policy(policy);
     let ready = store.ready();
-    let _notifying = AbortOnDropHandle::new(tokio::spawn(async {
+    let _notifying = AbortOnDropHandle::new(fairlead_task::spawn(async {
         ready.await;
         systemd::notify_ready().await;
     }));

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 
-use fairlead_chaos_tests::cluster::process::{Cluster, Target};
+use fairlead_chaos_tests::cluster::process::{Cluster, PATIENT, Target};
 use fairlead_chaos_tests::page::Page;
 
 use super::message::{base64, fields, grant_permission, key, message, name, password, range, role};
@@ -14,7 +14,7 @@ use crate::node::{PATIENCE, eventually};
 
 async fn three(args: &[&str]) -> (Cluster, Vec<String>) {
     // No test here waits for an election, and a busy machine must not cause one.
-    let args = [args, &["--heartbeat-interval=300", "--election-timeout=3000", "--unsafe-no-fsync"]].concat();
+    let args = [args, &PATIENT, &["--unsafe-no-fsync"]].concat();
     let cluster = start(Target::fairlead().unwrap(), 3, &args).await;
     let urls = cluster.client_urls();
     (cluster, urls)

@@ -82,10 +82,10 @@ impl Collector {
                 Ok::<_, Infallible>(http::Response::new(body))
             }
         });
-        let task = tokio::spawn(async move {
+        let task = fairlead_task::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
                 let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
-                tokio::spawn(server.serve_connection(TokioIo::new(socket), export.clone()));
+                fairlead_task::spawn(server.serve_connection(TokioIo::new(socket), export.clone()));
             }
         });
         Collector { spans, _task: AbortOnDropHandle::new(task) }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use fairlead_chaos_tests::cluster::process::Target;
 use fairlead_client::etcd::{self, kv};
 use fairlead_proto::etcd::etcdserverpb as pb;
+use fairlead_task::SpawnBoxed as _;
 use rustix::process::Signal;
 
 use super::harness::{Server, assert_auth, enable_auth, fairlead, populate, real_etcd, served};
@@ -56,7 +57,7 @@ async fn three_members_move_under_load(signal: Signal) {
 
     let (acknowledged, mut writers) = (Acknowledged::default(), tokio::task::JoinSet::new());
     for (writer, server) in servers.iter().cycle().take(9).enumerate() {
-        writers.spawn(write_until_aborted(server.client(), writer, acknowledged.clone()));
+        writers.spawn_boxed(write_until_aborted(server.client(), writer, acknowledged.clone()));
     }
     let reaches = async |count| assert!(eventually(async || acknowledged.lock().unwrap().len() >= count).await);
     reaches(200).await;

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use fairlead_chaos_tests::cluster::process::{Port, Target};
+use fairlead_chaos_tests::cluster::process::{PATIENT, Port, Target};
 use fairlead_client::etcd::{self, Credentials, kv};
 use fairlead_proto::etcd::authpb::permission::Type;
 use fairlead_proto::etcd::etcdserverpb as pb;
@@ -60,7 +60,7 @@ impl Server {
         // A member that is alone waits for an election at each start. With peers, a slow fsync must not cause one.
         let timing = match count {
             1 => ["--heartbeat-interval=50", "--election-timeout=500"],
-            _ => ["--heartbeat-interval=300", "--election-timeout=3000"],
+            _ => PATIENT,
         };
         let server = |number| Server {
             name: format!("m{number}"),

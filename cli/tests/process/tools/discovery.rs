@@ -19,7 +19,7 @@ const WAITING: &str = "waiting for peers";
 async fn name_server(service: &'static str, ports: Vec<u16>) -> (String, AbortOnDropHandle<()>) {
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap().to_string();
-    let task = tokio::spawn(async move {
+    let task = fairlead_task::spawn(async move {
         let mut buffer = [0; 512];
         while let Ok((length, client)) = socket.recv_from(&mut buffer).await {
             let query = Packet::parse(&buffer[..length]).unwrap();

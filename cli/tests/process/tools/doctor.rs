@@ -27,7 +27,7 @@ async fn a_taken_port_and_a_wrong_clock_are_found_before_the_first_start() {
     let node = Node::new("http", "--data-dir=new/data");
     // It has the member's client port, and responds like a member whose clock is decades behind.
     let listener = TcpListener::bind(("127.0.0.1", node.client_port)).await.unwrap();
-    let _peer = AbortOnDropHandle::new(tokio::spawn(async move {
+    let _peer = AbortOnDropHandle::new(fairlead_task::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let (reader, mut writer) = stream.split();
             let mut lines = BufReader::new(reader).lines();

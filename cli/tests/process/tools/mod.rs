@@ -70,11 +70,13 @@ fn real_etcd(node: &Node) -> Child {
 }
 
 /// A stall of the machine must not cause an election, which would fail a command that is run only once.
-const PATIENT: &str = "--unsafe-no-fsync --heartbeat-interval=300 --election-timeout=3000";
+fn patient() -> String {
+    format!("--unsafe-no-fsync {}", fairlead_chaos_tests::cluster::process::PATIENT.join(" "))
+}
 
 /// The members `m0`, `m1`, … of one cluster, not started yet.
 fn cluster<const N: usize>() -> [Node; N] {
-    let flags = |at| format!("--name=m{at} {PATIENT}");
+    let flags = |at| format!("--name=m{at} {}", patient());
     let mut nodes: [Node; N] = std::array::from_fn(|at| Node::new("http", &flags(at)));
     let members: Vec<_> = nodes.iter().enumerate().map(|(at, node)| format!("m{at}={}", url(node.peer_port))).collect();
     for node in &mut nodes {

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use fairlead_client::etcd::kv;
 use tokio::process::Child;
 
-use super::{PATIENT, cluster, etcdctl, fairlead, finish, real_etcd, url};
+use super::{cluster, etcdctl, fairlead, finish, patient, real_etcd, url};
 use crate::node::{Node, eventually};
 
 fn ours(node: &Node) -> Child {
@@ -26,7 +26,7 @@ async fn replace_a_lost_member(start: fn(&Node) -> Child) {
         command.env("ETCDCTL_ENDPOINTS", &endpoints);
         command
     };
-    let mut new = Node::new("http", PATIENT);
+    let mut new = Node::new("http", &patient());
     for (member, expected) in [("m1", "would lose its quorum"), ("m9", "no member \"m9\"")] {
         let refused = finish(&mut replace(member, new.peer_port, "")).await;
         assert!(refused.status == Some(1) && refused.stderr.contains(expected), "{refused:?}");

@@ -94,12 +94,12 @@ impl Monitors {
             let options = InformerOptions { trim: keep_identity, ..InformerOptions::default() };
             let informer = Informer::new(self.context.client().api(resource).metadata(), options);
             let (running, stop) = (informer.clone(), stop.clone());
-            tokio::spawn(async move { running.run(stop).await });
+            fairlead_task::spawn(async move { running.run(stop).await });
             informer
         };
         let (mut changes, quotas, queue) = (informer.changes(None), self.quotas.clone(), self.queue.clone());
         let name = name.to_owned();
-        tokio::spawn(stop.clone().run_until_cancelled_owned(async move {
+        fairlead_task::spawn(stop.clone().run_until_cancelled_owned(async move {
             while let Some(delta) = changes.next().await {
                 let (may_lower, delay) = match &delta {
                     Delta::Added(_) => (false, CHARGE_DELAY),

@@ -52,7 +52,7 @@ impl Speaker {
                 }
             }
         };
-        Speaker { neighbors, table, task: AbortOnDropHandle::new(tokio::spawn(run)) }
+        Speaker { neighbors, table, task: AbortOnDropHandle::new(fairlead_task::spawn(run)) }
     }
 
     async fn kill(self) {

@@ -131,7 +131,7 @@ impl Speaker {
                     for (address, neighbor) in wanted {
                         running.entry(address).or_insert_with(|| {
                             let (incoming, accepted) = mpsc::channel(1);
-                            let task = tokio::spawn(peer::run(Arc::clone(&shared), address, neighbor, accepted));
+                            let task = fairlead_task::spawn(peer::run(Arc::clone(&shared), address, neighbor, accepted));
                             Running { neighbor, incoming, _task: AbortOnDropHandle::new(task) }
                         });
                     }

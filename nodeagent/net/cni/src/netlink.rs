@@ -75,11 +75,12 @@ impl Netlink {
     /// Connects in the calling thread's network namespace.
     pub fn connect() -> Result<Netlink> {
         let (connection, handle, _) = rtnetlink::new_connection().during("open a netlink socket")?;
-        tokio::spawn(connection);
+        fairlead_task::spawn(connection);
         Ok(Netlink(handle))
     }
 
     /// The interface of this name, if there is one.
+    #[fairlead_task::compiled_once]
     pub async fn link(&self, name: &str) -> Result<Option<LinkMessage>> {
         match self.0.link().get().match_name(name).execute().try_collect::<Vec<_>>().await {
             Err(error) if is_errno(&error, Errno::ENODEV) => Ok(None),
@@ -88,12 +89,14 @@ impl Netlink {
     }
 
     /// The index of an interface that must exist.
+    #[fairlead_task::compiled_once]
     pub async fn index_of(&self, name: &str) -> Result<u32> {
         let link = self.link(name).await?.ok_or_else(|| Error(format!("there is no interface {name}")))?;
         Ok(link.header.index)
     }
 
     /// The index and the MTU of the interface that has this address.
+    #[fairlead_task::compiled_once]
     pub async fn interface_with(&self, address: IpAddr) -> Result<(u32, u32)> {
         let operation = format!("find the interface of {address}");
         let found: Vec<_> =
@@ -106,6 +109,7 @@ impl Netlink {
     }
 
     /// Brings an interface up.
+    #[fairlead_task::compiled_once]
     pub async fn bring_up(&self, index: u32) -> Result<()> {
         self.0
             .link()
@@ -116,6 +120,7 @@ impl Netlink {
     }
 
     /// Adds an address unless the interface has it. One on `lo` is never chosen as the source of outgoing packets.
+    #[fairlead_task::compiled_once]
     pub async fn add_address(&self, index: u32, address: IpNet) -> Result<()> {
         let mut request = self.0.address().add(index, address.addr(), address.prefix_len()).replace();
         // Duplicate address detection would leave an IPv6 address unusable for a second.
@@ -127,6 +132,7 @@ impl Netlink {
     }
 
     /// Removes an address from an interface. Returns whether that had it.
+    #[fairlead_task::compiled_once]
     pub async fn remove_address(&self, index: u32, address: IpAddr) -> Result<bool> {
         let operation = format!("remove the address {address}");
         let found: Vec<_> = self
@@ -146,11 +152,13 @@ impl Netlink {
     }
 
     /// Adds a route, in place of one with the same destination and metric.
+    #[fairlead_task::compiled_once]
     pub async fn set_route(&self, route: RouteMessage) -> std::result::Result<(), rtnetlink::Error> {
         self.0.route().add(route).replace().execute().await
     }
 
     /// The routes of both families that are marked with [`PROTOCOL`].
+    #[fairlead_task::compiled_once]
     pub async fn own_routes(&self) -> Result<Vec<RouteMessage>> {
         let routes = self.0.route().get(RouteMessage::default()).execute();
         let own = routes.try_filter(|route| std::future::ready(route.header.protocol == PROTOCOL));
@@ -158,6 +166,7 @@ impl Netlink {
     }
 
     /// Removes a route that [`Netlink::own_routes`] has returned, unless it is gone.
+    #[fairlead_task::compiled_once]
     pub async fn remove_route(&self, mut route: RouteMessage) -> Result<()> {
         // The kernel reports flags, such as that the link is down, that it rejects in a request.
         route.header.flags = Default::default();
@@ -166,6 +175,7 @@ impl Netlink {
 }
 
 /// Removes an interface of the calling thread's network namespace, unless it is gone.
+#[fairlead_task::compiled_once]
 pub async fn remove_link(name: &str) -> Result<()> {
     let (name, runtime) = (name.to_owned(), tokio::runtime::Handle::current());
     // The kernel does the work inside the system call, and it takes tens of milliseconds.

@@ -41,7 +41,7 @@ fn start(upstreams: &[SocketAddr], upstream_timeout: Duration) -> Fixture {
     let config = Config { upstream_timeout, ..Config::new(vec![LOOPBACK], "Cluster.Local.", upstreams.to_vec()) };
     let (server, context) = (Server::bind(config).unwrap(), Context::new(api.client(1), CancellationToken::new()));
     let address = server.addresses()[0];
-    tokio::spawn(async move { server.run(&context).await });
+    fairlead_task::spawn(async move { server.run(&context).await });
     Fixture { api, address }
 }
 
@@ -146,7 +146,7 @@ async fn upstream() -> (SocketAddr, Arc<Mutex<Vec<String>>>) {
     };
     let (address, asked) = (udp.local_addr().unwrap(), Arc::new(Mutex::new(Vec::new())));
     let names = asked.clone();
-    tokio::spawn(async move {
+    fairlead_task::spawn(async move {
         let mut buffer = [0; 512];
         while let Ok((length, client)) = udp.recv_from(&mut buffer).await {
             names.lock().unwrap().push(Packet::parse(&buffer[..length]).unwrap().questions[0].qname.to_string());
@@ -157,7 +157,7 @@ async fn upstream() -> (SocketAddr, Arc<Mutex<Vec<String>>>) {
             }
         }
     });
-    tokio::spawn(async move {
+    fairlead_task::spawn(async move {
         while let Ok((mut stream, _)) = tcp.accept().await {
             let response = mock_response(&read_message(&mut stream).await.unwrap(), Transport::Tcp);
             write_message(&mut stream, &response.unwrap()).await.unwrap();
@@ -288,7 +288,7 @@ async fn a_slice_that_changes_its_service_leaves_the_old_one() {
 async fn forwarding_fails_over_and_caches_all_but_failures() {
     let (silent, (address, asked)) = (UdpSocket::bind(LOOPBACK).await.unwrap(), upstream().await);
     let dns = start(&[silent.local_addr().unwrap(), address], SKIPPED_TIMEOUT);
-    tokio::spawn(async move {
+    fairlead_task::spawn(async move {
         while silent.recv(&mut [0; 512]).await.is_ok() {
             skip_timeout().await;
         }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use fairlead_client::cache::Key;
 use fairlead_client::controller::Context;
 use fairlead_services::{service_of, slices_of};
+use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::core_v1::Service;
 use fairlead_typed::discovery_v1::EndpointSlice;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
@@ -74,11 +75,12 @@ impl Server {
     }
 
     /// Serves until the context shuts down. Cluster names get SERVFAIL until the informers have synced.
+    #[fairlead_task::compiled_once]
     pub async fn run(self, context: &Context) {
         let mut tasks = JoinSet::new();
         for (udp, tcp) in self.sockets {
-            tasks.spawn(serve_udp(Arc::new(udp), self.resolver.clone()));
-            tasks.spawn(serve_tcp(tcp, self.resolver.clone()));
+            tasks.spawn_boxed(serve_udp(Arc::new(udp), self.resolver.clone()));
+            tasks.spawn_boxed(serve_tcp(tcp, self.resolver.clone()));
         }
         context.shutdown().run_until_cancelled(follow(context, &self.domain, &self.resolver)).await;
         tasks.shutdown().await;
@@ -143,7 +145,7 @@ async fn serve_udp(socket: Arc<UdpSocket>, resolver: Arc<Resolver>) {
             while forwards.try_join_next().is_some() {}
             if forwards.len() < FORWARDS_MAX {
                 let (message, socket, resolver) = (buffer[..length].to_vec(), socket.clone(), resolver.clone());
-                forwards.spawn(async move {
+                forwards.spawn_boxed(async move {
                     drop(socket.send_to(&resolver.forward(&message, Transport::Udp).await, client).await);
                 });
                 continue;
@@ -161,7 +163,7 @@ async fn serve_tcp(listener: TcpListener, resolver: Arc<Resolver>) {
         tokio::select! {
             Some(_) = connections.join_next() => {}
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                Ok((stream, _)) => drop(connections.spawn(serve_connection(stream, resolver.clone()))),
+                Ok((stream, _)) => drop(connections.spawn_boxed(serve_connection(stream, resolver.clone()))),
                 Err(error) => {
                     tracing::warn!(%error, "failed to accept a DNS connection");
                     tokio::time::sleep(Duration::from_secs(1)).await;

@@ -91,7 +91,7 @@ fn watch(client: &Client, key: &Key, changed: Arc<Notify>) -> Watch {
     let api = Api::<Secret>::new(client).within(key.namespace());
     let informer = Informer::new(&api, InformerOptions { selection, ..InformerOptions::default() });
     let (running, mut changes) = (informer.clone(), informer.changes(None));
-    let task = tokio::spawn(async move {
+    let task = fairlead_task::spawn(async move {
         let notify = async {
             running.synced().await;
             changed.notify_one();

@@ -39,6 +39,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 ///
 /// # Errors
 /// If the ports in `config` are invalid, or threads cannot be started.
+#[fairlead_task::compiled_once]
 pub async fn run(config: Config, context: &Context) -> Result<(), Error> {
     if config.http_port == config.https_port || config.http_port == 0 || config.https_port == 0 {
         return Err(Error::Ports(config.http_port, config.https_port));

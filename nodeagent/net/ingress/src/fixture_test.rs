@@ -16,6 +16,7 @@ use fairlead_client::fake;
 use fairlead_client::rest::Resource;
 use fairlead_client::typed::resource;
 use fairlead_http::{Body, Stream, client, server};
+use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::Kind;
 use fairlead_typed::core_v1::{Event, Namespace, Node, Secret, Service};
 use fairlead_typed::discovery_v1::EndpointSlice;
@@ -146,7 +147,7 @@ impl Cluster {
             Config { address: ip.into(), http_port: HTTP, https_port: HTTPS, workers: 1, ..Config::new(node) };
         adjust(&mut config);
         let context = Context::new(self.0.client(1), stop.clone());
-        Proxy { ip, stop, task: tokio::spawn(async move { crate::run(config, &context).await }) }
+        Proxy { ip, stop, task: fairlead_task::spawn(async move { crate::run(config, &context).await }) }
     }
 }
 
@@ -164,7 +165,7 @@ impl Backend {
         let (connections, requests) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
         let (address, accepted, served) = (listener.local_addr().unwrap(), connections.clone(), requests.clone());
         let name: Arc<str> = name.into();
-        let task = tokio::spawn(async move {
+        let task = fairlead_task::spawn(async move {
             let mut tasks = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
                 accepted.fetch_add(1, Relaxed);
@@ -173,7 +174,7 @@ impl Backend {
                     served.fetch_add(1, Relaxed);
                     describe(name.clone(), request)
                 });
-                tasks.spawn(server::Server::default().serve(Box::new(stream), service));
+                tasks.spawn_boxed(server::Server::default().serve(Box::new(stream), service));
             }
         });
         Backend { address, connections, requests, _task: AbortOnDropHandle::new(task) }
@@ -184,7 +185,7 @@ async fn describe(name: Arc<str>, mut request: Request<Incoming>) -> Result<Resp
     if let Some(key) = request.headers().get(header::SEC_WEBSOCKET_KEY) {
         let response = Response::builder().status(101).header("connection", "upgrade").header("upgrade", "websocket");
         let response = response.header("sec-websocket-accept", derive_accept_key(key.as_bytes()));
-        tokio::spawn(async move {
+        fairlead_task::spawn(async move {
             let io = TokioIo::new(hyper::upgrade::on(&mut request).await.unwrap());
             let mut socket = WebSocketStream::from_raw_socket(io, Role::Server, None).await;
             while let Some(Ok(message)) = socket.next().await {
@@ -230,11 +231,11 @@ impl Connection {
     ) -> Connection {
         if is_http2 {
             let (sender, connection) = client::http2(Box::new(stream)).await.unwrap();
-            tokio::spawn(connection);
+            fairlead_task::spawn(connection);
             return Connection::Http2(sender);
         }
         let (sender, connection) = client::http1(Box::new(stream)).await.unwrap();
-        tokio::spawn(connection);
+        fairlead_task::spawn(connection);
         Connection::Http1(sender)
     }
 

@@ -53,7 +53,7 @@ impl Cluster {
 async fn scripted(response: &'static str, closes: bool) -> (SocketAddr, Arc<AtomicUsize>) {
     let (listener, requests) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::new(AtomicUsize::new(0)));
     let (address, counter) = (listener.local_addr().unwrap(), requests.clone());
-    tokio::spawn(async move {
+    fairlead_task::spawn(async move {
         let mut stalled = Vec::new();
         while let Ok((mut stream, _)) = listener.accept().await {
             assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
@@ -298,7 +298,7 @@ async fn a_rolling_update_under_load_fails_no_request() {
         (cluster.start("n", |config| config.workers = 2), CancellationToken::new(), Vec::new());
     for is_http2 in [false, false, false, true] {
         let (mut client, stop) = (Connection::new(proxy.tcp(HTTP).await, is_http2).await, stop.clone());
-        clients.push(tokio::spawn(async move {
+        clients.push(fairlead_task::spawn(async move {
             while !stop.is_cancelled() {
                 assert_eq!(client.send("x.test/", "").await.status, 200);
             }
@@ -382,7 +382,7 @@ async fn connections_beyond_the_limit_wait() {
     cluster.catch_all("a");
     let proxy = cluster.start("n", |config| config.connections_max = 1);
     let (mut first, mut second) = (proxy.http().await, proxy.http().await);
-    let waiting = tokio::spawn(async move { second.source("x.test/").await });
+    let waiting = fairlead_task::spawn(async move { second.source("x.test/").await });
     for _ in 0..20 {
         assert_eq!(first.source("x.test/").await, "a");
     }
@@ -398,7 +398,7 @@ async fn backend_connections_beyond_the_limit_get_503() {
     cluster.catch_all("a");
     let proxy = cluster.start("n", |config| config.connections_max = 1);
     let Connection::Http2(sender) = Connection::new(proxy.tcp(HTTP).await, true).await else { unreachable!() };
-    let hang = |mut client: Connection| tokio::spawn(async move { client.source("x.test/hang").await });
+    let hang = |mut client: Connection| fairlead_task::spawn(async move { client.source("x.test/hang").await });
     let hanging = [(); 2].map(|()| hang(Connection::Http2(sender.clone())));
     until(2, async || backend.requests.load(Relaxed)).await;
     let mut client = Connection::Http2(sender);

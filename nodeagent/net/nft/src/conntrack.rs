@@ -76,5 +76,5 @@ pub async fn delete(mut is_stale: impl FnMut(&Flow) -> bool + Send + 'static) ->
         }
         Ok(stale.len())
     };
-    tokio::task::spawn_blocking(work).await?
+    fairlead_task::spawn_blocking(work).await?
 }

@@ -158,7 +158,7 @@ impl Namespace {
             let (tcp, udp) =
                 (TcpListener::from_std(tcp).expect("a runtime"), UdpSocket::from_std(udp).expect("a runtime"));
             let name = name.to_owned();
-            tokio::spawn(async move {
+            fairlead_task::spawn(async move {
                 let reply = |client: SocketAddr| format!("{name} {}", client.ip().to_canonical());
                 let mut buffer = [0; 16];
                 loop {

@@ -100,6 +100,7 @@ impl Table {
     /// # Errors
     /// If the full sync fails. The kernel then has its previous rules, and the next commit is a full sync, as it is after
     /// this future was dropped.
+    #[fairlead_task::compiled_once]
     pub async fn commit(&mut self) -> Result<Commit, Error> {
         let (table, desired) = (self.name, &self.desired);
         let commit = 'commit: {
@@ -114,7 +115,7 @@ impl Table {
                     Err(error) => tracing::warn!(table, %error, "cannot update an nftables table; rewriting it"),
                 }
             }
-            if let Ok(Ok(Some(existing))) = tokio::task::spawn_blocking(move || inventory::read(table)).await {
+            if let Ok(Ok(Some(existing))) = fairlead_task::spawn_blocking(move || inventory::read(table)).await {
                 match run(&script::full(table, desired, Some(&existing))).await {
                     Ok(()) => break 'commit Commit::Full,
                     Err(error) => tracing::warn!(table, %error, "cannot reuse an nftables table; recreating it"),
@@ -131,6 +132,7 @@ impl Table {
     /// If not, returns false and makes the next commit a full sync. It does not notice a change to a single element.
     ///
     /// Call it right after a commit: with uncommitted changes it checks nothing.
+    #[fairlead_task::compiled_once]
     pub async fn verify(&mut self) -> bool {
         let Some(journal) = &self.journal else { return false };
         let generation = inventory::generation().ok();
@@ -157,7 +159,7 @@ impl Table {
             }
             Ok(true)
         };
-        match tokio::task::spawn_blocking(check).await.map_err(io::Error::from).flatten() {
+        match fairlead_task::spawn_blocking(check).await.map_err(io::Error::from).flatten() {
             Ok(true) => self.verified = generation,
             Ok(false) => {
                 tracing::warn!(table, "another program changed an nftables table; rewriting it");

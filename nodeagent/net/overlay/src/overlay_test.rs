@@ -47,7 +47,8 @@ fn each_backend_carries_pod_traffic_without_nat_and_replaces_the_one_before() {
                 assert_eq!(overlay.apply(routes, true).await.unwrap(), [""; 0], "{encapsulation:?}");
                 let relay = &mut relays[usize::from(number) - 1];
                 if overlay.is_in_user_space() && relay.is_none() {
-                    *relay = Some(tokio::spawn(Relay::attach([198, 18, 0, number].into()).await.unwrap().run()));
+                    *relay =
+                        Some(fairlead_task::spawn(Relay::attach([198, 18, 0, number].into()).await.unwrap().run()));
                 }
                 overlay
             })

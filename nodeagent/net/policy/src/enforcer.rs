@@ -104,6 +104,7 @@ impl Enforcer {
     }
 
     /// Keeps the rules up to date until the context shuts down. Failures are logged and retried.
+    #[fairlead_task::compiled_once]
     pub async fn run(mut self) {
         let (shutdown, pods) = (self.context.shutdown().clone(), self.pods.clone());
         tokio::join!(pods.run(shutdown.clone()), shutdown.run_until_cancelled(self.follow()));

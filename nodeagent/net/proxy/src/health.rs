@@ -101,7 +101,7 @@ impl HealthChecks {
                     let (key, ready, health) = (key.clone(), port.ready.subscribe(), health.subscribe());
                     let respond = move |_: &str| respond(&key, *ready.borrow(), health.borrow().is_live());
                     let serve = server::serve(listener, move |local| is_open(&networks.borrow(), local), respond);
-                    port.task = Some(AbortOnDropHandle::new(tokio::spawn(serve)));
+                    port.task = Some(AbortOnDropHandle::new(fairlead_task::spawn(serve)));
                 }
                 Err(error) if is_new => {
                     failures.push((key.clone(), format!("cannot listen on health check port {number}: {error}")));

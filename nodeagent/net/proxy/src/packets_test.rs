@@ -94,7 +94,7 @@ impl Lab {
         let context = Context::new(self.cluster.client(), CancellationToken::new());
         let proxy = Proxy::new(config, &context);
         let health = proxy.health.subscribe();
-        self.running = Some((context.shutdown().clone(), tokio::spawn(proxy.run()), health));
+        self.running = Some((context.shutdown().clone(), fairlead_task::spawn(proxy.run()), health));
     }
 
     async fn stop(&mut self) {

@@ -102,6 +102,7 @@ impl Proxy {
     }
 
     /// Keeps the rules up to date until the context shuts down. Failures are logged and retried.
+    #[fairlead_task::compiled_once]
     pub async fn run(mut self) {
         let shutdown = self.context.shutdown().clone();
         shutdown.run_until_cancelled(self.follow()).await;

@@ -9,6 +9,7 @@ use fairlead_client::rest::{self, Client, Options, chain};
 use fairlead_cni::netlink::{LOOPBACK, Netlink};
 use fairlead_cni::{During as _, Result};
 use fairlead_overlay::Relay;
+use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::core_v1::{Node, Service};
 use fairlead_typed::discovery_v1::EndpointSlice;
 use fairlead_typed::networking_v1::{Ingress, IngressClass};
@@ -145,7 +146,7 @@ async fn accept(
         tokio::select! {
             Some(_) = clients.join_next() => {}
             accepted = listener.accept(), if clients.len() < CLIENTS_MAX => match accepted {
-                Ok((stream, _)) => drop(clients.spawn(control::report(stream, report(), status.subscribe()))),
+                Ok((stream, _)) => drop(clients.spawn_boxed(control::report(stream, report(), status.subscribe()))),
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection on the data plane's socket");
                     sleep(CHECK_INTERVAL).await;

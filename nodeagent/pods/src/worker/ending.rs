@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::{InstantExt as _, Kind as _};
 use fairlead_volume::blocking;
 use tokio::sync::watch;
@@ -103,7 +104,7 @@ impl Worker {
         }
         sidecars.sort_by_key(|target| order(&target.name));
         let deadline = ending.deadline.subscribe();
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             stop_all(others, sidecars, deadline).await;
             Done::Stop(Vec::new())
         });

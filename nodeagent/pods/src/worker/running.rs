@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::InstantExt as _;
 use tokio::time::Instant;
 
@@ -94,7 +95,7 @@ impl Worker {
         self.volumes.is_syncing = true;
         let (state, pod, node) = (self.volumes.state.clone(), self.pod.clone(), self.shared.node());
         let ending = self.ending_began.clone();
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             let mut volumes = state.lock().await;
             let failures = ending.run_until_cancelled(volumes.sync(&pod, node.as_deref())).await.unwrap_or_default();
             volumes.settled().await;
@@ -122,7 +123,7 @@ impl Worker {
             probe.and_then(|probe| probe.termination_grace_period_seconds()).map_or(grace_of(&self.pod), seconds);
         let grace = if instance.is_superseded { Duration::ZERO } else { grace };
         let ending = self.ending_began.clone();
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             ending.run_until_cancelled(stop_within(&target, &message, grace)).await;
             Done::Stop(vec![instance.id])
         });
@@ -181,10 +182,10 @@ impl Worker {
             ending: self.ending_began.clone(),
         };
         match &starting {
-            Starting::Sandbox => self.tasks.spawn(async move { Done::Sandbox(launch.sandbox().await) }),
+            Starting::Sandbox => self.tasks.spawn_boxed(async move { Done::Sandbox(launch.sandbox().await) }),
             Starting::Container(start) => {
                 let start = start.clone();
-                self.tasks.spawn(async move {
+                self.tasks.spawn_boxed(async move {
                     let result = launch.container(&start).await;
                     Done::Start(start, result)
                 })

@@ -84,10 +84,12 @@ async fn run(args: &[String], directory: Result<&Path, String>) -> ExitCode {
             {
                 Err(reason) => skipped.push((name, reason)),
                 Ok(backend) => {
-                    let outcome =
-                        tokio::spawn(tokio::time::timeout(CASE_TIMEOUT, case(Fixture::new(backend.clone(), name))))
-                            .await;
-                    let cleaned = tokio::spawn(backend.clone().remove_pods()).await;
+                    let outcome = fairlead_task::spawn(tokio::time::timeout(
+                        CASE_TIMEOUT,
+                        case(Fixture::new(backend.clone(), name)),
+                    ))
+                    .await;
+                    let cleaned = fairlead_task::spawn(backend.clone().remove_pods()).await;
                     passed = matches!(outcome, Ok(Ok(()))) && cleaned.is_ok();
                 }
             }

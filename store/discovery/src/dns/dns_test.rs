@@ -1,5 +1,6 @@
 //! The resolver against name servers of the test's own on loopback.
 
+use fairlead_task::SpawnBoxed as _;
 use simple_dns::ResourceRecord;
 use simple_dns::rdata::SRV;
 use tokio::net::TcpListener;
@@ -27,7 +28,7 @@ fn response(query: &[u8], rcode: RCODE, hosts: &[&str]) -> Vec<u8> {
 /// Sends the datagrams that `respond` returns for each query.
 fn serve(tasks: &mut JoinSet<()>, socket: UdpSocket, respond: fn(&[u8]) -> Vec<Vec<u8>>) -> SocketAddr {
     let address = socket.local_addr().unwrap();
-    tasks.spawn(async move {
+    tasks.spawn_boxed(async move {
         let mut query = [0; 512];
         while let Ok((length, client)) = socket.recv_from(&mut query).await {
             for datagram in respond(&query[..length]) {
@@ -87,7 +88,7 @@ async fn a_truncated_response_is_fetched_over_tcp() {
         cut.pop();
         vec![cut]
     });
-    tasks.spawn(async move {
+    tasks.spawn_boxed(async move {
         let (mut stream, _) = listener.accept().await.unwrap();
         let mut query = vec![0; stream.read_u16().await.unwrap().into()];
         stream.read_exact(&mut query).await.unwrap();

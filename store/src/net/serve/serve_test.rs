@@ -63,7 +63,7 @@ async fn a_full_listener_serves_again_when_a_connection_ends() {
     let first = dial(&served).await;
     served.connections(1).await;
     let second = dial(&served).await; // in the kernel's backlog
-    let waiting = tokio::spawn(get_path(second, "/"));
+    let waiting = fairlead_task::spawn(get_path(second, "/"));
     assert!(
         tokio::time::timeout(Duration::from_millis(100), async {
             while !waiting.is_finished() {

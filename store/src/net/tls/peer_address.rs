@@ -45,7 +45,7 @@ impl Resolver for SystemResolver {
     }
 
     async fn name(&self, address: IpAddr) -> Option<String> {
-        tokio::task::spawn_blocking(move || dns_lookup::lookup_addr(&address)).await.ok()?.ok()
+        fairlead_task::spawn_blocking(move || dns_lookup::lookup_addr(&address)).await.ok()?.ok()
     }
 }
 

@@ -56,7 +56,7 @@ impl<T: Send + Sync + 'static> Reloading<T> {
     /// The value of the files as they are now. Looks at the file system on a blocking thread.
     pub(super) async fn current(self: &Arc<Self>) -> Arc<T> {
         let this = Arc::clone(self);
-        match tokio::task::spawn_blocking(move || this.refreshed()).await {
+        match fairlead_task::spawn_blocking(move || this.refreshed()).await {
             Ok(value) => value,
             // The runtime is ending, or the build panicked: what was good goes on.
             Err(_) => self.last(),

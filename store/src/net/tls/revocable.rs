@@ -49,7 +49,7 @@ impl<I> Revocable<I> {
     ) {
         let (mut reject, rejection) = oneshot::channel();
         self.rejection = Some(rejection);
-        tokio::spawn(async move {
+        fairlead_task::spawn(async move {
             tokio::select! {
                 () = reject.closed() => {}
                 error = rejected(&files, accepted_by, &chain) => {

@@ -70,7 +70,7 @@ impl Host {
 
     fn carry_body(&self, link: (usize, usize), path: &str, mut body: Body) -> Body {
         let (sender, frames) = mpsc::unbounded_channel();
-        tokio::spawn(async move {
+        fairlead_task::spawn(async move {
             while let Some(frame) =
                 tokio::select! { biased; () = sender.closed() => None, frame = body.frame() => frame }
             {
@@ -245,7 +245,7 @@ impl Cluster {
         };
         let store = Store::build_with(member.config.clone(), member.options.clone(), seams).await?;
         member.stop = CancellationToken::new();
-        member.task = Some(tokio::spawn(store.run(member.stop.clone())));
+        member.task = Some(fairlead_task::spawn(store.run(member.stop.clone())));
         Ok(())
     }
 

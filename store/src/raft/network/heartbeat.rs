@@ -7,6 +7,7 @@
 use std::future::Future;
 use std::time::Duration;
 
+use fairlead_task::SpawnBoxed as _;
 use openraft::errors::RPCError;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -42,7 +43,7 @@ impl Heartbeats {
         self.sequence += 1;
         let (sequence, began) = (self.sequence, Instant::now());
         if self.calls.len() < CALLS_MAX {
-            self.calls.spawn(async move {
+            self.calls.spawn_boxed(async move {
                 let response = call.await;
                 (sequence, Instant::now(), response)
             });

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_proto::peer::{Frame, ReadReply, ReadRequest, read_reply::Value};
+use fairlead_task::SpawnBoxed as _;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, timeout};
@@ -79,13 +80,13 @@ impl Transport for ReadLinks {
         if link.contact.version() >= version::READ_STREAM {
             let (requests, outgoing) = mpsc::channel(REQUESTS_MAX);
             let sent = requests.try_send(request).is_ok();
-            let task = self.tasks.spawn(stream(peers, peer, outgoing, events));
+            let task = self.tasks.spawn_boxed(stream(peers, peer, outgoing, events));
             link.stream = Some(Stream { requests, opened: Instant::now(), task });
             return sent;
         }
         let Ok(permit) = Arc::clone(&link.calls).try_acquire_owned() else { return false };
         let deadline = self.deadline;
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             let event = timeout(deadline, call(&peers, peer, request)).await.ok().flatten();
             events.send(event.unwrap_or(Event::Failed { peer, round: request.round })).await.ok();
             drop(permit);

@@ -45,7 +45,7 @@ pub(super) async fn send(
     let label = format!("{target:x}");
     network.snapshot_send_inflights_total.with_label_values(&[&label]).inc();
     let started = std::time::Instant::now();
-    let writer = tokio::spawn(simulated::blocking(move || write(&exporter, &vote, frames)));
+    let writer = fairlead_task::spawn(simulated::blocking(move || write(&exporter, &vote, frames)));
     let install = async {
         let reply = client.install(ReceiverStream::new(outgoing)).await.map_err(|status| failed(status.message()))?;
         let vote = wire::decode_vote(reply.into_inner().body).map_err(failed)?;

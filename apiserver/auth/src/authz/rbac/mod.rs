@@ -170,7 +170,7 @@ pub mod testing {
         create(objects, yaml).await;
         let rbac = Arc::new(Rbac::default());
         let (followed, objects) = (Arc::clone(&rbac), objects.clone());
-        tokio::spawn(async move { followed.follow(&objects, &CancellationToken::new()).await });
+        fairlead_task::spawn(async move { followed.follow(&objects, &CancellationToken::new()).await });
         rbac.ready().await;
         rbac
     }

@@ -92,7 +92,7 @@ async fn contended(env: Env) -> Result<(), Failure> {
     env.create("a", "", 0).await?;
     let increments = (0..TASKS).map(|_| {
         let env = env.clone();
-        tokio::spawn(async move {
+        fairlead_task::spawn(async move {
             for _ in 0..EACH {
                 let more = |current: Option<&Arc<Object>>| {
                     let n = current.map_or(0, |object| number(object)) + 1;

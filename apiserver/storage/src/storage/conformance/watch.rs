@@ -227,7 +227,7 @@ async fn list_then_watch(env: Env) -> Result<(), Failure> {
     env.create("a", "", 0).await?;
     let writer = {
         let env = env.clone();
-        tokio::spawn(async move {
+        fairlead_task::spawn(async move {
             for n in 1..=WRITES {
                 env.put("a", "", n).await?;
             }

@@ -281,7 +281,7 @@ async fn a_cache_opens_what_it_could_not_once_the_key_is_there() {
         (world.encryption.of(&GroupResource::of("", "things")), Collection::new("/registry", "things"));
     let backend = Arc::new(world.memory.clone());
     let (cache, feed) = Cacher::new(backend, Arc::new(Sealed(seal)), things.clone(), cacher::Config::default());
-    let feed = tokio::spawn(feed.run(CancellationToken::new()));
+    let feed = fairlead_task::spawn(feed.run(CancellationToken::new()));
     let list = ListOptions::new(things.everything(), At::Any);
     assert!(matches!(cache.list(&list).await, Err(Error::Undecodable(_))));
     world.encryption.replace(keys(&format!("{ONE}, {TWO}")).as_bytes()).unwrap();

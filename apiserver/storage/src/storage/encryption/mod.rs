@@ -215,6 +215,7 @@ impl Encryption {
     }
 
     /// Keeps up with all key management services, until `end`.
+    #[fairlead_task::compiled_once]
     pub async fn follow(&self, end: CancellationToken) {
         let mut files = self.files.subscribe();
         loop {

@@ -85,10 +85,10 @@ async fn apiserver(name: &'static str, serving: &Identity, seen: Arc<Seen>) -> S
     let config = Arc::new(config);
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap();
-    tokio::spawn(async move {
+    fairlead_task::spawn(async move {
         while let Ok((tcp, _)) = socket.accept().await {
             let (config, seen) = (config.clone(), seen.clone());
-            tokio::spawn(async move {
+            fairlead_task::spawn(async move {
                 let Ok((stream, session)) = tls::accept(config, Box::new(tcp)).await else { return };
                 let leaf = session.peer_certificates.first().map(|leaf| Certificate::from_der(leaf).unwrap());
                 let caller = format!("{name} {}", leaf.as_ref().map_or("anonymous", Certificate::common_name));
@@ -155,10 +155,10 @@ impl Rig {
         let (io, _) = tls::connect(Arc::new(config), ServerName::from(self.address.ip()), tcp).await?;
         let (sender, task) = if protocol == b"h2" {
             let (sender, connection) = client::http2(io).await.unwrap();
-            (Sender::Http2(sender), tokio::spawn(connection))
+            (Sender::Http2(sender), fairlead_task::spawn(connection))
         } else {
             let (sender, connection) = client::http1(io).await.unwrap();
-            (Sender::Http1(AsyncMutex::new(sender)), tokio::spawn(connection))
+            (Sender::Http1(AsyncMutex::new(sender)), fairlead_task::spawn(connection))
         };
         Ok(Client { sender, task })
     }

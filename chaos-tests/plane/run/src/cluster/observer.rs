@@ -10,6 +10,7 @@ use fairlead_client::etcd::mvccpb::event::EventType;
 use fairlead_client::etcd::{Client, Options, Update, kv, mvccpb};
 use fairlead_plane_history::{Change, Event, Key, Object, Restore};
 use fairlead_plane_proxy::digest_stored;
+use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -62,7 +63,7 @@ impl Observer {
     pub(crate) async fn resume(&self) {
         let mut watches = self.watches.lock().await;
         for member in self.client.endpoints().filter_map(|endpoint| self.client.only(endpoint)) {
-            watches.spawn(follow(member, Arc::clone(&self.state), self.recorder.clone()));
+            watches.spawn_boxed(follow(member, Arc::clone(&self.state), self.recorder.clone()));
         }
     }
 

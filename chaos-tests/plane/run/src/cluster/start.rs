@@ -9,6 +9,7 @@ use std::time::Duration;
 use fairlead_chaos_tests::cluster::process::{Member, Port, State};
 use fairlead_plane_history::{Header, Phase, ProcessInfo, Recorder};
 use fairlead_plane_proxy::Proxy;
+use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 
 use super::{
@@ -90,7 +91,7 @@ impl Cluster {
             listeners: tokio::sync::Mutex::new(listeners),
         };
         cluster.start_components().await?;
-        cluster.monitor.spawn(monitor::monitor(Arc::clone(&cluster.parts)));
+        cluster.monitor.spawn_boxed(monitor::monitor(Arc::clone(&cluster.parts)));
         Ok(cluster)
     }
 

@@ -97,7 +97,7 @@ impl Fabric {
         labelled.metadata_mut().set_labels([("service.kubernetes.io/service-proxy-name", "fairlead-dev")]);
         let (services, patch) = (Api::<Service>::new(admin).within("default"), Patch::Merge(labelled.fields.clone()));
         services.patch("kubernetes", &patch).await.context("cannot label the Service kubernetes")?;
-        let rights = tokio::spawn(fairlead_net::prepare_cluster(admin.clone()));
+        let rights = fairlead_task::spawn(fairlead_net::prepare_cluster(admin.clone()));
         let _tasks = [rights, start_load_balancers(kubeconfig)?].map(AbortOnDropHandle::new);
         Ok(Fabric { namespace, args: args.clone(), nodes, ingress, _tasks })
     }
@@ -141,7 +141,7 @@ fn start_load_balancers(kubeconfig: &Path) -> anyhow::Result<tokio::task::JoinHa
     (config.common.serving.port, config.common.leader_election.enabled) = (0, false);
     config.pool = LOAD_BALANCER_POOL.parse().map_err(anyhow::Error::msg)?;
     let manager = fairlead_cloud::Manager::build(config).context("cannot start the cloud controllers")?;
-    Ok(tokio::spawn(async move {
+    Ok(fairlead_task::spawn(async move {
         let stop = CancellationToken::new();
         let _stop_when_dropped = stop.clone().drop_guard();
         if let Err(error) = manager.run(stop).await {

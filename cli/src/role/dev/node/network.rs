@@ -81,7 +81,7 @@ pub(super) async fn set_up(host: &Host, apiserver: u16, agent: &mut Command) -> 
 
 async fn configure_loopback() -> anyhow::Result<()> {
     let (connection, netlink, _) = rtnetlink::new_connection()?;
-    let _connection = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(connection));
+    let _connection = tokio_util::task::AbortOnDropHandle::new(fairlead_task::spawn(connection));
     netlink.link().set(rtnetlink::LinkUnspec::new_with_index(LOOPBACK_INDEX).up().build()).execute().await?;
     netlink.address().add(LOOPBACK_INDEX, KUBERNETES_SERVICE.0.into(), 32).execute().await?;
     Ok(())
@@ -97,7 +97,7 @@ where
     F: Future<Output = io::Result<()>> + Send + 'static,
 {
     let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    tokio::spawn(async move {
+    fairlead_task::spawn(async move {
         loop {
             let Ok((client, _)) = listener.accept().await else {
                 tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
@@ -105,7 +105,7 @@ where
             };
             if let Ok(slot) = Arc::clone(&slots).try_acquire_owned() {
                 let connection = handle(client);
-                tokio::spawn(async move { drop((connection.await, slot)) });
+                fairlead_task::spawn(async move { drop((connection.await, slot)) });
             }
         }
     });

@@ -71,7 +71,7 @@ impl Proxy {
         let tunnel = (request.method() == Method::CONNECT).then(|| hyper::upgrade::on(&mut request));
         match (&upstream, tunnel) {
             (None, Some(client)) => {
-                tokio::spawn(copy(client, server));
+                fairlead_task::spawn(copy(client, server));
                 Ok(Response::new(Body::empty()))
             }
             (None, None) => {
@@ -82,7 +82,7 @@ impl Proxy {
                 request.headers_mut().extend(upstream.basic_auth().map(|value| (PROXY_AUTHORIZATION, value.clone())));
                 let mut response = send(server, request).await?;
                 if let Some(client) = tunnel.filter(|_| response.status().is_success()) {
-                    tokio::spawn(copy(client, TokioIo::new(hyper::upgrade::on(&mut response).await?)));
+                    fairlead_task::spawn(copy(client, TokioIo::new(hyper::upgrade::on(&mut response).await?)));
                 }
                 Ok(response.map(Body::new))
             }
@@ -92,7 +92,7 @@ impl Proxy {
 
 async fn send(server: TcpStream, request: Request<Incoming>) -> hyper::Result<Response<Incoming>> {
     let (mut sender, connection) = fairlead_http::client::http1(Box::new(server)).await?;
-    tokio::spawn(connection);
+    fairlead_task::spawn(connection);
     sender.send_request(request.map(Body::new)).await
 }
 

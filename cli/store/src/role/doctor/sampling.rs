@@ -60,7 +60,7 @@ async fn connect(url: &Url, connection: &Connection) -> anyhow::Result<(Stream, 
 async fn measure(url: &Url, connection: &Connection) -> anyhow::Result<Sample> {
     let (stream, certificate) = connect(url, connection).await?;
     let (mut sender, driver) = client::http1(stream).await?;
-    let _driver = AbortOnDropHandle::new(tokio::spawn(driver));
+    let _driver = AbortOnDropHandle::new(fairlead_task::spawn(driver));
     let now = || jiff::Timestamp::now().as_millisecond();
     let (begun, mut round_trips, mut offset) = (Instant::now(), Vec::new(), None::<Offset>);
     while round_trips.len() < 3 || begun.elapsed() < SPAN {

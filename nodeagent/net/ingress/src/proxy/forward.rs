@@ -89,7 +89,7 @@ async fn forward(client: &Arc<Client>, request: Request<Incoming>) -> Result<Res
         return Ok(response.map(|body| body::download(body, &client.activity, lease)));
     }
     let sides = (upgrade.ok_or(StatusCode::BAD_GATEWAY)?, hyper::upgrade::on(&mut response));
-    tokio::spawn(tunnel(sides, client.clone(), lease));
+    fairlead_task::spawn(tunnel(sides, client.clone(), lease));
     headers::set_websocket(response.headers_mut());
     Ok(response.map(|_| Body::empty()))
 }

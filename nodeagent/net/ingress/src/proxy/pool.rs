@@ -157,7 +157,7 @@ impl Pool {
             builder.max_header_list_size(HEAD_MAX as u32).max_send_buf_size(HEAD_MAX);
             let (sender, connection) = client::http2_with(&builder, io).await.map_err(io::Error::other)?;
             // It ends when its last sender and stream are gone.
-            tokio::spawn(holding(permit, connection));
+            fairlead_task::spawn(holding(permit, connection));
             let mut state = self.state();
             let now = state.now;
             state.multiplexed.insert(address, (sender.clone(), now));
@@ -165,7 +165,10 @@ impl Pool {
         }
         let handshake = client::http1_with(http1::Builder::new().max_buf_size(HEAD_MAX), io);
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
-        Ok(Link::Http1(Http1 { sender, _task: AbortOnDropHandle::new(tokio::spawn(holding(permit, connection))) }))
+        Ok(Link::Http1(Http1 {
+            sender,
+            _task: AbortOnDropHandle::new(fairlead_task::spawn(holding(permit, connection))),
+        }))
     }
 
     /// Sends a request, in the HTTP version that it has, to one of the backend's endpoints.

@@ -161,7 +161,7 @@ impl Ports {
         tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"http/1.0".to_vec()];
         let port = Port { number, routing, tls: Arc::new(tls), shared: self.shared.clone() };
         tracing::info!(%address, "ingress is listening");
-        Ok(AbortOnDropHandle::new(tokio::spawn(accept(listener, Arc::new(port)))))
+        Ok(AbortOnDropHandle::new(fairlead_task::spawn(accept(listener, Arc::new(port)))))
     }
 
     /// Closes the ports, lets requests in flight finish, and ends the workers.

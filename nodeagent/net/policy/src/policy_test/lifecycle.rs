@@ -221,7 +221,7 @@ async fn link_local_addresses_do_not_bypass_a_policy_on_a_plugins_bridge() {
     let enforcer = crate::Enforcer::new(crate::Config { node_name: "here".into(), ..Default::default() }, &context);
     let mut summary = enforcer.summary();
     lab.pod("db", "100.64.7.2", true);
-    tokio::spawn(enforcer.run());
+    fairlead_task::spawn(enforcer.run());
     summary.wait_for(|summary| summary.is_synced).await.unwrap();
     assert!(reaches(&other, Tcp, 0, &to).await);
     lab.cluster.create(parse::<NetworkPolicy>(POLICY));
@@ -249,7 +249,7 @@ async fn invalid_block_allows_nothing_and_leaves_the_rest() {
     let context = fairlead_client::controller::Context::new(server.client(1), Default::default());
     let enforcer = crate::Enforcer::new(crate::Config { node_name: "here".into(), ..Default::default() }, &context);
     let mut summary = enforcer.summary();
-    tokio::spawn(enforcer.run());
+    fairlead_task::spawn(enforcer.run());
     summary.wait_for(|summary| summary.is_synced).await.unwrap();
     assert!(lab.is_guarded().await);
     eventually("both problems are reported", async || server.requests("POST events").len() == 2).await;

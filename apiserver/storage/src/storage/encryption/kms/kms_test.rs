@@ -32,7 +32,7 @@ struct Apiserver {
 impl World {
     async fn new() -> World {
         let (fake, folder, end) = (Fake::new("one"), tempfile::tempdir().unwrap(), CancellationToken::new());
-        tokio::spawn(fake.serve(&folder.path().join("kms.sock"), end.clone()).unwrap());
+        fairlead_task::spawn(fake.serve(&folder.path().join("kms.sock"), end.clone()).unwrap());
         let key = Collection::new("/registry", "things").object(Some("ns"), "a").unwrap();
         World { fake, memory: Memory::default(), key, folder, _end: end.drop_guard() }
     }
@@ -147,7 +147,7 @@ async fn whoever_writes_first_waits_until_there_is_a_key() {
     let apiserver = world.apiserver();
     assert!(apiserver.encryption.health().unwrap_err().contains("no status check"));
     let (encryption, end) = (Arc::clone(&apiserver.encryption), CancellationToken::new());
-    let following = tokio::spawn({
+    let following = fairlead_task::spawn({
         let end = end.clone();
         async move { encryption.follow(end).await }
     });
