@@ -127,10 +127,29 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for Revocable<I> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.check(context)?;
         Pin::new(&mut self.io).poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.check(context)?;
         Pin::new(&mut self.io).poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncWriteExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn buffered_records_are_not_sent_after_a_rejection() {
+        let (reject, rejection) = oneshot::channel();
+        let mut stream = Revocable { rejection: Some(rejection), ..Revocable::new(tokio::io::sink()) };
+        stream.flush().await.unwrap();
+        reject.send(()).unwrap();
+        assert_eq!(stream.flush().await.unwrap_err().kind(), io::ErrorKind::ConnectionAborted);
+        assert_eq!(stream.shutdown().await.unwrap_err().kind(), io::ErrorKind::ConnectionAborted);
     }
 }
