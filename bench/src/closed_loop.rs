@@ -170,14 +170,15 @@ pub(crate) async fn drive<C: Client>(target: &Running, clients: Vec<C>, window: 
 }
 
 async fn one(mut client: impl Client, from: Instant, until: Instant) -> Counted {
-    let mut counted = Counted::default();
+    let (mut counted, mut counts) = (Counted::default(), false);
     loop {
         let asked = Instant::now();
-        if asked >= until || client.is_done() {
+        // A request of the warm-up can outlast the whole window. The client then still makes one that counts.
+        if (asked >= until && counts) || client.is_done() {
             return counted;
         }
         let done = client.step().await;
-        let counts = asked >= from;
+        counts = asked >= from;
         match done {
             Ok(done) if counts => {
                 counted.latencies[done.class].record(asked.elapsed());
@@ -192,5 +193,25 @@ async fn one(mut client: impl Client, from: Instant, until: Instant) -> Counted 
                 sleep(AFTER_ERROR).await;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Slow;
+
+    impl Client for Slow {
+        async fn step(&mut self) -> Result<Done, Status> {
+            sleep(Duration::from_secs(10)).await;
+            Ok(ONE)
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_whose_warm_up_outlasts_the_window_is_measured_once() {
+        let from = Instant::now() + Duration::from_secs(1);
+        assert_eq!(one(Slow, from, from + Duration::from_secs(1)).await.units[0], 1);
     }
 }
