@@ -33,8 +33,6 @@ REPORTED_JOBS = 15
 SPLIT = r"^(cli:(integration|process)|chaos-tests:integration)$"
 # Whole Kubernetes clusters. Their load comes in bursts that BUSY_MAX does not foresee, so at most one runs per core.
 CLUSTERS = r"^cli:integration (swap|upstream|kubectl|dev::network)::"
-# These run in simulated time, so a low priority cannot change their results.
-SIMULATED = r":simulation$"
 # Long jobs start first, in this order, so that none is left to run alone at the end.
 LONG = [
     r" swap::the_script",
@@ -234,9 +232,8 @@ class Run:
             listed = subprocess.check_output([program, "--list", *self.options.filter], cwd=directory, text=True)
             flags = [word for word in self.options.filter if word in ("--nocapture", "--ignored", "--include-ignored")]
             jobs = {f"{name} {test}": [*flags, "--exact", test] for test in re.findall(r"^(.*): test$", listed, re.M)}
-        niceness = LOW_PRIORITY if re.search(SIMULATED, name) else 0
         for job, arguments in jobs.items():
-            self.waiting.append(Tests(job, [program, "--show-output", *arguments], directory, niceness))
+            self.waiting.append(Tests(job, [program, "--show-output", *arguments], directory))
         self.waiting.sort(key=lambda job: [not re.search(pattern, job.name) for pattern in LONG])
 
     def advance_steps(self):
@@ -264,7 +261,7 @@ class Run:
             if job.has_exited():
                 self.running.remove(job)
                 self.finish(job)
-        has_capacity = self.load.admits_job() or sum(not job.niceness for job in self.running) < CORES
+        has_capacity = self.load.admits_job() or len(self.running) < CORES
         if not has_capacity or len(self.running) >= self.options.jobs:
             return
         clusters = sum(bool(re.search(CLUSTERS, job.name)) for job in self.running)
@@ -361,7 +358,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--cargo", type=shlex.split, default="--workspace", help="cargo's package and feature flags")
     parser.add_argument("--only", action="append", metavar="REGEX", help="binaries to run, such as cli:tidy, store:lib or doc")
-    parser.add_argument("--jobs", type=int, default=4 * CORES, help="the most test processes at once (%(default)s)")
+    parser.add_argument("--jobs", type=int, default=2 * CORES, help="the most test processes at once (%(default)s)")
     parser.add_argument("--timeout", type=float, default="inf", metavar="SECONDS", help="the time limit of a test process")
     parser.add_argument("--lint", action="store_true", help="run scripts/lint.sh beside the last tests")
     parser.add_argument("filter", nargs="*", help="libtest's filters, after --")

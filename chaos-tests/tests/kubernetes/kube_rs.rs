@@ -12,17 +12,8 @@ const TARGET_DIR: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/kube-rs");
 
 /// Builds it, where that has not been done.
 pub(crate) async fn build() -> anyhow::Result<()> {
-    let mut cargo = Command::new("nice");
-    cargo.args([
-        env!("CARGO"),
-        "build",
-        "--quiet",
-        "--locked",
-        "--manifest-path",
-        MANIFEST,
-        "--target-dir",
-        TARGET_DIR,
-    ]);
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["build", "--jobs=1", "--quiet", "--locked", "--manifest-path", MANIFEST, "--target-dir", TARGET_DIR]);
     install(&mut cargo).await.map(drop).context("cargo build")
 }
 
