@@ -6,7 +6,7 @@ use std::path::Path;
 use std::{fs, io};
 
 /// Server methods that keep their own copy of tonic's code, which spares each call five small allocations.
-const HOT: [&str; 2] = ["RangeSvc(inner)", "PutSvc(inner)"];
+const HOT: [&str; 3] = ["RangeSvc(inner)", "PutSvc(inner)", "TxnSvc(inner)"];
 
 /// Rewrites all files in `directory`. `module` is the path of `fairlead_proto::unary` in the crate that includes them.
 pub(crate) fn rewrite(directory: &Path, module: &str) -> io::Result<()> {

@@ -230,16 +230,8 @@ impl Store {
         context.hold_reads();
         listeners.serve_peers(&routes, &mut tasks, &stop);
         spawn_rooms(&mut tasks, &config, &running.handle, rooms, &context.metrics, &stop);
-        let alarming = context.clone();
-        tasks.spawn_boxed(async move {
-            rpc::disk_alarm::run(alarming).await;
-            Ok(())
-        });
-        let backing_up = context.clone();
-        tasks.spawn_boxed(async move {
-            backup::run(backing_up).await;
-            Ok(())
-        });
+        tasks.spawn_boxed(rpc::disk_alarm::run(context.clone()).map(Ok));
+        tasks.spawn_boxed(backup::run(context.clone()).map(Ok));
         let handle = running.handle.clone();
         let serving = async {
             let settings = &context.extras().options.cluster;

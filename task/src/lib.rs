@@ -6,6 +6,7 @@
 use std::pin::Pin;
 
 pub use fairlead_task_macros::compiled_once;
+pub use sync_wrapper::SyncFuture;
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio_util::task::TaskTracker;
 
@@ -80,7 +81,9 @@ mod tests {
     #[tokio::test]
     async fn unused_arguments_and_fields_live_until_the_future_ends() {
         let (lock, mut holders) = (Arc::new(()), 0);
-        Server { _lock: lock.clone(), observer: Arc::downgrade(&lock) }.run(lock.clone(), &mut holders).await;
+        let running = Server { _lock: lock.clone(), observer: Arc::downgrade(&lock) }.run(lock.clone(), &mut holders);
+        let _: &(dyn Send + Sync) = &running;
+        running.await;
         assert_eq!((holders, Arc::strong_count(&lock)), (3, 1));
     }
 }

@@ -74,7 +74,7 @@ pub(super) async fn run(task: impl Future<Output = ()>) {
 
 /// Spawns the task of an HTTP/2 stream within [`run`].
 pub(super) fn spawn(stream: BoxFuture<'static, ()>) {
-    fairlead_task::spawn(run(stream));
+    tokio::spawn(run(stream));
 }
 
 /// A response body under its [`SendLimit`].

@@ -5,7 +5,7 @@ use quote::{ToTokens as _, quote};
 use syn::visit_mut::{self, VisitMut};
 use syn::{Error, FnArg, ItemFn, Lifetime, Pat, Receiver, ReturnType, TypeReference, parse_quote};
 
-/// Makes an `async fn` return a boxed `Send` future, at the cost of one allocation per call.
+/// Makes an `async fn` return a boxed future that is `Send` and `Sync`, at the cost of one allocation per call.
 ///
 /// The body of a plain `async fn`, with everything that it awaits, is compiled in each crate that polls it, at that crate's
 /// optimization level. With this attribute it is compiled in its own crate only. Arguments live as long as they do without it.
@@ -46,9 +46,12 @@ fn box_future(mut function: ItemFn) -> Result<ItemFn, Error> {
         ReturnType::Default => quote!(()),
         ReturnType::Type(_, output) => output.to_token_stream(),
     };
-    signature.output = parse_quote!(-> ::fairlead_task::BoxFuture<#lifetime, #output>);
+    signature.output = parse_quote!(-> ::fairlead_task::SyncFuture<::fairlead_task::BoxFuture<#lifetime, #output>>);
+    function.attrs.push(parse_quote!(#[must_use = "futures do nothing unless they are awaited"]));
     let body = &function.block.stmts;
-    function.block = parse_quote!({ ::fairlead_task::boxed::<#output>(async move { #(#captures)* #(#body)* }) });
+    function.block = parse_quote!({
+        ::fairlead_task::SyncFuture::new(::fairlead_task::boxed::<#output>(async move { #(#captures)* #(#body)* }))
+    });
     Ok(function)
 }
 
