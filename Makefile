@@ -24,9 +24,9 @@ BINARY := $(CARGO_TARGET_DIR)/debug/fairlead
 # Where scripts/setup.sh installs Kubernetes' own programs.
 KUBERNETES_BIN := $(CACHE)/kubernetes/bin
 
-# $(call prepare,NEEDS,PROFILE): warns of a first build, installs what is missing, builds RocksDB and points cargo at it.
+# $(call prepare,NEEDS,PROFILE[,CPU_MINUTES]): warns of a first build, installs what is missing, builds RocksDB and points cargo at it.
 define prepare
-[ -d "$(CARGO_TARGET_DIR)/$(2)" ] || echo "make: the first build is long, 20 to 35 minutes on two cores; later ones reuse $(CARGO_TARGET_DIR)"
+[ -d "$(CARGO_TARGET_DIR)/$(2)" ] || echo "make: the first build is long$(if $(3), ($(3) CPU-minutes on a 2.4 GHz AMD EPYC)); later ones reuse $(CARGO_TARGET_DIR)"
 scripts/setup.sh $(1)
 . scripts/rocksdb.sh "$(CARGO_TARGET_DIR)"
 endef
@@ -37,7 +37,7 @@ help: ## this list
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 20
 
 demo: ## a whole cluster and a prompt to break it with; ARGS="--keep DIR" goes through
-	@$(call prepare,build,debug)
+	@$(call prepare,build,debug,30)
 	cargo build $(DEV_BINARY)
 	exec "$(BINARY)" demo $(ARGS)
 
@@ -72,7 +72,7 @@ compat: ## check every library's public API against the releases, with cargo-sem
 	scripts/compat.py $(RELEASES)
 
 store: ## bin/etcd: the store and its commands, without Kubernetes (release profile)
-	@$(call prepare,store,release)
+	@$(call prepare,store,release,20)
 	FAIRLEAD_COMMIT=$$(scripts/commit.sh) cargo build --release --locked --package fairlead-store-cli --bin etcd
 	mkdir -p bin
 	# `make build` leaves a link to bin/fairlead here.
@@ -80,7 +80,7 @@ store: ## bin/etcd: the store and its commands, without Kubernetes (release prof
 	install -m 755 "$(CARGO_TARGET_DIR)/release/etcd" bin/etcd
 
 build: ## bin/fairlead, and bin/etcd, a link to it (release profile)
-	@$(call prepare,build,release)
+	@$(call prepare,build,release,37)
 	FAIRLEAD_COMMIT=$$(scripts/commit.sh) cargo build --release --locked --package fairlead-cli --bin fairlead
 	mkdir -p bin
 	install -m 755 "$(CARGO_TARGET_DIR)/release/fairlead" bin/fairlead
