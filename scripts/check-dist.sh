@@ -181,8 +181,8 @@ install_store() {
     tar --extract --file "$(dist=$dist/store artifact .tar.gz)" --directory "$work/store" --strip-components=1
     expect "a stripped binary" test -z "$(readelf --sections "$etcd" | grep -E '\.symtab|\.debug_info')"
     expect "a binary without Kubernetes" test "$("$etcd" version -o json | jq 'has("kubernetes")')" = false
-    expect "etcd's version" grep -q '^etcd Version: ' <("$etcd" --version)
-    expect "etcdutl under its name" grep -q '^etcdutl version: ' <("$work/store/bin/etcdutl" version)
+    expect "etcd's version" grep -q '^etcd Version: ' <<<"$("$etcd" --version)"
+    expect "etcdutl under its name" grep -q '^etcdutl version: ' <<<"$("$work/store/bin/etcdutl" version)"
     for command in snapshot member certs doctor; do
         expect "the command $command" grep -q "^Usage: etcd $command" <("$etcd" $command --help)
     done
