@@ -3,6 +3,7 @@
 //! ```text
 //! <data-dir>/member/LOCK       held while the process lives
 //!                   IDENTITY   cluster, member, name, token and the incarnation of this directory (JSON)
+//!                   CREATING   until the first start has created log and state; RESTORING, while a restore does
 //!                   log/       the raft log, unless --wal-dir moves it
 //!                   state/     the applied state
 //!                   snap/      a snapshot while it is received
@@ -11,6 +12,8 @@
 //! Promises: the directory of another member of this cluster, an etcd directory, and a log that has gone missing are refused
 //! with the reason. What is on disk wins over the bootstrap flags; a difference is logged.
 
+pub(crate) mod identity;
+
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,6 +21,8 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::config::{Config, Invalid};
+use crate::engine::rocks::DAMAGE_NOTE;
+use crate::integrity::{self, Part, Problem, Reading};
 use crate::member::{cluster_id, member_id};
 use crate::raft::Joined;
 
@@ -26,6 +31,12 @@ pub(crate) const FORMAT: u32 = 1;
 
 /// The start of the name of a snapshot file that is being received.
 pub(crate) const INCOMING_PREFIX: &str = "incoming-";
+
+/// Marks a member whose log and state may not exist yet. Without it, their absence is a loss.
+pub(crate) const CREATING: &str = "CREATING";
+
+/// Marks a member that a restore has not finished.
+const RESTORING: &str = "RESTORING";
 
 /// etcd exits if its data directory has both `member` and an entry of this name (`server/etcdmain/etcd.go`). Otherwise it would
 /// find no log of its own here, and serve an empty store.
@@ -92,15 +103,20 @@ pub struct DataDir {
     pub state: PathBuf,
     /// The folder for snapshots being received.
     pub snap: PathBuf,
+    member: PathBuf,
+    has_checksum: bool,
     _lock: File,
 }
 
 /// Whether `data_dir` already belongs to a member, so that a start on it founds no cluster.
 #[must_use]
 pub fn has_member(data_dir: &Path) -> bool {
-    let has = |path: &str| data_dir.join(path).exists();
+    let has = |path: &str| is_present(&data_dir.join(path));
     // Also etcd's member, and one whose import was interrupted. `member.etcd` alone outlives a member that was replaced.
-    has("member/IDENTITY") || has("member/snap/db") || (has("member.etcd") && has("member.importing"))
+    has("member/IDENTITY")
+        || has("member/state")
+        || has("member/snap/db")
+        || (has("member.etcd") && has("member.importing"))
 }
 
 /// Ids of the initial cluster's members, by name.
@@ -124,22 +140,40 @@ impl DataDir {
     /// # Errors
     /// [`Error`]; nothing on disk has changed but, at most, empty folders.
     pub fn open(config: &Config, incarnation: u64) -> Result<DataDir, Error> {
-        DataDir::open_joined(config, incarnation, None)
+        let dir = DataDir::open_joined(config, incarnation, None)?;
+        dir.prepare(config)?;
+        Ok(dir)
     }
 
-    /// As [`DataDir::open`]; a new directory gets the ids of `joined`, if any, and not those that follow from the flags.
+    /// Locks the directory, and changes nothing in an existing one. A new one gets the ids of `joined`, or else those of the flags.
     pub(crate) fn open_joined(config: &Config, incarnation: u64, joined: Option<Joined>) -> Result<DataDir, Error> {
         let root = &config.data_dir;
         let member = root.join("member");
         let refused = |reason: String, remedy| Error::Refused { path: root.clone(), reason, remedy };
         let etcd_database = member.join("snap").join("db");
-        if member.join("wal").exists() || (etcd_database.exists() && !member.join("IDENTITY").exists()) {
+        if member.join("wal").exists() && !is_present(&etcd_database) {
+            let reason = format!("it contains an etcd member whose {} is missing", etcd_database.display());
+            return Err(refused(reason, "put that file back to import the member, or specify an empty directory"));
+        }
+        if member.join("wal").exists() || (etcd_database.exists() && !is_ours(&member)) {
             let remedy = "start the store on it to import it, or specify an empty directory";
             return Err(refused("it contains an etcd member".to_owned(), remedy));
         }
         // etcd's `etcdutl defrag` creates an empty database where it finds none.
         if etcd_database.exists() {
             tracing::warn!(target: "store", path = %etcd_database.display(), "ignoring an etcd database in this member's data directory; use the `snapshot restore` command to load one");
+        }
+        // A member with peers gets its data from them, or is rejected by them. A lone one would serve an empty store.
+        if config.initial_cluster.len() == 1 && root.join(ETCD_GUARD).is_file() && !is_ours(&member) {
+            let (member, guard) = (member.display(), root.join(ETCD_GUARD));
+            let reason = format!(
+                "{member} is missing or empty, but {} shows that it had data; nothing was changed",
+                guard.display()
+            );
+            return Err(refused(
+                reason,
+                "put it back, restore a backup, or delete that file to start empty; see docs/recovery.md",
+            ));
         }
         make(&member)?;
         let lock = lock(&member).map_err(|error| match error {
@@ -151,21 +185,17 @@ impl DataDir {
         })?;
         let log = config.wal_dir.clone().unwrap_or_else(|| member.join("log"));
         let (state, snap) = (member.join("state"), member.join("snap"));
-        let known = read_identity(&member.join("IDENTITY"), root)?;
-        let fresh = known.is_none();
+        let damaged = |problem: Problem| problem.refusal(root, config.wal_dir.as_deref());
+        let known = identity::read(&member, &log).map_err(damaged)?;
+        let (fresh, has_checksum) = (known.is_none(), known.as_ref().is_none_or(|known| known.has_checksum));
         let identity = match known {
-            Some(identity) => {
+            Some(identity::Stored { identity, .. }) => {
                 check(&identity, config, root)?;
                 // The log is made before the state: a state without one has lost it.
-                if has_files(&state) && !has_files(&log) {
-                    let remedy = "specify the --wal-dir that this member was started with; if the log is lost, replace the member";
-                    return Err(refused(format!("its raft log is missing from {}", log.display()), remedy));
+                if is_present(&state) && !has_files(&log).map_err(damaged)? {
+                    return Err(damaged(Problem::no_log(&log)));
                 }
                 identity
-            }
-            None if has_files(&log) || has_files(&state) => {
-                let remedy = "restore the file, or replace this member";
-                return Err(refused("it contains a raft log or a database but no IDENTITY file".to_owned(), remedy));
             }
             None => {
                 // Only now: a directory that has a member ignores the initial flags, as etcd does.
@@ -174,15 +204,51 @@ impl DataDir {
                 if let Some(Joined { cluster, member }) = joined {
                     identity = Identity { cluster, member, ..identity };
                 }
-                claim(&member.join("IDENTITY"), &identity)?;
+                claim(&member, &identity)?;
                 identity
             }
         };
-        make(&log)?;
-        make(&snap)?;
-        remove_incoming(&snap)?;
-        guard_against_etcd(root);
-        Ok(DataDir { identity, fresh, log, state, snap, _lock: lock })
+        Ok(DataDir { identity, fresh, log, state, snap, member, has_checksum, _lock: lock })
+    }
+
+    /// Locks the directory for a start, and writes to an existing one only once [`integrity`] has accepted it. Blocks.
+    pub(crate) fn open_checked(
+        config: &Config,
+        incarnation: u64,
+        joined: Option<Joined>,
+        reading: &Reading,
+    ) -> Result<DataDir, Error> {
+        let (dir, wal_dir) = (DataDir::open_joined(config, incarnation, joined)?, config.wal_dir.as_deref());
+        let report = integrity::check_with(&config.data_dir, wal_dir, reading);
+        if let Some(problem) = report.problems.first() {
+            return Err(problem.refusal(&config.data_dir, wal_dir));
+        }
+        report.generation.iter().try_for_each(|generation| unmark(generation, DAMAGE_NOTE))?;
+        dir.prepare(config)?;
+        Ok(dir)
+    }
+
+    /// Creates the member that a restore fills. No start accepts it before [`DataDir::finish_creation`].
+    pub(crate) fn open_for_restore(config: &Config, incarnation: u64) -> Result<DataDir, Error> {
+        let dir = DataDir::open(config, incarnation)?;
+        mark(&dir.member, RESTORING)?;
+        Ok(dir)
+    }
+
+    fn prepare(&self, config: &Config) -> Result<(), Error> {
+        make(&self.log)?;
+        make(&self.snap)?;
+        remove_incoming(&self.snap)?;
+        guard_against_etcd(&config.data_dir);
+        Ok(())
+    }
+
+    /// Records that log and state exist. Call before the member votes or appends.
+    pub(crate) fn finish_creation(&self) -> Result<(), Error> {
+        if !self.has_checksum {
+            identity::write(&self.member, &self.identity)?;
+        }
+        [CREATING, RESTORING].into_iter().try_for_each(|name| unmark(&self.member, name))
     }
 
     /// Like [`initial_ids`], with the token that this directory was created with.
@@ -226,11 +292,33 @@ fn guard_against_etcd(root: &Path) {
     }
 }
 
-/// Writes who a directory belongs to, before anything else is in it.
-fn claim(path: &Path, identity: &Identity) -> Result<(), Error> {
-    let text = serde_json::to_vec_pretty(identity).expect("numbers and strings have a JSON form");
-    let path = path.to_owned();
-    crate::raft::replace_file(&path, &text).map_err(|source| Error::Io { operation: "write", path, source })
+/// Turns the empty directory `member` into a member whose next start creates log and state.
+pub(crate) fn claim(member: &Path, identity: &Identity) -> Result<(), Error> {
+    mark(member, CREATING)?;
+    identity::write(member, identity)?;
+    sync_directory(&member.join(".."))
+}
+
+fn mark(directory: &Path, name: &str) -> Result<(), Error> {
+    let path = directory.join(name);
+    File::create(&path).map_err(|source| Error::Io { operation: "create", path, source })?;
+    sync_directory(directory)
+}
+
+/// Removes a marker file durably, after the other entries of its directory are durable.
+fn unmark(directory: &Path, name: &str) -> Result<(), Error> {
+    let path = directory.join(name);
+    if !is_present(&path) {
+        return Ok(());
+    }
+    sync_directory(directory)?;
+    fs::remove_file(&path).map_err(|source| Error::Io { operation: "remove", path, source })?;
+    sync_directory(directory)
+}
+
+fn sync_directory(path: &Path) -> Result<(), Error> {
+    let synced = File::open(path).and_then(|directory| directory.sync_all());
+    synced.map_err(|source| Error::Io { operation: "sync", path: path.to_owned(), source })
 }
 
 fn make(path: &Path) -> Result<(), Error> {
@@ -239,8 +327,24 @@ fn make(path: &Path) -> Result<(), Error> {
     made.map_err(|source| Error::Io { operation: "create", path: path.to_owned(), source })
 }
 
-fn has_files(path: &Path) -> bool {
-    fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some())
+/// Unlike [`Path::exists`], false only if the name is known to be free: an error and a dangling link count as present.
+pub(crate) fn is_present(path: &Path) -> bool {
+    use io::ErrorKind::{NotADirectory, NotFound};
+    !path.symlink_metadata().is_err_and(|error| matches!(error.kind(), NotFound | NotADirectory))
+}
+
+/// Whether `member` has, or may have, files of a Fairlead member.
+pub(crate) fn is_ours(member: &Path) -> bool {
+    is_present(&member.join(identity::NAME)) || is_present(&member.join("state"))
+}
+
+/// Subdirectories, such as `lost+found`, are no part of a log.
+fn has_files(log: &Path) -> Result<bool, Problem> {
+    match fs::read_dir(log).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
+        Ok(entries) => Ok(entries.iter().any(|entry| !entry.path().is_dir())),
+        Err(_) if !is_present(log) => Ok(false),
+        Err(error) => Err(Problem::io(Part::Log, log, &error)),
+    }
 }
 
 /// `Err(None)`: another process holds it.
@@ -253,27 +357,6 @@ fn lock(member: &Path) -> Result<File, Option<Error>> {
         Err(fs::TryLockError::WouldBlock) => Err(None),
         Err(fs::TryLockError::Error(source)) => Err(io(source)),
     }
-}
-
-fn read_identity(path: &Path, root: &Path) -> Result<Option<Identity>, Error> {
-    let text = match fs::read(path) {
-        Ok(text) => text,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(source) => return Err(Error::Io { operation: "read", path: path.to_owned(), source }),
-    };
-    let refused = |reason, remedy| Error::Refused { path: root.to_owned(), reason, remedy };
-    let identity: Identity = serde_json::from_slice(&text).map_err(|error| {
-        refused(
-            format!("its IDENTITY file is corrupt ({error})"),
-            "restore the file from a backup, or replace this member",
-        )
-    })?;
-    if identity.format > FORMAT {
-        let reason =
-            format!("its IDENTITY file has format version {}, but this binary supports {FORMAT}", identity.format);
-        return Err(refused(reason, "start the newer binary that wrote it"));
-    }
-    Ok(Some(identity))
 }
 
 fn new_identity(config: &Config, incarnation: u64) -> Identity {

@@ -17,6 +17,7 @@ pub mod formats;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 pub mod http;
+pub mod integrity;
 pub mod lease;
 pub mod log;
 pub mod member;
@@ -28,6 +29,7 @@ mod options;
 pub mod planted;
 pub mod quota;
 pub mod raft;
+pub mod recovery;
 pub mod restore;
 pub mod rpc;
 mod serving;

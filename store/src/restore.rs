@@ -101,7 +101,7 @@ pub fn restore_with(snapshot: &Path, config: &Config, engine: OpenEngine, option
     let form = verify(snapshot, options)?;
     // Again, because verifying takes long and what is in these directories is removed after a failure.
     targets().try_for_each(|directory| require_empty(directory))?;
-    let existed: Vec<bool> = targets().map(|directory| directory.exists()).collect();
+    let existed: Vec<bool> = targets().map(|directory| data_dir::is_present(directory)).collect();
     if !data_dir::reserve(&config.data_dir)? {
         return Err(Error::Exists(config.data_dir.display().to_string()));
     }
@@ -186,7 +186,7 @@ fn found_log(folder: &Path, index: u64) -> Result<(), Error> {
 }
 
 fn fill(snapshot: &Path, form: Form, config: &Config, engine: OpenEngine, options: Options) -> Result<Summary, Error> {
-    let dir = DataDir::open(config, rand::random())?;
+    let dir = DataDir::open_for_restore(config, rand::random())?;
     let engine = raft::open_state(&dir.state, engine)?;
     let summary = load(snapshot, form, &*engine, options)?;
     let members = data_dir::initial_ids(config).into_iter().map(|(_, id, urls)| (id, urls)).collect();
@@ -204,6 +204,7 @@ fn fill(snapshot: &Path, form: Form, config: &Config, engine: OpenEngine, option
     engine.write(batch)?;
     engine.flush()?;
     found_log(&dir.log, index)?;
+    dir.finish_creation()?;
     Ok(summary)
 }
 

@@ -11,10 +11,9 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
-use fairlead_proto::served::etcdserverpb as pb;
 use fairlead_task::SpawnBoxed as _;
 use futures::FutureExt as _;
 use rand::rngs::StdRng;
@@ -22,20 +21,20 @@ use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::apply::{Command, Tables};
+use crate::apply::Tables;
 use crate::auth::Auth;
 use crate::config::{ClientPolicy, ClusterState, Config, Url};
 use crate::data_dir::{self, DataDir};
 use crate::disk::{self, RESERVE_BYTES_DEFAULT, Reserve};
-use crate::engine::Engine;
 use crate::engine::rocks::{self, RocksEngine};
+use crate::integrity::Reading;
 use crate::lease::{self, Lessor};
 use crate::log::{self, Log, RealDisk};
-use crate::member::{cluster_id, corruption};
+use crate::member::{announce, cluster_id, corruption};
 use crate::metrics::Metrics;
 use crate::mvcc::{self, Mvcc};
 use crate::net::{self, Network};
-use crate::raft::{self, Consensus, Handle};
+use crate::raft::{self, Handle};
 use crate::rpc;
 use crate::serving::{Listeners, Routes};
 use crate::watch::{self, Hub};
@@ -103,13 +102,16 @@ struct Rooms {
     reserve: Reserve,
 }
 
+/// The real seams are shared values, so that a start recognises them and checks their files in read-only mode.
+static ROCKS_ENGINE: LazyLock<raft::OpenEngine> =
+    LazyLock::new(|| Arc::new(|folder| Ok(Arc::new(RocksEngine::open(folder, &rocks::Config::default())?))));
+static REAL_DISK: LazyLock<OpenDisk> =
+    LazyLock::new(|| Arc::new(|folder, fsync| Ok(Arc::new(RealDisk::new(folder, fsync)?))));
+
 /// RocksDB in a folder, with this store's settings.
 #[must_use]
 pub fn rocks_engine() -> raft::OpenEngine {
-    Arc::new(|folder| {
-        let engine = RocksEngine::open(folder, &rocks::Config::default())?;
-        Ok(Arc::new(engine) as Arc<dyn Engine>)
-    })
+    Arc::clone(&ROCKS_ENGINE)
 }
 
 /// What a member stands on: replaced where members are simulated.
@@ -135,7 +137,7 @@ impl Seams {
     /// Files, RocksDB, the system's randomness, and a process that aborts.
     #[must_use]
     pub fn real() -> Seams {
-        let disk: OpenDisk = Arc::new(|folder, fsync| Ok(Arc::new(RealDisk::new(folder, fsync)?)));
+        let disk = Arc::clone(&REAL_DISK);
         let (log, end) = (log::Config::default(), Arc::new(|_: &str| std::process::abort()));
         Seams { disk, engine: rocks_engine(), rng: StdRng::from_os_rng(), network: Network::Sockets, log, end }
     }
@@ -170,7 +172,14 @@ impl Store {
         let imported = migration::import_data_dir(&config, &engine).await;
         imported.map_err(|reason| Error::Task { what: "importing etcd's data directory", reason })?;
         let joined = join(&config, &options, &network).await?;
-        let dir = DataDir::open_joined(&config, rng.random(), joined)?;
+        let reading = Reading {
+            disk: (!Arc::ptr_eq(&disk, &REAL_DISK)).then(|| Arc::clone(&disk)),
+            engine: (!Arc::ptr_eq(&engine, &ROCKS_ENGINE)).then(|| Arc::clone(&engine)),
+            is_quick: !options.cluster.initial_corrupt_check,
+        };
+        let (flags, incarnation) = (config.clone(), rng.random());
+        let dir = simulated::blocking(move || DataDir::open_checked(&flags, incarnation, joined, &reading)).await;
+        let dir = dir.map_err(|error| Error::Task { what: "checking the data", reason: error.to_string() })??;
         let registry = prometheus::Registry::new();
         let listeners = Listeners::bind(&config, &network, &net::Metrics::new(&registry)?)?;
         let metrics = Metrics::at_level(registry, config.metrics)?;
@@ -179,6 +188,7 @@ impl Store {
 
         let log = open_log(&dir, (&config, log), disk, &reserve, &metrics).await?;
         let opened = raft::open(log, dir.state.clone(), engine).await?;
+        dir.finish_creation()?;
         if options.cluster.force_new_cluster {
             let urls = config.initial_advertise_peer_urls.iter().map(ToString::to_string).collect();
             opened.force_new_cluster(dir.identity.member, urls).await?;
@@ -230,8 +240,8 @@ impl Store {
         context.hold_reads();
         listeners.serve_peers(&routes, &mut tasks, &stop);
         spawn_rooms(&mut tasks, &config, &running.handle, rooms, &context.metrics, &stop);
-        tasks.spawn_boxed(rpc::disk_alarm::run(context.clone()).map(Ok));
-        tasks.spawn_boxed(backup::run(context.clone()).map(Ok));
+        tasks.spawn_boxed(rpc::disk_alarm::run_in(context.clone(), Some(config.data_dir.join("member"))).map(Ok));
+        tasks.spawn_boxed(backup::run(context.clone(), config.data_dir.clone(), membership.incarnation).map(Ok));
         let handle = running.handle.clone();
         let serving = async {
             let settings = &context.extras().options.cluster;
@@ -244,7 +254,8 @@ impl Store {
                 running.advance_first_election();
             }
             listeners.serve_clients(&routes, &mut tasks, &stop);
-            tasks.spawn_boxed(publish(config, membership, handle.clone(), context.clone()));
+            tasks.spawn_boxed(rpc::joining::run(context.clone()).map(Ok));
+            tasks.spawn_boxed(announce::publish(config, membership, handle.clone(), context.clone()));
             tasks.spawn_boxed(corruption::run(context.clone(), handle.clone()).map(Ok));
             while let Some(task) = tasks.join_next().await {
                 finished(task)?;
@@ -312,6 +323,8 @@ fn dial(config: &Config, options: &Options, network: &Network) -> Result<raft::D
     }
     let connector = net::Connector::new(&config.peer_tls, &config.listen_peer_urls)?;
     let connector = connector.with_server_name(options.cluster.peer_server_name.clone());
+    let advertised = options.cluster.set_member_local_addr.then_some(&config.initial_advertise_peer_urls[..]);
+    let connector = connector.with_source(advertised.and_then(net::source_address));
     Ok(Arc::new(move |url| {
         raft::Way::Connection(match Url::parse(url) {
             Ok(url) => connector.channel(&url),
@@ -444,50 +457,6 @@ fn spawn_rooms(
         auto_compaction::run(mode, consensus, mvcc, stop).await;
         Ok(())
     });
-}
-
-/// Publishes this member's name and client URLs, and says that it is ready.
-async fn publish(
-    config: Config,
-    membership: raft::Membership,
-    handle: Handle,
-    context: rpc::Context,
-) -> Result<(), Error> {
-    let texts = |urls: &[crate::config::Url]| urls.iter().map(ToString::to_string).collect::<Vec<_>>();
-    let member = pb::Member {
-        id: membership.member,
-        name: config.name.clone(),
-        peer_ur_ls: texts(
-            config.initial_cluster.peer_urls(&config.name).unwrap_or(&config.initial_advertise_peer_urls),
-        ),
-        client_ur_ls: texts(&config.advertise_client_urls),
-        is_learner: false,
-    };
-    let command = Command::MemberPublish { member, incarnation: membership.incarnation };
-    loop {
-        let proposed = tokio::select! {
-            biased;
-            () = context.shutdown.cancelled() => return Ok(()),
-            proposed = handle.propose(command.clone()) => proposed,
-        };
-        match proposed {
-            Ok(_) => break,
-            // The proposal itself waited for a leader for its whole budget.
-            Err(error) => {
-                tracing::warn!(target: "store", %error, "failed to publish the local member to the cluster; retrying")
-            }
-        }
-    }
-    context.recovered();
-    tracing::info!(
-        target: "store",
-        local_member_id = format!("{:x}", membership.member),
-        cluster_id = format!("{:x}", membership.cluster),
-        "published local member to cluster through raft"
-    );
-    let clients = texts(&config.listen_client_urls).join(",");
-    tracing::info!(target: "store", clients, "ready to serve client requests");
-    Ok(())
 }
 
 #[cfg(test)]

@@ -7,6 +7,9 @@
 //! Does not: retry. A full device is told apart ([`Error::NoSpace`]) because RocksDB recovers from it by itself.
 //! Sources: RocksDB wiki "Atomic flush", "Delete A Range Of Keys"; `include/rocksdb/convenience.h` (`DeleteFilesInRange`).
 
+mod directory;
+mod read_only;
+
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,6 +25,7 @@ use rocksdb::{
     WriteBatch, WriteOptions, properties,
 };
 
+pub(crate) use self::directory::DAMAGE_NOTE;
 use super::holds::{Hold, Holds};
 use super::{Batch, Direction, Engine, Error, Family, Op, SharedSnapshot, Snapshot, Visit, schema};
 
@@ -75,6 +79,7 @@ pub struct RocksEngine {
 struct Folder {
     path: PathBuf,
     discarded: AtomicBool,
+    is_writable: bool,
 }
 
 impl Drop for Folder {
@@ -98,7 +103,7 @@ struct Wish {
 }
 
 impl RocksEngine {
-    /// Opens the state in `folder`, or makes an empty one there.
+    /// Opens the state in `folder`, or makes an empty one if it has no table files.
     ///
     /// # Errors
     /// [`Error::Open`] where the folder is in use, damaged, or of another form.
@@ -106,7 +111,11 @@ impl RocksEngine {
         let refused = |reason: String| Error::Open { path: folder.display().to_string(), reason };
         let cache = Cache::new_lru_cache(config.block_cache_bytes);
         let families = Family::ALL.map(|f| ColumnFamilyDescriptor::new(f.name(), family_options(f, &cache, config)));
-        let db = DB::open_cf_descriptors(&database_options(config), folder, families).map_err(|e| {
+        let is_new = !directory::has_tables(folder).map_err(|e| refused(e.to_string()))?;
+        let mut options = database_options(config);
+        options.create_if_missing(is_new);
+        options.create_missing_column_families(is_new);
+        let db = DB::open_cf_descriptors(&options, folder, families).map_err(|e| {
             refused(format!(
                 "{e}; check that no other process uses the directory and that it is not an incomplete copy"
             ))
@@ -126,7 +135,7 @@ impl RocksEngine {
             .name("engine-compact".to_owned())
             .spawn(move || compact_on_wish(&for_wishes, &received))
             .map_err(|e| refused(format!("cannot start the compaction thread: {e}")))?;
-        let folder = Folder { path: folder.to_path_buf(), discarded: AtomicBool::new(false) };
+        let folder = Folder { path: folder.to_path_buf(), discarded: AtomicBool::new(false), is_writable: true };
         let deferred = wishes.clone();
         let holds = Holds::new(move |wish| send_wish(&deferred, wish));
         let engine = RocksEngine { db, no_log, wishes: Some(wishes), holds, compactor: Some(compactor), folder };
@@ -157,7 +166,7 @@ impl RocksEngine {
         let snapshot = self.db.snapshot();
         let mut get_options = ReadOptions::default();
         get_options.set_snapshot(&snapshot);
-        RocksSnapshot { db: &self.db, get_options, snapshot, _hold }
+        RocksSnapshot { db: &self.db, folder: &self.folder, get_options, snapshot, _hold }
     }
 }
 
@@ -185,14 +194,14 @@ impl Engine for RocksEngine {
     }
 
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        let found = self.db.get_pinned_cf(self.family(family), key).map_err(|e| error("get", e))?;
+        let found = self.db.get_pinned_cf(self.family(family), key).map_err(|e| self.folder.read_error("get", e))?;
         Ok(found.map(|value| Bytes::copy_from_slice(&value)))
     }
 
     fn get_many(&self, family: Family, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>, Error> {
         let found = self.db.batched_multi_get_cf(self.family(family), keys, false);
         let copied = found.into_iter().map(|value| value.map(|value| value.map(|v| Bytes::copy_from_slice(&v))));
-        copied.collect::<Result<_, _>>().map_err(|e| error("multi-get", e))
+        copied.collect::<Result<_, _>>().map_err(|e| self.folder.read_error("multi-get", e))
     }
 
     fn write(&self, batch: Batch) -> Result<(), Error> {
@@ -226,7 +235,7 @@ impl Engine for RocksEngine {
         let mut durable = ReadOptions::default();
         durable.set_read_tier(ReadTier::Persisted);
         let found = self.db.get_pinned_cf_opt(self.family(family), key, &durable);
-        Ok(found.map_err(|e| error("durable get", e))?.map(|value| Bytes::copy_from_slice(&value)))
+        Ok(found.map_err(|e| self.folder.read_error("durable get", e))?.map(|value| Bytes::copy_from_slice(&value)))
     }
 
     fn drop_files(&self, family: Family, from: &[u8], to: &[u8]) -> Result<(), Error> {
@@ -286,7 +295,11 @@ impl Engine for RocksEngine {
             return None;
         }
         // The counter never goes down; whether the error still stands is what an empty write says.
-        match self.db.write_opt(WriteBatch::default(), &self.no_log).map_err(|e| error("background work", e)) {
+        match self
+            .db
+            .write_opt(WriteBatch::default(), &self.no_log)
+            .map_err(|e| self.folder.read_error("background work", e))
+        {
             Ok(()) | Err(Error::NoSpace { .. }) => None,
             Err(standing) => Some(standing),
         }
@@ -295,6 +308,7 @@ impl Engine for RocksEngine {
 
 struct RocksSnapshot<'a> {
     db: &'a DB,
+    folder: &'a Folder,
     /// Points to `snapshot`; created once for all gets.
     get_options: ReadOptions,
     snapshot: SnapshotWithThreadMode<'a, DB>,
@@ -331,7 +345,7 @@ impl Snapshot for OwnedSnapshot {
 impl Snapshot for RocksSnapshot<'_> {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let found = self.db.get_pinned_cf_opt(handle(self.db, family), key, &self.get_options);
-        Ok(found.map_err(|e| error("get", e))?.map(|value| Bytes::copy_from_slice(&value)))
+        Ok(found.map_err(|e| self.folder.read_error("get", e))?.map(|value| Bytes::copy_from_slice(&value)))
     }
 
     fn scan(
@@ -365,7 +379,7 @@ impl Snapshot for RocksSnapshot<'_> {
                 Direction::Descending => rows.prev(),
             }
         }
-        rows.status().map_err(|e| error("scan", e))
+        rows.status().map_err(|e| self.folder.read_error("scan", e))
     }
 }
 
@@ -375,8 +389,6 @@ fn handle(db: &DB, family: Family) -> &ColumnFamily {
 
 fn database_options(config: &Config) -> Options {
     let mut options = Options::default();
-    options.create_if_missing(true);
-    options.create_missing_column_families(true);
     options.set_atomic_flush(true);
     options.set_db_write_buffer_size(config.memtable_bytes.saturating_mul(2));
     options.set_max_background_jobs(config.background_jobs_max);

@@ -29,6 +29,11 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Whether `sync` makes anything durable; `false` under `--unsafe-no-fsync`.
     fn syncs(&self) -> bool;
 
+    /// Whether paths name files of the operating system. Only then does the log keep its sync mark, in the page cache.
+    fn is_file_system(&self) -> bool {
+        false
+    }
+
     /// The names of the files in `dir`.
     ///
     /// # Errors

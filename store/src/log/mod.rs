@@ -8,7 +8,7 @@
 //!
 //! Promises: what was answered is durable (one sync for all that has arrived); nothing becomes durable before what was asked
 //! earlier; what comes back after a crash is the state after some prefix of what was asked, with all that was answered in it; damage to
-//! what was durable is refused by file and offset and never taken for a torn tail. Work at start is bounded by one segment.
+//! what was durable is refused by file and offset and never taken for a torn tail. Opening reads one segment; `verify` all.
 //! A failed write or sync is fatal and never retried; only a full disk is waited out, and only before a new segment.
 //! Does not: know raft's types or rules (payloads and votes are bytes), or delete anything by itself.
 //! Two processes must not open one folder: the data dir's lock sees to that. Format: `record`, `segment`.
@@ -24,8 +24,11 @@ mod metrics;
 mod reader;
 pub mod record;
 mod recovery;
+pub(crate) mod salvage;
 mod segment;
+mod sync_mark;
 mod tail;
+mod verify;
 mod writer;
 
 #[cfg(test)]
@@ -49,6 +52,7 @@ pub use error::Error;
 pub use inspect::{Inspection, SegmentReport, committed, inspect};
 pub use metrics::Metrics;
 pub(crate) use segment::FORMAT_VERSION;
+pub(crate) use verify::{Verified, verify};
 
 /// Where an entry stands in the log: index, and the term in which it was proposed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -4,7 +4,7 @@
 //! A record that does not check out ends the log if nothing proves that it was ever durable: it is a torn tail, and is cut by
 //! beginning a new life there. If a later record says that it was durable, or a segment is missing or shorter than it was made,
 //! the log is damaged and is refused.
-//! Does not: check older segments (each read does), or repair anything. [`read`] changes nothing on disk.
+//! Does not: check older segments (`verify` and each read do), or repair anything. [`read`] changes nothing on disk.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::path::Path;
@@ -16,6 +16,7 @@ use super::disk::{BLOCK_BYTES, Buffer, Disk};
 use super::index::{Points, Table};
 use super::record::{Flaw, Kind};
 use super::segment::{self, Head, Met, Named, Scan, Segment};
+use super::sync_mark::{self, MarkWriter};
 use super::tail::{Shared, next_index};
 use super::writer::{Cursor, Spare, Writer, start_segment};
 use super::{Config, Error, Metrics, State};
@@ -62,6 +63,8 @@ pub(super) fn open(
     let spares = collect_spares(&*disk, dir, &config, &found.superfluous)?;
     let segment = Arc::clone(found.segments.back().expect("one was found"));
     let cursor = cursor_at(&segment, found.end, found.replay.synced)?;
+    // A segment with nothing but its head: a crash may have come before the seal of its predecessor.
+    let unsealed = found.segments.iter().nth_back(1).filter(|_| found.replay.records == 1).cloned();
     let Replay { mut state, first_segment, life, points, .. } = found.replay;
     let mut table = Table::restore(found.segments, found.firsts, points, found.end);
     table.truncate(next_index(state.last));
@@ -75,6 +78,7 @@ pub(super) fn open(
     let life = life + 1;
     let placed = Vec::new();
     let mut writer = Writer {
+        mark: MarkWriter::open(&*disk, dir),
         disk,
         dir: dir.to_path_buf(),
         config,
@@ -88,6 +92,10 @@ pub(super) fn open(
         spares,
         placed,
     };
+    if let Some(previous) = unsealed {
+        let end = *previous.end.get().expect("it has a successor");
+        writer.seal(&previous, cursor_at(&previous, end, 0)?)?;
+    }
     writer.begin_life()?;
     Ok((shared, writer))
 }
@@ -100,6 +108,7 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path, names: &[String]) -> Result<Opti
         match segment::parse_name(name) {
             Named::Segment(number) => drop(numbers.insert(number)),
             Named::Spare => superfluous.push(name.clone()),
+            Named::Unknown if sync_mark::is_named(name) => {}
             Named::Unknown => {
                 tracing::warn!(name, dir = %dir.display(), "ignoring an unknown file in the raft log directory")
             }
@@ -169,7 +178,12 @@ impl Replay {
 
     /// Whether a good record was written after what precedes it, and is not a remnant of a tail cut earlier.
     fn belongs(&self, met: &Met) -> bool {
-        if met.header.kind == Kind::Life { met.header.life > self.life } else { met.header.life == self.life }
+        match met.header.kind {
+            Kind::Life => met.header.life > self.life,
+            // A later life may seal a segment without writing anything else to it.
+            Kind::Seal => met.header.life >= self.life,
+            _ => met.header.life == self.life,
+        }
     }
 
     fn apply(&mut self, met: &Met) -> Result<(), String> {
@@ -213,7 +227,7 @@ pub(super) fn clamp_committed(state: &mut State) {
     }
 }
 
-fn damaged(segment: &Segment, offset: u64, reason: String) -> Error {
+pub(super) fn damaged(segment: &Segment, offset: u64, reason: String) -> Error {
     Error::Corrupt { path: segment.path.clone(), offset, reason }
 }
 
@@ -248,6 +262,7 @@ fn create(
     let table = Table::new(Arc::clone(&segment));
     let shared = Arc::new(Shared::new(state.clone(), table, config.log_cache_bytes_max));
     let writer = Writer {
+        mark: MarkWriter::open(&*disk, dir),
         disk,
         dir: dir.to_path_buf(),
         config,

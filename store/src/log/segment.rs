@@ -32,6 +32,7 @@ pub(super) const PREAMBLE_BYTES: usize = 16;
 pub(super) const VOTE_BYTES_MAX: usize = 2048;
 /// How much a walk reads at a time.
 const CHUNK_BYTES: usize = 128 << 10;
+static ZEROS: [u8; 1024] = [0; 1024];
 
 /// A segment in use.
 #[derive(Debug)]
@@ -270,6 +271,11 @@ impl Scan {
             }
             self.load(HEADER_BYTES)?;
             let from = usize::try_from(self.offset - self.chunk_at).expect("inside the chunk");
+            // Most of a new segment is zeros, and no header is all zeros.
+            if self.chunk[from..].starts_with(&ZEROS) {
+                self.offset += (ZEROS.len() - HEADER_BYTES) as u64;
+                continue;
+            }
             let at = Position { segment: self.segment.number, offset: self.offset };
             if let Ok(header) = record::peek(&self.chunk[from..], at)
                 && header.life >= life

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::disk::{BLOCK_BYTES, Buffer, Disk, File};
 use super::record::{self, Header, Kind, Position};
 use super::segment::{self, Head, Segment};
+use super::sync_mark::{MarkWriter, SyncMark};
 use super::tail::{Group, Op, Shared, next_index};
 use super::{Config, Error, LogId, Metrics, State};
 use crate::planted::{self, Bug};
@@ -43,6 +44,7 @@ pub(super) struct Writer {
     pub(super) segment: Arc<Segment>,
     pub(super) life: u32,
     pub(super) cursor: Cursor,
+    pub(super) mark: MarkWriter,
     pub(super) spares: Vec<Spare>,
     /// Entries encoded that the table does not know yet: (index, offset).
     pub(super) placed: Vec<(u64, u64)>,
@@ -83,6 +85,7 @@ impl Writer {
         }
         self.write_out()?;
         fail::fail_point!("walBeforeSync");
+        crate::simulated::sync_delay().await;
         self.sync()?;
         fail::fail_point!("walAfterSync");
         fail::fail_point!("raftAfterSave");
@@ -149,6 +152,7 @@ impl Writer {
         self.cursor.is_dirty = false;
         if self.disk.syncs() {
             self.cursor.synced = self.cursor.written;
+            self.mark.write(SyncMark { life: self.life, segment: self.segment.number, offset: self.cursor.synced });
         }
         Ok(())
     }
@@ -288,13 +292,14 @@ impl Writer {
         self.seal(&sealed, before)
     }
 
-    /// Notes in the old segment that it has a successor. Without a sync: it guards against lost files, not against a power cut.
-    fn seal(&self, sealed: &Segment, mut cursor: Cursor) -> Result<(), Error> {
+    /// Notes in the old segment that it has a successor. Durable before any record of the successor, whose loss it reveals.
+    pub(super) fn seal(&self, sealed: &Segment, mut cursor: Cursor) -> Result<(), Error> {
         let at = Position { segment: sealed.number, offset: cursor.end() };
         let header = Header { kind: Kind::Seal, id: None, life: self.life, synced: cursor.synced };
         record::encode(header, &[], at, &mut cursor.buffer);
         cursor.buffer.resize(cursor.buffer.len().next_multiple_of(BLOCK_BYTES));
-        sealed.file.write_at(cursor.buffer.as_slice(), cursor.base).map_err(Error::io("write", &sealed.path))
+        sealed.file.write_at(cursor.buffer.as_slice(), cursor.base).map_err(Error::io("write", &sealed.path))?;
+        sealed.file.sync().map_err(Error::io("sync", &sealed.path))
     }
 
     /// A file for the next segment: a spare one, or a new one as soon as the disk has room.

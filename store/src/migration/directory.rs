@@ -12,12 +12,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fairlead_etcdfile::wal;
-use fairlead_proto::served::etcdserverpb as pb;
-use prost::Message;
 use rustix::fs::{FlockOperation, fcntl_lock};
 use tokio::sync::oneshot;
 
-use super::buckets::{self, ours};
+use super::buckets::ours;
 use super::entries::Converter;
 use super::layout::{Layout, Pending};
 use super::load::{Checkpoints, load};
@@ -27,11 +25,11 @@ use super::source::{Source, about};
 use super::{Error, with_causes};
 use crate::apply::meta;
 use crate::config::Config;
-use crate::data_dir::Identity;
+use crate::data_dir::{Identity, identity, is_present};
 use crate::engine::{Batch, Engine, Family};
 use crate::log::{self, Log, LogId, RealDisk};
 use crate::raft::{self, OpenEngine, seed};
-use crate::{alarm, lease, member, simulated};
+use crate::{lease, member, simulated};
 
 /// Bytes of entries that are appended to the log at once.
 const APPEND_BYTES_MAX: usize = 4 << 20;
@@ -75,7 +73,7 @@ fn import(layout: &Layout, config: &Config, engine: OpenEngine) -> Result<(), Er
 /// The directory with etcd's WAL. etcd holds a lock on the newest file while it runs.
 fn find_wal(layout: &Layout) -> Result<PathBuf, Error> {
     let default = layout.member.join("wal");
-    for directory in layout.wal_dir.iter().chain([&default]).filter(|directory| directory.exists()) {
+    for directory in layout.wal_dir.iter().chain([&default]).filter(|directory| is_present(directory)) {
         let files = wal::files(directory).map_err(|error| about(directory)(error.into()))?;
         let Some((_, newest)) = files.last() else { continue };
         let opened = File::open(newest).map_err(|error| about(newest)(error.into()))?;
@@ -128,7 +126,7 @@ fn stage(layout: &Layout, wal_dir: &Path, config: &Config, engine: OpenEngine) -
     let (name, token) = (config.name.clone(), config.initial_cluster_token.clone());
     let identity =
         Identity { format: 1, cluster: owner.cluster, member: owner.member, incarnation: rand::random(), name, token };
-    raft::replace_file(&layout.staged.join("IDENTITY"), &serde_json::to_vec_pretty(&identity).map_err(failed)?)?;
+    identity::write(&layout.staged, &identity).map_err(failed)?;
     tracing::info!(
         target: "migration",
         cluster_id = format!("{:x}", owner.cluster),
@@ -160,13 +158,7 @@ fn write_cluster(source: &mut Source, roster: Roster, engine: &dyn Engine) -> Re
     for (id, found) in roster.members {
         batch.put(Family::Members, member::key(id), member::record(&found.into()));
     }
-    source.backend.scan(buckets::ALARM, |key, _| {
-        let raised = pb::AlarmMember::decode(key.clone()).map_err(|_| Error::malformed(buckets::ALARM, &key))?;
-        if raised.alarm() != pb::AlarmType::None {
-            batch.put(Family::Alarms, alarm::key(raised.member_id, raised.alarm()), Bytes::new());
-        }
-        Ok(())
-    })?;
+    super::load::add_alarms(&mut source.backend, &mut batch)?;
     Ok(engine.write(batch)?)
 }
 

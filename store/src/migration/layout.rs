@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use super::Error;
 use super::source::about;
+use crate::data_dir::{is_ours, is_present};
 
 /// etcd exits if its data directory has an entry of this name beside `member`, or a file of this name alone.
 const GUARD: &str = "proxy";
@@ -41,10 +42,11 @@ impl Layout {
     }
 
     pub(super) fn pending(&self) -> Option<Pending> {
-        if self.member.join("snap/db").exists() && !self.member.join("IDENTITY").exists() {
+        if is_present(&self.member.join("snap/db")) && !is_ours(&self.member) {
             return Some(Pending::Import);
         }
-        (!self.member.exists() && self.original.exists() && self.staged.exists()).then_some(Pending::Renames)
+        (!is_present(&self.member) && is_present(&self.original) && is_present(&self.staged))
+            .then_some(Pending::Renames)
     }
 
     /// With `--wal-dir`, the log is built in there: it may be another file system.
@@ -55,7 +57,7 @@ impl Layout {
     /// Rejects what the renames would trip over, and creates empty staging directories.
     pub(super) fn prepare(&self) -> Result<(), Error> {
         let mut leftovers = vec![self.original.clone()];
-        if let Some(directory) = self.wal_dir.as_ref().filter(|directory| directory.exists()) {
+        if let Some(directory) = self.wal_dir.as_ref().filter(|directory| is_present(directory)) {
             if directory.canonicalize()?.starts_with(self.member.canonicalize()?) {
                 let (directory, default) = (directory.display(), self.member.join("wal"));
                 let remedy = format!("start without the flag, with the WAL in {}", default.display());
@@ -64,7 +66,7 @@ impl Layout {
             leftovers.extend(files(directory, &["log"])?);
             leftovers.push(directory.join("wal.etcd"));
         }
-        if let Some(path) = leftovers.iter().find(|path| path.exists()) {
+        if let Some(path) = leftovers.iter().find(|path| is_present(path)) {
             return Err(Error::Invalid(format!("{} is left from an earlier import; move it away", path.display())));
         }
         self.discard()?;
@@ -73,7 +75,7 @@ impl Layout {
 
     /// Removes the staging directories.
     pub(super) fn discard(&self) -> Result<(), Error> {
-        for path in [self.staged_log(), self.staged.clone()].iter().filter(|path| path.exists()) {
+        for path in [self.staged_log(), self.staged.clone()].iter().filter(|path| is_present(path)) {
             fs::remove_dir_all(path).map_err(failed(path))?;
         }
         Ok(())
@@ -111,7 +113,7 @@ impl Layout {
         let mut renames = Vec::new();
         if let Some(directory) = &self.wal_dir {
             let etcd = (files(directory, &["wal", "tmp", "broken"])?, directory.join("wal.etcd"));
-            for (paths, target) in [etcd, (files(&staged_log, &["log", "new", "free"])?, directory.clone())] {
+            for (paths, target) in [etcd, (files(&staged_log, &["log", "new", "free", "mark"])?, directory.clone())] {
                 renames.extend(paths.iter().filter_map(|path| Some((path.clone(), target.join(path.file_name()?)))));
             }
         }

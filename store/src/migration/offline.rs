@@ -11,6 +11,7 @@ use fairlead_etcdfile::bolt::{Database, Writer};
 use super::progress::Meter;
 use super::{Digest, Progress, with_causes};
 use crate::engine::Engine;
+use crate::integrity::{self, Part};
 use crate::mvcc::{self, Hashed, Mvcc};
 use crate::{backup, raft, rocks_engine};
 
@@ -53,7 +54,7 @@ pub fn defragment(data_dir: &Path, progress: Option<Progress>) -> io::Result<()>
 }
 
 fn is_ours(data_dir: &Path) -> bool {
-    data_dir.join("member/state/CURRENT").exists()
+    crate::data_dir::is_ours(&data_dir.join("member"))
 }
 
 fn failed(error: impl std::error::Error) -> io::Error {
@@ -77,6 +78,10 @@ fn open_state(data_dir: &Path) -> io::Result<(Arc<dyn Engine>, File)> {
     let owner = lock.metadata()?.uid();
     if owner != rustix::process::geteuid().as_raw() {
         return Err(io::Error::other(format!("{} belongs to user {owner}; run this as that user", data_dir.display())));
+    }
+    // These commands have no --wal-dir, and do not touch the log.
+    if let Some(problem) = integrity::check(data_dir, None).problems.iter().find(|it| it.part != Part::Log) {
+        return Err(failed(problem.refusal(data_dir, None)));
     }
     Ok((raft::open_state(&data_dir.join("member/state"), rocks_engine()).map_err(failed)?, lock))
 }

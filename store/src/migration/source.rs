@@ -96,7 +96,7 @@ fn newest_database(snap_dir: &Path, wal: &Wal) -> Result<(PathBuf, u64), Error> 
         return Ok((path, snapshot));
     }
     let received = snap_dir.join(snap::database_name(snapshot));
-    if !received.exists() {
+    if !crate::data_dir::is_present(&received) {
         let (path, received) = (path.display(), received.display());
         let problem = format!("{path} is at entry {consistent}, behind the snapshot at {snapshot}");
         return Err(Error::Invalid(format!("{problem}, and {received} does not exist; replace this member")));

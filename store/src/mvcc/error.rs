@@ -16,7 +16,7 @@ pub enum Error {
     #[error("a transaction with writes was run as a read")]
     WriteInRead,
     /// The engine failed; the process must end.
-    #[error("cannot read or write the database")]
+    #[error(transparent)]
     Engine(#[from] engine::Error),
     /// A row is missing or does not decode; the process must end.
     #[error("the database is damaged: row {row:02x?} of {} {reason}", family.name())]

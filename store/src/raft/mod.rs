@@ -8,7 +8,9 @@
 //! openraft decides; this room owns what it leaves open: one packed batch in flight a member, shared ReadIndex rounds, a
 //! deadline on every reply, pre-vote on the wire, whose answer goes where, and the end of a member whose core is dead.
 
+mod align;
 mod answers;
+mod catch_up;
 mod consensus;
 mod first_election;
 mod force;
@@ -18,7 +20,9 @@ mod leases;
 mod log_store;
 mod network;
 mod node;
+pub(crate) mod offline;
 mod proposer;
+mod reachability;
 mod reads;
 mod receiving;
 mod reconfigure;
@@ -35,6 +39,7 @@ mod trace;
 mod transfer;
 mod types;
 mod upgrade;
+mod voting;
 mod watchdog;
 pub(crate) mod wire;
 
@@ -58,5 +63,5 @@ pub use start::{
     End, Error, Membership, Opened, Outside, Rooms, Running, open, open_state, restored_membership, start,
 };
 pub use state_dir::OpenEngine;
-pub(crate) use state_dir::replace_file;
+pub(crate) use state_dir::{parse as parse_generation, replace_file};
 pub use trace::{Spent, Trace};

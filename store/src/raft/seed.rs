@@ -51,3 +51,16 @@ pub(crate) fn blank_entry() -> Bytes {
 pub(crate) fn vote(term: u64, voted_for: u64) -> Bytes {
     wire::encode_vote(&Vote { leader_id: LeaderId { term, voted_for }, committed: false })
 }
+
+/// The term of a saved vote; 0 without one.
+pub(crate) fn vote_term(vote: Option<Bytes>) -> Result<u64, wire::Error> {
+    Ok(vote.map(wire::decode_vote).transpose()?.map_or(0, |vote| vote.leader_id.term))
+}
+
+/// The number of members, if the entry sets the membership.
+pub(crate) fn member_count(id: LogId, payload: Bytes) -> Option<usize> {
+    match wire::entry_from_body(log_id(id.term, id.index), payload).map(|entry| entry.payload) {
+        Ok(EntryPayload::Membership(membership)) => Some(membership.nodes().count()),
+        _ => None,
+    }
+}

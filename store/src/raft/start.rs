@@ -23,7 +23,8 @@ use super::state_dir::StateDir;
 use super::state_machine::StateMachine;
 use super::timing::{Timing, openraft_config};
 use super::types::{Peer, StoredMembership, log_id};
-use super::{first_election, force, leader, proposer, reconfigure, transfer, upgrade, watchdog, wire};
+use super::voting::Voting;
+use super::{first_election, force, leader, proposer, reachability, reconfigure, transfer, upgrade, watchdog, wire};
 use crate::apply::{Applier, Tables, meta};
 use crate::auth::Auth;
 use crate::config::Config;
@@ -88,14 +89,7 @@ pub async fn open(log: Log, state: PathBuf, engine: super::OpenEngine) -> Result
     let state = state.map_err(|error| Error::State(with_cause(&error)))?;
     let applied = state.engine().get_durable(Family::Meta, meta::APPLIED)?.map(meta::decode_applied).transpose()?;
     if let Some((term, index)) = applied {
-        let applied = log::LogId { term, index };
-        let known = log.state();
-        let purged = known.purged.is_some_and(|purged| purged.index >= index);
-        if !purged && log.read(index, index + 1, 1).ok().and_then(|found| found.first().map(|e| e.id)) != Some(applied)
-        {
-            tracing::warn!(target: "raft", term, index, "the raft log does not contain the applied entry; resetting the log to the applied index");
-            log.reset(applied).await?;
-        }
+        super::align::align(&log, log::LogId { term, index }).await?;
     }
     Ok(Opened { state: Arc::new(state), log })
 }
@@ -245,15 +239,18 @@ pub(crate) async fn start_with(
     let incoming = config.data_dir.join("member").join("snap");
     let (state, folder) = (Arc::clone(&opened.state), incoming.clone());
     let exporter = Exporter { state, folder, cluster, member, metrics: metrics.clone() };
+    let voting = Voting::new(opened.log.clone(), timing).map_err(|error| Error::Raft(error.to_string()))?;
+    let catch_up = Arc::default();
     let factory = Factory {
         peers: peers.clone(),
         exporter: exporter.clone(),
-        reply_deadline: timing.reply_deadline,
-        heartbeat: timing.heartbeat,
+        timing,
+        voting: Arc::clone(&voting),
+        catch_up: Arc::clone(&catch_up),
         gate,
         observed: Arc::clone(&observed),
     };
-    let log_store = LogStore { log: opened.log.clone(), observed: Arc::clone(&observed) };
+    let log_store = LogStore { log: opened.log.clone(), observed: Arc::clone(&observed), voting: Arc::clone(&voting) };
     let raft = Raft::build(member, raft_config, factory, log_store, machine).await;
     let raft = raft.map_err(|error| Error::Raft(error.to_string()))?;
 
@@ -266,6 +263,7 @@ pub(crate) async fn start_with(
         incarnations,
         peers,
         observed,
+        voting,
         initial_members: names.keys().copied().collect(),
         answers,
         tables,
@@ -282,6 +280,7 @@ pub(crate) async fn start_with(
         shutdown: shutdown.clone(),
     };
     let node = Node::new(parts);
+    node.voting().attach(&node);
     let mut tasks = JoinSet::new();
     let followed = leader::Followed { leader, leading, silent };
     tasks.spawn_boxed(leader::follow(Arc::clone(&node), followed, shutdown.clone()));
@@ -293,9 +292,10 @@ pub(crate) async fn start_with(
     tasks.spawn_boxed(network::members::follow(node.peers().clone(), members, node.raft().clone(), shutdown.clone()));
     tasks.spawn_boxed(network::probe::run(node.peers().clone(), shutdown.clone()));
     tasks.spawn_boxed(proposer::run(Arc::clone(&node), shutdown.clone()));
+    tasks.spawn_boxed(reachability::run(Arc::clone(&node), shutdown.clone()));
     tasks.spawn_boxed(reads::run(Arc::clone(&node), shutdown.clone()));
     tasks.spawn_boxed(upgrade::run(Arc::clone(&node), shutdown.clone()));
-    tasks.spawn_boxed(Retention::new(config, opened.log.clone()).run(Arc::clone(&node), shutdown.clone()));
+    tasks.spawn_boxed(Retention::new(config, opened.log.clone(), catch_up).run(Arc::clone(&node), shutdown.clone()));
     tasks.spawn_boxed(watchdog::watch_engine(engine, Arc::clone(&end), shutdown.clone()));
     tasks.spawn_boxed(watchdog::watch(Arc::clone(&node), end, shutdown));
     Ok(Running { handle: Handle(node), exporter, tasks, log: opened.log })

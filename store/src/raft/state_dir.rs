@@ -69,21 +69,21 @@ impl StateDir {
             move |source| Error::Io { operation, path, source }
         };
         fs::create_dir_all(root).map_err(io("create", root))?;
-        let number = match fs::read_to_string(root.join("CURRENT")) {
-            Ok(name) => parse(name.trim()).ok_or_else(|| Error::Current(root.join("CURRENT")))?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => 1,
+        let named = match fs::read_to_string(root.join("CURRENT")) {
+            Ok(name) => Some(parse(name.trim()).ok_or_else(|| Error::Current(root.join("CURRENT")))?),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(io("read", &root.join("CURRENT"))(error)),
         };
-        for found in fs::read_dir(root).map_err(io("list", root))? {
-            let path = found.map_err(io("list", root))?.path();
-            let other = path.file_name().and_then(|name| parse(name.to_str()?)).filter(|other| *other != number);
-            if other.is_some() {
-                fs::remove_dir_all(&path).map_err(io("remove", &path))?;
-            }
+        let (number, found) = (named.unwrap_or(1), generations(root)?);
+        let others: Vec<_> = found.iter().filter(|other| **other != number).map(|n| root.join(name(*n))).collect();
+        if !others.is_empty() && (named.is_none() || !found.contains(&number)) {
+            return Err(Error::Current(root.join("CURRENT")));
         }
         let engine = open(&root.join(name(number)))?;
         let dir = Self { root: root.to_owned(), open, current: RwLock::new((number, engine)) };
+        // A killed process may have replaced CURRENT without the sync, so it is made durable before the others go.
         dir.write_current(number)?;
+        others.iter().try_for_each(|path| fs::remove_dir_all(path).map_err(io("remove", path)))?;
         Ok(dir)
     }
 
@@ -94,7 +94,7 @@ impl StateDir {
 
     /// An empty generation to install a snapshot into. Blocks.
     pub(crate) fn stage(&self) -> Result<Generation, Error> {
-        let number = self.fresh_number();
+        let number = self.fresh_number()?;
         let engine = (self.open)(&self.root.join(name(number)))?;
         Ok(Generation { number, engine, published: false })
     }
@@ -112,16 +112,21 @@ impl StateDir {
     }
 
     /// A number above every folder that exists, so that an abandoned stage is never filled again.
-    fn fresh_number(&self) -> u64 {
+    fn fresh_number(&self) -> Result<u64, Error> {
         let current = self.current.read().expect("no holder panics").0;
-        let found = fs::read_dir(&self.root).into_iter().flatten().flatten();
-        found.filter_map(|entry| parse(entry.file_name().to_str()?)).fold(current, u64::max) + 1
+        Ok(generations(&self.root)?.into_iter().fold(current, u64::max) + 1)
     }
 
     fn write_current(&self, number: u64) -> Result<(), Error> {
         let path = self.root.join("CURRENT");
         replace_file(&path, name(number).as_bytes()).map_err(|source| Error::Io { operation: "write", path, source })
     }
+}
+
+fn generations(root: &Path) -> Result<Vec<u64>, Error> {
+    let entries = fs::read_dir(root).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+    let entries = entries.map_err(|source| Error::Io { operation: "list", path: root.to_owned(), source })?;
+    Ok(entries.iter().filter_map(|entry| parse(entry.file_name().to_str()?)).collect())
 }
 
 /// Replaces a small file atomically and durably.
@@ -138,6 +143,6 @@ fn name(number: u64) -> String {
     format!("gen-{number:010}")
 }
 
-fn parse(name: &str) -> Option<u64> {
+pub(crate) fn parse(name: &str) -> Option<u64> {
     name.strip_prefix("gen-")?.parse().ok()
 }

@@ -154,8 +154,10 @@ impl From<mvcc::Error> for Status {
             mvcc::Error::Compacted => COMPACTED.into(),
             mvcc::Error::FutureRevision => FUTURE_REV.into(),
             broken => {
-                tracing::error!(error = %broken, "failed to read the database");
-                Status::internal(broken.to_string())
+                let error = broken.to_string();
+                let advice = "stop the member and run `fairlead doctor --data-dir` on its data directory";
+                tracing::error!(error, advice, "failed to read the database");
+                Status::internal(error)
             }
         }
     }

@@ -126,6 +126,7 @@ async fn a_member_that_failed_right_after_discovery_does_not_found_a_cluster_alo
     for file in ["data/discovered-cluster", "data/member/IDENTITY"] {
         std::fs::copy(node.path(file), restarted.path(file)).unwrap();
     }
+    std::fs::write(restarted.path("data/member/CREATING"), "").unwrap();
     let ports = [node.client_port, node.peer_port];
     drop(node);
     assert!(

@@ -24,6 +24,7 @@ const PROBE_NAME: &str = "direct-io-probe";
 pub struct RealDisk {
     direct: bool,
     fsync: bool,
+    is_writable: bool,
 }
 
 impl RealDisk {
@@ -40,13 +41,19 @@ impl RealDisk {
         remove_if_present(&path)?;
         usable?;
         tracing::info!(direct, fsync, dir = %dir.display(), "probed the disk of the raft log");
-        Ok(RealDisk { direct, fsync })
+        Ok(RealDisk { direct, fsync, is_writable: true })
     }
 
     /// Plain buffered files, without a probe.
     #[must_use]
     pub fn buffered(fsync: bool) -> RealDisk {
-        RealDisk { direct: false, fsync }
+        RealDisk { direct: false, fsync, is_writable: true }
+    }
+
+    /// Opens files for reading only, to inspect a log.
+    #[must_use]
+    pub fn read_only() -> RealDisk {
+        RealDisk { direct: false, fsync: false, is_writable: false }
     }
 
     /// Whether O_DIRECT is used.
@@ -56,7 +63,7 @@ impl RealDisk {
     }
 
     fn open_with(&self, path: &Path, options: &mut fs::OpenOptions) -> io::Result<RealFile> {
-        options.read(true).write(true).custom_flags(custom_flags(self.direct));
+        options.read(true).write(self.is_writable).custom_flags(custom_flags(self.direct));
         Ok(RealFile { file: options.open(path)?, direct: self.direct, fsync: self.fsync })
     }
 }
@@ -64,6 +71,10 @@ impl RealDisk {
 impl Disk for RealDisk {
     fn syncs(&self) -> bool {
         self.fsync
+    }
+
+    fn is_file_system(&self) -> bool {
+        true
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {

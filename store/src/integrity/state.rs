@@ -1,0 +1,112 @@
+//! Reads the current generation of the state, and attributes RocksDB's errors to a file.
+
+use std::collections::HashMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use super::{Kind, Part, Problem};
+use crate::apply::meta;
+use crate::data_dir::is_present;
+use crate::engine::rocks::{DAMAGE_NOTE, RocksEngine};
+use crate::engine::{self, Engine, Family, schema};
+use crate::log::LogId;
+use crate::member::version;
+use crate::raft::{self, OpenEngine, seed};
+
+/// What the log and the identity are compared with.
+pub(super) struct State {
+    /// The file that determines which flush the state is at.
+    pub(super) manifest: PathBuf,
+    pub(super) applied: Option<LogId>,
+    pub(super) members: usize,
+    pub(super) incarnations: HashMap<u64, u64>,
+}
+
+/// The directory of the generation that `root/CURRENT` names.
+pub(super) fn generation(root: &Path) -> Result<PathBuf, Problem> {
+    named_by_current(root, |name| raft::parse_generation(name.trim()).is_some())
+}
+
+fn named_by_current(directory: &Path, is_valid: fn(&str) -> bool) -> Result<PathBuf, Problem> {
+    let current = directory.join("CURRENT");
+    directory.metadata().map_err(|error| Problem::io(Part::State, directory, &error))?;
+    match String::from_utf8(fs::read(&current).map_err(|error| Problem::io(Part::State, &current, &error))?) {
+        Ok(name) if is_valid(&name) => Ok(directory.join(name.trim())),
+        _ => Err(Problem::new(Part::State, Kind::Corrupt, &current, "it does not name a part of the database").at(0)),
+    }
+}
+
+/// Either of the two files may be the damaged one, so the problem names both.
+fn require_named(path: &Path) -> Result<(), Problem> {
+    path.metadata().map(drop).map_err(|error| {
+        let (problem, current) = (Problem::io(Part::State, path, &error), path.with_file_name("CURRENT"));
+        Problem { reason: format!("{} names it, but {}", current.display(), problem.reason), ..problem }
+    })
+}
+
+pub(super) fn read_rocks(generation: &Path, is_quick: bool) -> Result<State, Problem> {
+    require_named(generation)?;
+    let manifest = named_by_current(generation, |text| {
+        let number = text.strip_prefix("MANIFEST-").and_then(|rest| rest.strip_suffix('\n'));
+        number.is_some_and(|number| number.bytes().all(|byte| byte.is_ascii_digit()))
+    })?;
+    require_named(&manifest)?;
+    let failed = |error| attribute(&manifest, error);
+    let engine = RocksEngine::open_read_only(generation).map_err(failed)?;
+    let Some(format) = engine.get(Family::Meta, schema::META_FORMAT).map_err(failed)? else {
+        let reason = "the database has lost its tables; this file may be cut short";
+        return Err(Problem::new(Part::State, Kind::Corrupt, &manifest, reason));
+    };
+    if !schema::is_known_format(&format) {
+        let reason = format!("it has format \"{}\", which this binary does not support", format.escape_ascii());
+        return Err(Problem::new(Part::State, Kind::NewerFormat, generation, reason));
+    }
+    engine.verify(is_quick && !is_present(&generation.join(DAMAGE_NOTE))).map_err(failed)?;
+    read(&engine, &manifest)
+}
+
+/// Opening may create the generation. An engine in memory need not have a directory, but then no generation has one.
+pub(super) fn read_custom(generation: &Path, open: &OpenEngine) -> Result<State, Problem> {
+    let root = generation.with_file_name("");
+    let mut entries = fs::read_dir(&root).map_err(|error| Problem::io(Part::State, &root, &error))?;
+    if entries.any(|entry| entry.map_or(true, |entry| entry.path().is_dir())) {
+        require_named(generation)?;
+    }
+    read(&*open(generation).map_err(|error| attribute(generation, error))?, generation)
+}
+
+fn read(engine: &dyn Engine, manifest: &Path) -> Result<State, Problem> {
+    let (snapshot, failed) = (engine.snapshot(), |error| attribute(manifest, error));
+    if let Some(found) = meta::cluster_version(&*snapshot).map_err(failed)?.filter(|found| *found > version::CURRENT) {
+        let reason = format!("it has cluster version {found}, but this binary supports up to {}", version::CURRENT);
+        return Err(Problem::new(Part::State, Kind::NewerFormat, manifest, reason));
+    }
+    let members = meta::membership(&*snapshot).map_err(failed)?.map(seed::nodes).transpose();
+    let members = members.map_err(|error| Problem::new(Part::State, Kind::Corrupt, manifest, error))?;
+    Ok(State {
+        manifest: manifest.to_owned(),
+        applied: meta::applied(&*snapshot).map_err(failed)?.map(|(term, index)| LogId { term, index }),
+        members: members.map_or(0, |members| members.len()),
+        incarnations: meta::incarnations(&*snapshot).map_err(failed)?,
+    })
+}
+
+/// RocksDB reports the table and the offset only in its message. An error without a table is about the manifest.
+fn attribute(manifest: &Path, error: engine::Error) -> Problem {
+    let message = match error {
+        engine::Error::Open { reason, .. } | engine::Error::Io { reason, .. } => reason,
+        other => other.to_string(),
+    };
+    let is_no_digit = |character: char| !character.is_ascii_digit();
+    let table = message.split_once(".sst").and_then(|(before, _)| before.rsplit(is_no_digit).next());
+    let path = table.map_or_else(|| manifest.to_owned(), |number| manifest.with_file_name(format!("{number}.sst")));
+    let offset = message.split_once(" offset ").and_then(|(_, after)| after.split(is_no_digit).next()?.parse().ok());
+    let kind = if message.contains("No such file") {
+        Kind::Missing
+    } else if message.contains("IO error") {
+        Kind::Unreadable
+    } else {
+        Kind::Corrupt
+    };
+    Problem { offset, ..Problem::new(Part::State, kind, &path, format_args!("cannot read the database: {message}")) }
+}
