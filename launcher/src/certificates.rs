@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use fairlead_client::rest::Kubeconfig;
 use fairlead_pki::files::{self, PUBLIC};
 use fairlead_pki::{Credentials, MEMBER_NAME, Pair, Subject, generate_key, kubeconfig, public_key, unix_time};
 use fairlead_tls::{Certificate, IssuingKey};
@@ -15,7 +16,7 @@ use crate::error::{During as _, Result};
 use crate::host::{APISERVER_PORT, LOOPBACK, STORE_PORT, https};
 use crate::options::ServerOptions;
 use crate::secrets::{Ca, Secrets};
-use crate::state::{DataDir, ServerState};
+use crate::state::{CLUSTER, DataDir, ServerState};
 
 pub(crate) const ADMIN_KUBECONFIG: &str = "admin.kubeconfig";
 pub(crate) const BOOTSTRAP_KUBECONFIG: &str = "pki/bootstrap.kubeconfig";
@@ -38,11 +39,12 @@ impl Certificates<'_> {
     /// Brings all files up to date, and returns whether a certificate was issued.
     pub(crate) fn refresh(&self) -> Result<bool> {
         let (Certificates { data, secrets, state, .. }, mut is_changed) = (self, false);
+        self.check_copies()?;
         for ca in Ca::ALL {
-            data.write_key(&format!("pki/{}.key", ca.name()), &secrets.pair(ca).key)?;
+            data.write(&format!("pki/{}.key", ca.name()), &secrets.pair(ca).key)?;
             files::replace(&data.file(format!("pki/{}.crt", ca.name())), &secrets.pair(ca).certificate, PUBLIC)?;
         }
-        data.write_key("pki/sa.key", &secrets.service_account_key)?;
+        data.write("pki/sa.key", &secrets.service_account_key)?;
         files::replace(&data.file("pki/sa.pub"), &public_key(&secrets.service_account_key)?, PUBLIC)?;
         data.write("server-token", &format!("{}\n", secrets.token()))?;
         data.write("agent-token", &format!("{}\n", secrets.token().for_agents()))?;
@@ -63,15 +65,43 @@ impl Certificates<'_> {
             ("bootstrap", &node, Some("system:nodes"), &local, BOOTSTRAP_KUBECONFIG),
         ] {
             let pair = ensure(name, Ca::Kubernetes, Subject::client(user, group))?;
-            // kubectl saves namespaces and other clusters in the file, so it stays as it is while it is current.
-            let encoded = BASE64_STANDARD.encode(&pair.certificate);
-            if files::read(&data.file(file))?.is_some_and(|old| old.contains(&encoded) && old.contains(server)) {
+            if file == ADMIN_KUBECONFIG && self.keeps_admin_kubeconfig(server, &pair)? {
                 continue;
             }
             let credentials = Credentials::Certificate(pair.certificate.as_bytes(), pair.key.as_bytes());
             data.write(file, &kubeconfig("fairlead", server, secrets.ca().as_bytes(), credentials))?;
         }
         Ok(is_changed)
+    }
+
+    /// Compares the files that repeat a part of `cluster.json` with it, before any is written.
+    fn check_copies(&self) -> Result<()> {
+        let Certificates { data, secrets, .. } = self;
+        for ca in Ca::ALL {
+            data.check_copy(&format!("pki/{}.key", ca.name()), &secrets.pair(ca).key)?;
+        }
+        data.check_copy("pki/sa.key", &secrets.service_account_key)?;
+        // Without a checksum, either side of a difference may be the damaged one.
+        if !data.has_checksum(CLUSTER)? {
+            for ca in Ca::ALL {
+                data.check_copy(&format!("pki/{}.crt", ca.name()), &secrets.pair(ca).certificate)?;
+            }
+            data.check_copy("server-token", &format!("{}\n", secrets.token()))?;
+        }
+        Ok(())
+    }
+
+    /// kubectl saves namespaces and other clusters in the file, so it stays as it is while it is current and intact.
+    /// Otherwise it is copied aside.
+    fn keeps_admin_kubeconfig(&self, server: &str, pair: &Pair) -> Result<bool> {
+        let path = self.data.file(ADMIN_KUBECONFIG);
+        let Some(old) = files::read(&path)? else { return Ok(false) };
+        let credentials = [pair.certificate.as_str(), &pair.key, self.secrets.ca()];
+        let has_credentials = credentials.iter().all(|pem| old.contains(&BASE64_STANDARD.encode(pem)));
+        if has_credentials && old.contains(server) && Kubeconfig::read([path]).is_ok() {
+            return Ok(true);
+        }
+        self.data.write(&format!("{ADMIN_KUBECONFIG}.old"), &old).map(|()| false)
     }
 
     fn ensure(&self, name: &str, ca: Ca, subject: &Subject, is_changed: &mut bool) -> Result<Pair> {
@@ -155,6 +185,49 @@ mod tests {
         let before = ["pki/ca.key", "pki/ca.crt", "pki/sa.key", "server-token"].map(|name| (name, read(name)));
         assert!(refresh(&other, 2).unwrap_err().to_string().contains("has another key in pki/ca.key"));
         assert!(before.iter().all(|(name, content)| read(name) == *content));
+    }
+
+    #[test]
+    fn a_damaged_file_is_rejected_or_derived_again_under_the_same_identity() {
+        let temporary = tempfile::TempDir::new().unwrap();
+        let (data, options) =
+            (&DataDir::open(temporary.path(), Role::Server).unwrap(), &ServerOptions::of_line("server"));
+        let state = &ServerState { name: "a".into(), address: [10, 0, 0, 1].into(), stage: Stage::Member };
+        let secrets = Secrets::generate("10.42.0.0/16".into(), "10.43.0.0/16".into()).unwrap();
+        let refresh = || Certificates { data, secrets: &data.read_json(CLUSTER)?.unwrap(), state, options }.refresh();
+        let files = || {
+            let entries = ["", "pki"].into_iter().flat_map(|name| data.file(name).read_dir().unwrap());
+            let paths = entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_file());
+            paths.map(|path| (path.clone(), std::fs::read(path).unwrap())).collect::<std::collections::BTreeMap<_, _>>()
+        };
+        data.write_json(CLUSTER, &secrets).unwrap();
+        refresh().unwrap();
+        let intact = files();
+        for (path, content) in &intact {
+            let mut changed = content.clone();
+            changed[content.len() * 2 / 3] ^= 1;
+            for damaged in [&content[..content.len() - 30], &changed] {
+                std::fs::write(path, damaged).unwrap();
+                let (name, before) = (path.file_name().unwrap().to_str().unwrap(), files());
+                match refresh() {
+                    Err(error) => assert!(error.to_string().contains(name) && files() == before, "{name}: {error}"),
+                    Ok(_) => assert!(std::fs::read(path).unwrap() != damaged, "{name} stays damaged"),
+                }
+                let after = files();
+                for kept in ["pki/ca.crt", "pki/sa.pub", "server-token"].map(|name| data.file(name)) {
+                    assert!(after[&kept] == intact[&kept], "{name} has changed {}", kept.display());
+                }
+                for (path, content) in intact.iter().filter(|(path, content)| after[*path] != **content) {
+                    std::fs::write(path, content).unwrap();
+                }
+            }
+        }
+
+        let without_checksum = serde_json::to_string(&secrets).unwrap();
+        data.write(CLUSTER, &without_checksum).unwrap();
+        refresh().unwrap();
+        data.write(CLUSTER, &without_checksum.replace(r#""token_secret":""#, r#""token_secret":"0"#)).unwrap();
+        assert!(refresh().unwrap_err().to_string().contains("another key in server-token"));
     }
 
     #[test]

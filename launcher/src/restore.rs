@@ -88,7 +88,7 @@ pub(crate) async fn restore(data: &DataDir, options: &Common, executable: &Path,
     // Its output explains how to start a store by hand, which does not apply here.
     snapshot(executable, "restore", &flags, backup).await?;
     data.save(&ServerState { name, address, stage: Stage::Member })?;
-    if store.exists() {
+    if data.has(STORE)? {
         let aside = data.file(format!("{STORE}.old-{now}"));
         std::fs::rename(&store, &aside).during(format_args!("rename {}", store.display()))?;
         tracing::info!(directory = %aside.display(), "moved the previous store aside");

@@ -19,7 +19,7 @@ use crate::host::{self, APISERVER_PORT, LOOPBACK, PEER_PORT, STORE_METRICS_PORT,
 use crate::join::{self, Cluster};
 use crate::options::{Part, ServerOptions};
 use crate::secrets::Secrets;
-use crate::state::{CLUSTER, DataDir, STORE, ServerState, Stage};
+use crate::state::{CLUSTER, DataDir, STORE, STORE_IDENTITY, ServerState, Stage};
 use crate::supervisor::{GiveUp, Supervisor};
 use crate::token::{Role, Token};
 use crate::{approver, membership, objects, restore};
@@ -151,22 +151,29 @@ async fn join(server: &str, token: &Token, options: &ServerOptions) -> Result<(S
 async fn load_or_create(data: &DataDir, options: &ServerOptions) -> Result<(ServerState, Secrets)> {
     let (server, token) = (options.common.server()?, options.common.token(Role::Server)?);
     let (state, secrets) = (data.load::<ServerState>()?, data.read_json::<Secrets>(CLUSTER)?);
-    let has_store = data.file(STORE).join("member").exists();
+    let has_store = data.has(&format!("{STORE}/member"))?;
     let (state, secrets) = match (state, secrets) {
         (Some(state), Some(secrets)) => {
             data.check_cluster(token.as_ref(), secrets.ca())?;
             data.check_fixed("--node-name", options.common.node_name.as_ref(), &state.name)?;
             data.check_fixed("--node-ip", options.common.node_ip, state.address)?;
             check_ranges(&secrets, options)?;
-            if state.stage == Stage::Member && !data.has_member() {
-                return Err(data.error("has lost its store; use --restore, or move it away and join as a replacement"));
+            if state.stage == Stage::Member && !data.has(STORE_IDENTITY)? {
+                return Err(data.error(format_args!("has lost its store: {STORE_IDENTITY} is missing; put it back, use --restore, or move the directory away and join as a replacement")));
             }
             check_server_ports(state.address).await?;
             return Ok((state, secrets));
         }
-        (None, Some(_)) => return Err(data.error(format_args!("has {CLUSTER} and no state.json; use --restore"))),
+        (None, Some(_)) => {
+            return Err(data.error(format_args!("has {CLUSTER} and no state.json; put that back, or use --restore")));
+        }
         (_, None) if has_store => {
             return Err(data.error(format_args!("has a store and no {CLUSTER}; copy that from another server")));
+        }
+        (Some(ServerState { stage: Stage::Member, .. }), None) => {
+            return Err(
+                data.error(format_args!("has lost {CLUSTER} and its store; put them back, or move the directory away"))
+            );
         }
         (state, None) => {
             data.check_unused()?;
@@ -231,6 +238,9 @@ async fn serve(
     let give_up = if matches!(state.stage, Stage::Joining(_)) { GiveUp::Never } else { GiveUp::BeforeFirstRun };
     let run = async {
         start_store(data, state, secrets, options, supervisor).await?;
+        if !data.has_checksum(CLUSTER)? {
+            data.write_json(CLUSTER, secrets)?;
+        }
         supervisor.start(Component::Apiserver, flags::apiserver(data, state.address, secrets, options), give_up);
         let url = https(state.address, APISERVER_PORT);
         retry("the apiserver", Duration::MAX, async || objects::publish(&admin, secrets, &url).await).await?;

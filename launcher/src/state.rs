@@ -7,15 +7,24 @@ use std::path::{Path, PathBuf};
 use fairlead_pki::files::{self, PRIVATE};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::error::{During as _, Error, Result};
-use crate::token::{Role, Token};
+use crate::token::{Role, Token, hex};
 
 const STATE: &str = "state.json";
 /// The file of a server's [`crate::secrets::Secrets`].
 pub(crate) const CLUSTER: &str = "cluster.json";
 pub(crate) const STORE: &str = "store";
+pub(crate) const STORE_IDENTITY: &str = "store/member/IDENTITY";
 const FORMAT: u32 = 1;
+/// The field of a JSON file that covers its other fields. Older releases neither write nor read it.
+const CHECKSUM: &str = "checksum";
+
+fn checksum(mut content: Value) -> String {
+    content.sort_all_objects();
+    hex(&ring::digest::digest(&ring::digest::SHA256, content.to_string().as_bytes()).as_ref()[..8])
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ServerState {
@@ -96,14 +105,13 @@ impl DataDir {
         Ok(files::replace(&self.file(name), content, PRIVATE)?)
     }
 
-    /// Writes a key of the cluster. Another key under that name may be the only copy, so it is never replaced.
-    pub(crate) fn write_key(&self, name: &str, key: &str) -> Result<()> {
-        if files::read(&self.file(name))?.is_some_and(|old| old != key) {
-            return Err(self.error(format_args!(
-                "has another key in {name} than in {CLUSTER}; if {CLUSTER} is the right one, move pki away"
-            )));
-        }
-        self.write(name, key)
+    /// Fails if the file `name` differs from what `cluster.json` has for it. It may be the only good copy.
+    pub(crate) fn check_copy(&self, name: &str, expected: &str) -> Result<()> {
+        let Some(old) = files::read(&self.file(name))?.filter(|old| old != expected) else { return Ok(()) };
+        let offset = old.bytes().zip(expected.bytes()).take_while(|(old, expected)| old == expected).count();
+        Err(self.error(format_args!(
+            "has another key in {name} than in {CLUSTER}, from offset {offset}; if {CLUSTER} is the right one, move {name} away"
+        )))
     }
 
     /// Fails if `pki` has files, which creating or joining a cluster would overwrite.
@@ -117,24 +125,49 @@ impl DataDir {
         Ok(())
     }
 
-    /// Whether the store would find its member here. Otherwise it starts empty, whatever else its directory holds.
-    pub(crate) fn has_member(&self) -> bool {
-        self.file(STORE).join("member/IDENTITY").exists()
+    /// Whether anything has this name. A dangling link counts, and an error is not taken for absence.
+    pub(crate) fn has(&self, name: &str) -> Result<bool> {
+        match self.file(name).symlink_metadata() {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(false),
+            found => found.map(|_| true).during(format_args!("read {}", self.file(name).display())),
+        }
     }
 
     pub(crate) fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
+        let Some((content, _)) = self.read_checked(name)? else { return Ok(None) };
+        serde_json::from_value(content).map_err(|error| self.damaged(name, &error)).map(Some)
+    }
+
+    pub(crate) fn has_checksum(&self, name: &str) -> Result<bool> {
+        Ok(self.read_checked(name)?.is_some_and(|(_, has_checksum)| has_checksum))
+    }
+
+    fn read_checked(&self, name: &str) -> Result<Option<(Value, bool)>> {
         let Some(text) = files::read(&self.file(name))? else { return Ok(None) };
-        serde_json::from_str(&text).map_err(|error| self.error(format_args!("has a damaged {name}: {error}"))).map(Some)
+        let mut content: Value = serde_json::from_str(&text).map_err(|error| self.damaged(name, &error))?;
+        match content.as_object_mut().and_then(|fields| fields.remove(CHECKSUM)) {
+            Some(stored) if stored != checksum(content.clone()) => {
+                Err(self.damaged(name, &"it does not match its checksum"))
+            }
+            stored => Ok(Some((content, stored.is_some()))),
+        }
+    }
+
+    fn damaged(&self, name: &str, cause: &dyn std::fmt::Display) -> Error {
+        let other = if name == CLUSTER { "copy it from another server" } else { "see docs/cluster.md#damaged-files" };
+        self.error(format_args!("has a damaged {name}: {cause}; put the original back, or {other}"))
     }
 
     pub(crate) fn write_json(&self, name: &str, value: &impl Serialize) -> Result<()> {
-        self.write(name, &(serde_json::to_string_pretty(value).during(format_args!("encode {name}"))? + "\n"))
+        let mut content = serde_json::to_value(value).during(format_args!("encode {name}"))?;
+        content[CHECKSUM] = checksum(content.clone()).into();
+        self.write(name, &format!("{content:#}\n"))
     }
 
     pub(crate) fn load<T: DeserializeOwned>(&self) -> Result<Option<T>> {
         match self.read_json::<Stored<serde::de::IgnoredAny>>(STATE)? {
             Some(Stored { format, .. }) if format != FORMAT => {
-                Err(self.error(format_args!("has format {format}, and this version reads format {FORMAT}")))
+                Err(self.error(format_args!("has format {format} in {STATE}, and this version reads format {FORMAT}")))
             }
             Some(Stored { role, .. }) if role != self.role => {
                 Err(self.error(format_args!("belongs to `fairlead {role}`")))

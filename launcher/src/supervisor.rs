@@ -32,6 +32,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 const STOP_WITHIN: Duration = Duration::from_secs(5);
 /// How long the log of a component that has exited is read.
 const DRAIN_WITHIN: Duration = Duration::from_secs(1);
+/// In the error of a store that rejects its data. It would do so at every start.
+const STORE_REFUSAL: &str = "; nothing was changed; ";
 /// A longer log line is split.
 const LINE_BYTES_MAX: u64 = 64 * 1024;
 
@@ -214,6 +216,9 @@ impl Process {
             return Err(Error::permanent(format_args!(
                 "this server has been removed from the store's cluster; {advice}"
             )));
+        }
+        if component == Component::Store.command() && last_line.borrow().contains(STORE_REFUSAL) {
+            return Err(Error::permanent(last_line.borrow().trim_start_matches("error: ")));
         }
         Ok(Ended::Failed(format!("{} ({status})", *last_line.borrow())))
     }
