@@ -47,6 +47,18 @@ simulated() {
         -- "$1" --nocapture 2>/dev/null | grep -E '^(simulation|test |    )'
 }
 
+# Runs scenarios on RELEASE_BIN, the binary of commit 993ad326. Each has to find the bug that this release is known to have.
+known_bugs() {
+    local row log status=0
+    for row in damaged-log:I-36 damaged-state:I-36 slow-syncs:I-38 dialling:I-38; do
+        log=$out/known-${row%:*}.txt
+        "$FAIRLEAD_BIN" chaos run "${row%:*}" --out "$out/chaos/incidents-control" \
+            --target "release=${RELEASE_BIN:?names no binary}" >"$log" 2>&1
+        grep -E "${row#*:}.*invalid" "$log" || { echo "${row%:*}: ${row#*:} was not violated; see $log" && status=1; }
+    done
+    return "$status"
+}
+
 # Runs tests one at a time. The first argument names their binary, and the others are filters.
 serially() {
     cargo test --workspace --features failpoints --locked --no-fail-fast --test "$1" -- --nocapture --test-threads 1 "${@:2}" 2>/dev/null
@@ -71,7 +83,10 @@ say() {
     case $1 in
     # Not `set -e`'s doing: it is off where a status is asked for.
     chaos) seeds smoke && seeds pr && "${chaos[@]}" operator && "${chaos[@]}" rest ;;
+    incidents) CHAOS_SEEDS=${CHAOS_SEEDS:-5} CHAOS_JOBS=${CHAOS_JOBS:-2} seeds incidents ;;
+    incidents-control) known_bugs ;;
     bounds) bounds ;;
+    damage) serially process damage:: ;;
     checkers) cargo run --release --locked --package fairlead-chaos-tests --example history -- time 100000 2>/dev/null ;;
     control) "${chaos[@]}" control --target etcd && "${chaos[@]}" control --target etcd-3.5.1 ;;
     fuzz) scripts/fuzz.sh api_json api_yaml api_protobuf api_words patch apply kinds cel crd request certificate connection ;;
@@ -98,8 +113,9 @@ say() {
 
 proofs=("$@")
 if [ ${#proofs[@]} = 0 ]; then
-    proofs=(durability power failover bounds simulation planted capacity informers checkers fuzz performance apiserver chaos control soak plane
-        plane-simulation)
+    proofs=(durability power damage failover bounds simulation planted capacity informers checkers fuzz performance apiserver chaos control soak plane
+        plane-simulation incidents)
+    [ -z "${RELEASE_BIN:-}" ] || proofs+=(incidents-control)
     [ -z "${FAIRLEAD_KUBERNETES_BIN:-}" ] || proofs+=(upstream)
 fi
 status=0
