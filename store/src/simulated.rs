@@ -6,7 +6,8 @@
 //! look at a thread-local for each piece of blocking work.
 //! Does not: replace clock, network, disk or engine (the runtime's paused clock and [`crate::Seams`] do).
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -16,11 +17,24 @@ use tokio::task::JoinError;
 
 thread_local! {
     static CHANCE: RefCell<Option<StdRng>> = const { RefCell::new(None) };
+    static SYNC_DELAY: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
 /// From now on what runs on this thread is simulated, with chance from `seed`.
 pub fn this_thread(seed: u64) {
     CHANCE.set(Some(StdRng::seed_from_u64(seed)));
+}
+
+/// From now on every log that is written on this thread takes `delay` to sync a group of records.
+pub fn set_sync_delay(delay: Duration) {
+    SYNC_DELAY.set(delay);
+}
+
+/// Waits for the time of [`set_sync_delay`]. A simulated disk cannot block, because all members share its thread.
+pub(crate) async fn sync_delay() {
+    if !SYNC_DELAY.get().is_zero() {
+        tokio::time::sleep(SYNC_DELAY.get()).await;
+    }
 }
 
 /// Whether this thread is simulated.

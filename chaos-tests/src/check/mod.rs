@@ -14,6 +14,7 @@ mod durable;
 mod epochs;
 mod evidence;
 mod hash;
+mod incident;
 mod key_versions;
 mod lease;
 mod listings;
@@ -126,6 +127,12 @@ const CHECKERS: &[Checker] = &[
         "a restored cluster starts with the history's keys at its backup's revision",
         restore::check,
     ),
+    checker(
+        19,
+        "starting member",
+        "a member that has not joined a quorum yet fails no watch, and no client that has other endpoints",
+        incident::starting_member,
+    ),
     checker(20, "ordered", "a watch's revisions never decrease", watch::ordered::check),
     checker(21, "unique", "a watch delivers no event twice, even when it is resumed", watch::unique::check),
     checker(22, "atomic", "a revision's events are in one response", watch::atomic::check),
@@ -172,6 +179,20 @@ const CHECKERS: &[Checker] = &[
         "how long two clients both believed that they held a lock (measured, not guaranteed)",
         lock::overlap::check,
     ),
+    checker(
+        36,
+        "damaged file",
+        "a member with a damaged file serves all acknowledged data or exits, and has all of it once the file is back",
+        incident::damaged_file,
+    ),
+    checker(37, "rollback", "a member on an old copy of its data directory catches up or exits", incident::rollback),
+    checker(
+        38,
+        "majority serves",
+        "a majority serves while one direction of dialling fails, and while all syncs are slow",
+        incident::majority_serves,
+    ),
+    checker(39, "one snapshot", "a member behind a slow link catches up with one snapshot", incident::one_snapshot),
     checker(44, "learner", "a learner does not count toward a quorum", membership::learner),
     checker(47, "terms", "a member's term never decreases, even across restarts and power cuts", terms::check),
     checker(

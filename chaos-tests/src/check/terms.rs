@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::evidence::{Evidence, Mark};
+use super::incident::was_rolled_back;
 use super::verdict::{Findings, Verdict};
 use crate::history::MemberStep;
 
@@ -14,7 +15,7 @@ pub(super) fn check(evidence: &Evidence<'_>) -> Verdict {
         let MemberStep::Status { term, .. } = &member.step else { continue };
         findings.judged();
         let (known, when) = highest.entry(member.id).or_insert((*term, *mark));
-        if term < known {
+        if term < known && !was_rolled_back(evidence, member.id, *when, *mark) {
             findings.broken(*mark, &[when.line], || {
                 format!("member {} is in term {term}, and has been in term {known}", member.id)
             });

@@ -42,8 +42,8 @@ fn newest_log(data: &Path) -> io::Result<PathBuf> {
     for folder in LOGS.map(|log| data.join(log)).iter().filter(|folder| folder.is_dir()) {
         for entry in fs::read_dir(folder)? {
             let (path, metadata) = entry.and_then(|entry| Ok((entry.path(), entry.metadata()?)))?;
-            let spare = path.extension().is_some_and(|extension| extension == "tmp" || extension == "spare");
-            if metadata.is_file() && metadata.len() > 0 && !spare {
+            let is_segment = path.extension().is_some_and(|extension| extension == "log" || extension == "wal");
+            if metadata.is_file() && metadata.len() > 0 && is_segment {
                 newest = newest.max(Some((metadata.modified()?, path)));
             }
         }
@@ -162,6 +162,7 @@ mod tests {
         fs::create_dir_all(&wal).unwrap();
         fs::write(wal.join("1.tmp"), "x").unwrap();
         fs::write(wal.join("0.wal"), "x").unwrap();
+        fs::write(wal.join("synced.mark"), "x").unwrap();
         assert_eq!(newest_log(folder.path()).unwrap(), wal.join("0.wal"));
     }
 }

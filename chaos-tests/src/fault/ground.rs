@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use super::activity::Activity;
 use super::ledger::{Ledger, Undo};
+use super::tracer::Tracer;
 use super::{ELECTION_MS_DEFAULT, Error};
 use crate::cluster::process::{Cluster, State, Target};
 use crate::history::MemberStep;
@@ -28,7 +29,7 @@ const ASK_WITHIN: Duration = Duration::from_secs(3);
 /// How long a status may take, which is asked for often.
 const STATUS_WITHIN: Duration = Duration::from_millis(400);
 /// How long a member may take to exit after SIGTERM.
-const EXIT_WITHIN: Duration = Duration::from_secs(30);
+pub(super) const EXIT_WITHIN: Duration = Duration::from_secs(30);
 
 /// The ground of a run.
 pub(crate) struct Ground {
@@ -42,6 +43,8 @@ pub(crate) struct Ground {
     pub(crate) operator: Operator,
     /// The committed entries that were read so far; `None` if the run does without them.
     pub(crate) logs: Mutex<Option<Logs>>,
+    /// The tracers that delay syncs for an incident.
+    pub(super) tracers: tokio::sync::Mutex<Vec<Tracer>>,
     /// All members past their proxies, spares included.
     seats: Vec<Seat>,
     /// The election timeouts that faults have set, by member.
@@ -94,6 +97,7 @@ impl Ground {
             lull,
             operator,
             logs: Mutex::new(logged.then(Logs::default)),
+            tracers: tokio::sync::Mutex::default(),
             seats,
             election_ms: Mutex::default(),
             backups: Mutex::default(),
@@ -253,8 +257,13 @@ impl Ground {
                 Err(_) => {}
             }
         }
-        self.told.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
+        self.expect_running(name);
         Ok(())
+    }
+
+    /// From here on an exit of the member is a violation.
+    pub(super) fn expect_running(&self, name: &str) {
+        self.told.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
     }
 
     /// Starts members at once, and waits until all of them serve.

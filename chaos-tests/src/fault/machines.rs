@@ -14,7 +14,7 @@ use crate::operate::Machines;
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 impl Ground {
-    fn member_at(&self, index: usize) -> &Member {
+    pub(super) fn member_at(&self, index: usize) -> &Member {
         &self.cluster.members()[index]
     }
 }

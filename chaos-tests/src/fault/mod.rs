@@ -19,6 +19,8 @@ mod fail_fsync;
 mod flags;
 mod ground;
 mod half_open;
+mod hosts;
+pub(crate) mod incident;
 mod kill;
 mod lag;
 mod late_link;
@@ -50,6 +52,7 @@ pub use error::Error;
 pub(crate) use flags::ELECTION_MS_DEFAULT;
 pub use flags::MemberFlags;
 pub(crate) use ground::Ground;
+pub use incident::{DataFile, FileDamage, Incident};
 pub use operation::Operation;
 pub use spec::{Damage, NAMES, Spec};
 

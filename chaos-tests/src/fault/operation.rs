@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::figures;
+use super::{Incident, figures};
 use crate::history::Figures;
 
 /// What an operator does. Only a backup acts on the members that the schedule names; the others choose when it is their turn.
@@ -48,6 +48,8 @@ pub enum Operation {
         /// Whether with `--bump-revision` and `--mark-compacted`.
         bump: bool,
     },
+    /// A fault of disks, firewalls or restarts.
+    Incident(Incident),
 }
 
 impl Operation {
@@ -58,6 +60,7 @@ impl Operation {
             Operation::Backup { .. } => "F-77",
             Operation::Auth => "F-78",
             Operation::Restore { .. } => "F-79",
+            Operation::Incident(incident) => incident.id(),
             _ => "F-71",
         }
     }
@@ -87,6 +90,7 @@ impl Operation {
             Operation::RemoveMember { leader } => figures([("remove", 1), ("leader", leader.into())]),
             Operation::ReplaceMember { leader } => figures([("replace", 1), ("leader", leader.into())]),
             Operation::Auth => Figures::new(),
+            Operation::Incident(incident) => incident.figures(),
             Operation::Restore { bump } => figures([("bump", bump.into())]),
         }
     }

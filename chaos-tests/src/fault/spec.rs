@@ -135,6 +135,7 @@ pub const NAMES: &[(&str, &str)] = &[
     ("F-20", "partition"),
     ("F-21", "one-way partition"),
     ("F-22", "ring partition"),
+    ("F-23", "one direction of dialling blocked"),
     ("F-24", "connections reset"),
     ("F-25", "silent half-open"),
     ("F-28", "delay"),
@@ -142,6 +143,7 @@ pub const NAMES: &[(&str, &str)] = &[
     ("F-35", "link held, released late"),
     ("F-36", "stale replies to a deposed leader"),
     ("F-37", "steady round trip"),
+    ("F-38", "slow snapshot transfer"),
     ("F-40", "clock jump"),
     ("F-50", "power cut"),
     ("F-52", "disk full"),
@@ -149,6 +151,10 @@ pub const NAMES: &[(&str, &str)] = &[
     ("F-56", "slow fsync"),
     ("F-61", "flipped bit"),
     ("F-62", "torn write"),
+    ("F-63", "data directory rolled back"),
+    ("F-66", "damaged file at a restart"),
+    ("F-67", "slow syncs on all members"),
+    ("F-68", "start without a quorum"),
     ("F-70", "leader transfers"),
     ("F-71", "membership change"),
     ("F-72", "compactions"),
@@ -229,7 +235,7 @@ impl Spec {
                 | Spec::Flags(_)
                 | Spec::StaleReplies { .. }
                 | Spec::Upgrade { .. }
-        )
+        ) || matches!(self, Spec::Operation(Operation::Incident(incident)) if incident.stops_members())
     }
 
     /// The operator's work, if it is that.

@@ -14,6 +14,7 @@ pub(crate) mod admin;
 mod answer;
 mod event;
 mod file;
+pub(crate) mod incident;
 mod request;
 mod watch;
 

@@ -67,7 +67,10 @@ async fn one(ground: &Ground, planned: &Planned, begun: Instant, exclusive: &Sem
         false => None,
     };
     // These look for bugs that the older binary of an upgrade is known to have.
-    if matches!(planned.fault, Spec::Operation(_) | Spec::RoundTrip { .. }) && !ground.outdated().is_empty() {
+    if matches!(planned.fault, Spec::Operation(_) | Spec::RoundTrip { .. })
+        && !ground.outdated().is_empty()
+        && !planned.fault.takes_down()
+    {
         drop(exclusive.acquire().await);
     }
     let _active = ground.activity.begin(planned.number);

@@ -141,7 +141,9 @@ pub(super) async fn change(
             script.remove(script.choose(leader).await?).await?
         }
         Operation::ReplaceMember { leader } => script.replace(script.choose(leader).await?).await?,
-        Operation::Backup { .. } | Operation::Auth | Operation::Restore { .. } => bail!("it is no membership change"),
+        Operation::Backup { .. } | Operation::Auth | Operation::Restore { .. } | Operation::Incident(_) => {
+            bail!("it is no membership change")
+        }
     };
     Ok(figures([
         ("member", member as u64 + 1),
@@ -172,30 +174,30 @@ async fn status(seat: &Seat) -> Result<pb::StatusResponse, Status> {
     timeout(PROBE_TIMEOUT, status).await.map_err(|_| Status::deadline_exceeded("no status in time"))?
 }
 
+/// The leader and how far it has applied.
+pub(super) async fn leader(operator: &Operator) -> (usize, u64) {
+    loop {
+        let voters = operator.voters();
+        let statuses = join_all(voters.iter().map(|seat| status(seat))).await;
+        let leading = voters.iter().zip(statuses).filter_map(|(seat, status)| {
+            let status = status.ok().filter(|it| it.header.is_some_and(|header| header.member_id == it.leader))?;
+            Some((status.raft_term, seat.member as usize - 1, status.raft_applied_index))
+        });
+        if let Some((_, leader, applied)) = leading.max() {
+            return (leader, applied);
+        }
+        sleep(RETRY_AFTER).await;
+    }
+}
+
 impl<M: Machines> Script<'_, M> {
     fn seat(&self, member: usize) -> &Seat {
         &self.operator.seats[member]
     }
 
-    /// The leader and how far it has applied.
-    async fn leader(&self) -> (usize, u64) {
-        loop {
-            let voters = self.operator.voters();
-            let statuses = join_all(voters.iter().map(|seat| status(seat))).await;
-            let leading = voters.iter().zip(statuses).filter_map(|(seat, status)| {
-                let status = status.ok().filter(|it| it.header.is_some_and(|header| header.member_id == it.leader))?;
-                Some((status.raft_term, seat.member as usize - 1, status.raft_applied_index))
-            });
-            if let Some((_, leader, applied)) = leading.max() {
-                return (leader, applied);
-            }
-            sleep(RETRY_AFTER).await;
-        }
-    }
-
     /// The leader, or else the oldest voter.
     async fn choose(&self, leader: bool) -> anyhow::Result<usize> {
-        Ok(if leader { self.leader().await.0 } else { self.operator.voter(0)?.member as usize - 1 })
+        Ok(if leader { self::leader(self.operator).await.0 } else { self.operator.voter(0)?.member as usize - 1 })
     }
 
     /// Sends a call until a member list shows its effect, and returns that list.
@@ -289,7 +291,7 @@ impl<M: Machines> Script<'_, M> {
     }
 
     async fn until_caught_up(&self, learner: usize) -> anyhow::Result<()> {
-        let (_, applied) = self.leader().await;
+        let (_, applied) = leader(self.operator).await;
         let until = Instant::now() + CATCH_UP_WITHIN;
         while Instant::now() < until
             && !status(self.seat(learner)).await.is_ok_and(|status| status.raft_applied_index >= applied)
@@ -307,7 +309,7 @@ impl<M: Machines> Script<'_, M> {
     /// Cuts the leader and a learner off from the other voters: together they must serve nothing.
     async fn isolate_with_leader(&mut self, learner: usize) -> anyhow::Result<()> {
         ensure!(self.operator.voters().len() > 1, "a single voter is a quorum by itself");
-        let (leader, _) = self.leader().await;
+        let (leader, _) = leader(self.operator).await;
         let side = [leader, learner];
         self.machines.isolate(self.fault, &side);
         sleep(CUT_TAKES).await;

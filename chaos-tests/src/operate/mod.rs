@@ -1,12 +1,13 @@
-//! What an operator does to a running cluster: membership changes, auth changes, and the backup for a restore.
+//! What an operator does to a running cluster: membership changes, auth changes, and the backup for a restore; and incidents.
 //!
-//! Real processes and the simulation share these scripts; [`Machines`] is all that differs. A script retries through whatever
+//! Real processes and the simulation share these scripts; [`Hosts`] is all that differs. A script retries through whatever
 //! other faults do, so it may outlast them: the heal phase waits for it. Scripts of one kind run one after the other. Every
 //! call is recorded as [`crate::history::admin`] describes.
 //! Does not: replace the cluster for a restore (the run does, between two [`Epoch`]s).
 
 mod auth;
 mod call;
+mod incident;
 mod members;
 mod restore;
 mod users;
@@ -15,16 +16,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 pub(crate) use call::until_serving;
+pub(crate) use incident::hosts;
 #[cfg(feature = "simulation")]
 pub(crate) use restore::Restore;
 pub(crate) use restore::{Epoch, epochs};
 
-use crate::fault::Operation;
+use self::hosts::Hosts;
+use crate::fault::{Incident, Operation};
 use crate::history::{FaultStep, Figures};
 use crate::record::Recorder;
 use crate::traffic::etcd::backup::Saved;
@@ -66,6 +69,8 @@ pub(crate) struct Operator {
     membership: Mutex<members::State>,
     auth: Mutex<auth::State>,
     backup: Mutex<Option<Saved>>,
+    /// Whether an incident was not completed, and may have left the cluster unable to serve.
+    incident_failed: Mutex<bool>,
 }
 
 impl Operator {
@@ -86,6 +91,7 @@ impl Operator {
             membership,
             auth: Mutex::default(),
             backup: Mutex::default(),
+            incident_failed: Mutex::default(),
         }
     }
 
@@ -95,7 +101,7 @@ impl Operator {
     /// Why it was not completed, which is also recorded.
     pub(crate) async fn perform(
         &self,
-        machines: &impl Machines,
+        machines: &impl Hosts,
         number: u64,
         operation: Operation,
         time: Duration,
@@ -106,6 +112,7 @@ impl Operator {
                 self.script(number, time, auth::change_for(self, &mut state, number, time)).await
             }
             Operation::Restore { .. } => self.script(number, time, restore::save_backup(self, number)).await,
+            Operation::Incident(incident) => self.incident(machines, number, incident, time).await,
             _ => {
                 let mut state = self.membership.lock().await;
                 self.script(number, time, members::change(self, machines, &mut state, number, operation)).await
@@ -118,6 +125,26 @@ impl Operator {
         }
         self.recorder.fault(number, FaultStep::Healed { figures: Figures::new() });
         done.map(drop)
+    }
+
+    /// Runs an incident, after the scripts that began before it and with no membership change beside it.
+    async fn incident(
+        &self,
+        hosts: &dyn Hosts,
+        number: u64,
+        incident: Incident,
+        time: Duration,
+    ) -> anyhow::Result<Figures> {
+        let mut failed = self.incident_failed.lock().await;
+        ensure!(!*failed, "an earlier incident was not completed");
+        *failed = true;
+        drop(self.auth.lock().await);
+        let _membership = self.membership.lock().await;
+        incident::settle(self).await?;
+        let played = self.script(number, time, Box::pin(incident::play(self, hosts, number, incident, time))).await;
+        hosts.lift(number).await?;
+        *failed = played.is_err();
+        played
     }
 
     async fn script(

@@ -14,7 +14,7 @@ use super::target::Candidate;
 use super::{Error, Plan, Ran, finals, left, liveness, logs, restore, watcher};
 use crate::cluster::process::{Cluster, Config, State, Target};
 use crate::fault::ledger::{Ledger, Process, Undo, undo_abandoned};
-use crate::fault::{self, Ground, Operation};
+use crate::fault::{self, Ground, Incident, Operation};
 use crate::history::{Event, Header, MemberStep, Phase, SCHEMA};
 use crate::nemesis::{Done, Planned, execute};
 use crate::operate::{Epoch, epochs};
@@ -147,6 +147,9 @@ fn first_program(plan: &Plan, candidate: &Candidate) -> Result<Target, Error> {
             (Operation::Restore { bump: true }, Some(tool)) if tool.ends_with("etcdctl") => {
                 return missing("--bump-revision needs etcdutl beside etcd".to_owned());
             }
+            (Operation::Incident(Incident::DamagedFile { .. } | Incident::SlowSnapshot), _) if !candidate.is_ours() => {
+                return missing("it depends on fairlead's files and log retention".to_owned());
+            }
             _ => {}
         }
     }
@@ -218,7 +221,10 @@ async fn play_epochs(
             break;
         }
     }
-    let scanned = logs::scan(ground, plan.members, plan.may_end());
+    // etcd reports a rollback with a panic.
+    let may_panic = matches!(ground.program, Target::Etcd(_))
+        && plan.operations().any(|it| it == Operation::Incident(Incident::Rollback));
+    let scanned = logs::scan(ground, plan.members, plan.may_end() || may_panic);
     scanned.map_err(|source| Error::File { path: ground.cluster.dir().to_owned(), source })?;
     Ok(doubts)
 }

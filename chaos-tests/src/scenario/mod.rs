@@ -5,6 +5,7 @@
 
 mod build;
 mod expected;
+mod incidents;
 mod operations;
 mod profile;
 mod table;

@@ -65,6 +65,22 @@ pub static PROFILES: &[Profile] = &[
         is_control: false,
     },
     Profile {
+        name: "incidents",
+        about: "before a release: damaged files, rollbacks, firewalls, slow disks and restarts; at most 5 minutes",
+        scenarios: &[
+            "damaged-log",
+            "damaged-state",
+            "damaged-member",
+            "rollback",
+            "dialling",
+            "slow-syncs",
+            "slow-snapshot",
+            "lone-start",
+            "single-restart",
+        ],
+        is_control: false,
+    },
+    Profile {
         name: "control",
         about: "runs on etcd, whose known bugs must be detected; at most 10 minutes",
         scenarios: &["short", "S-01", "S-08", "S-12", "S-17"],

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::build::{Setting, crowd, everybody, lag, plan, schedule, snapshots_often, some};
-use super::{How, Scenario, operations, uneven};
+use super::{How, Scenario, incidents, operations, uneven};
 use crate::fault::{Damage, Spec};
 use crate::model::random::Random;
 use crate::nemesis::{Menu, Planned, Role, expand};
@@ -98,6 +98,31 @@ pub static ALL: &[Scenario] = &[
         "operations",
         "membership changes, auth changes or a restore, drawn from the seed beside other faults",
         operations::drawn,
+    ),
+    planned(
+        "damaged-log",
+        "a single member starts on a damaged, cut or missing log segment or IDENTITY",
+        incidents::damaged_log,
+    ),
+    planned(
+        "damaged-state",
+        "a single member with a purged log starts on a damaged, cut or missing file of its state",
+        incidents::damaged_state,
+    ),
+    planned(
+        "damaged-member",
+        "one of three members starts on a damaged, cut or missing file",
+        incidents::damaged_member,
+    ),
+    planned("rollback", "a follower restarts on an old copy of its data directory", incidents::rollback),
+    planned("dialling", "the leader or a follower cannot be dialled, or cannot dial", incidents::dialling),
+    planned("slow-syncs", "every sync takes 450 ms to 1 s, across a restart of all members", incidents::slow_syncs),
+    planned("slow-snapshot", "a snapshot crosses a slow link while writes go on", incidents::slow_snapshot),
+    planned("lone-start", "clients meet a member that starts cut off, or 8 s before the others", incidents::lone_start),
+    planned(
+        "single-restart",
+        "watches that require a leader are opened while a single member restarts",
+        incidents::single_restart,
     ),
 ];
 

@@ -83,7 +83,10 @@ async fn send_body(half: Arc<Half>, body: Body, as_what: fn(Piece) -> What, over
         let mut body = pin!(body);
         while let Some(frame) = std::future::poll_fn(|cx| body.as_mut().poll_frame(cx)).await {
             match frame {
-                Ok(frame) => half.post(as_what(Piece::Frame(frame))),
+                Ok(frame) => {
+                    half.network.pace(half.from.host, half.call, frame.data_ref().map_or(0, Bytes::len)).await;
+                    half.post(as_what(Piece::Frame(frame)));
+                }
                 Err(_) => return half.post(What::Reset),
             }
         }

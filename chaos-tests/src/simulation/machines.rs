@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 
 use super::member::{peer_url, second_peer_url};
 use super::network::{Host, Network};
+use super::stage::Stage;
 use crate::operate::Machines;
 
 /// What is to be done to a member.
@@ -21,13 +22,14 @@ pub(super) enum Order {
     /// Is sent whether the member was running.
     Stop(oneshot::Sender<bool>),
     Wipe,
+    Run(Box<dyn FnOnce(&mut Stage) + Send>),
 }
 
 /// The members of a simulation. Clones share the queue.
 #[derive(Clone)]
 pub(super) struct Simulated {
-    network: Network,
-    members: usize,
+    pub(super) network: Network,
+    pub(super) members: usize,
     orders: Arc<Mutex<Vec<(Host, Order)>>>,
 }
 
@@ -41,7 +43,7 @@ impl Simulated {
         std::mem::take(&mut *self.orders.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn order(&self, member: Host, order: Order) {
+    pub(super) fn order(&self, member: Host, order: Order) {
         self.orders.lock().unwrap_or_else(PoisonError::into_inner).push((member, order));
     }
 

@@ -3,6 +3,8 @@
 //! The store is whole, from `rpc` to `log`; its log lies on a disk in memory that forgets what was not synced, its state in an
 //! engine in memory that goes back to its last flush, as RocksDB without its own log does.
 
+mod files;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,6 +43,8 @@ pub(crate) struct Member {
     config: Config,
     engines: Engines,
     disk: MemDisk,
+    /// An earlier copy of disk and engines.
+    copy: Option<(MemDisk, Engines)>,
     chance: StdRng,
     plug: Option<Arc<Plug>>,
     /// Why it would have ended its process.
@@ -99,6 +103,7 @@ pub(crate) fn members(
                 engines: Engines::default(),
                 disk: MemDisk::new(true),
                 chance: StdRng::from_rng(&mut chance),
+                copy: None,
                 plug: None,
                 ended: watch::channel(None).1,
                 shutdown: CancellationToken::new(),
@@ -255,7 +260,6 @@ impl Member {
     }
 
     /// Starts a graceful shutdown.
-    #[cfg(test)]
     pub(crate) fn terminate(&mut self) {
         self.may_end = true;
         self.shutdown.cancel();

@@ -9,6 +9,8 @@
 //! program give the same history, byte for byte. Does not: simulate RocksDB, HTTP/2, TLS or a slow core.
 
 mod call;
+mod hosts;
+mod incidents;
 mod machines;
 mod member;
 mod network;

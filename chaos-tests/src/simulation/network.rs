@@ -9,6 +9,8 @@
 //! calls; one that loses power says nothing, until it is back and answers what still comes with a reset.
 //! Does not: bound what is under way (a receiver's window), drop or repeat parcels, know HTTP/2.
 
+mod shaping;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -132,6 +134,7 @@ struct Inner {
     calls: BTreeMap<u64, Call>,
     /// Calls of a host that has lost power: reset when it is back.
     orphans: BTreeMap<Host, BTreeSet<u64>>,
+    shaping: shaping::Shaping,
 }
 
 /// The network; clones share it.
@@ -152,6 +155,7 @@ impl Network {
             aliases: BTreeMap::new(),
             calls: BTreeMap::new(),
             orphans: BTreeMap::new(),
+            shaping: shaping::Shaping::default(),
         })))
     }
 
@@ -416,6 +420,7 @@ impl Inner {
             link.held.push(parcel);
             return None;
         }
+        let parcel = self.unless_blocked(parcel)?;
         let id = parcel.call;
         let call = self.calls.get_mut(&id)?;
         let full = |sent: Result<(), TrySendError<Piece>>| matches!(sent, Err(TrySendError::Full(_)));

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::incidents::draw_incidents;
 use crate::fault::{MemberFlags, Operation};
 use crate::model::random::Random;
 use crate::nemesis::draw_operations;
@@ -162,7 +163,9 @@ pub fn draw(seed: u64, safety_ms: u64) -> Vec<Strike> {
         // Most overlap the one before; some leave time to recover.
         at_ms += random.between(GAP_MS.0, GAP_MS.1) + if is_steady { for_ms } else { 0 };
     }
-    for (at_ms, for_ms, operation) in draw_operations(seed, safety_ms) {
+    let incidents = draw_incidents(seed, safety_ms).into_iter();
+    let incidents = incidents.map(|(at_ms, for_ms, incident)| (at_ms, for_ms, Operation::Incident(incident)));
+    for (at_ms, for_ms, operation) in draw_operations(seed, safety_ms).into_iter().chain(incidents) {
         let (number, blow) = (strikes.len() as u64 + 1, Blow::Operation(operation));
         strikes.push(Strike { number, at_ms, for_ms, on: Whom::Leader, blow });
     }

@@ -32,6 +32,8 @@ struct Looked {
     /// How many faults want it down.
     down: u32,
     unexpected_ends: u32,
+    /// An incident starts and stops it, and it may exit.
+    is_taken_down: bool,
 }
 
 /// The stage.
@@ -68,7 +70,7 @@ impl Stage {
             let _here = runtime.enter();
             Arc::new(recorder()?)
         };
-        let looked = |member| Looked { member, down: 0, unexpected_ends: 0 };
+        let looked = |member| Looked { member, down: 0, unexpected_ends: 0, is_taken_down: false };
         let seat = |host: Host| {
             let (network, from, url) = (world.network.clone(), world.network.sender(count), client_url(host));
             let way = Some(Channel::service(Caller { network, from, url: url.clone() }));
@@ -205,12 +207,17 @@ impl Stage {
                 // The script may have timed out.
                 was_running.send(has_power).ok();
             }
+            Order::Run(work) => work(self),
             Order::Wipe => looked.member.wipe()?,
         }
         Ok(())
     }
 
     fn has_ended(&mut self, host: Host, reason: String) -> anyhow::Result<()> {
+        if self.members[host].is_taken_down && !reason.contains("panic") {
+            self.end(host, End::Kill, &reason);
+            return Ok(());
+        }
         let expected = self.members[host].member.may_end;
         // A member that joins, was removed or was wiped may exit; its script decides whether it starts again.
         if !expected && !self.standing(host).is_voter() && !reason.contains("panic") && !reason.contains("is dead") {
@@ -231,10 +238,14 @@ impl Stage {
     }
 
     fn start_unless_down(&mut self, host: Host) -> anyhow::Result<()> {
-        if self.standing(host).should_run() { self.carry_out(host, Order::Start) } else { Ok(()) }
+        if self.standing(host).should_run() && !self.members[host].is_taken_down {
+            self.carry_out(host, Order::Start)
+        } else {
+            Ok(())
+        }
     }
 
-    fn start(&mut self, host: Host) -> anyhow::Result<()> {
+    pub(super) fn start(&mut self, host: Host) -> anyhow::Result<()> {
         self.members[host].member.start(&mut self.world)?;
         self.record_member(host, MemberStep::Started);
         Ok(())
@@ -249,6 +260,22 @@ impl Stage {
         } else {
             self.members[host].member.end(&mut self.world, how);
         }
+    }
+
+    pub(super) fn member(&mut self, host: Host) -> &mut Member {
+        &mut self.members[host].member
+    }
+
+    /// Kills a member, or begins its shutdown. Until [`Stage::bring_up`] it may exit, and is not restarted.
+    pub(super) fn take_down(&mut self, host: Host, gracefully: bool) {
+        self.members[host].is_taken_down = true;
+        if gracefully { self.member(host).terminate() } else { self.end(host, End::Kill, "killed") }
+    }
+
+    /// Undoes [`Stage::take_down`].
+    pub(super) fn bring_up(&mut self, host: Host) -> anyhow::Result<()> {
+        self.members[host].is_taken_down = false;
+        self.start_unless_down(host)
     }
 
     /// A member is down until a [`Stage::let_up`] for each of these.

@@ -3,6 +3,8 @@
 //! The bounds follow from the timeouts (`store/src/raft/timing.rs`) and the number of messages. All times are in milliseconds,
 //! which are also the simulation's steps. `make proof` asserts the real-time figures.
 
+mod incident_test;
+
 use std::time::Duration;
 
 use fairlead_client::etcd::kv::{key, put};

@@ -4,6 +4,7 @@
 //! their histories for `fairlead chaos check`. A failure that was understood becomes a file in `seeds/`: its whole plan, so that
 //! it stays what it was when plans are drawn otherwise.
 
+mod incidents;
 mod operations;
 mod planted;
 mod released;

@@ -23,7 +23,7 @@ pub(super) fn auth_over_snapshot(seed: u64) -> Plan {
 }
 
 /// Runs a plan twice, and returns the first run.
-fn passes_twice_alike(plan: &Plan, folder: &Folder, name: &str) -> fairlead_chaos_tests::run::Ran {
+pub(super) fn passes_twice_alike(plan: &Plan, folder: &Folder, name: &str) -> fairlead_chaos_tests::run::Ran {
     let (ran, again) = (passes(plan, folder, name), passes(plan, folder, &format!("{name}-again")));
     let read = |path| std::fs::read(path).expect("it was written");
     assert!(read(&ran.history) == read(&again.history), "two runs of one plan differ");

@@ -19,8 +19,8 @@ pub(crate) enum Flow {
 
 #[derive(Debug, Default)]
 struct Position {
-    /// The faults that keep the valve closed.
-    closed_by: BTreeSet<u64>,
+    /// The faults that keep the valve closed, by [`Flow`].
+    closed_by: [BTreeSet<u64>; 2],
     /// Releases so far, by [`Flow`].
     releases: [u64; 2],
 }
@@ -31,6 +31,8 @@ pub(crate) struct Valve {
     position: watch::Sender<Position>,
     /// Connections with a chunk waiting, by [`Flow`].
     waiting: [AtomicU64; 2],
+    /// Chunks that had to wait so far, by [`Flow`].
+    held: [AtomicU64; 2],
 }
 
 /// Counts a connection as waiting until it is dropped.
@@ -45,17 +47,29 @@ impl Drop for Waiting<'_> {
 impl Valve {
     /// Closes the valve on behalf of a fault.
     pub(crate) fn close(&self, fault: u64) {
-        self.position.send_if_modified(|position| position.closed_by.insert(fault));
+        self.close_flow(fault, Flow::Requests);
+        self.close_flow(fault, Flow::Responses);
+    }
+
+    /// Closes the valve for one flow; the other passes.
+    pub(crate) fn close_flow(&self, fault: u64, flow: Flow) {
+        self.position.send_if_modified(|position| position.closed_by[flow as usize].insert(fault));
+    }
+
+    /// How many chunks had to wait so far.
+    pub(crate) fn held(&self, flow: Flow) -> u64 {
+        self.held[flow as usize].load(Ordering::Relaxed)
     }
 
     /// Takes back a fault's [`close`](Self::close).
     pub(crate) fn open(&self, fault: u64) {
-        self.position.send_if_modified(|position| position.closed_by.remove(&fault));
+        self.position
+            .send_modify(|position| position.closed_by.iter_mut().for_each(|faults| _ = faults.remove(&fault)));
     }
 
     /// Opens the valve, whichever faults closed it.
     pub(crate) fn open_fully(&self) {
-        self.position.send_modify(|position| position.closed_by.clear());
+        self.position.send_modify(|position| position.closed_by = Default::default());
     }
 
     /// How many connections have a chunk waiting.
@@ -74,13 +88,17 @@ impl Valve {
     pub(crate) async fn pass(&self, flow: Flow) {
         let mut position = self.position.subscribe();
         let seen = match &*position.borrow() {
-            now if now.closed_by.is_empty() => return,
+            now if now.closed_by[flow as usize].is_empty() => return,
             now => now.releases[flow as usize],
         };
         self.waiting[flow as usize].fetch_add(1, Ordering::Relaxed);
+        self.held[flow as usize].fetch_add(1, Ordering::Relaxed);
         let _waiting = Waiting(&self.waiting[flow as usize]);
         // The sender is a field of `self`, so the wait cannot fail.
-        position.wait_for(|now| now.closed_by.is_empty() || now.releases[flow as usize] > seen).await.ok();
+        position
+            .wait_for(|now| now.closed_by[flow as usize].is_empty() || now.releases[flow as usize] > seen)
+            .await
+            .ok();
     }
 }
 
@@ -89,6 +107,18 @@ mod tests {
     use futures::poll;
 
     use super::*;
+
+    #[tokio::test]
+    async fn valve_that_is_closed_for_one_flow_passes_the_other() {
+        let valve = Valve::default();
+        valve.close_flow(1, Flow::Requests);
+        let mut request = Box::pin(valve.pass(Flow::Requests));
+        assert!(poll!(&mut request).is_pending());
+        assert!(poll!(Box::pin(valve.pass(Flow::Responses))).is_ready());
+        valve.open(1);
+        assert!(poll!(&mut request).is_ready());
+        assert_eq!((valve.held(Flow::Requests), valve.held(Flow::Responses)), (1, 0));
+    }
 
     #[tokio::test]
     async fn closed_valve_passes_one_chunk_per_release_of_its_flow() {

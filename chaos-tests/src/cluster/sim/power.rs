@@ -47,6 +47,18 @@ impl Engines {
         self.lock().get(folder).cloned()
     }
 
+    /// Independent copies of the engines of a stopped member. `scratch` is a free path.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn copy(&self, scratch: &Path) -> anyhow::Result<Engines> {
+        let copies = Engines::default();
+        for (folder, engine) in self.lock().iter() {
+            engine.checkpoint(scratch)?;
+            copies.lock().insert(folder.clone(), Arc::new(MemEngine::open(scratch)?));
+            std::fs::remove_dir_all(scratch)?;
+        }
+        Ok(copies)
+    }
+
     /// All go back to their last flush.
     pub(crate) fn crash(&self) {
         self.lock().values().for_each(|engine| engine.crash());

@@ -31,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use lull::Lull;
 pub(crate) use session::{Seat, Session, Told};
 pub(crate) use standing::{Stage, Standing};
-pub(crate) use watch::Scribes;
+pub(crate) use watch::{Scribes, first_event};
 
 use crate::model::random::Random;
 use crate::record::Recorder;

@@ -39,6 +39,8 @@ const AROUND: u64 = 100;
 const FOLLOW_MS: (u64, u64) = (300, 6_000);
 /// How long a watch is followed that only wants to see where it begins.
 const LOOK: Duration = Duration::from_millis(100);
+/// Shorter than the time that a single member needs to elect itself.
+const REOPEN_PAUSE: Duration = Duration::from_millis(5);
 /// Prefixes that traffic writes to; the empty one is everything.
 const PREFIXES: [&str; 7] = ["r/", "c/", "list/", "l/", "t/", "/registry/pods/", ""];
 
@@ -261,6 +263,28 @@ pub(super) async fn replay(
         following.ask_progress().await;
     }
     Ok(())
+}
+
+/// Opens watches of a key that require a leader, as etcdctl's do, until one has an event. Returns how many it opened.
+///
+/// # Errors
+/// When the member's URL cannot be used.
+pub(crate) async fn first_event(recorder: &Arc<Recorder>, seat: &Seat, key: &str) -> Result<u64, Error> {
+    let (channel, member, mut opened) = (channel(seat)?, seat.member, 0);
+    loop {
+        let watch =
+            Open { client: recorder.client(), member, key: key.to_owned(), require_leader: true, ..Open::default() };
+        opened += 1;
+        if let Some(mut following) = open(recorder, channel.clone(), watch, Duration::MAX).await {
+            let mut has_event = false;
+            while let Ended::Time = following.follow(Instant::now() + LOOK, |_| has_event = true).await {
+                if has_event {
+                    return Ok(opened);
+                }
+            }
+        }
+        tokio::time::sleep(REOPEN_PAUSE).await;
+    }
 }
 
 /// Follows for `time`, asking for progress now and then.

@@ -1,0 +1,31 @@
+//! How incidents are recorded, on the registers of [`super::admin`].
+//!
+//! A script records what is due and sends requests. Whether the cluster met the deadline is left to the checkers.
+
+use serde::{Deserialize, Serialize};
+
+/// The prefix of the store's keys that incidents write. Each is written once and never deleted.
+pub(crate) const KEYS: &str = "incident/";
+/// The end of the range of [`KEYS`].
+pub(crate) const KEYS_END: &str = "incident0";
+/// By fault: the store's key that is watched across a restart.
+pub(crate) const WATCHED_KEY: &str = "watched/";
+
+/// By fault: a [`Deadline`] as JSON.
+pub(crate) const DEADLINE: &str = "deadline/";
+/// By member: set when its data directory was replaced by an old copy.
+pub(crate) const ROLLED_BACK: &str = "rolled-back/";
+/// Read by clients that have all endpoints, and choose one themselves.
+pub(crate) const ANY_ENDPOINT: &str = "any-endpoint";
+
+/// From the moment of its record, `needed` of `members` each have to serve a write and a linearizable read in time.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Deadline {
+    pub(crate) members: Vec<u64>,
+    pub(crate) needed: usize,
+    pub(crate) within_ms: u64,
+    /// Whether a member may exit instead.
+    pub(crate) may_exit: bool,
+    /// The circumstances, as the end of a sentence.
+    pub(crate) when: String,
+}

@@ -1,0 +1,83 @@
+//! Scenarios of incidents: damaged files, a rollback, one-way dialling, slow syncs, a slow snapshot, and starts without a quorum.
+//!
+//! The members have the default timeouts. The traffic is light, because the scripts send the requests that matter.
+
+use super::build::{Setting, crowd, plan, schedule, snapshots_often};
+use crate::fault::{DataFile, FileDamage, Incident, Operation, Spec};
+use crate::nemesis::Role;
+use crate::run::Plan;
+use crate::traffic::etcd::Kind;
+
+/// A plan from (for, incident). Incidents wait for each other.
+fn incidents(name: &str, setting: &Setting, rows: impl IntoIterator<Item = (u64, Incident)>) -> Plan {
+    let row =
+        |(turn, (for_ms, it)): (u64, _)| (turn * 100, for_ms, Role::All, Spec::Operation(Operation::Incident(it)));
+    let crowds = vec![crowd(Kind::Register, 3, 100), crowd(Kind::Unique, 2, 100), crowd(Kind::Watch, 1, 200)];
+    let mut plan = plan(name, setting, crowds, schedule((1..).zip(rows).map(row)));
+    if setting.ours {
+        // Holds all that a run writes, and is quick to copy.
+        plan.flags = vec!["--log-segment-bytes=4MiB".to_owned()];
+    }
+    (plan.warm_up_ms, plan.liveness_ms) = (1_000, 2_000);
+    // Most watches are attempts at members that are down.
+    (plan.limits.rate_floor, plan.limits.watch_floor_percent) = (10, 0);
+    plan
+}
+
+/// Damage to each file in turn. Four consecutive seeds give each file every kind of damage.
+fn damage_each(setting: &Setting, files: &[DataFile]) -> Vec<(u64, Incident)> {
+    let damages = FileDamage::ALL.into_iter().cycle().skip(setting.seed as usize % FileDamage::ALL.len());
+    files.iter().zip(damages).map(|(&file, damage)| (0, Incident::DamagedFile { file, damage })).collect()
+}
+
+pub(super) fn damaged_log(setting: &Setting) -> Plan {
+    let mut rows = vec![(0, Incident::DamagedFile { file: DataFile::FlushedSegment, damage: FileDamage::ChangedByte })];
+    rows.extend(damage_each(setting, &[DataFile::NewestSegment, DataFile::FlushedSegment, DataFile::Identity]));
+    let flags = vec!["--log-segment-bytes=128KiB".to_owned()];
+    Plan { members: 1, flags, ..incidents("damaged-log", setting, rows) }
+}
+
+pub(super) fn damaged_state(setting: &Setting) -> Plan {
+    let mut rows = vec![(0, Incident::DamagedFile { file: DataFile::EngineCurrent, damage: FileDamage::Missing })];
+    let files = [DataFile::Manifest, DataFile::Table, DataFile::Generation, DataFile::EngineCurrent];
+    rows.extend(damage_each(setting, &files));
+    let mut plan = Plan { members: 1, ..incidents("damaged-state", setting, rows) };
+    plan.flags.extend(snapshots_often(setting));
+    plan
+}
+
+pub(super) fn damaged_member(setting: &Setting) -> Plan {
+    let files = [DataFile::Identity, DataFile::NewestSegment, DataFile::Manifest, DataFile::Table];
+    let mut plan = incidents("damaged-member", setting, damage_each(setting, &files));
+    plan.flags.extend(snapshots_often(setting));
+    plan
+}
+
+pub(super) fn rollback(setting: &Setting) -> Plan {
+    incidents("rollback", setting, [(0, Incident::Rollback); 2])
+}
+
+pub(super) fn dialling(setting: &Setting) -> Plan {
+    let cases = [(true, true), (true, false), (false, true), (false, false)];
+    incidents("dialling", setting, cases.map(|(leader, inbound)| (4_000, Incident::Dialling { leader, inbound })))
+}
+
+pub(super) fn slow_syncs(setting: &Setting) -> Plan {
+    let delay_ms = [900, 450, 1_000, 600, 750][setting.seed as usize % 5];
+    let rows = [true, false].map(|restart| (2_000, Incident::SlowSyncs { delay_ms, restart }));
+    Plan { request_ms: 5 * delay_ms, ..incidents("slow-syncs", setting, rows) }
+}
+
+pub(super) fn slow_snapshot(setting: &Setting) -> Plan {
+    let mut plan = incidents("slow-snapshot", setting, [(10_000, Incident::SlowSnapshot)]);
+    plan.flags.extend(snapshots_often(setting));
+    plan
+}
+
+pub(super) fn lone_start(setting: &Setting) -> Plan {
+    incidents("lone-start", setting, [(4_000, Incident::IsolatedStart), (8_000, Incident::StaggeredStart)])
+}
+
+pub(super) fn single_restart(setting: &Setting) -> Plan {
+    Plan { members: 1, ..incidents("single-restart", setting, [(0, Incident::StaggeredStart); 3]) }
+}

@@ -1,0 +1,72 @@
+//! Faults of calls, where the others are faults of links: a direction of dialling that is blocked, and a limited rate.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tokio::time::sleep;
+
+use super::{Host, Inner, Network, Parcel};
+use crate::simulation::world::STEP;
+
+#[derive(Default)]
+pub(super) struct Shaping {
+    /// As (caller, server).
+    blocked: BTreeSet<(Host, Host)>,
+    held: Vec<Parcel>,
+    held_ever: BTreeMap<(Host, Host), u64>,
+    /// Bytes a second for each call, by (sender, receiver).
+    rates: BTreeMap<(Host, Host), u32>,
+}
+
+impl Network {
+    /// Holds the requests and the responses of the calls from `from` to `to`.
+    pub(crate) fn block_dialling(&self, from: Host, to: Host) {
+        self.lock().shaping.blocked.insert((from, to));
+    }
+
+    /// How many parcels [`Network::block_dialling`] has held so far.
+    pub(crate) fn held_dialling(&self, from: Host, to: Host) -> u64 {
+        self.lock().shaping.held_ever.get(&(from, to)).copied().unwrap_or(0)
+    }
+
+    /// Limits the rate of each body that `from` sends to `to`.
+    pub(crate) fn throttle(&self, from: Host, to: Host, bytes_per_second: u32) {
+        self.lock().shaping.rates.insert((from, to), bytes_per_second);
+    }
+
+    /// Ends every block and every limit.
+    pub(crate) fn lift_shaping(&self) {
+        let mut inner = self.lock();
+        inner.shaping.blocked.clear();
+        inner.shaping.rates.clear();
+        for parcel in std::mem::take(&mut inner.shaping.held) {
+            // It has passed its link already, and arrives before all later parcels of its call.
+            let key = (0, inner.number());
+            inner.due.insert(key, Parcel { released: true, ..parcel });
+        }
+    }
+
+    /// Waits for as long as `from` takes to send `bytes` in a call.
+    pub(crate) async fn pace(&self, from: Host, call: u64, bytes: usize) {
+        let rate = || {
+            let inner = self.lock();
+            let call = inner.calls.get(&call)?;
+            inner.shaping.rates.get(&(from, if call.from == from { call.to } else { call.from })).copied()
+        };
+        let mut left = bytes as f64;
+        while let Some(rate) = rate().filter(|_| left > 0.0) {
+            sleep(STEP).await;
+            left -= f64::from(rate) * STEP.as_secs_f64();
+        }
+    }
+}
+
+impl Inner {
+    /// Returns the parcel, unless it is held.
+    pub(super) fn unless_blocked(&mut self, parcel: Parcel) -> Option<Parcel> {
+        let ends = self.calls.get(&parcel.call).map(|call| (call.from, call.to));
+        let Some(ends) = ends.filter(|ends| self.shaping.blocked.contains(ends)) else { return Some(parcel) };
+        *self.shaping.held_ever.entry(ends).or_default() += 1;
+        self.shaping.held.push(parcel);
+        None
+    }
+}
