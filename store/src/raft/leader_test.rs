@@ -108,7 +108,7 @@ async fn a_batch_whose_entry_came_in_a_snapshot_does_not_hold_up_those_behind_it
         election_timeout: ELECTION,
         ..config::Config::default()
     };
-    let ids = initial_ids(&config);
+    let (ids, timing) = (initial_ids(&config), super::timing::Timing::new(&config));
     let (target, me) = (ids[0].1, ids[1].1);
     let proposals = Proposals(watch::Sender::new(Vec::new()));
     let over = CancellationToken::new();
@@ -117,7 +117,7 @@ async fn a_batch_whose_entry_came_in_a_snapshot_does_not_hold_up_those_behind_it
     let shutdown = stop.clone();
     let member = fairlead_task::spawn(async move { Store::build(config).await?.run(shutdown).await });
 
-    let Storage { folder: _kept, mut machine, state, metrics, .. } = ahead(membership(&ids)).await;
+    let Storage { folder: _kept, mut machine, state, metrics, log } = ahead(membership(&ids)).await;
     let cluster = cluster_id(&ids.iter().map(|(_, id, _)| *id).collect::<Vec<_>>());
     let contacts = Contacts::new(me, metrics.network.clone());
     let exporter = Exporter { state, folder: folder.path().to_owned(), cluster, member: me, metrics };
@@ -127,8 +127,15 @@ async fn a_batch_whose_entry_came_in_a_snapshot_does_not_hold_up_those_behind_it
     let identity = Identity { cluster, member: me, incarnation: 1 };
     let peers = Peers::new(identity, Incarnations::default(), dial, contacts, 1 << 20);
     let (_open, gate) = Gate::new();
-    let mut factory =
-        Factory { peers, exporter, reply_deadline: ELECTION, heartbeat: ELECTION / 10, gate, observed: Arc::default() };
+    let mut factory = Factory {
+        peers,
+        exporter,
+        timing,
+        gate,
+        observed: Arc::default(),
+        voting: log.voting,
+        catch_up: Arc::default(),
+    };
     let mut network = factory.new_client(target, &Peer { urls: vec![peer.to_string()] }).await;
     let vote = Vote::new_committed(5, me);
     // Entry 0 is the same for every member that founds this cluster.

@@ -1,11 +1,15 @@
-//! Leadership as `lease::expiry` needs it: the term that this member leads, and a proof of it.
+//! Leadership as leases need it: the term that this member leads, a proof of it, and the requests behind that proof.
+
+use std::sync::Arc;
 
 use tokio::sync::watch;
+use tokio::time::Instant;
 
-use super::consensus::Unserved;
-use super::node::Handle;
+use super::consensus::{LeaseTime, Unserved};
+use super::node::{Handle, Node};
+use super::trace::Trace;
 use crate::apply::{Applied, Command};
-use crate::lease::Leadership;
+use crate::lease::{self, Leadership};
 use crate::raft::Consensus;
 
 #[tonic::async_trait]
@@ -22,5 +26,37 @@ impl Leadership for Handle {
 
     async fn propose(&self, command: Command) -> Result<Applied, Unserved> {
         Consensus::propose(self, command).await
+    }
+}
+
+impl Node {
+    /// Renews a lease, where this member proves that it leads. `Some(None)`: no such lease, or its end is applied.
+    pub(super) async fn renew_as_leader(self: &Arc<Self>, id: i64) -> Option<Option<i64>> {
+        if !self.lead_barrier().await {
+            return None;
+        }
+        let renewed = self.tables().lessor.lock().expect("no holder panics").renew(id, Instant::now());
+        let Some(renewed) = renewed else { return lease::is_gone(&self.tables().lessor, id).await.then_some(None) };
+        if renewed.clears_checkpoint {
+            fail::fail_point!("beforeCheckpointInLeaseRenew");
+            let checkpoints = vec![fairlead_proto::served::etcdserverpb::LeaseCheckpoint { id, remaining_ttl: 0 }];
+            let request = fairlead_proto::served::etcdserverpb::LeaseCheckpointRequest { checkpoints };
+            if let Err(error) = self.propose(Command::LeaseCheckpoint(request), &Trace::default()).await {
+                tracing::warn!(target: "lease", lease = %format_args!("{id:016x}"), %error, "failed to clear the lease checkpoint");
+                // The next leader would give less than what was acknowledged here.
+                return None;
+            }
+        }
+        Some(Some(renewed.ttl))
+    }
+
+    /// A lease's time, where this member proves that it leads.
+    pub(super) async fn lease_time_as_leader(&self, id: i64) -> Option<Option<LeaseTime>> {
+        if !self.lead_barrier().await {
+            return None;
+        }
+        let lessor = self.tables().lessor.lock().expect("no holder panics");
+        let time = lessor.remaining(id, Instant::now());
+        Some(time.map(|(remaining, granted)| LeaseTime { remaining, granted }))
     }
 }

@@ -11,6 +11,7 @@ use openraft::{OptionalSend, RaftLogReader};
 
 use super::reads::Observed;
 use super::types::{Entry, EntryPayload, LogId, TypeConfig, Vote, log_id, term_of};
+use super::voting::Voting;
 use super::wire;
 use crate::log::{self, Log};
 use crate::simulated;
@@ -23,6 +24,7 @@ const READ_BYTES_MAX: usize = 1 << 20;
 pub(crate) struct LogStore {
     pub(crate) log: Log,
     pub(crate) observed: Arc<Observed>,
+    pub(crate) voting: Arc<Voting>,
 }
 
 fn to_log(id: &LogId) -> log::LogId {
@@ -141,7 +143,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         self.observed.saving_vote(vote);
-        self.log.save_vote(wire::encode_vote(vote)).await.map_err(failed)
+        self.voting.save(*vote).await.map_err(failed)
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {

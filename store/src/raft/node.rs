@@ -9,7 +9,6 @@ use fairlead_proto::peer::{ProposeReply, propose_reply::Outcome};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Raft, ServerState};
 use tokio::sync::{Semaphore, watch};
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::answers::Answers;
@@ -25,9 +24,9 @@ use super::state_machine::StateMachine;
 use super::timing::Timing;
 use super::trace::Trace;
 use super::types::{TypeConfig, Vote};
+use super::voting::Voting;
 use crate::apply::entry::Invalid;
 use crate::apply::{Applied, Command, Proposal, Reply, Tables};
-use crate::lease;
 use crate::metrics::Metrics;
 
 /// The longest time between two tries of a lease request that failed without news of another leader: etcd's.
@@ -40,6 +39,7 @@ pub(super) struct Parts {
     pub(super) incarnations: Incarnations,
     pub(super) peers: Peers,
     pub(super) observed: Arc<Observed>,
+    pub(super) voting: Arc<Voting>,
     /// The members by `--initial-cluster`; they count until this member has a membership.
     pub(super) initial_members: Vec<u64>,
     pub(super) answers: Arc<Answers>,
@@ -107,6 +107,10 @@ impl Node {
 
     pub(super) fn observed(&self) -> &Observed {
         &self.parts.observed
+    }
+
+    pub(super) fn voting(&self) -> &Voting {
+        &self.parts.voting
     }
 
     pub(super) fn shutdown(&self) -> &CancellationToken {
@@ -298,36 +302,6 @@ impl Node {
         Ok(ProposeReply { outcome: outcome.into(), index, leader: self.leader_hint() })
     }
 
-    /// Renews a lease, where this member proves that it leads. `Some(None)`: no such lease, or its end is applied.
-    pub(super) async fn renew_as_leader(self: &Arc<Self>, id: i64) -> Option<Option<i64>> {
-        if !self.lead_barrier().await {
-            return None;
-        }
-        let renewed = self.tables().lessor.lock().expect("no holder panics").renew(id, Instant::now());
-        let Some(renewed) = renewed else { return lease::is_gone(&self.tables().lessor, id).await.then_some(None) };
-        if renewed.clears_checkpoint {
-            fail::fail_point!("beforeCheckpointInLeaseRenew");
-            let checkpoints = vec![fairlead_proto::served::etcdserverpb::LeaseCheckpoint { id, remaining_ttl: 0 }];
-            let request = fairlead_proto::served::etcdserverpb::LeaseCheckpointRequest { checkpoints };
-            if let Err(error) = self.propose(Command::LeaseCheckpoint(request), &Trace::default()).await {
-                tracing::warn!(target: "lease", lease = %format_args!("{id:016x}"), %error, "failed to clear the lease checkpoint");
-                // The next leader would give less than what was acknowledged here.
-                return None;
-            }
-        }
-        Some(Some(renewed.ttl))
-    }
-
-    /// A lease's time, where this member proves that it leads.
-    pub(super) async fn lease_time_as_leader(&self, id: i64) -> Option<Option<LeaseTime>> {
-        if !self.lead_barrier().await {
-            return None;
-        }
-        let lessor = self.tables().lessor.lock().expect("no holder panics");
-        let time = lessor.remaining(id, Instant::now());
-        Some(time.map(|(remaining, granted)| LeaseTime { remaining, granted }))
-    }
-
     /// A place for a snapshot from a peer.
     pub(super) async fn stage_snapshot(&self, from: u64) -> std::io::Result<Incoming> {
         let turn = Arc::clone(&self.incoming).acquire_owned().await.map_err(std::io::Error::other)?;
@@ -423,7 +397,7 @@ impl Consensus for Handle {
 }
 
 impl Node {
-    async fn propose(&self, command: Command, trace: &Trace) -> Result<Applied, Unserved> {
+    pub(super) async fn propose(&self, command: Command, trace: &Trace) -> Result<Applied, Unserved> {
         if command.body_len() > self.parts.request_bytes_max {
             return Err(Unserved::TooLarge);
         }

@@ -5,7 +5,8 @@
 //! This also bounds what is replayed after a crash, which is the log behind the last snapshot: in bytes by the log's own bound,
 //! and in entries by [`REPLAYED_ENTRIES_MAX`], whatever `--snapshot-count` says.
 //! Promises: the log is purged only behind a snapshot, that is behind what is flushed, and by openraft, which spares what a
-//! live stream still sends. Does not: shorten a log whose entries are not applied.
+//! live stream still sends; what follows a snapshot in transit stays too (`catch_up`). Both end at [`CATCH_UP_FACTOR`].
+//! Does not: shorten a log whose entries are not applied.
 
 use std::sync::Arc;
 
@@ -13,6 +14,7 @@ use openraft::RaftMetrics;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio_util::sync::CancellationToken;
 
+use super::catch_up::CatchUp;
 use super::node::Node;
 use super::types::{LogId, TypeConfig};
 use crate::config::Config;
@@ -25,6 +27,8 @@ const ENTRIES_A_PURGE: u64 = 256;
 /// Applied entries after which a snapshot is taken. etcd's users set `--snapshot-count` to 100,000 and more, as snapshots are
 /// costly there; here one is a flush.
 const REPLAYED_ENTRIES_MAX: u64 = 20_000;
+/// For a member that is catching up, the log may grow to so many times its usual limit: 1 GiB by default.
+const CATCH_UP_FACTOR: u64 = 32;
 
 /// How long the log may become.
 pub(super) struct Retention {
@@ -32,28 +36,36 @@ pub(super) struct Retention {
     /// Entries kept behind a snapshot, unless they have too many bytes.
     entries_kept: u64,
     bytes_max: u64,
+    catch_up: Arc<CatchUp>,
 }
 
 impl Retention {
-    pub(super) fn new(config: &Config, log: Log) -> Self {
-        Self { log, entries_kept: config.snapshot_catchup_entries, bytes_max: config.log_retained_bytes_max }
+    pub(super) fn new(config: &Config, log: Log, catch_up: Arc<CatchUp>) -> Self {
+        Self { log, entries_kept: config.snapshot_catchup_entries, bytes_max: config.log_retained_bytes_max, catch_up }
     }
 
     /// Has the log purged whenever it is too long, until `shutdown`.
     pub(super) async fn run(self, node: Arc<Node>, shutdown: CancellationToken) {
         let mut metrics = node.raft().metrics();
         let purging = async {
+            let mut requested = None;
             while metrics.changed().await.is_ok() {
                 let reach = Reach::of(&metrics.borrow_and_update());
-                if let Some(upto) = reach.overdue_snapshot()
+                let surplus = self.surplus(&reach);
+                if let Some(upto) = reach.overdue_snapshot().max(surplus)
                     && !snapshot(&node, upto).await
                 {
                     return;
                 }
-                if let Some(upto) = self.surplus(&reach)
-                    && !purge(&node, upto).await
+                let upto = self.purgeable(&node, surplus, reach);
+                // openraft postpones a purge until every stream has passed it, so a target that kept rising might never be met.
+                if reach.purged >= requested
+                    && let Some(upto) = upto.filter(|upto| Some(*upto) > reach.purged)
                 {
-                    return;
+                    requested = Some(upto);
+                    if node.raft().trigger().purge_log(upto).await.is_err() {
+                        return;
+                    }
                 }
             }
         };
@@ -62,6 +74,22 @@ impl Retention {
             () = shutdown.cancelled() => {}
             () = purging => {}
         }
+    }
+
+    /// The part of `surplus` that no member needs for catching up; all of it once the log is far too long.
+    fn purgeable(&self, node: &Node, surplus: Option<u64>, reach: Reach) -> Option<u64> {
+        let matched =
+            |member| Some((*node.raft().metrics().borrow_watched().replication.as_ref()?.get(&member)?)?.index());
+        let limit = self.catch_up.purge_limit(reach.applied.unwrap_or(0), matched);
+        let surplus = surplus?;
+        let bytes_max = self.bytes_max.saturating_mul(CATCH_UP_FACTOR);
+        if self.log.excess(bytes_max, self.bytes_max / KEPT).is_none() {
+            return Some(limit.map_or(surplus, |limit| limit.min(surplus)));
+        }
+        if self.catch_up.abandon_below(surplus) {
+            tracing::warn!(target: "raft", bytes_max, "a member receives the log more slowly than it is written; it will need another snapshot");
+        }
+        Some(surplus)
     }
 
     /// Up to which entry the log is to go.
@@ -101,24 +129,6 @@ impl Reach {
         let removed = upto.saturating_sub(self.purged.unwrap_or(0));
         (removed >= ENTRIES_A_PURGE).then_some(upto)
     }
-}
-
-/// Has openraft purge the entries up to `upto`, which are applied; behind a new snapshot where the last one does not reach so far.
-/// `false`: openraft has ended, which the watchdog sees to.
-async fn purge(node: &Node, upto: u64) -> bool {
-    let mut metrics = node.raft().metrics();
-    let mut asked = false;
-    while Reach::of(&metrics.borrow_and_update()).purged < Some(upto) {
-        if !std::mem::replace(&mut asked, true)
-            && (!snapshot(node, upto).await || node.raft().trigger().purge_log(upto).await.is_err())
-        {
-            return false;
-        }
-        if metrics.changed().await.is_err() {
-            return false;
-        }
-    }
-    true
 }
 
 /// Returns once a snapshot reaches the applied entry `upto`. `false`: openraft has ended.

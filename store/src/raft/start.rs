@@ -196,16 +196,17 @@ pub async fn start(
     outside: Outside,
     shutdown: CancellationToken,
 ) -> Result<Running, Error> {
-    start_with(config, membership, opened, (rooms, Auth::default()), outside, shutdown).await
+    let snapshot_dial = Arc::clone(&outside.dial);
+    start_with(config, membership, opened, (rooms, Auth::default()), (outside, snapshot_dial), shutdown).await
 }
 
-/// As [`start`], with the auth state that apply keeps.
+/// As [`start`], with the auth state that apply keeps, and separate settings for the connections of snapshots.
 pub(crate) async fn start_with(
     config: &Config,
     membership: &Membership,
     opened: Opened,
     (rooms, auth): (Rooms, Auth),
-    outside: Outside,
+    (outside, snapshot_dial): (Outside, Dial),
     shutdown: CancellationToken,
 ) -> Result<Running, Error> {
     let Outside { dial, boot, end } = outside;
@@ -222,7 +223,8 @@ pub(crate) async fn start_with(
         crate::data_dir::initial_ids(config).into_iter().map(|(name, id, _)| (id, name)).collect();
     let Rooms { mvcc, writer, tables, hub, metrics } = rooms;
     let contacts = network::Contacts::new(member, metrics.network.clone());
-    let peers = Peers::new(identity, incarnations.clone(), dial, contacts, MESSAGE_BYTES_MAX);
+    let peers =
+        Peers::new(identity, incarnations.clone(), dial, contacts, MESSAGE_BYTES_MAX).with_snapshot_dial(snapshot_dial);
     let (silent, gate) = Gate::new();
 
     let published = {

@@ -38,7 +38,7 @@ use crate::watch::{self, Hub};
 /// A member's storage, as it is put together for a server, on memory.
 pub(super) struct Storage {
     pub(super) folder: TempDir,
-    log: LogStore,
+    pub(super) log: LogStore,
     pub(super) machine: StateMachine,
     pub(super) state: Arc<StateDir>,
     pub(super) metrics: Metrics,
@@ -67,7 +67,9 @@ impl Builder {
         let applier = Applier::new(mvcc, writer, tables, hub, &metrics, Duration::from_secs(1), Box::new(|_, _| {}));
         let answers = Arc::new(Answers::new(0, 0));
         let (machine, _) = StateMachine::new(applier, Arc::clone(&state), answers, metrics.clone()).unwrap();
-        Storage { folder, log: LogStore { log, observed: Arc::default() }, machine, state, metrics }
+        let timing = super::timing::Timing::new(&crate::config::Config::default());
+        let voting = super::voting::Voting::new(log.clone(), timing).unwrap();
+        Storage { folder, log: LogStore { log, observed: Arc::default(), voting }, machine, state, metrics }
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A follower campaigns when the leader's lease (`election_timeout_max`) and a random part of [min, max) have passed since
 //! it last heard from it. With etcd's defaults (100 ms, 1 s) that is 1.25 to 1.7 s after the last append; in etcd 1 to 2 s.
-//! openraft cancels a vote request after `election_timeout_min`, so a round trip and an fsync must fit into that: 400 ms.
+//! A pre-vote has `election_timeout_min` for its round trip: 400 ms. A sync may take a whole election timeout.
 
 use std::time::Duration;
 
@@ -18,8 +18,8 @@ pub(crate) struct Timing {
     pub(crate) heartbeat: Duration,
     /// etcd's election timeout.
     pub(crate) election: Duration,
-    /// The longest wait for one reply of an append stream.
-    pub(crate) reply_deadline: Duration,
+    /// Whether a pre-vote precedes each election.
+    pub(crate) pre_vote: bool,
     /// How long a request may take altogether: 5 s for the disks and two elections, as etcd.
     pub(crate) budget: Duration,
 }
@@ -30,7 +30,7 @@ impl Timing {
         Self {
             heartbeat: config.heartbeat_interval,
             election,
-            reply_deadline: election,
+            pre_vote: config.pre_vote,
             budget: Duration::from_secs(5) + 2 * election,
         }
     }
@@ -38,6 +38,11 @@ impl Timing {
     /// The leader's lease: how long it is believed without a sign of life.
     pub(crate) fn lease(&self) -> Duration {
         self.election * 85 / 100
+    }
+
+    /// The longest wait for a response that needs the peer's disk: a round trip, the sync under way, and its own.
+    pub(crate) fn sync_deadline(&self) -> Duration {
+        3 * self.election
     }
 
     /// How long a leader without a quorum is silent, and then speaks: a lease and the longest election.
@@ -74,6 +79,8 @@ pub(crate) fn openraft_config(config: &config::Config, timing: Timing) -> Result
         enable_pre_vote: Some(config.pre_vote && !planted::is(Bug::PreVoteOff)),
         // A restarted leader would serve reads below what it once acknowledged.
         enable_leader_restore: Some(false),
+        // A follower that was rolled back gets its entries again; `voting` guards the elections until then.
+        allow_log_reversion: Some(true),
         quorum_loss_probe_interval: Some(2 * max),
         ..Config::default()
     };

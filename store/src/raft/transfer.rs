@@ -31,9 +31,9 @@ pub(super) async fn move_leader(node: &Node, target: MemberId) -> Result<(), Uns
     }
     tracing::info!(target: "raft", to = %target, "starting leadership transfer");
     node.raft().trigger().transfer_leader(target.0).await.map_err(|_| Unserved::Stopped)?;
-    match wait_until_led_by(node, node.timing().election, |leader| leader == target.0).await {
-        true => Ok(()),
-        false => Err(Unserved::TransferTimeout),
+    match wait_until_led_by(node, node.budget(), |leader| leader != node.identity().member).await {
+        true if node.leader_hint() == target.0 => Ok(()),
+        _ => Err(Unserved::TransferTimeout),
     }
 }
 

@@ -1,4 +1,6 @@
 //! Raises the cluster version: the leader does so once every member has reported this binary's version.
+//!
+//! A founder that has never started is not waited for. It has no data yet, and is admitted only with that version.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,10 +59,15 @@ async fn all_members_are_current(node: &Node, except: Option<u64>) -> bool {
         .map(|(id, _)| *id)
         .filter(|id| *id != node.identity().member && Some(*id) != except)
         .collect();
-    if others.iter().any(|id| node.peers().last_version(*id) < version::CURRENT) {
+    let has_started = |id: u64| node.incarnations().of(id).is_some();
+    if others.iter().any(|id| has_started(*id) && node.peers().last_version(*id) < version::CURRENT) {
         return false;
     }
     // A member may have been stopped and replaced by an older binary since its last call.
     let versions = join_all(others.iter().map(|id| node.peers().probe(*id, node.timing().election))).await;
-    versions.into_iter().all(|reported| reported >= Some(version::CURRENT))
+    // A new leader may not have applied the entry with which a member published itself.
+    if versions.contains(&None) && !node.lead_barrier().await {
+        return false;
+    }
+    others.iter().zip(versions).all(|(id, reported)| reported.map_or(!has_started(*id), |it| it >= version::CURRENT))
 }

@@ -139,3 +139,17 @@ async fn a_downgrade_is_replicated_and_survives_a_restart() {
     assert_eq!(shown(&cluster).await, "3.7.0 false ");
     assert_eq!(ask(&cluster, 1, DowngradeAction::Cancel).await, "etcdserver: no inflight downgrade job");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_nospace_alarm_of_a_removed_member_ends() {
+    let mut cluster = Cluster::simulated(3);
+    let leader = cluster.start(0..3).await;
+    let id = cluster.id((leader + 1) % 3);
+    let (action, alarm) = (pb::alarm_request::AlarmAction::Activate as i32, pb::AlarmType::Nospace as i32);
+    let raise = pb::AlarmRequest { action, member_id: id, alarm };
+    MaintenanceClient::new(cluster.client(leader)).alarm(raise).await.unwrap();
+    sleep(7000 * MS).await;
+    assert!(cluster.put(leader, "k", "v").await.unwrap_err().message().contains("space exceeded"));
+    cluster.admin(leader).member_remove(pb::MemberRemoveRequest { id }).await.unwrap();
+    cluster.until("a write", async || cluster.put(leader, "k", "v").await.ok()).await;
+}

@@ -46,6 +46,10 @@ pub(super) struct Links {
     pub(super) held: BTreeSet<(usize, usize)>,
     /// Calls between members whose path starts with this wait.
     pub(super) held_path: Option<&'static str>,
+    /// Calls to these members wait in both directions. Their own calls pass.
+    pub(super) closed_ports: BTreeSet<usize>,
+    /// How many calls of each path have found their member listening.
+    pub(super) calls: BTreeMap<String, usize>,
     /// Members that appear to be of version 1: they report no version and do not serve the read stream.
     pub(super) first_version: BTreeSet<usize>,
 }
@@ -62,7 +66,12 @@ impl Host {
         }
         let delay = self.1.lock().unwrap().delay;
         sleep_until(sent + delay).await;
-        let held = |links: &Links| links.held.contains(&link) || links.held_path.is_some_and(|it| path.starts_with(it));
+        let callee = if link.0 == self.0 { link.1 } else { link.0 };
+        let held = |links: &Links| {
+            links.closed_ports.contains(&callee)
+                || links.held.contains(&link)
+                || links.held_path.is_some_and(|it| path.starts_with(it))
+        };
         while held(&self.1.lock().unwrap()) {
             sleep(POLL).await;
         }
@@ -93,6 +102,7 @@ impl Host {
         let served = self.1.lock().unwrap().served.get(&url).cloned();
         let (to, service) = served.ok_or_else(|| io::Error::from(io::ErrorKind::ConnectionRefused))?;
         let (up, down, path) = ((self.0, to), (to, self.0), request.uri().path().to_owned());
+        *self.1.lock().unwrap().calls.entry(path.clone()).or_default() += 1;
         let is_first = |host| self.1.lock().unwrap().first_version.contains(&host);
         let mut request = request.map(|body| self.carry_body(up, &path, body));
         self.carry(up, &path, Instant::now()).await;
@@ -172,6 +182,24 @@ impl Member {
         let (options, id, generations, stop, task) = Default::default();
         let (engine, disk) = (Arc::new(MemEngine::new()), Arc::new(log::MemDisk::new(true)));
         Member { config, engine, options, id, disk, generations, stop, task }
+    }
+
+    /// A copy of this stopped member's log.
+    pub(super) fn copy_log(&self) -> log::MemDisk {
+        use log::Disk as _;
+        let (copy, directory) = (log::MemDisk::new(true), self.config.data_dir.join("member/log"));
+        for path in self.disk.list(&directory).unwrap().iter().map(|name| directory.join(name)) {
+            let (file, mut blocks) = (self.disk.open(&path).unwrap(), log::disk::Buffer::zeroed(0));
+            let size = file.size().unwrap();
+            blocks.extend(&file.read_at(0, size as usize).unwrap());
+            copy.create(&path, size).unwrap().write_at(blocks.as_slice(), 0).unwrap();
+        }
+        copy
+    }
+
+    /// Puts back a log that was never purged, with a state that has applied none of it.
+    pub(super) fn roll_back(&mut self, log: log::MemDisk) {
+        (self.disk, self.engine, self.generations) = (Arc::new(log), Arc::new(MemEngine::new()), Arc::default());
     }
 }
 

@@ -3,6 +3,8 @@
 mod apply;
 mod checks;
 mod harness;
+mod joining;
+mod majority;
 mod membership;
 
 use std::sync::Arc;

@@ -88,6 +88,9 @@ where
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         match self.node.admit(request.headers()) {
             Ok(caller) => {
+                if let Some(id) = hello::acknowledged(request.headers()) {
+                    self.node.voting().check_acknowledged(id);
+                }
                 request.extensions_mut().insert(Caller(caller));
                 Either::Left(self.service.call(request))
             }

@@ -20,16 +20,19 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 
+use super::super::catch_up::CatchUp;
 use super::super::silence::Gate;
-use super::super::types::{AppendRequest, LogId, StreamAppendResult, TypeConfig};
+use super::super::timing::Timing;
+use super::super::types::{AppendRequest, LogId, StreamAppendError, StreamAppendResult, TypeConfig, term_of};
 use super::super::wire;
 use super::client::{Greeted, unreachable};
+use super::contact::Contact;
 use crate::planted::{self, Bug};
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 
 /// A large request gets the time that it takes at this rate on top of the deadline.
-const BYTES_PER_SECOND_MIN: f64 = (1 << 20) as f64;
+const BYTES_PER_SECOND_MIN: f64 = (64 << 10) as f64;
 
 /// When the deadline of each request without a reply begins, and its time on the wire, oldest first. openraft bounds how many there are.
 #[derive(Default)]
@@ -83,21 +86,45 @@ impl Outstanding {
     }
 }
 
+/// The member at the other end of a stream.
+pub(super) struct Follower {
+    pub(super) id: u64,
+    pub(super) contact: Arc<Contact>,
+    pub(super) catch_up: Arc<CatchUp>,
+}
+
+impl Follower {
+    /// Records a response to the leader of `term`.
+    fn responded(&self, term: u64, result: StreamAppendResult) -> RpcResult<StreamAppendResult> {
+        match &result {
+            Ok(Some(id)) if self.catch_up.is_abandoned(id.index()) => {
+                return Err(unreachable("the peer is too far behind for the log to be kept"));
+            }
+            // Only an entry of the leader's own term counts towards a commit.
+            Ok(Some(id)) if term_of(id) == term => self.contact.acknowledge(*id),
+            Err(StreamAppendError::Conflict(id)) => self.contact.report_if_forgotten(self.id, term, *id),
+            _ => {}
+        }
+        Ok(result)
+    }
+}
+
 /// Opens the stream; the result yields a reply per request until one is an error.
 pub(super) async fn pipelined<'s>(
     client: &'s mut RaftClient<Greeted>,
     input: impl Stream<Item = AppendRequest> + Send + Unpin + 'static,
     gate: Gate,
-    deadline: Duration,
+    timing: Timing,
+    follower: Follower,
 ) -> RpcResult<BoxStream<'s, RpcResult<StreamAppendResult>>> {
     let outstanding = Arc::new(Outstanding::default());
     let sent = Arc::clone(&outstanding);
     let over = CancellationToken::new();
     let mut requests = Box::pin(gated(input, gate).take_until(over.clone().cancelled_owned()).peekable());
     // openraft backs off in the request stream: a call that failed before it asked for one would be tried again at once.
-    if requests.as_mut().peek().await.is_none() {
+    let Some(term) = requests.as_mut().peek().await.map(|first| first.vote.leader_id.term) else {
         return Ok(Box::pin(stream::empty()));
-    }
+    };
     let frames = requests.map(move |request| {
         fail::fail_point!("raftBeforeLeaderSend");
         let body = wire::encode_append(&request);
@@ -106,20 +133,21 @@ pub(super) async fn pipelined<'s>(
         Frame { body }
     });
     let over = over.drop_guard();
-    let opened = tokio::time::timeout(deadline, client.stream_append(frames)).await;
+    let opened = tokio::time::timeout(timing.election, client.stream_append(frames)).await;
     let replies = match opened {
         Ok(Ok(response)) => response.into_inner(),
         Ok(Err(status)) => return outstanding.unopened(unreachable(status.message())),
         Err(_) => return outstanding.unopened(unreachable("timed out opening the append stream")),
     };
-    let state = Some((replies, outstanding, over));
+    let state = Some((replies, outstanding, over, follower));
     Ok(Box::pin(stream::unfold(state, move |state| async move {
-        let (mut replies, outstanding, over) = state?;
-        let reply = next_reply(&mut replies, &outstanding, deadline).await?;
+        let (mut replies, outstanding, over, follower) = state?;
+        let reply = next_reply(&mut replies, &outstanding, timing.sync_deadline()).await?;
+        let reply = reply.and_then(|result| follower.responded(term, result));
         let go_on = matches!(reply, Ok(Ok(_)));
         let reply = reply.or_else(|error| outstanding.failed(error));
         // Otherwise the guard goes before openraft sees the error and may purge.
-        let rest = go_on.then_some((replies, outstanding, over));
+        let rest = go_on.then_some((replies, outstanding, over, follower));
         Some((reply, rest))
     })))
 }
@@ -179,7 +207,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_large_append_extends_its_own_deadline_and_that_of_the_next() {
         let (outstanding, sent) = (Outstanding::default(), Instant::now());
-        outstanding.push(5 << 20);
+        outstanding.push(5 * (64 << 10));
         outstanding.push(0);
         assert_eq!(outstanding.oldest(), Some(sent + Duration::from_secs(5)));
         tokio::time::advance(Duration::from_secs(4)).await;
@@ -203,7 +231,9 @@ mod tests {
         let mut client = peers.client(2, &peer, false);
         let nothing = stream::pending::<AppendRequest>();
         let (_open, gate) = Gate::new();
-        let called = pipelined(&mut client.raft, nothing, gate, Duration::from_secs(1));
+        let follower = Follower { id: 2, contact: peers.contacts().to(2), catch_up: Arc::default() };
+        let called =
+            pipelined(&mut client.raft, nothing, gate, Timing::new(&crate::config::Config::default()), follower);
         assert!(tokio::time::timeout(Duration::from_millis(300), called).await.is_err(), "it was called");
     }
 }

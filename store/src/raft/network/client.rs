@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -17,13 +18,16 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Status};
 
+use super::super::catch_up::CatchUp;
 use super::super::reads::Observed;
 use super::super::silence::Gate;
 use super::super::snapshot::{Exporter, SnapshotData};
+use super::super::timing::Timing;
 use super::super::types::{
     AppendRequest, AppendResponse, Peer, StreamAppendResult, TransferRequest, TypeConfig, Vote, VoteRequest,
     VoteResponse,
 };
+use super::super::voting::Voting;
 use super::super::wire;
 use super::contact::{Contact, Contacts};
 use super::heartbeat::Heartbeats;
@@ -46,6 +50,7 @@ pub(crate) struct Greeter {
     target: u64,
     incarnations: Incarnations,
     membership: Announced,
+    contact: Arc<Contact>,
 }
 
 /// The log id of this member's effective membership, as calls carry it.
@@ -57,6 +62,7 @@ impl tonic::service::Interceptor for Greeter {
         if let Some(membership) = self.membership.lock().expect("no holder panics").clone() {
             request.metadata_mut().insert(hello::MEMBERSHIP_KEY, membership);
         }
+        hello::put_acknowledged(request.metadata_mut(), self.contact.acknowledged());
         Ok(request)
     }
 }
@@ -83,6 +89,7 @@ pub(crate) struct Peers {
     incarnations: Incarnations,
     membership: Announced,
     dial: Dial,
+    snapshot_dial: Dial,
     channels: Arc<Mutex<BTreeMap<u64, Arc<Channels>>>>,
     added: Arc<Notify>,
     contacts: Contacts,
@@ -99,7 +106,21 @@ impl Peers {
         message_bytes_max: usize,
     ) -> Self {
         let (membership, channels, added) = Default::default();
-        Self { me, incarnations, membership, dial, channels, added, contacts, message_bytes_max }
+        Self {
+            me,
+            incarnations,
+            membership,
+            snapshot_dial: Arc::clone(&dial),
+            dial,
+            channels,
+            added,
+            contacts,
+            message_bytes_max,
+        }
+    }
+
+    pub(crate) fn with_snapshot_dial(self, snapshot_dial: Dial) -> Self {
+        Self { snapshot_dial, ..self }
     }
 
     pub(super) fn contacts(&self) -> &Contacts {
@@ -128,9 +149,10 @@ impl Peers {
         if before.as_deref() != Some(urls) {
             // A peer without a URL gets a way that is never reached.
             let dialled = || urls.iter().map(String::as_str).chain(urls.is_empty().then_some(""));
-            for ways in [&channels.raft, &channels.snapshot, &channels.forward, &channels.reads] {
+            for ways in [&channels.raft, &channels.forward, &channels.reads] {
                 ways.send_replace(dialled().map(|url| (self.dial)(url)).collect());
             }
+            channels.snapshot.send_replace(dialled().map(|url| (self.snapshot_dial)(url)).collect());
             self.added.notify_one();
         }
         channels
@@ -142,8 +164,9 @@ impl Peers {
 
     fn greet(&self, target: u64, ways: &Ways) -> Greeted {
         let (incarnations, membership) = (self.incarnations.clone(), Arc::clone(&self.membership));
-        let greeter = Greeter { me: self.me, target, incarnations, membership };
-        InterceptedService::new(Called::new(ways.subscribe(), self.contacts.to(target)), greeter)
+        let contact = self.contacts.to(target);
+        let greeter = Greeter { me: self.me, target, incarnations, membership, contact: Arc::clone(&contact) };
+        InterceptedService::new(Called::new(ways.subscribe(), contact), greeter)
     }
 
     /// The way for plain HTTP calls to `target`.
@@ -163,6 +186,12 @@ impl Peers {
         let Some(channels) = self.known_channels(target) else { return Vec::new() };
         let ways = channels.forward.borrow().clone();
         ways.into_iter().map(|way| ForwardClient::new(self.greet(target, &Ways::new(vec![way])))).collect()
+    }
+
+    /// A client on each channel that a follower uses to call its leader.
+    pub(super) fn follower_clients(&self, target: u64) -> Option<[ForwardClient<Greeted>; 2]> {
+        let channels = self.known_channels(target)?;
+        Some([&channels.forward, &channels.reads].map(|ways| ForwardClient::new(self.greet(target, ways))))
     }
 
     /// The client for the stream of read rounds.
@@ -215,10 +244,9 @@ impl Peers {
 pub(crate) struct Factory {
     pub(crate) peers: Peers,
     pub(crate) exporter: Exporter,
-    /// The longest wait for one reply of a stream.
-    pub(crate) reply_deadline: Duration,
-    /// Between two heartbeats.
-    pub(crate) heartbeat: Duration,
+    pub(crate) timing: Timing,
+    pub(crate) voting: Arc<Voting>,
+    pub(crate) catch_up: Arc<CatchUp>,
     pub(crate) gate: Gate,
     pub(crate) observed: Arc<Observed>,
 }
@@ -240,8 +268,9 @@ impl Factory {
         Network {
             client: self.peers.client(target, node, unary),
             exporter: self.exporter.clone(),
-            reply_deadline: self.reply_deadline,
-            heartbeat: self.heartbeat,
+            timing: self.timing,
+            voting: Arc::clone(&self.voting),
+            catch_up: Arc::clone(&self.catch_up),
             gate: self.gate.clone(),
             observed: Arc::clone(&self.observed),
             heartbeats: Heartbeats::default(),
@@ -263,8 +292,9 @@ pub(super) struct Client {
 pub(crate) struct Network {
     client: Client,
     exporter: Exporter,
-    reply_deadline: Duration,
-    heartbeat: Duration,
+    timing: Timing,
+    voting: Arc<Voting>,
+    catch_up: Arc<CatchUp>,
     gate: Gate,
     observed: Arc<Observed>,
     heartbeats: Heartbeats,
@@ -292,6 +322,15 @@ async fn call<T>(
     }
 }
 
+impl Network {
+    fn campaign(&self, request: &VoteRequest) -> RpcResult<Frame> {
+        if !self.voting.may_campaign() {
+            return Err(unreachable("this member lacks entries that it acknowledged, and cannot lead"));
+        }
+        Ok(Frame { body: wire::encode_vote_request(request) })
+    }
+}
+
 impl RaftNetworkV2<TypeConfig> for Network {
     type SnapshotData = SnapshotData;
 
@@ -299,12 +338,15 @@ impl RaftNetworkV2<TypeConfig> for Network {
         self.observed.committing(rpc.leader_commit);
         let frame = Frame { body: wire::encode_append(&rpc) };
         let since = self.client.contact.appends();
-        if self.regular && since.is_some_and(|since| since > LATE_INTERVALS * self.heartbeat) {
+        if self.regular && since.is_some_and(|since| since > LATE_INTERVALS * self.timing.heartbeat) {
             self.exporter.metrics().server.heartbeat_send_failures_total.inc();
         }
-        let (mut raft, deadline) = (self.client.raft.clone(), self.reply_deadline);
+        let (mut raft, deadline) = (self.client.raft.clone(), self.timing.election);
         let beat = async move { call(deadline, raft.append(frame), wire::decode_append_response).await };
         let answer = self.heartbeats.send(option.hard_ttl(), beat).await;
+        if let (Ok(AppendResponse::Conflict), Some(id)) = (&answer, rpc.prev_log_id) {
+            self.client.contact.report_if_forgotten(self.client.target, rpc.vote.leader_id.term, id);
+        }
         self.regular = answer.is_ok();
         answer
     }
@@ -320,33 +362,49 @@ impl RaftNetworkV2<TypeConfig> for Network {
         if self.client.unary {
             return stream_append_sequential(self, input, option);
         }
-        let deadline = self.reply_deadline;
         let (contact, observed) = (Arc::clone(&self.client.contact), Arc::clone(&self.observed));
         let input = input.inspect(move |request| {
             observed.committing(request.leader_commit);
             contact.appends();
         });
-        Box::pin(append::pipelined(&mut self.client.raft, input, self.gate.clone(), deadline))
+        let contact = Arc::clone(&self.client.contact);
+        let follower = append::Follower { id: self.client.target, contact, catch_up: Arc::clone(&self.catch_up) };
+        Box::pin(append::pipelined(&mut self.client.raft, input, self.gate.clone(), self.timing, follower))
     }
 
-    async fn vote(&mut self, rpc: VoteRequest, option: RPCOption) -> RpcResult<VoteResponse> {
-        let frame = Frame { body: wire::encode_vote_request(&rpc) };
-        call(option.hard_ttl(), self.client.raft.vote(frame), wire::decode_vote_response).await
+    async fn vote(&mut self, rpc: VoteRequest, _: RPCOption) -> RpcResult<VoteResponse> {
+        let frame = self.campaign(&rpc)?;
+        let mut response =
+            pin!(call(self.timing.sync_deadline(), self.client.raft.vote(frame), wire::decode_vote_response));
+        // The next pre-vote would wait for the voter's disk too. Without one, the next term would begin before the response.
+        if !self.timing.pre_vote {
+            tokio::select! {
+                biased;
+                response = &mut response => return response,
+                () = self.voting.pause().end_after(self.timing.election * 2 / 3) => {}
+            }
+        }
+        response.await
     }
 
     async fn pre_vote(&mut self, rpc: VoteRequest, option: RPCOption) -> RpcResult<VoteResponse> {
-        let frame = Frame { body: wire::encode_vote_request(&rpc) };
+        let frame = self.campaign(&rpc)?;
         call(option.hard_ttl(), self.client.raft.pre_vote(frame), wire::decode_vote_response).await
     }
 
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        _snapshot: openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotData>,
+        snapshot: openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotData>,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        snapshot::send(&mut self.client.snapshot, self.client.target, vote, &self.exporter, cancel).await
+        // openraft resumes after its own snapshot, although the state that is sent is newer.
+        let transfer = self.catch_up.sending(self.client.target, snapshot.meta.last_log_id.map_or(0, |id| id.index()));
+        let response =
+            snapshot::send(&mut self.client.snapshot, self.client.target, vote, &self.exporter, cancel).await?;
+        self.catch_up.installed(&transfer);
+        Ok(response)
     }
 
     async fn transfer_leader(

@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::super::types::{LogId, term_of};
 use crate::member::version;
 use crate::metrics;
 
@@ -38,6 +39,8 @@ pub(crate) struct Contact {
     pub(super) url_failed: Notify,
     /// Since when it has responded to every probe.
     connected: Mutex<Option<Instant>>,
+    /// The last entry that it acknowledged while this member led the entry's term.
+    acknowledged: Mutex<Option<LogId>>,
     /// Cancelled when a peer responds that this member has been removed. Shared by all contacts.
     pub(super) removed: CancellationToken,
 }
@@ -61,6 +64,7 @@ impl Contact {
             url: AtomicUsize::new(0),
             url_failed: Notify::new(),
             connected: Mutex::new(None),
+            acknowledged: Mutex::new(None),
             removed,
         }
     }
@@ -73,6 +77,27 @@ impl Contact {
 
     pub(super) fn connected_for(&self) -> Duration {
         self.connected.lock().expect("no holder panics").map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    pub(super) fn acknowledge(&self, id: LogId) {
+        let mut acknowledged = self.acknowledged.lock().expect("no holder panics");
+        *acknowledged = Some(id).max(*acknowledged);
+    }
+
+    pub(super) fn acknowledged(&self) -> Option<LogId> {
+        *self.acknowledged.lock().expect("no holder panics")
+    }
+
+    /// The peer has told the leader of `term` that it lacks the entry `missing`.
+    pub(super) fn report_if_forgotten(&self, peer: u64, term: u64, missing: LogId) {
+        if term_of(&missing) == term && self.acknowledged() == Some(missing) {
+            tracing::warn!(
+                target: "raft",
+                peer = %format_args!("{peer:x}"),
+                acknowledged_index = missing.index(),
+                "the peer has lost entries that it acknowledged: was its disk rolled back? Sending them again"
+            );
+        }
     }
 
     pub(super) fn version(&self) -> u32 {

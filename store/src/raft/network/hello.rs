@@ -16,11 +16,14 @@ use prost::Message;
 use tonic::metadata::{AsciiMetadataValue, BinaryMetadataValue, MetadataMap};
 use tonic::{Code, Status};
 
+use super::super::types::{LogId, log_id, term_of};
 use crate::member::version;
 
 const KEY: &str = "fairlead-hello-bin";
 const VERSION_KEY: HeaderName = HeaderName::from_static("fairlead-version");
 pub(super) const MEMBERSHIP_KEY: &str = "fairlead-membership";
+/// The last entry that the callee acknowledged to the caller (`voting`).
+const ACKNOWLEDGED_KEY: &str = "fairlead-acknowledged";
 /// In the response to a caller that has been removed.
 pub(super) const REMOVED_KEY: &str = "fairlead-removed";
 
@@ -83,7 +86,21 @@ pub(super) fn version(headers: &HeaderMap) -> u32 {
 
 /// Term and index of the caller's membership.
 pub(super) fn membership(headers: &HeaderMap) -> Option<(u64, u64)> {
-    let (term, index) = headers.get(MEMBERSHIP_KEY)?.to_str().ok()?.split_once('.')?;
+    term_and_index(headers, MEMBERSHIP_KEY)
+}
+
+pub(super) fn put_acknowledged(metadata: &mut MetadataMap, id: Option<LogId>) {
+    if let Some(value) = id.and_then(|id| format!("{}.{}", term_of(&id), id.index()).parse().ok()) {
+        metadata.insert(ACKNOWLEDGED_KEY, value);
+    }
+}
+
+pub(super) fn acknowledged(headers: &HeaderMap) -> Option<LogId> {
+    term_and_index(headers, ACKNOWLEDGED_KEY).map(|(term, index)| log_id(term, index))
+}
+
+fn term_and_index(headers: &HeaderMap, key: &str) -> Option<(u64, u64)> {
+    let (term, index) = headers.get(key)?.to_str().ok()?.split_once('.')?;
     Some((term.parse().ok()?, index.parse().ok()?))
 }
 

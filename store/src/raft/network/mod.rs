@@ -7,6 +7,7 @@
 
 mod admission;
 mod append;
+mod callback;
 mod client;
 mod contact;
 mod forward;
@@ -19,6 +20,7 @@ pub(crate) mod probe;
 mod read_links;
 mod server;
 mod snapshot;
+mod syncing;
 mod way;
 
 pub use client::Dial;

@@ -20,16 +20,18 @@ use super::admission::{Admitting, Caller};
 use super::metered::Serving;
 use super::read_links::REQUESTS_MAX;
 use super::snapshot::next_frame;
+use super::syncing::Syncing;
 
 /// All peer services of one member.
 #[derive(Clone)]
 pub(crate) struct PeerService {
     pub(crate) node: Arc<Node>,
+    syncing: Arc<Syncing>,
 }
 
 /// The peer services as routes for the peer listener.
 pub(crate) fn services(node: Arc<Node>, message_bytes_max: usize) -> tonic::service::Routes {
-    let service = PeerService { node: Arc::clone(&node) };
+    let service = PeerService { node: Arc::clone(&node), syncing: Arc::default() };
     let raft = RaftServer::new(service.clone());
     let raft = raft.max_decoding_message_size(message_bytes_max).max_encoding_message_size(message_bytes_max);
     let forward = ForwardServer::new(service.clone());
@@ -91,19 +93,29 @@ impl raft_server::Raft for PeerService {
     async fn append(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
         let append = wire::decode_append(request.into_inner().body).map_err(bad)?;
         self.node.heard_leader(&append.vote);
-        let response = self.node.raft().append_entries(append).await.map_err(dead)?;
+        let response = match append.entries.is_empty() {
+            true => self.syncing.respond(&self.node, append).await.map_err(dead)?,
+            false => self.node.raft().append_entries(append).await.map_err(dead)?,
+        };
         Ok(Response::new(Frame { body: wire::encode_append_response(&response) }))
     }
 
     async fn vote(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
         let vote = wire::decode_vote_request(request.into_inner().body).map_err(bad)?;
-        let response = self.node.raft().vote(vote).await.map_err(dead)?;
+        let response = match self.node.voting().reject_if_behind(&vote) {
+            Some(rejection) => rejection,
+            None => self.node.raft().vote(vote).await.map_err(dead)?,
+        };
         Ok(Response::new(Frame { body: wire::encode_vote_response(&response) }))
     }
 
     async fn pre_vote(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
         let vote = wire::decode_vote_request(request.into_inner().body).map_err(bad)?;
-        let response = self.node.raft().pre_vote(vote).await.map_err(dead)?;
+        let mut response = match self.node.voting().reject_if_behind(&vote) {
+            Some(rejection) => rejection,
+            None => self.node.raft().pre_vote(vote).await.map_err(dead)?,
+        };
+        response.vote_granted &= !self.node.voting().is_paused();
         Ok(Response::new(Frame { body: wire::encode_vote_response(&response) }))
     }
 
@@ -153,8 +165,8 @@ impl Forward for PeerService {
         reply.map(Response::new).map_err(|invalid| Status::invalid_argument(invalid.to_string()))
     }
 
-    async fn probe(&self, _: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
-        Ok(Response::new(ProbeReply {}))
+    async fn probe(&self, request: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
+        Ok(self.node.peers().respond_to_probe(caller(&request)?, request).await)
     }
 
     async fn read_index(&self, _: Request<ReadIndexRequest>) -> Result<Response<ReadIndexReply>, Status> {
