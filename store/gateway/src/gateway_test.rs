@@ -64,6 +64,22 @@ async fn bad_requests_get_a_clear_error_and_reach_no_service() {
 }
 
 #[test]
+fn line_breaks_are_ignored_in_bytes_fields_only() {
+    for (path, json) in [
+        ("kv/put", r#"{"key":"YQ=|=|","value":"YWJj|_-8","lease":9223372036854775807}"#),
+        ("kv/txn", r#"{"success":[{"requestTxn":{"compare":[{"rangeEnd":"Y|Q=="},{"range_end":"|Yg=="}]}}]}"#),
+        ("auth/role/grant", r#"{"name":"a\nb","perm":{"key":"YQ==|"}}"#),
+    ] {
+        let kind = paths::method(&format!("/v3/{path}")).unwrap().input();
+        let with = |text| json::to_protobuf(&kind, json.replace('|', text).as_bytes());
+        for line_break in [r"\n", r"\r\n", r"\u000a"] {
+            assert_eq!(with(line_break).unwrap(), with("").unwrap(), "{json}");
+        }
+        assert!(with(" ").is_err(), "{json}");
+    }
+}
+
+#[test]
 fn the_deepest_txn_that_is_accepted_can_be_converted() {
     let txn = paths::method("/v3/kv/txn").unwrap().input();
     let json = split::in_chunks(nested_txn(42).as_bytes(), 100, 4096).remove(0).unwrap();

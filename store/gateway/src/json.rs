@@ -1,9 +1,10 @@
 //! Messages between protobuf and its JSON mapping, with etcd's options: proto field names, no default values, 64-bit
-//! integers as strings, unknown fields and enum names ignored.
+//! integers as strings, unknown fields and enum names ignored, line breaks in base64 too.
 
 use bytes::Bytes;
 use prost::Message as _;
-use prost_reflect::{DeserializeOptions, DynamicMessage, MessageDescriptor, SerializeOptions};
+use prost_reflect::{DeserializeOptions, DynamicMessage, Kind, MessageDescriptor, SerializeOptions};
+use serde_json::Value;
 
 use crate::error::{Code, Error};
 
@@ -14,12 +15,40 @@ const INLINE_BYTES_MAX: usize = 64 * 1024;
 const QUOTED_MAX: usize = 120;
 
 pub(crate) fn to_protobuf(kind: &MessageDescriptor, json: &[u8]) -> Result<Bytes, Error> {
-    let options = DeserializeOptions::new().deny_unknown_fields(false);
-    let mut parser = serde_json::Deserializer::from_slice(json);
-    let message = DynamicMessage::deserialize_with_options(kind.clone(), &mut parser, &options).map_err(|error| {
+    // prost-reflect's base64 decoder is strict, so only a request that it rejects pays for a second pass.
+    let message = deserialize(kind, json).or_else(|error| {
+        if !error.to_string().starts_with("invalid base64") {
+            return Err(error);
+        }
+        let mut value = serde_json::from_slice(json)?;
+        remove_line_breaks(&Kind::Message(kind.clone()), &mut value);
+        deserialize(kind, &serde_json::to_vec(&value)?)
+    });
+    let message = message.map_err(|error| {
         Error::invalid(format!("invalid JSON for {}: {}", kind.name(), shortened(&error.to_string())))
     })?;
     Ok(message.encode_to_vec().into())
+}
+
+fn deserialize(kind: &MessageDescriptor, json: &[u8]) -> serde_json::Result<DynamicMessage> {
+    let options = DeserializeOptions::new().deny_unknown_fields(false);
+    DynamicMessage::deserialize_with_options(kind.clone(), &mut serde_json::Deserializer::from_slice(json), &options)
+}
+
+/// Removes CR and LF from every bytes field, as Go's decoder ignores them. The JSON parser has limited the depth.
+fn remove_line_breaks(kind: &Kind, value: &mut Value) {
+    match (kind, value) {
+        (_, Value::Array(items)) => items.iter_mut().for_each(|item| remove_line_breaks(kind, item)),
+        (Kind::Bytes, Value::String(text)) => text.retain(|c| !matches!(c, '\r' | '\n')),
+        (Kind::Message(message), Value::Object(fields)) => {
+            for (name, value) in fields {
+                if let Some(field) = message.get_field_by_json_name(name).or_else(|| message.get_field_by_name(name)) {
+                    remove_line_breaks(&field.kind(), value);
+                }
+            }
+        }
+        _ => {}
+    }
 }
 
 pub(crate) fn from_protobuf(kind: &MessageDescriptor, wire: Bytes) -> Result<Bytes, Error> {
