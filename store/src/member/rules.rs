@@ -51,8 +51,10 @@ pub(crate) fn keeps_quorum(request: &Request, members: &[pb::Member], links: &Li
     let count = voters().count();
     let (enough_started, healthy) = match *request {
         // A second voter is allowed, or a cluster of one could not grow without a learner.
+        Request::Add(_) if count == 1 => (true, true),
+        // The new member counts as a voter that is down, even if it is a learner.
         Request::Add(Seat { learner, .. }) => {
-            (learner || count == 1 || is_majority(started(None), count + 1), steady == count)
+            (learner || is_majority(started(None), count + 1), is_majority(steady, count + 1))
         }
         Request::Promote(id) if !is_voter(id) => (is_majority(started(None) + 1, count + 1), true),
         // Removing a voter that is down takes nothing from the quorum.
@@ -137,6 +139,11 @@ mod tests {
             ("SSU", add(true), Err(Unhealthy)),
             ("SSD", add(false), Err(Unhealthy)),
             ("SSR", add(false), Err(Unhealthy)),
+            ("SSD", add(true), Err(Unhealthy)),
+            ("SSSD", add(true), Ok(())),
+            ("SSSD", add(false), Ok(())),
+            ("SSSSD", add(true), Ok(())),
+            ("SSSDD", add(true), Err(Unhealthy)),
             ("S", Request::Remove(1), Err(NotEnoughStarted)),
             ("SS", Request::Remove(2), Ok(())),
             ("SSU", Request::Remove(3), Ok(())),

@@ -70,7 +70,7 @@ pub(super) fn check_removal(members: &[Surveyed], old: u64) -> anyhow::Result<()
     let unhealthy = unhealthy.join("; ");
     ensure!(
         responding(&voters) > voters.len() / 2,
-        "the cluster has no quorum: {} of {} voting members respond. Start the others, or restore a snapshot. {unhealthy}",
+        "the cluster has no quorum: {} of {} voting members respond. Start the others, or run `member recover`. {unhealthy}",
         responding(&voters),
         voters.len()
     );
@@ -80,8 +80,9 @@ pub(super) fn check_removal(members: &[Surveyed], old: u64) -> anyhow::Result<()
         responding(&remaining),
         remaining.len()
     );
+    let healthy = remaining.iter().filter(|each| each.healthy_url().is_some()).count();
     ensure!(
-        unhealthy.is_empty(),
+        unhealthy.is_empty() || 2 * healthy > remaining.len() + 1,
         "the cluster accepts no new member while another is unhealthy; start or remove that one first. {unhealthy}"
     );
     Ok(())
@@ -159,7 +160,8 @@ mod tests {
             ("a@a b@b?", "only voting member"),
             ("a@a- b@b c@c?", "has no quorum"),
             ("a@a b@b- c@c", "would lose its quorum"),
-            ("a@a- b@b- c@c d@d e@e", "another is unhealthy"),
+            ("a@a- b@b- c@c d@d e@e", ""),
+            ("a@a b@b- c@c d@d", "another is unhealthy"),
         ] {
             let error = check_removal(&cluster(members), 1).err().map(|error| error.to_string()).unwrap_or_default();
             assert!(error.contains(expected) && error.is_empty() == expected.is_empty(), "{members}: {error}");
