@@ -3,8 +3,13 @@
 //! Promises: while the disk is low, the NOSPACE alarm of this member is active, so that no other member lets grow what
 //! this one must store; it is taken back when there is room again, but only if it was raised here for the disk and the
 //! quota is not the reason too: what a person must decide stays a person's.
+//! An empty file records that the disk was the reason, so that this also holds after a restart. The leader clears the NOSPACE
+//! alarms of removed members; if the quota was their reason, the next write raises another.
 //! Does not: ask the disk (`disk` does), or refuse anything (`admission` and apply do).
 
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fairlead_proto::served::etcdserverpb as pb;
@@ -13,21 +18,35 @@ use tokio::sync::watch;
 
 use super::Context;
 use crate::apply::Command;
+use crate::{disk, simulated};
+
+/// Exists in the member's directory while its alarm may be active because of the disk. Empty, so it needs no free block.
+const MARKER: &str = "DISK_ALARM";
 
 /// How long a proposal that failed waits for another leader before it is tried again.
 const RETRY: Duration = Duration::from_secs(5);
 
 /// Runs until the context's shutdown. Somebody else asks the disk ([`crate::disk::run`]).
 pub async fn run(ctx: Context) {
+    run_in(ctx, None).await;
+}
+
+/// Like [`run`], and records the alarm's reason in the member's `directory`.
+pub(crate) async fn run_in(ctx: Context, directory: Option<PathBuf>) {
+    let both = futures::future::join(follow_disk(&ctx, directory.as_deref()), clear_for_removed(&ctx));
+    ctx.shutdown.run_until_cancelled(both).await;
+}
+
+async fn follow_disk(ctx: &Context, directory: Option<&Path>) {
     let mut low = ctx.disk.subscribe();
     let mut leader = ctx.consensus.watch_leader();
-    let mut raised = false;
+    // `None` is unknown: after a restart with the marker, and after a proposal that failed.
+    let mut raised = (!directory.is_some_and(|directory| directory.join(MARKER).exists())).then_some(false);
     loop {
         let wanted = *low.borrow_and_update();
-        let settled = wanted == raised || set(&ctx, wanted).await;
-        if settled {
-            raised = wanted;
-        }
+        let settled =
+            raised == Some(wanted) || if wanted { raise(ctx, directory).await } else { clear(ctx, directory).await };
+        raised = settled.then_some(wanted);
         let retry = async {
             if settled {
                 std::future::pending().await
@@ -37,9 +56,64 @@ pub async fn run(ctx: Context) {
         };
         tokio::select! {
             biased;
-            () = ctx.shutdown.cancelled() => return,
             changed = low.changed() => if changed.is_err() { return },
             () = retry => {}
+        }
+    }
+}
+
+/// Raises the alarm even if the marker cannot be written yet. Returns whether both are done.
+async fn raise(ctx: &Context, directory: Option<&Path>) -> bool {
+    let marked = mark(directory, true).await;
+    set(ctx, true).await && marked
+}
+
+/// Returns whether the alarm is settled and the marker is gone.
+async fn clear(ctx: &Context, directory: Option<&Path>) -> bool {
+    // After a start, this member may not have applied its alarm or measured its disk yet.
+    if ctx.consensus.read_barrier().await.is_err() {
+        return false;
+    }
+    let reserve = ctx.disk.clone();
+    let has_space =
+        directory.is_none() || matches!(simulated::blocking(move || reserve.check()).await, Ok(Ok((false, _))));
+    has_space && set(ctx, false).await && mark(directory, false).await
+}
+
+/// Creates or removes the marker durably, and returns whether that succeeded.
+async fn mark(directory: Option<&Path>, exists: bool) -> bool {
+    let Some(directory) = directory.map(Path::to_owned) else { return true };
+    let marked = simulated::blocking(move || {
+        let path = directory.join(MARKER);
+        let changed = match if exists { fs::write(&path, "") } else { fs::remove_file(&path) } {
+            Err(error) if exists || error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => File::open(&directory).and_then(|directory| directory.sync_all()),
+        };
+        changed.inspect_err(|error| {
+            tracing::warn!(path = %path.display(), %error, "failed to record the reason of the NOSPACE alarm; retrying");
+        })
+    });
+    matches!(marked.await, Ok(Ok(())))
+}
+
+/// While this member leads, clears the NOSPACE alarms of removed members. Never returns.
+async fn clear_for_removed(ctx: &Context) {
+    loop {
+        tokio::time::sleep(disk::CHECK_INTERVAL).await;
+        let status = ctx.consensus.status();
+        if status.leader != Some(status.member) {
+            continue;
+        }
+        for pb::AlarmMember { member_id, alarm } in ctx.alarms.list() {
+            if alarm != pb::AlarmType::Nospace as i32 || !ctx.members.is_removed(member_id) {
+                continue;
+            }
+            let request = pb::AlarmRequest { member_id, action: AlarmAction::Deactivate as i32, alarm };
+            let member = format!("{member_id:x}");
+            match ctx.propose(Command::Alarm(request)).await {
+                Ok(_) => tracing::info!(member, "alarm NOSPACE cleared: its member was removed"),
+                Err(status) => tracing::warn!(member, %status, "failed to clear a removed member's alarm; retrying"),
+            }
         }
     }
 }
@@ -76,8 +150,6 @@ async fn set(ctx: &Context, raise: bool) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::*;
     use crate::disk::Reserve;
     use crate::quota::Quota;
@@ -103,6 +175,22 @@ mod tests {
         assert!(!ctx.alarms.is_active(MEMBER, NOSPACE));
         ctx.shutdown.cancel();
         service.await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_restart_clears_only_an_alarm_that_the_disk_raised() {
+        let directory = tempfile::tempdir().unwrap();
+        let (ctx, _) = context_with(|parts| parts.disk = Reserve::new(directory.path(), 100));
+        let is_active_after_run = async || {
+            tokio::time::timeout(RETRY, run_in(ctx.clone(), Some(directory.path().into()))).await.unwrap_err();
+            ctx.alarms.is_active(MEMBER, NOSPACE)
+        };
+        ctx.disk.judge(50, 10_000);
+        assert!(is_active_after_run().await);
+        ctx.disk.judge(500, 10_000);
+        assert!(!is_active_after_run().await);
+        ctx.alarms.activate(MEMBER, NOSPACE);
+        assert!(is_active_after_run().await, "an operator has raised this one");
     }
 
     #[tokio::test]
