@@ -100,6 +100,13 @@ impl State {
         self.roles.get(name).map(Arc::as_ref).ok_or(Error::RoleNotFound)
     }
 
+    /// The permissions that clients are shown. Those of the root role are implied, not stored.
+    pub(crate) fn permissions_of(&self, role: &[u8]) -> Result<Vec<authpb::Permission>, Error> {
+        let stored = &self.role(role)?.key_permission;
+        let all = authpb::Permission { perm_type: Type::Readwrite as i32, key: Bytes::new(), range_end: "\0".into() };
+        Ok(if role == ROOT.as_bytes() { vec![all] } else { stored.clone() })
+    }
+
     pub(crate) fn roles_of(&self, name: &[u8]) -> Result<Vec<String>, Error> {
         Ok(self.user(name)?.record.roles.clone())
     }

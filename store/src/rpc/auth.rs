@@ -184,8 +184,7 @@ service! {
         &self,
         request: Request<pb::AuthStatusRequest>,
     ) -> Result<Response<pb::AuthStatusResponse>, Status> {
-        self.read(request, |_, access, state, header| {
-            access.administer()?;
+        self.read(request, |_, _, state, header| {
             Ok(pb::AuthStatusResponse { header, enabled: state.enabled, auth_revision: state.revision })
         })
         .await
@@ -219,7 +218,7 @@ service! {
     ) -> Result<Response<pb::AuthRoleGetResponse>, Status> {
         self.read(request, |r, access, state, header| {
             access.view_role(&r.role)?;
-            Ok(pb::AuthRoleGetResponse { header, perm: state.role(r.role.as_bytes())?.key_permission.clone() })
+            Ok(pb::AuthRoleGetResponse { header, perm: state.permissions_of(r.role.as_bytes())? })
         })
         .await
     }

@@ -139,3 +139,14 @@ async fn a_user_is_added_with_a_hashed_password() {
     assert_eq!(bob.outcome("Auth/UserGet", name("bob")).await, OK);
     assert_ne!(bob.outcome("KV/Range", key("app/a")).await, OK);
 }
+
+/// As in etcd 3.7, whatever has been granted to it.
+#[tokio::test]
+async fn the_root_role_shows_one_permission_on_all_keys() {
+    let cluster = start(Target::fairlead().unwrap(), 1, &[]).await;
+    let session = Session::new(&cluster.client_urls()[0]);
+    session.must("Auth/RoleAdd", name("root")).await;
+    session.must("Auth/RoleGrantPermission", grant_permission("root", 0, "a", "b")).await;
+    let (_, body) = session.http("POST", "/v3/auth/role/get", r#"{"role":"root"}"#);
+    assert!(body.contains(r#""perm":[{"permType":"READWRITE","range_end":"AA=="}]"#), "{body}");
+}

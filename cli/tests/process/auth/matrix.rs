@@ -1,6 +1,6 @@
 //! Every RPC and HTTP path, called without a token, with a bad token, as a user and as root, on ours and on a real etcd.
 //!
-//! The expected answers are those of etcd 3.5.30. A row says where 3.4 differs; a comment says where 3.7 does.
+//! The expected answers are those of etcd 3.7.1. A row says where 3.4 or 3.5.30 differs.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ type Answers = [&'static str; 4];
 const PUBLIC: Answers = [OK; 4];
 const USER: Answers = [NO_USER, BAD_TOKEN, OK, OK];
 const ROOT: Answers = [NO_USER, BAD_TOKEN, DENIED, OK];
-/// etcd 3.5 passes on its internal error; 3.7 answers as in `ROOT`.
+/// etcd 3.4 and 3.5 pass on their internal error.
 const ROOT_UNTRANSLATED: Answers =
     ["Unknown: auth: user name is empty", "Unknown: auth: invalid auth token", "Unknown: auth: permission denied", OK];
 /// The lock and election services are clients of the store, and lose the code.
@@ -188,14 +188,13 @@ fn administrative_rows(peer_url: &str) -> Vec<Row> {
         row("Cluster/MemberPromote", "cluster/member/promote", id(), ROOT).futile(),
         row("Maintenance/Alarm", "maintenance/alarm", none(), USER).in_3_4(old_alarm),
         row("Maintenance/Alarm", "maintenance/alarm", disarm, ROOT).in_3_4(old_alarm),
-        // etcd 3.7 serves any user.
-        row("Maintenance/Status", "maintenance/status", none(), ROOT).in_3_4(PUBLIC),
-        row("Maintenance/Defragment", "maintenance/defragment", none(), ROOT_UNTRANSLATED),
-        row("Maintenance/Hash", "maintenance/hash", none(), ROOT_UNTRANSLATED),
+        row("Maintenance/Status", "maintenance/status", none(), USER).in_etcd(Some(ROOT)).in_3_4(PUBLIC),
+        row("Maintenance/Defragment", "maintenance/defragment", none(), ROOT).in_etcd(Some(ROOT_UNTRANSLATED)),
+        row("Maintenance/Hash", "maintenance/hash", none(), ROOT).in_etcd(Some(ROOT_UNTRANSLATED)),
         // In etcd 3.5, the gateway has this RPC under the path of Hash.
-        row("Maintenance/HashKV", "", none(), ROOT_UNTRANSLATED),
-        row("Maintenance/HashKV", "maintenance/hashkv", none(), ROOT_UNTRANSLATED).in_etcd(None),
-        row("Maintenance/Snapshot", "maintenance/snapshot", none(), ROOT_UNTRANSLATED),
+        row("Maintenance/HashKV", "", none(), ROOT).in_etcd(Some(ROOT_UNTRANSLATED)),
+        row("Maintenance/HashKV", "maintenance/hashkv", none(), ROOT).in_etcd(None),
+        row("Maintenance/Snapshot", "maintenance/snapshot", none(), ROOT).in_etcd(Some(ROOT_UNTRANSLATED)),
         row("Maintenance/MoveLeader", "maintenance/transfer-leadership", transfer, ROOT).futile().in_3_4(PUBLIC),
         row("Maintenance/Downgrade", "maintenance/downgrade", none(), ROOT).futile().not_in_3_4(),
         row("Health/Check", "", none(), PUBLIC),
@@ -208,8 +207,7 @@ fn auth_rows() -> Vec<Row> {
         row("Auth/Authenticate", "auth/authenticate", password("alice", USER_PASSWORD), PUBLIC)
             .in_3_4(VALID_OR_NO_TOKEN),
         row("Auth/AuthEnable", "auth/enable", message(), ROOT),
-        // etcd 3.7 needs no token.
-        row("Auth/AuthStatus", "auth/status", message(), ROOT).not_in_3_4(),
+        row("Auth/AuthStatus", "auth/status", message(), VALID_OR_NO_TOKEN).in_etcd(Some(ROOT)).not_in_3_4(),
         row("Auth/UserAdd", "auth/user/add", password("alice", "x"), ROOT).futile(),
         row("Auth/UserGet", "auth/user/get", name("alice"), USER),
         row("Auth/UserGet", "auth/user/get", name("root"), ROOT),
