@@ -6,10 +6,10 @@ use std::process::Command;
 use fairlead_client::etcd;
 
 use super::member::Member;
-use super::released::{events, expected, keys, leases, start, state, unpack};
+use super::released::{RELEASES, events, expected, keys, leases, start, state, unpack};
 
 /// Runs `fairlead snapshot` in `directory`; returns its output, or its error message.
-fn snapshot(directory: &Path, arguments: &str) -> Result<String, String> {
+pub(crate) fn snapshot(directory: &Path, arguments: &str) -> Result<String, String> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_fairlead"));
     let output = command.arg("snapshot").args(arguments.split(' ')).current_dir(directory).output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
@@ -29,7 +29,13 @@ async fn start_restored(directory: &Path, name: &str) -> (Member, etcd::Client) 
 
 #[tokio::test]
 async fn backup_restores_whole_and_serves_under_any_name_and_token() {
-    let (directory, expected) = (unpack("backup"), expected("backup").state);
+    for release in RELEASES {
+        assert_restores_whole(&format!("{release}/backup")).await;
+    }
+}
+
+async fn assert_restores_whole(fixture: &str) {
+    let (directory, expected) = (unpack(fixture), expected(fixture).state);
     let status = snapshot(directory.path(), "status backup.snap").unwrap();
     assert_eq!(status.split(", ").nth(1), Some(&*expected.revision.to_string()));
     std::fs::create_dir(directory.path().join("d")).unwrap();
@@ -46,7 +52,7 @@ async fn backup_restores_whole_and_serves_under_any_name_and_token() {
 
 #[tokio::test]
 async fn bumped_restore_keeps_keys_and_leases_and_ends_old_watches() {
-    let (directory, expected) = (unpack("backup"), expected("backup").state);
+    let (directory, expected) = (unpack("469ad0c/backup"), expected("469ad0c/backup").state);
     let restore = |flags: &str| snapshot(directory.path(), &format!("restore backup.snap --data-dir=d {flags}"));
     for alone in ["--bump-revision=1000000", "--mark-compacted"] {
         assert!(restore(alone).unwrap_err().contains("--mark-compacted is required"));
@@ -65,10 +71,25 @@ async fn bumped_restore_keeps_keys_and_leases_and_ends_old_watches() {
 
 #[test]
 fn backup_that_a_compaction_overtook_is_rejected() {
-    let directory = unpack("damaged");
+    let directory = unpack("469ad0c/damaged");
     for command in ["status damaged.snap", "restore damaged.snap --data-dir=d"] {
         let error = snapshot(directory.path(), command).unwrap_err();
         assert!(error.contains("revisions 3 to 6 are missing from the history"), "{error}");
     }
     assert!(!directory.path().join("d").exists());
+}
+
+#[test]
+fn etcdutl_logs_the_messages_that_scripts_wait_for() {
+    use std::os::unix::process::CommandExt as _;
+
+    let directory = unpack("469ad0c/backup");
+    for (arguments, message) in [
+        ("snapshot restore backup.snap --data-dir=d", "added member"),
+        ("defrag --data-dir=d --timeout=5s", "finished defragmenting directory"),
+    ] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_fairlead"));
+        let output = command.arg0("etcdutl").args(arguments.split(' ')).current_dir(&directory).output().unwrap();
+        assert!(output.status.success() && String::from_utf8_lossy(&output.stderr).contains(message), "{output:?}");
+    }
 }

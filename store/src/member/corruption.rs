@@ -138,6 +138,7 @@ pub(crate) async fn run(ctx: Context, node: Handle) {
             if compacted > checked && check(&ctx, &node, compacted).await {
                 checked = compacted;
             }
+            tracing::info!(target: "corruption", revision = checked, "finished compaction hash check");
         }
     };
     ctx.shutdown.run_until_cancelled(async { tokio::join!(periodic, compactions) }).await;

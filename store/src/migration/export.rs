@@ -1,6 +1,6 @@
 //! Writes a state as an etcd snapshot: a bbolt database followed by its SHA-256.
 //!
-//! The database has the layout of etcd 3.5 and names no storage or cluster version, so that 3.4 and later versions accept it too.
+//! The database has the layout of etcd 3.5 and names no cluster version, so that 3.4 and later versions accept it too.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Seek};
@@ -18,6 +18,9 @@ use crate::lease;
 use crate::member::Members;
 use crate::mvcc::{self, Revision};
 use crate::raft::seed;
+
+/// Each etcd rejects a storage version above its own, but for 3.4, which takes this one. Later ones upgrade from it.
+const STORAGE_VERSION: &[u8] = b"3.5.0";
 
 const BUFFER_BYTES: usize = 1 << 20;
 
@@ -150,5 +153,6 @@ fn write_meta(
         out.put(buckets::FINISHED_COMPACTION, &revision)?;
         out.put(buckets::SCHEDULED_COMPACTION, &revision)?;
     }
+    out.put(buckets::STORAGE_VERSION, STORAGE_VERSION)?;
     out.put(buckets::TERM, &term.to_be_bytes())
 }

@@ -151,7 +151,7 @@ fn invalid_contents_are_rejected_even_without_the_hash_check() {
         (buckets::KEY, |records| records[0].1 = "\x7f".into(), "of bucket key is malformed"),
         (buckets::AUTH, |records| records[0].1 = "\x03".into(), "of bucket auth is malformed"),
         (buckets::LEASE, |records| records[0].1 = Bytes::new(), "of bucket lease is malformed"),
-        (buckets::META, |records| records.push(("storageVersion".into(), "4.0.0".into())), "storage version \"4.0.0\""),
+        (buckets::META, |records| set_storage_version(records, Some("4.0.0")), "storage version \"4.0.0\""),
     ];
     for (bucket, change, expected) in cases {
         let case = Case::new();
@@ -177,10 +177,18 @@ fn unfinished_compaction_and_lost_lease_are_loaded() {
     assert_eq!(lease::load(&*restored.snapshot()).unwrap(), [granted]);
 }
 
+fn set_storage_version(records: &mut Vec<(Bytes, Bytes)>, version: Option<&'static str>) {
+    records.retain(|(key, _)| key != "storageVersion");
+    records.extend(version.map(|version| ("storageVersion".into(), version.into())));
+}
+
 #[test]
 fn status_counts_live_keys_from_storage_version_3_6_on() {
     let case = Case::new();
     let inspected = || inspect(&case.path, Digest::IfPresent, None).unwrap();
+    let ours = inspected().status(None).unwrap();
+    assert_eq!((ours.total_keys, ours.version.as_deref()), (3, Some("3.5.0")));
+    case.edit(buckets::META, |records| set_storage_version(records, None));
     let records: usize = case.buckets().iter().map(|(_, records)| records.len()).sum();
     assert_eq!(inspected().status(None).unwrap().total_keys, records as u64);
     case.edit(buckets::META, |records| records.push(("storageVersion".into(), "3.6.0".into())));

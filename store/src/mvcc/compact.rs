@@ -167,7 +167,9 @@ impl Compactor {
                 }
                 Ok(Step::Flushed(engine)) => match self.blocking(move |shared| remove(shared, &engine)).await {
                     Ok(()) => {
-                        metrics.compaction.observe(millis(begun.take().unwrap_or(step_begun)));
+                        let (begun, revision) = (begun.take().unwrap_or(step_begun), *self.shared.removed.borrow());
+                        tracing::info!("compact-revision" = revision, took = ?begun.elapsed(), "finished scheduled compaction");
+                        metrics.compaction.observe(millis(begun));
                         metrics.compaction_last.set(unix_seconds());
                         Duration::ZERO
                     }

@@ -114,6 +114,12 @@ pub(super) async fn corruption(seen: &mut Seen) {
     client.compact(pb::CompactionRequest { revision, physical: false }).await.unwrap();
     let raised = is_alarmed(&client, damaged).await;
     seen.check(&servers[0].node, "compact-hash-check-enabled compact-hash-check-time", raised);
+    assert!(
+        servers[0].node.logs(&["finished scheduled compaction", &format!("\"compact-revision\":{revision}")]).await
+    );
+    assert!(
+        eventually(async || servers.iter().any(|it| it.node.log().contains("finished compaction hash check"))).await
+    );
 
     let (action, alarm) = (pb::alarm_request::AlarmAction::Deactivate as i32, pb::AlarmType::Corrupt as i32);
     for server in &mut servers {

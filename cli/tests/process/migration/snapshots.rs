@@ -14,6 +14,15 @@ const BUMP: &str = "--bump-revision=1000 --mark-compacted";
 
 /// etcd's `status` also runs bbolt's consistency check.
 async fn assert_same_status(server: &Server, etcd: &Target, file: &str) {
+    let json = async |target: &Target| -> serde_json::Value {
+        let printed = server.etcdutl(target, &format!("-w json snapshot status {file}")).await.unwrap();
+        serde_json::from_str(&printed).unwrap()
+    };
+    let (ours, theirs) = (json(&fairlead()).await, json(etcd).await);
+    if ours["version"] == "3.5.0" && theirs["version"].is_null() {
+        // Before 3.6, etcd prints no storage version, and counts records instead of keys.
+        return ["hash", "revision", "totalSize"].iter().for_each(|field| assert_eq!(ours[field], theirs[field]));
+    }
     for form in ["simple", "json", "table", "fields"] {
         let args = format!("-w {form} snapshot status {file}");
         // Some builds of etcdutl draw tables with box characters.

@@ -18,6 +18,9 @@ struct Args {
     /// The output format.
     #[arg(short, long, global = true, value_enum, default_value_t = Form::Simple)]
     write_out: Form,
+    /// No effect: a file that a running member has locked is reported at once.
+    #[arg(long = "timeout", global = true, value_name = "DURATION")]
+    _lock_timeout: Option<String>,
     #[command(subcommand)]
     command: Command,
 }
@@ -70,8 +73,12 @@ fn execute(args: &Args, out: &mut impl Write) -> Result<()> {
             ];
             Ok(snapshot::print(&columns, args.write_out, out)?)
         }
-        Command::Defrag { data_dir } => migration::defragment(data_dir, Some(snapshot::report_progress))
-            .with_context(|| format!("cannot defragment {}", data_dir.display())),
+        Command::Defrag { data_dir } => {
+            migration::defragment(data_dir, Some(snapshot::report_progress))
+                .with_context(|| format!("cannot defragment {}", data_dir.display()))?;
+            snapshot::log("finished defragmenting directory", &serde_json::json!({"path": data_dir.to_string_lossy()}));
+            Ok(())
+        }
         Command::Version => {
             let version = fairlead_store::rpc::SERVER_VERSION;
             let api = version.rsplit_once('.').map_or(version, |(api, _)| api);

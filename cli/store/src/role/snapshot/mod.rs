@@ -1,9 +1,10 @@
-//! `fairlead snapshot`: what `etcdutl snapshot` does, for etcd's files and ours. Works on files only; needs no member.
+//! `fairlead snapshot`: what `etcdutl snapshot` does, for etcd's files and ours. Only `save` needs a member.
 //!
 //! Source of flags and output: etcd `etcdutl/etcdutl/{snapshot_command,printer*}.go`.
 
 mod output;
 mod restore;
+mod save;
 mod status;
 
 use std::io::Write;
@@ -11,7 +12,7 @@ use std::process::ExitCode;
 
 pub(crate) use output::{Column, Form, print};
 
-/// Verifies or restores a snapshot from `etcdctl snapshot save`.
+/// Saves, verifies or restores a snapshot.
 #[derive(Debug, clap::Args)]
 pub struct Snapshot {
     /// The output format of `status`.
@@ -23,6 +24,8 @@ pub struct Snapshot {
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
+    /// Saves a snapshot of a running member to a file, and verifies it.
+    Save(Box<save::Save>),
     /// Verifies a snapshot file and prints its hash, revision, key count and size.
     Status(status::Status),
     /// Creates the data directory of a new cluster's member from a snapshot file.
@@ -32,6 +35,7 @@ pub(crate) enum Command {
 impl Command {
     pub(crate) fn execute(&self, form: Form, out: &mut impl Write) -> anyhow::Result<()> {
         match self {
+            Command::Save(flags) => save::run(flags, out),
             Command::Status(flags) => status::run(flags, form, out),
             Command::Restore(flags) => restore::run(flags, out),
         }
@@ -52,6 +56,11 @@ pub(crate) fn exit_code(result: anyhow::Result<()>) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Writes one of etcdutl's log messages, which scripts look for, to standard error.
+pub(crate) fn log(message: &str, fields: &serde_json::Value) {
+    writeln!(std::io::stderr(), "{message}\t{fields}").ok();
 }
 
 /// Writes a line to standard error. A closed one does not interrupt the work.

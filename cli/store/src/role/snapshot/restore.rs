@@ -13,6 +13,7 @@ use fairlead_store::data_dir::initial_ids;
 use fairlead_store::engine::Engine;
 use fairlead_store::engine::rocks::{self, RocksEngine};
 use fairlead_store::restore::{Options, restore_with};
+use serde_json::json;
 
 /// Flags.
 #[derive(Debug, clap::Args)]
@@ -80,6 +81,10 @@ pub(crate) fn run(flags: &Restore, out: &mut impl Write) -> Result<()> {
     let summary = restore_with(&flags.file, &config, Arc::new(open_engine), options)
         .with_context(|| format!("cannot restore {}", flags.file.display()))?;
     let ids = initial_ids(&config);
+    for (_, id, urls) in &ids {
+        super::log("added member", &json!({"added-peer-id": format!("{id:x}"), "added-peer-peer-urls": urls}));
+    }
+    super::log("restored snapshot", &json!({"path": flags.file.to_string_lossy()}));
     let member = ids.iter().find(|(name, ..)| *name == config.name).map_or(0, |(_, id, _)| *id);
     writeln!(
         out,
