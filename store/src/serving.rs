@@ -48,6 +48,8 @@ pub(crate) struct Routes {
     pub(crate) http: Router,
     /// Metrics and health.
     pub(crate) metrics: Router,
+    /// Cancelled when the member accepts gRPC clients.
+    released: CancellationToken,
 }
 
 impl Routes {
@@ -63,6 +65,7 @@ impl Routes {
             both: clients.both,
             http: clients.http,
             metrics: http::metrics_router(context),
+            released: context.hold().released(),
         })
     }
 }
@@ -119,9 +122,9 @@ impl Listeners {
         stop: &CancellationToken,
     ) {
         let clients = if matches!(self.http, Bound::Nothing) { &routes.both } else { &routes.grpc };
-        let extras = |shortcut| Extras { policy: self.client_policy.clone(), shortcut };
-        serve(self.clients, clients, extras(Some(routes.kv.clone())), tasks, stop);
-        serve(self.http, &routes.http, extras(None), tasks, stop);
+        let extras = |shortcut, released| Extras { policy: self.client_policy.clone(), shortcut, released };
+        serve(self.clients, clients, extras(Some(routes.kv.clone()), Some(routes.released.clone())), tasks, stop);
+        serve(self.http, &routes.http, extras(None, None), tasks, stop);
         serve(self.metrics, &routes.metrics, Extras::default(), tasks, stop);
     }
 }

@@ -204,7 +204,9 @@ impl Store {
             metrics: metrics.clone(),
         };
         let membership = membership(&config, &dir);
-        let outside = raft::Outside { dial: dial(&config, &options, &network)?, boot: rng.random(), end };
+        let dial_with = |channel| dial(&config, &options, &network, channel);
+        let outside = raft::Outside { dial: dial_with(net::Connector::channel)?, boot: rng.random(), end };
+        let outside = (outside, dial_with(net::Connector::snapshot_channel)?);
         let running =
             raft::start_with(&config, &membership, opened, (rooms, auth.clone()), outside, stop.clone()).await?;
         let extras = rpc::Extras { options, auth, node: Some(running.handle.clone()) };
@@ -302,7 +304,7 @@ async fn join(config: &Config, options: &Options, network: &Network) -> Result<O
         return Ok(None);
     }
     config.validate_bootstrap().map_err(data_dir::Error::from)?;
-    let joined = raft::join(config, &dial(config, options, network)?).await;
+    let joined = raft::join(config, &dial(config, options, network, net::Connector::channel)?).await;
     joined.map_err(|reason| Error::Task { what: "joining the cluster", reason })
 }
 
@@ -316,7 +318,12 @@ fn finished(task: Result<Result<(), Error>, tokio::task::JoinError>) -> Result<(
 }
 
 /// How other members are called.
-fn dial(config: &Config, options: &Options, network: &Network) -> Result<raft::Dial, Error> {
+fn dial(
+    config: &Config,
+    options: &Options,
+    network: &Network,
+    channel: fn(&net::Connector, &Url) -> tonic::transport::Channel,
+) -> Result<raft::Dial, Error> {
     if let Network::InProcess(fabric) = network {
         let fabric = Arc::clone(fabric);
         return Ok(Arc::new(move |url| raft::Way::InProcess(fabric.way(url))));
@@ -327,9 +334,9 @@ fn dial(config: &Config, options: &Options, network: &Network) -> Result<raft::D
     let connector = connector.with_source(advertised.and_then(net::source_address));
     Ok(Arc::new(move |url| {
         raft::Way::Connection(match Url::parse(url) {
-            Ok(url) => connector.channel(&url),
+            Ok(url) => channel(&connector, &url),
             // Every URL in the membership was checked before it got there; one that is none is never reached.
-            Err(_) => connector.channel(&Url::localhost(0)),
+            Err(_) => channel(&connector, &Url::localhost(0)),
         })
     }))
 }

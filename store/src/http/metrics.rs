@@ -44,6 +44,7 @@ fn refresh(ctx: &Context) {
     let gates = [
         ("InitialCorruptCheck", checks.initial_corrupt_check),
         ("CompactHashCheck", !checks.compact_hash_check_interval.is_zero()),
+        ("SetMemberLocalAddr", checks.set_member_local_addr),
     ];
     for (name, is_on) in gates {
         server.feature_enabled.with_label_values(&[name, "ALPHA"]).set(i64::from(is_on));

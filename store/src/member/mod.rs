@@ -8,6 +8,7 @@
 //! A change is decided by an ordinary entry, which the old quorum commits. Whichever member leads then appends the raft
 //! membership that follows from it (`raft::reconfigure`). Only one step is pending at a time.
 
+pub(crate) mod announce;
 mod change;
 pub(crate) mod corruption;
 mod id;

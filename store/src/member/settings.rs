@@ -20,6 +20,10 @@ pub struct Settings {
     pub compact_hash_check_interval: Duration,
     /// The name that peers' certificates must have in place of their URL's host, as after DNS SRV discovery.
     pub peer_server_name: Option<String>,
+    /// Dials peers from this member's advertised address (the feature gate `SetMemberLocalAddr`).
+    pub set_member_local_addr: bool,
+    /// Time after which a starting member accepts clients without a quorum (`--wait-cluster-ready-timeout`); zero is never.
+    pub wait_cluster_ready_timeout: Duration,
 }
 
 impl Default for Settings {
@@ -32,6 +36,8 @@ impl Default for Settings {
             corrupt_check_interval: Duration::ZERO,
             compact_hash_check_interval: Duration::ZERO,
             peer_server_name: None,
+            set_member_local_addr: false,
+            wait_cluster_ready_timeout: Duration::ZERO,
         }
     }
 }

@@ -81,6 +81,11 @@ impl<S> Repaired<S> {
         }
     }
 
+    /// Starts with `input`, which was read from the connection before.
+    pub(super) fn after(self, input: BytesMut) -> Self {
+        Self { input, ..self }
+    }
+
     /// Fails reads unless the client starts HTTP/1 or completes its first HTTP/2 frame within `limit`.
     pub(super) fn opening_within(self, limit: Duration) -> Self {
         Self { opening: Some(Box::pin(tokio::time::sleep(limit))), ..self }

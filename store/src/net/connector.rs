@@ -6,6 +6,7 @@
 
 use std::future::Future;
 use std::io;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
@@ -21,7 +22,7 @@ use tower::Service;
 use crate::config::{Tls, Url};
 
 use super::connection::Stream;
-use super::{Error, handshake_error, tls};
+use super::{Error, handshake_error, source, tls};
 
 /// Name resolution, TCP and TLS together may take this long.
 const CONNECT_SECONDS_MAX: u64 = 5;
@@ -31,6 +32,8 @@ const UNACKNOWLEDGED_MILLIS_MAX: u32 = 5_000;
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 /// Time to answer the ping.
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
+/// A full stream window at 64 KiB/s.
+const SNAPSHOT_PING_TIMEOUT: Duration = Duration::from_secs(64);
 /// Flow-control window of one stream: a snapshot chunk or a large append in one round trip.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 /// Flow-control window of a connection.
@@ -44,6 +47,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 pub struct Connector {
     tls: Option<tls::Client>,
     server_name: Option<String>,
+    from: Option<IpAddr>,
 }
 
 impl Connector {
@@ -55,15 +59,15 @@ impl Connector {
     pub fn new(tls: &Tls, urls: &[Url]) -> Result<Connector, Error> {
         let needed = urls.iter().any(Url::is_tls);
         if !needed && !tls.has_certificate() && tls.trusted_ca_file.is_none() {
-            return Ok(Connector { tls: None, server_name: None });
+            return Ok(Connector { tls: None, server_name: None, from: None });
         }
         match tls::Client::new(tls) {
-            Ok(client) => Ok(Connector { tls: Some(client), server_name: None }),
+            Ok(client) => Ok(Connector { tls: Some(client), server_name: None, from: None }),
             Err(error) if needed || tls.trusted_ca_file.is_some() => Err(error.into()),
             Err(error) => {
                 // Nobody to dial by TLS so far; a machine without any CA must not keep such a member from starting.
                 tracing::warn!(error = %error, "peer TLS is not configured");
-                Ok(Connector { tls: None, server_name: None })
+                Ok(Connector { tls: None, server_name: None, from: None })
             }
         }
     }
@@ -74,10 +78,16 @@ impl Connector {
         Connector { server_name: name, ..self }
     }
 
+    /// Dials from this address, if there is one.
+    pub(crate) fn with_source(self, from: Option<IpAddr>) -> Connector {
+        Connector { from, ..self }
+    }
+
     /// What dials `url`, for `Endpoint::connect_with_connector`.
     #[must_use]
     pub fn dial(&self, url: &Url) -> Dial {
-        Dial { url: url.clone(), tls: self.tls.clone(), server_name: self.server_name.clone(), warned: Arc::default() }
+        let Connector { tls, server_name, from } = self.clone();
+        Dial { url: url.clone(), tls, server_name, from, warned: Arc::default() }
     }
 
     /// An endpoint for `url` with pings, windows and no delay set. The scheme in it is always `http`, since TLS is the
@@ -99,8 +109,17 @@ impl Connector {
     /// A channel that dials when it is first used.
     #[must_use]
     pub fn channel(&self, url: &Url) -> Channel {
+        self.lazy(url, &self.endpoint(url))
+    }
+
+    /// A channel for snapshots. Its pings queue behind all the data that a slow path has buffered.
+    pub(crate) fn snapshot_channel(&self, url: &Url) -> Channel {
+        self.lazy(url, &self.endpoint(url).keep_alive_timeout(SNAPSHOT_PING_TIMEOUT))
+    }
+
+    fn lazy(&self, url: &Url, endpoint: &Endpoint) -> Channel {
         let dial = self.dial(url);
-        grpc::connect_lazy_with(&self.endpoint(url), client::Connector::new(move |_| dial.clone().connect()))
+        grpc::connect_lazy_with(endpoint, client::Connector::new(move |_| dial.clone().connect()))
     }
 }
 
@@ -110,6 +129,7 @@ pub struct Dial {
     url: Url,
     tls: Option<tls::Client>,
     server_name: Option<String>,
+    from: Option<IpAddr>,
     /// When a failed handshake was last logged.
     warned: Arc<Mutex<Option<Instant>>>,
 }
@@ -123,12 +143,12 @@ impl Dial {
     }
 
     async fn connect_unbounded(self) -> Result<Stream, Error> {
-        let Dial { url, tls, server_name, warned } = self;
+        let Dial { url, tls, server_name, from, warned } = self;
         let stream: Stream = if url.is_unix() {
             let stream = UnixStream::connect(url.address()).await;
             Box::new(stream.map_err(|source| Error::Connect { url: url.clone(), source })?)
         } else {
-            Box::new(dial_tcp(&url).await?)
+            Box::new(dial_tcp(&url, from).await?)
         };
         if !url.is_tls() {
             return Ok(stream);
@@ -150,14 +170,16 @@ impl Dial {
     }
 }
 
-/// Tries each address of the host in turn.
-async fn dial_tcp(url: &Url) -> Result<TcpStream, Error> {
+/// Tries each address of the host in turn, first those of the IP family of `from`.
+async fn dial_tcp(url: &Url, from: Option<IpAddr>) -> Result<TcpStream, Error> {
     let addresses = tokio::net::lookup_host((url.host(), url.port()))
         .await
         .map_err(|source| Error::Resolve { url: url.clone(), source })?;
+    let mut addresses: Vec<_> = addresses.collect();
+    addresses.sort_by_key(|address| from.is_some_and(|from| from.is_ipv4() != address.is_ipv4()));
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name resolves to no address");
     for address in addresses {
-        match TcpStream::connect(address).await.and_then(tuned) {
+        match source::connect(from, address).await.and_then(tuned) {
             Ok(stream) => return Ok(stream),
             Err(error) => last = error,
         }

@@ -18,12 +18,14 @@ mod frame;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzz;
 mod handshake_error;
+mod held;
 mod host_whitelist;
 mod listener;
 mod metrics;
 mod ping_limit;
 mod serve;
 mod small_frames;
+mod source;
 pub mod tls;
 
 pub use connection::{Connection, Io, Remote, Stream};
@@ -35,6 +37,7 @@ pub use listener::Listener;
 pub use metrics::Metrics;
 pub(crate) use serve::{Extras, Shortcut, serve_with};
 pub use serve::{Options, serve};
+pub(crate) use source::source_address;
 
 #[cfg(test)]
 mod fixture;

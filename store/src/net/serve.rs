@@ -35,7 +35,7 @@ use super::authority::Repaired;
 use super::connection::{Connection, Remote, Stream};
 use super::listener::{Bound, BoundSocket, Speaks};
 use super::ping_limit::PingLimit;
-use super::{Listener, Metrics, handshake_error, host_whitelist, tls};
+use super::{Listener, Metrics, handshake_error, held, host_whitelist, tls};
 
 /// Pause after an accept that failed for want of something (open files), so as not to spin.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
@@ -89,6 +89,8 @@ impl Options {
 pub(crate) struct Extras {
     pub(crate) policy: ClientPolicy,
     pub(crate) shortcut: Option<Shortcut>,
+    /// Until this is cancelled, gRPC clients' connections do not become ready.
+    pub(crate) released: Option<CancellationToken>,
 }
 
 /// A handler for the most frequent requests. It gets them before the router, and the [`Connection`] as an argument
@@ -360,7 +362,13 @@ async fn serve_http(shared: &Arc<Shared>, stream: Stream, connection: Connection
         min_time => Box::new(PingLimit::new(stream, remote, min_time)),
     };
     let opening_max = Duration::from_secs(shared.options.limits.first_byte_seconds_max);
-    let stream = Box::new(Repaired::new(Gather::accepted(stream)).opening_within(opening_max));
+    let mut stream = Gather::accepted(stream);
+    let input = match &extras.released {
+        Some(released) => shared.shutdown.run_until_cancelled(held::hold(&mut stream, released)).await.flatten(),
+        None => Some(bytes::BytesMut::new()),
+    };
+    let Some(input) = input else { return };
+    let stream = Box::new(Repaired::new(stream).after(input).opening_within(opening_max));
     let mut serving = shared.http.serve(stream, service);
     let ended = tokio::select! {
         biased;

@@ -1,6 +1,6 @@
 //! Authorization by method, before a service sees the call. A method that is not listed needs the root role.
 //!
-//! Where etcd's versions differ, the rules and the errors are those of 3.5.30.
+//! Where etcd's versions differ, the rules and the errors are those of 3.7.1.
 
 use tonic::Status;
 
@@ -19,9 +19,7 @@ pub(super) enum Rule {
     Root,
     /// The root role, for a method that must work without a quorum.
     RootLocal,
-    /// As `RootLocal`, but a rejection has the code Unknown and etcd's internal text.
-    RootUntranslated,
-    /// As `RootUntranslated`, once the member has a state that is worth saving.
+    /// As `RootLocal`, once the member has a state that is worth saving.
     Backup,
 }
 
@@ -35,10 +33,9 @@ pub(super) fn rule(service: &str, method: &str) -> Rule {
         | ("v3electionpb.Election", "Campaign" | "Proclaim" | "Leader" | "Observe" | "Resign")
         | ("etcdserverpb.Auth", _) => Rule::ByRequest,
         // `unary::alarm` requires root for a change.
-        ("etcdserverpb.Cluster", "MemberList") | ("etcdserverpb.Maintenance", "Alarm") => Rule::AnyUser,
+        ("etcdserverpb.Cluster", "MemberList") | ("etcdserverpb.Maintenance", "Alarm" | "Status") => Rule::AnyUser,
         ("etcdserverpb.Maintenance", "Snapshot") => Rule::Backup,
-        ("etcdserverpb.Maintenance", "Defragment" | "Hash" | "HashKV") => Rule::RootUntranslated,
-        ("etcdserverpb.Maintenance", "Status") => Rule::RootLocal,
+        ("etcdserverpb.Maintenance", "Defragment" | "Hash" | "HashKV") => Rule::RootLocal,
         _ => Rule::Root,
     }
 }
@@ -64,6 +61,9 @@ impl Gate {
     }
 
     pub(super) async fn pass(self) -> Result<(), Status> {
+        if self.is_ahead || (self.rule == Rule::Backup && !self.ctx.has_served()) {
+            self.ctx.joined().await?;
+        }
         if self.is_ahead {
             // Waiting for the token's own index would let a forged one wait for ever.
             self.ctx.consensus.read_barrier().await?;
@@ -78,10 +78,7 @@ impl Gate {
         match self.rule {
             Rule::Public | Rule::ByRequest => Ok(()),
             Rule::AnyUser => Ok(access()?.authenticated()?),
-            Rule::Root | Rule::RootLocal => Ok(access()?.administer()?),
-            Rule::RootUntranslated | Rule::Backup => {
-                access().and_then(|access| access.administer()).map_err(|error| Status::unknown(error.to_string()))
-            }
+            Rule::Root | Rule::RootLocal | Rule::Backup => Ok(access()?.administer()?),
         }
     }
 }

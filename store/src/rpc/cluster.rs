@@ -65,6 +65,7 @@ impl Cluster for ClusterService {
         request: Request<pb::MemberListRequest>,
     ) -> Result<Response<pb::MemberListResponse>, Status> {
         if request.into_inner().linearizable {
+            self.ctx.joined().await?;
             self.ctx.consensus.read_barrier().await?;
         }
         Ok(Response::new(pb::MemberListResponse { header: self.header(), members: self.ctx.members.list() }))

@@ -14,6 +14,7 @@ use tokio_util::task::TaskTracker;
 use tonic::{Code, Status};
 
 use super::durations::Durations;
+use super::joining::Hold;
 use super::snapshot_stream::Snapshots;
 use super::status::STOPPED;
 use crate::Options;
@@ -28,8 +29,7 @@ use crate::raft::{Consensus, Handle};
 use crate::simulated;
 use crate::watch::Hub;
 
-/// How long after its start a member holds serializable reads until it has caught up: etcd waits as long before it
-/// serves clients at all. Source: etcd `server/embed/config.go` (`--wait-cluster-ready-timeout`).
+/// How long after its start a member holds serializable reads until it has caught up.
 const RECOVERY_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// How large, how many, how long.
@@ -138,6 +138,7 @@ struct Shared {
     /// Cancelled once the member has recovered.
     ready: CancellationToken,
     durations: Durations,
+    hold: Hold,
 }
 
 /// The parts, shared. Cheap to clone.
@@ -159,6 +160,7 @@ impl Context {
         let reads_large = Semaphore::new(parts.limits.reads_large_inflight_max);
         let (raising_no_space, tasks, held_until) = (Mutex::new(()), TaskTracker::new(), watch::Sender::new(None));
         let (ready, durations) = (CancellationToken::new(), Durations::new(&parts.metrics));
+        let hold = Hold::new(extras.node.is_some());
         Context {
             shared: Arc::new(Shared {
                 parts,
@@ -169,6 +171,7 @@ impl Context {
                 held_until,
                 ready,
                 durations,
+                hold,
             }),
             caller: Credentials::default(),
         }
@@ -193,12 +196,20 @@ impl Context {
     /// has, so that it can be backed up after a disaster.
     pub(crate) async fn confirm_state_is_whole(&self) -> Result<(), Status> {
         self.reads_released().await;
-        let own = self.consensus.status().member;
-        let has_served = || self.members.list().iter().any(|it| it.id == own && !it.client_ur_ls.is_empty());
-        if self.extras().node.is_none() || self.shared.ready.is_cancelled() || has_served() {
+        if self.extras().node.is_none() || self.shared.ready.is_cancelled() || self.has_served() {
             return Ok(());
         }
         Err(Status::unavailable("fairlead: this member has not caught up with its cluster yet"))
+    }
+
+    /// Whether this member has published itself to its cluster, in this run or an earlier one.
+    pub(super) fn has_served(&self) -> bool {
+        let own = self.consensus.status().member;
+        self.members.list().iter().any(|it| it.id == own && !it.client_ur_ls.is_empty())
+    }
+
+    pub(crate) fn hold(&self) -> &Hold {
+        &self.shared.hold
     }
 
     /// What the caller may do now.

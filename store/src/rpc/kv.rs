@@ -40,6 +40,11 @@ impl KvService {
         (KvService { ctx: self.ctx.for_caller(&request) }, request.into_inner())
     }
 
+    /// Holds a range that a member cannot serve before it has joined a quorum.
+    async fn joined_for(&self, r: &pb::RangeRequest) -> Result<(), Status> {
+        if r.serializable { self.ctx.joined_or_has(r.revision).await } else { self.ctx.joined().await }
+    }
+
     async fn ranged(&self, r: pb::RangeRequest, phases: &mut Phases) -> Result<Response<pb::RangeResponse>, Status> {
         if r.serializable {
             self.ctx.reads_released().await;
@@ -153,6 +158,7 @@ impl Kv for KvService {
 
     async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
         let (call, r) = self.for_caller(request);
+        self.joined_for(&r).await?;
         if !r.serializable && self.ctx.consensus.status().learner {
             return Err(NOT_SUPPORTED_FOR_LEARNER.into());
         }
@@ -170,6 +176,7 @@ impl Kv for KvService {
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
         let (call, r) = self.for_caller(request);
         validate::range_stream(&r)?;
+        self.joined_for(&r).await?;
         if r.serializable {
             self.ctx.reads_released().await;
         } else {
@@ -222,11 +229,17 @@ impl Kv for KvService {
         validate::txn(&r, self.ctx.limits.txn_ops_max)?;
         let first_key = r.compare.first().map(|compare| compare.key.clone()).unwrap_or_default();
         if is_read_only(&r) {
+            if self.ctx.hold().is_on() {
+                for range in ranges(&r).flatten().collect::<Vec<_>>() {
+                    self.joined_for(range).await?;
+                }
+            }
             let mut phases = Phases::start(&self.ctx, "ReadonlyTxn", &first_key);
             let result = call.read_txn(r, &mut phases).await;
             phases.finish(&result);
             return result.map(Response::new);
         }
+        self.ctx.joined().await?;
         let mut phases = Phases::start(&self.ctx, "Txn", &first_key);
         let cost = quota::txn_cost(&r);
         let result = match call.write(Command::Txn(r), cost, &mut phases).await {

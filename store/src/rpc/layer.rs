@@ -24,7 +24,7 @@ use super::authorize::{self, Gate};
 use super::body::{Answered, Asked, code_in};
 use super::read_ahead::ReadAhead;
 use super::status::{DEADLINE_EXCEEDED, INVALID_CLIENT_API_VERSION, NO_LEADER, NOT_SUPPORTED_FOR_LEARNER};
-use super::{deadline, gzip, spliced};
+use super::{deadline, gzip, joining, spliced};
 use crate::metrics::{Method, MethodMetrics, Shape};
 use crate::net::{Connection, Remote};
 
@@ -71,7 +71,7 @@ pub(super) struct Calls<S> {
 
 impl<S> Service<Request<Body>> for Calls<S>
 where
-    S: Service<Request<Body>, Error = Infallible>,
+    S: Service<Request<Body>, Error = Infallible> + Clone + Send + 'static,
     S::Response: IntoResponse,
     S::Future: Send + 'static,
 {
@@ -95,8 +95,50 @@ impl CallLayer {
     pub(super) fn serve<S>(
         &self,
         inner: &mut S,
+        request: Request<Body>,
+        remote: Option<Remote>,
+    ) -> BoxFuture<'static, Result<Response<Body>, Infallible>>
+    where
+        S: Service<Request<Body>, Error = Infallible> + Clone + Send + 'static,
+        S::Response: IntoResponse,
+        S::Future: Send + 'static,
+    {
+        let deadline = deadline::given(request.headers()).map(|time| Instant::now() + time);
+        if !self.is_held(&request) {
+            return self.serve_now(inner, request, remote, deadline);
+        }
+        let (layer, mut inner) = (self.clone(), inner.clone());
+        Box::pin(async move {
+            match layer.joined_by(deadline).await {
+                Ok(()) => layer.serve_now(&mut inner, request, remote, deadline).await,
+                Err(status) => Ok(status.into_http()),
+            }
+        })
+    }
+
+    /// Whether the call waits for the member to join. A learner may have been promoted while it was down.
+    fn is_held(&self, request: &Request<Body>) -> bool {
+        let (path, headers) = (request.uri().path(), request.headers());
+        self.ctx.hold().is_on()
+            && is_grpc(headers)
+            && (!joining::is_local(path)
+                || needs_leader(headers)
+                || (self.ctx.consensus.status().learner && !SERVED_BY_LEARNERS.contains(&path)))
+    }
+
+    async fn joined_by(&self, deadline: Option<Instant>) -> Result<(), Status> {
+        match deadline {
+            None => self.ctx.joined().await,
+            Some(at) => tokio::time::timeout_at(at, self.ctx.joined()).await.map_err(|_| DEADLINE_EXCEEDED)?,
+        }
+    }
+
+    fn serve_now<S>(
+        &self,
+        inner: &mut S,
         mut request: Request<Body>,
         remote: Option<Remote>,
+        deadline: Option<Instant>,
     ) -> BoxFuture<'static, Result<Response<Body>, Infallible>>
     where
         S: Service<Request<Body>, Error = Infallible>,
@@ -116,7 +158,6 @@ impl CallLayer {
             call.end(status.code());
             return Box::pin(async move { Ok(status.into_http()) });
         }
-        let deadline = deadline::given(request.headers()).map(|time| Instant::now() + time);
         let gate = Gate::of(ctx, authorize::rule(method.method.service, method.method.name), &request);
         let receive_bytes_max = ctx.limits.receive_bytes_max();
         if method.method.shape == Shape::BidiStream && remote.is_some() {
@@ -172,8 +213,7 @@ impl CallLayer {
         })?;
         let kind = if method.method.shape == Shape::Unary { "unary" } else { "stream" };
         self.versions.count(&self.ctx, kind, version);
-        let needs_leader = headers.get("hasleader").is_some_and(|value| value == "true");
-        if needs_leader && status.leader.is_none() {
+        if needs_leader(headers) && status.leader.is_none() {
             return Err(NO_LEADER.into());
         }
         Ok(())
@@ -271,6 +311,10 @@ impl Drop for Call {
     fn drop(&mut self) {
         self.end(Code::Cancelled);
     }
+}
+
+fn needs_leader(headers: &HeaderMap) -> bool {
+    headers.get("hasleader").is_some_and(|value| value == "true")
 }
 
 /// Whether a request claims to be gRPC.

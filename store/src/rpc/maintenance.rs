@@ -101,6 +101,12 @@ impl Maintenance for MaintenanceService {
         fail::fail_point!("defragBeforeRename");
         let after = self.ctx.mvcc.sizes();
         self.ctx.metrics.disk.backend_defrag_duration_seconds.observe(begun.elapsed().as_secs_f64());
+        tracing::info!(
+            "current-db-size-bytes" = after.total,
+            "current-db-size-in-use-bytes" = after.in_use,
+            took = ?begun.elapsed(),
+            "finished defragmenting directory"
+        );
         tracing::info!(before = before.total, after = after.total, in_use = after.in_use, "finished defragment");
         Ok(Response::new(pb::DefragmentResponse::default()))
     }
@@ -113,6 +119,7 @@ impl Maintenance for MaintenanceService {
     }
 
     async fn hash_kv(&self, request: Request<pb::HashKvRequest>) -> Result<Response<pb::HashKvResponse>, Status> {
+        self.ctx.joined_or_has(request.get_ref().revision).await?;
         let timer = self.ctx.metrics.mvcc.hash_rev_duration_seconds.start_timer();
         let (revision, hashed) = self.hashed(request.into_inner().revision).await?;
         timer.observe_duration();

@@ -16,6 +16,7 @@ mod election;
 mod gzip;
 mod header;
 mod health;
+pub(crate) mod joining;
 mod kv;
 mod layer;
 mod leaderless;

@@ -71,7 +71,13 @@ fn unknown(name: &str) -> Invalid {
 
 fn no_flag(word: &str) -> Invalid {
     let (why, remedy) = match word {
-        "gateway" | "grpc-proxy" => ("this mode of etcd is not supported", "etcd's own binary for a proxy"),
+        "gateway" | "grpc-proxy" => {
+            return Invalid::new(
+                format!("`etcd {word}` is not supported"),
+                "Fairlead replaces etcd's server, not its proxies",
+                format!("etcd's own binary for `etcd {word} start`, with Fairlead's members as its --endpoints"),
+            );
+        }
         "true" | "false" => ("a boolean flag takes its value only after an equals sign", "--FLAG=false"),
         _ => ("the server takes flags only", "--NAME=VALUE, with quotes around values that contain spaces"),
     };

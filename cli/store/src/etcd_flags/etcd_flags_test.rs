@@ -319,6 +319,16 @@ fn discovery_needs_one_complete_method_and_yields_to_initial_cluster() {
 }
 
 #[test]
+fn set_member_local_addr_is_an_alpha_gate() {
+    for (gates, is_on) in
+        [("SetMemberLocalAddr=true", true), ("AllAlpha=true", true), ("SetMemberLocalAddr=false,AllAlpha=true", false)]
+    {
+        let serve = serve(&[&format!("--feature-gates={gates}")], &[], "");
+        assert_eq!((serve.options.cluster.set_member_local_addr, serve.notices), (is_on, Vec::new()));
+    }
+}
+
+#[test]
 fn feature_gates_without_a_meaning_are_reported() {
     let notices = serve(&["--feature-gates=InitialCorruptCheck=true, LeaseCheckpointPersist=true"], &[], "").notices;
     assert!(matches!(&notices[..], [Notice::WithoutEffect { spelt, .. }] if spelt.ends_with("LeaseCheckpointPersist")));
@@ -414,7 +424,8 @@ fn unknown_and_malformed_flags_are_refused_with_status_two() {
         (&["--=x"], "bad flag syntax"),
         (&["name"], "is not a valid flag"),
         (&["-"], "is not a valid flag"),
-        (&["gateway"], "not supported"),
+        (&["gateway"], "`etcd gateway` is not supported"),
+        (&["grpc-proxy", "start", "--endpoints=a:1"], "`etcd grpc-proxy` is not supported"),
         (&["--", "x"], "is not a valid flag"),
         (&["--warning-apply-duration=100"], "try: 100s"),
         (&["--listen-client-urls=localhost:2379"], "no scheme"),

@@ -142,7 +142,6 @@ pub(crate) const INERT_GATES: &[(&str, &str)] = &[
     ("TxnModeWriteWithSharedBuffer", "the state is kept in RocksDB, not in bbolt"),
     ("LeaseCheckpoint", CHECKPOINTS),
     ("LeaseCheckpointPersist", CHECKPOINTS),
-    ("SetMemberLocalAddr", "the routing table selects the source address of peer connections"),
     ("FastLeaseKeepAlive", "there is one way to renew a lease"),
     ("PriorityRequest", "requests are limited by bytes in flight, not by the backlog of entries"),
 ];
@@ -204,6 +203,13 @@ const CLUSTERING: &[Flag] = &[
     f("initial-cluster-state", Text, "new", Full, "new, or existing to join a running cluster"),
     f("initial-cluster-token", Text, "etcd-cluster", Full, "token that makes cluster and member ids unique"),
     f("strict-reconfig-check", Bool, "true", Full, "reject membership changes that would lose the quorum"),
+    f(
+        "wait-cluster-ready-timeout",
+        Duration,
+        "0s",
+        Full,
+        "time after a start at which clients are accepted even without a quorum; 0 is never (not in etcd)",
+    ),
     f("max-learners", Int, "1", Full, "maximum number of learners"),
 ];
 
@@ -339,7 +345,13 @@ const FEATURES: &[Flag] = &[
         Inert("no member ever runs the target version, so there is nothing to poll for"),
         "time between checks for a downgrade",
     ),
-    f("feature-gates", Text, "", Full, "Gate=true|false,…; InitialCorruptCheck and CompactHashCheck have an effect"),
+    f(
+        "feature-gates",
+        Text,
+        "",
+        Full,
+        "Gate=true|false,…; InitialCorruptCheck, CompactHashCheck and SetMemberLocalAddr have an effect",
+    ),
     f("enable-lease-checkpoint", Bool, "false", Inert(CHECKPOINTS), "checkpoint leases"),
     f("enable-lease-checkpoint-persist", Bool, "false", Inert(CHECKPOINTS), "persist lease checkpoints"),
     f("stop-grpc-service-on-defrag", Bool, "false", Inert(DEFRAGMENT), "report NOT_SERVING while defragmenting"),

@@ -3,9 +3,11 @@
 mod changes;
 mod flags;
 mod harness;
+mod joining;
 mod requests;
 
 crate::flags::scenarios! {
+    joining::without_a_quorum => "wait-cluster-ready-timeout";
     flags::limits => "max-learners strict-reconfig-check";
     flags::forced => "force-new-cluster initial-election-tick-advance";
     flags::corruption => "initial-corrupt-check feature-gates corrupt-check-time compact-hash-check-enabled

@@ -22,6 +22,8 @@ pub(super) fn read(flags: &Settings) -> Result<member::Settings, Invalid> {
     if alpha_feature(flags, "compact-hash-check-enabled", "CompactHashCheck")? {
         settings.compact_hash_check_interval = if interval.is_zero() { COMPACT_HASH_CHECK_DEFAULT } else { interval };
     }
+    settings.set_member_local_addr = gate(flags, "SetMemberLocalAddr")?.or(gate(flags, "AllAlpha")?).unwrap_or(false);
+    settings.wait_cluster_ready_timeout = flags.time("wait-cluster-ready-timeout")?;
     Ok(settings)
 }
 

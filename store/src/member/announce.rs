@@ -1,0 +1,52 @@
+//! The first proposal of a member after each start. Once it is applied, the member has joined a quorum and caught up.
+
+use fairlead_proto::served::etcdserverpb as pb;
+
+use crate::apply::Command;
+use crate::config::Config;
+use crate::raft::{self, Consensus, Handle};
+use crate::{Error, rpc};
+
+/// Publishes this member's name and client URLs, and says that it is ready.
+pub(crate) async fn publish(
+    config: Config,
+    membership: raft::Membership,
+    handle: Handle,
+    context: rpc::Context,
+) -> Result<(), Error> {
+    let texts = |urls: &[crate::config::Url]| urls.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let member = pb::Member {
+        id: membership.member,
+        name: config.name.clone(),
+        peer_ur_ls: texts(
+            config.initial_cluster.peer_urls(&config.name).unwrap_or(&config.initial_advertise_peer_urls),
+        ),
+        client_ur_ls: texts(&config.advertise_client_urls),
+        is_learner: false,
+    };
+    let command = Command::MemberPublish { member, incarnation: membership.incarnation };
+    loop {
+        let proposed = tokio::select! {
+            biased;
+            () = context.shutdown.cancelled() => return Ok(()),
+            proposed = handle.propose(command.clone()) => proposed,
+        };
+        match proposed {
+            Ok(_) => break,
+            // The proposal itself waited for a leader for its whole budget.
+            Err(error) => {
+                tracing::warn!(target: "store", %error, "failed to publish the local member to the cluster; retrying")
+            }
+        }
+    }
+    context.recovered();
+    tracing::info!(
+        target: "store",
+        local_member_id = format!("{:x}", membership.member),
+        cluster_id = format!("{:x}", membership.cluster),
+        "published local member to cluster through raft"
+    );
+    let clients = texts(&config.listen_client_urls).join(",");
+    tracing::info!(target: "store", clients, "ready to serve client requests");
+    Ok(())
+}
