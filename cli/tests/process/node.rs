@@ -65,11 +65,16 @@ impl Node {
         self.args.extend(args.split_whitespace().map(str::to_owned));
     }
 
-    /// Starts the process with an empty log, in place of one that runs, and waits until its client port is bound.
-    pub(crate) async fn spawn(&mut self) {
+    /// Kills the process, if it runs.
+    pub(crate) async fn kill(&mut self) {
         if let Some(mut member) = self.member.take() {
             member.process.kill().await.unwrap();
         }
+    }
+
+    /// Starts the process with an empty log, in place of one that runs, and waits until its client port is bound.
+    pub(crate) async fn spawn(&mut self) {
+        self.kill().await;
         std::fs::write(self.path("member.log"), "").unwrap();
         let mut member = Member::start(self.directory.path(), &self.args, &self.environment);
         let bound = eventually(async || {

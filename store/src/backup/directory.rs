@@ -1,19 +1,24 @@
 //! One member's backups in a directory that it may share: `fairlead-MEMBER-UNIXTIME-revREVISION.db`.
 //!
-//! A file gets that name only after it is durable and verified. Files with other names, and damaged ones, are never deleted.
+//! A file gets that name only after it is durable and verified. Only an intact file that the [`Ledger`] lists is ever deleted,
+//! and none is overwritten.
 
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard};
 
-use super::verify;
+use super::{Ledger, Written, verify};
 use crate::migration::with_causes;
 
 #[derive(Clone)]
 pub(super) struct Directory {
     pub(super) path: PathBuf,
-    pub(super) member: u64,
+    member: u64,
+    incarnation: u64,
+    data_dir: PathBuf,
+    ledger: Arc<Mutex<Ledger>>,
 }
 
 /// A backup under its final name.
@@ -26,13 +31,51 @@ pub(super) struct Backup {
     pub(super) path: PathBuf,
 }
 
+impl Backup {
+    /// Whether no key had ever been written.
+    pub(super) fn is_empty(&self) -> bool {
+        self.revision <= 1
+    }
+
+    fn name(&self) -> String {
+        self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+    }
+}
+
 impl Directory {
+    /// Reads the ledger in `data_dir`.
+    pub(super) fn open(path: PathBuf, data_dir: PathBuf, member: u64, incarnation: u64) -> Directory {
+        let ledger = Ledger::load(&data_dir).unwrap_or_else(|error| {
+            tracing::warn!(target: "backup", %error, "cannot read member/BACKUPS; all existing backups are exempt from retention");
+            Ledger::default()
+        });
+        Directory { path, member, incarnation, data_dir, ledger: Arc::new(Mutex::new(ledger)) }
+    }
+
+    fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        self.ledger.lock().expect("no holder panics")
+    }
+
+    /// See [`Ledger::first_data`].
+    pub(super) fn first_data(&self) -> Option<u64> {
+        self.ledger().first_data
+    }
+
+    /// Exempts the backups that are ahead of the state from retention: the data was rolled back, and the ledger was not.
+    pub(super) fn disown_after(&self, revision: i64) {
+        let mut ledger = self.ledger();
+        if ledger.backups.values().any(|written| written.revision > revision) {
+            ledger.backups.retain(|_, written| written.revision <= revision);
+            ledger.save(&self.data_dir);
+        }
+    }
+
     fn prefix(&self) -> String {
         format!("fairlead-{:x}-", self.member)
     }
 
     fn partial(&self) -> PathBuf {
-        self.path.join(format!(".{}partial", self.prefix()))
+        self.path.join(format!(".{}{:x}-partial", self.prefix(), self.incarnation))
     }
 
     /// Creates the file for the next backup, in place of one that a crash has left.
@@ -49,61 +92,87 @@ impl Directory {
     }
 
     /// Syncs and verifies the file from [`Directory::create`], and gives it its name.
-    pub(super) fn publish(&self, file: &File, time: u64) -> io::Result<Backup> {
+    pub(super) fn publish(&self, file: &File, mut time: u64) -> io::Result<Backup> {
         file.sync_all()?;
         // So that the verification reads the device and not the page cache. It is only advice.
         rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed).ok();
         let summary = verify(&self.partial()).map_err(|error| io::Error::other(with_causes(&error)))?;
         let revision = summary.header.revision;
-        let path = self.path.join(format!("{}{time}-rev{revision}.db", self.prefix()));
-        fs::rename(self.partial(), &path)?;
+        let path_at = |time| self.path.join(format!("{}{time}-rev{revision}.db", self.prefix()));
+        while path_at(time).try_exists()? {
+            time += 1;
+        }
+        let backup = Backup { time, revision, bytes: summary.file_bytes, path: path_at(time) };
+        // Before the rename, so that a crash leaves no file that retention overlooks.
+        let mut ledger = self.ledger();
+        ledger.backups.retain(|name, _| !matches!(self.path.join(name).try_exists(), Ok(false)));
+        ledger.backups.insert(backup.name(), Written::of(&summary));
+        ledger.first_data = ledger.first_data.or((!backup.is_empty()).then_some(time));
+        ledger.directory = std::path::absolute(&self.path)?.to_string_lossy().into_owned().into();
+        ledger.save(&self.data_dir);
+        fs::rename(self.partial(), &backup.path)?;
         File::open(&self.path)?.sync_all()?;
-        Ok(Backup { time, revision, bytes: summary.file_bytes, path })
+        Ok(backup)
     }
 
-    /// Newest first; not verified.
+    /// The files with this member's id, newest first; not verified.
     fn list(&self) -> io::Result<Vec<Backup>> {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.path)? {
-            found.extend(self.parse(&entry?.path()));
+            let path = entry?.path();
+            let Some((time, revision)) = self.parse(&path) else { continue };
+            let metadata = path.symlink_metadata()?;
+            found.extend(metadata.is_file().then_some(Backup { time, revision, bytes: metadata.len(), path }));
         }
         found.sort_by(|a, b| b.cmp(a));
         Ok(found)
     }
 
-    fn parse(&self, path: &Path) -> Option<Backup> {
+    fn parse(&self, path: &Path) -> Option<(u64, i64)> {
         let name = path.file_name()?.to_str()?.strip_prefix(&self.prefix())?.strip_suffix(".db")?;
         let (time, revision) = name.split_once("-rev")?;
-        let (time, revision) = (time.parse().ok()?, revision.parse().ok()?);
-        let bytes = path.symlink_metadata().ok().filter(fs::Metadata::is_file)?.len();
-        Some(Backup { time, revision, bytes, path: path.to_owned() })
+        Some((time.parse().ok()?, revision.parse().ok()?))
     }
 
-    /// The newest backup that is intact and not dated after `now`, as it would be if the clock was set back.
-    pub(super) fn newest(&self, now: u64) -> Option<Backup> {
-        self.list().ok()?.into_iter().filter(|backup| backup.time <= now).find(is_intact)
+    /// The newest backup of this data directory that is intact and not dated after `now`, as it would be if the clock was
+    /// set back.
+    pub(super) fn newest(&self, now: u64) -> io::Result<Option<Backup>> {
+        if !self.path.try_exists()? {
+            return Ok(None);
+        }
+        let (own, others): (Vec<_>, Vec<_>) = self.list()?.into_iter().partition(|backup| self.is_listed(backup));
+        if let Some(other) = others.first() {
+            tracing::warn!(target: "backup", count = others.len(), newest = %other.path.display(), "found backups with this member's id that are not known to be of this data directory; they stay until you delete them");
+        }
+        Ok(own.into_iter().find(|backup| backup.time <= now && self.is_intact(backup)))
     }
 
-    /// Deletes the oldest intact backups beyond `retention`. `latest` is always kept.
+    /// Deletes this data directory's oldest intact backups beyond `retention`. `latest` is always kept.
     pub(super) fn prune(&self, latest: &Backup, retention: usize) -> io::Result<()> {
         let mut others = self.list()?;
-        others.retain(|backup| backup.path != latest.path);
+        others.retain(|backup| backup.path != latest.path && self.is_listed(backup));
         if others.len() < retention {
             return Ok(());
         }
-        for backup in others.into_iter().filter(is_intact).skip(retention.saturating_sub(1)) {
+        for backup in others.into_iter().filter(|backup| self.is_intact(backup)).skip(retention.saturating_sub(1)) {
             fs::remove_file(&backup.path)?;
             tracing::info!(target: "backup", path = %backup.path.display(), "deleted an old backup");
         }
         Ok(())
     }
-}
 
-fn is_intact(backup: &Backup) -> bool {
-    let warn = |error: &crate::snapshot_file::Error| {
-        tracing::warn!(target: "backup", error = with_causes(error), "a backup is damaged; it is neither counted nor deleted");
-    };
-    verify(&backup.path).inspect_err(warn).is_ok()
+    fn is_listed(&self, backup: &Backup) -> bool {
+        self.ledger().backups.contains_key(&backup.name())
+    }
+
+    /// Whether the file still has the contents that were written under its name.
+    fn is_intact(&self, backup: &Backup) -> bool {
+        let warn = |error: &crate::snapshot_file::Error| {
+            tracing::warn!(target: "backup", error = with_causes(error), "a backup is damaged; it is neither counted nor deleted");
+        };
+        let verified = verify(&backup.path).inspect_err(warn);
+        verified.is_ok_and(|summary| self.ledger().backups.get(&backup.name()) == Some(&Written::of(&summary)))
+    }
 }
 
 #[cfg(test)]
@@ -111,6 +180,11 @@ mod tests {
     use super::*;
     use crate::engine::Engine;
     use crate::engine::mem::MemEngine;
+
+    fn open(root: &Path, data_dir: &str, member: u64) -> Directory {
+        fs::create_dir_all(root.join(data_dir).join("member")).unwrap();
+        Directory::open(root.join("new/backups"), root.join(data_dir), member, 7)
+    }
 
     fn write(directory: &Directory, time: u64) -> Backup {
         let mut file = directory.create().unwrap();
@@ -125,8 +199,7 @@ mod tests {
     #[test]
     fn retention_counts_and_deletes_only_this_members_intact_backups() {
         let root = tempfile::tempdir().unwrap();
-        let own = Directory { path: root.path().join("new/backups"), member: 0xa };
-        let other = Directory { member: 0xab, ..own.clone() };
+        let (own, other) = (open(root.path(), "own", 0xa), open(root.path(), "other", 0xab));
         let backups = [8, 9, 10, 11, 12].map(|time| write(&own, time));
         write(&other, 1);
         let renamed = own.path.join("fairlead-a-7-rev1.db.keep");
@@ -134,7 +207,7 @@ mod tests {
         fs::write(&backups[3].path, "damaged").unwrap();
         own.prune(&backups[4], 2).unwrap();
         assert_eq!((times(&own), times(&other), renamed.exists()), (vec![12, 11, 10], vec![1], true));
-        assert_eq!(own.newest(11).as_ref(), Some(&backups[2]));
+        assert_eq!(own.newest(11).unwrap().as_ref(), Some(&backups[2]));
 
         // The clock was set back.
         own.prune(&write(&own, 2), 1).unwrap();
@@ -142,15 +215,41 @@ mod tests {
     }
 
     #[test]
+    fn retention_deletes_only_backups_of_the_history_that_the_directory_continues() {
+        type Change = fn(&Path, &Path, &[u8]);
+        let cases: [(&str, Change, &[u64]); 5] = [
+            ("restarted", |_, _, _| {}, &[9]),
+            ("emptied or restored", |_, ledger, _| fs::remove_file(ledger).unwrap(), &[9, 2, 1]),
+            ("damaged", |_, ledger, _| fs::write(ledger, "{").unwrap(), &[9, 2, 1]),
+            ("rolled back", |_, ledger, old| fs::write(ledger, old).unwrap(), &[9, 2]),
+            ("rolled back but for the ledger", |root, _, _| open(root, "data", 1).disown_after(0), &[9, 2, 1]),
+        ];
+        for (case, change, expected) in cases {
+            let root = tempfile::tempdir().unwrap();
+            let (before, ledger) = (open(root.path(), "data", 1), root.path().join("data/member/BACKUPS"));
+            write(&before, 1);
+            let old = fs::read(&ledger).unwrap();
+            write(&before, 2);
+            change(root.path(), &ledger, &old);
+            let after = open(root.path(), "data", 1);
+            // The first of them would get the name of an existing file.
+            for time in [2, 9] {
+                after.prune(&write(&after, time), 1).unwrap();
+            }
+            assert_eq!(times(&after), expected, "{case}");
+        }
+    }
+
+    #[test]
     fn file_that_does_not_verify_gets_no_name() {
         let root = tempfile::tempdir().unwrap();
-        let directory = Directory { path: root.path().to_owned(), member: 1 };
+        let directory = open(root.path(), "data", 1);
         let mut file = directory.create().unwrap();
         crate::migration::export(&*MemEngine::new().snapshot(), &mut file).unwrap();
         std::os::unix::fs::FileExt::write_all_at(&file, b"x", 9000).unwrap();
         assert!(directory.publish(&file, 1).unwrap_err().to_string().contains("SHA-256"));
         assert!(times(&directory).is_empty());
         write(&directory, 2);
-        assert_eq!(fs::read_dir(root.path()).unwrap().count(), 1, "the next backup replaces the partial file");
+        assert_eq!(fs::read_dir(&directory.path).unwrap().count(), 1, "the next backup replaces the partial file");
     }
 }

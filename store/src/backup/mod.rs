@@ -2,6 +2,7 @@
 
 mod directory;
 mod file;
+mod ledger;
 mod schedule;
 
 use std::path::PathBuf;
@@ -9,6 +10,7 @@ use std::time::Duration;
 
 pub use file::{Status, load, status, verify};
 pub(crate) use file::{load_with, unusable};
+pub(crate) use ledger::{Ledger, Written};
 pub(crate) use schedule::run;
 
 /// Where and how often backups are written.

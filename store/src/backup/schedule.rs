@@ -1,8 +1,10 @@
 //! Writes a backup at each interval. The newest file says when the next is due, so a restart neither skips nor adds one.
+//! While the data is younger than one interval, changes are saved sooner: see [`gap`].
 //!
 //! A failure is logged, counted and retried; it never stops the member.
 
 use std::io;
+use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use prometheus::{IntCounter, IntGauge, Registry};
@@ -15,6 +17,15 @@ use crate::simulated;
 
 /// The longest wait after a failure.
 const RETRY_MAX: Duration = Duration::from_secs(5 * 60);
+
+/// From the backup of an empty store to that of its first keys.
+const FIRST_DATA_GAP: Duration = Duration::from_secs(5);
+
+/// The shortest time between later backups that come before their interval.
+const EARLY_GAP_MIN: Duration = Duration::from_secs(60);
+
+/// How often the revision is compared with the newest backup's, once an early backup is allowed.
+const CHANGE_POLL: Duration = Duration::from_secs(1);
 
 struct Metrics {
     time: IntGauge,
@@ -48,10 +59,10 @@ impl Metrics {
 }
 
 /// Runs until the member stops.
-pub(crate) async fn run(ctx: Context) {
+pub(crate) async fn run(ctx: Context, data_dir: PathBuf, incarnation: u64) {
     let settings = &ctx.extras().options.backup;
     let Some(path) = settings.directory.clone() else { return };
-    let directory = Directory { path, member: ctx.consensus.status().member };
+    let directory = Directory::open(path, data_dir, ctx.consensus.status().member, incarnation);
     match Metrics::register(ctx.metrics.registry()) {
         Ok(metrics) => drop(ctx.shutdown.run_until_cancelled(repeat(&ctx, settings, &directory, &metrics)).await),
         Err(error) => tracing::error!(target: "backup", %error, "cannot register the metrics; no backups are written"),
@@ -61,18 +72,27 @@ pub(crate) async fn run(ctx: Context) {
 async fn repeat(ctx: &Context, settings: &Settings, directory: &Directory, metrics: &Metrics) {
     let interval = settings.interval.max(Duration::from_secs(1));
     let listed = directory.clone();
-    let newest = simulated::blocking(move || listed.newest(unix_time())).await.ok().flatten();
+    let mut newest = blocking(move || listed.newest(unix_time())).await.unwrap_or_else(|error| {
+        tracing::warn!(target: "backup", directory = %directory.path.display(), %error, "cannot list the backups");
+        None
+    });
     newest.iter().for_each(|backup| metrics.set(backup));
     // Before that, the state may be far behind the cluster's, or empty.
     ctx.ready().await;
-    let age = newest.map_or(interval, |backup| Duration::from_secs(unix_time().saturating_sub(backup.time)));
-    let mut wait = interval.saturating_sub(age);
+    let (listed, revision) = (directory.clone(), ctx.mvcc.revision());
+    if simulated::blocking(move || listed.disown_after(revision)).await.is_err() {
+        return;
+    }
+    newest = newest.filter(|backup| backup.revision <= revision);
+    let mut wait = interval.saturating_sub(newest.as_ref().map_or(interval, age));
     loop {
         tracing::info!(target: "backup", in_seconds = wait.as_secs(), "scheduled the next backup");
-        tokio::time::sleep(wait).await;
+        // Either result means that a backup is due.
+        tokio::time::timeout(wait, changed_early(ctx, newest.take(), directory.first_data())).await.ok();
         let begun = Instant::now();
         wait = match write(ctx, directory.clone()).await {
             Ok(backup) => {
+                newest = Some(backup.clone());
                 let (path, took_ms) = (backup.path.display(), begun.elapsed().as_millis() as u64);
                 tracing::info!(target: "backup", %path, backup.revision, backup.bytes, took_ms, "wrote a backup");
                 metrics.set(&backup);
@@ -90,6 +110,29 @@ async fn repeat(ctx: &Context, settings: &Settings, directory: &Directory, metri
             }
         };
     }
+}
+
+/// The time after `newest` from which a change is saved without waiting for the interval. It is the age that the data had at that
+/// backup, so it doubles with each one, and at least a second per MiB, so that a large store is not copied over and over.
+fn gap(newest: &Backup, first_data: Option<u64>) -> Duration {
+    if newest.is_empty() {
+        return FIRST_DATA_GAP;
+    }
+    let data_age = first_data.map_or(0, |first| newest.time.abs_diff(first));
+    Duration::from_secs(data_age.max(newest.bytes >> 20)).max(EARLY_GAP_MIN)
+}
+
+/// Resolves once the [`gap`] has passed and the store differs from `newest`.
+async fn changed_early(ctx: &Context, newest: Option<Backup>, first_data: Option<u64>) {
+    let Some(newest) = newest else { return std::future::pending().await };
+    tokio::time::sleep(gap(&newest, first_data).saturating_sub(age(&newest))).await;
+    while ctx.mvcc.revision() == newest.revision {
+        tokio::time::sleep(CHANGE_POLL).await;
+    }
+}
+
+fn age(backup: &Backup) -> Duration {
+    Duration::from_secs(unix_time().saturating_sub(backup.time))
 }
 
 async fn write(ctx: &Context, directory: Directory) -> io::Result<Backup> {
@@ -110,4 +153,18 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send
 
 fn unix_time() -> u64 {
     SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn gap_grows_with_the_age_and_the_size_of_the_data() {
+        let seconds =
+            |revision, time, bytes| gap(&Backup { time, revision, bytes, path: PathBuf::new() }, Some(1_000)).as_secs();
+        assert_eq!(seconds(1, 90_000, 0), 5);
+        assert_eq!([1_000, 1_060, 1_120, 1_240, 91_000].map(|time| seconds(9, time, 0)), [60, 60, 120, 240, 90_000]);
+        assert_eq!(seconds(9, 1_000, 2 << 30), 2_048);
+    }
 }

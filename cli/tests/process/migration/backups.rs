@@ -52,3 +52,24 @@ pub(super) async fn scheduled_backups(seen: &mut Seen) {
     let restored = Server::restored(&fairlead(), &node.path("backups").join(newest), "").await;
     assert_eq!(served(&restored.client()).await, served(&node.client()).await);
 }
+
+#[tokio::test]
+async fn first_keys_get_a_backup_soon_which_outlives_their_data_directory() {
+    let mut node = Node::new("http", "--data-dir=data --backup-dir=backups --backup-retention=1 --unsafe-no-fsync");
+    node.start().await;
+    assert!(node.logs(&["wrote a backup", "-rev1.db"]).await, "{}", node.log());
+    node.client().put(kv::put("/k", "v")).await.unwrap();
+    assert!(node.logs(&["wrote a backup", "-rev2.db"]).await, "{}", node.log());
+    let saved = backups(&node).pop().unwrap();
+
+    node.kill().await;
+    fs::remove_dir_all(node.path("data")).unwrap();
+    node.add("--backup-interval=1s");
+    node.start().await;
+    assert!(node.logs(&["deleted an old backup"]).await, "{}", node.log());
+    assert!(
+        backups(&node).contains(&saved) && node.log().contains("they stay until you delete them"),
+        "{}",
+        node.log()
+    );
+}
