@@ -44,6 +44,12 @@ pub(crate) struct Flags {
     /// Time limit of one request [default: 5s].
     #[arg(long, value_name = "DURATION")]
     command_timeout: Option<String>,
+    /// Silence after which a connection is probed [default and minimum: 6s].
+    #[arg(long, value_name = "DURATION")]
+    keepalive_time: Option<String>,
+    /// Time limit of that probe [default: 3s].
+    #[arg(long, value_name = "DURATION")]
+    keepalive_timeout: Option<String>,
 }
 
 impl std::fmt::Debug for Flags {
@@ -78,9 +84,19 @@ impl Flags {
         self.endpoints.is_some()
     }
 
+    /// Whether `--command-timeout` or its variable is set.
+    pub(crate) fn has_command_timeout(&self) -> bool {
+        value(self.command_timeout.as_ref(), "command-timeout").is_some()
+    }
+
     /// `None` if no endpoint is set.
     pub(crate) fn connection(&self) -> anyhow::Result<Option<Connection>> {
-        let Some(endpoints) = value(self.endpoints.as_ref(), "endpoints") else { return Ok(None) };
+        value(self.endpoints.as_ref(), "endpoints").map(|_| self.settings()).transpose()
+    }
+
+    /// The settings, possibly without endpoints.
+    pub(crate) fn settings(&self) -> anyhow::Result<Connection> {
+        let endpoints = value(self.endpoints.as_ref(), "endpoints").unwrap_or_default();
         let path = |flag: &Option<String>, name| value(flag.as_ref(), name).map(PathBuf::from);
         let time = |flag: &Option<String>, name: &'static str, default| {
             value(flag.as_ref(), name).map_or(Ok(Duration::from_secs(default)), |text| time_limit(&text).context(name))
@@ -90,16 +106,21 @@ impl Flags {
             (None, None) => None,
             _ => bail!("--cert and --key must be set together"),
         };
-        Ok(Some(Connection {
+        Ok(Connection {
             endpoints: endpoints.split(',').map(str::trim).filter(|each| !each.is_empty()).map(str::to_owned).collect(),
             ca: path(&self.cacert, "cacert"),
             pair,
             insecure_transport: boolean(self.insecure_transport.as_ref(), "insecure-transport")?.unwrap_or(true),
             skip_verify: boolean(self.insecure_skip_tls_verify.as_ref(), "insecure-skip-tls-verify")?.unwrap_or(false),
-            connect: ConnectOptions { timeout: time(&self.dial_timeout, "dial-timeout", 2)?, ..Default::default() },
+            connect: ConnectOptions {
+                timeout: time(&self.dial_timeout, "dial-timeout", 2)?,
+                // Servers drop a client that probes more often than every 5 s.
+                keep_alive_interval: time(&self.keepalive_time, "keepalive-time", 6)?.max(Duration::from_secs(6)),
+                keep_alive_timeout: time(&self.keepalive_timeout, "keepalive-timeout", 3)?,
+            },
             request_timeout: time(&self.command_timeout, "command-timeout", 5)?,
             credentials: self.credentials()?,
-        }))
+        })
     }
 
     fn credentials(&self) -> anyhow::Result<Option<Credentials>> {

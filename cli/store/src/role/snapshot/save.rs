@@ -1,0 +1,112 @@
+//! `fairlead snapshot save FILE`: fetches a snapshot from a member of Fairlead or etcd, with etcdctl's connection flags.
+//!
+//! The bytes go to `FILE.part`, which gets its final name only after it is synced and verified.
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use fairlead_store::backup;
+use futures::future::join_all;
+
+use crate::etcd_flags::Connection;
+use crate::role::member::etcdctl::Flags;
+use crate::role::member::survey;
+use crate::role::process::runtime;
+
+/// etcdctl's.
+const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
+
+/// The time limit without `--command-timeout`. Keepalives detect a lost connection much sooner.
+const TRANSFER_MAX: Duration = Duration::from_secs(24 * 3_600);
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Save {
+    /// The snapshot file to create.
+    file: PathBuf,
+    /// Replace the file if it exists, once the new one is verified.
+    #[arg(long)]
+    overwrite: bool,
+    #[command(flatten)]
+    connection: Flags,
+}
+
+pub(super) fn run(flags: &Save, out: &mut impl Write) -> Result<()> {
+    let (path, shown) = (&flags.file, flags.file.display());
+    ensure!(path != Path::new("-"), "a snapshot cannot be saved to standard output; name a file");
+    if path.try_exists().with_context(|| format!("cannot access {shown}"))? {
+        ensure!(path.is_file(), "{shown} is not a regular file");
+        ensure!(flags.overwrite, "{shown} exists; choose another name, or add --overwrite");
+    }
+    let mut connection = flags.connection.settings()?;
+    if connection.endpoints.is_empty() {
+        connection.endpoints.push(DEFAULT_ENDPOINT.to_owned());
+    }
+    let limit = if flags.connection.has_command_timeout() { connection.request_timeout } else { TRANSFER_MAX };
+    let runtime = runtime("snapshot")?;
+    let url = runtime.block_on(choose(&connection))?;
+    let mut part = path.clone().into_os_string();
+    part.push(".part");
+    let mut file = create(part.as_ref()).with_context(|| format!("cannot create {}", part.display()))?;
+    // Removes the partial file after a failure.
+    let part = tempfile::TempPath::try_from_path(part)?;
+    let fetched = runtime.block_on(async { tokio::time::timeout(limit, fetch(connection, &url, &mut file)).await });
+    fetched.context("timed out").flatten().with_context(|| format!("cannot save a snapshot of {url}"))?;
+    let revision = backup::verify(&part)?.header.revision;
+    let renamed = if flags.overwrite { part.persist(path) } else { part.persist_noclobber(path) };
+    renamed.with_context(|| format!("cannot create {shown}"))?;
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    File::open(directory)
+        .and_then(|it| it.sync_all())
+        .with_context(|| format!("cannot sync {}", directory.display()))?;
+    eprintln!("verified revision {revision} from {url}");
+    Ok(writeln!(out, "Snapshot saved at {shown}")?)
+}
+
+/// The endpoint that has applied the most.
+async fn choose(connection: &Connection) -> Result<String> {
+    let urls = connection.urls();
+    let responses = join_all(urls.iter().map(|url| survey::status(connection, url))).await;
+    let (mut found, mut failures) = (Vec::new(), Vec::new());
+    for (url, response) in urls.into_iter().zip(responses) {
+        match response {
+            Ok(status) => found.push((url, status)),
+            Err(error) => failures.push(format!("{error:#}")),
+        }
+    }
+    let mut clusters: Vec<_> = found.iter().map(|(_, status)| status.header.map(|it| it.cluster_id)).collect();
+    clusters.dedup();
+    ensure!(clusters.len() <= 1, "the endpoints belong to different clusters");
+    let best = found.into_iter().max_by_key(|(_, it)| (it.leader != 0, !it.is_learner, it.raft_applied_index));
+    let (url, status) = best.with_context(|| format!("no endpoint reports its status: {}", failures.join("; ")))?;
+    if status.leader == 0 {
+        eprintln!("warning: {url} has no leader, so its snapshot may lack the newest writes");
+    }
+    Ok(url)
+}
+
+/// Takes over the file of an interrupted run, but not that of a running one.
+fn create(part: &Path) -> Result<File> {
+    let no_links = rustix::fs::OFlags::NOFOLLOW.bits().cast_signed();
+    let file =
+        File::options().write(true).create(true).truncate(false).mode(0o600).custom_flags(no_links).open(part)?;
+    ensure!(!matches!(file.try_lock(), Err(fs::TryLockError::WouldBlock)), "another process is writing it");
+    if file.metadata()?.len() > 0 {
+        file.set_permissions(fs::Permissions::from_mode(0o600))?;
+        file.set_len(0)?;
+    }
+    Ok(file)
+}
+
+async fn fetch(connection: Connection, url: &str, file: &mut File) -> Result<()> {
+    // A member responds only after it has written the whole snapshot.
+    let client = Connection { request_timeout: TRANSFER_MAX, ..connection }.client(&[url.to_owned()])?;
+    let mut parts = client.snapshot().await?;
+    while let Some(part) = parts.next().await? {
+        file.write_all(&part.blob).context("cannot write the file")?;
+    }
+    file.sync_all().context("cannot sync the file")
+}
