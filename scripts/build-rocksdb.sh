@@ -13,12 +13,13 @@ readonly units=(
     'db-impl      ^db/db_impl/'
     'table        ^table/'
     'db-version   ^db/(version|compaction/|column_family|internal_stats|manifest|flush_job|builder|table_cache|wal_)'
+    'repair       ^db/repair'
     'db           ^db/'
     'options      ^(options|cache|memory|memtable|monitoring|logging|trace_replay)/'
     'util         .'
 )
 # Using one of these from Rust fails at link time with an undefined symbol: take it off the list then.
-readonly unused='^(tools/|test_util/transaction|table/sst_file_dumper|db/(repair|experimental)\.cc|util/build_version|utilities/('\
+readonly unused='^(tools/|test_util/transaction|table/sst_file_dumper|db/experimental\.cc|util/build_version|utilities/('\
 'agg_merge|backup|blob_db|cache_dump|cassandra|debug|env_mirror|fault_injection|leveldb_options|memory|option_change_migration|'\
 'persistent_cache|secondary_index|simulator_cache|sorted_run_builder|transactions/(lock|optimistic|pessimistic|transaction|write_)))'
 

@@ -5,6 +5,7 @@
 //! and the same batch. A [`Snapshot`] never changes. Two implementations, `rocks` and `mem`, and one conformance suite for both.
 //! Does not: know what the families hold (`schema` does), or log ahead (`store::log` does).
 
+pub(crate) mod damaged;
 mod holds;
 pub mod mem;
 pub mod rocks;

@@ -4,12 +4,13 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use axum::routing::any;
+use axum::routing::{any, get};
 use fairlead_gateway::Gateway;
 use http::StatusCode;
 
 use super::{cors, pprof, vars};
 use crate::net::Connection;
+use crate::recovery::{POSITION_PATH, position};
 use crate::rpc::Context;
 
 /// The routers of the client listeners that speak plain HTTP.
@@ -24,7 +25,10 @@ impl ClientRouters {
     /// The gateway calls `services`. `routes` has those and the common pages.
     pub(crate) fn new(ctx: &Context, services: &Router, routes: Router) -> ClientRouters {
         let settings = &ctx.extras().options.http;
-        let mut added = Router::new().route("/debug/vars", any(vars::show)).with_state(ctx.clone());
+        let mut added = Router::new()
+            .route("/debug/vars", any(vars::show))
+            .route(POSITION_PATH, get(position::serve))
+            .with_state(ctx.clone());
         if settings.gateway {
             added = added.merge(gateway(ctx, services.clone()));
         }

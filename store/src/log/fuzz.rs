@@ -39,6 +39,8 @@ pub(crate) fn fuzz_open(data: &[u8]) {
     let disk = MemDisk::new(true);
     write(data, &disk, dir).expect("a disk without faults takes it");
     let inspected = inspect(&disk, dir);
+    let remains = super::salvage::Remains::read(&disk, dir);
+    assert!(remains.entries.iter().all(|(index, entry)| *index == entry.id.index), "a salvage keeps each entry's index");
     let config = Config { segment_bytes: SEGMENT_BYTES as u64, fatal: Arc::new(|_| {}), ..Config::default() };
     let opened = recovery::open(dir, Arc::new(disk.clone()), config, Metrics::default());
     let Ok((shared, _writer)) = opened else { return };

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use bytes::Bytes;
-use fairlead_proto::served::authpb;
+use fairlead_proto::served::{authpb, etcdserverpb as pb};
 use prost::Message;
 
 use super::backend::Backend;
@@ -14,9 +14,9 @@ use super::progress::Meter;
 use super::{Error, Progress};
 use crate::apply::meta;
 use crate::engine::{Batch, Direction, Engine, Family, schema};
-use crate::lease;
 use crate::member::version;
 use crate::mvcc::{Importer, StoredVersion};
+use crate::{alarm, lease};
 
 /// Records of leases, users and roles in one batch.
 const BATCH_RECORDS_MAX: usize = 4096;
@@ -31,6 +31,22 @@ pub(crate) fn load_snapshot(
     let mut backend = Backend::open(path)?;
     backend.compact_revision = compact_at.unwrap_or(backend.compact_revision);
     load(&mut backend, engine, Checkpoints::Kept, progress)
+}
+
+/// The rows for the alarms in the file at `path`.
+pub(crate) fn alarms_of(path: &Path) -> Result<Batch, Error> {
+    let mut batch = Batch::default();
+    add_alarms(&mut Backend::open(path)?, &mut batch).map(|()| batch)
+}
+
+pub(super) fn add_alarms(backend: &mut Backend, batch: &mut Batch) -> Result<(), Error> {
+    backend.scan(buckets::ALARM, |key, _| {
+        let raised = pb::AlarmMember::decode(key.clone()).map_err(|_| Error::malformed(buckets::ALARM, &key))?;
+        if raised.alarm() != pb::AlarmType::None {
+            batch.put(Family::Alarms, alarm::key(raised.member_id, raised.alarm()), Bytes::new());
+        }
+        Ok(())
+    })
 }
 
 /// Whether the remaining TTLs of leases are loaded.

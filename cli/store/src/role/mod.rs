@@ -18,11 +18,11 @@ use std::process::ExitCode;
 pub enum Tool {
     /// Create and renew a CA and the certificates of the store's members and clients.
     Certs(certs::Args),
-    /// Change the members of a running cluster.
+    /// Replace or repair a member, or recover from a lost quorum.
     Member(member::Args),
-    /// Check disks, peers, clocks, ports and certificates.
+    /// Check data directories, disks, peers, clocks, ports and certificates.
     Doctor(doctor::Args),
-    /// Verify or restore a snapshot from `etcdctl snapshot save`.
+    /// Save, verify or restore a snapshot.
     Snapshot(snapshot::Snapshot),
 }
 

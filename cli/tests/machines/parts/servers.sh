@@ -1,4 +1,4 @@
-# docs/cluster.md: three servers and an agent; an interrupted join, a lost server, its replacement and a restore.
+# docs/cluster.md: three servers and an agent; an interrupted join, a lost server, its replacement, a repair and a restore.
 readonly MEMBERS='etcdctl member list | cut -d, -f3,6 | sort' JOIN='fairlead server --server'
 first_server
 profile[1]+=$'\n'$(manual cluster.md store.env | head -n 1)
@@ -44,6 +44,19 @@ logs 3 'the server is ready'
 eventually prints 1 "$MEMBERS" 'n1, false n2, false n3, false'
 on 1 'kubectl scale deployment web --replicas=5' >/dev/null
 eventually prints 1 "kubectl get deployment web -o jsonpath='{.status.replicas} {.status.readyReplicas}'" '5 5'
+
+step 'the store of n3 is damaged, and repaired from its peers'
+signal TERM 3
+eventually test -s n3.status
+on 3 'rm /var/lib/fairlead/server/store/member/state/CURRENT'
+rejects 3 'fairlead doctor --data-dir /var/lib/fairlead/server' 'state/CURRENT'
+eventually on 1 'etcdctl endpoint health'
+on 3 'fairlead member repair --data-dir /var/lib/fairlead/server --no-wait' &>repair.log
+start_node 3 'fairlead server'
+on 3 'fairlead member repair --data-dir /var/lib/fairlead/server' &>>repair.log
+logs 3 'the server is ready'
+eventually prints 1 "$MEMBERS" 'n1, false n2, false n3, false'
+on 1 'ls /var/lib/fairlead/server/backups | grep -v rev1.db' >/dev/null
 
 step 'a backup, and its restore on an empty machine'
 on 1 "kubectl create configmap saved; $(manual cluster.md 'snapshot save'); kubectl create configmap later" &>backup.log

@@ -103,6 +103,30 @@ fn troubleshoot(cluster: &Cluster) {
     assert!(output.contains("compacted revision"), "{output}");
 }
 
+/// Ends with all members stopped.
+fn recover(cluster: &mut Cluster) {
+    let (mut page, old) = (Page::open("recovery.md"), cluster.member("n2"));
+    cluster.members.remove(1);
+    let doctor = page.next("doctor");
+    cluster.machines.run(2, &format!("{doctor}truncate -s 100 /var/lib/fairlead/data/member/log/*.log"));
+    assert!(!cluster.machines.start(2, &doctor).succeeds());
+    cluster
+        .machines
+        .wait_until("ETCDCTL_ENDPOINTS=https://10.0.0.1:2379,https://10.0.0.3:2379 etcdctl endpoint health");
+    let mut repair = cluster.machines.start(2, &page.next("member repair"));
+    repair.wait_for_log("start the member now");
+    cluster.members.push(cluster.machines.start(2, &cluster.start));
+    assert!(repair.succeeds(), "{}", repair.stderr());
+    cluster.machines.wait_until("ETCDCTL_ENDPOINTS=https://10.0.0.2:2379 etcdctl endpoint health");
+    assert_eq!(cluster.get(2, "greeting"), "hello");
+    assert_ne!(cluster.member("n2"), old);
+    assert!(cluster.machines.run(1, "fairlead member recover").contains("nothing to recover"));
+
+    cluster.members.clear();
+    assert!(cluster.machines.run(1, &page.next("member recover")).contains("Continue from n1"));
+    assert!(cluster.machines.run(1, &page.next("--salvage")).contains("nothing that this member had is lost"));
+}
+
 fn change_members(cluster: &mut Cluster) {
     let mut page = Page::open("membership.md");
     let old = cluster.member("n3");
@@ -138,7 +162,7 @@ fn change_members(cluster: &mut Cluster) {
     }
     assert!(fourth.succeeds(), "{}", fourth.stderr());
 
-    cluster.members.clear();
+    recover(cluster);
     let survivor = cluster.machines.start(1, &page.next("--force-new-cluster"));
     survivor.wait_for_log(READY);
     assert_eq!((cluster.member_list().len(), &*cluster.get(1, "greeting")), (1, "hello"));

@@ -1,11 +1,13 @@
-//! Discovery, `member replace`, `doctor`, `--memory-mlock`, and the start under Debian's systemd unit.
+//! Discovery, `member`, `snapshot save`, `doctor`, `--memory-mlock`, and the start under Debian's systemd unit.
 
 mod discovery;
 mod doctor;
 mod memory;
 mod monitoring;
+mod recover;
 mod reference;
 mod replace;
+mod salvage;
 mod systemd;
 
 use std::process::Stdio;
@@ -47,6 +49,15 @@ fn fairlead(node: &Node, line: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_fairlead"));
     command.args(line.split_whitespace()).env_clear().current_dir(node.path("")).kill_on_drop(true);
     command
+}
+
+/// Runs a script that must succeed in the directory of `node`, with the binary on its path, and returns its output.
+async fn shell(node: &Node, script: &str) -> String {
+    let mut command = Command::new("sh");
+    command.args(["-ec", &format!("PATH=${{0%/*}}:$PATH\n{script}"), env!("CARGO_BIN_EXE_fairlead")]);
+    let finished = finish(command.current_dir(node.path(""))).await;
+    assert_eq!(finished.status, Some(0), "{script}: {finished:?}");
+    finished.stdout
 }
 
 /// Runs etcdctl until it succeeds, and returns its output.

@@ -28,7 +28,7 @@ pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check
     .raise_if(
         healthy <= all / 2,
         Level::Fail,
-        "starting the other members; if their data is lost, restoring a snapshot",
+        format!("starting the other members; if their data is lost, `{} member recover`", program::name()),
     )
     .raise_if(all % 2 == 0, Level::Warn, "an odd number of voting members: one fewer tolerates as many failures");
     let members = join_all(survey.members.iter().map(|each| check_member(each, connection, config))).await;

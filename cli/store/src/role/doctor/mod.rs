@@ -1,14 +1,15 @@
-//! `fairlead doctor`: checks a machine against a member's settings, or a running cluster, and gives a verdict.
+//! `fairlead doctor`: checks a machine against a member's settings, a stopped member's data, or a running cluster, and gives a verdict.
 //!
 //! Contacts only the addresses in the settings and those that the cluster lists. Writes nothing but one unnamed temporary file.
 //! Exit status: 0 if no check failed, 1 if one did, 2 for wrong settings.
 
 mod certificates;
 mod cluster;
+mod data;
 mod machine;
 mod network;
 mod report;
-mod sampling;
+pub(super) mod sampling;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -16,6 +17,7 @@ use std::process::ExitCode;
 use fairlead_store::config::Config;
 
 use super::member::etcdctl::Flags;
+use super::member::location::Location;
 use super::process::{complain, print, runtime};
 use crate::etcd_flags::{self, Request};
 use crate::program;
@@ -28,6 +30,8 @@ pub struct Args {
     #[arg(long)]
     json: bool,
     /// A member's flags, after the doctor's own. ETCD_* variables and --config-file count as they do for a member.
+    ///
+    /// With only --data-dir DIR (and --wal-dir), the data of a stopped member or server is checked, and nothing is written.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "STORE FLAGS")]
     store: Vec<OsString>,
     #[command(flatten)]
@@ -58,12 +62,23 @@ async fn check(args: &Args) -> anyhow::Result<Vec<Check>> {
             anyhow::bail!("see `{} doctor --help` and `{} --help`", program::name(), program::member_command());
         };
         config = serve.config;
-        checks.extend(machine::check(&config));
-        checks.extend(certificates::check(&config, jiff::Timestamp::now().as_second()));
-        checks.extend(network::check_peers(&config).await);
+        let data = data::check(&Location::new(&config.data_dir, config.wal_dir.as_deref()));
+        let is_about_data = names_only_directories(&args.store);
+        if !is_about_data || data.is_err() {
+            checks.extend(machine::check(&config));
+            checks.extend(certificates::check(&config, jiff::Timestamp::now().as_second()));
+            checks.extend(network::check_peers(&config).await);
+        }
+        checks.extend(data.unwrap_or_else(|unchecked| Vec::from_iter(is_about_data.then_some(unchecked))));
     }
     if let Some(connection) = connection {
         checks.extend(cluster::check(&connection, &config).await);
     }
     Ok(checks)
+}
+
+fn names_only_directories(args: &[OsString]) -> bool {
+    let mut flags =
+        args.iter().filter_map(|arg| arg.to_str()?.strip_prefix('-')?.trim_start_matches('-').split('=').next());
+    !args.is_empty() && flags.all(|flag| ["data-dir", "wal-dir"].contains(&flag))
 }

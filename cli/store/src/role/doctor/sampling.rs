@@ -43,6 +43,20 @@ pub(super) async fn sample(url: &Url, connection: &Connection) -> anyhow::Result
     tokio::time::timeout(limit, measure(url, connection)).await.context("no response in time")?
 }
 
+/// The body of one page of a member, whatever its status.
+pub(crate) async fn get(url: &Url, path: &str, connection: &Connection) -> anyhow::Result<Vec<u8>> {
+    let fetch = async {
+        let (mut sender, driver) = client::http1(connect(url, connection).await?.0).await?;
+        let _driver = AbortOnDropHandle::new(fairlead_task::spawn(driver));
+        let request = http::Request::get(path).header("host", url.address()).body(Body::empty())?;
+        let body = Limited::new(sender.send_request(request).await?.into_body(), BODY_BYTES_MAX);
+        Ok(body.collect().await.map_err(anyhow::Error::from_boxed)?.to_bytes().into())
+    };
+    tokio::time::timeout(connection.connect.timeout + connection.request_timeout, fetch)
+        .await
+        .context("no response in time")?
+}
+
 async fn connect(url: &Url, connection: &Connection) -> anyhow::Result<(Stream, Option<Certificate>)> {
     anyhow::ensure!(!url.is_unix(), "Unix sockets are not measured");
     let stream = TcpStream::connect((url.host(), url.port())).await?;

@@ -1,9 +1,14 @@
-//! `fairlead member`: changes of a running cluster's members. Exit status: 0 on success, 1 on failure, 2 for a wrong command line.
+//! `fairlead member`: replacing, repairing and recovering members. Exit status: 0 on success, 1 on failure, 2 for a wrong command line.
 
 pub(super) mod etcdctl;
+pub(super) mod location;
 mod plan;
+mod recover;
+mod repair;
 mod replace;
+mod salvage;
 pub(super) mod survey;
+mod survivors;
 
 use std::process::ExitCode;
 
@@ -20,11 +25,21 @@ pub struct Args {
 enum Command {
     /// Remove a member, add its successor as a learner, wait until that has caught up, and promote it.
     Replace(Box<replace::Args>),
+    /// Set a stopped member's damaged data aside and refill it from its peers; without peers, save what is readable to a backup.
+    Repair(Box<repair::Args>),
+    /// Compare the survivors of a lost quorum, and print how to continue. Changes nothing.
+    Recover(Box<recover::Args>),
 }
 
 pub(crate) fn run(args: &Args) -> ExitCode {
-    let Command::Replace(args) = &args.command;
-    match runtime("member").and_then(|runtime| runtime.block_on(replace::run(args))) {
+    let command = async {
+        match &args.command {
+            Command::Replace(args) => replace::run(args).await,
+            Command::Repair(args) => repair::run(args).await,
+            Command::Recover(args) => recover::run(args).await,
+        }
+    };
+    match runtime("member").and_then(|runtime| runtime.block_on(command)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             complain(format_args!("{error:#}"));

@@ -3,6 +3,7 @@
 //! Each step follows from the current list of members, so a run can be repeated after an interruption, and a call with an unknown
 //! outcome is settled by the next list. Progress goes to standard error; standard output has only the new member's settings.
 
+use std::io::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -53,11 +54,30 @@ pub(crate) struct Args {
     connection: Flags,
 }
 
+/// Receives the list of members and the new learner.
+type Added<'a> = dyn FnMut(&[pb::Member], &pb::Member) -> anyhow::Result<()> + 'a;
+
+/// A replacement that has been found safe.
+pub(super) struct Goal<'a> {
+    /// The member to remove, unless it is gone.
+    pub(super) old: Option<u64>,
+    /// The peer URLs of the new member.
+    pub(super) urls: &'a [String],
+    pub(super) promotes: bool,
+    pub(super) timeout: Duration,
+    /// Called once, when the cluster lists the learner.
+    pub(super) added: &'a mut Added<'a>,
+}
+
+pub(super) fn peer_urls(text: &str) -> anyhow::Result<Vec<String>> {
+    let urls = Url::parse_list(text)?;
+    urls.iter().try_for_each(Url::check_advertise)?;
+    Ok(urls.iter().map(ToString::to_string).collect())
+}
+
 pub(super) async fn run(args: &Args) -> anyhow::Result<()> {
     let connection = args.connection.connection()?.context("set --endpoints or ETCDCTL_ENDPOINTS")?;
-    let urls = Url::parse_list(&args.peer_urls)?;
-    urls.iter().try_for_each(Url::check_advertise)?;
-    let urls: Vec<String> = urls.iter().map(ToString::to_string).collect();
+    let urls = peer_urls(&args.peer_urls)?;
     let name = args.name.as_deref().unwrap_or(&args.member);
     ensure!(
         !name.is_empty() && !name.contains([',', '=']),
@@ -100,13 +120,29 @@ pub(super) async fn run(args: &Args) -> anyhow::Result<()> {
         }
         hand_over_leadership(&connection, &survey, old).await;
     }
+    let mut announce = |members: &[pb::Member], new: &pb::Member| {
+        // Absent if this run only continues another.
+        drop(std::fs::remove_file(&marker));
+        let settings = plan::environment(members, new, name);
+        if let Some(path) = &args.env_file {
+            std::fs::write(path, &settings).with_context(|| format!("cannot write {}", path.display()))?;
+        }
+        eprintln!("start the new member with an empty data directory and these settings:");
+        Ok(std::io::stdout().write_all(settings.as_bytes())?)
+    };
+    let goal = Goal { old, urls: &urls, promotes: !args.no_wait, timeout: args.timeout, added: &mut announce };
+    carry_out(goal, connection, &survey).await
+}
+
+/// Does the steps that are left.
+pub(super) async fn carry_out(goal: Goal<'_>, connection: Connection, survey: &Survey) -> anyhow::Result<()> {
+    let Goal { old, timeout, .. } = goal;
     let staying = survey.members.iter().filter(|each| !each.member.is_learner && Some(each.member.id) != old);
     let endpoints: Vec<_> = staying.filter_map(|each| Some(each.status.as_ref().ok()?.0.clone())).collect();
     ensure!(!endpoints.is_empty(), "no voting member reports its status to this user");
     let client = connection.client(&endpoints)?;
-    let mut replacement =
-        Replacement { args, connection, client, old, name, urls, marker, is_announced: false, progress: String::new() };
-    let finished = tokio::time::timeout(args.timeout, replacement.finish()).await;
+    let mut replacement = Replacement { goal, connection, client, is_announced: false, progress: String::new() };
+    let finished = tokio::time::timeout(timeout, replacement.finish()).await;
     finished
         .with_context(|| format!("timed out while {}", replacement.progress))
         .flatten()
@@ -129,14 +165,10 @@ async fn hand_over_leadership(connection: &Connection, survey: &Survey, old: u64
 }
 
 struct Replacement<'a> {
-    args: &'a Args,
+    goal: Goal<'a>,
     connection: Connection,
     /// Of the voting members that stay.
     client: Client,
-    old: Option<u64>,
-    name: &'a str,
-    urls: Vec<String>,
-    marker: PathBuf,
     is_announced: bool,
     /// The last line of progress.
     progress: String,
@@ -167,14 +199,15 @@ impl Replacement<'_> {
     /// Returns whether the run is complete.
     async fn step(&mut self) -> anyhow::Result<bool> {
         let members = self.client.member_list(true).await?.members;
-        if let Some(old) = members.iter().find(|member| Some(member.id) == self.old) {
+        if let Some(old) = members.iter().find(|member| Some(member.id) == self.goal.old) {
             self.client.member_remove(old.id).await.context("cannot remove the member")?;
             self.report(format!("removed member {}", label(old)));
             return Ok(false);
         }
-        let Some(new) = members.iter().find(|member| plan::has_urls(member, &self.urls)) else {
+        let Some(new) = members.iter().find(|member| plan::has_urls(member, self.goal.urls)) else {
             ensure!(!self.is_announced, "the learner has been removed by another client");
-            let added = self.client.member_add(self.urls.clone(), true).await.context("cannot add the learner")?;
+            let added =
+                self.client.member_add(self.goal.urls.to_vec(), true).await.context("cannot add the learner")?;
             self.report(format!("added learner {}", label(&added.member.unwrap_or_default())));
             return Ok(false);
         };
@@ -183,25 +216,13 @@ impl Replacement<'_> {
             return Ok(true);
         }
         if !self.is_announced {
-            self.announce(&members, new)?;
+            (self.goal.added)(&members, new)?;
+            self.is_announced = true;
         }
-        if self.args.no_wait {
+        if !self.goal.promotes {
             return Ok(true);
         }
         self.promote(new).await.map(|()| false)
-    }
-
-    fn announce(&mut self, members: &[pb::Member], new: &pb::Member) -> anyhow::Result<()> {
-        use std::io::Write as _;
-        // Absent if this run only continues another.
-        drop(std::fs::remove_file(&self.marker));
-        let settings = plan::environment(members, new, self.name);
-        if let Some(path) = &self.args.env_file {
-            std::fs::write(path, &settings).with_context(|| format!("cannot write {}", path.display()))?;
-        }
-        eprintln!("start the new member with an empty data directory and these settings:");
-        self.is_announced = true;
-        Ok(std::io::stdout().write_all(settings.as_bytes())?)
     }
 
     async fn promote(&mut self, learner: &pb::Member) -> anyhow::Result<()> {

@@ -1,0 +1,68 @@
+//! Checks the data of a stopped member as its start would, and every table block too. Writes nothing.
+
+use std::io::ErrorKind;
+
+use fairlead_store::integrity::{Kind, Part, Problem};
+
+use super::report::{Check, Level};
+use crate::program;
+use crate::role::member::location::Location;
+
+/// The error is a warning that says why there is no stopped member to check.
+pub(super) fn check(location: &Location) -> Result<Vec<Check>, Check> {
+    let directory = location.data_dir.display();
+    let unchecked =
+        |why: String, advice| Check::new("data", &directory, format!("not checked: {why}")).raise(Level::Warn, advice);
+    let stopped = match location.open() {
+        Ok(stopped) => stopped,
+        Err(error) if error.kind() == ErrorKind::WouldBlock => {
+            return Err(unchecked(error.to_string(), "stopping the member"));
+        }
+        Err(error) if error.kind() == ErrorKind::Unsupported => {
+            return Err(unchecked(error.to_string(), "`snapshot status` on its member/snap/db"));
+        }
+        Err(error) => {
+            return Ok(vec![Check::new("data", directory, error).raise(Level::Fail, "running as the member's user")]);
+        }
+    };
+    let report = &stopped.report;
+    if report.identity.is_none() && report.problems.is_empty() {
+        // Every start leaves this file beside `member`.
+        if location.data_dir.join("proxy").is_file() {
+            let advice =
+                format!("putting it back, a backup, or `{} member repair {}`", program::name(), location.flags());
+            return Ok(vec![Check::new("data", directory, "`member` is missing or empty").raise(Level::Fail, advice)]);
+        }
+        return Err(unchecked(
+            "it holds no member".to_owned(),
+            "checking the path and the mount, unless the member is new",
+        ));
+    }
+    // Entries are counted from 1, as in etcd's API.
+    let entry = |id: Option<fairlead_store::log::LogId>| {
+        id.map_or("empty".to_owned(), |id| format!("intact up to entry {} of term {}", id.index + 1, id.term))
+    };
+    let identity =
+        report.identity.as_ref().map(|it| format!("member {} ({:x}) of cluster {:x}", it.name, it.member, it.cluster));
+    let parts = [
+        ("identity", Part::Identity, identity.unwrap_or_default()),
+        ("raft-log", Part::Log, entry(report.log.as_ref().and_then(|log| log.last))),
+        ("database", Part::State, entry(report.applied)),
+    ];
+    let checks = parts.map(|(name, part, finding)| match report.problems.iter().find(|problem| problem.part == part) {
+        Some(problem) => failure(name, problem, location),
+        None => Check::new(name, &directory, finding),
+    });
+    Ok(checks.into())
+}
+
+fn failure(name: &'static str, problem: &Problem, location: &Location) -> Check {
+    let repair = format!("`{} member repair {}`", program::name(), location.flags());
+    let advice = match problem.kind {
+        Kind::NewerFormat => "the newer binary that wrote it".to_owned(),
+        Kind::Unreadable => format!("checking the permissions and the mount; if the disk is failing, {repair}"),
+        _ => format!("putting the original back, or {repair}"),
+    };
+    let offset = problem.offset.map(|offset| format!("at offset {offset}: ")).unwrap_or_default();
+    Check::new(name, problem.path.display(), format!("{offset}{}", problem.reason)).raise(Level::Fail, advice)
+}

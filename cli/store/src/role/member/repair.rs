@@ -1,0 +1,250 @@
+//! `fairlead member repair`: replaces a damaged member from its peers, or without peers salvages its data.
+//!
+//! Nothing changes until the cluster is known to be able to replace the member. From then on `repair.json` in the data directory
+//! says which member is being replaced, so that a second run continues instead of starting over.
+
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use fairlead_etcd_client::pb;
+use fairlead_store::integrity::Kind;
+use fairlead_store::recovery::Stopped;
+use serde::{Deserialize, Serialize};
+
+use super::etcdctl::{Flags, time_limit};
+use super::location::Location;
+use super::plan::{self, Plan};
+use super::replace::{self, Goal};
+use super::salvage;
+use super::survey::{Survey, label, survey};
+use crate::etcd_flags::Connection;
+use crate::program;
+
+const JOURNAL: &str = "repair.json";
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// Data directory of the stopped member, or of its `fairlead server`.
+    #[arg(long, value_name = "DIR")]
+    data_dir: PathBuf,
+    /// The member's --wal-dir, if it has one.
+    #[arg(long, value_name = "DIR")]
+    wal_dir: Option<PathBuf>,
+    /// The member's name. Needed only if its IDENTITY file is lost.
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    name: Option<String>,
+    /// The member's peer URLs. Needed only if neither the cluster nor the directory lists it.
+    #[arg(long, value_name = "URLS")]
+    peer_urls: Option<String>,
+    /// Continue although no damage is found, or files are inaccessible.
+    #[arg(long)]
+    force: bool,
+    /// Exit once the member can be started. Run the command again to promote it.
+    #[arg(long)]
+    no_wait: bool,
+    /// Time limit of the replacement.
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = time_limit)]
+    timeout: Duration,
+    #[command(flatten)]
+    salvage: salvage::Options,
+    #[command(flatten)]
+    connection: Flags,
+}
+
+/// A replacement that has begun.
+#[derive(Serialize, Deserialize)]
+struct Journal {
+    cluster: u64,
+    old: u64,
+    name: String,
+    peer_urls: Vec<String>,
+    is_learner: bool,
+    endpoints: Vec<String>,
+}
+
+impl Journal {
+    fn load(data_dir: &Path) -> Result<Option<Journal>> {
+        match std::fs::read(data_dir.join(JOURNAL)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            read => Ok(Some(serde_json::from_slice(&read?)?)),
+        }
+    }
+
+    fn save(&self, data_dir: &Path) -> Result<()> {
+        std::fs::create_dir_all(data_dir)?;
+        let mut file = tempfile::NamedTempFile::new_in(data_dir)?;
+        file.write_all(&serde_json::to_vec_pretty(self)?)?;
+        file.as_file().sync_all()?;
+        file.persist(data_dir.join(JOURNAL))?;
+        Ok(std::fs::File::open(data_dir)?.sync_all()?)
+    }
+}
+
+pub(super) async fn run(args: &Args) -> Result<()> {
+    ensure!(args.data_dir.is_dir(), "{} is not a directory", args.data_dir.display());
+    let location = Location::new(&args.data_dir, args.wal_dir.as_deref());
+    let path = location.data_dir.join(JOURNAL);
+    if args.salvage.is_requested {
+        let stopped = location.open()?;
+        check_damage(&stopped, &location, true)?;
+        return salvage::run(&stopped, &location, &args.salvage);
+    }
+    let journal = Journal::load(&location.data_dir).with_context(|| format!("cannot read {}", path.display()))?;
+    let stopped = match location.open() {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock && journal.is_some() => None,
+        opened => Some(opened.context("nothing was changed")?),
+    };
+    let mut connection = args.connection.settings()?;
+    location.add_certificates(&mut connection);
+    // A successor that is damaged in its turn needs a repair of its own.
+    let is_outdated = |journal: &Journal, it: &Stopped| {
+        !it.report.problems.is_empty() && it.report.identity.as_ref().is_some_and(|own| own.member != journal.old)
+    };
+    let journal = journal.filter(|journal| !stopped.as_ref().is_some_and(|it| is_outdated(journal, it)));
+    let (journal, cluster) = if let Some(journal) = journal {
+        eprintln!("continuing the repair in {}", path.display());
+        connection.endpoints.extend(journal.endpoints.iter().cloned());
+        (journal, survey(&connection).await?)
+    } else {
+        let stopped = stopped.as_ref().context("the member is running")?;
+        if !check_damage(stopped, &location, args.force)? {
+            eprintln!("no damage found: nothing to do. To replace the member anyway, add --force.");
+            return Ok(());
+        }
+        let Some(cluster) = find_peers(stopped, &mut connection).await? else {
+            return salvage::run(stopped, &location, &args.salvage);
+        };
+        (identify(args, stopped, &cluster).context("nothing was changed")?, cluster)
+    };
+    replace_member(args, &location, stopped, &journal, (connection, cluster)).await
+}
+
+/// Prints the damage, and returns whether there is anything to do.
+fn check_damage(stopped: &Stopped, location: &Location, is_forced: bool) -> Result<bool> {
+    let report = &stopped.report;
+    for problem in &report.problems {
+        eprintln!("found: {problem}");
+        ensure!(problem.kind != Kind::NewerFormat, "a newer release wrote this directory; use its binary");
+        ensure!(
+            is_forced || problem.kind != Kind::Unreadable,
+            "nothing was changed: check the permissions and the mount; if the disk is failing, add --force"
+        );
+        let has_other_wal_dir = problem.path == location.data_dir.join("member/log") && !problem.path.exists();
+        ensure!(is_forced || !has_other_wal_dir, "nothing was changed: set --wal-dir; if the log is lost, add --force");
+    }
+    Ok(is_forced || !report.problems.is_empty() || report.identity.is_none())
+}
+
+/// `None` if the member has no known peers.
+async fn find_peers(stopped: &Stopped, connection: &mut Connection) -> Result<Option<Survey>> {
+    let (members, own) = (stopped.members(), stopped.report.identity.as_ref().map(|identity| identity.member));
+    let peers: Vec<_> = members.iter().filter(|it| members.len() > 1 && !it.is_learner && Some(it.id) != own).collect();
+    connection.endpoints.extend(peers.iter().flat_map(|peer| peer.client_ur_ls.iter().cloned()));
+    let failure = match survey(connection).await {
+        Ok(cluster) => return Ok(Some(cluster)),
+        Err(_) if connection.endpoints.is_empty() => "set --endpoints to the client URL of a peer".to_owned(),
+        Err(error) => format!("{error:#}"),
+    };
+    ensure!(
+        own.is_some() || !stopped.report.problems.is_empty(),
+        "the directory holds no member, and no peer responds: {failure}. Without peers, restore a backup"
+    );
+    ensure!(
+        peers.is_empty(),
+        "nothing was changed: none of this member's peers responds: {failure}\nStart them, or check the TLS flags and --user. \
+         If their quorum is lost, run `{} member recover`. If all their data is lost, add --salvage",
+        program::name()
+    );
+    if members.is_empty() {
+        eprintln!("the list of members cannot be read, and no peer responds: {failure}");
+    }
+    Ok(None)
+}
+
+/// Finds out which member the directory belongs to.
+fn identify(args: &Args, stopped: &Stopped, cluster: &Survey) -> Result<Journal> {
+    let (identity, remembered) = (stopped.report.identity.as_ref(), stopped.members());
+    ensure!(identity.is_some() || args.name.is_some(), "set --name, because the member's IDENTITY file is lost");
+    let is_own = |id: u64, name: &String| identity.map_or(Some(name) == args.name.as_ref(), |own| own.member == id);
+    let listed = cluster.members.iter().map(|it| &it.member).map(|it| (it.id, &it.name, &it.peer_ur_ls, it.is_learner));
+    let remembered = remembered.iter().map(|it| (it.id, &it.name, &it.peer_ur_ls, it.is_learner));
+    ensure!(listed.clone().filter(|it| is_own(it.0, it.1)).count() <= 1, "several members have this name");
+    let own = listed.chain(remembered).find(|it| is_own(it.0, it.1));
+    let given = args.peer_urls.as_deref().map(replace::peer_urls).transpose()?;
+    let names = [args.name.as_ref(), own.map(|it| it.1), identity.map(|it| &it.name)];
+    Ok(Journal {
+        cluster: identity.map_or(cluster.cluster_id, |it| it.cluster),
+        old: identity.map(|it| it.member).or(own.map(|it| it.0)).unwrap_or_default(),
+        name: names.into_iter().flatten().find(|name| !name.is_empty()).context("set --name")?.clone(),
+        peer_urls: given
+            .or(own.map(|it| it.2.clone()))
+            .context("the cluster does not list this member; if it has been removed, set --peer-urls")?,
+        is_learner: own.is_some_and(|it| it.3),
+        endpoints: cluster.members.iter().filter_map(|it| it.healthy_url().cloned()).collect(),
+    })
+}
+
+/// The member to remove, if it is still listed.
+fn check_cluster(journal: &Journal, cluster: &Survey) -> Result<Option<u64>> {
+    let (ours, theirs) = (journal.cluster, cluster.cluster_id);
+    ensure!(ours == theirs, "the directory belongs to cluster {ours:x}, and the endpoints to cluster {theirs:x}");
+    let Plan::Remove(old) =
+        plan::plan(&cluster.members, &format!("{:016x}", journal.old), &journal.name, &journal.peer_urls)?
+    else {
+        return Ok(None);
+    };
+    if let Some(running) = cluster.members.iter().find(|it| it.member.id == old && it.status.is_ok()) {
+        bail!("member {} is running on another directory", label(&running.member));
+    }
+    plan::check_removal(&cluster.members, old).map(|()| Some(old))
+}
+
+async fn replace_member(
+    args: &Args,
+    location: &Location,
+    stopped: Option<Stopped>,
+    journal: &Journal,
+    (connection, cluster): (Connection, Survey),
+) -> Result<()> {
+    let path = location.data_dir.join(JOURNAL);
+    let old = check_cluster(journal, &cluster).context("nothing was changed")?;
+    let is_successor = |it: &&pb::Member| it.id != journal.old && plan::has_urls(it, &journal.peer_urls);
+    let successor = cluster.members.iter().map(|it| &it.member).find(is_successor);
+    ensure!(stopped.is_some() || successor.is_some(), "the member is running; stop it, or remove {}", path.display());
+    // Unlocks a directory that has been exchanged already.
+    let mut stopped =
+        stopped.filter(|it| it.report.identity.as_ref().zip(successor).is_none_or(|(own, new)| own.member != new.id));
+    if let Some(started) = successor.filter(|it| stopped.is_some() && !(it.is_learner && it.name.is_empty())) {
+        let advice = if path.exists() { format!("; to start over, remove {}", path.display()) } else { String::new() };
+        bail!("nothing was changed: member {} has taken this member's place{advice}", label(started));
+    }
+    journal
+        .save(&location.data_dir)
+        .with_context(|| format!("nothing was changed: cannot write {}", path.display()))?;
+    let mut added = |_: &[pb::Member], new: &pb::Member| {
+        if let Some(stopped) = stopped.take() {
+            // The first list may have come from a member that lags.
+            ensure!(new.name.is_empty(), "member {} has started meanwhile", label(new));
+            let moved =
+                stopped.set_aside(journal.cluster, new.id, &journal.name).context("cannot set the data aside")?;
+            moved.iter().for_each(|path| eprintln!("moved the old files to {}", path.display()));
+        }
+        if new.name.is_empty() {
+            eprintln!(
+                "start the {} now, with its usual flags",
+                if location.server.is_some() { "server" } else { "member" }
+            );
+        }
+        Ok(())
+    };
+    let promotes = !args.no_wait && !journal.is_learner;
+    let goal = Goal { old, urls: &journal.peer_urls, promotes, timeout: args.timeout, added: &mut added };
+    replace::carry_out(goal, connection, &cluster).await?;
+    if args.no_wait && !journal.is_learner && successor.is_none_or(|it| it.is_learner) {
+        eprintln!("run this command again without --no-wait, to promote it");
+        return Ok(());
+    }
+    std::fs::remove_file(&path).with_context(|| format!("the member is repaired, but {} remains", path.display()))
+}

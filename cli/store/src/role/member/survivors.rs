@@ -1,0 +1,145 @@
+//! Compares the survivors of a lost quorum, and words the way forward. No I/O.
+//!
+//! The order is that of Raft's elections: the term of the last entry, then its index. The first has every committed entry that any
+//! of the others has.
+
+use std::cmp::Reverse;
+
+use anyhow::{Context as _, Result, ensure};
+use fairlead_store::recovery::Position;
+use serde::{Deserialize, Serialize};
+
+use crate::program;
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Survivor {
+    pub(super) position: Position,
+    /// Of one that runs.
+    pub(super) url: Option<String>,
+    /// Of one that is stopped.
+    pub(super) directory_flags: Option<String>,
+    pub(super) damage: Option<String>,
+}
+
+impl Survivor {
+    fn reach(&self) -> (u64, u64) {
+        (self.position.term, self.position.index)
+    }
+
+    fn label(&self) -> String {
+        format!("{} ({:x})", self.position.name.escape_debug(), self.position.member)
+    }
+
+    fn row(&self) -> String {
+        let state = match (&self.url, &self.damage) {
+            (Some(url), _) => format!("running at {url}"),
+            (None, Some(damage)) => format!("stopped and damaged: {damage}"),
+            (None, None) => format!("stopped, {}", self.directory_flags.as_deref().unwrap_or_default()),
+        };
+        format!("{}: last entry {} of term {}; {state}", self.label(), self.position.index, self.position.term)
+    }
+
+    fn repair(&self, flag: &str) -> String {
+        let directory = self.directory_flags.as_deref().unwrap_or("--data-dir DIR");
+        format!("     on {}: {} member repair {flag} {directory}", self.label(), program::name())
+    }
+}
+
+pub(super) fn advise(mut survivors: Vec<Survivor>) -> Result<String> {
+    survivors.sort_by_key(|it| (Reverse(it.reach()), it.damage.is_some(), it.position.member));
+    let first = survivors.first().context("no survivor found")?;
+    for other in &survivors {
+        let is_same = other.position.cluster == first.position.cluster;
+        ensure!(is_same, "{} and {} belong to different clusters; leave one out", first.label(), other.label());
+    }
+    let rows = survivors.iter().map(Survivor::row).chain([String::new()]);
+    Ok(rows.chain(steps(&survivors, first)).collect::<Vec<_>>().join("\n"))
+}
+
+fn steps(survivors: &[Survivor], first: &Survivor) -> Vec<String> {
+    let repair = format!("`{} member repair`", program::name());
+    if let Some(serving) = survivors.iter().find(|it| it.position.has_quorum) {
+        return vec![format!(
+            "{} has a quorum: nothing to recover. Use {repair} for a damaged member.",
+            serving.label()
+        )];
+    }
+    let intact: Vec<_> = survivors.iter().filter(|it| it.damage.is_none() && it.position.index > 0).collect();
+    let Some(best) = intact.first() else {
+        let advice = "No survivor is intact. Salvage each, and restore the backup that has lost the least:";
+        return [advice.to_owned()].into_iter().chain(survivors.iter().map(|it| it.repair("--salvage"))).collect();
+    };
+    let voters = &best.position.voters;
+    let left = voters.iter().filter(|id| intact.iter().any(|it| it.position.member == **id)).count();
+    let counted = format!("{left} of {} voting members are known to be intact", voters.len());
+    if left > voters.len() / 2 {
+        return vec![format!(
+            "{counted}, which is a quorum: nothing is lost. Start them, and check their connections with `{} doctor`. \
+             Then use {repair} for the others.",
+            program::name()
+        )];
+    }
+    let mut lines = vec![format!("{counted}, which is no quorum. Continue from {}.", best.label())];
+    let unseen = voters.iter().filter(|id| survivors.iter().all(|it| it.position.member != **id));
+    let unseen: Vec<_> = unseen.map(|id| format!("{id:x}")).collect();
+    if !unseen.is_empty() {
+        lines.push(format!("Not compared: {}. Go on only if their data is lost for good.", unseen.join(", ")));
+    }
+    lines.push("Writes that never reached it are lost, and writes that timed out may appear.".to_owned());
+    if first.reach() > best.reach() {
+        lines.push(format!("{} is damaged but ahead of it. See first whether its backup is newer:", first.label()));
+        lines.push(first.repair("--salvage"));
+    }
+    lines.extend([
+        "\n1. Stop all members, and keep the lost ones from starting.".to_owned(),
+        format!("2. Start {} with its usual flags and one more; remove that again once it serves:", best.label()),
+        format!("     {} ... --force-new-cluster", program::member_command()),
+        "     or, on a server: fairlead server ... --store-arg=--force-new-cluster".to_owned(),
+        "3. Bring back the others one at a time, and start each when its command says so:".to_owned(),
+    ]);
+    lines.extend(
+        survivors.iter().filter(|it| it.position.member != best.position.member).map(|it| it.repair("--force")),
+    );
+    lines.push(format!(
+        "     for a lost disk: {} member repair --data-dir DIR --name NAME --peer-urls URLS --endpoints {}",
+        program::name(),
+        best.url.as_deref().unwrap_or("URL")
+    ));
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Survivors of five voters as `id.term.index`. A final `!` marks a damaged one, `+` a quorum, and `?` another cluster.
+    fn advice(text: &str) -> String {
+        let survivor = |text: &str| {
+            let mut numbers = text.trim_end_matches(['!', '+', '?']).split('.').map(|it| it.parse().unwrap());
+            let mut position = Position::default();
+            [position.member, position.term, position.index] = [(); 3].map(|()| numbers.next().unwrap());
+            (position.name, position.voters) = ("m".into(), (1..=5).collect());
+            (position.has_quorum, position.cluster) = (text.ends_with('+'), text.ends_with('?').into());
+            Survivor { position, url: None, directory_flags: None, damage: text.ends_with('!').then(String::new) }
+        };
+        advise(text.split(' ').map(survivor).collect()).unwrap_or_else(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_new_cluster_is_forced_only_without_a_quorum_and_from_the_newest_intact_log() {
+        for (survivors, expected, is_forced) in [
+            ("1.2.8 2.2.9", "Continue from m (2).\nNot compared: 3, 4, 5.", true),
+            ("1.2.90 2.3.9", "Continue from m (2)", true),
+            ("1.2.8 2.2.8 9.2.9", "Continue from m (9)", true),
+            ("1.2.8 1.2.8 2.2.8 3.0.0", "2 of 5", true),
+            ("1.2.8 2.2.8 3.2.9!", "m (3) is damaged but ahead", true),
+            ("1.2.8 2.2.8 3.1.2", "nothing is lost", false),
+            ("1.2.8+ 2.2.9", "nothing to recover", false),
+            ("1.2.8!", "--salvage", false),
+            ("1.2.8 2.2.8?", "different clusters", false),
+        ] {
+            let advice = advice(survivors);
+            assert!(advice.contains(expected) && advice.contains("--force-new-cluster") == is_forced, "{advice}");
+        }
+    }
+}

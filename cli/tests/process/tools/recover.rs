@@ -1,0 +1,71 @@
+//! `fairlead member recover` and `repair` with auth enabled and a separate log directory. The manual's test has them with TLS.
+
+use fairlead_client::etcd::{Credentials, kv};
+use serde_json::Value;
+
+use super::{cluster, etcdctl, fairlead, finish, shell, url};
+use crate::node::{Node, READY};
+
+const DIRECTORIES: &str = "--data-dir=d --wal-dir=w";
+
+/// Runs a command that must end with `status` and print `expected`, and returns its standard output.
+async fn run(node: &Node, line: &str, status: i32, expected: &str) -> String {
+    let finished = finish(&mut fairlead(node, line)).await;
+    let is_printed = finished.stdout.contains(expected) || finished.stderr.contains(expected);
+    assert!(finished.status == Some(status) && is_printed, "{line}: {finished:?}");
+    finished.stdout
+}
+
+#[tokio::test]
+async fn a_cluster_continues_from_its_intact_survivor_and_the_damaged_one_rejoins() {
+    let mut nodes = cluster::<3>();
+    for node in &mut nodes {
+        node.add(&format!("{DIRECTORIES} --bcrypt-cost=4 --log-segment-bytes=1MiB"));
+        node.spawn().await;
+    }
+    for node in &nodes {
+        assert!(node.logs(&[READY]).await);
+    }
+    let [survivor, damaged, lost] = &mut nodes;
+    let endpoint = format!("--endpoints={}", url(survivor.client_port));
+    for command in ["put key value", "user add root:secret", "auth enable"] {
+        etcdctl(&format!("{endpoint} {command}")).await;
+    }
+    run(survivor, &format!("member recover {endpoint}"), 0, "nothing to recover").await;
+    run(survivor, &format!("snapshot save saved.db {endpoint}"), 1, "user name is empty").await;
+    let save = format!("snapshot save saved.db {endpoint},{} --user=root:secret", super::unused_url());
+    shell(survivor, "head -c 100000 /dev/zero >saved.db.part").await;
+    run(survivor, &save, 0, "verified revision 2").await;
+    run(survivor, &save, 1, "add --overwrite").await;
+    run(survivor, &format!("{save} --overwrite"), 0, "Snapshot saved at saved.db").await;
+    assert_eq!(shell(survivor, "stat -c '%n %a' saved.db*").await, "saved.db 600\n");
+    shell(damaged, "mkdir -p copy/member/log; cp d/member/IDENTITY copy/member").await;
+    let copy = format!("member repair --data-dir=copy --user=root:secret {endpoint}");
+    run(damaged, &copy, 1, "is running on another directory").await;
+
+    for node in [&mut *survivor, damaged, lost] {
+        node.kill().await;
+    }
+    shell(damaged, "rm d/member/state/CURRENT").await;
+    let repair = format!("member repair {DIRECTORIES} --user=root:secret");
+    run(damaged, "member repair --data-dir=d", 1, "set --wal-dir").await;
+    run(damaged, &repair, 1, "none of this member's peers responds").await;
+    let stopped = run(survivor, &format!("member recover {DIRECTORIES} --json"), 0, "m0").await;
+    std::fs::write(damaged.path("m0.json"), &stopped).unwrap();
+    run(damaged, &format!("member recover {DIRECTORIES} --report=m0.json"), 0, "Continue from m0").await;
+    survivor.spawn().await;
+    let running = run(survivor, &format!("member recover {endpoint} --json --command-timeout=50s"), 0, "m0").await;
+    let [stopped, running] = [stopped, running].map(|text| serde_json::from_str::<Value>(&text).unwrap());
+    assert_eq!(stopped[0]["position"], running[0]["position"]);
+
+    survivor.add("--force-new-cluster");
+    survivor.start().await;
+    run(damaged, &format!("{repair} --no-wait"), 0, "moved the old files").await;
+    run(damaged, &format!("{repair} --no-wait"), 0, "start the member now").await;
+    damaged.start().await;
+    run(damaged, &repair, 0, "is a voting member").await;
+    let client = damaged.client().with_credentials(Credentials::new("root", "secret"));
+    assert_eq!(client.range(kv::key("key")).await.unwrap().count, 1);
+    let kept = shell(damaged, "test ! -e d/repair.json; ls d/member.damaged-*/IDENTITY w/log.damaged-*/*.log").await;
+    assert_eq!(kept.lines().count(), 2, "{kept}");
+}

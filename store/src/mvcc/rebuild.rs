@@ -1,0 +1,93 @@
+//! Builds a consistent state from the readable rows of a damaged one: its live keys, without history.
+
+use std::ops::ControlFlow;
+
+use super::error::Error;
+use super::export::StoredVersion;
+use super::import::{ImportError, Importer};
+use super::record::{KeyValue, kv_offset};
+use super::revision::Revision;
+use super::store::read_state;
+use super::view::read_latest;
+use crate::engine::schema::{self, HistoryHeader};
+use crate::engine::{Batch, Direction, Engine, Family};
+
+/// The result of [`rebuild`].
+pub(crate) struct Rebuilt {
+    /// Also the compact revision.
+    pub revision: i64,
+    /// Whether there are rows from after the state's own records, so that its applied log id is outdated.
+    pub is_ahead: bool,
+    pub keys: i64,
+    /// By the state's own count, if it has one.
+    pub keys_expected: Option<i64>,
+}
+
+/// Fills the empty engine `into` from `rows`, which is changed on the way. History has no gap from the row `history_from` on,
+/// so its events replace the rows that Latest has lost.
+pub(crate) fn rebuild(
+    rows: &dyn Engine,
+    history_from: Option<&[u8]>,
+    into: &dyn Engine,
+) -> Result<Rebuilt, ImportError> {
+    let state = read_state(|key| rows.get(Family::Meta, key))?;
+    let (mut revision, mut keys) = (state.revision, 0);
+    if let Some(from) = history_from {
+        let uncompacted = schema::revision(state.compaction.revision.max(0) + 1, 0);
+        scan(rows, Family::History, from.max(&uncompacted), &mut |row, value| {
+            revision = revision.max(redo(rows, row, value)?);
+            Ok(())
+        })?;
+    }
+    // Base sorts the keys by revision, as an import needs them.
+    let mut batch = Batch::default();
+    batch.delete_range(Family::Base, Vec::new(), vec![0xff; schema::REVISION_BYTES + 1]);
+    rows.write(batch)?;
+    scan(rows, Family::Latest, b"", &mut |row, value| {
+        let (found, mut batch) = (read_latest(row, value)?, Batch::default());
+        batch.put(Family::Base, schema::revision(found.revision.main, found.revision.sub).to_vec(), found.kv.to_vec());
+        (revision, keys) = (revision.max(found.revision.main), keys + 1);
+        Ok(rows.write(batch)?)
+    })?;
+    let mut importer = Importer::new(into, revision)?;
+    scan(rows, Family::Base, b"", &mut |row, record| {
+        let revision = schema::read_revision(row).ok_or_else(|| Error::undecodable(Family::Base, row))?.into();
+        importer.push(StoredVersion { revision, tombstone: false, record })
+    })?;
+    importer.finish()?;
+    Ok(Rebuilt { revision, is_ahead: revision > state.revision, keys, keys_expected: state.keys })
+}
+
+/// Applies a row of History to Latest, unless that is newer. Returns its revision.
+fn redo(rows: &dyn Engine, row: &[u8], value: &[u8]) -> Result<i64, Error> {
+    let damaged = || Error::undecodable(Family::History, row);
+    let at = Revision::from(schema::read_revision(row).ok_or_else(damaged)?);
+    let (header, event) = HistoryHeader::decode(value).ok_or_else(damaged)?;
+    let record = &event[kv_offset(event).ok_or_else(damaged)?..];
+    let key = schema::key(KeyValue::read(record).ok_or_else(damaged)?.key);
+    if let Some(latest) = rows.get(Family::Latest, &key)?
+        && read_latest(&key, &latest)?.revision >= at
+    {
+        return Ok(at.main);
+    }
+    let mut batch = Batch::default();
+    // A stub has no value, so the key is lost unless it changed again.
+    if header.delete || schema::has_flag(value, schema::FLAG_STUB) {
+        batch.delete(Family::Latest, key);
+    } else {
+        batch.put(Family::Latest, key, [record, row].concat());
+    }
+    rows.write(batch)?;
+    Ok(at.main)
+}
+
+type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), ImportError> + 'a;
+
+fn scan(rows: &dyn Engine, family: Family, from: &[u8], visit: &mut Visit<'_>) -> Result<(), ImportError> {
+    let mut result = Ok(());
+    rows.snapshot().scan(family, from, None, Direction::Ascending, &mut |row, value| {
+        result = visit(row, value);
+        if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    result
+}

@@ -1,0 +1,180 @@
+//! The states that a salvage can replay the log on, each in a scratch directory of its own.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::ControlFlow;
+use std::path::Path;
+use std::sync::Arc;
+
+use tempfile::TempDir;
+
+use super::failed;
+use crate::apply::meta;
+use crate::backup::{self, Written};
+use crate::engine::damaged::{Damaged, Gap};
+use crate::engine::{Batch, Direction, Engine, Family, schema};
+use crate::mvcc::{self, Consistency};
+use crate::{migration, raft, rocks_engine};
+
+/// Bytes of rows that are copied in one batch.
+const BATCH_BYTES_MAX: usize = 4 << 20;
+
+/// What the log can do to a base.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Replay {
+    /// Each entry has the outcome that it had.
+    Exact,
+    /// Keys or leases are missing, so a transaction may have another outcome.
+    Approximate,
+    /// It is not known which entries it has applied.
+    Impossible,
+}
+
+pub(super) struct Base {
+    pub(super) engine: Arc<dyn Engine>,
+    /// Where it comes from, for the operator.
+    pub(super) source: String,
+    /// What it lacks, for the operator.
+    pub(super) losses: Vec<String>,
+    pub(super) keys_lost: i64,
+    pub(super) replay: Replay,
+    _directory: TempDir,
+}
+
+impl Base {
+    pub(super) fn empty(scratch: &Path, source: String) -> io::Result<Base> {
+        let _directory = tempfile::tempdir_in(scratch)?;
+        let engine = raft::open_state(&_directory.path().join("state"), rocks_engine()).map_err(failed)?;
+        Ok(Base { engine, source, losses: Vec::new(), keys_lost: 0, replay: Replay::Exact, _directory })
+    }
+
+    pub(super) fn of_backup(scratch: &Path, path: &Path, written: &Written) -> io::Result<Base> {
+        let base = Base::empty(scratch, format!("the backup {}", path.display()))?;
+        let summary = backup::load(path, &*base.engine).map_err(failed)?;
+        let applied = summary.header.applied.filter(|_| Written::of(&summary) == *written);
+        let applied = applied.ok_or_else(|| io::Error::other("it is not the file that this member wrote"))?;
+        // An alarm decides whether later writes took effect.
+        let mut batch = migration::alarms_of(path).map_err(failed)?;
+        batch.put(Family::Meta, meta::APPLIED, meta::encode_applied(applied.term, applied.index));
+        base.engine.write(batch).map_err(failed)?;
+        Ok(base)
+    }
+
+    /// All of `state` if it is readable and consistent, and otherwise the live keys that are readable.
+    pub(super) fn of_state(scratch: &Path, state: &Damaged, accepts_doubt: bool) -> io::Result<Base> {
+        let copy = Base::empty(scratch, "the database".to_owned())?;
+        let mut gaps = BTreeMap::new();
+        for family in Family::ALL {
+            gaps.insert(family, copy_rows(state, family, &*copy.engine, |_| true)?);
+        }
+        gaps.retain(|_, gaps| !gaps.is_empty());
+        if gaps.contains_key(&Family::Meta) {
+            return Err(io::Error::other("its revision, users and roles cannot be read"));
+        }
+        // Rows that are absent without a read error leave no trace of what they were.
+        let doubt = match check_consistency(&*copy.engine) {
+            Ok(()) if gaps.keys().all(|family| *family == Family::Members) => return Ok(copy),
+            Err(problem) if gaps.is_empty() => Some(problem),
+            _ => None,
+        };
+        if let Some(doubt) = doubt.as_ref().filter(|_| !accepts_doubt) {
+            return Err(io::Error::other(doubt.clone()));
+        }
+        let mut base = Base::rebuilt(scratch, &*copy.engine, &gaps)?;
+        let is_mvcc = |key: &[u8]| Consistency::RECORDS.contains(&key) || key == schema::META_COMPACTED_HASH;
+        copy_rows(state, Family::Meta, &*base.engine, |key| !is_mvcc(key))?;
+        for family in [Family::Leases, Family::Members, Family::Alarms] {
+            copy_rows(state, family, &*base.engine, |_| true)?;
+        }
+        if doubt.is_some() {
+            base.doubt();
+        }
+        Ok(base)
+    }
+
+    /// Notes that rows may be missing or outdated without its being known which.
+    pub(super) fn doubt(&mut self) {
+        let loss =
+            "unknown parts of the database: keys may be missing, outdated or undeleted, and AUTH MAY BE DISABLED";
+        self.losses.retain(|known| known != loss);
+        self.lose(loss.to_owned());
+    }
+
+    fn lose(&mut self, loss: String) {
+        self.losses.push(loss);
+        if self.replay == Replay::Exact {
+            self.replay = Replay::Approximate;
+        }
+    }
+
+    fn rebuilt(scratch: &Path, rows: &dyn Engine, gaps: &BTreeMap<Family, Vec<Gap>>) -> io::Result<Base> {
+        let mut base = Base::empty(scratch, "the readable part of the database".to_owned())?;
+        let gaps_of = |family| gaps.get(&family).map_or(&[][..], Vec::as_slice);
+        let history_from = gaps_of(Family::History).last().map_or(Some(&[][..]), |gap| gap.before.as_deref());
+        let rebuilt = mvcc::rebuild(rows, history_from, &*base.engine).map_err(failed)?;
+        base.losses.push(format!("the history before revision {}, as after a compaction", rebuilt.revision));
+        let unreadable = gaps_of(Family::Latest);
+        base.keys_lost = rebuilt.keys_expected.map_or(unreadable.len() as i64, |all| (all - rebuilt.keys).max(0));
+        if base.keys_lost > 0 {
+            let ranges: String = unreadable.iter().map(describe).collect();
+            let count = rebuilt.keys_expected.map_or("some".to_owned(), |all| format!("{} of {all}", base.keys_lost));
+            base.lose(format!("{count} keys{ranges}"));
+        }
+        if gaps.contains_key(&Family::Leases) {
+            base.lose("some leases; their keys no longer expire".to_owned());
+        }
+        if gaps.contains_key(&Family::Alarms) {
+            base.lose("the alarms".to_owned());
+        }
+        if rebuilt.is_ahead {
+            base.replay = Replay::Impossible;
+        }
+        Ok(base)
+    }
+}
+
+fn describe(gap: &Gap) -> String {
+    let key = |row: &Option<Vec<u8>>, edge: &str| {
+        row.as_ref().map_or(edge.to_owned(), |row| format!("\"{}\"", schema::user_key(row).escape_ascii()))
+    };
+    format!(", between {} and {}", key(&gap.after, "the start"), key(&gap.before, "the end"))
+}
+
+fn copy_rows(
+    state: &Damaged,
+    family: Family,
+    into: &dyn Engine,
+    wants: impl Fn(&[u8]) -> bool,
+) -> io::Result<Vec<Gap>> {
+    let (mut batch, mut bytes) = (Batch::default(), 0);
+    let gaps = state.scan(family, &mut |key, value| {
+        if wants(key) {
+            batch.put(family, key.to_vec(), value.to_vec());
+            bytes += key.len() + value.len();
+        }
+        if bytes >= BATCH_BYTES_MAX {
+            bytes = 0;
+            into.write(std::mem::take(&mut batch)).map_err(failed)?;
+        }
+        Ok(())
+    })?;
+    into.write(batch).map_err(failed)?;
+    Ok(gaps)
+}
+
+fn check_consistency(engine: &dyn Engine) -> Result<(), String> {
+    let (snapshot, mut records) = (engine.snapshot(), BTreeMap::new());
+    for name in Consistency::RECORDS {
+        records.extend(snapshot.get(Family::Meta, name).map_err(|error| error.to_string())?.map(|it| (name, it)));
+    }
+    let revision = mvcc::revision_of(&*snapshot).map_err(|error| error.to_string())?;
+    let mut check = Consistency::new(revision, |name| records.get(name).cloned(), true)?;
+    for family in Family::ALL {
+        let scanned = snapshot.scan(family, b"", None, Direction::Ascending, &mut |key, value| {
+            check.row(family, key, value);
+            ControlFlow::Continue(())
+        });
+        scanned.map_err(|error| error.to_string())?;
+    }
+    check.finish()
+}

@@ -1,0 +1,28 @@
+//! Work on the data directory of a stopped member that may be damaged. All calls block, and none deletes or changes its data.
+//!
+//! ```text
+//! Stopped ─▶ report, members, position
+//!         ─▶ salvage:   a base (the state, a backup, or nothing) + the log after it ─▶ a new backup
+//!         ─▶ set_aside: the directory of an empty successor takes its place
+//! ```
+
+mod base;
+pub(crate) mod position;
+mod replay;
+mod salvage;
+mod set_aside;
+mod stopped;
+
+use std::io;
+
+pub use position::{POSITION_PATH, Position};
+pub use salvage::{Salvage, Salvaged};
+pub use stopped::Stopped;
+
+fn failed(error: impl std::error::Error) -> io::Error {
+    match crate::migration::with_causes(&error) {
+        // So that a full scratch disk is not taken for damage.
+        text if text.to_lowercase().contains("no space left") => io::Error::new(io::ErrorKind::StorageFull, text),
+        text => io::Error::other(text),
+    }
+}

@@ -1,0 +1,42 @@
+//! Applies log entries to a state without Raft, with the applier that a member uses.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rand::SeedableRng as _;
+
+use super::failed;
+use crate::apply::{Applier, Tables};
+use crate::auth::Auth;
+use crate::engine::Engine;
+use crate::lease::Lessor;
+use crate::log::{Entry, LogId};
+use crate::metrics::Metrics;
+use crate::mvcc::{self, Mvcc};
+use crate::raft::offline::{Content, content};
+use crate::{member, watch};
+
+/// Returns the revision afterwards.
+pub(super) fn apply(engine: &Arc<dyn Engine>, entries: &[&Entry]) -> io::Result<i64> {
+    let (mvcc, writer) = Mvcc::open(Arc::clone(engine), mvcc::Config::default()).map_err(failed)?;
+    let tables = Tables::load(&**engine, Lessor::default()).map_err(failed)?;
+    let hub = watch::Hub::new(Arc::new(mvcc.clone()), watch::Config::default(), rand::rngs::StdRng::seed_from_u64(0));
+    let metrics = Metrics::new(prometheus::Registry::new()).map_err(failed)?;
+    let applier = Applier::new(mvcc.clone(), writer, tables, hub, &metrics, Duration::MAX, Box::new(|_, _| {}));
+    let mut applier = applier.with_auth(Auth::default(), &**engine).map_err(failed)?;
+    for entry in entries {
+        let (LogId { term, index }, mut applying) = (entry.id, applier.begin());
+        match content(entry).map_err(failed)? {
+            Content::Blank => {}
+            Content::Commands(commands) => drop(applying.proposals(term, index, commands).map_err(failed)?),
+            Content::Membership(seats, record) => {
+                applying.membership(record);
+                let (members, batch) = applying.members();
+                member::membership_applied(Some((term, index)), seats, members, batch);
+            }
+        }
+        applying.write(term, index, &mut || false).map_err(failed)?;
+    }
+    Ok(mvcc.revision())
+}
