@@ -13,7 +13,9 @@ use tempfile::TempDir;
 use super::member::{Member, free_ports};
 
 /// Relative to the crate, where cargo runs its tests.
-const FIXTURES: &str = "tests/fixtures/469ad0c";
+const FIXTURES: &str = "tests/fixtures";
+
+pub(crate) const RELEASES: [&str; 2] = ["469ad0c", "993ad326"];
 
 /// What the released binary served.
 #[derive(Deserialize)]
@@ -37,7 +39,7 @@ pub(crate) struct State {
     pub(crate) leases: Vec<String>,
 }
 
-/// A new directory with the files of a fixture.
+/// A new directory with the files of a fixture, such as `469ad0c/stopped`.
 pub(crate) fn unpack(name: &str) -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     let mut tar = Command::new("tar");
@@ -107,7 +109,7 @@ pub(crate) async fn state(client: &etcd::Client) -> State {
 }
 
 /// Starts all members of a fixture, compares what each serves, then writes and compacts.
-async fn assert_opens_whole(name: &str) {
+async fn assert_fixture_opens_whole(name: &str) {
     let (directory, expected) = (unpack(name), expected(name));
     let mut members: Vec<_> = expected.flags.iter().map(|flags| start(directory.path(), flags)).collect();
     for (member, _) in &mut members {
@@ -128,6 +130,12 @@ async fn assert_opens_whole(name: &str) {
     assert_eq!(keys(client, revision - 1).await.unwrap(), expected.state.keys[&(revision - 1)]);
 }
 
+async fn assert_opens_whole(name: &str) {
+    for release in RELEASES {
+        assert_fixture_opens_whole(&format!("{release}/{name}")).await;
+    }
+}
+
 #[tokio::test]
 async fn directory_of_a_stopped_member_opens_whole() {
     assert_opens_whole("stopped").await;
@@ -141,4 +149,22 @@ async fn directory_of_a_killed_member_opens_whole_by_replaying_its_log() {
 #[tokio::test]
 async fn directories_of_three_killed_members_open_whole() {
     assert_opens_whole("cluster").await;
+}
+
+#[tokio::test]
+async fn directory_with_auth_opens_whole_and_its_scheduled_backups_are_kept() {
+    let (directory, mut expected) = (unpack("993ad326/scheduled"), expected("993ad326/scheduled"));
+    let files = std::fs::read_dir(directory.path().join("m1.backups")).unwrap().map(|entry| entry.unwrap().path());
+    let backups: Vec<_> = files.filter(|path| path.extension().is_some_and(|it| it == "db")).collect();
+    assert!(backups.len() >= 2);
+    expected.flags[0]
+        .extend(["--backup-dir=m1.backups", "--backup-interval=1s", "--backup-retention=1"].map(String::from));
+    let (mut member, client) = start(directory.path(), &expected.flags[0]);
+    member.logged("deleted an old backup").await;
+    assert!(keys(&client, 0).await.unwrap_err().to_string().contains("user name is empty"));
+    assert_eq!(state(&client.with_credentials(etcd::Credentials::new("root", "secret"))).await, expected.state);
+    for backup in backups {
+        let status = super::restore::snapshot(directory.path(), &format!("status {}", backup.display())).unwrap();
+        assert_eq!(status.split(", ").nth(1), Some(&*expected.state.revision.to_string()));
+    }
 }
