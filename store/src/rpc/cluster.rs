@@ -64,9 +64,11 @@ impl Cluster for ClusterService {
         &self,
         request: Request<pb::MemberListRequest>,
     ) -> Result<Response<pb::MemberListResponse>, Status> {
-        if request.into_inner().linearizable {
+        if request.get_ref().linearizable {
             self.ctx.joined().await?;
             self.ctx.consensus.read_barrier().await?;
+            // The auth state may have changed during the wait.
+            self.ctx.for_caller(&request).access()?.authenticated()?;
         }
         Ok(Response::new(pb::MemberListResponse { header: self.header(), members: self.ctx.members.list() }))
     }

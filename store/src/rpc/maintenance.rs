@@ -120,6 +120,8 @@ impl Maintenance for MaintenanceService {
 
     async fn hash_kv(&self, request: Request<pb::HashKvRequest>) -> Result<Response<pb::HashKvResponse>, Status> {
         self.ctx.joined_or_has(request.get_ref().revision).await?;
+        // The auth state may have changed during the wait.
+        self.ctx.for_caller(&request).access()?.administer()?;
         let timer = self.ctx.metrics.mvcc.hash_rev_duration_seconds.start_timer();
         let (revision, hashed) = self.hashed(request.into_inner().revision).await?;
         timer.observe_duration();

@@ -69,3 +69,30 @@ async fn calls_do_not_wait_for_a_first_proposal_that_is_lost() {
     let served = cluster.until("a read", async || cluster.get(follower, "started").await.ok());
     timeout(Duration::from_secs(3), served).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn held_calls_need_a_login_if_the_member_learns_that_auth_is_on() {
+    let mut cluster = Cluster::simulated(3);
+    cluster.start(0..3).await;
+    cluster.stop(0).await;
+    let revision = cluster.put(1, "missed", "v").await.unwrap();
+    let mut auth = pb::auth_client::AuthClient::new(cluster.client(1));
+    let mut root = pb::AuthUserAddRequest { name: "root".into(), ..Default::default() };
+    root.options.get_or_insert_default().no_password = true;
+    auth.user_add(root).await.unwrap();
+    auth.user_grant_role(pb::AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() }).await.unwrap();
+    auth.auth_enable(pb::AuthEnableRequest {}).await.unwrap();
+    cluster.cut_off(&[0]);
+    cluster.launch(0).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+
+    let (mut maintenance, mut admin) = (MaintenanceClient::new(cluster.client(0)), cluster.admin(0));
+    let (hash, members, ()) = tokio::join!(
+        maintenance.hash_kv(pb::HashKvRequest { revision }),
+        admin.member_list(pb::MemberListRequest { linearizable: true }),
+        sleep(Duration::from_secs(1)).map(|()| cluster.links().held.clear()),
+    );
+    for rejected in [hash.unwrap_err(), members.unwrap_err()] {
+        assert_eq!(rejected.message(), "etcdserver: user name is empty");
+    }
+}
