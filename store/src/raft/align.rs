@@ -13,7 +13,7 @@ pub(super) async fn align(log: &Log, applied: LogId) -> Result<(), Error> {
         return Ok(());
     }
     // A lone member on an old copy of its log must not append entries of a term below the applied one.
-    if seed::vote_term(known.vote).map_err(|error| Error::Raft(error.to_string()))? < term {
+    if seed::is_vote_before(known.vote, term).map_err(|error| Error::Raft(error.to_string()))? {
         log.save_vote(seed::vote(term, 0)).await?;
     }
     tracing::warn!(target: "raft", term, index, "the raft log does not contain the applied entry; resetting the log to the applied index");

@@ -12,6 +12,7 @@ mod align;
 mod answers;
 mod catch_up;
 mod consensus;
+mod divergence;
 mod first_election;
 mod force;
 mod join;

@@ -172,7 +172,11 @@ impl Node {
     /// Ends the member: the cluster knows another data directory under its id.
     pub(super) fn replaced(&self, reason: &str) {
         let advice = format!("restore the disk, or {}", super::REPLACE_ADVICE);
-        *self.fatal.lock().expect("no holder panics") = Some(format!("{reason}; {advice}"));
+        self.end(format!("{reason}; {advice}"));
+    }
+
+    pub(super) fn end(&self, reason: String) {
+        *self.fatal.lock().expect("no holder panics") = Some(reason);
         self.parts.shutdown.cancel();
     }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::types::{EntryPayload, LeaderId, Membership, Peer, StoredMembership, Vote, log_id};
 use super::wire;
 use crate::log::LogId;
+use crate::planted::{self, Bug};
 
 /// A member as Raft knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,9 +53,11 @@ pub(crate) fn vote(term: u64, voted_for: u64) -> Bytes {
     wire::encode_vote(&Vote { leader_id: LeaderId { term, voted_for }, committed: false })
 }
 
-/// The term of a saved vote; 0 without one.
-pub(crate) fn vote_term(vote: Option<Bytes>) -> Result<u64, wire::Error> {
-    Ok(vote.map(wire::decode_vote).transpose()?.map_or(0, |vote| vote.leader_id.term))
+/// Whether the saved vote is from before `term`, or absent.
+pub(crate) fn is_vote_before(vote: Option<Bytes>, term: u64) -> Result<bool, wire::Error> {
+    let voted = vote.map(wire::decode_vote).transpose()?.map_or(0, |vote| vote.leader_id.term);
+    // The planted bug must get past the start, because it tests the checkers of histories.
+    Ok(voted < term && !planted::is(Bug::VoteNotSynced))
 }
 
 /// The number of members, if the entry sets the membership.

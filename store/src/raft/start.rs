@@ -219,6 +219,7 @@ pub(crate) async fn start_with(
     let request_bytes_max = (config.limits.request_bytes_max as usize).min(proposer::COMMAND_BYTES_MAX);
     let vote = opened.log.state().vote.map(wire::decode_vote).transpose();
     let observed = Arc::new(Observed::new(member, vote.map_err(|error| Error::Raft(error.to_string()))?));
+    observed.committing(opened.log.state().committed.map(super::log_store::from_log));
     let names: BTreeMap<u64, String> =
         crate::data_dir::initial_ids(config).into_iter().map(|(name, id, _)| (id, name)).collect();
     let Rooms { mvcc, writer, tables, hub, metrics } = rooms;

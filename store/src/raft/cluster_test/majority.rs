@@ -142,3 +142,15 @@ async fn a_member_that_was_rolled_back_elects_no_leader_that_lacks_what_it_ackno
         assert_eq!(cluster.until("a read", async || cluster.get(member, "k").await.ok()).await, "new");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_member_ends_if_the_others_have_lost_what_it_committed() {
+    let mut cluster = rolled_back().await;
+    cluster.stop(0).await;
+    cluster.start(1..3).await;
+    for _ in 0..2 {
+        cluster.launch(0).await.unwrap();
+        let error = cluster.exit(0).await.unwrap_err().to_string();
+        assert!(error.contains("the leader lacks entries that this member has committed"), "{error}");
+    }
+}

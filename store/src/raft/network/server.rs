@@ -74,6 +74,7 @@ impl raft_server::Raft for PeerService {
         // A frame that does not decode ends the stream, as a broken connection would.
         let requests = frames.scan((), move |(), frame| {
             let request = frame.ok().and_then(|frame| wire::decode_append(frame.body).ok());
+            let request = request.filter(|request| !node.end_if_diverged(request));
             if let Some(request) = &request {
                 node.heard_leader(&request.vote);
             }
@@ -92,6 +93,9 @@ impl raft_server::Raft for PeerService {
 
     async fn append(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
         let append = wire::decode_append(request.into_inner().body).map_err(bad)?;
+        if self.node.end_if_diverged(&append) {
+            return Err(dead("the member has committed entries that the leader lacks"));
+        }
         self.node.heard_leader(&append.vote);
         let response = match append.entries.is_empty() {
             true => self.syncing.respond(&self.node, append).await.map_err(dead)?,

@@ -19,7 +19,7 @@ pub(crate) struct Position {
     /// The elected leader of that term, if known.
     pub(crate) leader: Option<u64>,
     /// The newest entry that is known to be committed.
-    pub(super) committed: Option<LogId>,
+    pub(crate) committed: Option<LogId>,
     /// The index of the newest membership entry appended under this vote.
     pub(super) membership_index: Option<u64>,
 }

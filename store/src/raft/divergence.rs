@@ -1,0 +1,37 @@
+//! Ends a member whose committed entries the leader lacks.
+//!
+//! That happens only if other members have lost entries that they acknowledged. openraft takes any entry up to the commit
+//! index to match, so this member would go on and serve other data than its peers.
+
+use openraft::async_runtime::watch::WatchReceiver;
+
+use super::node::Node;
+use super::types::{AppendRequest, LogId, term_of};
+
+impl Node {
+    /// Returns whether the member ends. The request must then not reach openraft.
+    pub(super) fn end_if_diverged(&self, request: &AppendRequest) -> bool {
+        let applied = self.raft().metrics().borrow_watched().last_applied;
+        let position = self.observed().position();
+        let Some(committed) = position.committed.max(applied) else { return false };
+        let mut ids = request.prev_log_id.iter().chain(request.entries.iter().map(|entry| &entry.log_id));
+        // A deposed leader may lack what its successor has committed.
+        if request.vote.leader_id.term < position.term || !ids.any(|id| contradicts(id, &committed)) {
+            return false;
+        }
+        self.end(format!(
+            "the leader lacks entries that this member has committed, up to index {} of term {}: other members have lost \
+             acknowledged writes, probably by starting from an old copy of a disk. This data directory may hold their only copy; \
+             see docs/recovery.md",
+            committed.index(),
+            term_of(&committed)
+        ));
+        true
+    }
+}
+
+/// Whether no log can hold both entries.
+fn contradicts(one: &LogId, other: &LogId) -> bool {
+    let terms = term_of(one).cmp(&term_of(other));
+    terms.is_ne() && terms != one.index().cmp(&other.index())
+}
