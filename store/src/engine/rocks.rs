@@ -25,7 +25,7 @@ use rocksdb::{
     WriteBatch, WriteOptions, properties,
 };
 
-pub(crate) use self::directory::DAMAGE_NOTE;
+pub(crate) use self::directory::{DAMAGE_NOTE, table_that_fails_with};
 use super::holds::{Hold, Holds};
 use super::{Batch, Direction, Engine, Error, Family, Op, SharedSnapshot, Snapshot, Visit, schema};
 

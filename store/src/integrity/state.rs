@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use super::{Kind, Part, Problem};
 use crate::apply::meta;
 use crate::data_dir::is_present;
-use crate::engine::rocks::{DAMAGE_NOTE, RocksEngine};
+use crate::engine::rocks::{DAMAGE_NOTE, RocksEngine, table_that_fails_with};
 use crate::engine::{self, Engine, Family, schema};
 use crate::log::LogId;
 use crate::member::version;
@@ -52,7 +52,14 @@ pub(super) fn read_rocks(generation: &Path, is_quick: bool) -> Result<State, Pro
     })?;
     require_named(&manifest)?;
     let failed = |error| attribute(&manifest, error);
-    let engine = RocksEngine::open_read_only(generation).map_err(failed)?;
+    let engine = RocksEngine::open_read_only(generation).map_err(failed).map_err(|mut problem| {
+        if problem.path == manifest
+            && let Some(table) = table_that_fails_with(generation, &problem.reason)
+        {
+            problem.path = table;
+        }
+        problem
+    })?;
     let Some(format) = engine.get(Family::Meta, schema::META_FORMAT).map_err(failed)? else {
         let reason = "the database has lost its tables; this file may be cut short";
         return Err(Problem::new(Part::State, Kind::Corrupt, &manifest, reason));
@@ -97,6 +104,8 @@ fn attribute(manifest: &Path, error: engine::Error) -> Problem {
         engine::Error::Open { reason, .. } | engine::Error::Io { reason, .. } => reason,
         other => other.to_string(),
     };
+    // Whatever fails at opening, RocksDB adds that the manifest may be corrupted.
+    let message = message.split_once("  The file ").map_or(message.as_str(), |(cause, _)| cause);
     let is_no_digit = |character: char| !character.is_ascii_digit();
     let table = message.split_once(".sst").and_then(|(before, _)| before.rsplit(is_no_digit).next());
     let path = table.map_or_else(|| manifest.to_owned(), |number| manifest.with_file_name(format!("{number}.sst")));

@@ -6,7 +6,7 @@ use fairlead_client::etcd::{self, kv};
 use fairlead_store::integrity;
 use rustix::process::Signal;
 
-use super::cases::{Damage, Tree, record_starts};
+use super::cases::{Damage, Tree, is_exhaustive, record_starts};
 use super::subject::Subject;
 use crate::member::{addresses, as_flags, free_ports};
 use crate::node::{PATIENCE, READY, eventually};
@@ -126,6 +126,23 @@ async fn a_manifest_cut_between_records_is_accepted_only_if_the_log_has_the_rest
         async |length| member.subject.run(&tree, &path, Damage::Cut(length), &async || member.verify().await).await;
     assert!(run(starts[accepted - 1]).await.unwrap().contains("in neither the database nor the raft log"));
     assert_eq!(run(starts[accepted]).await, None);
+}
+
+#[tokio::test]
+async fn a_changed_byte_in_any_block_of_a_table_is_attributed_to_that_table() {
+    let member = Member::new();
+    member.subject.stop(member.subject.start().await.unwrap(), Signal::TERM).await;
+    let tree = Tree::read(&member.subject.data());
+    let (table, _) = tree.find(".sst", "fairlead state 1");
+    let mut problems = Vec::new();
+    for offset in (0..tree.0[&table].as_ref().unwrap().len()).step_by(if is_exhaustive() { 1 } else { 23 }) {
+        Damage::Changed(offset, 1 << (offset % 8)).apply(&table);
+        problems.extend(integrity::check(&member.subject.data(), None).problems);
+        tree.put_back(&table);
+    }
+    assert!(problems.iter().any(|problem| !problem.reason.contains(".sst")), "RocksDB has always named the table");
+    problems.retain(|problem| problem.path != table);
+    assert_eq!(problems, []);
 }
 
 #[tokio::test]

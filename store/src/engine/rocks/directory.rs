@@ -1,6 +1,6 @@
-//! What the files in a database's directory show before it is opened: whether it is new, and whether a read has met damage.
+//! What the files in a database's directory show before it is opened: whether it is new, and which table is damaged.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::{Folder, error};
@@ -11,11 +11,28 @@ pub(crate) const DAMAGE_NOTE: &str = "DAMAGED";
 
 /// A database has a table from the end of its creation on. Creating one over it would make RocksDB delete all tables.
 pub(super) fn has_tables(directory: &Path) -> io::Result<bool> {
-    let entries = match fs::read_dir(directory) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-        entries => entries?.collect::<io::Result<Vec<_>>>()?,
+    Ok(!tables(directory)?.is_empty())
+}
+
+fn tables(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut paths = match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        entries => entries?.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?,
     };
-    Ok(entries.iter().any(|entry| entry.path().extension().is_some_and(|extension| extension == "sst")))
+    paths.retain(|path| path.extension().is_some_and(|extension| extension == "sst"));
+    paths.sort();
+    Ok(paths)
+}
+
+/// The table that fails to open with the error in `message`. RocksDB blames the manifest for damage in a table's properties.
+///
+/// Its only call that opens a single table is ingestion, so each is offered to a scratch database. That rejects an intact table
+/// too, with another error and before it copies anything. Best effort: the result only improves a message.
+pub(crate) fn table_that_fails_with(directory: &Path, message: &str) -> Option<PathBuf> {
+    let scratch = tempfile::tempdir().ok()?;
+    let db = rocksdb::DB::open_default(scratch.path()).ok()?;
+    let fails = |path: &PathBuf| db.ingest_external_file(vec![path]).is_err_and(|e| message.contains(&e.into_string()));
+    tables(directory).ok()?.into_iter().find(fails)
 }
 
 impl Folder {
