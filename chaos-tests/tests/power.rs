@@ -30,8 +30,7 @@ const WRITERS: usize = 3;
 const CLIENTS: usize = 4;
 const ROUNDS_TEST: usize = 5;
 const ROUNDS_PROOF: usize = 50;
-/// One in five finds a loss; in most others a member does not even come back from what its disk has left of its log. All in
-/// vain would be one case in a hundred thousand.
+/// A round is in vain if no write was acknowledged, or if a member fails for another reason than its damaged log.
 const ROUNDS_WITHOUT_FSYNC: usize = 60;
 /// What a round has written goes after so many rounds.
 const ROUNDS_KEPT: usize = 4;
@@ -290,7 +289,13 @@ async fn hash(url: &str, revision: i64) -> anyhow::Result<(u32, i64)> {
 async fn lose_something(rng: &mut StdRng) -> anyhow::Result<usize> {
     for round in 1..=ROUNDS_WITHOUT_FSYNC {
         let mut trial = Trial::start(rng.random(), false).await?;
-        match trial.round(Fault::All).await {
+        let mut outcome = trial.round(Fault::All).await;
+        // The members refuse what is left of their logs. The ledger must then notice that they begin anew.
+        if outcome.as_ref().is_err_and(|error| format!("{error:#}").contains("cannot use data directory")) {
+            trial.cluster = Cluster::start(Config::new(rng.random())).await?;
+            outcome = trial.wrong().await;
+        }
+        match outcome {
             Ok(wrong) if wrong.is_empty() => {}
             Ok(wrong) => {
                 println!("without fsync, round {round}: {} things are wrong, such as: {}", wrong.len(), wrong[0]);

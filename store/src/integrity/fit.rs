@@ -38,9 +38,9 @@ pub(super) fn log_and_state(log: &Verified, state: &State, is_alone: bool) -> Re
         )));
     }
     let of_log = |kind, reason: &str| Problem::new(Part::Log, kind, &log.path, reason).at(log.end);
-    let voted = seed::vote_term(log.state.vote.clone()).map_err(|error| of_log(Kind::Corrupt, &error.to_string()))?;
     // A vote is durable before anything of its term is accepted.
-    if log.is_old_copy || state.applied.is_some_and(|applied| applied.term > voted) {
+    let has_lost_vote = seed::is_vote_before(log.state.vote.clone(), state.applied.map_or(0, |applied| applied.term));
+    if has_lost_vote.map_err(|error| of_log(Kind::Corrupt, &error.to_string()))? || log.is_old_copy {
         let problem = of_log(Kind::Mismatch, "the raft log is an old copy, which lacks later votes and entries");
         // Without peers nothing relies on the votes, and no repair could recover more than what is here.
         if !is_alone {
