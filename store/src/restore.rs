@@ -102,6 +102,8 @@ pub fn restore_with(snapshot: &Path, config: &Config, engine: OpenEngine, option
     // Again, because verifying takes long and what is in these directories is removed after a failure.
     targets().try_for_each(|directory| require_empty(directory))?;
     let existed: Vec<bool> = targets().map(|directory| data_dir::is_present(directory)).collect();
+    let entries = targets().filter_map(|directory| fs::read_dir(directory).ok()).flatten().flatten();
+    let kept: Vec<_> = entries.map(|entry| entry.path()).collect();
     if !data_dir::reserve(&config.data_dir)? {
         return Err(Error::Exists(config.data_dir.display().to_string()));
     }
@@ -109,7 +111,7 @@ pub fn restore_with(snapshot: &Path, config: &Config, engine: OpenEngine, option
     if restored.is_err() {
         for (directory, existed) in targets().zip(existed) {
             // An existing directory may be a mount point, or have an owner and a mode that the operator chose.
-            let removed = if existed { remove_contents(directory) } else { fs::remove_dir_all(directory) };
+            let removed = if existed { remove_contents(directory, &kept) } else { fs::remove_dir_all(directory) };
             if let Err(error) = removed
                 && error.kind() != io::ErrorKind::NotFound
             {
@@ -155,8 +157,14 @@ fn load(snapshot: &Path, form: Form, engine: &dyn Engine, options: Options) -> R
     Ok(summary)
 }
 
+/// What a new file system has, and what is left of a data directory without its `member`.
+fn holds_no_data(entry: &fs::DirEntry) -> bool {
+    entry.file_name() == "lost+found" || (entry.file_name() == data_dir::ETCD_GUARD && entry.path().is_file())
+}
+
 fn require_empty(directory: &Path) -> Result<(), Error> {
-    match fs::read_dir(directory).map(|mut entries| entries.next().is_none()) {
+    match fs::read_dir(directory).map(|mut entries| entries.all(|entry| entry.is_ok_and(|entry| holds_no_data(&entry))))
+    {
         Ok(true) => Ok(()),
         Ok(false) => Err(Error::Exists(directory.display().to_string())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -164,9 +172,12 @@ fn require_empty(directory: &Path) -> Result<(), Error> {
     }
 }
 
-fn remove_contents(directory: &Path) -> io::Result<()> {
+fn remove_contents(directory: &Path, kept: &[std::path::PathBuf]) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
+        if kept.contains(&entry.path()) || entry.file_name() == "lost+found" {
+            continue;
+        }
         if entry.file_type()?.is_dir() { fs::remove_dir_all(entry.path())? } else { fs::remove_file(entry.path())? }
     }
     Ok(())

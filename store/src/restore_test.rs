@@ -128,3 +128,14 @@ fn incomplete_history_is_restored_only_with_both_a_bump_and_skip_hash_check() {
     let mut case = Case::new(Some((Family::Latest, schema::key(b"b"))));
     assert!(case.restore(10, true).unwrap_err().contains("2 live keys instead of 3"));
 }
+
+#[test]
+fn a_mount_point_whose_member_was_deleted_counts_as_empty() {
+    let mut case = Case::new(None);
+    let (found, guard) = (case.config.data_dir.join("lost+found"), case.config.data_dir.join("proxy"));
+    fs::create_dir_all(&found).unwrap();
+    fs::write(&guard, "").unwrap();
+    case.restore(u64::MAX, false).unwrap_err();
+    assert!(found.is_dir() && guard.is_file());
+    case.restore(0, false).unwrap();
+}

@@ -162,7 +162,7 @@ mod tests {
         fs::create_dir_all(&wal).unwrap();
         fs::write(wal.join("1.tmp"), "x").unwrap();
         fs::write(wal.join("0.wal"), "x").unwrap();
-        fs::write(wal.join("synced.mark"), "x").unwrap();
+        fs::write(wal.join("0000000000000000.mark"), "x").unwrap();
         assert_eq!(newest_log(folder.path()).unwrap(), wal.join("0.wal"));
     }
 }

@@ -20,7 +20,7 @@ pub(super) fn identity_and_state(identity: &Identity, path: &Path, state: &State
     Err(Problem::new(Part::Identity, Kind::Mismatch, path, "the database has another member id or incarnation"))
 }
 
-pub(super) fn log_and_state(log: &Verified, state: &State, is_alone: bool) -> Result<(), Problem> {
+pub(super) fn log_and_state(log: &Verified, state: &State) -> Result<(), Problem> {
     let of_state = |reason: String| Problem::new(Part::State, Kind::Mismatch, &state.manifest, reason);
     if let Some(purged) = log.state.purged
         && state.applied.is_none_or(|applied| applied.index < purged.index)
@@ -41,12 +41,10 @@ pub(super) fn log_and_state(log: &Verified, state: &State, is_alone: bool) -> Re
     // A vote is durable before anything of its term is accepted.
     let has_lost_vote = seed::is_vote_before(log.state.vote.clone(), state.applied.map_or(0, |applied| applied.term));
     if has_lost_vote.map_err(|error| of_log(Kind::Corrupt, &error.to_string()))? || log.is_old_copy {
-        let problem = of_log(Kind::Mismatch, "the raft log is an old copy, which lacks later votes and entries");
-        // Without peers nothing relies on the votes, and no repair could recover more than what is here.
-        if !is_alone {
-            return Err(problem);
-        }
-        tracing::warn!(target: "store", %problem, "writes that were only in the newer raft log are lost");
+        return Err(of_log(
+            Kind::Mismatch,
+            "the raft log is an old copy or has lost its end: it lacks later votes and entries",
+        ));
     }
     Ok(())
 }

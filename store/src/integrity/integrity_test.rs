@@ -11,6 +11,7 @@ use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::engine::{Batch, Engine, Family};
 use crate::log::{Disk as _, Entry, Log, MemDisk};
+use crate::raft::seed;
 use crate::{raft, rocks_engine};
 
 struct Member {
@@ -117,7 +118,7 @@ async fn a_missing_last_segment_is_noticed_after_a_power_cut() {
         fill(&log).await;
         let disk = disk.power_cut(seed);
         disk.unlink(&path.join("0000000000000002.log")).unwrap();
-        assert!(matches!(log::verify(&disk, path, &mut drop), Err(log::Error::Missing { .. })), "seed {seed}");
+        assert!(matches!(log::verify(&disk, path), Err(log::Error::Missing { .. })), "seed {seed}");
     }
 }
 
@@ -135,6 +136,14 @@ async fn log_and_state_may_be_absent_only_until_the_first_start_has_created_them
         fs::remove_dir_all(member.path(name)).unwrap();
         member.assert_refused("is missing");
     }
+}
+
+#[test]
+fn a_first_start_of_an_earlier_release_that_wrote_only_the_identity_continues() {
+    let (member, identity) = (Member::empty(), Member::empty().start().unwrap().identity);
+    fs::create_dir_all(member.path("")).unwrap();
+    fs::write(member.path("IDENTITY"), serde_json::to_vec(&identity).unwrap()).unwrap();
+    assert_eq!(member.start().unwrap().identity, identity);
 }
 
 #[test]

@@ -18,7 +18,7 @@ pub use problem::{Kind, Part, Problem};
 use crate::OpenDisk;
 use crate::data_dir::{self, Identity, identity, is_present};
 use crate::log::{self, LogId, RealDisk, Verified};
-use crate::raft::{OpenEngine, seed};
+use crate::raft::OpenEngine;
 
 /// The result of [`check`]. A directory without a member has neither an identity nor problems.
 #[derive(Clone, Debug, Default)]
@@ -60,12 +60,11 @@ pub(crate) fn check_with(data_dir: &Path, wal_dir: Option<&Path>, reading: &Read
     report.identity = stored.as_ref().map(|stored| stored.identity.clone());
     let unchecked = stored.filter(|stored| !stored.has_checksum);
 
-    let mut members = 0;
-    let log = read_log(&log_dir, reading, &mut |entry| {
-        members = seed::member_count(entry.id, entry.payload).unwrap_or(members);
-    });
+    let log = read_log(&log_dir, reading);
     // The releases that wrote no checksum did not mark an unfinished first start either.
-    let may_be_new = is_present(&member.join(data_dir::CREATING)) || (unchecked.is_some() && is_present(&log_dir));
+    let is_bare = !is_present(&member.join("snap")) && !is_present(&data_dir.join(data_dir::ETCD_GUARD));
+    let may_be_new =
+        is_present(&member.join(data_dir::CREATING)) || (unchecked.is_some() && (is_bare || is_present(&log_dir)));
     // A first start creates the log, then the state, and only then votes or appends.
     let is_unused = match &log {
         Ok(None) => !is_present(&state_dir),
@@ -89,25 +88,21 @@ pub(crate) fn check_with(data_dir: &Path, wal_dir: Option<&Path>, reading: &Read
         report.record(fit::identity_and_state(&stored.identity, &member.join(identity::NAME), &state));
     }
     if let Some(log) = log {
-        report.record(fit::log_and_state(&log, &state, members.max(state.members) == 1));
+        report.record(fit::log_and_state(&log, &state));
     }
     report
 }
 
-fn read_log(
-    directory: &Path,
-    reading: &Reading,
-    visit: &mut dyn FnMut(log::Entry),
-) -> Result<Option<Verified>, Problem> {
+fn read_log(directory: &Path, reading: &Reading) -> Result<Option<Verified>, Problem> {
     if !is_present(directory) {
         return Ok(None);
     }
     let verified = match &reading.disk {
         Some(open) => {
             let disk = open(directory, true).map_err(|error| Problem::io(Part::Log, directory, &error))?;
-            log::verify(&*disk, directory, visit)
+            log::verify(&*disk, directory)
         }
-        None => log::verify(&RealDisk::read_only(), directory, visit),
+        None => log::verify(&RealDisk::read_only(), directory),
     };
     verified.map_err(|error| Problem::of_log(directory, &error))
 }

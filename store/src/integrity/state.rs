@@ -18,7 +18,6 @@ pub(super) struct State {
     /// The file that determines which flush the state is at.
     pub(super) manifest: PathBuf,
     pub(super) applied: Option<LogId>,
-    pub(super) members: usize,
     pub(super) incarnations: HashMap<u64, u64>,
 }
 
@@ -89,11 +88,10 @@ fn read(engine: &dyn Engine, manifest: &Path) -> Result<State, Problem> {
         return Err(Problem::new(Part::State, Kind::NewerFormat, manifest, reason));
     }
     let members = meta::membership(&*snapshot).map_err(failed)?.map(seed::nodes).transpose();
-    let members = members.map_err(|error| Problem::new(Part::State, Kind::Corrupt, manifest, error))?;
+    members.map_err(|error| Problem::new(Part::State, Kind::Corrupt, manifest, error))?;
     Ok(State {
         manifest: manifest.to_owned(),
         applied: meta::applied(&*snapshot).map_err(failed)?.map(|(term, index)| LogId { term, index }),
-        members: members.map_or(0, |members| members.len()),
         incarnations: meta::incarnations(&*snapshot).map_err(failed)?,
     })
 }

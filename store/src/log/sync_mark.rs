@@ -1,4 +1,4 @@
-//! `synced.mark`: how far the log was synced, written after each sync and before its acknowledgement.
+//! The sync mark: how far the log was synced, written after each sync and before its acknowledgement.
 //!
 //! No record vouches for the last group until the next one is written, so damage there looks like a torn write. This file tells
 //! them apart at the cost of one write to the page cache. It is never synced: it is exact after a crash of the process, and
@@ -15,7 +15,8 @@ use super::disk::{Buffer, Disk};
 use super::record::{self, HEADER_BYTES, Header, Kind, Position};
 use super::{Error, LogId};
 
-const NAME: &str = "synced.mark";
+/// It sorts before the segments, so that a copy of a running member in the order of names has no mark beyond them.
+const NAME: &str = "0000000000000000.mark";
 const POSITION: Position = Position { segment: 0, offset: 0 };
 
 /// Every byte of the log before this point was durable.

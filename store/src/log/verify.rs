@@ -9,7 +9,7 @@ use super::recovery::{self, Found, clamp_committed};
 use super::segment::{self, PREAMBLE_BYTES, Scan};
 use super::sync_mark::{self, SyncMark};
 use super::tail::next_index;
-use super::{Entry, Error, LogId, State};
+use super::{Error, LogId, State};
 
 /// A log whose records are all intact.
 pub(crate) struct Verified {
@@ -42,14 +42,14 @@ impl Verified {
     }
 }
 
-/// Returns the first damage, or `None` if `dir` has no segment. `visit` gets every entry in the order of writing.
-pub(crate) fn verify(disk: &dyn Disk, dir: &Path, visit: &mut dyn FnMut(Entry)) -> Result<Option<Verified>, Error> {
+/// Returns the first damage, or `None` if `dir` has no segment.
+pub(crate) fn verify(disk: &dyn Disk, dir: &Path) -> Result<Option<Verified>, Error> {
     let mark = sync_mark::read(disk, dir)?;
     let names = disk.list(dir).map_err(Error::io("list", dir))?;
     let Some(found) = recovery::read(disk, dir, &names)? else {
         return mark.map_or(Ok(None), |mark| Err(Error::Missing { path: dir.join(segment::name(mark.segment)) }));
     };
-    let terms = read_terms(&found, visit)?;
+    let terms = read_terms(&found)?;
     let is_old_copy = mark.map_or(Ok(false), |mark| check_end(&found, dir, mark))?;
     let path = found.segments.back().expect("a log has a segment").path.clone();
     let mut state = found.replay.state;
@@ -58,7 +58,7 @@ pub(crate) fn verify(disk: &dyn Disk, dir: &Path, visit: &mut dyn FnMut(Entry)) 
     Ok(Some(Verified { state, path, end: found.end, is_old_copy, committed, terms }))
 }
 
-fn read_terms(found: &Found, visit: &mut dyn FnMut(Entry)) -> Result<Vec<LogId>, Error> {
+fn read_terms(found: &Found) -> Result<Vec<LogId>, Error> {
     let mut terms: Vec<LogId> = Vec::new();
     for segment in &found.segments {
         let end = segment.end.get().copied().unwrap_or(found.end);
@@ -67,7 +67,6 @@ fn read_terms(found: &Found, visit: &mut dyn FnMut(Entry)) -> Result<Vec<LogId>,
             let offset = scan.offset();
             let met = scan.next()?.map_err(|flaw| recovery::damaged(segment, offset, flaw.to_string()))?;
             if let (Kind::Entry, Some(id)) = (met.header.kind, met.header.id) {
-                visit(Entry { id, payload: met.payload });
                 // After a truncation, an entry replaces those from its index on.
                 terms.truncate(terms.partition_point(|first| first.index < id.index));
                 if terms.last().is_none_or(|first| first.term != id.term) {

@@ -22,7 +22,7 @@ pub(super) struct Backend {
     pub(super) term: u64,
     /// The newest compaction, finished or not; -1 if there was none.
     pub(super) compact_revision: i64,
-    /// From etcd 3.6 on.
+    /// From etcd 3.6 on, and in our snapshots.
     pub(super) storage_version: Option<String>,
 }
 
@@ -37,6 +37,11 @@ pub(crate) fn is_database(path: &Path) -> bool {
 }
 
 impl Backend {
+    /// An older etcd keeps the version of a snapshot of ours that it restores.
+    pub(super) fn is_from_3_6_on(&self) -> bool {
+        self.storage_version.as_ref().is_some_and(|version| !version.starts_with("3.5."))
+    }
+
     pub(super) fn open(path: &Path) -> Result<Backend, Error> {
         let mut database = Database::open(File::open(path)?)?;
         let buckets = database.buckets()?;

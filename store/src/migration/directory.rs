@@ -101,7 +101,7 @@ fn stage(layout: &Layout, wal_dir: &Path, config: &Config, engine: OpenEngine) -
     let snap_dir = layout.member.join("snap");
     let mut source = Source::open(&snap_dir, wal_dir, Some(report))?;
     // From 3.6 on the limit is a flag, and the members come from the database.
-    let learners_max = if source.backend.storage_version.is_some() { usize::MAX } else { 1 };
+    let learners_max = if source.backend.is_from_3_6_on() { usize::MAX } else { 1 };
     let ttl_min = lease::ttl_min(config.election_timeout);
     let mut converter = Converter { roster: Roster::default(), learners_max, ttl_min };
     source.find_members(&snap_dir, &mut converter)?;

@@ -60,7 +60,7 @@ impl Source {
     /// Sets the roster of `converter` to the members at `applied`.
     pub(super) fn find_members(&mut self, snap_dir: &Path, converter: &mut Converter) -> Result<(), Error> {
         let stored = Roster::from_backend(&mut self.backend)?;
-        if self.backend.storage_version.is_some() || !self.has_tail {
+        if self.backend.is_from_3_6_on() || !self.has_tail {
             converter.roster = stored;
             return Ok(());
         }

@@ -1,6 +1,5 @@
 //! Moves the log up to the state after a crash that left the state ahead. `integrity` has checked that a crash explains it.
 
-use super::seed;
 use super::start::Error;
 use crate::log::{Log, LogId};
 
@@ -11,10 +10,6 @@ pub(super) async fn align(log: &Log, applied: LogId) -> Result<(), Error> {
         || log.read(index, index + 1, 1)?.first().is_some_and(|entry| entry.id == applied)
     {
         return Ok(());
-    }
-    // A lone member on an old copy of its log must not append entries of a term below the applied one.
-    if seed::is_vote_before(known.vote, term).map_err(|error| Error::Raft(error.to_string()))? {
-        log.save_vote(seed::vote(term, 0)).await?;
     }
     tracing::warn!(target: "raft", term, index, "the raft log does not contain the applied entry; resetting the log to the applied index");
     Ok(log.reset(applied).await?)

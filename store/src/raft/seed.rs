@@ -59,11 +59,3 @@ pub(crate) fn is_vote_before(vote: Option<Bytes>, term: u64) -> Result<bool, wir
     // The planted bug must get past the start, because it tests the checkers of histories.
     Ok(voted < term && !planted::is(Bug::VoteNotSynced))
 }
-
-/// The number of members, if the entry sets the membership.
-pub(crate) fn member_count(id: LogId, payload: Bytes) -> Option<usize> {
-    match wire::entry_from_body(log_id(id.term, id.index), payload).map(|entry| entry.payload) {
-        Ok(EntryPayload::Membership(membership)) => Some(membership.nodes().count()),
-        _ => None,
-    }
-}

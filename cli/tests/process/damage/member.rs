@@ -94,6 +94,20 @@ async fn a_changed_byte_before_the_applied_entry_does_not_reset_the_log() {
 }
 
 #[tokio::test]
+async fn a_segment_that_has_lost_the_whole_last_run_is_refused() {
+    let (mut member, mut trees) = (Member::new(), Vec::new());
+    for (prefix, signal) in [("first", Signal::TERM), ("second", Signal::KILL)] {
+        let process = member.subject.start().await.unwrap();
+        member.put(prefix, 2, 10).await;
+        member.subject.stop(process, signal).await;
+        trees.push(Tree::read(&member.subject.data()));
+    }
+    trees[0].put_back(&trees[1].find("member/log", "/second-0").0);
+    let error = member.subject.start().await.unwrap_err();
+    assert!(error.contains("lacks later votes and entries"), "{error}");
+}
+
+#[tokio::test]
 async fn losses_that_resemble_a_crash_or_a_new_member_are_refused() {
     let (member, tree) = Member::with_purged_log(Signal::KILL).await;
     let (newest, last_put) = tree.find("member/log", "/last-0");

@@ -79,8 +79,9 @@ impl Subject {
             assert!(Tree::read(&self.data()) == damaged, "a refusal has changed the directory");
             assert!(error.contains(path.file_name().unwrap().to_str().unwrap()), "the file is not named");
         }
-        // A table that no start needed is from an unfinished compaction, and its number may be in use again.
-        if first.is_some() || path.extension().is_none_or(|extension| extension != "sst") {
+        // After a start that served, the old file would be new damage: the segment has been appended to, and the number of an
+        // unused table may be in use again.
+        if first.is_some() || path.extension().is_none_or(|extension| extension != "sst" && extension != "log") {
             intact.put_back(path);
         }
         assert_eq!(refusal().await, None, "after the file was put back");

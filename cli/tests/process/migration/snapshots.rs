@@ -57,6 +57,19 @@ async fn snapshot_moves_history_leases_and_auth_from_etcd_and_back() {
 }
 
 #[tokio::test]
+async fn our_snapshot_restored_by_etcd_is_imported_with_the_new_members() {
+    let Some(etcd) = real_etcd() else { return };
+    let (mut source, mut restored) = (Server::alone(), Server::alone());
+    source.start(&fairlead()).await;
+    source.client().put(kv::put("/key", "value")).await.unwrap();
+    source.save("").await;
+    let restore = format!("snapshot restore {} {}", source.path("saved.db").display(), restored.flags);
+    restored.etcdutl(&etcd, &restore).await.unwrap();
+    restored.start(&fairlead()).await;
+    assert_eq!(served(&restored.client()).await, served(&source.client()).await);
+}
+
+#[tokio::test]
 async fn etcd_restores_an_empty_store_a_final_tombstone_and_a_bumped_revision() {
     let Some(etcd) = real_etcd() else { return };
     let assert_restores = async |ours: &Server| {
