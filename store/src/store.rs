@@ -318,12 +318,7 @@ fn finished(task: Result<Result<(), Error>, tokio::task::JoinError>) -> Result<(
 }
 
 /// How other members are called.
-fn dial(
-    config: &Config,
-    options: &Options,
-    network: &Network,
-    channel: fn(&net::Connector, &Url) -> tonic::transport::Channel,
-) -> Result<raft::Dial, Error> {
+fn dial(config: &Config, options: &Options, network: &Network, channel: net::OpenChannel) -> Result<raft::Dial, Error> {
     if let Network::InProcess(fabric) = network {
         let fabric = Arc::clone(fabric);
         return Ok(Arc::new(move |url| raft::Way::InProcess(fabric.way(url))));

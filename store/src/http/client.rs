@@ -10,7 +10,7 @@ use http::StatusCode;
 
 use super::{cors, pprof, vars};
 use crate::net::Connection;
-use crate::recovery::{POSITION_PATH, position};
+use crate::recovery::POSITION_PATH;
 use crate::rpc::Context;
 
 /// The routers of the client listeners that speak plain HTTP.
@@ -27,7 +27,7 @@ impl ClientRouters {
         let settings = &ctx.extras().options.http;
         let mut added = Router::new()
             .route("/debug/vars", any(vars::show))
-            .route(POSITION_PATH, get(position::serve))
+            .route(POSITION_PATH, get(super::position::serve))
             .with_state(ctx.clone());
         if settings.gateway {
             added = added.merge(gateway(ctx, services.clone()));

@@ -8,6 +8,7 @@ mod cors;
 pub mod failpoints;
 mod health;
 mod metrics;
+mod position;
 mod pprof;
 mod probe;
 mod settings;

@@ -42,6 +42,9 @@ const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 /// Minimum time between two log lines about failed TLS handshakes with one URL.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
+/// [`Connector::channel`] or [`Connector::snapshot_channel`].
+pub(crate) type OpenChannel = fn(&Connector, &Url) -> Channel;
+
 /// Dials members. Cheap to clone.
 #[derive(Clone)]
 pub struct Connector {

@@ -29,6 +29,7 @@ mod source;
 pub mod tls;
 
 pub use connection::{Connection, Io, Remote, Stream};
+pub(crate) use connector::OpenChannel;
 pub use connector::{Connector, Dial};
 pub use error::Error;
 pub(crate) use fabric::served;

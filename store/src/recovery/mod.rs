@@ -7,7 +7,7 @@
 //! ```
 
 mod base;
-pub(crate) mod position;
+mod position;
 mod replay;
 mod salvage;
 mod set_aside;
