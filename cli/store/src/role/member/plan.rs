@@ -88,6 +88,18 @@ pub(super) fn check_removal(members: &[Surveyed], old: u64) -> anyhow::Result<()
     Ok(())
 }
 
+/// Fails if the successor of the voter `old` would exceed the limit on learners. The cluster does not report its limit.
+pub(super) fn check_learners(members: &[Surveyed], old: u64, learners_max: usize) -> anyhow::Result<()> {
+    let learners: Vec<_> = members.iter().map(|each| &each.member).filter(|member| member.is_learner).collect();
+    ensure!(
+        learners.len() < learners_max || learners.iter().any(|learner| learner.id == old),
+        "the successor begins as a learner, and the cluster already has {}. Promote or remove a learner, or pass the \
+         members' --max-learners if it is higher than {learners_max}",
+        learners.into_iter().map(label).collect::<Vec<_>>().join(", ")
+    );
+    Ok(())
+}
+
 /// The new member's settings as lines for a shell or a systemd `EnvironmentFile`.
 pub(super) fn environment(members: &[pb::Member], new: &pb::Member, name: &str) -> String {
     let entries = members.iter().flat_map(|member| {
@@ -166,6 +178,15 @@ mod tests {
             let error = check_removal(&cluster(members), 1).err().map(|error| error.to_string()).unwrap_or_default();
             assert!(error.contains(expected) && error.is_empty() == expected.is_empty(), "{members}: {error}");
         }
+    }
+
+    #[test]
+    fn a_voter_s_successor_needs_a_free_place_for_a_learner() {
+        let members = cluster("a@a- b@b c@c d@d?");
+        assert!(check_learners(&members, 1, 1).unwrap_err().to_string().contains("Promote or remove"));
+        check_learners(&members, 1, 2).unwrap();
+        check_learners(&members, 4, 1).unwrap();
+        check_learners(&members[..3], 1, 1).unwrap();
     }
 
     #[test]

@@ -44,6 +44,9 @@ pub(crate) struct Args {
     /// Exit once the member can be started. Run the command again to promote it.
     #[arg(long)]
     no_wait: bool,
+    /// The members' --max-learners. The successor begins as a learner.
+    #[arg(long, value_name = "N", default_value = "1")]
+    max_learners: std::num::NonZeroUsize,
     /// Time limit of the replacement.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = time_limit)]
     timeout: Duration,
@@ -187,7 +190,7 @@ fn identify(args: &Args, stopped: &Stopped, cluster: &Survey) -> Result<Journal>
 }
 
 /// The member to remove, if it is still listed.
-fn check_cluster(journal: &Journal, cluster: &Survey) -> Result<Option<u64>> {
+fn check_cluster(journal: &Journal, cluster: &Survey, learners_max: usize) -> Result<Option<u64>> {
     let (ours, theirs) = (journal.cluster, cluster.cluster_id);
     ensure!(ours == theirs, "the directory belongs to cluster {ours:x}, and the endpoints to cluster {theirs:x}");
     let Plan::Remove(old) =
@@ -198,7 +201,8 @@ fn check_cluster(journal: &Journal, cluster: &Survey) -> Result<Option<u64>> {
     if let Some(running) = cluster.members.iter().find(|it| it.member.id == old && it.status.is_ok()) {
         bail!("member {} is running on another directory", label(&running.member));
     }
-    plan::check_removal(&cluster.members, old).map(|()| Some(old))
+    plan::check_removal(&cluster.members, old)?;
+    plan::check_learners(&cluster.members, old, learners_max).map(|()| Some(old))
 }
 
 async fn replace_member(
@@ -209,7 +213,7 @@ async fn replace_member(
     (connection, cluster): (Connection, Survey),
 ) -> Result<()> {
     let path = location.data_dir.join(JOURNAL);
-    let old = check_cluster(journal, &cluster).context("nothing was changed")?;
+    let old = check_cluster(journal, &cluster, args.max_learners.get()).context("nothing was changed")?;
     let is_successor = |it: &&pb::Member| it.id != journal.old && plan::has_urls(it, &journal.peer_urls);
     let successor = cluster.members.iter().map(|it| &it.member).find(is_successor);
     ensure!(stopped.is_some() || successor.is_some(), "the member is running; stop it, or remove {}", path.display());

@@ -206,8 +206,12 @@ impl Replacement<'_> {
         }
         let Some(new) = members.iter().find(|member| plan::has_urls(member, self.goal.urls)) else {
             ensure!(!self.is_announced, "the learner has been removed by another client");
-            let added =
-                self.client.member_add(self.goal.urls.to_vec(), true).await.context("cannot add the learner")?;
+            let added = match self.client.member_add(self.goal.urls.to_vec(), true).await {
+                Err(error) if error.message().contains("too many learner") => {
+                    bail!("cannot add the learner: {error}; first promote or remove another, or raise --max-learners")
+                }
+                added => added.context("cannot add the learner")?,
+            };
             self.report(format!("added learner {}", label(&added.member.unwrap_or_default())));
             return Ok(false);
         };

@@ -64,7 +64,9 @@ fn steps(survivors: &[Survivor], first: &Survivor) -> Vec<String> {
             serving.label()
         )];
     }
-    let intact: Vec<_> = survivors.iter().filter(|it| it.damage.is_none() && it.position.index > 0).collect();
+    // A founder that starts on an empty disk writes entry 1 of term 0 by itself.
+    let has_data = |it: &Survivor| (it.position.term, it.position.index) > (0, 1);
+    let intact: Vec<_> = survivors.iter().filter(|it| it.damage.is_none() && has_data(it)).collect();
     let Some(best) = intact.first() else {
         let advice = "No survivor is intact. Salvage each, and restore the backup that has lost the least:";
         return [advice.to_owned()].into_iter().chain(survivors.iter().map(|it| it.repair("--salvage"))).collect();
@@ -132,6 +134,7 @@ mod tests {
             ("1.2.90 2.3.9", "Continue from m (2)", true),
             ("1.2.8 2.2.8 9.2.9", "Continue from m (9)", true),
             ("1.2.8 1.2.8 2.2.8 3.0.0", "2 of 5", true),
+            ("1.2.8 2.2.8 3.0.1", "2 of 5", true),
             ("1.2.8 2.2.8 3.2.9!", "m (3) is damaged but ahead", true),
             ("1.2.8 2.2.8 3.1.2", "nothing is lost", false),
             ("1.2.8+ 2.2.9", "nothing to recover", false),
