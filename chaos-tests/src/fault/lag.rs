@@ -17,7 +17,7 @@ use crate::history::{Figures, MemberStep, Put, Request};
 /// etcd's name of it, and ours.
 const RECEIVED: &str = "etcd_network_snapshot_receive_success";
 /// Between two bursts: calls to the lost member have timed out by then and hold no entry of the log any more.
-const GIVEN_UP: Duration = Duration::from_secs(2);
+const GIVEN_UP: Duration = Duration::from_secs(4);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 pub(super) struct Lag {
