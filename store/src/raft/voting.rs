@@ -71,9 +71,10 @@ impl Drop for Pause {
 }
 
 impl Pause {
-    /// Ends the pause after two to three times `sync`: another member's sync, and the one that it may have to wait for.
-    pub(super) async fn end_after(self, sync: Duration) {
-        let percent = 200 + u32::try_from(simulated::number() % 100).unwrap_or(0);
+    /// Ends the pause after twice `sync`, which is another member's sync and the one that it may have to wait for, and a random
+    /// part of `spread` more.
+    pub(super) async fn end_after(self, sync: Duration, spread: u64) {
+        let percent = 200 + u32::try_from(simulated::number() % (100 * spread)).unwrap_or(0);
         sleep(sync.min(self.0.timing.election) * percent / 100).await;
     }
 }
@@ -125,7 +126,9 @@ impl Voting {
         // openraft checks its timer only after this call.
         let sync = began.elapsed();
         if sync >= self.timing.election / 10 {
-            drop(fairlead_task::spawn(self.pause().end_after(sync)));
+            // Without a pre-vote, all members that time out within one sync of each other become candidates.
+            let spread = if self.timing.pre_vote { 1 } else { 6 };
+            drop(fairlead_task::spawn(self.pause().end_after(sync, spread)));
         }
         Ok(())
     }

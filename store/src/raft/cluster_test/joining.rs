@@ -74,6 +74,8 @@ async fn calls_do_not_wait_for_a_first_proposal_that_is_lost() {
 async fn held_calls_need_a_login_if_the_member_learns_that_auth_is_on() {
     let mut cluster = Cluster::simulated(3);
     cluster.start(0..3).await;
+    // Auth needs the cluster version, which is not raised while a member is down.
+    sleep(Duration::from_secs(1)).await;
     cluster.stop(0).await;
     let revision = cluster.put(1, "missed", "v").await.unwrap();
     let mut auth = pb::auth_client::AuthClient::new(cluster.client(1));

@@ -54,6 +54,7 @@ async fn a_founder_that_never_started_does_not_hold_back_the_cluster_version() {
 #[tokio::test(start_paused = true)]
 async fn syncs_of_a_second_allow_an_election_and_keep_its_leader() {
     for (count, running, pre_vote) in [(3, 3, true), (3, 2, true), (5, 5, true), (3, 3, false)] {
+        println!("{running} of {count}, pre-vote: {pre_vote}");
         let mut cluster = Cluster::simulated(count);
         cluster.members.iter_mut().for_each(|member| member.config.pre_vote = pre_vote);
         crate::simulated::set_sync_delay(1_000 * MS);
@@ -62,7 +63,10 @@ async fn syncs_of_a_second_allow_an_election_and_keep_its_leader() {
         for member in 0..running {
             cluster.put(member, "k", "v").await.unwrap();
         }
-        assert_eq!(cluster.leader(0..running).await, first, "{running} of {count}, pre-vote: {pre_vote}");
+        assert_eq!(cluster.leader(0..running).await, first);
+        for member in 0..running {
+            cluster.stop(member).await;
+        }
     }
 }
 

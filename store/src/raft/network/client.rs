@@ -381,7 +381,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
             tokio::select! {
                 biased;
                 response = &mut response => return response,
-                () = self.voting.pause().end_after(self.timing.election * 2 / 3) => {}
+                () = self.voting.pause().end_after(self.timing.election * 2 / 3, 1) => {}
             }
         }
         response.await
