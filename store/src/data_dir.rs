@@ -106,6 +106,8 @@ pub struct DataDir {
     member: PathBuf,
     has_checksum: bool,
     _lock: File,
+    /// On `--wal-dir`, so that the offline tools see that it is in use. Some file systems cannot lock a directory.
+    _wal_lock: Option<File>,
 }
 
 /// Whether `data_dir` already belongs to a member, so that a start on it founds no cluster.
@@ -201,7 +203,7 @@ impl DataDir {
                 identity
             }
         };
-        Ok(DataDir { identity, fresh, log, state, snap, member, has_checksum, _lock: lock })
+        Ok(DataDir { identity, fresh, log, state, snap, member, has_checksum, _lock: lock, _wal_lock: None })
     }
 
     /// Locks the directory for a start, and writes to an existing one only once [`integrity`] has accepted it. Blocks.
@@ -218,7 +220,8 @@ impl DataDir {
         }
         report.generation.iter().try_for_each(|generation| unmark(generation, DAMAGE_NOTE))?;
         dir.prepare(config)?;
-        Ok(dir)
+        let wal_lock = wal_dir.and_then(|path| File::open(path).ok()).filter(|file| file.try_lock().is_ok());
+        Ok(DataDir { _wal_lock: wal_lock, ..dir })
     }
 
     /// Creates the member that a restore fills. No start accepts it before [`DataDir::finish_creation`].
@@ -230,7 +233,17 @@ impl DataDir {
         claim(&member, &identity)?;
         let log = config.wal_dir.clone().unwrap_or_else(|| member.join("log"));
         let (state, snap) = (member.join("state"), member.join("snap"));
-        let dir = DataDir { identity, fresh: true, log, state, snap, member, has_checksum: true, _lock: lock };
+        let dir = DataDir {
+            identity,
+            fresh: true,
+            log,
+            state,
+            snap,
+            member,
+            has_checksum: true,
+            _lock: lock,
+            _wal_lock: None,
+        };
         dir.prepare(config)?;
         Ok(dir)
     }

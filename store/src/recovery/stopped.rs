@@ -53,6 +53,11 @@ impl Stopped {
             }
             Err(error) => return Err(io::Error::new(error.kind(), format!("cannot lock {}: {error}", path.display()))),
         };
+        if let Some(path) = wal_dir
+            && let Ok(Err(fs::TryLockError::WouldBlock)) = File::open(path).map(|directory| directory.try_lock())
+        {
+            return Err(io::Error::other(format!("another member is running on --wal-dir {}", path.display())));
+        }
         let report = integrity::check(data_dir, wal_dir);
         Ok(Stopped { report, data_dir: data_dir.into(), wal_dir: wal_dir.map(Into::into), log: OnceCell::new(), _lock })
     }

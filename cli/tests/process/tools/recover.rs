@@ -60,8 +60,16 @@ async fn a_cluster_continues_from_its_intact_survivor_and_the_damaged_one_rejoin
 
     survivor.add("--force-new-cluster");
     survivor.start().await;
+    let foreign = format!("member repair --data-dir=d --wal-dir={}", survivor.path("w").display());
+    run(damaged, &foreign, 1, "another member is running on --wal-dir").await;
     run(damaged, &format!("{repair} --no-wait"), 0, "moved the old files").await;
+    run(damaged, "member repair --data-dir=d", 1, "needs --wal-dir").await;
     run(damaged, &format!("{repair} --no-wait"), 0, "start the member now").await;
+    damaged.start().await;
+    // The successor is damaged before its promotion.
+    damaged.kill().await;
+    shell(damaged, "rm -r d/member/state/CURRENT d/member.damaged-* w/log.damaged-*").await;
+    run(damaged, &format!("{repair} --no-wait"), 0, "to promote it").await;
     damaged.start().await;
     run(damaged, &repair, 0, "is a voting member").await;
     let client = damaged.client().with_credentials(Credentials::new("root", "secret"));

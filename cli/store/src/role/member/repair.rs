@@ -65,6 +65,7 @@ struct Journal {
     peer_urls: Vec<String>,
     is_learner: bool,
     endpoints: Vec<String>,
+    wal_dir: Option<PathBuf>,
 }
 
 impl Journal {
@@ -95,6 +96,11 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         return salvage::run(&stopped, &location, &args.salvage);
     }
     let journal = Journal::load(&location.data_dir).with_context(|| format!("cannot read {}", path.display()))?;
+    if let Some(begun) = journal.as_ref().and_then(|journal| journal.wal_dir.as_ref()) {
+        let is_same = args.wal_dir.as_ref().is_some_and(|given| given.canonicalize().ok() == begun.canonicalize().ok());
+        ensure!(is_same, "nothing was changed: the repair in {} needs --wal-dir {}", path.display(), begun.display());
+    }
+    let was_voter = journal.as_ref().is_some_and(|journal| !journal.is_learner);
     let stopped = match location.open() {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock && journal.is_some() => None,
         opened => Some(opened.context("nothing was changed")?),
@@ -119,7 +125,9 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         let Some(cluster) = find_peers(stopped, &mut connection).await? else {
             return salvage::run(stopped, &location, &args.salvage);
         };
-        (identify(args, stopped, &cluster).context("nothing was changed")?, cluster)
+        let mut journal = identify(args, stopped, &cluster).context("nothing was changed")?;
+        journal.is_learner &= !was_voter;
+        (journal, cluster)
     };
     replace_member(args, &location, stopped, &journal, (connection, cluster)).await
 }
@@ -186,6 +194,7 @@ fn identify(args: &Args, stopped: &Stopped, cluster: &Survey) -> Result<Journal>
             .context("the cluster does not list this member; if it has been removed, set --peer-urls")?,
         is_learner: own.is_some_and(|it| it.3),
         endpoints: cluster.members.iter().filter_map(|it| it.healthy_url().cloned()).collect(),
+        wal_dir: args.wal_dir.as_ref().map(std::path::absolute).transpose()?,
     })
 }
 

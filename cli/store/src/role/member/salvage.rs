@@ -76,7 +76,9 @@ fn restore_commands(stopped: &Stopped, location: &Location, saved: &Salvaged, fi
     let is_whole = saved.losses.is_empty() && members.len() == 1;
     let bump = if is_whole { "" } else { " --bump-revision 1000000000 --mark-compacted" };
     let directories = location.wal_dir.iter().chain([&location.data_dir]).filter(|it| it.exists());
-    let moves = directories.map(|it| format!("mv {0} {0}.damaged-{now}", quoted(it.components().as_path().display())));
+    let directories: Vec<_> = directories.map(|it| quoted(it.components().as_path().display())).collect();
+    let moves = directories.iter().map(|it| format!("mv {it} {it}.damaged-{now}"));
+    let owners = directories.iter().map(|it| format!("chown -R --reference {it}.damaged-{now} {it}"));
     let restore = format!(
         "{} snapshot restore {file} {} --name {} --initial-advertise-peer-urls {} --initial-cluster {} \
          --initial-cluster-token salvaged-{now}{bump}",
@@ -86,5 +88,5 @@ fn restore_commands(stopped: &Stopped, location: &Location, saved: &Salvaged, fi
         quoted(urls.join(",")),
         quoted(cluster.join(",")),
     );
-    moves.chain([restore]).collect()
+    moves.chain([restore]).chain(owners).collect()
 }
