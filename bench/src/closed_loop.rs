@@ -154,9 +154,12 @@ pub(crate) async fn drive<C: Client>(target: &Running, clients: Vec<C>, window: 
         tasks.spawn_boxed(one(client, from, until));
     }
     sleep_until(from).await;
+    let early = (Instant::now(), target.cpu_seconds()?);
     // Syncs belong to a little more than the window, so that the page is not made within it.
     let (syncs, cpu) = (target.syncs().await, target.cpu_seconds()?);
     let counting = Instant::now();
+    // On a busy machine the page can take the whole window, and leave no CPU time to measure after it.
+    let (cpu_from, cpu) = if counting > from + window.length / 2 { early } else { (counting, cpu) };
     let mut counted = Counted::default();
     while let Some(done) = tasks.join_next().await {
         counted.add(done.expect("a client does not panic"));
@@ -164,9 +167,9 @@ pub(crate) async fn drive<C: Client>(target: &Running, clients: Vec<C>, window: 
     let cpu_seconds = target.cpu_seconds()?.zip(cpu).map(|(after, before)| after - before);
     let seconds = from.elapsed().as_secs_f64();
     // What it cost before it was read is a part of the window; it is stretched to the whole.
-    let stretch = seconds / counting.elapsed().as_secs_f64().max(f64::MIN_POSITIVE);
+    let [stretch, cpu_stretch] = [counting, cpu_from].map(|at| seconds / at.elapsed().as_secs_f64().max(1e-9));
     let syncs = target.syncs().await.zip(syncs).map(|(after, before)| (after - before) * stretch);
-    Ok(Seen { counted, seconds, cpu_seconds: cpu_seconds.map(|cpu| cpu * stretch), syncs })
+    Ok(Seen { counted, seconds, cpu_seconds: cpu_seconds.map(|cpu| cpu * cpu_stretch), syncs })
 }
 
 async fn one(mut client: impl Client, from: Instant, until: Instant) -> Counted {
