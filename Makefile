@@ -73,7 +73,7 @@ compat: ## check every library's public API against the releases, with cargo-sem
 
 store: ## bin/etcd: the store and its commands, without Kubernetes (release profile)
 	@$(call prepare,store,release,20)
-	FAIRLEAD_COMMIT=$$(scripts/commit.sh) cargo build --release --locked --package fairlead-store-cli --bin etcd
+	FAIRLEAD_COMMIT=$$(scripts/commit.sh) cargo build --release --config profile.release.lto=false --locked --package fairlead-store-cli --bin etcd
 	mkdir -p bin
 	# `make build` leaves a link to bin/fairlead here.
 	rm -f bin/etcd
