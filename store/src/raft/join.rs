@@ -19,7 +19,8 @@ const RETRY: Duration = Duration::from_millis(200);
 
 /// What an operator does about a member whose data is lost.
 pub(crate) const REPLACE_ADVICE: &str = "run `etcdctl member remove` for it and `etcdctl member add`, then start it on an \
-    empty data directory with the --initial-cluster that is printed and --initial-cluster-state=existing";
+    empty data directory with the --initial-cluster that is printed and --initial-cluster-state=existing. \
+    `fairlead member repair --force` does all that; without a quorum, run `fairlead member recover`";
 
 /// The ids that the cluster has for this member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

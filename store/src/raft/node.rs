@@ -89,6 +89,12 @@ impl Node {
         &self.parts.incarnations
     }
 
+    /// The incarnations that `members` have published, and this member's own.
+    pub(crate) fn incarnations_of(&self, members: &[u64]) -> std::collections::BTreeMap<u64, u64> {
+        let published = members.iter().filter_map(|id| Some((*id, self.incarnations().of(*id)?)));
+        published.chain([(self.identity().member, self.identity().incarnation)]).collect()
+    }
+
     pub(super) fn peers(&self) -> &Peers {
         &self.parts.peers
     }

@@ -3,6 +3,8 @@
 //! A running member serves it as JSON without a login, which would need a quorum. `Maintenance.Status` has only the commit index,
 //! and that lags behind the writes that a follower has acknowledged.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 /// The page of the client port that has a member's [`Position`].
@@ -26,4 +28,22 @@ pub struct Position {
     pub voters: Vec<u64>,
     /// Whether it has just confirmed that its cluster has a quorum.
     pub has_quorum: bool,
+    /// The random number of each member's data directory as far as this member knows it, and that of its own.
+    #[serde(default)]
+    pub incarnations: BTreeMap<u64, u64>,
+}
+
+impl Position {
+    /// Whether its log has more than the first entry, which a founder on an empty disk writes by itself.
+    #[must_use]
+    pub fn has_data(&self) -> bool {
+        (self.term, self.index) > (0, 1)
+    }
+
+    /// Whether it knows `other` by another data directory than the one that `other` has now.
+    #[must_use]
+    pub fn knows_other_disk_of(&self, other: &Position) -> bool {
+        let [known, own] = [self, other].map(|it| it.incarnations.get(&other.member));
+        self.has_data() && known.zip(own).is_some_and(|(known, own)| known != own)
+    }
 }

@@ -36,6 +36,7 @@ pub struct Stopped {
 struct Roster {
     seats: (Option<(u64, u64)>, Seats),
     published: BTreeMap<u64, pb::Member>,
+    incarnations: BTreeMap<u64, u64>,
 }
 
 impl Stopped {
@@ -67,6 +68,12 @@ impl Stopped {
         self.log.get_or_init(|| Remains::read(&RealDisk::read_only(), &directory))
     }
 
+    /// Whether any of its log is readable.
+    #[must_use]
+    pub fn has_log(&self) -> bool {
+        self.log().last.is_some()
+    }
+
     /// The current generation of the state; all of them if `state/CURRENT` names none that exists.
     pub(super) fn generations(&self) -> io::Result<Vec<PathBuf>> {
         if let Some(current) = self.report.generation.as_ref().filter(|current| current.is_dir()) {
@@ -79,6 +86,10 @@ impl Stopped {
     /// The newest readable list of the cluster's members. Empty if there is none.
     #[must_use]
     pub fn members(&self) -> Vec<pb::Member> {
+        self.roster().members()
+    }
+
+    fn roster(&self) -> Roster {
         let (mut roster, mut reader) = (Roster::default(), LogReader::default());
         // The report has the damage that is skipped here.
         for generation in self.generations().unwrap_or_default() {
@@ -89,7 +100,8 @@ impl Stopped {
                 Ok(Content::Membership(seats, _)) => roster.offer(Some((entry.id.term, entry.id.index)), seats),
                 Ok(Content::Commands(commands)) => {
                     for logged in reader.read(entry.id.index, commands).unwrap_or_default() {
-                        if let Logged::Permitted(Command::MemberPublish { member, .. }) = logged {
+                        if let Logged::Permitted(Command::MemberPublish { member, incarnation }) = logged {
+                            roster.incarnations.entry(member.id).or_insert(incarnation);
                             roster.published.insert(member.id, member);
                         }
                     }
@@ -97,17 +109,15 @@ impl Stopped {
                 Ok(Content::Blank) | Err(_) => {}
             }
         }
-        let members = roster.seats.1.into_iter().map(|(id, seat)| {
-            let published = roster.published.remove(&id).unwrap_or_default();
-            pb::Member { id, peer_ur_ls: seat.peer_urls, is_learner: seat.learner, ..published }
-        });
-        members.collect()
+        roster
     }
 
     /// `None` without a readable IDENTITY file.
     #[must_use]
     pub fn position(&self) -> Option<Position> {
-        let (identity, members) = (self.report.identity.as_ref()?, self.members());
+        let (identity, mut roster) = (self.report.identity.as_ref()?, self.roster());
+        let members = roster.members();
+        roster.incarnations.insert(identity.member, identity.incarnation);
         let last = self.report.log.as_ref().map_or_else(|| self.log().last, |log| log.last).max(self.report.applied);
         let own = members.iter().find(|it| it.id == identity.member && !it.name.is_empty());
         Some(Position {
@@ -118,11 +128,20 @@ impl Stopped {
             index: after(last),
             voters: members.iter().filter(|it| !it.is_learner).map(|it| it.id).collect(),
             has_quorum: false,
+            incarnations: roster.incarnations,
         })
     }
 }
 
 impl Roster {
+    fn members(&self) -> Vec<pb::Member> {
+        let members = self.seats.1.iter().map(|(&id, seat)| {
+            let published = self.published.get(&id).cloned().unwrap_or_default();
+            pb::Member { id, peer_ur_ls: seat.peer_urls.clone(), is_learner: seat.learner, ..published }
+        });
+        members.collect()
+    }
+
     fn offer(&mut self, log_id: Option<(u64, u64)>, seats: Seats) {
         if log_id >= self.seats.0 {
             self.seats = (log_id, seats);
@@ -135,6 +154,10 @@ impl Roster {
             if key == meta::MEMBERSHIP {
                 let stored = wire::decode_stored_membership(Bytes::copy_from_slice(value)).map_err(failed)?;
                 self.offer(wire::membership_log_id(&stored), wire::seats(stored.membership()));
+            } else if let (Some(id), Ok(incarnation)) = (key.last_chunk(), value.try_into())
+                && meta::incarnation_key(u64::from_be_bytes(*id)) == key
+            {
+                self.incarnations.insert(u64::from_be_bytes(*id), u64::from_be_bytes(incarnation));
             }
             Ok(())
         })?;

@@ -49,6 +49,7 @@ async fn a_cluster_continues_from_its_intact_survivor_and_the_damaged_one_rejoin
     shell(damaged, "rm d/member/state/CURRENT").await;
     let repair = format!("member repair {DIRECTORIES} --user=root:secret");
     run(damaged, "member repair --data-dir=d", 1, "set --wal-dir").await;
+    run(damaged, "member repair --data-dir=d --wal-dir=typo", 1, "set --wal-dir").await;
     run(damaged, &repair, 1, "none of this member's peers responds").await;
     let stopped = run(survivor, &format!("member recover {DIRECTORIES} --json"), 0, "m0").await;
     std::fs::write(damaged.path("m0.json"), &stopped).unwrap();
@@ -76,4 +77,55 @@ async fn a_cluster_continues_from_its_intact_survivor_and_the_damaged_one_rejoin
     assert_eq!(client.range(kv::key("key")).await.unwrap().count, 1);
     let kept = shell(damaged, "test ! -e d/repair.json; ls d/member.damaged-*/IDENTITY w/log.damaged-*/*.log").await;
     assert_eq!(kept.lines().count(), 2, "{kept}");
+}
+
+#[tokio::test]
+async fn members_that_began_anew_on_empty_disks_are_no_survivors_and_can_be_repaired() {
+    let mut nodes = cluster::<3>();
+    for node in &mut nodes {
+        node.add("--data-dir=d --log-segment-bytes=1MiB");
+        node.spawn().await;
+    }
+    for node in &nodes {
+        assert!(node.logs(&[READY]).await);
+    }
+    let [survivor, first, second] = &mut nodes;
+    let endpoint = format!("--endpoints={}", url(survivor.client_port));
+    etcdctl(&format!("{endpoint} put key value")).await;
+    for node in [&mut *survivor, first, second] {
+        node.kill().await;
+    }
+    shell(first, "rm -r d").await;
+    shell(second, "rm -r d").await;
+    second.spawn().await;
+    let alone = format!("member recover --endpoints={} --command-timeout=50s", url(second.client_port));
+    run(second, &alone, 0, "No survivor is intact").await;
+    second.kill().await;
+    shell(second, "cp -a d blank").await;
+    first.spawn().await;
+    second.spawn().await;
+    etcdctl(&format!("--endpoints={} put later value", url(first.client_port))).await;
+    run(survivor, "member recover --data-dir=d", 0, "Continue from m0").await;
+    run(survivor, "member repair --data-dir=d --force", 1, "lacks its data").await;
+    first.kill().await;
+    second.kill().await;
+    let [one, two] = [&first, &second].map(|node| node.path("d").display().to_string());
+    run(survivor, &format!("member recover --data-dir=d --data-dir={one} --data-dir={two}"), 0, "Continue from m0")
+        .await;
+
+    survivor.add("--force-new-cluster");
+    survivor.start().await;
+    let repair = format!("member repair --data-dir=d --force {endpoint}");
+    for node in [&mut *first, second] {
+        run(node, &format!("{repair} --no-wait"), 0, "moved the old files").await;
+        node.start().await;
+        run(node, &repair, 0, "is a voting member").await;
+    }
+    // A start on an empty disk gives the id of a member that has now been removed.
+    second.kill().await;
+    shell(second, "rm -r d; mv blank d").await;
+    run(second, &format!("{repair} --no-wait"), 0, "moved the old files").await;
+    second.start().await;
+    run(second, &repair, 0, "is a voting member").await;
+    assert_eq!(second.client().range(kv::key("key")).await.unwrap().count, 1);
 }

@@ -77,7 +77,7 @@ fn stopped(location: &Location) -> Result<(Survivor, Vec<String>)> {
     Ok((Survivor { position, url: None, directory_flags: Some(location.flags()), damage }, peers))
 }
 
-async fn running(url: &str, connection: &Connection) -> Result<Survivor> {
+pub(super) async fn running(url: &str, connection: &Connection) -> Result<Survivor> {
     let body = sampling::get(&Url::parse(url.trim_end_matches('/'))?, POSITION_PATH, connection).await?;
     let position = serde_json::from_slice(&body);
     let position = position.ok().context("it RUNS, but is etcd or an older release; stop it and use --data-dir")?;

@@ -17,12 +17,13 @@ use super::etcdctl::{Flags, time_limit};
 use super::location::Location;
 use super::plan::{self, Plan};
 use super::replace::{self, Goal};
-use super::salvage;
 use super::survey::{Survey, label, survey};
+use super::{recover, salvage};
 use crate::etcd_flags::Connection;
 use crate::program;
 
 const JOURNAL: &str = "repair.json";
+const GIVE_UP: &str = "To give up this directory's data, move its contents away and repair with --name";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -125,6 +126,7 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         let Some(cluster) = find_peers(stopped, &mut connection).await? else {
             return salvage::run(stopped, &location, &args.salvage);
         };
+        check_history(stopped, &cluster, &connection).await?;
         let mut journal = identify(args, stopped, &cluster).context("nothing was changed")?;
         journal.is_learner &= !was_voter;
         (journal, cluster)
@@ -142,8 +144,12 @@ fn check_damage(stopped: &Stopped, location: &Location, is_forced: bool) -> Resu
             is_forced || problem.kind != Kind::Unreadable,
             "nothing was changed: check the permissions and the mount; if the disk is failing, add --force"
         );
-        let has_other_wal_dir = problem.path == location.data_dir.join("member/log") && !problem.path.exists();
-        ensure!(is_forced || !has_other_wal_dir, "nothing was changed: set --wal-dir; if the log is lost, add --force");
+        let log = location.wal_dir.clone().unwrap_or_else(|| location.data_dir.join("member/log"));
+        let has_other_wal_dir = problem.path == log && !log.exists();
+        ensure!(
+            is_forced || !has_other_wal_dir,
+            "nothing was changed: set --wal-dir to the member's log; if that is lost, add --force"
+        );
     }
     Ok(is_forced || !report.problems.is_empty() || report.identity.is_none())
 }
@@ -174,17 +180,39 @@ async fn find_peers(stopped: &Stopped, connection: &mut Connection) -> Result<Op
     Ok(None)
 }
 
+/// Fails if the peers began anew on empty disks: the directory may then be the only copy of the data.
+async fn check_history(stopped: &Stopped, cluster: &Survey, connection: &Connection) -> Result<()> {
+    let Some(own) = stopped.position() else { return Ok(()) };
+    for url in cluster.members.iter().filter_map(|it| it.healthy_url()) {
+        match recover::running(url, connection).await {
+            Ok(peer) => ensure!(
+                !own.knows_other_disk_of(&peer.position),
+                "nothing was changed: the member at {url} has another disk than this one knows, and lacks its data. \
+                 Run `{} member recover`. {GIVE_UP}",
+                program::name()
+            ),
+            Err(_) => eprintln!("{url} does not report its position, so its history is not compared"),
+        }
+    }
+    Ok(())
+}
+
 /// Finds out which member the directory belongs to.
 fn identify(args: &Args, stopped: &Stopped, cluster: &Survey) -> Result<Journal> {
     let (identity, remembered) = (stopped.report.identity.as_ref(), stopped.members());
-    ensure!(identity.is_some() || args.name.is_some(), "set --name, because the member's IDENTITY file is lost");
-    let is_own = |id: u64, name: &String| identity.map_or(Some(name) == args.name.as_ref(), |own| own.member == id);
+    let own_name = args.name.as_ref().or(identity.map(|it| &it.name));
+    ensure!(own_name.is_some(), "set --name, because the member's IDENTITY file is lost");
+    // A start on an empty disk derives the ids from its flags, which an earlier repair or restore has outdated.
+    let is_blank = stopped.report.problems.is_empty() && stopped.position().is_some_and(|it| !it.has_data());
+    let is_listed = |id| cluster.members.iter().any(|it| it.member.id == id);
+    let identity = identity.filter(|own| !is_blank || (own.cluster == cluster.cluster_id && is_listed(own.member)));
+    let is_own = |id: u64, name: &String| identity.map_or(Some(name) == own_name, |own| own.member == id);
     let listed = cluster.members.iter().map(|it| &it.member).map(|it| (it.id, &it.name, &it.peer_ur_ls, it.is_learner));
     let remembered = remembered.iter().map(|it| (it.id, &it.name, &it.peer_ur_ls, it.is_learner));
     ensure!(listed.clone().filter(|it| is_own(it.0, it.1)).count() <= 1, "several members have this name");
     let own = listed.chain(remembered).find(|it| is_own(it.0, it.1));
     let given = args.peer_urls.as_deref().map(replace::peer_urls).transpose()?;
-    let names = [args.name.as_ref(), own.map(|it| it.1), identity.map(|it| &it.name)];
+    let names = [args.name.as_ref(), own.map(|it| it.1), own_name];
     Ok(Journal {
         cluster: identity.map_or(cluster.cluster_id, |it| it.cluster),
         old: identity.map(|it| it.member).or(own.map(|it| it.0)).unwrap_or_default(),
@@ -194,14 +222,17 @@ fn identify(args: &Args, stopped: &Stopped, cluster: &Survey) -> Result<Journal>
             .context("the cluster does not list this member; if it has been removed, set --peer-urls")?,
         is_learner: own.is_some_and(|it| it.3),
         endpoints: cluster.members.iter().filter_map(|it| it.healthy_url().cloned()).collect(),
-        wal_dir: args.wal_dir.as_ref().map(std::path::absolute).transpose()?,
+        wal_dir: args.wal_dir.as_ref().filter(|_| stopped.has_log()).map(std::path::absolute).transpose()?,
     })
 }
 
 /// The member to remove, if it is still listed.
 fn check_cluster(journal: &Journal, cluster: &Survey, learners_max: usize) -> Result<Option<u64>> {
     let (ours, theirs) = (journal.cluster, cluster.cluster_id);
-    ensure!(ours == theirs, "the directory belongs to cluster {ours:x}, and the endpoints to cluster {theirs:x}");
+    ensure!(
+        ours == theirs,
+        "the directory belongs to cluster {ours:x}, and the endpoints to cluster {theirs:x}. {GIVE_UP}"
+    );
     let Plan::Remove(old) =
         plan::plan(&cluster.members, &format!("{:016x}", journal.old), &journal.name, &journal.peer_urls)?
     else {
@@ -230,7 +261,8 @@ async fn replace_member(
     let mut stopped =
         stopped.filter(|it| it.report.identity.as_ref().zip(successor).is_none_or(|(own, new)| own.member != new.id));
     if let Some(started) = successor.filter(|it| stopped.is_some() && !(it.is_learner && it.name.is_empty())) {
-        let advice = if path.exists() { format!("; to start over, remove {}", path.display()) } else { String::new() };
+        let advice =
+            if path.exists() { format!("; to start over, remove {}", path.display()) } else { format!(". {GIVE_UP}") };
         bail!("nothing was changed: member {} has taken this member's place{advice}", label(started));
     }
     journal

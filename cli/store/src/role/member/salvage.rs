@@ -75,7 +75,9 @@ fn restore_commands(stopped: &Stopped, location: &Location, saved: &Salvaged, fi
     // Clients must not keep what they have seen of lost writes.
     let is_whole = saved.losses.is_empty() && members.len() == 1;
     let bump = if is_whole { "" } else { " --bump-revision 1000000000 --mark-compacted" };
-    let directories = location.wal_dir.iter().chain([&location.data_dir]).filter(|it| it.exists());
+    let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let separate_log = location.wal_dir.iter().filter(|it| !real(it).starts_with(real(&location.data_dir)));
+    let directories = separate_log.chain([&location.data_dir]).filter(|it| it.exists());
     let directories: Vec<_> = directories.map(|it| quoted(it.components().as_path().display())).collect();
     let moves = directories.iter().map(|it| format!("mv {it} {it}.damaged-{now}"));
     let owners = directories.iter().map(|it| format!("chown -R --reference {it}.damaged-{now} {it}"));

@@ -46,14 +46,42 @@ impl Survivor {
 }
 
 pub(super) fn advise(mut survivors: Vec<Survivor>) -> Result<String> {
+    let emptied = take_emptied(&mut survivors)?;
     survivors.sort_by_key(|it| (Reverse(it.reach()), it.damage.is_some(), it.position.member));
     let first = survivors.first().context("no survivor found")?;
     for other in &survivors {
         let is_same = other.position.cluster == first.position.cluster;
         ensure!(is_same, "{} and {} belong to different clusters; leave one out", first.label(), other.label());
     }
-    let rows = survivors.iter().map(Survivor::row).chain([String::new()]);
+    let rows = survivors.iter().map(Survivor::row).chain(emptied).chain([String::new()]);
     Ok(rows.chain(steps(&survivors, first)).collect::<Vec<_>>().join("\n"))
+}
+
+/// Removes the members that began anew on empty disks, and describes them. Together they can even have a quorum.
+fn take_emptied(survivors: &mut Vec<Survivor>) -> Result<Vec<String>> {
+    let (mut emptied, mut rows) = (Vec::new(), Vec::new());
+    for it in survivors.iter() {
+        let Some(witness) = survivors.iter().find(|other| other.position.knows_other_disk_of(&it.position)) else {
+            continue;
+        };
+        let (own, other) = (it.row(), witness.label());
+        ensure!(
+            !it.position.knows_other_disk_of(&witness.position),
+            "these have the same ids but different data; stop the wrong one and leave it out:\n{own}\n{}",
+            witness.row()
+        );
+        rows.push(format!("{own}\n     NOT COUNTED: its disk was emptied, so it lacks the data of {other}."));
+        if it.position.has_data() {
+            rows.push(format!(
+                "     To keep what was written to it since, stop it and run\n{}",
+                it.repair("--salvage")
+            ));
+        }
+        rows.push(format!("     Once the cluster serves, stop it and run\n{}", it.repair("--force --endpoints URL")));
+        emptied.push(it.position.clone());
+    }
+    survivors.retain(|it| !emptied.contains(&it.position));
+    Ok(rows)
 }
 
 fn steps(survivors: &[Survivor], first: &Survivor) -> Vec<String> {
@@ -64,9 +92,7 @@ fn steps(survivors: &[Survivor], first: &Survivor) -> Vec<String> {
             serving.label()
         )];
     }
-    // A founder that starts on an empty disk writes entry 1 of term 0 by itself.
-    let has_data = |it: &Survivor| (it.position.term, it.position.index) > (0, 1);
-    let intact: Vec<_> = survivors.iter().filter(|it| it.damage.is_none() && has_data(it)).collect();
+    let intact: Vec<_> = survivors.iter().filter(|it| it.damage.is_none() && it.position.has_data()).collect();
     let Some(best) = intact.first() else {
         let advice = "No survivor is intact. Salvage each, and restore the backup that has lost the least:";
         return [advice.to_owned()].into_iter().chain(survivors.iter().map(|it| it.repair("--salvage"))).collect();
