@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 
 use crate::digest::Digest;
+use crate::entries::for_each_entry;
 use crate::error::{Context, Result, failed};
 use crate::manifest::{self, Descriptor, Image, MAX_DOCUMENT, MAX_NESTING, Manifest, nullable};
 use crate::reference::Reference;
@@ -41,16 +42,15 @@ impl Archive {
             file = plain;
         }
         let (mut members, mut links) = (HashMap::new(), HashMap::new());
-        stream::for_each_entry(&mut BufReader::with_capacity(64 << 10, &file), |entry| {
-            let name = confine(&entry.path()?)?;
-            let kind = entry.header().entry_type();
+        for_each_entry(&mut BufReader::with_capacity(64 << 10, &file), |entry, _| {
+            let (name, kind) = (confine(&entry.path)?, entry.kind);
             if members.len() + links.len() >= MAX_MEMBERS {
                 return Err(io::Error::other(format!("more than {MAX_MEMBERS} files")));
-            } else if kind.is_file() {
-                members.insert(name, (entry.raw_file_position(), entry.size()));
-            } else if let Some(target) = entry.link_name()? {
+            } else if kind.is_file() && entry.sparse.is_none() {
+                members.insert(name, (entry.position, entry.size));
+            } else if kind.is_symlink() || kind.is_hard_link() {
                 let base = name.parent().filter(|_| kind.is_symlink()).unwrap_or(Path::new(""));
-                links.insert(name.clone(), confine(&base.join(target))?);
+                links.insert(name.clone(), confine(&base.join(&entry.link))?);
             }
             Ok(())
         })?;

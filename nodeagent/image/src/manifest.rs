@@ -130,7 +130,7 @@ pub struct Image {
     pub digests: Vec<String>,
     /// The size of its layers as they were transferred.
     pub size: u64,
-    /// Whether it came from an archive, so that it could not be pulled again.
+    /// Whether it came from an archive, so that it could not be pulled again. It ends when another image takes its last tag.
     pub imported: bool,
     /// The diff IDs of its layers, lowest first.
     pub layers: Vec<Digest>,

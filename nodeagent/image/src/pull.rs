@@ -1,7 +1,7 @@
 //! Pulls images from registries.
 //!
 //! Every pull resolves the name with its own credentials. Concurrent pulls share the download of each layer, which is unpacked
-//! as it arrives.
+//! as it arrives. When a download fails, the complete layers are kept for the next attempt.
 
 use std::io::{self, Read};
 use std::net::IpAddr;
@@ -12,8 +12,9 @@ use fairlead_task::spawn_blocking;
 use futures::{StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
 
+use crate::blob::Blob;
 use crate::digest::Digest;
-use crate::error::{Context, Result, failed};
+use crate::error::{Context, Error, Result, failed};
 use crate::manifest::{self, Descriptor, Image, MAX_DOCUMENT, MAX_NESTING, Manifest};
 use crate::reference::{Reference, Version};
 use crate::registry::{Credentials, Repository};
@@ -43,12 +44,20 @@ impl Repository {
     }
 
     async fn config(&self, config: &Descriptor) -> Result<Vec<u8>> {
-        let chunks: Vec<Bytes> =
-            self.blob(config, MAX_DOCUMENT).await?.try_collect().await.context("failed to fetch the configuration")?;
-        let bytes = chunks.concat();
+        let (mut blob, mut bytes) = (Blob::open(self, config, MAX_DOCUMENT).await?, Vec::new());
+        while let Some(chunk) = blob.chunk().await.context("failed to fetch the configuration")? {
+            bytes.extend_from_slice(&chunk);
+        }
         config.digest.verify(&Digest::of(&bytes), "configuration digest")?;
         Ok(bytes)
     }
+}
+
+/// Why a layer was not added.
+enum Failure {
+    Download(Error),
+    /// The layer is invalid or the disk is full, so the other layers are not worth their space.
+    Unpack(Error),
 }
 
 /// Lets a blocking thread read what a task downloads.
@@ -89,10 +98,17 @@ impl Store {
         let sizes: Vec<u64> = layers.iter().map(|layer| layer.size).collect();
         let image = Image::parse(&repository.config(&config).await?, &sizes)?;
         let lease = self.lease(&image.layers);
+        // Now, because the pull may be cancelled.
+        self.keep_unfinished(&image.id, &lease);
         let downloads: Vec<_> = (0..layers.len())
             .map(|i| self.pull_layer(&repository, &layers[i], &image.layers[i], lease.0[i].clone()))
             .collect();
-        futures::stream::iter(downloads).buffer_unordered(LAYERS_AT_ONCE).try_collect::<()>().await?;
+        let result = futures::stream::iter(downloads).buffer_unordered(LAYERS_AT_ONCE).try_collect::<()>().await;
+        match result {
+            Err(Failure::Download(_)) => self.keep_unfinished(&image.id, &lease),
+            _ => self.forget_unfinished(&image.id),
+        }
+        result.map_err(|(Failure::Download(error) | Failure::Unpack(error))| error)?;
         let store = self.clone();
         let record = spawn_blocking(move || {
             let _lease = lease;
@@ -107,13 +123,14 @@ impl Store {
         blob: &Descriptor,
         diff_id: &Digest,
         lock: Arc<LayerLock>,
-    ) -> Result<()> {
+    ) -> std::result::Result<(), Failure> {
         let guard = lock.lock_owned().await;
         if self.layer_path(diff_id).is_dir() {
             return Ok(());
         }
-        let _permit = self.0.downloads.acquire().await.context("failed to start the download")?;
-        let mut stream = repository.blob(blob, MAX_UNPACKED).await?;
+        let _permit =
+            self.0.downloads.acquire().await.context("failed to start the download").map_err(Failure::Download)?;
+        let mut source = Blob::open(repository, blob, MAX_UNPACKED).await.map_err(Failure::Download)?;
         let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
         let (store, digest, diff_id) = (self.clone(), blob.digest.clone(), diff_id.clone());
         let unpacking = spawn_blocking(move || {
@@ -121,13 +138,17 @@ impl Store {
             let _guard = guard;
             store.add_layer(Download { chunks, current: Bytes::new() }, Some(&digest), &diff_id)
         });
-        while let Some(chunk) = stream.next().await {
-            let is_last = chunk.is_err();
-            if sender.send(chunk).await.is_err() || is_last {
+        let mut failure: fn(Error) -> Failure = Failure::Unpack;
+        while let Some(chunk) = source.chunk().await.transpose() {
+            let has_failed = chunk.is_err();
+            if sender.send(chunk.map_err(io::Error::other)).await.is_err() {
+                break;
+            } else if has_failed {
+                failure = Failure::Download;
                 break;
             }
         }
         drop(sender);
-        unpacking.await.context("failed to extract a layer")?
+        unpacking.await.context("failed to extract a layer").and_then(|result| result).map_err(failure)
     }
 }

@@ -3,21 +3,18 @@
 //! No response is read beyond a limit: not a manifest, a token or an error.
 
 use std::collections::HashMap;
-use std::io;
 use std::time::Duration;
 
-use bytes::Bytes;
 use fairlead_task::spawn_blocking;
-use futures::{Stream, StreamExt};
-use reqwest::header::{ACCEPT, WWW_AUTHENTICATE};
-use reqwest::{Client, RequestBuilder, Response, StatusCode};
+use reqwest::header::{ACCEPT, RANGE, RETRY_AFTER, WWW_AUTHENTICATE};
+use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
 use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use crate::digest::Digest;
 use crate::error::{Context, Error, Result, failed};
-use crate::manifest::{self, Descriptor, MAX_DOCUMENT};
+use crate::manifest::{self, MAX_DOCUMENT};
 use crate::reference::{Reference, Version};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -25,6 +22,13 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The largest response with a token or an error.
 const MAX_MESSAGE: u64 = 256 << 10;
+/// How often a request is repeated for a registry that is busy or drops the connection. The delay doubles each time.
+const MAX_RETRIES: u32 = 4;
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// A longer `Retry-After` is left to the pod's back-off.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
+/// How many challenges one request may meet, over all the servers that it is redirected to.
+const MAX_CHALLENGES: usize = 6;
 const MEDIA_TYPES: &[&str] = &[
     manifest::OCI_INDEX,
     manifest::OCI_MANIFEST,
@@ -56,9 +60,36 @@ impl Credentials {
 }
 
 /// The HTTP client's own message leaves out the cause, such as a refused connection.
-fn request_error(error: reqwest::Error) -> Error {
+pub(crate) fn request_error(error: reqwest::Error) -> Error {
     let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source());
     Error::Failed(causes.map(ToString::to_string).collect::<Vec<_>>().join(": ").chars().take(1024).collect())
+}
+
+/// When to repeat a request, if its failure may pass.
+fn retry_delay(result: &reqwest::Result<Response>, retries: u32) -> Option<Duration> {
+    let requested = match result {
+        Ok(response) if matches!(response.status().as_u16(), 408 | 429 | 500 | 502..=504) => {
+            response.headers().get(RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse().ok())
+        }
+        Err(error) if error.is_request() && !error.is_connect() && !error.is_timeout() => None,
+        _ => return None,
+    };
+    let delay = Duration::from_secs(requested.unwrap_or(0)).max(RETRY_DELAY * (1 << retries));
+    (retries < MAX_RETRIES && delay <= MAX_RETRY_DELAY).then_some(delay)
+}
+
+async fn send(request: &(dyn Fn() -> RequestBuilder + Sync)) -> Result<Response> {
+    let mut retries = 0;
+    loop {
+        let result = request().send().await;
+        let Some(delay) = retry_delay(&result, retries) else { return result.map_err(request_error) };
+        tokio::time::sleep(delay).await;
+        retries += 1;
+    }
+}
+
+fn origin(url: &Url) -> String {
+    url.origin().ascii_serialization()
 }
 
 async fn read_body(mut response: Response, what: &str, limit: u64) -> Result<Vec<u8>> {
@@ -77,7 +108,7 @@ async fn read_body(mut response: Response, what: &str, limit: u64) -> Result<Vec
 
 async fn require_success(response: Response) -> Result<Response> {
     let status = response.status();
-    if status == StatusCode::OK {
+    if status == StatusCode::OK || status == StatusCode::PARTIAL_CONTENT {
         return Ok(response);
     } else if status == StatusCode::NOT_FOUND {
         return Err(Error::NotFound("not found".into()));
@@ -110,67 +141,97 @@ pub(crate) struct Repository {
     base: String,
     name: String,
     credentials: Credentials,
-    /// What requests carry, once the registry has asked for it.
-    authorization: Mutex<Credentials>,
+    /// What requests carry once a server has asked for it, by origin.
+    authorizations: Mutex<HashMap<String, Credentials>>,
 }
 
 impl Repository {
-    /// Fetches the manifest that `reference` names over HTTPS, or with `allow_http` over HTTP if HTTPS gets no response.
+    /// Fetches the manifest that `reference` names. An insecure registry may have any certificate, or else use plain HTTP.
     pub(crate) async fn resolve(
         reference: &Reference,
         credentials: &Credentials,
-        allow_http: bool,
+        is_insecure: bool,
     ) -> Result<(Self, Vec<u8>)> {
         // The HTTP client panics without a default provider. An error means that there is one already.
         drop(rustls::crypto::ring::default_provider().install_default());
         let builder = Client::builder().connect_timeout(CONNECT_TIMEOUT).read_timeout(STALL_TIMEOUT);
+        let builder = builder.tls_danger_accept_invalid_certs(is_insecure);
         let client = spawn_blocking(move || builder.user_agent("fairlead").build());
         let client = client.await.context("failed to create the registry client")?.map_err(request_error)?;
         let host = if reference.registry == "docker.io" { "registry-1.docker.io" } else { &reference.registry };
         let probe = async || client.get(format!("https://{host}/v2/")).timeout(STALL_TIMEOUT).send().await;
-        let scheme = if allow_http && probe().await.is_err() { "http" } else { "https" };
+        let https_error = if is_insecure { probe().await.err().map(request_error) } else { None };
+        let scheme = if https_error.is_some() { "http" } else { "https" };
         let repository = Self {
             client,
             base: format!("{scheme}://{host}/v2/{}", reference.repository),
             name: reference.repository.clone(),
             credentials: credentials.clone(),
-            authorization: Mutex::default(),
+            authorizations: Mutex::default(),
         };
-        let manifest = repository.manifest(&reference.version).await?;
-        Ok((repository, manifest))
+        match (repository.manifest(&reference.version).await, https_error) {
+            // That is how a TLS port responds to plain HTTP.
+            (Err(error), Some(cause)) if error.to_string().contains("400 Bad Request") => {
+                failed(format!("over HTTPS: {cause}; over HTTP: {error}"))
+            }
+            (manifest, _) => Ok((repository, manifest?)),
+        }
     }
 
-    /// Answers a challenge once, so a token that has expired during a long pull is replaced.
-    async fn get(&self, kind: &str, name: &str) -> Result<Response> {
-        let url = reqwest::Url::parse(&format!("{}/{kind}/{name}", self.base)).context("invalid registry address")?;
-        let send = async |authorization: Credentials| {
-            let request = self.client.get(url.clone()).header(ACCEPT, MEDIA_TYPES.join(", "));
-            authorization.add_to(request).send().await.map_err(request_error)
-        };
-        let current = self.authorization.lock().await.clone();
-        let response = send(current).await?;
-        // A server that the registry redirects to gets no credentials, and cannot name where they go.
-        if response.status() != StatusCode::UNAUTHORIZED || response.url().origin() != url.origin() {
-            return require_success(response).await;
+    async fn request(&self, url: &Url, offset: u64) -> Result<Response> {
+        let authorization = self.authorizations.lock().await.get(&origin(url)).cloned().unwrap_or_default();
+        send(&|| {
+            let request = authorization.add_to(self.client.get(url.clone()).header(ACCEPT, MEDIA_TYPES.join(", ")));
+            if offset > 0 { request.header(RANGE, format!("bytes={offset}-")) } else { request }
+        })
+        .await
+    }
+
+    /// Answers each server's challenge once, so a token that has expired during a long pull is replaced.
+    pub(crate) async fn get(&self, kind: &str, name: &str, offset: u64) -> Result<Response> {
+        let mut url = Url::parse(&format!("{}/{kind}/{name}", self.base)).context("invalid registry address")?;
+        let (registry, mut answered) = (origin(&url), Vec::new());
+        let mut response = self.request(&url, offset).await?;
+        for _ in 0..MAX_CHALLENGES {
+            let server = origin(response.url());
+            if response.status() != StatusCode::UNAUTHORIZED || answered.contains(&server) {
+                break;
+            }
+            // A redirect carries no authorization, so one from an earlier request has not been tried yet.
+            if server == origin(&url) || !self.authorizations.lock().await.contains_key(&server) {
+                // A server that the registry redirects to gets no credentials, and cannot name where they go.
+                let credentials = if server == registry { &self.credentials } else { &Credentials::Anonymous };
+                let answer = self.answer(&response, credentials).await?;
+                self.authorizations.lock().await.insert(server.clone(), answer);
+                answered.push(server);
+            }
+            url = response.url().clone();
+            response = self.request(&url, offset).await?;
         }
+        require_success(response).await
+    }
+
+    async fn answer(&self, response: &Response, credentials: &Credentials) -> Result<Credentials> {
         let challenges = response.headers().get_all(WWW_AUTHENTICATE);
         let challenge = challenges.iter().find_map(|header| bearer_challenge(header.to_str().ok()?));
-        let answer = match (&self.credentials, challenge) {
-            (Credentials::Bearer(_), _) | (_, None) => self.credentials.clone(),
+        match (credentials, challenge) {
+            (Credentials::Bearer(_), _) | (_, None) => Ok(credentials.clone()),
             (_, Some(challenge)) => {
-                self.token(&challenge).await.map_err(|error| error.during("failed to authorize"))?
+                self.token(&challenge, credentials).await.map_err(|error| error.during("failed to authorize"))
             }
-        };
-        *self.authorization.lock().await = answer.clone();
-        require_success(send(answer).await?).await
+        }
     }
 
-    async fn token(&self, challenge: &HashMap<String, String>) -> Result<Credentials> {
+    async fn token(&self, challenge: &HashMap<String, String>, credentials: &Credentials) -> Result<Credentials> {
         let Some(realm) = challenge.get("realm") else { return failed("the registry's challenge has no realm") };
-        let mut query = vec![("scope", format!("repository:{}:pull", self.name))];
-        query.extend(challenge.get("service").map(|service| ("service", service.clone())));
-        let request = self.credentials.add_to(self.client.get(realm).query(&query));
-        let response = require_success(request.send().await.map_err(request_error)?).await?;
+        // A proxy may know the repository by another name. That comes first, for servers that read only one scope.
+        let own = format!("repository:{}:pull", self.name);
+        let named = challenge.get("scope").map_or("", String::as_str).split_whitespace();
+        let mut query: Vec<_> = named.filter(|scope| *scope != own).map(|scope| ("scope", scope)).collect();
+        query.push(("scope", &own));
+        query.extend(challenge.get("service").map(|service| ("service", service.as_str())));
+        let response = send(&|| credentials.add_to(self.client.get(realm).query(&query))).await?;
+        let response = require_success(response).await?;
         let body: Value = serde_json::from_slice(&read_body(response, "token", MAX_MESSAGE).await?)
             .context("invalid token response from the registry")?;
         match ["token", "access_token"].iter().find_map(|field| body[field].as_str().filter(|it| !it.is_empty())) {
@@ -184,33 +245,12 @@ impl Repository {
             Version::Tag(tag) => tag.as_str(),
             Version::Digest(digest) => digest.as_str(),
         };
-        let response = timeout(STALL_TIMEOUT, self.get("manifests", name)).await;
+        let response = timeout(STALL_TIMEOUT, self.get("manifests", name, 0)).await;
         let response = response.context("the registry did not send the manifest")??;
         let bytes = read_body(response, "manifest", MAX_DOCUMENT).await?;
         if let Version::Digest(digest) = version {
             digest.verify(&Digest::of(&bytes), "manifest digest")?;
         }
         Ok(bytes)
-    }
-
-    /// The chunks of a blob, ending in an error if there is more than its descriptor declares. The caller verifies the digest.
-    pub(crate) async fn blob(
-        &self,
-        blob: &Descriptor,
-        limit: u64,
-    ) -> Result<impl Stream<Item = io::Result<Bytes>> + Unpin + use<>> {
-        if blob.size > limit {
-            return failed(format!("blob {} is larger than {limit} bytes", blob.digest));
-        }
-        let response = self.get("blobs", blob.digest.as_str()).await;
-        let response = response.map_err(|error| error.during(format!("failed to fetch blob {}", blob.digest)))?;
-        let mut left = blob.size;
-        Ok(response.bytes_stream().boxed().map(move |chunk| {
-            let chunk = chunk.map_err(|error| io::Error::other(request_error(error)))?;
-            left = left
-                .checked_sub(chunk.len() as u64)
-                .ok_or_else(|| io::Error::other("the blob is larger than its manifest declares"))?;
-            Ok(chunk)
-        }))
     }
 }

@@ -1,13 +1,19 @@
 //! Tests of the registry client against mock servers on loopback.
 
+use std::io::{Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
 
+use rustls::pki_types::pem::PemObject;
+use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::reference::Version;
 use crate::registry::{Repository, bearer_challenge};
-use crate::{Credentials, Error};
+use crate::store::UNFINISHED_LIFETIME;
+use crate::store_test::{layer, store, stored};
+use crate::{Credentials, Digest, Error};
 
 /// A body that never ends.
 const ENDLESS: &str = "endless";
@@ -99,7 +105,7 @@ async fn a_server_that_the_registry_redirects_to_gets_no_credentials() {
     let (repository, manifest) = resolve(&address.await).await.unwrap();
     assert_eq!(manifest, b"manifest");
     let error = repository.manifest(&Version::Tag("2".into())).await.unwrap_err();
-    assert_eq!(error.to_string(), "unexpected status 401 Unauthorized");
+    assert_eq!(error.to_string(), "failed to authorize: unexpected status 401 Unauthorized");
 }
 
 #[test]
@@ -108,4 +114,119 @@ fn challenges_are_parsed() {
     let parameters = bearer_challenge(header).unwrap();
     assert_eq!((&*parameters["realm"], &*parameters["service"], parameters.len()), ("https://r.example/t?a=b", "s", 3));
     assert_eq!([r#"Basic realm="r""#, r#"Bearer realm="r"#, ""].map(bearer_challenge), [None, None, None]);
+}
+
+#[tokio::test]
+async fn a_redirected_challenge_gets_an_anonymous_token_for_the_scope_that_it_names() {
+    let issued = Arc::new(AtomicUsize::new(0));
+    let count = issued.clone();
+    let real = serve(move |own, request| match request {
+        _ if request.contains("Basic") => ok("got the credentials"),
+        _ if request.starts_with("GET /token?scope=repository%3Areal%3Apull&scope=repository%3Aapp%3Apull&") => {
+            count.fetch_add(1, Ordering::SeqCst);
+            ok(r#"{"token": "t"}"#)
+        }
+        _ if request.contains("Bearer t") => ok("manifest"),
+        _ => (challenge(own).0 + r#",scope="repository:real:pull""#, String::new()),
+    });
+    let location = format!("307 Moved\r\nLocation: http://{}/v2/real/manifests/1", real.await);
+    let (repository, manifest) = resolve(&serve(move |_, _| (location.clone(), String::new())).await).await.unwrap();
+    assert_eq!(manifest, b"manifest");
+    assert_eq!(repository.manifest(&Version::Tag("1".into())).await.unwrap(), b"manifest");
+    assert_eq!(issued.load(Ordering::SeqCst), 1);
+}
+
+/// Serves an image of these layers. `respond` gets a layer's position, its content, and the offset that was requested.
+async fn serve_image(
+    contents: &[&str],
+    respond: impl Fn(usize, &str, usize) -> (String, String) + Send + 'static,
+) -> String {
+    let tar = |content: &&str| String::from_utf8(layer(&[(tar::EntryType::Regular, "f", content)])).unwrap();
+    let layers: Vec<_> = contents.iter().map(tar).collect();
+    let digests: Vec<_> = layers.iter().map(|layer| Digest::of(layer.as_bytes())).collect();
+    let describe = |blob: &String| json!({"digest": Digest::of(blob.as_bytes()), "size": blob.len()});
+    let config = json!({"rootfs": {"diff_ids": digests}}).to_string();
+    let manifest = json!({"config": describe(&config), "layers": layers.iter().map(describe).collect::<Vec<_>>()});
+    let address = serve(move |_, request| {
+        let offset = request.split_once("range: bytes=").and_then(|(_, rest)| rest.split_once('-')?.0.parse().ok());
+        match digests.iter().position(|digest| request.contains(digest.as_str())) {
+            Some(position) => respond(position, &layers[position], offset.unwrap_or(0)),
+            None if request.contains("/blobs/") => ok(&config),
+            None => ok(&manifest.to_string()),
+        }
+    });
+    format!("{}/app:1", address.await)
+}
+
+#[tokio::test]
+async fn a_download_continues_as_long_as_it_makes_progress() {
+    type Respond = fn(&str, usize) -> (String, String);
+    let in_ranges: Respond = |blob, offset| {
+        let (size, rest) = (blob.len(), &blob[offset..]);
+        let range = format!("Content-Range: bytes {offset}-{}/{size}\r\nContent-Length: {}", size - 1, rest.len());
+        (format!("206 Partial\r\n{range}"), rest.chars().take(300).collect())
+    };
+    let from_the_start: Respond = |blob, offset| ok(&blob[..blob.len().min(offset + 300)]);
+    let stuck: Respond = |blob, _| ok(&blob[..300]);
+    for (respond, succeeds) in [(in_ranges, true), (from_the_start, true), (stuck, false)] {
+        let (_directory, store) = store();
+        let name = serve_image(&["text"], move |_, blob, offset| respond(blob, offset)).await;
+        match store.pull(&name, &Credentials::Anonymous).await {
+            Ok(_) => assert!(succeeds),
+            Err(error) => assert!(!succeeds && error.to_string().contains("at byte 300"), "{error}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_busy_registry_is_asked_again_unless_it_wants_a_long_wait() {
+    for (status, succeeds) in [("429 Busy", true), ("503 Busy", true), ("429 Busy\r\nRetry-After: 600", false)] {
+        let ((_directory, store), count) = (store(), AtomicUsize::new(0));
+        let name = serve_image(&["text"], move |_, blob, _| match count.fetch_add(1, Ordering::SeqCst) {
+            0 => (status.into(), String::new()),
+            _ => ok(blob),
+        });
+        assert_eq!(store.pull(&name.await, &Credentials::Anonymous).await.is_ok(), succeeds, "{status}");
+    }
+}
+
+#[tokio::test]
+async fn complete_layers_wait_for_the_next_attempt_and_then_expire() {
+    let ((_directory, store), requests) = (store(), Arc::new(AtomicUsize::new(0)));
+    let count = requests.clone();
+    // Three layers are fetched at a time, so the last one begins when the first is complete.
+    let name = serve_image(&["a", "a", "a", "b"], move |position, blob, _| {
+        count.fetch_add(usize::from(position == 0), Ordering::SeqCst);
+        if position == 0 { ok(blob) } else { ("403 No".into(), String::new()) }
+    });
+    let name = name.await;
+    for _ in 0..2 {
+        assert!(store.pull(&name, &Credentials::Anonymous).await.is_err());
+        store.expire_unfinished_pulls(Instant::now()).unwrap();
+        assert_eq!((stored(&store), requests.load(Ordering::SeqCst)), (1, 1));
+    }
+    store.expire_unfinished_pulls(Instant::now() + UNFINISHED_LIFETIME).unwrap();
+    assert_eq!(stored(&store), 0);
+}
+
+#[tokio::test]
+async fn only_an_insecure_registry_may_have_an_untrusted_certificate() {
+    drop(rustls::crypto::ring::default_provider().install_default());
+    let chain = vec![PemObject::from_pem_slice(include_bytes!("../../../tls/testdata/rsa.crt")).unwrap()];
+    let key = PemObject::from_pem_slice(include_bytes!("../../../tls/testdata/rsa.key")).unwrap();
+    let config = Arc::new(rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key).unwrap());
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    std::thread::spawn(move || {
+        for socket in listener.incoming().flatten() {
+            let mut stream = rustls::StreamOwned::new(rustls::ServerConnection::new(config.clone()).unwrap(), socket);
+            if stream.read(&mut [0; 8192]).is_ok() {
+                drop(stream.write_all(b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 8\r\n\r\nmanifest"));
+            }
+        }
+    });
+    assert_eq!(resolve(&address).await.unwrap().1, b"manifest");
+    let reference = format!("{address}/app:1").parse().unwrap();
+    let error = Repository::resolve(&reference, &Credentials::Anonymous, false).await.err().unwrap();
+    assert!(error.to_string().contains("certificate"), "{error}");
 }

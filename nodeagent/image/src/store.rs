@@ -9,15 +9,18 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
 
 use crate::digest::{Digest, Hashing};
 use crate::error::{Context, Result};
 use crate::manifest::Image;
 use crate::reference::{Reference, Version};
-use crate::{stream, unpack};
+use crate::{inherit, stream, unpack};
 
 const INDEX: &str = "images.json";
 const MAX_DOWNLOADS: usize = 6;
+/// How long the layers of an unfinished pull wait for the next attempt: twice a pod's longest back-off.
+pub(crate) const UNFINISHED_LIFETIME: Duration = Duration::from_secs(600);
 
 /// The image store. Clones share it, and one process at a time may use a directory. Methods that are not `async` may block.
 #[derive(Clone, Debug)]
@@ -36,7 +39,10 @@ pub(crate) struct Shared {
 #[derive(Debug)]
 struct State {
     images: Vec<Arc<Image>>,
-    leases: HashMap<Digest, Weak<LayerLock>>,
+    /// By name in `layers`.
+    leases: HashMap<String, Weak<LayerLock>>,
+    /// The layers of unfinished pulls, and when they expire, by image ID.
+    unfinished: HashMap<Digest, (Lease, Instant)>,
 }
 
 /// Held while a layer is downloaded. A layer is leased as long as its lock exists.
@@ -46,8 +52,27 @@ pub(crate) type LayerLock = tokio::sync::Mutex<()>;
 #[derive(Clone, Debug)]
 pub struct Lease(pub(crate) Vec<Arc<LayerLock>>);
 
+/// The names in `layers` that an image needs: its layers in order, then the corrections of their directories.
+fn stored_names(layers: &[Digest]) -> impl Iterator<Item = String> {
+    layers.iter().map(|layer| layer.hex().to_owned()).chain(inherit::layer_name(layers))
+}
+
+/// A damaged index is set aside, because images can be fetched again.
+fn read_index(root: &Path) -> io::Result<Vec<Image>> {
+    let bytes = match fs::read(root.join(INDEX)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        bytes => bytes?,
+    };
+    serde_json::from_slice(&bytes).or_else(|error| {
+        let moved_to = root.join(format!("{INDEX}.damaged"));
+        tracing::warn!(%error, ?moved_to, "the image index is damaged; images will be pulled or imported again");
+        fs::rename(root.join(INDEX), moved_to).map(|()| Vec::new())
+    })
+}
+
 impl Store {
-    /// Opens or creates the store in `root`. The `insecure_registries` (`host` or `host:port`) may use plain HTTP.
+    /// Opens or creates the store in `root`. The `insecure_registries` (`host` or `host:port`) may use plain HTTP, or any
+    /// certificate.
     pub fn open(root: &Path, insecure_registries: &[String]) -> Result<Self> {
         let operation = format!("failed to open the image store {}", root.display());
         match fs::remove_dir_all(root.join("tmp")) {
@@ -58,19 +83,23 @@ impl Store {
             // Layers contain set-ID programs and device nodes, which other users must not reach.
             DirBuilder::new().recursive(true).mode(0o700).create(root.join(name)).context(&operation)?;
         }
-        let images: Vec<Image> = match fs::read(root.join(INDEX)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            bytes => serde_json::from_slice(&bytes.context(&operation)?).context(format!("{operation}: {INDEX}"))?,
-        };
+        let images = read_index(root).context(format!("{operation}: {INDEX}"))?;
         let complete = |image: &Image| image.layers.iter().all(|layer| root.join("layers").join(layer.hex()).is_dir());
         let images = images.into_iter().filter(complete).map(Arc::new).collect();
-        Ok(Self(Arc::new(Shared {
+        let store = Self(Arc::new(Shared {
             root: root.to_owned(),
             insecure_registries: insecure_registries.to_vec(),
             downloads: tokio::sync::Semaphore::new(MAX_DOWNLOADS),
-            state: Mutex::new(State { images, leases: HashMap::new() }),
+            state: Mutex::new(State { images, leases: HashMap::new(), unfinished: HashMap::new() }),
             writer: Mutex::new(()),
-        })))
+        }));
+        // Version 0.2.0 stored none. On a full disk its images go on as they were, until the next start.
+        for image in store.list() {
+            if let Err(error) = store.add_corrections(&image) {
+                tracing::warn!(%error, image = %image.id, "the image's directories may have a wrong owner or mode");
+            }
+        }
+        Ok(store)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -113,8 +142,35 @@ impl Store {
         self.state().lease(layers)
     }
 
+    /// Keeps the complete layers of an image for another attempt to pull it.
+    pub(crate) fn keep_unfinished(&self, id: &Digest, lease: &Lease) {
+        self.state().unfinished.insert(id.clone(), (lease.clone(), Instant::now() + UNFINISHED_LIFETIME));
+    }
+
+    pub(crate) fn forget_unfinished(&self, id: &Digest) {
+        self.state().unfinished.remove(id);
+    }
+
+    /// Removes the layers of pulls that were not tried again in the ten minutes before `now`. Call it now and then.
+    pub fn expire_unfinished_pulls(&self, now: Instant) -> Result<()> {
+        let expired = self.state().unfinished.extract_if(|_, (_, expiry)| *expiry <= now).count();
+        if expired > 0 { self.collect_garbage() } else { Ok(()) }
+    }
+
+    fn corrections_path(&self, image: &Image) -> Option<PathBuf> {
+        inherit::layer_name(&image.layers).map(|name| self.0.root.join("layers").join(name))
+    }
+
     /// The lower directories for an overlay mount of `image`, topmost first.
     pub fn lower_directories(&self, image: &Image) -> Vec<PathBuf> {
+        let is_needed = |path: &PathBuf| match fs::read_dir(path) {
+            Ok(mut entries) => entries.next().is_some(),
+            Err(error) => error.kind() != io::ErrorKind::NotFound,
+        };
+        self.corrections_path(image).filter(is_needed).into_iter().chain(self.visible_layers(image)).collect()
+    }
+
+    fn visible_layers(&self, image: &Image) -> Vec<PathBuf> {
         let mut directories = Vec::new();
         for path in image.layers.iter().rev().map(|layer| self.layer_path(layer)) {
             // overlayfs rejects a repeated directory, and ignores the opaque mark on a layer's root.
@@ -150,13 +206,8 @@ impl Store {
         {
             let mut state = self.state();
             state.leases.retain(|_, lock| lock.strong_count() > 0);
-            let held: HashSet<&str> = state
-                .images
-                .iter()
-                .flat_map(|image| &image.layers)
-                .chain(state.leases.keys())
-                .map(Digest::hex)
-                .collect();
+            let of_images = state.images.iter().flat_map(|image| stored_names(&image.layers));
+            let held: HashSet<String> = of_images.chain(state.leases.keys().cloned()).collect();
             for entry in fs::read_dir(self.0.root.join("layers")).context(operation)? {
                 let entry = entry.context(operation)?;
                 if !entry.file_name().to_str().is_some_and(|name| held.contains(name)) {
@@ -189,15 +240,28 @@ impl Store {
         if let Some(digest) = digest {
             digest.verify(&blob.finish().context(&operation)?, "digest").context(&operation)?;
         }
-        match fs::rename(staging.path(), self.layer_path(diff_id)) {
-            // An import has added the same layer in the meantime.
+        self.commit(staging.path(), &self.layer_path(diff_id)).context(&operation)
+    }
+
+    fn commit(&self, staging: &Path, layer: &Path) -> io::Result<()> {
+        match fs::rename(staging, layer) {
+            // Another pull or import has added the same layer in the meantime.
             Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => Ok(()),
-            result => result.and_then(|()| self.flush("layers")).context(&operation),
+            result => result.and_then(|()| self.flush("layers")),
         }
     }
 
-    /// Records an image whose layers are present, and moves `names` to it.
+    fn add_corrections(&self, image: &Image) -> Result<()> {
+        let Some(path) = self.corrections_path(image).filter(|path| !path.is_dir()) else { return Ok(()) };
+        let operation = "failed to merge the directories of the image's layers";
+        let staging = tempfile::tempdir_in(self.temporary()).context(operation)?;
+        inherit::write_corrections(self.visible_layers(image), staging.path()).context(operation)?;
+        self.commit(staging.path(), &path).context(operation)
+    }
+
+    /// Records an image whose layers are present and leased, and moves `names` to it.
     pub(crate) fn add_image(&self, image: &Image, names: &[Reference]) -> Result<()> {
+        self.add_corrections(image)?;
         self.update(|images| {
             let position = images.iter().position(|other| other.id == image.id).unwrap_or_else(|| {
                 images.push(image.clone());
@@ -207,6 +271,9 @@ impl Store {
             for reference in names {
                 let name = reference.to_string();
                 for (index, other) in images.iter_mut().enumerate() {
+                    if index != position && other.tags == [name.as_str()] {
+                        other.imported = false;
+                    }
                     let list =
                         if matches!(reference.version, Version::Tag(_)) { &mut other.tags } else { &mut other.digests };
                     if index != position {
@@ -247,7 +314,7 @@ impl Store {
         write().context("failed to write the image index")
     }
 
-    /// Passes on the result of adding an image, after removing the layers of a failed attempt.
+    /// Passes on the result of adding an image, after removing the layers that a failed attempt has not kept.
     pub(crate) fn settle<T>(&self, result: Result<T>) -> Result<T> {
         if result.is_err()
             && let Err(error) = self.collect_garbage()
@@ -268,14 +335,14 @@ impl State {
     }
 
     fn lease(&mut self, layers: &[Digest]) -> Lease {
-        let lock = |layer: &Digest| {
-            let slot = self.leases.entry(layer.clone()).or_default();
+        let lock = |name: String| {
+            let slot = self.leases.entry(name).or_default();
             slot.upgrade().unwrap_or_else(|| {
                 let lock = Arc::default();
                 *slot = Arc::downgrade(&lock);
                 lock
             })
         };
-        Lease(layers.iter().map(lock).collect())
+        Lease(stored_names(layers).map(lock).collect())
     }
 }

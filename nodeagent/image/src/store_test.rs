@@ -16,7 +16,7 @@ use crate::manifest::architecture;
 use crate::*;
 
 /// A tar stream with names that the tar crate's builder would reject. The text is the content or the link's target.
-fn layer(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
+pub(crate) fn layer(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
     let mut builder = tar::Builder::new(Vec::new());
     for (kind, path, text) in entries {
         let mut header = tar::Header::new_gnu();
@@ -43,17 +43,17 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-fn store() -> (tempfile::TempDir, Store) {
+pub(crate) fn store() -> (tempfile::TempDir, Store) {
     let directory = tempfile::tempdir().unwrap();
     let store = Store::open(&directory.path().join("store"), &[]).unwrap();
     (directory, store)
 }
 
-fn add(store: &Store, tar: &[u8]) -> Result<PathBuf, Error> {
+pub(crate) fn add(store: &Store, tar: &[u8]) -> Result<PathBuf, Error> {
     store.add_layer(tar, None, &Digest::of(tar)).map(|()| store.layer_path(&Digest::of(tar)))
 }
 
-fn stored(store: &Store) -> usize {
+pub(crate) fn stored(store: &Store) -> usize {
     ["layers", "tmp"].iter().map(|name| fs::read_dir(store.root().join(name)).unwrap().count()).sum()
 }
 
@@ -128,8 +128,7 @@ fn nothing_in_a_layer_leaves_its_root() {
     let (outside, victim_name) = (directory.path().to_str().unwrap(), victim.to_str().unwrap());
     for entries in [
         &[(Regular, "../../../victim", "x")][..],
-        &[(Symlink, "out", outside), (Regular, "out/victim", "x")],
-        &[(Symlink, "out", outside), (Regular, "out/.wh.victim", "")],
+        &[(Symlink, "loop", "missing/../loop"), (Regular, "loop/victim", "x")],
         &[(Symlink, "out", outside), (Link, "hard", "out/victim")],
         &[(Link, "hard", "../../../victim")],
         &[(Link, "hard", victim_name)],
@@ -137,6 +136,10 @@ fn nothing_in_a_layer_leaves_its_root() {
     ] {
         assert!(add(&store, &layer(entries)).is_err(), "{entries:?}");
         assert_eq!(stored(&store), 0);
+    }
+    for name in ["out/victim", "out/.wh.victim"] {
+        let root = add(&store, &layer(&[(Symlink, "out", outside), (Regular, name, "")])).unwrap();
+        assert!(root.join(victim.strip_prefix("/").unwrap()).exists(), "the link's target is created in the layer");
     }
     let root = add(&store, &layer(&[(Symlink, "up", "../../.."), (Regular, "up/victim", "x")])).unwrap();
     assert_eq!(fs::read(root.join("victim")).unwrap(), b"x");
@@ -186,6 +189,7 @@ fn tags_move_and_removal_spares_layers_in_use() {
     let (image, lease) = store.acquire("docker.io/library/app:latest").unwrap();
     let new = store.import(&archive(directory.path(), "app", "new")).unwrap().remove(0);
     assert_eq!(store.find("app").unwrap().id, new);
+    assert_eq!([&old, &new].map(|id| store.find(id.as_str()).unwrap().imported), [false, true]);
     store.remove(old.as_str()).unwrap();
     assert!(store.find(old.as_str()).is_none());
     assert_eq!(fs::read(store.lower_directories(&image)[0].join("a/b")).unwrap(), b"old");
@@ -324,4 +328,17 @@ fn links_cannot_nest_directories_without_end() {
     let entries: Vec<_> = rows.iter().map(|(kind, path, text)| (*kind, path.as_str(), text.as_str())).collect();
     assert!(add(&store, &layer(&entries)).unwrap_err().to_string().contains("nested too deeply"));
     assert_eq!(stored(&store), 0);
+}
+
+#[test]
+fn a_damaged_index_is_set_aside() {
+    let (directory, first) = store();
+    for damage in ["", "[{", "\0\0\0", "[{}]"] {
+        fs::write(first.root().join("images.json"), damage).unwrap();
+        let store = Store::open(first.root(), &[]).unwrap();
+        assert_eq!(store.list(), []);
+        assert_eq!(fs::read_to_string(store.root().join("images.json.damaged")).unwrap(), damage);
+        store.import(&archive(directory.path(), "app", "text")).unwrap();
+        assert!(Store::open(store.root(), &[]).unwrap().find("app").is_some());
+    }
 }
