@@ -86,6 +86,9 @@ say() {
     incidents) CHAOS_SEEDS=${CHAOS_SEEDS:-5} CHAOS_JOBS=${CHAOS_JOBS:-2} seeds incidents ;;
     incidents-control) known_bugs ;;
     bounds) bounds ;;
+    extremes) cargo test --workspace --features failpoints --locked --lib -- extremes_test --nocapture 2>/dev/null | grep -E '^extremes' ;;
+    # A skipped test prints no count of seeds.
+    layers) serially conformance _layers_ | awk '{ print } /^layers: 500 seeds/ { ran = 1 } END { exit !ran }' ;;
     damage) serially process damage:: ;;
     checkers) cargo run --release --locked --package fairlead-chaos-tests --example history -- time 100000 2>/dev/null ;;
     control) "${chaos[@]}" control --target etcd && "${chaos[@]}" control --target etcd-3.5.1 ;;
@@ -106,17 +109,17 @@ say() {
     planted) simulated planted ;;
     soak) "${chaos[@]}" soak --for "${CHAOS_SOAK:-1h}" ;;
     # Without the programs its tests pass, and prove nothing.
-    upstream) "${FAIRLEAD_KUBERNETES_BIN:?names no folder}/kube-apiserver" --version && tests upstream ;;
+    upstream | differential) "${FAIRLEAD_KUBERNETES_BIN:?names no folder}/kube-apiserver" --version && tests "$1" ;;
     *) tests "$1" ;;
     esac
 }
 
 proofs=("$@")
 if [ ${#proofs[@]} = 0 ]; then
-    proofs=(durability power damage failover bounds simulation planted capacity informers checkers fuzz performance apiserver chaos control soak plane
-        plane-simulation incidents)
+    proofs=(durability power damage failover bounds simulation planted capacity informers extremes checkers fuzz performance apiserver chaos control soak plane
+        plane-simulation layers incidents)
     [ -z "${RELEASE_BIN:-}" ] || proofs+=(incidents-control)
-    [ -z "${FAIRLEAD_KUBERNETES_BIN:-}" ] || proofs+=(upstream)
+    [ -z "${FAIRLEAD_KUBERNETES_BIN:-}" ] || proofs+=(upstream differential)
 fi
 status=0
 

@@ -211,7 +211,9 @@ impl Cgroup {
     fn limit_memory(&self, resources: &v1::LinuxContainerResources) -> Result<()> {
         let memory = resources.memory_limit_in_bytes;
         if memory <= 0 {
-            return Ok(());
+            // Version 1 can limit swap only together with memory.
+            let has_swap = self.has("memory", "memory.swap.max");
+            return if has_swap { self.set("memory", "memory.swap.max", 0) } else { Ok(()) };
         }
         // CRI's swap limit includes memory. Without one, a container does not swap.
         let total = resources.memory_swap_limit_in_bytes.max(memory);

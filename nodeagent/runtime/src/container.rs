@@ -227,6 +227,7 @@ impl Container {
             tty: config.tty,
             stdin: config.stdin,
             stdin_once: config.stdin_once,
+            stop_signal: Some(self.record.stop_signal),
         };
         replace_file(&self.bundle.join("config.json"), spec.to_string().as_bytes())?;
         replace_file(

@@ -27,9 +27,7 @@ impl Embedded {
         let runtime = Self { node, lock };
         runtime.node.recover().await;
         let node = runtime.node.clone();
-        fairlead_task::spawn(
-            node.closed.clone().run_until_cancelled_owned(async move { node.repair_host_ports().await }),
-        );
+        fairlead_task::spawn(node.closed.clone().run_until_cancelled_owned(async move { node.repair_network().await }));
         Ok(runtime)
     }
 
@@ -216,6 +214,12 @@ impl Runtime for Embedded {
     }
 
     async fn list_images(&self) -> Result<Vec<v1::Image>> {
+        // Each garbage collection of images begins with this call.
+        let store = self.node.images.clone();
+        let expire = move || store.expire_unfinished_pulls(std::time::Instant::now()).map_err(images::error);
+        if let Err(error) = blocking(expire).await {
+            tracing::warn!(%error, "failed to remove the layers of unfinished pulls");
+        }
         Ok(self.node.images.list().iter().map(|image| images::describe(image)).collect())
     }
 

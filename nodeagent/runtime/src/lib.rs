@@ -47,9 +47,10 @@ pub struct Settings {
     pub run_dir: PathBuf,
     /// The path of a binary, and the leading arguments that lead to [`shim_main`].
     pub shim_command: Vec<OsString>,
-    /// OCI layout or Docker archives to import when the runtime opens. Their images are reported as pinned.
+    /// OCI layout or Docker archives to import when the runtime opens. Their images are reported as pinned until
+    /// other images take their tags.
     pub image_archives: Vec<PathBuf>,
-    /// Registries, as `host` or `host:port`, that may use plain HTTP. Loopback addresses always may.
+    /// Registries, as `host` or `host:port`, that may use plain HTTP or any certificate. Loopback addresses always may.
     pub insecure_registries: Vec<String>,
     /// How pods are attached to the network.
     pub network: fairlead_cni::Settings,

@@ -142,6 +142,7 @@ pub(crate) struct Launch {
     pub(crate) tty: bool,
     pub(crate) stdin: bool,
     pub(crate) stdin_once: bool,
+    pub(crate) stop_signal: Option<i32>,
 }
 
 /// The last steps before a program runs in a container.

@@ -242,7 +242,10 @@ impl Node {
         let Some(metadata) = &config.metadata else { return failed("the sandbox configuration has no metadata") };
         let (context, linux, modes) =
             (security_context(&config), config.linux.clone().unwrap_or_default(), namespaces(&config));
-        security::reject_unenforceable(Some(&modes), context.selinux_options.as_ref(), context.apparmor.as_ref())?;
+        security::reject_unenforceable(Some(&modes), context.selinux_options.as_ref())?;
+        if context.apparmor.is_some_and(|it| it.profile_type() != v1::security_profile::ProfileType::Unconfined) {
+            return crate::support::unsupported("an AppArmor profile for a sandbox");
+        }
         let (own_network, own_ipc) = (modes.network() != NamespaceMode::Node, modes.ipc() != NamespaceMode::Node);
         if !linux.cgroup_parent.is_empty() {
             cgroup::validate_path(&linux.cgroup_parent)?;

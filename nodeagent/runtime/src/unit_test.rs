@@ -127,6 +127,9 @@ fn cgroup_v2_files_are_written_and_read() {
         fs::write(path.join(file), "").unwrap();
     }
     let cgroup = Cgroup::V2(path.to_owned());
+    cgroup.limit(&Default::default()).unwrap();
+    assert_eq!(fs::read_to_string(path.join("memory.swap.max")).unwrap(), "0", "also without a memory limit");
+    fs::write(path.join("memory.swap.max"), "").unwrap();
     let unified = BTreeMap::from([("memory.oom.group".to_owned(), "1".to_owned())]);
     let mut limits = v1::LinuxContainerResources {
         cpu_shares: 1024,

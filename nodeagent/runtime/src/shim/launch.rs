@@ -82,6 +82,16 @@ pub(super) fn container(bundle: &Path, cgroup: &Cgroup, process: Process, stream
     })
 }
 
+/// Where the container's first process is below the container's cgroup v2. Once that cgroup has children with controllers, as
+/// under systemd, it takes no process itself.
+fn child_cgroup(spec: &Spec, state_directory: &Path) -> Option<String> {
+    let pid = libcontainer::container::State::load(state_directory).ok()?.pid?;
+    let cgroups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
+    let current = Path::new(cgroups.lines().find_map(|line| line.strip_prefix("0::"))?);
+    let child = current.strip_prefix(spec.linux().as_ref()?.cgroups_path().as_ref()?).ok()?.to_str()?;
+    (!child.is_empty()).then(|| child.to_owned())
+}
+
 /// Starts another process in a container. libcontainer leaves sockets behind, so it gets a copy of its state in `scratch`.
 pub(super) fn exec(bundle: &Path, scratch: &Path, process: Process, streams: Streams) -> Result<Started> {
     let operation = "failed to prepare the process";
@@ -99,6 +109,7 @@ pub(super) fn exec(bundle: &Path, scratch: &Path, process: Process, streams: Str
     start(scratch, process, streams, |builder| {
         Ok(builder
             .as_tenant()
+            .with_sub_cgroup(child_cgroup(&spec, &scratch.join(NAME)))
             .with_process(Some(path))
             .with_detach(true)
             .build()
@@ -234,12 +245,7 @@ fn own_streams() {
 }
 
 fn confine(process: &Process) -> Result<()> {
-    let filter = || match &process.seccomp {
-        Some(profile) => {
-            libcontainer::seccomp::initialize_seccomp(profile).map(drop).context("failed to load the seccomp profile")
-        }
-        None => Ok(()),
-    };
+    let filter = || process.seccomp.as_ref().map_or(Ok(()), super::seccomp::load);
     let set = &process.capabilities;
     let sets = json!({"bounding": set, "effective": set, "permitted": set, "inheritable": [], "ambient": []});
     let sets = serde_json::from_value(sets).context("invalid capabilities")?;

@@ -8,6 +8,7 @@ pub(crate) mod log;
 mod output;
 mod paths;
 mod pod;
+mod seccomp;
 mod server;
 
 use std::ffi::{OsStr, OsString};

@@ -10,38 +10,66 @@ use std::path::Path;
 
 use nix::mount::MsFlags;
 use rustix::fs::{self, AtFlags, CWD, FileType, Mode, OFlags, ResolveFlags};
+use rustix::io::Errno;
 use rustix::mount::{MoveMountFlags, move_mount};
 
 use crate::protocol::{STAGED_VOLUMES, Volume};
 use crate::support::{Context, Result};
+
+/// How many links to missing files one path may pass through.
+const MAX_LINKS: u32 = 40;
 
 /// A link in `/proc` could lead to the node's files, so those are not followed.
 fn open(name: &OsStr, flags: OFlags) -> rustix::io::Result<OwnedFd> {
     fs::openat2(CWD, name, flags | OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), ResolveFlags::NO_MAGICLINKS)
 }
 
-/// Opens a name in the current directory, which is created if it is missing.
-fn open_or_create(name: &OsStr, is_directory: bool) -> rustix::io::Result<OwnedFd> {
+/// Opens a name in the current directory. If it is missing, or a link to something missing, that is created.
+fn open_or_create_name(name: &OsStr, is_directory: bool, links_left: &mut u32) -> io::Result<OwnedFd> {
     let flags = if is_directory { OFlags::DIRECTORY } else { OFlags::empty() };
-    let created = match open(name, flags) {
-        Err(rustix::io::Errno::NOENT) if is_directory => fs::mkdir(name, Mode::from(0o755)),
-        Err(rustix::io::Errno::NOENT) => fs::mknodat(CWD, name, FileType::RegularFile, Mode::from(0o644), 0),
-        opened => return opened,
+    match open(name, flags) {
+        Err(Errno::NOENT) => {}
+        opened => return Ok(opened?),
+    }
+    let created = match std::fs::read_link(name) {
+        Ok(target) => {
+            *links_left = links_left.checked_sub(1).ok_or(Errno::LOOP)?;
+            return open_or_create(&target, is_directory, links_left);
+        }
+        Err(_) if is_directory => fs::mkdir(name, Mode::from(0o755)),
+        Err(_) => fs::mknodat(CWD, name, FileType::RegularFile, Mode::from(0o644), 0),
     };
     // Another container may have created it meanwhile, in a volume that they share.
-    open(name, flags).map_err(|error| created.err().unwrap_or(error))
+    Ok(open(name, flags).map_err(|error| created.err().unwrap_or(error))?)
+}
+
+/// Opens a path, and creates what is missing of it. It changes the current directory.
+fn open_or_create(path: &Path, is_directory: bool, links_left: &mut u32) -> io::Result<OwnedFd> {
+    let mut names = path.iter();
+    let last = names.next_back().unwrap_or_default();
+    for name in names {
+        rustix::process::fchdir(open_or_create_name(name, true, links_left)?)?;
+    }
+    open_or_create_name(last, is_directory, links_left)
 }
 
 /// Creates and enters a directory.
-pub(super) fn enter_directory(path: &Path) -> rustix::io::Result<()> {
-    path.iter().try_for_each(|name| rustix::process::fchdir(open_or_create(name, true)?))
+pub(super) fn enter_directory(path: &Path) -> io::Result<()> {
+    Ok(rustix::process::fchdir(open_or_create(path, true, &mut { MAX_LINKS })?)?)
+}
+
+/// A volume that contains the bundle has copies of the volumes that were staged before it. Their staging points stay, empty.
+fn remove_staging_point(directory: &OwnedFd, name: &str, is_directory: bool) -> io::Result<()> {
+    match fs::unlinkat(directory, name, if is_directory { AtFlags::REMOVEDIR } else { AtFlags::empty() }) {
+        Err(Errno::BUSY | Errno::NOTEMPTY) => Ok(()),
+        result => Ok(result?),
+    }
 }
 
 fn place(staged: &OwnedFd, name: &str, target: &Path) -> io::Result<()> {
     let source = fs::openat(staged, name, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
     let is_directory = FileType::from_raw_mode(fs::fstat(&source)?.st_mode).is_dir();
-    enter_directory(target.parent().unwrap_or(target))?;
-    let point = open_or_create(target.iter().next_back().unwrap_or_default(), is_directory)?;
+    let point = open_or_create(target, is_directory, &mut { MAX_LINKS })?;
     let (found, root) = (fs::fstat(&point)?, fs::stat("/")?);
     if (found.st_dev, found.st_ino) == (root.st_dev, root.st_ino) {
         return Err(io::Error::other("it is the container's root"));
@@ -52,7 +80,7 @@ fn place(staged: &OwnedFd, name: &str, target: &Path) -> io::Result<()> {
         return Err(io::Error::other("it is inside /proc"));
     }
     move_mount(staged, name, &point, "", MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH)?;
-    Ok(fs::unlinkat(staged, name, if is_directory { AtFlags::REMOVEDIR } else { AtFlags::empty() })?)
+    remove_staging_point(staged, name, is_directory)
 }
 
 /// Moves the staged volumes to their targets, in order.
@@ -72,6 +100,6 @@ pub(super) fn place_volumes(volumes: &[Volume]) -> Result<()> {
     for (index, Volume { target, .. }) in volumes.iter().enumerate() {
         place(&staged, &index.to_string(), target).context(format!("failed to mount a volume at {target:?}"))?;
     }
-    fs::unlinkat(devices, STAGED_VOLUMES.trim_start_matches("/dev/"), AtFlags::REMOVEDIR)
+    remove_staging_point(&devices, STAGED_VOLUMES.trim_start_matches("/dev/"), true)
         .context(format!("failed to remove {STAGED_VOLUMES}"))
 }

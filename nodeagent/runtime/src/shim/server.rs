@@ -1,10 +1,13 @@
 //! A pod's shim: the parent of its containers, which logs their output and records their exits whether or not the agent runs.
+//!
+//! On SIGTERM, which every process gets when the machine shuts down, it stops its containers and exits.
 
 use std::collections::HashMap;
 use std::ffi::OsString;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
@@ -20,12 +23,15 @@ use crate::protocol::{self, MAX_CONNECTIONS, ROOTFS, Request, Response, Status};
 use crate::support::{Context, Result, failed, now};
 
 /// If the agent dies before it has set the pod up, the shim exits after this long.
-const SETUP_TIMEOUT: Timespec = Timespec { tv_sec: 120, tv_nsec: 0 };
+const SETUP_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long containers may take to stop after the shim has got SIGTERM.
+const TERMINATION_GRACE: Duration = Duration::from_secs(10);
 
 struct Container {
     status: Status,
     status_path: PathBuf,
     cgroup: Cgroup,
+    stop_signal: i32,
     output: Output,
     /// The terminal, or the pipe to stdin.
     input: Option<OwnedFd>,
@@ -38,6 +44,9 @@ struct Shim {
     leading_args: Vec<OsString>,
     is_set_up: bool,
     is_done: bool,
+    is_terminating: bool,
+    /// When the containers that ignore their stop signal are killed.
+    kill_at: Option<Instant>,
     pause: u32,
     containers: HashMap<String, Container>,
     /// Connections whose request has not arrived.
@@ -52,19 +61,27 @@ pub(super) fn is_open(connection: &OwnedFd) -> bool {
 
 pub(super) fn run(listener: OwnedFd, leading_args: Vec<OsString>) -> Result<()> {
     process::set_child_subreaper(Some(process::getpid())).context("failed to become a subreaper")?;
-    let exits = SignalFd::with_flags(&SigSet::from(Signal::SIGCHLD), SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC);
-    let exits = exits.context("failed to watch for exits")?;
+    let signals = SigSet::from_iter([Signal::SIGCHLD, Signal::SIGTERM]);
+    let signals = SignalFd::with_flags(&signals, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC);
+    let signals = signals.context("failed to watch for signals")?;
     let mut shim = Shim { leading_args, ..Shim::default() };
     while !shim.is_done {
-        let mut events = vec![PollFd::new(&listener, PollFlags::IN), PollFd::new(&exits, PollFlags::IN)];
+        let mut events = vec![PollFd::new(&listener, PollFlags::IN), PollFd::new(&signals, PollFlags::IN)];
         events.extend(shim.waiting.iter().map(|connection| PollFd::new(connection, PollFlags::IN)));
         events.extend(shim.containers.values().flat_map(|container| container.output.interests()));
-        if poll(&mut events, (!shim.is_set_up).then_some(&SETUP_TIMEOUT)) == Ok(0) {
+        let grace = shim.kill_at.map(|at| at.saturating_duration_since(Instant::now()));
+        let timeout = if shim.is_set_up { grace } else { Some(SETUP_TIMEOUT) };
+        let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
+        if poll(&mut events, timeout.as_ref()) == Ok(0) && !shim.is_set_up {
             return failed("timed out waiting for the node agent's setup request");
         }
-        let (has_connection, has_exit) = (!events[0].revents().is_empty(), !events[1].revents().is_empty());
-        if has_exit {
-            while let Ok(Some(_)) = exits.read_signal() {}
+        let (has_connection, has_signal) = (!events[0].revents().is_empty(), !events[1].revents().is_empty());
+        if has_signal {
+            while let Ok(Some(signal)) = signals.read_signal() {
+                if signal.ssi_signo == Signal::SIGTERM as u32 && !shim.is_terminating {
+                    shim.begin_termination();
+                }
+            }
             shim.reap();
         }
         for container in shim.containers.values_mut() {
@@ -77,11 +94,40 @@ pub(super) fn run(listener: OwnedFd, leading_args: Vec<OsString>) -> Result<()> 
             shim.waiting.push(connection);
         }
         shim.serve();
+        if shim.is_terminating && !shim.is_done {
+            shim.continue_termination()?;
+        }
     }
     Ok(())
 }
 
 impl Shim {
+    fn all_running(&self) -> impl Iterator<Item = &Container> {
+        self.containers.values().filter(|container| container.status.is_running())
+    }
+
+    fn begin_termination(&mut self) {
+        (self.is_terminating, self.kill_at) = (true, Some(Instant::now() + TERMINATION_GRACE));
+        self.all_running().for_each(|container| drop(container.signal(container.stop_signal)));
+    }
+
+    fn continue_termination(&mut self) -> Result<()> {
+        if self.kill_at.take_if(|at| *at <= Instant::now()).is_some() {
+            self.all_running().for_each(|container| drop(container.signal(Signal::SIGKILL as i32)));
+        }
+        if self.all_running().count() == 0 { self.shut_down() } else { Ok(()) }
+    }
+
+    /// With a pause process, the shim exits once it has reaped that.
+    fn shut_down(&mut self) -> Result<()> {
+        if self.pause == 0 {
+            self.is_done = true;
+            return Ok(());
+        }
+        nix::sys::signal::kill(Pid::from_raw(self.pause as i32), Signal::SIGKILL)
+            .context("failed to kill the pause process")
+    }
+
     fn serve(&mut self) {
         for connection in std::mem::take(&mut self.waiting) {
             let result = match protocol::receive(&connection) {
@@ -115,6 +161,7 @@ impl Shim {
                 self.watchers.push(connection.try_clone().context("failed to register a watch on the shim")?);
                 return Ok((Response::Changed, None));
             }
+            Request::Start { .. } if self.is_terminating => return failed("the pod's shim is terminating"),
             Request::Start { id, bundle } => {
                 if !self.containers.contains_key(&id) {
                     self.containers.insert(id.clone(), Container::start(&bundle)?);
@@ -133,12 +180,7 @@ impl Shim {
             }
             Request::ReopenLog { id } => self.running(&id)?.output.reopen_log()?,
             Request::Forget { id } => drop(self.containers.remove(&id)),
-            // The shim exits once it has reaped the pause process.
-            Request::Shutdown if self.pause != 0 => {
-                nix::sys::signal::kill(Pid::from_raw(self.pause as i32), Signal::SIGKILL)
-                    .context("failed to kill the pause process")?;
-            }
-            Request::Shutdown => self.is_done = true,
+            Request::Shutdown => self.shut_down()?,
         }
         Ok((Response::Done, None))
     }
@@ -198,7 +240,16 @@ impl Container {
         let status = Status { pid: started.pid, started_at, ..Status::default() };
         status.save(&launch.status_path);
         let hand_over_input = launch.stdin_once && !launch.tty;
-        Ok(Self { status, status_path: launch.status_path, cgroup: launch.cgroup, output, input, hand_over_input })
+        let stop_signal = launch.stop_signal.unwrap_or(Signal::SIGTERM as i32);
+        Ok(Self {
+            status,
+            status_path: launch.status_path,
+            cgroup: launch.cgroup,
+            stop_signal,
+            output,
+            input,
+            hand_over_input,
+        })
     }
 
     fn attach(&mut self, connection: &OwnedFd, pipes: Vec<OwnedFd>, stdin: bool) -> Result<Option<OwnedFd>> {

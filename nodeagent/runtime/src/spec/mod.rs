@@ -1,5 +1,6 @@
 //! Turns a CRI container configuration and an image's configuration into a bundle.
 
+mod apparmor;
 mod mounts;
 mod seccomp;
 pub(crate) mod security;
@@ -99,6 +100,7 @@ pub(crate) fn build(input: &Input<'_>) -> Result<Bundle> {
             // Without it, libcontainer would load the image's name service modules while it has all capabilities.
             "env": ["HOME=/"],
             "cwd": "/",
+            "apparmorProfile": apparmor::profile(&context)?,
             "noNewPrivileges": context.no_new_privs,
         },
         "linux": {
@@ -116,11 +118,7 @@ pub(crate) fn build(input: &Input<'_>) -> Result<Bundle> {
 
 #[allow(deprecated, reason = "a request in the old fields must not be dropped")]
 fn check(input: &Input<'_>, context: &v1::LinuxContainerSecurityContext) -> Result<()> {
-    security::reject_unenforceable(
-        context.namespace_options.as_ref(),
-        context.selinux_options.as_ref(),
-        context.apparmor.as_ref(),
-    )?;
+    security::reject_unenforceable(context.namespace_options.as_ref(), context.selinux_options.as_ref())?;
     let only_by_name =
         |profile: &Option<v1::SecurityProfile>, name: &str| profile.is_none() && !matches!(name, "" | "unconfined");
     if only_by_name(&context.apparmor, &context.apparmor_profile)

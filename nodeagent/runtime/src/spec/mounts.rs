@@ -51,12 +51,19 @@ fn standard(input: &Input<'_>, context: &v1::LinuxContainerSecurityContext) -> V
             );
         }
     }
-    let access = if context.readonly_rootfs { "ro" } else { "rw" };
-    list.extend(
-        ["hostname", "hosts", "resolv.conf"]
-            .map(|name| bind(&input.pod.files.join(name), &format!("/etc/{name}"), &[access])),
-    );
     list
+}
+
+/// The pod's files that no volume replaces. They are mounted like volumes: through the image's links, and on a volume at `/etc`.
+fn pod_files(input: &Input<'_>, readonly: bool) -> Vec<v1::Mount> {
+    let file = |name: &str| v1::Mount {
+        container_path: format!("/etc/{name}"),
+        host_path: input.pod.files.join(name).display().to_string(),
+        readonly,
+        ..Default::default()
+    };
+    let is_free = |file: &v1::Mount| !input.config.mounts.iter().any(|volume| target(volume) == target(file));
+    ["hostname", "hosts", "resolv.conf"].into_iter().map(file).filter(is_free).collect()
 }
 
 /// Mounts only propagate if the node's mount takes part.
@@ -116,7 +123,8 @@ pub(super) fn build(input: &Input<'_>, context: &v1::LinuxContainerSecurityConte
     if fs::symlink_metadata(input.bundle.join(ROOTFS).join("dev")).is_ok_and(|found| !found.is_dir()) {
         return failed("the image's /dev is not a directory");
     }
-    let mut volumes: Vec<_> = input.config.mounts.iter().collect();
+    let files = pod_files(input, context.readonly_rootfs);
+    let mut volumes: Vec<_> = files.iter().chain(&input.config.mounts).collect();
     volumes.sort_by_key(|mount| target(mount).components().count());
     let mut list = standard(input, context);
     list.retain(|mount| {

@@ -49,6 +49,10 @@ const ALLOWED: [&str; 12] = [
     "getrandom landlock_add_rule landlock_create_ruleset landlock_restrict_self seccomp sysinfo uname",
 ];
 
+/// Denied calls that are older than the newest allowed one. Programs that use them fall back to `/proc` after `ENOSYS`.
+const REPORTED_MISSING: [&str; 5] =
+    ["statmount", "listmount", "lsm_get_self_attr", "lsm_set_self_attr", "lsm_list_modules"];
+
 const BY_CAPABILITY: [(&str, &str); 14] = [
     (
         "CAP_SYS_ADMIN",
@@ -79,6 +83,7 @@ fn default_profile(capabilities: &[String]) -> Value {
         vec![json!({"names": names, "action": "SCMP_ACT_ALLOW"}), allow_if("socket", "SCMP_CMP_NE", AF_VSOCK.into())];
     rules
         .extend([0, 8, 0x2_0000, 0x2_0008, 0xffff_ffff].map(|persona| allow_if("personality", "SCMP_CMP_EQ", persona)));
+    rules.push(json!({"names": REPORTED_MISSING, "action": "SCMP_ACT_ERRNO", "errnoRet": ENOSYS}));
     if !has("CAP_SYS_ADMIN") {
         rules.push(allow_if("clone", "SCMP_CMP_MASKED_EQ", NEW_NAMESPACES));
         // A filter cannot read clone3's flags. This error makes the C library fall back to clone.

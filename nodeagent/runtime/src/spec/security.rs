@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
 
-use fairlead_cri::v1::{self, NamespaceMode, security_profile::ProfileType};
+use fairlead_cri::v1::{self, NamespaceMode};
 use serde_json::{Value, json};
 
 use crate::support::{Context, Result, failed, unsupported};
@@ -59,7 +59,6 @@ pub(crate) fn capabilities(context: &v1::LinuxContainerSecurityContext, availabl
 pub(crate) fn reject_unenforceable(
     namespaces: Option<&v1::NamespaceOption>,
     selinux: Option<&v1::SeLinuxOption>,
-    apparmor: Option<&v1::SecurityProfile>,
 ) -> Result<()> {
     if namespaces
         .and_then(|options| options.userns_options.as_ref())
@@ -69,9 +68,6 @@ pub(crate) fn reject_unenforceable(
     }
     if selinux.is_some_and(|options| *options != v1::SeLinuxOption::default()) {
         return unsupported("SELinux options");
-    }
-    if apparmor.is_some_and(|profile| profile.profile_type() != ProfileType::Unconfined) {
-        return unsupported("AppArmor profiles");
     }
     Ok(())
 }

@@ -49,6 +49,13 @@ pub(crate) fn prerequisites(case: &str) -> Result<(), String> {
         program("skopeo").and(program("docker-registry")).map(drop)
     } else if case.contains("host_port") {
         program("nft").map(drop)
+    } else if case.contains("calls_newer") {
+        program("/usr/bin/perl").map(drop)
+    } else if case.contains("cgroup_v2") && !crate::isolation::is_unified() {
+        Err("this machine has cgroup v1".into())
+    } else if case.contains("apparmor") {
+        fs::read("/sys/kernel/security/apparmor/profiles").map_err(|_| "AppArmor is not enabled")?;
+        program("apparmor_parser").map(drop)
     } else {
         Ok(())
     }

@@ -8,7 +8,7 @@ use fairlead_cri::v1;
 use fairlead_runtime::ArchiveFile;
 use rustix::fs::{Mode, OFlags};
 
-use crate::backend::{STATE, archive};
+use crate::backend::STATE;
 use crate::embedded::processes;
 use crate::fixture::{Fixture, IDLE, context};
 use crate::isolation::is_unified;
@@ -32,17 +32,10 @@ async fn run(f: &Fixture, change: impl FnOnce(&mut v1::ContainerConfig)) -> Resu
 }
 
 pub(crate) async fn dev_as_a_link_is_rejected(f: Fixture) {
-    const NAME: &str = "fairlead.example/linked:1";
     let outside = outside(&f);
     let path = outside.display().to_string();
-    let archive = archive(&f.volume("").0, NAME, |image| {
-        image.files.extend([ArchiveFile::directory(&path, 0o755), ArchiveFile::symlink("dev", &path)]);
-    });
-    f.backend.close();
-    let store = fairlead_image::Store::open(&f.backend.directory.join(STATE).join("images"), &[]).unwrap();
-    store.import(Path::new(&archive)).unwrap();
-    f.backend.open().await;
-    let result = run(&f, |config| config.image.get_or_insert_default().image = NAME.into()).await;
+    let image = f.import(vec![ArchiveFile::directory(&path, 0o755), ArchiveFile::symlink("dev", &path)]).await;
+    let result = run(&f, |config| config.image = image).await;
     assert_untouched(&outside);
     assert!(result.unwrap_err().to_string().contains("/dev is not a directory"));
 }

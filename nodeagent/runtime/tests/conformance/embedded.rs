@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use fairlead_cri::v1::{self, NamespaceMode, PodSandboxState};
+use fairlead_cri::v1::{self, NamespaceMode, PodSandboxState, security_profile::ProfileType};
 use fairlead_cri::{Error, Labels, Runtime};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -13,6 +13,7 @@ use tokio::io::AsyncWriteExt;
 use crate::backend::{STATE, archive, open_embedded};
 use crate::fixture::{Fixture, IDLE, PATIENCE, context, eventually, pod_context, read_until, shell, streams};
 use crate::isolation::{is_unified, mount_new};
+use crate::kernel::profile;
 
 /// The processes in the suite's PID namespace whose command line contains `text`.
 pub(crate) fn processes(text: &str) -> Vec<Pid> {
@@ -48,7 +49,7 @@ pub(crate) async fn unenforceable_settings_are_rejected(f: Fixture) {
     assert!(f.runtime().run_sandbox(&config, "").await.unwrap_err().to_string().contains("net/absent"));
     assert_eq!((f.runtime().list_sandboxes(&Labels::new()).await, processes("@shim")), (Ok(vec![]), vec![]));
     let changes: [fn(&mut v1::ContainerConfig); 3] = [
-        |config| context(config).apparmor = Some(Default::default()),
+        |config| context(config).apparmor = profile(ProfileType::Localhost, "absent"),
         |config| context(config).selinux_options = Some(v1::SeLinuxOption { level: "s0".into(), ..Default::default() }),
         |config| config.cdi_devices = vec![Default::default()],
     ];
@@ -127,7 +128,7 @@ pub(crate) async fn dead_shim(f: Fixture) {
         f.start(&unwatched, "exec sleep 555").await,
         f.start(&other, IDLE).await,
     );
-    for signal in [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP] {
+    for signal in [Signal::SIGQUIT, Signal::SIGINT, Signal::SIGHUP] {
         kill(processes(&other.id)[0], signal).unwrap();
     }
     let mut events = f.runtime().events();
@@ -150,6 +151,21 @@ pub(crate) async fn dead_shim(f: Fixture) {
     kill(processes("sleep\x0010000")[0], Signal::SIGKILL).unwrap();
     let event = tokio::time::timeout(PATIENCE, events.recv()).await.unwrap().unwrap();
     assert_eq!((event.pod_uid, f.status(&survivor).await.exit_code), (other.config.metadata.unwrap().uid, 137));
+}
+
+pub(crate) async fn sigterm_stops_a_shim_with_its_containers(f: Fixture) {
+    let share = |config: &mut v1::PodSandboxConfig| {
+        pod_context(config).namespace_options.get_or_insert_default().set_pid(NamespaceMode::Pod)
+    };
+    let pods = [f.pod_with(share).await, f.pod().await, f.pod().await];
+    let orderly = f.start(&pods[0], "trap 'exit 7' TERM; echo ready; sleep 10000 & wait").await;
+    let deaf = f.start(&pods[1], IDLE).await;
+    f.logged(&orderly, "ready").await;
+    f.backend.close();
+    pods.iter().for_each(|pod| kill(processes(&pod.id)[0], Signal::SIGTERM).unwrap());
+    eventually("the exits", || async { processes("@shim").is_empty() && processes("sleep\x0010000").is_empty() }).await;
+    f.backend.open().await;
+    assert_eq!([f.exited(&orderly).await.exit_code, f.exited(&deaf).await.exit_code], [7, 137]);
 }
 
 pub(crate) async fn shim_dies_during_a_removal(f: Fixture) {
@@ -221,6 +237,7 @@ pub(crate) async fn pause_is_confined(f: Fixture) {
         .pod_with(|config| pod_context(config).namespace_options.get_or_insert_default().set_pid(NamespaceMode::Pod))
         .await;
     let may_trace = |config: &mut v1::ContainerConfig| {
+        context(config).apparmor = profile(ProfileType::Unconfined, "");
         context(config).capabilities.get_or_insert_default().add_capabilities = vec!["SYS_PTRACE".into()]
     };
     let id = f.start_with(&pod, IDLE, may_trace).await;

@@ -9,7 +9,7 @@ use fairlead_cri::v1::{self, ContainerState, NamespaceMode};
 use fairlead_cri::{Error, Labels, Runtime, Stdio};
 use tokio::io::{AsyncReadExt, DuplexStream};
 
-use crate::backend::{Backend, IMAGE};
+use crate::backend::{Backend, IMAGE, Kind, STATE, archive, run};
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
 pub(crate) const IDLE: &str = "exec sleep 10000";
@@ -76,6 +76,22 @@ impl Fixture {
 
     fn unique(&self) -> String {
         format!("{}-{}", self.name, self.counter.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Imports a busybox image with more files.
+    pub(crate) async fn import(&self, files: Vec<fairlead_runtime::ArchiveFile>) -> Option<v1::ImageSpec> {
+        let (image, directory) = (format!("fairlead.example/{}:1", self.unique()), &self.backend.directory);
+        let path = archive(directory, &image, |image| image.files.extend(files));
+        if self.backend.kind == Kind::Containerd {
+            run("ctr", &["-a", directory.join("socket").to_str()?, "-n", "k8s.io", "image", "import", &path]).await;
+        } else {
+            self.backend.close();
+            let store = fairlead_image::Store::open(&directory.join(STATE).join("images"), &[]).unwrap();
+            store.import(path.as_ref()).unwrap();
+            self.backend.open().await;
+        }
+        eventually("the image", || async { matches!(self.runtime().image_status(&image).await, Ok(Some(_))) }).await;
+        Some(v1::ImageSpec { image, ..Default::default() })
     }
 
     pub(crate) fn pod_config(&self) -> v1::PodSandboxConfig {

@@ -58,7 +58,7 @@ fn next(stage: &str) -> Command {
     let mut command = Command::new("/bin/sh");
     command.args(["-c", r#"trap '' HUP QUIT; exec "$0" "$@""#]).arg(std::env::current_exe().unwrap());
     command.arg(stage).env_clear().env("PATH", crate::backend::search_path());
-    command.envs(std::env::var_os("LD_LIBRARY_PATH").map(|value| ("LD_LIBRARY_PATH", value)));
+    command.envs(std::env::vars_os().filter(|(name, _)| name == "LD_LIBRARY_PATH" || name == "FAIRLEAD_PROOF"));
     command
 }
 

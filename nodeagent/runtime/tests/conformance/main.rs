@@ -11,6 +11,9 @@ mod confinement;
 mod embedded;
 mod fixture;
 mod isolation;
+mod kernel;
+mod layers;
+mod mounts;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -22,6 +25,12 @@ use backend::{Backend, Kind};
 use fixture::Fixture;
 
 const CASE_TIMEOUT: Duration = Duration::from_secs(180);
+const PROOF_TIMEOUT: Duration = Duration::from_secs(1800);
+
+/// Whether this is a long run of `scripts/proof.sh`.
+fn is_proof() -> bool {
+    std::env::var_os("FAIRLEAD_PROOF").is_some()
+}
 
 type Case = fn(Fixture) -> BoxFuture<'static, ()>;
 
@@ -37,17 +46,23 @@ fn all_cases() -> Vec<(Kind, String, Case)> {
     let own = cases!(embedded: unenforceable_settings_are_rejected stalled_clients_block_nothing attach_with_terminal dead_shim
         shim_dies_during_a_removal pod_cgroups pause_is_confined full_disk an_exit_is_noticed_after_a_failed_request
         an_unreachable_shim_keeps_its_pod a_taken_host_port_fails_only_new_pods a_missing_mount_source_is_not_created
-        nothing_is_left);
+        sigterm_stops_a_shim_with_its_containers nothing_is_left);
     let confined = cases!(confinement: dev_as_a_link_is_rejected volumes_cannot_replace_the_root_or_proc
         a_volume_at_dev_is_left_as_it_is mount_points_belong_to_root the_shims_program_is_read_only the_nodes_console_is_denied
         a_deep_writable_layer_is_measured_and_removed);
+    let mounts = cases!(mounts: a_volume_may_contain_the_runtimes_directories links_to_missing_mount_points_are_followed
+        a_volume_at_etc_gets_the_pods_files);
+    let seccomp = cases!(kernel: calls_newer_than_the_seccomp_profile_do_not_exist);
+    let kernel = cases!(kernel: cgroup_v2_kills_the_whole_container cgroup_v2_gives_no_swap cgroup_v2_exec_joins_a_child_cgroup
+        apparmor_confines_containers_and_execs apparmor_applies_a_profile_of_the_node);
+    let layers = cases!(layers: generated_layers_unpack_alike unusual_layers_differ_as_documented);
     let named = |kind: Kind, list: Vec<(&'static str, Case)>| {
         list.into_iter().map(move |(name, case)| (kind, format!("{}::{name}", kind.name()), case))
     };
-    let shared = [basic.clone(), real].concat();
+    let shared = [basic.clone(), real, mounts, seccomp].concat();
     named(Kind::Fake, basic)
-        .chain(named(Kind::Embedded, [shared.clone(), own, confined].concat()))
-        .chain(named(Kind::Containerd, shared))
+        .chain(named(Kind::Embedded, [shared.clone(), own, confined, kernel].concat()))
+        .chain(named(Kind::Containerd, [shared, layers].concat()))
         .collect()
 }
 
@@ -85,7 +100,7 @@ async fn run(args: &[String], directory: Result<&Path, String>) -> ExitCode {
                 Err(reason) => skipped.push((name, reason)),
                 Ok(backend) => {
                     let outcome = fairlead_task::spawn(tokio::time::timeout(
-                        CASE_TIMEOUT,
+                        if is_proof() { PROOF_TIMEOUT } else { CASE_TIMEOUT },
                         case(Fixture::new(backend.clone(), name)),
                     ))
                     .await;
