@@ -10,8 +10,8 @@ use fairlead_client::clock::Clock;
 use fairlead_client::events::{self, Recorder};
 use fairlead_client::rest::{self, Client, Options, chain};
 use fairlead_cri::Runtime;
-use fairlead_net::Network;
 use fairlead_net::data_plane::{Access, Launch, Log};
+use fairlead_net::{Attachment, Network, PluginList};
 use fairlead_pods::{Dependencies, PodManager};
 use fairlead_runtime::Embedded;
 use fairlead_server::{Server, ServingCertificate};
@@ -23,6 +23,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use crate::certificate::Rejections;
 use crate::certificate::client::Identity;
 use crate::certificate::serving::Serving;
 use crate::config::{Rate, RuntimeChoice};
@@ -57,6 +58,9 @@ pub struct Agent {
     /// With its client, and whether that has credentials.
     network: Option<(Arc<Network>, Client, watch::Receiver<bool>)>,
     embedded: Option<Arc<Embedded>>,
+    rejections: Arc<Rejections>,
+    /// Why the agent must stop.
+    failure: watch::Sender<Option<String>>,
     /// Closing it unlocks the root directory.
     lock: File,
 }
@@ -111,7 +115,15 @@ impl Agent {
 
     pub(crate) async fn build_in(config: Config, environment: Environment) -> Result<Agent, String> {
         let lock = files::lock_root(&config.root_dir)?;
-        let mut agent = Agent { tasks: Vec::new(), managers: Vec::new(), network: None, embedded: None, lock };
+        let mut agent = Agent {
+            tasks: Vec::new(),
+            managers: Vec::new(),
+            network: None,
+            embedded: None,
+            rejections: Arc::default(),
+            failure: watch::Sender::new(None),
+            lock,
+        };
         let (config, clock) = (Arc::new(config), environment.clock);
         let first_name = config.node_names.first().ok_or("the configuration names no node")?;
         let cgroups = environment.cgroups.clone();
@@ -167,7 +179,7 @@ impl Agent {
     /// Runs until `shutdown`. Containers and the data plane process keep running, and the next agent takes them over.
     ///
     /// # Errors
-    /// If a part of the agent panics.
+    /// If a part of the agent panics, or the Node belongs to another machine.
     #[fairlead_task::compiled_once]
     pub async fn run(self, shutdown: CancellationToken) -> Result<(), Error> {
         let stop = shutdown.child_token();
@@ -190,6 +202,11 @@ impl Agent {
         for task in self.tasks {
             tasks.spawn_boxed(stop.clone().run_until_cancelled_owned(task).map(drop));
         }
+        let (mut failure, stop_all) = (self.failure.subscribe(), stop.clone());
+        tasks.spawn_boxed(async move {
+            stop_all.run_until_cancelled(async { failure.wait_for(Option::is_some).await.is_ok() }).await;
+            stop_all.cancel();
+        });
         let mut result = Ok(());
         let all_ended = async {
             while let Some(ended) = tasks.join_next().await {
@@ -205,7 +222,7 @@ impl Agent {
         }
         tasks.shutdown().await;
         drop(self.lock);
-        result
+        self.failure.send_replace(None).map_or(result, |message| Err(Error(message)))
     }
 
     fn add_once_joined(&mut self, joined: &watch::Receiver<bool>, task: impl Future<Output = ()> + Send + 'static) {
@@ -244,9 +261,10 @@ impl Agent {
             heartbeat: client(Rate::default())?,
             events: client(config.event_rate)?,
         };
+        let rejections = Arc::clone(&self.rejections);
         let all = [clients.general.clone(), clients.heartbeat.clone(), clients.events.clone()];
         self.tasks.push(Box::pin(async move {
-            identity.maintain(&move |config| connect(config, Rate::default()), &all, &sender).await;
+            identity.maintain(&move |config| connect(config, Rate::default()), &all, &sender, &rejections).await;
         }));
         Ok((clients, joined))
     }
@@ -300,7 +318,11 @@ impl Agent {
         let (published, node) = watch::channel(None);
         let mut settings = config.pods.clone();
         name.clone_into(&mut settings.node_name);
+        if let Some(cgroups) = &shared.cgroups {
+            settings.container_cgroup_files = cgroups.container_files(config.single_process_oom_kill);
+        }
         settings.node_ips = profile.addresses.iter().map(IpAddr::to_string).collect();
+        settings.addresses_from_pod_cidrs = allocates_from_pod_cidrs(config);
         let dependencies = Dependencies {
             client: clients.general.clone(),
             recorder: recorder.clone(),
@@ -326,7 +348,10 @@ impl Agent {
         }
         let (subscriber, watched) = watch::channel(None);
         subscribers.insert(name.to_owned(), subscriber);
+        let is_local = |address: &IpAddr| config.runtime != RuntimeChoice::Fake && !machine::lacks(*address);
         let reporter = Reporter {
+            local_addresses: profile.addresses.iter().copied().filter(is_local).collect(),
+            rejections: Arc::clone(&self.rejections),
             profile: Arc::clone(profile),
             client: clients.heartbeat.clone(),
             clock: *clock,
@@ -334,14 +359,17 @@ impl Agent {
             announces: config.node_names.len() <= events::QUEUE_MAX / 10,
             port: self.add_server(shared, index, &host).await?,
             pods: host.pods.clone(),
+            network: shared.network.clone(),
             joined: shared.joined.clone(),
             watched,
             pressures,
             published,
         };
-        self.tasks.push(reporter.run(runtime).boxed());
+        let (failure, rejections) = (self.failure.clone(), Arc::clone(&self.rejections));
+        self.tasks.push(reporter.run(runtime).map(move |error| drop(failure.send_replace(Some(error)))).boxed());
         let (seconds, phase) = (profile.settings.lease_seconds, index as f64 / config.node_names.len() as f64);
-        self.tasks.push(lease::renew(clients.heartbeat.clone(), node.clone(), seconds, phase, *clock).boxed());
+        self.tasks
+            .push(lease::renew(clients.heartbeat.clone(), node.clone(), seconds, phase, *clock, rejections).boxed());
         let (directory, client) = (config.local_volume_dir.clone(), clients.general.clone());
         self.tasks.push(
             fairlead_volume::serve_local_volumes(
@@ -382,6 +410,7 @@ impl Agent {
             node: name.to_owned(),
             addresses: shared.profile.addresses.clone(),
             clock: shared.clock,
+            rejections: Arc::clone(&self.rejections),
         };
         serving.load()?;
         let client = shared.clients.general.clone();
@@ -396,6 +425,14 @@ pub(crate) fn embedded_settings(root_dir: &Path, shim_command: &[std::ffi::OsStr
     settings.run_dir = root_dir.join("run");
     settings.shim_command = shim_command.to_vec();
     settings
+}
+
+/// Other runtimes and CNI plugins may manage addresses by themselves.
+fn allocates_from_pod_cidrs(config: &Config) -> bool {
+    match &config.attachment {
+        Attachment::Plugins { conf_dir, .. } => PluginList::load(conf_dir).is_ok_and(|plugins| plugins.needs_ranges()),
+        _ => matches!(config.runtime, RuntimeChoice::Embedded { .. }),
+    }
 }
 
 /// `None` in standalone mode, which has no built-in network.

@@ -290,3 +290,42 @@ async fn an_unused_image_is_removed_at_the_maximum_age() {
     assert_eq!(node.status().images().len(), 1);
     assert!(!node.status().images().first().unwrap().names().contains("old:1"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_serves_one_owner_until_it_is_deleted() {
+    let bench = Bench::new();
+    for line in ["", "--node-owner=a", "", "--node-owner=a"] {
+        bench.start(line).await.stop().await;
+    }
+    bench.add_pod("p");
+    let (before, second) = (bench.node(), bench.start("--node-owner=b --node-ip=10.0.0.2").await);
+    let ended = tokio::time::timeout(Duration::from_secs(10), second.1).await.unwrap().unwrap();
+    assert!(ended.unwrap_err().to_string().contains("the Node n belongs to another machine"));
+    assert_eq!((bench.node(), bench.runtime.running("p", "p")), (before, None));
+
+    bench.cluster.delete::<Node>("n");
+    bench.start("--node-owner=b").await.stop().await;
+    assert_eq!(bench.node().annotation(crate::NODE_OWNER), Some("b"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn qos_classes_are_weighed_by_their_pods_and_containers_run_out_of_memory_as_a_whole() {
+    let bench = Bench::new();
+    let classes = ["besteffort", "burstable"].map(|class| bench.path(&format!("cgroup/kubepods/{class}")));
+    classes.iter().for_each(|path| std::fs::create_dir_all(path).unwrap());
+    std::fs::write(bench.path("cgroup/cgroup.controllers"), "cpu memory").unwrap();
+    let _agent = bench.start("--eviction-hard=memory.available<1").await;
+    for (name, resources) in [("a", "requests"), ("b", "requests"), ("guaranteed", "limits")] {
+        let container = format!("{{name: c, image: i, resources: {{{resources}: {{cpu: '1', memory: 1Mi}}}}}}");
+        let spec = format!("{{nodeName: 'n', containers: [{container}]}}");
+        bench.cluster.apply(&format!("apiVersion: v1\nkind: Pod\nmetadata: {{name: {name}}}\nspec: {spec}"));
+    }
+    let weights = || classes.each_ref().map(|path| std::fs::read_to_string(path.join("cpu.weight")).unwrap());
+    bench.cluster.advance(11).await;
+    assert_eq!(weights(), ["1", "79"]);
+    bench.cluster.delete::<Pod>("b");
+    bench.cluster.advance(11).await;
+    assert_eq!(weights(), ["1", "39"]);
+    let config = bench.runtime.container_config(&bench.runtime.running("a", "c").unwrap()).unwrap();
+    assert_eq!(config.linux.unwrap().resources.unwrap().unified["memory.oom.group"], "1");
+}

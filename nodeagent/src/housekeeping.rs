@@ -46,7 +46,8 @@ impl Housekeeping {
                 self.host.pods.set_pressure(memory, disk, pid);
             }
         };
-        tokio::join!(evictor.run(), inform_admission, self.collect_images());
+        let weights = crate::cpu_weights::maintain(&self.host, &self.cgroups);
+        tokio::join!(evictor.run(), inform_admission, self.collect_images(), weights);
     }
 
     async fn collect_images(&self) {
@@ -91,11 +92,11 @@ impl Housekeeping {
     }
 }
 
-fn cgroup_of(host: &NodeHost, names: &[&str]) -> String {
+pub(crate) fn cgroup_of(host: &NodeHost, names: &[&str]) -> String {
     cgroup::path(host.config.pods.cgroup_root.as_deref().unwrap_or_default(), names, host.config.has_systemd_cgroups)
 }
 
-fn pod_cgroup(host: &NodeHost, pod: &Pod) -> String {
+pub(crate) fn pod_cgroup(host: &NodeHost, pod: &Pod) -> String {
     let class = match pod.spec().qos_class() {
         "Burstable" => "burstable",
         "BestEffort" => "besteffort",

@@ -13,6 +13,7 @@ mod agent;
 mod agent_test;
 mod certificate;
 mod config;
+mod cpu_weights;
 mod eviction;
 mod files;
 mod healthz;
@@ -26,7 +27,8 @@ mod reset;
 pub use agent::Agent;
 pub use config::{Config, Request, parse, usage};
 pub use fairlead_runtime::{ArchiveFile, ArchiveImage, Embedded, busybox_files, probe, shim_main, write_archive};
-pub use reset::remove_pods;
+pub use node::owner::{FOREIGN_NODE, NODE_OWNER};
+pub use reset::{remove_pods, stop_pods};
 
 /// Why the agent cannot start or go on. The message names the setting, file or port.
 #[derive(Debug, thiserror::Error)]

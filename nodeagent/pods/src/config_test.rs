@@ -98,6 +98,31 @@ async fn run_as_non_root_is_checked_against_the_image() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_config_map_at_etc_gets_mount_points_for_the_pods_files() {
+    let node = TestNode::with(|_| {});
+    node.cluster.apply("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: m}\ndata: {hosts: own}");
+    let container = "{name: c, image: i, volumeMounts: [{name: v, mountPath: /etc}]}";
+    node.run("p", &format!("volumes: [{{name: v, configMap: {{name: m}}}}], containers: [{container}]")).await;
+    let volume = node.config("p", "c").mounts.remove(0).host_path;
+    let read = |name: &str| std::fs::read_to_string(format!("{volume}/{name}")).unwrap();
+    assert_eq!(["hostname", "hosts", "resolv.conf"].map(read), ["", "own", ""]);
+}
+
+#[test]
+fn pod_level_limits_and_overhead_reach_the_cgroups() {
+    let pod = parse::<Pod>(
+        "metadata: {name: p}\nspec: {overhead: {cpu: 250m, memory: 16Mi}, containers: [{name: c}], \
+         resources: {requests: {cpu: 500m}, limits: {cpu: 500m, memory: 64Mi}}}",
+    );
+    let container_cgroup_files = [("memory.oom.group".into(), "1".into())].into();
+    let settings = Settings { container_cgroup_files, ..Settings::default() };
+    let container = resources::container(&settings, &pod, pod.spec().containers().iter().next().unwrap(), None, false);
+    let amounts = [container, resources::pod(&settings, pod.spec())]
+        .map(|it| (it.cpu_shares, it.cpu_quota, it.memory_limit_in_bytes, it.unified.len()));
+    assert_eq!(amounts, [(512, 50_000, 64 << 20, 1), (768, 75_000, 80 << 20, 0)]);
+}
+
 #[test]
 fn dns_follows_the_policy() {
     let file = tempfile::NamedTempFile::new().unwrap();

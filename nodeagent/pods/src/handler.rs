@@ -1,15 +1,13 @@
 //! The network requests of probes and hooks: HTTP, HTTPS, TCP and gRPC, from the agent's own network namespace.
 
-use std::sync::Arc;
-
 use fairlead_client::rest::chain;
-use fairlead_client::tls::{Trust, client_config};
 use fairlead_http::{Body, Stream, client, tls};
 use fairlead_proto::health::health_check_response::ServingStatus;
 use fairlead_proto::health::{HealthCheckRequest, health_client::HealthClient};
 use fairlead_typed::IntOrString;
 use fairlead_typed::core_v1::{Container, GRPCAction, HTTPGetAction, TCPSocketAction};
-use http::header::{ACCEPT, CONNECTION, HOST, LOCATION, USER_AGENT};
+use futures::StreamExt as _;
+use http::header::{ACCEPT, CONNECTION, CONTENT_LENGTH, HOST, LOCATION, TRANSFER_ENCODING, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Uri};
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
@@ -17,6 +15,9 @@ use tokio::net::TcpStream;
 pub(crate) const PROBE_AGENT: &str = "kube-probe/1.36";
 pub(crate) const HOOK_AGENT: &str = "kube-lifecycle/1.36";
 const REDIRECTS_MAX: usize = 10;
+const HEADERS_MAX: usize = 1000;
+/// How much of a body a probe waits for.
+const BODY_MAX: usize = 10 << 10;
 
 /// `host:port`. The host is the pod unless the action names another.
 fn authority(container: &Container, host: &str, pod_ip: &str, port: Option<IntOrString>) -> Result<String, String> {
@@ -76,26 +77,55 @@ fn target(path: &str) -> String {
     target
 }
 
-/// The head of the response; its body is not read.
-async fn get(uri: &Uri, headers: &HeaderMap) -> Result<Response<()>, String> {
+/// A server that hangs or dies after its response's head is not healthy.
+async fn read_body(headers: &HeaderMap, body: Body) -> Result<(), String> {
+    // Otherwise the body ends with the connection, and many servers close TLS without announcing it.
+    let has_length = headers.contains_key(CONTENT_LENGTH) || headers.contains_key(TRANSFER_ENCODING);
+    let (mut chunks, mut count) = (body.into_data_stream(), 0);
+    while count < BODY_MAX {
+        match chunks.next().await {
+            Some(Ok(chunk)) => count += chunk.len(),
+            Some(Err(error)) if has_length => return Err(chain(&error)),
+            _ => break,
+        }
+    }
+    Ok(())
+}
+
+/// As lenient as the kubelet's client.
+fn http1_options() -> hyper::client::conn::http1::Builder {
+    let mut options = hyper::client::conn::http1::Builder::new();
+    options
+        .title_case_headers(true)
+        .allow_obsolete_multiline_headers_in_responses(true)
+        .ignore_invalid_headers_in_responses(true)
+        .max_headers(HEADERS_MAX);
+    options
+}
+
+/// The head of the response.
+async fn get(uri: &Uri, headers: &HeaderMap, reads_body: bool) -> Result<Response<()>, String> {
     let is_secure = uri.scheme_str() == Some("https");
     let host = uri.host().unwrap_or_default();
     let authority = format!("{host}:{}", uri.port_u16().unwrap_or(if is_secure { 443 } else { 80 }));
     let mut stream: Stream = Box::new(connect(&authority).await?);
     if is_secure {
-        // A pod's certificate is not issued for its address.
-        let config = client_config(Trust::Everybody, None, &[b"http/1.1"]).map_err(|error| chain(&error))?;
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(|error| chain(&error))?;
-        (stream, _) = tls::connect(Arc::new(config), name, stream).await.map_err(|error| chain(&error))?;
+        (stream, _) = tls::connect(crate::any_server::config()?, name, stream).await.map_err(|error| chain(&error))?;
     }
     let request = Request::get(uri.path_and_query().map_or("/", |target| target.as_str())).body(Body::empty());
     let mut request = request.map_err(|error| chain(&error))?;
     *request.headers_mut() = headers.clone();
     request.headers_mut().entry(HOST).or_insert(HeaderValue::from_str(&authority).map_err(|error| chain(&error))?);
-    let handshake = client::http1_with(hyper::client::conn::http1::Builder::new().title_case_headers(true), stream);
+    let handshake = client::http1_with(&http1_options(), stream);
     let (mut sender, connection) = handshake.await.map_err(|error| chain(&error))?;
     let _connection = tokio_util::task::AbortOnDropHandle::new(fairlead_task::spawn(connection));
-    sender.send_request(request).await.map(|response| response.map(drop)).map_err(|error| chain(&error))
+    let (head, body) = sender.send_request(request).await.map_err(|error| chain(&error))?.into_parts();
+    let response = Response::from_parts(head, ());
+    if reads_body && redirect(uri, &response).is_none() {
+        read_body(response.headers(), Body::new(body)).await?;
+    }
+    Ok(response)
 }
 
 /// Where a response redirects to, unless that is another host.
@@ -137,7 +167,7 @@ pub(crate) async fn http(
     let fail = |cause: String| format!("Get {url:?}: {cause}");
     let mut uri = url.parse::<Uri>().map_err(|error| fail(error.to_string()))?;
     for _ in 0..REDIRECTS_MAX {
-        let response = get(&uri, &headers).await.map_err(fail)?;
+        let response = get(&uri, &headers, agent == PROBE_AGENT).await.map_err(fail)?;
         let Some(next) = redirect(&uri, &response) else { return Ok(response.status().as_u16()) };
         uri = next;
     }

@@ -10,6 +10,7 @@
 //! the last one stopped. Stopping the manager leaves containers running.
 
 mod admission;
+mod any_server;
 mod config;
 mod dispatch;
 mod files;
@@ -22,16 +23,19 @@ mod observed;
 mod plan;
 mod probe;
 mod pull_records;
+mod range;
 mod relist;
 mod report;
 mod settings;
 mod shared;
+mod shutdown;
 mod status;
 mod worker;
 
 pub use fairlead_volume::Usage;
 pub use manager::{DiskUsage, PodManager};
 pub use settings::{Dependencies, Settings};
+pub use shutdown::stop_for_shutdown;
 
 /// Gives any bytes to every parser of this crate.
 #[cfg(any(fuzzing, test))]
@@ -50,6 +54,8 @@ pub fn parse_everything(bytes: &[u8]) {
 
 #[cfg(test)]
 mod config_test;
+#[cfg(test)]
+mod handler_test;
 #[cfg(test)]
 mod lifecycle_test;
 #[cfg(test)]

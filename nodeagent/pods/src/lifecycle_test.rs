@@ -350,3 +350,37 @@ async fn a_clean_exit_after_a_failed_probe_never_counts_as_success() {
         assert!(pod.status().container_statuses().iter().all(|status| status.state().terminated().is_none()));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn disk_pressure_removes_the_containers_and_logs_of_a_finished_pod_but_not_its_status() {
+    let mut node = TestNode::with(|_| {});
+    node.run("idle", APP).await;
+    node.run("done", &format!("restartPolicy: OnFailure, {APP}")).await;
+    let before = node.container("done", "c");
+    let log = node.manager.log_path(node.pod("done").uid(), "c", false).unwrap();
+    std::fs::write(&log, "output").unwrap();
+    node.manager.remove_dead_containers().await;
+    node.cluster.advance(30).await;
+    node.stop().await;
+    node.start();
+    node.cluster.advance(30).await;
+    assert_eq!((node.runtime.list_containers(&Labels::new()).await.unwrap().len(), log.exists()), (1, false));
+    assert_eq!([node.outcome("idle"), node.outcome("done")], ["Running", "Succeeded"]);
+    assert_eq!(node.container("done", "c").state(), before.state());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_is_pending_while_its_init_containers_run_again() {
+    let node = TestNode::fake();
+    let spec = format!("initContainers: [{{name: a, image: i}}, {{name: b, image: i}}], {APP}");
+    node.run_annotated("p", "fake.fairlead.io/exit-after.a: 60s", &spec).await;
+    node.cluster.advance(61).await;
+    assert!(node.pod("p").is_ready());
+    node.runtime.stop_sandbox(&node.sandboxes().await[0].id).await.unwrap();
+    node.cluster.advance(30).await;
+    let pod = node.pod("p");
+    assert_eq!(pod.status().phase(), "Pending");
+    assert_eq!(pod.status().condition("Initialized").unwrap().message(), "containers with incomplete status: [a b]");
+    node.cluster.advance(61).await;
+    assert!(node.pod("p").is_ready() && node.outcome("p") == "Running");
+}

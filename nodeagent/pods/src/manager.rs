@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::settings::{Dependencies, Settings};
 use crate::shared::{ContainerView, SOURCE, Shared, Slot, Stage, Verdict, is_orphan, lock};
-use crate::{dispatch, files, relist};
+use crate::{dispatch, files, range, relist};
 
 const RELIST_AGE_MAX: Duration = Duration::from_secs(180);
 
@@ -68,6 +68,7 @@ impl PodManager {
             tokio::join!(
                 services,
                 plugins,
+                range::wake_on_changes(shared),
                 relist::run(shared, found),
                 dispatch::run(shared, listed),
                 files::maintain_logs(shared)
@@ -156,17 +157,25 @@ impl PodManager {
         images
     }
 
-    /// Frees disk space by removing the exited containers that are not the latest instance of a pod's container.
+    /// Frees disk space by removing exited containers with their logs: all of a finished pod, and all but the latest instances
+    /// of other pods.
     pub async fn remove_dead_containers(&self) {
         let Ok(all) = self.0.runtime.list_containers(&Labels::new()).await else { return };
         for container in all.iter().filter(|each| each.state() == v1::ContainerState::ContainerExited) {
             let read = |key: &str| container.labels.get(key).map_or("", String::as_str);
-            let latest = self.container_id(read(label::POD_UID), read(label::CONTAINER_NAME));
+            let (Some(slot), name) = (self.0.slot(read(label::POD_UID)), read(label::CONTAINER_NAME)) else { continue };
+            let latest = self.container_id(&slot.uid, name);
             let latest = all.iter().find(|each| Some(&each.id) == latest.as_ref());
-            if latest.is_some_and(|latest| latest.created_at > container.created_at)
-                && let Err(error) = self.0.runtime.remove_container(&container.id).await
-            {
+            // Until the API has the final phase, only its containers keep a pod from running again.
+            let is_finished = slot.stage() >= Stage::Stopped && slot.pod().is_finished();
+            if !is_finished && latest.is_none_or(|latest| latest.created_at <= container.created_at) {
+                continue;
+            }
+            if let Err(error) = self.0.runtime.remove_container(&container.id).await {
                 tracing::warn!(container = container.id, %error, "cannot remove an exited container");
+            } else if let (Some(directory), Some(metadata)) = (self.0.directory(&slot.uid), &container.metadata) {
+                let log = self.0.settings.pod_log_directory(&slot.pod()).join(files::log_name(name, metadata.attempt));
+                files::remove_instance(&log, &files::message_path(&directory, name, metadata.attempt));
             }
         }
     }

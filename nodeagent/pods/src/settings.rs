@@ -1,5 +1,6 @@
 //! What a pod manager is built from.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,8 +38,12 @@ pub struct Settings {
     pub cgroup_root: Option<String>,
     /// Whether the runtime uses the systemd cgroup driver, which names cgroups as slices.
     pub systemd_cgroups: bool,
+    /// The cgroup v2 files that are set for every container, with their values.
+    pub container_cgroup_files: BTreeMap<String, String>,
     /// The node's addresses, for static pods while there is no Node.
     pub node_ips: Vec<String>,
+    /// The runtime takes pods' addresses from the Node's pod CIDRs, so a sandbox outside them is replaced.
+    pub addresses_from_pod_cidrs: bool,
     /// Whether CPU limits are enforced.
     pub cpu_cfs_quota: bool,
     /// The size in bytes at which a log is rotated.
@@ -70,7 +75,9 @@ impl Default for Settings {
             resolv_conf: Some("/etc/resolv.conf".into()),
             cgroup_root: None,
             systemd_cgroups: false,
+            container_cgroup_files: BTreeMap::new(),
             node_ips: Vec::new(),
+            addresses_from_pod_cidrs: false,
             cpu_cfs_quota: true,
             container_log_max_size: 10 << 20,
             container_log_max_files: 5,

@@ -72,15 +72,21 @@ impl Inputs<'_> {
         latest.is_some_and(|latest| !latest.must_restart && latest.exit.as_ref().is_some_and(|exit| exit.code == 0))
     }
 
+    /// Whether a container's latest instance is not from a sandbox that has been replaced, as after a reboot.
+    fn has_run_here(&self, container: &Container) -> bool {
+        let is_here = |latest: &Instance| self.observed.sandbox().is_none_or(|sandbox| sandbox.id == latest.sandbox_id);
+        self.observed.latest(container.name()).is_some_and(is_here)
+    }
+
     /// The init containers that the pod still waits for.
     fn incomplete(&self) -> Vec<&str> {
         let spec = self.pod.spec();
-        if spec.containers().iter().any(|each| self.observed.latest(each.name()).is_some()) {
+        if spec.containers().iter().any(|each| self.has_run_here(each)) {
             return Vec::new();
         }
         let is_done = |each: &Container| match each.is_sidecar() {
             true => self.observed.latest(each.name()).is_some_and(|latest| latest.is_started),
-            false => self.has_succeeded(each),
+            false => self.has_succeeded(each) && self.has_run_here(each),
         };
         spec.init_containers().iter().filter(|each| !is_done(each)).map(Container::name).collect()
     }
@@ -160,11 +166,8 @@ impl Inputs<'_> {
 
     fn phase(&self) -> &str {
         let have_all_run = self.pod.spec().containers().iter().all(|each| self.observed.latest(each.name()).is_some());
-        self.final_phase.unwrap_or(if have_all_run || self.previous.phase() == "Running" {
-            "Running"
-        } else {
-            "Pending"
-        })
+        let has_started = have_all_run || self.previous.phase() == "Running";
+        self.final_phase.unwrap_or(if has_started && self.incomplete().is_empty() { "Running" } else { "Pending" })
     }
 
     fn condition(&self, type_: &str, holds: bool, reason: &str, message: &str) -> PodCondition {

@@ -92,6 +92,7 @@ pub struct Config {
     pub(crate) demands: Demands,
     pub(crate) has_systemd_cgroups: bool,
     pub(crate) limits_pods_cgroup: bool,
+    pub(crate) single_process_oom_kill: bool,
     /// For `/configz`.
     pub(crate) document: serde_json::Value,
 }
@@ -189,6 +190,7 @@ impl Config {
                 cgroup_v2: values.is_on("failCgroupV1"),
                 kernel_defaults: values.is_on("protectKernelDefaults"),
             },
+            single_process_oom_kill: values.is_on("singleProcessOOMKill"),
             limits_pods_cgroup: resources::limits_pods_cgroup(values)?,
             document: values.document(),
             has_systemd_cgroups,

@@ -70,6 +70,7 @@ const USED: &str = "
 - fake-nodes int 0
 - fake-state-dir string -
 - node-external-ip list -
+- node-owner string -
 - pod-interface string -
 - cni-conf-dir string -
 - cni-bin-dir list /opt/cni/bin,/usr/lib/cni
@@ -149,6 +150,7 @@ rotateCertificates rotate-certificates bool false
 runtimeRequestTimeout runtime-request-timeout duration 2m0s
 seccompDefault seccomp-default bool false
 serverTLSBootstrap rotate-server-certificates bool false
+singleProcessOOMKill - bool false
 staticPodPath pod-manifest-path path -
 streamingConnectionIdleTimeout streaming-connection-idle-timeout duration 4h0m0s
 systemReserved system-reserved map -
@@ -215,7 +217,6 @@ showHiddenMetricsForVersion - string -
 shutdownGracePeriod - duration 0s
 shutdownGracePeriodByPodPriority - any -
 shutdownGracePeriodCriticalPods - duration 0s
-singleProcessOOMKill - bool false
 staticPodURLHeader manifest-url-header any -
 syncFrequency sync-frequency duration 1m0s
 systemCgroups system-cgroups string -

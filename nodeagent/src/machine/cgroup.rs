@@ -1,5 +1,6 @@
-//! Reads cgroups of either version, and limits the cgroup of all pods.
+//! Reads cgroups of either version, and limits those above pods.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use super::{field, read};
@@ -50,18 +51,31 @@ impl Cgroups {
         if !self.directory("memory", cgroup).exists() {
             return Ok(());
         }
+        let memory_file = if self.is_v2 { "memory.max" } else { "memory.limit_in_bytes" };
+        write_if_different(&self.directory("memory", cgroup).join(memory_file), memory)?;
+        self.weigh(cgroup, millicores)?;
+        pids.map_or(Ok(()), |pids| write_if_different(&self.directory("pids", cgroup).join("pids.max"), pids))
+    }
+
+    /// Sets a cgroup's share of a busy CPU, if the runtime has created it.
+    pub(crate) fn weigh(&self, cgroup: &str, millicores: u64) -> std::io::Result<()> {
         let shares = (millicores.saturating_mul(1024) / 1000).clamp(2, 262_144);
-        let (memory_file, cpu_file, cpu) = match self.is_v2 {
-            true => ("memory.max", "cpu.weight", 1 + (shares - 2) * 9999 / 262_142),
-            false => ("memory.limit_in_bytes", "cpu.shares", shares),
-        };
-        let limits = [("memory", memory_file, Some(memory)), ("cpu", cpu_file, Some(cpu)), ("pids", "pids.max", pids)];
-        for (controller, file, value) in limits {
-            if let Some(value) = value {
-                write_if_different(&self.directory(controller, cgroup).join(file), value)?;
-            }
+        let (file, value) =
+            if self.is_v2 { ("cpu.weight", 1 + (shares - 2) * 9999 / 262_142) } else { ("cpu.shares", shares) };
+        match write_if_different(&self.directory("cpu", cgroup).join(file), value) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+            result => result,
         }
-        Ok(())
+    }
+
+    /// The cgroup v2 settings of every container: it does not swap, and runs out of memory as a whole.
+    pub(crate) fn container_files(&self, single_process_oom_kill: bool) -> BTreeMap<String, String> {
+        // The root has no such file, and no cgroup has one if the kernel does not account for swap.
+        let mut children = std::fs::read_dir(&self.mount).into_iter().flatten().flatten();
+        let has_swap = children.any(|child| child.path().join("memory.swap.max").exists());
+        let files = [("memory.oom.group", "1", !single_process_oom_kill), ("memory.swap.max", "0", has_swap)];
+        let wanted = files.into_iter().filter(|(_, _, applies)| self.is_v2 && *applies);
+        wanted.map(|(file, value, _)| (file.into(), value.into())).collect()
     }
 }
 

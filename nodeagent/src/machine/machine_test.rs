@@ -37,6 +37,17 @@ fn the_working_set_leaves_out_inactive_files_in_both_cgroup_versions() {
 }
 
 #[test]
+fn containers_get_the_cgroup_v2_settings_that_the_kernel_has() {
+    let files =
+        |files: &[(&str, &str)], single| format!("{:?}", Cgroups::at(tree(files).path()).container_files(single));
+    let v2 = [("cgroup.controllers", "memory"), ("init.scope/memory.swap.max", "max")];
+    assert_eq!(files(&v2, false), r#"{"memory.oom.group": "1", "memory.swap.max": "0"}"#);
+    assert_eq!(files(&v2, true), r#"{"memory.swap.max": "0"}"#);
+    assert_eq!(files(&v2[..1], false), r#"{"memory.oom.group": "1"}"#);
+    assert_eq!(files(&[("memory/memory.stat", "")], false), "{}");
+}
+
+#[test]
 fn cgroup_paths_follow_the_driver() {
     assert_eq!(cgroup::path("/a", &["kubepods", "", "pod1-2"], false), "/a/kubepods/pod1-2");
     assert_eq!(cgroup::path("/", &["kubepods", "pod1-2"], true), "/kubepods.slice/kubepods-pod1_2.slice");

@@ -115,6 +115,10 @@ impl Mounts<'_> {
                 continue;
             };
             let base = Path::new("/").join(outer.mount_path());
+            if base == Path::new("/etc") {
+                let points = ["hostname", "hosts", "resolv.conf"].map(|name| volume.path.join(name));
+                points.iter().filter(|point| !point.exists()).try_for_each(|point| fs::write(point, ""))?;
+            }
             for inner in prepared {
                 let Ok(relative) = Path::new(&inner.container_path).strip_prefix(&base) else { continue };
                 let point = volume.path.join(relative);

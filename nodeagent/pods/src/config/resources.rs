@@ -39,7 +39,7 @@ fn limited(
     }
 }
 
-/// A pod is limited in a resource if it says so itself, or if all its containers are.
+/// A pod is limited in a resource if it says so itself, or if all its containers are. The amounts include its overhead.
 pub(crate) fn pod(settings: &Settings, spec: &PodSpec) -> v1::LinuxContainerResources {
     let limits = spec.limits();
     let is_limited = |name: &str| {
@@ -86,6 +86,7 @@ pub(crate) fn container(
     v1::LinuxContainerResources {
         oom_score_adj: oom_score(pod, container, node, is_static),
         hugepage_limits: huge_pages.collect(),
-        ..limited(settings, own.requests().get("cpu"), limit)
+        unified: settings.container_cgroup_files.clone(),
+        ..limited(settings, own.requests().get("cpu").or_else(|| limit("cpu")), limit)
     }
 }
