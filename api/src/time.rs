@@ -154,6 +154,12 @@ impl Instant {
     /// Go's zero time.
     pub const ZERO: Instant = Instant { seconds: ZERO_SECONDS, nanos: 0 };
 
+    /// The earliest time that RFC 3339 can express: the start of the year 0.
+    pub const MIN: Instant = Instant { seconds: -62_167_219_200, nanos: 0 };
+
+    /// The latest time that RFC 3339 can express: the end of the year 9999.
+    pub const MAX: Instant = Instant { seconds: 253_402_300_799, nanos: 999_999_999 };
+
     /// Of text in one of the layouts; what the layout does not show is dropped.
     ///
     /// # Errors
@@ -192,17 +198,17 @@ impl Instant {
         Ok(Instant { seconds, nanos })
     }
 
-    /// In a layout, in UTC.
+    /// In a layout, in UTC. Clamped to [`Instant::MIN`] and [`Instant::MAX`], because no client parses a time beyond them.
     pub fn format(self, precision: Precision) -> String {
-        let (days, second) = (self.seconds.div_euclid(86_400), self.seconds.rem_euclid(86_400));
+        let Instant { seconds, nanos } = self.clamp(Instant::MIN, Instant::MAX);
+        let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
         let (year, month, day) = civil_from_days(days);
         let (hour, minute, second) = (second / 3_600, second / 60 % 60, second % 60);
         let mut out = String::with_capacity(27);
-        let sign = if year < 0 { "-" } else { "" };
-        write!(out, "{sign}{:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}", year.abs())
+        write!(out, "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}")
             .expect("writing into text cannot fail");
         if precision == Precision::Micros {
-            write!(out, ".{:06}", self.nanos / 1_000).expect("writing into text cannot fail");
+            write!(out, ".{:06}", nanos / 1_000).expect("writing into text cannot fail");
         }
         out.push('Z');
         out
@@ -234,6 +240,13 @@ mod tests {
                 _ => Duration::parse(text).map_or_else(|error| format!("error: {error}"), |found| found.to_string()),
             };
             assert_eq!(ours, expected, "{what} {text:?}");
+        }
+    }
+
+    #[test]
+    fn format_clamps_to_years_of_four_digits() {
+        for (seconds, text) in [(i64::MIN, "0000-01-01T00:00:00Z"), (i64::MAX, "9999-12-31T23:59:59Z")] {
+            assert_eq!(Instant { seconds, nanos: 0 }.format(Precision::Seconds), text);
         }
     }
 

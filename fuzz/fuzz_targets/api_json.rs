@@ -17,6 +17,7 @@ fuzz_target!(|bytes: &[u8]| {
     }
     drop(json::decode_free(bytes, Unknown::Report));
     let pod = GroupVersionKind::of("", "v1", "Pod");
+    drop((json::salvage(bytes, &pod), json::split_list(bytes)));
     let Ok(body) = body::decode(bytes, Form::Json, Some(&pod), Unknown::Report) else { return };
     let rewritten = |json: &[u8]| {
         let read = body::decode(json, Form::Json, Some(&body.object.kind), Unknown::Report);

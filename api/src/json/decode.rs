@@ -69,6 +69,8 @@ pub(super) struct Decoder<'a> {
     schema: &'static Schema,
     reader: Reader<'a>,
     report: bool,
+    /// Whether decoding goes on after every invalid value.
+    is_lenient: bool,
     path: Vec<Step<'a>>,
     problems: Vec<String>,
     first_fault: Option<Fault>,
@@ -128,6 +130,16 @@ pub(crate) fn decode_free_valid(bytes: &[u8], unknown: Unknown) -> Result<Decode
         }
         Err(fault) => Err(fault.into()),
     }
+}
+
+/// Decodes the valid values of a JSON object whose syntax has been checked. Also returns the first error, if a value was lost.
+pub(super) fn decode_lenient(ty: Option<TypeId>, text: &str) -> Option<(Map, Option<Error>)> {
+    let mut decoder = Decoder { is_lenient: true, ..Decoder::new(text, Unknown::Ignore) };
+    let fields = match ty {
+        Some(ty) => decoder.structure(ty),
+        None => decoder.entries(Decoder::any),
+    };
+    Some((fields.ok()?, decoder.first_fault.map(Error::from)))
 }
 
 /// Any JSON value.
@@ -197,6 +209,7 @@ impl<'a> Decoder<'a> {
             schema: Schema::builtin(),
             reader: Reader::new(text),
             report: unknown == Unknown::Report,
+            is_lenient: false,
             path: Vec::new(),
             problems: Vec::new(),
             first_fault: None,
@@ -376,12 +389,26 @@ impl<'a> Decoder<'a> {
         }
         match literal.parse::<f64>() {
             Ok(number) if number.is_finite() => Ok(Value::Float(number)),
-            _ => Err(self.place(Fault::of_type(format!("number {literal}"), "float64"))),
+            _ => self.reject(Fault::of_type(format!("number {literal}"), "float64")).map(|()| Value::Null),
         }
     }
 
     fn codec(&mut self, of: crate::schema::Codec) -> Result<Option<Value>, Fault> {
-        codec::decode(of, self.reader.raw(), self.depth).map_err(|fault| self.place(fault))
+        let raw = self.reader.raw();
+        codec::decode(of, raw, self.depth).or_else(|fault| match super::salvage::clamped_time(of, raw) {
+            Some(time) if self.is_lenient => Ok(Some(time)),
+            _ => self.reject(fault).map(|()| None),
+        })
+    }
+
+    /// Ends decoding, or only records the fault if the decoder is lenient.
+    fn reject(&mut self, fault: Fault) -> Result<(), Fault> {
+        let fault = self.place(fault);
+        if !self.is_lenient {
+            return Err(fault);
+        }
+        self.first_fault.get_or_insert(fault);
+        Ok(())
     }
 
     /// A struct on its own, within a value with a codec: nothing is reported there.

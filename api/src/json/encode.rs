@@ -8,7 +8,9 @@
 use super::scan::is_space;
 use crate::gvk::GroupVersionKind;
 use crate::object::{Map, Object, Value};
+use crate::quantity::Quantity;
 use crate::schema::{Codec, Field, Omit, Schema, Shape, TypeId};
+use crate::time::{Instant, Precision};
 
 /// An object with its kind and version; `ty` is `None` for a custom resource.
 pub fn encode(object: &Object, ty: Option<TypeId>) -> Vec<u8> {
@@ -22,6 +24,40 @@ pub fn encode_into(out: &mut Vec<u8>, object: &Object, ty: Option<TypeId>) {
     match ty {
         Some(ty) => Shaped::new(out).structure(ty, Some(&object.fields), Some(&object.kind)),
         None => free_object(out, object),
+    }
+}
+
+/// Like [`encode`], for a built-in object that has to be decoded again.
+///
+/// # Errors
+/// The decoder's, if a value does not fit its field. Nesting depth is not checked.
+pub fn encode_checked(object: &Object, ty: TypeId) -> Result<Vec<u8>, super::Error> {
+    let mut out = Vec::with_capacity(1_024);
+    let mut shaped = Shaped { all_fit: true, ..Shaped::new(&mut out) };
+    shaped.structure(ty, Some(&object.fields), Some(&object.kind));
+    if !shaped.all_fit {
+        super::decode(ty, &out, super::Unknown::Ignore)?;
+        // Clients without a schema also parse the numbers in raw JSON.
+        super::decode_value(&out)?;
+    }
+    Ok(out)
+}
+
+/// Whether the decoder certainly accepts a value, apart from those inside it. False for rare cases, which are left to the decoder.
+fn fits(shape: Shape, value: &Value) -> bool {
+    match (shape, value) {
+        (Shape::Int32 | Shape::Codec(Codec::IntOrString), Value::Int(number)) => i32::try_from(*number).is_ok(),
+        (Shape::Codec(Codec::Quantity), Value::String(text)) => Quantity::parse(text).is_ok(),
+        (Shape::Codec(Codec::Time), Value::String(text)) => Instant::parse(text, Precision::Seconds).is_ok(),
+        (Shape::Codec(Codec::MicroTime), Value::String(text)) => Instant::parse(text, Precision::Micros).is_ok(),
+        (Shape::Bytes, Value::String(text)) => crate::base64::decode(text).is_ok(),
+        (Shape::String | Shape::Codec(Codec::IntOrString), Value::String(_))
+        | (Shape::Bool, Value::Bool(_))
+        | (Shape::Int64, Value::Int(_))
+        | (Shape::Struct(_) | Shape::Map(_), Value::Map(_))
+        | (Shape::List(_) | Shape::Items(_), Value::List(_))
+        | (Shape::Codec(Codec::FieldsV1), _) => true,
+        _ => false,
     }
 }
 
@@ -92,11 +128,13 @@ struct Shaped<'a, 'o> {
     schema: &'static Schema,
     /// The fields of the structs that are open, innermost last: one allocation for all.
     present: Vec<Option<&'a Value>>,
+    /// Whether each value so far is known to fit its field. Nothing is checked once it is false.
+    all_fit: bool,
 }
 
 impl<'a, 'o> Shaped<'a, 'o> {
     fn new(out: &'o mut Vec<u8>) -> Shaped<'a, 'o> {
-        Shaped { out, schema: Schema::builtin(), present: Vec::new() }
+        Shaped { out, schema: Schema::builtin(), present: Vec::new(), all_fit: false }
     }
 
     /// A struct; `kind` stands for the fields `kind` and `apiVersion` of an object at the root.
@@ -140,6 +178,7 @@ impl<'a, 'o> Shaped<'a, 'o> {
     }
 
     fn value(&mut self, shape: Shape, value: &'a Value) {
+        self.all_fit = self.all_fit && fits(shape, value);
         match (shape, value) {
             (Shape::Struct(ty), Value::Map(map)) => self.structure(ty, Some(map), None),
             (Shape::List(of) | Shape::Items(of), Value::List(elements)) => self.list(self.schema.shape(of), elements),

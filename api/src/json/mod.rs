@@ -10,17 +10,19 @@ mod error;
 mod indent;
 mod interpret;
 mod reader;
+mod salvage;
 mod scan;
 
 pub(crate) use codec::complaint;
 pub use decode::{Decoded, PROBLEMS_MAX, Unknown, decode, decode_any, decode_free, decode_value};
 pub(crate) use decode::{decode_free_valid, decode_valid, is_zero, zero};
-pub use encode::{encode, encode_into, encode_value};
+pub use encode::{encode, encode_checked, encode_into, encode_value};
 pub(crate) use encode::{escaped, is_empty, string};
 pub use error::Error;
 pub use indent::indent;
 pub use interpret::{Interpreted, NoKind, interpret};
 pub(crate) use reader::{Reader, Token};
+pub use salvage::{salvage, split_list};
 pub use scan::{DEPTH_MAX, SyntaxError, validate};
 
 #[cfg(test)]

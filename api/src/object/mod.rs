@@ -12,10 +12,13 @@ mod empty;
 mod extent;
 mod map;
 pub mod meta;
+mod placeholder;
+mod quantities;
 
 pub use empty::forget_empty;
 pub(crate) use extent::Extent;
 pub use map::Map;
+pub use quantities::equal_by_value;
 
 use crate::gvk::GroupVersionKind;
 

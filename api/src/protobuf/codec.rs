@@ -128,7 +128,7 @@ fn instant(body: &[u8], precision: Precision) -> Result<Value, Error> {
         Precision::Micros => nanos.min(999_999_999) / NANOS_A_MICRO * NANOS_A_MICRO,
     };
     // Beyond years of four digits upstream prints what it does not read again.
-    if !(Instant::ZERO.seconds..253_402_300_800).contains(&seconds) {
+    if !(Instant::MIN.seconds..=Instant::MAX.seconds).contains(&seconds) {
         return Err(Error::Value(format!("time {seconds} is out of range")));
     }
     let instant = Instant { seconds, nanos };
