@@ -98,14 +98,14 @@ pub(super) struct Seats {
 
 /// The seats of each level, `total` being those of the server.
 pub(super) fn divide(levels: &[&Level], total: u32) -> Vec<Seats> {
-    let shares = f64::from(levels.iter().map(|level| level.shares).sum::<u32>().max(1));
+    let shares = levels.iter().map(|level| f64::from(level.shares)).sum::<f64>().max(1.0);
     let percent = |of: u32, percent: u32| (f64::from(of) * f64::from(percent) / 100.0).round() as u32;
     let seats = |level: &&Level| {
         let nominal = (f64::from(total) * f64::from(level.shares) / shares).ceil() as u32;
         Seats {
             nominal,
             lower: nominal - percent(nominal, level.lendable),
-            upper: nominal + level.borrowing.map_or(total, |limit| percent(nominal, limit)),
+            upper: nominal.saturating_add(level.borrowing.map_or(total, |limit| percent(nominal, limit))),
         }
     };
     levels.iter().map(seats).collect()

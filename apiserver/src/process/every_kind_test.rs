@@ -14,11 +14,11 @@ use super::whole::{Answer, Whole};
 use crate::authn::Peer;
 
 const SAMPLES: &str = include_str!("../../tests/fixtures/kinds.txt");
-const DEFINITION: &str = include_str!("../../tests/fixtures/crd-foos.json");
+pub(super) const DEFINITION: &str = include_str!("../../tests/fixtures/crd-foos.json");
 /// From the folder of the crate; read when the test runs, since another one writes it.
 const PAGE: &str = "../docs/kubernetes-compatibility.md";
 
-const OBJECTS: &str = "
+pub(super) const OBJECTS: &str = "
 {apiVersion: v1, kind: Namespace, metadata: {name: a}}
 ---
 {apiVersion: v1, kind: ServiceAccount, metadata: {name: default, namespace: a}}
@@ -31,7 +31,7 @@ const PAST: &str = "2001-01-01T00:00:00Z";
 const JSON: &str = "application/json";
 const YAML: &str = "application/yaml";
 const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
-const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
+pub(super) const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 const STRATEGIC: &str = "application/strategic-merge-patch+json";
 
 /// The order in which verbs make sense.
@@ -41,20 +41,20 @@ const CONNECTIONS: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"]
 
 /// A resource as discovery tells it.
 #[derive(Clone, Debug)]
-struct Kind {
+pub(super) struct Kind {
     /// As in `apps/v1`.
-    version: String,
-    kind: String,
+    pub(super) version: String,
+    pub(super) kind: String,
     is_namespaced: bool,
     plural: String,
-    verbs: Vec<String>,
+    pub(super) verbs: Vec<String>,
     /// With their verbs.
-    parts: BTreeMap<String, Vec<String>>,
+    pub(super) parts: BTreeMap<String, Vec<String>>,
 }
 
 impl Kind {
     /// The collection.
-    fn url(&self) -> String {
+    pub(super) fn url(&self) -> String {
         let root = if self.version.contains('/') { "/apis" } else { "/api" };
         let place = if self.is_namespaced { "/namespaces/a" } else { "" };
         format!("{root}/{}{place}/{}", self.version, self.plural)
@@ -71,7 +71,7 @@ async fn ask(whole: &Whole, request: &str, accept: &str, kind: &str, body: impl 
 }
 
 /// All that the server tells of, by version and plural.
-async fn kinds(whole: &Whole) -> Vec<Kind> {
+pub(super) async fn kinds(whole: &Whole) -> Vec<Kind> {
     let root = ask(whole, "GET /", JSON, JSON, "").await.json();
     let mut kinds: Vec<Kind> = Vec::new();
     for path in texts(&root["paths"]) {
@@ -97,7 +97,7 @@ async fn kinds(whole: &Whole) -> Vec<Kind> {
 }
 
 /// Name and fields of a good object.
-fn sample(kind: &Kind) -> (String, String) {
+pub(super) fn sample(kind: &Kind) -> (String, String) {
     let lines = SAMPLES.lines().filter(|line| !line.starts_with('#'));
     let mut of_kind = lines.filter_map(|line| line.strip_prefix(&kind.kind)?.strip_prefix(' '));
     let (name, fields) = of_kind.next().map_or(("a", ""), |rest| rest.split_once(' ').unwrap_or((rest, "")));

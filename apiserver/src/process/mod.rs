@@ -421,6 +421,8 @@ mod escalation_test;
 #[cfg(test)]
 mod every_kind_test;
 #[cfg(test)]
+mod extremes_test;
+#[cfg(test)]
 mod flags_test;
 #[cfg(test)]
 mod growth_test;

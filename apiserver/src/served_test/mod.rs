@@ -1,9 +1,12 @@
 //! Tests of the registry and of admission that send requests through the HTTP handlers.
 
 mod admission_policies;
+mod concurrent_writes;
 mod crd;
 mod crd_conversion;
 mod crd_upstream_cases;
 mod fence;
 mod gauges;
+mod quantities;
 mod reserve;
+mod undecodable;

@@ -33,8 +33,6 @@ use usage::Amounts;
 const QUOTAS: GroupResource = GroupResource::of("", "resourcequotas");
 /// Namespaces that are charged at the same time.
 const TURNS: usize = 32;
-/// How often a charge is tried against writers elsewhere.
-const TRIES: usize = 8;
 
 /// Charges quotas.
 #[derive(Debug)]
@@ -105,7 +103,8 @@ impl ResourceQuota {
             .acquire()
             .await
             .map_err(|_| Status::internal("quota admission is shutting down"))?;
-        for _ in 0..TRIES {
+        // Each conflict is another writer's success. The request's deadline ends the loop.
+        loop {
             let mut quotas = Vec::new();
             for name in &names {
                 quotas.extend(self.objects.get_live(&QUOTAS, &review.namespace, name).await?);
@@ -127,7 +126,6 @@ impl ResourceQuota {
                 return Ok(());
             }
         }
-        Err(Status::stale(&QUOTAS, &names[0]))
     }
 }
 

@@ -51,7 +51,7 @@ impl Strategy for DaemonSet {
 
     fn prepare_update(&self, context: &Context<'_>, object: &mut Object, old: &Object) {
         changed(context.part, object, old);
-        let generation = template_generation(old) + i64::from(pods(object) != pods(old));
+        let generation = template_generation(old).saturating_add(i64::from(pods(object) != pods(old)));
         set_template_generation(object, generation);
     }
 

@@ -47,7 +47,7 @@ impl Strategy for CsiDriver {
             object.fields.map_entry("spec").remove("preventPodSchedulingIfMissing");
         }
         let is_same = edit::same(object.fields.get("spec"), old.fields.get("spec"));
-        object.set_generation(old.generation() + i64::from(!is_same));
+        object.set_generation(old.generation().saturating_add(i64::from(!is_same)));
     }
 
     fn validate(&self, _: &Context<'_>, object: &Object) -> Errors {

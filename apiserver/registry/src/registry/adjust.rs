@@ -29,8 +29,9 @@ impl Change<Fault> for Adjusting<'_> {
         let Adjusting { store, place, how } = *self;
         let Some(current) = current else { return Err(Status::not_found(&place.resource, &place.name).into()) };
         let mut object = Object::clone(&*store.decoded(current)?);
+        super::codec::check_decoded(&object)?;
         how(&mut object)?;
-        Ok(Intent::Put { value: store.0.codec.encode(&mut object), ttl: store.0.ttl })
+        Ok(Intent::Put { value: store.0.codec.encode_checked(&mut object)?, ttl: store.0.ttl })
     }
 }
 

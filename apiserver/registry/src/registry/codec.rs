@@ -18,6 +18,7 @@ use fairlead_api::resource_version::ResourceVersion;
 use fairlead_api::schema::TypeId;
 use fairlead_api::splice::{Outline, Seams};
 use fairlead_api::status::Status;
+use fairlead_api::time::{Instant, Precision};
 
 use super::model::Model;
 use crate::storage::{self, Attributes, BoxError, Revision, Seal};
@@ -59,11 +60,15 @@ impl Codec {
 
     /// An object as it is stored: without its resourceVersion. It is left as it would be read back.
     pub(crate) fn encode(&self, object: &mut Object) -> Bytes {
+        self.normalize(object);
+        json::encode(object, self.ty).into()
+    }
+
+    fn normalize(&self, object: &mut Object) {
         let metadata = object.metadata_mut();
         metadata.remove("resourceVersion");
         metadata.remove("selfLink");
         self.forget_empty(object);
-        json::encode(object, self.ty).into()
     }
 
     /// The same of what a client has written.
@@ -72,8 +77,13 @@ impl Codec {
     /// That it could not be read again, which would fail every list of the resource. Owners of fields, defaults and webhooks
     /// can make an object deeper than the body that it came in.
     pub(crate) fn encode_checked(&self, object: &mut Object) -> Result<Bytes, Status> {
-        let json = self.encode(object);
+        self.normalize(object);
         let depth_max = json::DEPTH_MAX - LEVELS_AROUND_MAX;
+        let json = Bytes::from(match self.ty.map(|ty| json::encode_checked(object, ty)) {
+            Some(Ok(json)) => json,
+            Some(Err(error)) => return Err(Status::bad_request(format!("the object could not be read back: {error}"))),
+            None => json::encode(object, None),
+        });
         // Most objects have fewer brackets than that in all.
         let may_be_deep = json.iter().filter(|byte| matches!(byte, b'{' | b'[')).count() > depth_max;
         let wrapped = || [&[b'['; LEVELS_AROUND_MAX][..], &json, &[b']'; LEVELS_AROUND_MAX]].concat();
@@ -120,6 +130,13 @@ impl Codec {
         Ok(Object { kind, fields })
     }
 
+    /// The valid values of a built-in object that [`Codec::decode`] rejects, with defaults for the others.
+    pub(crate) fn salvage(&self, json: &[u8]) -> Option<Object> {
+        let mut object = self.ty.and_then(|_| json::salvage(json, &self.kind))?;
+        self.model.strategy().default(&mut object);
+        Some(object)
+    }
+
     /// The JSON of a stored object.
     fn json<'s>(&self, stored: &'s [u8]) -> Result<Cow<'s, str>, BoxError> {
         if stored.starts_with(self.head.as_bytes()) {
@@ -164,6 +181,13 @@ impl Codec {
     }
 }
 
+/// Rejects a change to an object that cannot be decoded, because the write would drop its invalid values.
+pub(super) fn check_decoded(stored: &Object) -> Result<(), Status> {
+    let Some(error) = stored.decode_error() else { return Ok(()) };
+    let (kind, name) = (&stored.kind.kind, stored.name());
+    Err(Status::internal(&format!("the stored {kind} {name} cannot be decoded, and can only be deleted: {error}")))
+}
+
 /// With its resourceVersion, unless it has none: what was not really written has no revision.
 fn spliced(json: &str, seams: Option<&Seams>, revision: Revision) -> Result<Bytes, BoxError> {
     let seams = seams.ok_or("the object has no metadata")?;
@@ -187,6 +211,14 @@ impl storage::Codec for Codec {
     fn read(&self, stored: &Bytes, revision: Revision) -> Result<(Bytes, Attributes), BoxError> {
         let json = self.json(stored)?;
         let outline = Outline::read(&json, self.model.attributes());
+        // Releases up to 0.2.0 stored a deletionTimestamp beyond the year 9999 for a huge grace period.
+        let deleted = &outline.header.deletion_timestamp;
+        if !deleted.is_empty()
+            && Instant::parse(deleted, Precision::Seconds).is_err()
+            && let Some(mut repaired) = self.salvage(json.as_bytes()).filter(|object| object.decode_error().is_none())
+        {
+            return Ok((self.splice(&self.encode(&mut repaired), revision)?, self.attributes_of(&json, outline)));
+        }
         Ok((spliced(&json, outline.seams.as_ref(), revision)?, self.attributes_of(&json, outline)))
     }
 

@@ -138,9 +138,10 @@ impl Change<Fault> for Deleting<'_> {
             false => end(store.strategy(), &mut object, options, now),
         };
         Ok(match self.ending {
-            Ending::Begun => Intent::Keep,
+            // An undecodable object is stored without its invalid values, so that its finalizers and its node can finish it.
+            Ending::Begun if old.decode_error().is_none() => Intent::Keep,
             Ending::Gone => Intent::Delete,
-            Ending::Marked | Ending::MarkedAndGone => {
+            Ending::Begun | Ending::Marked | Ending::MarkedAndGone => {
                 Intent::Put { value: store.0.codec.encode(&mut object), ttl: store.0.ttl }
             }
         })

@@ -105,7 +105,7 @@ fn graceful(strategy: &dyn Strategy, object: &mut Object, asked: Option<i64>, no
     let Some(due) = object.deletion_timestamp() else {
         set_end(object, Instant { seconds: now.seconds.saturating_add(granted), nanos: 0 }, granted);
         if object.generation() > 0 {
-            object.set_generation(object.generation() + 1);
+            object.set_generation(object.generation().saturating_add(1));
         }
         return Some(Some(granted));
     };
@@ -113,7 +113,10 @@ fn graceful(strategy: &dyn Strategy, object: &mut Object, asked: Option<i64>, no
     match asked {
         _ if left == 0 => None,
         Some(asked) if asked < left => {
-            let sooner = due.seconds.saturating_sub(left).saturating_add(asked);
+            // A clamped deadline no longer shows when the deletion began.
+            let begun =
+                if due.seconds == Instant::MAX.seconds { now.seconds } else { due.seconds.saturating_sub(left) };
+            let sooner = begun.saturating_add(asked);
             let seconds = if sooner < now.seconds { asked.min(1) } else { asked };
             set_end(object, Instant { seconds: sooner.max(now.seconds), nanos: 0 }, seconds);
             Some(Some(seconds))
@@ -130,7 +133,7 @@ fn set_end(object: &mut Object, at: Instant, grace: i64) {
 /// Marks an object whose finalizers are pending.
 fn mark(object: &mut Object, now: Instant) {
     if object.deletion_timestamp().is_none() && object.generation() > 0 {
-        object.set_generation(object.generation() + 1);
+        object.set_generation(object.generation().saturating_add(1));
     }
     let at = object.deletion_timestamp().filter(|at| at.seconds <= now.seconds);
     set_end(object, at.unwrap_or(now), 0);

@@ -139,6 +139,7 @@ impl Updating<'_> {
         let Updating { store, place, terms, source, .. } = *self;
         let model = &*store.0.model;
         let old = store.current(current).await?;
+        super::codec::check_decoded(&old)?;
         let object = conversions::run(model, || source(Some(&old))).await?;
         let mut object = terms.admit(place, Operation::Update, object, Some(&old)).await?;
         metadata::distinct_owners(&mut object, true).into_iter().for_each(|warning| terms.warn(warning));
@@ -185,6 +186,8 @@ impl Updating<'_> {
         let (strategy, context) = (self.store.strategy_at(self.place), self.terms.context(self.store.0.world.now()));
         object.set_generation(old.generation());
         self.store.0.codec.forget_empty(object);
+        let respelled = old.respelled(object, self.terms.part == Part::Status);
+        let old = respelled.as_ref().unwrap_or(old);
         strategy.prepare_update(&context, object, old);
         metadata::restore(object, old);
         let differs = match strategy.generation() {
@@ -193,7 +196,7 @@ impl Updating<'_> {
             Generation::Content => content_differs(object, old),
         };
         if differs {
-            object.set_generation(old.generation() + 1);
+            object.set_generation(old.generation().saturating_add(1));
         }
         let mut errors = check::metadata::updated(object, old);
         if strategy.finalizers().are_judged_in(self.terms.part) {

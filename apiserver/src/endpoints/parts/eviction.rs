@@ -31,8 +31,6 @@ use crate::storage::At;
 
 const BUDGETS: GroupResource = GroupResource::of("policy", "poddisruptionbudgets");
 const EVICTION: GroupVersionKind = GroupVersionKind::of("policy", "v1", "Eviction");
-/// How often somebody else may come in between.
-const TRIES_MAX: usize = 20;
 
 /// An eviction under way.
 struct Evicting<'e> {
@@ -119,7 +117,6 @@ impl Evicting<'_> {
 
     /// Deletes a pod that disturbs nobody; returns one that may.
     async fn delete_what_no_budget_counts(&self) -> Result<Option<Arc<Object>>, Status> {
-        let mut tries = 0;
         loop {
             let pod = self.pod().await?;
             let is_over = matches!(phase(&pod), "Succeeded" | "Failed") || pod.deletion_timestamp().is_some();
@@ -130,9 +127,13 @@ impl Evicting<'_> {
             if !is_over {
                 options.resource_version.get_or_insert_with(|| pod.resource_version().to_owned());
             }
-            tries += 1;
+            self.options.check(&self.place, &pod)?;
             match self.mark_and_delete(options).await {
-                Err(status) if is_conflict(&status) && self.options.resource_version.is_none() && tries < TRIES_MAX => {
+                Err(status) if is_conflict(&status) && self.options.resource_version.is_none() => {
+                    // Only a concurrent write is a reason to try again. The request's deadline ends the loop.
+                    if self.pod().await?.resource_version() == pod.resource_version() {
+                        return Err(status);
+                    }
                 }
                 deleted => return deleted.map(|()| None),
             }
@@ -153,7 +154,7 @@ impl Evicting<'_> {
 
     async fn spend(&self, mut budget: Arc<Object>, pod: &str) -> Result<(), Status> {
         let stores = &self.ask.api.stores;
-        for _ in 0..TRIES_MAX {
+        loop {
             let mut next = Object::clone(&budget);
             disruption::spend(&mut next, pod, self.store.now())?;
             if self.terms.dry_run {
@@ -166,8 +167,6 @@ impl Evicting<'_> {
             let again = stores.get_live(&BUDGETS, budget.namespace(), budget.name()).await?;
             budget = again.ok_or_else(|| Status::not_found(&BUDGETS, budget.name()))?;
         }
-        let name = fairlead_api::text::quote(budget.name());
-        Err(Status::timeout(&format!("couldn't update PodDisruptionBudget {name} due to conflicts"), 10))
     }
 
     async fn mark_and_delete(&self, mut options: Options) -> Result<(), Status> {

@@ -13,7 +13,7 @@ use fairlead_api::object::{Map, Object, Value};
 use fairlead_api::patch::Kind;
 use fairlead_api::schema::{Definition, Schema};
 use fairlead_api::selector::Labels;
-use fairlead_api::status::{Reason, Status};
+use fairlead_api::status::Status;
 use fairlead_api::structured_merge::Types;
 use fairlead_api::table::age;
 use fairlead_api::text::quote;
@@ -32,8 +32,6 @@ use crate::registry::update::Conditions;
 use crate::storage::At;
 
 const SCALE: GroupVersionKind = GroupVersionKind::of("autoscaling", "v1", "Scale");
-/// How often somebody else may come in between, if the client does not say what it replaces.
-const TRIES_MAX: usize = 5;
 
 /// A resource that can be scaled.
 struct Scaled {
@@ -236,13 +234,11 @@ fn record(before: &Object, mut scale: Object, who: &Who) -> Result<Object, Statu
 }
 
 impl Scaled {
-    /// Writes what `next` makes of the present scale.
+    /// Writes what `next` makes of the present scale. After a concurrent write it tries again, until the request's deadline.
     async fn write(&self, terms: &Terms, next: Next<'_>) -> Result<Response<Body>, Status> {
-        let mut tries = 0;
         loop {
-            tries += 1;
             match self.write_once(terms, next).await {
-                Err((status, true)) if status.reason == Some(Reason::Conflict) && tries < TRIES_MAX => {}
+                Err((status, true)) if status == Status::stale(&self.place.resource, &self.place.name) => {}
                 written => return written.map_err(|(status, _)| status),
             }
         }
@@ -255,7 +251,8 @@ impl Scaled {
         let current = self.store.current(&current).await.map_err(last)?;
         let before = Arc::new(self.managed(&current).map_err(last)?);
         let scale = next(&before).map_err(last)?;
-        let is_free = matches!(scale.resource_version(), "" | "0");
+        // A patch inherits the current resourceVersion. One that the client has set is outdated on the next try.
+        let is_free = ["", "0", current.resource_version()].contains(&scale.resource_version());
         let scale = self.reviewed(terms, scale, &before).await.map_err(last)?;
         self.check_uid(&scale, &current).map_err(last)?;
         let version = if is_free { current.resource_version() } else { scale.resource_version() };
