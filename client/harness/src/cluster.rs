@@ -199,6 +199,14 @@ impl Cluster {
             .expect("the change is accepted");
     }
 
+    /// Changes an object without defaults or validation, for example to a state that clients cannot decode.
+    #[track_caller]
+    pub fn overwrite<K: ResourceKind>(&self, name: &str, edit: impl FnOnce(&mut K)) {
+        let mut object = self.get::<K>(name);
+        edit(&mut object);
+        self.change(|store| store.commit(&resource::<K>(), object.into_object()));
+    }
+
     /// Deletes an object with its default grace period.
     #[track_caller]
     pub fn delete<K: ResourceKind>(&self, name: &str) {

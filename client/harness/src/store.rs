@@ -103,16 +103,19 @@ impl Store {
         object.set_deletion_timestamp(old.deletion_timestamp());
         object.set_deletion_grace_period_seconds(old.deletion_grace_period_seconds());
         rules.default(&mut object);
-        rules.prepare_update(&context, &mut object, &old);
+        let stored = old;
+        let respelled = stored.respelled(&object, part == Part::Status);
+        let old = respelled.as_ref().unwrap_or(&stored);
+        rules.prepare_update(&context, &mut object, old);
         normalize(&mut object);
         let content = |object: &Object| {
             object.fields.filter_map(|name, value| (name != "metadata" && name != "status").then(|| value.clone()))
         };
-        if matches!(rules.generation(), Generation::Spec | Generation::Content) && content(&object) != content(&old) {
+        if matches!(rules.generation(), Generation::Spec | Generation::Content) && content(&object) != content(old) {
             object.set_generation(old.generation() + 1);
         }
-        valid(&object, rules.validate_update(&context, &object, &old))?;
-        Ok(if object == old { old } else { self.commit(resource, object) })
+        valid(&object, rules.validate_update(&context, &object, old))?;
+        Ok(if object == stored { stored } else { self.commit(resource, object) })
     }
 
     pub(crate) fn delete(&mut self, resource: &Resource, key: &Key, options: &DeleteOptions) -> Result<Object, Status> {

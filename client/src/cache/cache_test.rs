@@ -314,3 +314,34 @@ async fn whatever_breaks_readers_hear_each_life_once_and_end_with_the_servers_st
         assert_eq!(informer.lister().list().iter().map(|pod| there(pod)).collect::<BTreeMap<_, _>>(), expected);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_undecodable_object_is_a_placeholder_and_stops_no_other() {
+    for is_listed in [false, true] {
+        let (server, mut tasks) = (Server::new([PODS]), JoinSet::new());
+        server.set_endless(is_listed);
+        let undecodable = |name| {
+            let mut pod = pod(name, 0);
+            pod.fields.map_entry("spec").insert("priority", i64::MAX);
+            pod
+        };
+        server.put(undecodable("a"));
+        server.put(pod("b", 0));
+        let informer = informer(&server, 1, &mut tasks);
+        let mut changes = informer.changes(None);
+        assert_eq!(hear(&mut changes).await.len(), 2);
+        let cached = |name| informer.lister().get(&key(name)).unwrap();
+        assert!(cached("a").decode_error().is_some() && cached("b").decode_error().is_none());
+        let api = server.client(2).api(&PODS);
+        assert!(matches!(api.update(&cached("a")).await, Err(crate::rest::Error::NotPermitted(_))));
+        assert!(api.list(&Default::default()).await.is_err(), "only informers get placeholders");
+
+        server.put(pod("a", 1));
+        server.put(undecodable("b"));
+        server.put(pod("c", 0));
+        assert_eq!(hear(&mut changes).await, ["updated a", "updated b", "added c"]);
+        assert!(cached("a").decode_error().is_none() && cached("b").decode_error().is_some());
+        server.delete(&PODS, &key("b"));
+        assert_eq!(hear(&mut changes).await, ["deleted b"]);
+    }
+}

@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard};
 use std::time::Duration;
 
@@ -41,6 +42,8 @@ impl Default for InformerOptions {
 ///
 /// Promises, while [`Informer::run`] runs and the server can be reached now and then:
 /// - the objects are, in the end, those of the server, and until then each is in a state that it had;
+/// - an object that cannot be decoded neither stops the others nor seems absent: it is cached as a placeholder, for which
+///   [`Object::decode_error`] is set;
 /// - [`Informer::is_synced`] is true only after a complete and consistent state has been there;
 /// - every reader is told of each life of an object, known by its uid, when it begins, when it changes and exactly once when
 ///   it ends, even where the end itself was missed; what a [`Lister`] says is never behind it;
@@ -71,6 +74,7 @@ struct Shared {
     readers: Mutex<Readers>,
     synced: watch::Sender<bool>,
     progress: watch::Sender<Progress>,
+    has_seen_placeholder: AtomicBool,
     /// Until it runs.
     reflector: Mutex<Option<Reflector>>,
 }
@@ -117,6 +121,7 @@ impl Informer {
             readers: Mutex::default(),
             synced: watch::Sender::new(false),
             progress: watch::Sender::default(),
+            has_seen_placeholder: AtomicBool::new(false),
             reflector: Mutex::new(Some(reflector)),
         };
         Informer { shared: Arc::new(shared) }
@@ -157,6 +162,12 @@ impl Informer {
 
     pub(crate) fn has_index(&self, name: &str) -> bool {
         self.shared.read().has_index(name)
+    }
+
+    /// The placeholder whose key prints as `key` does, if there is one.
+    pub(crate) fn placeholder(&self, key: &dyn fmt::Display) -> Option<Arc<Object>> {
+        let key = self.shared.has_seen_placeholder.load(Ordering::Acquire).then(|| Key::new("", &key.to_string()))?;
+        self.lister().get(&key).filter(|object| object.decode_error().is_some())
     }
 
     /// Changes after the cache does.
@@ -265,6 +276,9 @@ impl Shared {
     }
 
     fn put(&self, readers: &Readers, key: Key, object: Arc<Object>) {
+        if object.decode_error().is_some() {
+            self.has_seen_placeholder.store(true, Ordering::Release);
+        }
         let old = self.write().put(key.clone(), Arc::clone(&object));
         for mailbox in &readers.mailboxes {
             mailbox.tell(|letters| letters.fifo.put(&key, old.as_ref(), &object));

@@ -61,8 +61,10 @@ pub struct Reflector {
 }
 
 impl Reflector {
-    /// Of the objects that are selected.
+    /// Of the objects that are selected. One that cannot be decoded is logged, and comes as a placeholder: see
+    /// [`Object::decode_error`].
     pub fn new(api: Api, selection: Selection) -> Reflector {
+        let api = api.salvaging();
         let backoff = Backoff::of_informers(api.client().chance().clone());
         let (last, stable_at) = (String::new(), Instant::now());
         Reflector { api, selection, watch: None, last, streams: true, backoff, not_before: None, stable_at }

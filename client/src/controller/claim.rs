@@ -11,7 +11,7 @@ use crate::typed::{Cached, Lister};
 /// would delete an object whose new owner is already gone.
 ///
 /// # Errors
-/// If a request fails, or the owner was deleted meanwhile.
+/// If a request fails, the owner was deleted meanwhile, or a dependent other than a pod cannot be decoded.
 pub async fn claim<O: ResourceKind, K: ResourceKind>(
     writer: &Writer,
     owner: &O,
@@ -21,6 +21,12 @@ pub async fn claim<O: ResourceKind, K: ResourceKind>(
     // Orphans first: one that is adopted between the two reads is then seen twice, which fails its patch, and not missed.
     let mut orphans = lister.orphans(owner.namespace());
     let (mut owned, strays): (Vec<_>, Vec<_>) = lister.controlled_by(owner).into_iter().partition(|each| matches(each));
+    // A pod only has to be counted. Other dependents are recognized by their template, and would be created a second time.
+    if K::KIND != "Pod"
+        && let Some(placeholder) = owned.iter().find(|each| each.decode_error().is_some())
+    {
+        return Err(Error::undecodable(placeholder));
+    }
     if owner.is_terminating() {
         return Ok(owned);
     }

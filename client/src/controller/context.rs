@@ -110,7 +110,7 @@ impl Context {
             Some(accounts) => accounts(account).map_err(|error| Error::Client(account, error))?,
             None => self.client.clone(),
         };
-        let queue = Queue::new(RateLimit::default(), self.metrics.as_ref().map(|metrics| metrics.meter(name)));
+        let queue = Queue::new(RateLimit::for_controllers(), self.metrics.as_ref().map(|metrics| metrics.meter(name)));
         if let Some(metrics) = &self.metrics {
             let queue = queue.clone();
             metrics.observe_load(name, Box::new(move || queue.load()));

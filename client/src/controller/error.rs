@@ -1,5 +1,7 @@
 //! Why a reconcile failed, or a controller cannot run.
 
+use fairlead_api::object::Object;
+
 use crate::rest;
 
 /// A controller's failure.
@@ -18,4 +20,11 @@ pub enum Error {
     /// Anything else.
     #[error("{0}")]
     Other(String),
+}
+
+impl Error {
+    pub(super) fn undecodable(placeholder: &Object) -> Error {
+        let (kind, name, error) = (&placeholder.kind.kind, placeholder.name(), placeholder.decode_error());
+        Error::Other(format!("{kind} {name} cannot be decoded: {}", error.unwrap_or_default()))
+    }
 }

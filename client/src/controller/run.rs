@@ -36,6 +36,8 @@ pub trait Reconciler: Send + Sync + 'static {
     type Key;
 
     /// Moves the cluster toward the desired state of one key. One worker has a key at a time. The future is dropped at shutdown.
+    ///
+    /// It is not called while one of the controller's caches holds an undecodable object with this key.
     fn reconcile(&self, key: &Self::Key, writer: &Writer) -> impl Future<Output = Result<Next, Error>> + Send;
 }
 
@@ -187,7 +189,12 @@ async fn work<Key: Clone + Hash + Ord + Display + Send + Sync + 'static>(
     let mut waiting = JoinSet::new();
     while let Some(key) = queue.get().await {
         let writer = Writer::new(client.clone(), Arc::clone(&caches));
-        match reconciler.reconcile_boxed(&key, &writer).await {
+        let placeholder = caches.iter().find_map(|cache| cache.informer.placeholder(&*key));
+        let result = match placeholder {
+            Some(object) => Err(Error::undecodable(&object)),
+            None => reconciler.reconcile_boxed(&key, &writer).await,
+        };
+        match result {
             Ok(Next::Done) => queue.forget(&key),
             Ok(Next::After(delay)) => {
                 queue.forget(&key);

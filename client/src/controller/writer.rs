@@ -177,6 +177,7 @@ impl Writer {
         object: &Object,
         write: Write<'_>,
     ) -> Result<Object, Error> {
+        Error::check_decoded(object)?;
         let key = Key::of(object);
         let affected = self.caches.iter().filter(|cache| {
             cache.informer.api().resource() == api.resource()

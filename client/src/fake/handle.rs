@@ -129,9 +129,9 @@ impl Server {
 
     fn done(&self, method: &Method, uri: &http::Uri, body: &[u8]) -> Result<Response<Body>, Status> {
         if matches!(uri.path(), "/api" | "/apis") {
-            return Ok(answer(&discovery(lock(&self.0.store).resources(), uri.path() == "/api")));
+            return Ok(answer(&discovery(lock(&self.0.store).served(), uri.path() == "/api")));
         }
-        let found = place(uri.path(), lock(&self.0.store).resources());
+        let found = place(uri.path(), lock(&self.0.store).served());
         let Place { resource, key, subresource } = found.ok_or_else(Status::no_such_resource)?;
         let query = Query::parse(uri.query().unwrap_or_default())?;
         let wanted = Wanted { namespace: key.namespace().to_owned(), name: query.name.clone() };

@@ -98,6 +98,11 @@ impl Server {
         lock(&self.0.log).requests.iter().filter(|line| has_all(line, words)).cloned().collect()
     }
 
+    /// Removes a resource from discovery, and responds with 404 to new requests for it.
+    pub fn stop_serving(&self, resource: &Resource) {
+        lock(&self.0.store).served.retain(|each| each != resource);
+    }
+
     /// Forgets all changes up to now: who has not seen them has to list.
     pub fn compact(&self) {
         lock(&self.0.store).compact();

@@ -19,6 +19,7 @@ pub(super) struct Change {
 
 pub(super) struct Store {
     resources: Vec<Resource>,
+    pub(super) served: Vec<Resource>,
     objects: BTreeMap<(usize, Key), Object>,
     history: Vec<Change>,
     revision: u64,
@@ -35,15 +36,16 @@ pub(super) struct Deletion {
 
 impl Store {
     pub(super) fn new(resources: Vec<Resource>) -> Store {
-        Store { resources, objects: BTreeMap::new(), history: Vec::new(), revision: 1, compacted: 0 }
+        let served = resources.clone();
+        Store { resources, served, objects: BTreeMap::new(), history: Vec::new(), revision: 1, compacted: 0 }
     }
 
     pub(super) fn revision(&self) -> u64 {
         self.revision
     }
 
-    pub(super) fn resources(&self) -> &[Resource] {
-        &self.resources
+    pub(super) fn served(&self) -> &[Resource] {
+        &self.served
     }
 
     fn index(&self, resource: &Resource) -> usize {

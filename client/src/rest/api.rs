@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fairlead_api::body::{self, Form};
 use fairlead_api::gvk::GroupVersionKind;
-use fairlead_api::json::Unknown;
+use fairlead_api::json::{self, Unknown};
 use fairlead_api::object::{Map, Object, Value};
 use form_urlencoded::Serializer;
 use http::Method;
@@ -37,6 +37,7 @@ pub struct Api {
     subresource: &'static str,
     metadata: bool,
     keeps_unknown: bool,
+    salvages: bool,
 }
 
 /// Objects, and as of when.
@@ -60,6 +61,7 @@ impl Client {
             subresource: "",
             metadata: false,
             keeps_unknown: false,
+            salvages: false,
         }
     }
 }
@@ -89,6 +91,26 @@ impl Api {
         Api { keeps_unknown: true, ..self.clone() }
     }
 
+    /// The same, with placeholders in lists and watches for objects that cannot be decoded.
+    pub(crate) fn salvaging(self) -> Api {
+        Api { salvages: true, ..self }
+    }
+
+    /// What is readable of an object that cannot be decoded, if [`Api::salvaging`].
+    pub(super) fn salvage(&self, bytes: &[u8], error: &dyn std::error::Error) -> Option<Object> {
+        let object = self.salvages.then(|| json::salvage(bytes, &self.resource.gvk()))??;
+        let (resource, key) = (self.resource.group_resource(), crate::cache::Key::of(&object));
+        tracing::error!(%resource, object = %key, %error, "cannot decode an object; skipping its invalid values");
+        Some(object)
+    }
+
+    /// Decodes a list item by item, after it has failed as a whole.
+    fn decode_items(&self, bytes: &[u8], kind: &GroupVersionKind) -> Option<(Object, Vec<Object>)> {
+        let (list, items) = json::split_list(bytes)?;
+        let item = |bytes: &[u8]| self.object(bytes).map_or_else(|error| self.salvage(bytes, &error), Some);
+        Some((self.decode(&list, kind).ok()?, items.into_iter().map(item).collect::<Option<_>>()?))
+    }
+
     fn decode(&self, bytes: &[u8], expected: &GroupVersionKind) -> Result<Object, body::Error> {
         match self.keeps_unknown {
             true => unknown_fields::decode(bytes, expected),
@@ -98,7 +120,7 @@ impl Api {
 
     fn encode(&self, object: &Object) -> Vec<u8> {
         match self.keeps_unknown {
-            true => fairlead_api::json::encode(object, None),
+            true => json::encode(object, None),
             false => body::encode(object, Form::Json).expect("everything has JSON"),
         }
     }
@@ -140,7 +162,10 @@ impl Api {
         let bytes = self.client.call(&call).await?;
         // Lists name their kind; where one does not, its items are of ours all the same.
         let kind = self.resource.group_version.kind(format!("{}List", self.resource.kind));
-        let mut list = self.decode(&bytes, &kind).map_err(|error| unreadable(&call, error))?;
+        let (mut list, separate) = match self.decode(&bytes, &kind) {
+            Ok(list) => (list, Vec::new()),
+            Err(error) => self.decode_items(&bytes, &kind).ok_or_else(|| unreadable(&call, error))?,
+        };
         let text =
             |field: &str| list.metadata().and_then(|metadata| metadata.text(field)).unwrap_or_default().to_owned();
         let (resource_version, continued) = (text("resourceVersion"), text("continue"));
@@ -152,7 +177,7 @@ impl Api {
             Value::Map(fields) => Some(self.shaped(fields)),
             _ => None,
         });
-        Ok(List { items: items.collect(), resource_version, continued })
+        Ok(List { items: items.chain(separate).collect(), resource_version, continued })
     }
 
     /// All objects, page by page; the revision is that of the first page.
@@ -225,6 +250,7 @@ impl Api {
 
     #[fairlead_task::compiled_once]
     async fn write(&self, method: Method, name: &str, object: &Object) -> Result<Object, Error> {
+        Error::check_decoded(object)?;
         let api = if self.namespace.is_none() { &self.within(object.namespace()) } else { self };
         let json = self.encode(object);
         api.one(&api.request(method, name, String::new(), Some((JSON, json)))).await
@@ -245,6 +271,7 @@ impl Api {
     /// [`Error::is_conflict`] when others own a field and `force` is not set, among others.
     #[fairlead_task::compiled_once]
     pub async fn apply(&self, object: &Object, manager: &str, force: bool) -> Result<Object, Error> {
+        Error::check_decoded(object)?;
         let api = if self.namespace.is_none() { &self.within(object.namespace()) } else { self };
         let json = self.encode(object);
         let body = Some(("application/apply-patch+yaml", json));

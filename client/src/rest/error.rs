@@ -4,6 +4,7 @@
 //! Promises: [`Error::Refused`], [`Error::Unreachable`], [`Error::NotPermitted`] and [`Error::Credentials`] mean that a write
 //! has had no effect; whatever leaves that open is [`Error::Unanswered`].
 
+use fairlead_api::object::Object;
 use fairlead_api::status::{Reason, Status};
 
 /// A cause of any type.
@@ -56,12 +57,18 @@ pub enum Error {
         #[source]
         source: BoxError,
     },
-    /// Whoever asks may no longer write (see [`super::Permit`]): nothing was sent.
+    /// Whoever asks may no longer write (see [`super::Permit`]), or the object is a placeholder: nothing was sent.
     #[error("the write was not sent because it is not permitted: {0}")]
     NotPermitted(String),
 }
 
 impl Error {
+    /// Rejects a write that is based on a placeholder for an undecodable object.
+    pub(crate) fn check_decoded(object: &Object) -> Result<(), Error> {
+        let Some(error) = object.decode_error() else { return Ok(()) };
+        Err(Error::NotPermitted(format!("{} {} cannot be decoded: {error}", object.kind.kind, object.name())))
+    }
+
     /// The server's answer, if it gave one.
     pub fn status(&self) -> Option<&Status> {
         match self {

@@ -135,8 +135,14 @@ impl Events {
         let (word, object) = match as_written {
             Some(event) => event,
             None => {
-                let (word, object) = long(line).map_err(|error| self.unreadable(error))?;
-                (word.into(), self.api.object(object.as_bytes()).map_err(|error| self.unreadable(error))?)
+                let parsed = long(line);
+                let (word, bytes) = match &parsed {
+                    Ok((word, object)) => (word.as_str(), object.as_bytes()),
+                    // The object may be nested too deeply.
+                    Err(error) => short(line).ok_or_else(|| self.unreadable(error.to_string()))?,
+                };
+                let object = self.api.object(bytes).or_else(|error| self.api.salvage(bytes, &error).ok_or(error));
+                (word.to_owned().into(), object.map_err(|error| self.unreadable(error))?)
             }
         };
         match word.as_ref() {

@@ -123,12 +123,14 @@ impl<K: Clone + Hash + Ord> Queue<K> {
 
     /// The key is to be looked at after a while; of several times the earliest counts.
     pub fn add_after(&self, key: K, wait: Duration) {
+        /// A wait that is computed from an object's fields can exceed what the clock holds.
+        const WAIT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
         if wait.is_zero() {
             return self.add(key);
         }
         let mut state = self.lock();
         if !state.closed {
-            state.delays.add(key, Instant::now() + wait);
+            state.delays.add(key, Instant::now() + wait.min(WAIT_MAX));
             drop(state);
             self.shared.changed.notify_one();
         }

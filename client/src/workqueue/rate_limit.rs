@@ -27,6 +27,14 @@ impl Default for RateLimit {
     }
 }
 
+impl RateLimit {
+    /// The defaults with a longest wait of one minute. What blocks a reconcile, such as a quota or a webhook, often goes away
+    /// without an event for the key.
+    pub fn for_controllers() -> RateLimit {
+        RateLimit { most: Duration::from_secs(60), ..RateLimit::default() }
+    }
+}
+
 /// The limits at work: remembers a key from its first failure until it is forgotten.
 #[derive(Debug)]
 pub(super) struct Limiter<K> {

@@ -1,7 +1,7 @@
 //! Gives each pod of each source a worker, and removes what belongs to no pod.
 //!
 //! The API's pods start from a consistent list, and the informer never goes back to an older one. What a pod has left on the
-//! node is removed only once the pod's own source has been read.
+//! node is removed only once the pod's own source has been read. A pod that cannot be decoded is neither started nor removed.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -122,6 +122,9 @@ impl Dispatcher<'_> {
     }
 
     fn update(&mut self, pod: Cached<Pod>, is_static: bool) {
+        if pod.decode_error().is_some() {
+            return;
+        }
         let Some(slot) = self.shared.slot(pod.uid()) else { return self.spawn(pod, is_static, false) };
         slot.desired.send_if_modified(|desired| {
             let is_new = !desired.is_removed && desired.pod.resource_version() != pod.resource_version();
@@ -132,9 +135,11 @@ impl Dispatcher<'_> {
         });
     }
 
-    fn remove(&self, last: Cached<Pod>) {
+    fn remove(&mut self, last: Cached<Pod>) {
         if let Some(slot) = self.shared.slot(last.uid()) {
             slot.desired.send_modify(|desired| (desired.pod, desired.is_removed) = (last, true));
+        } else if last.decode_error().is_some() {
+            self.remove_orphan(last.uid());
         }
     }
 
@@ -158,6 +163,9 @@ impl Dispatcher<'_> {
 
     fn remove_orphan(&mut self, uid: &str) {
         if self.shared.slot(uid).is_none() && manifest::is_plain_name(uid) && !planted::is(Bug::AgentKeepsOrphans) {
+            if self.api_pods.list().iter().any(|pod| pod.uid() == uid && pod.decode_error().is_some()) {
+                return;
+            }
             let mut pod = Pod::default();
             pod.set_uid(uid);
             pod.spec_mut().set_termination_grace_period_seconds(0);

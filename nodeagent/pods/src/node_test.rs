@@ -385,3 +385,21 @@ fn a_static_pods_directory_is_closed_to_other_users() {
     crate::files::save_status(&pod, &Default::default()).unwrap();
     assert_eq!(std::os::unix::fs::MetadataExt::mode(&fs::metadata(pod).unwrap()) & 0o007, 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_undecodable_pod_keeps_running_across_a_restart_and_stops_no_other() {
+    let mut node = TestNode::fake();
+    node.run("p", APP).await;
+    let container = node.runtime.running("p", "c").unwrap();
+    node.cluster.overwrite::<Pod>("p", |pod| drop(pod.fields.map_entry("spec").insert("containers", true)));
+    node.cluster.advance(60).await;
+    node.stop().await;
+    node.start();
+    node.run("other", APP).await;
+    node.cluster.advance(60).await;
+    assert_eq!(node.runtime.running("p", "c"), Some(container));
+    assert_eq!(node.state("other", "c"), "Running");
+    node.cluster.force_delete::<Pod>("p");
+    node.cluster.advance(60).await;
+    assert_eq!(node.sandboxes().await.len(), 1);
+}

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_api::object::{Map, equal_by_value};
 use fairlead_client::typed::Cached;
 use fairlead_typed::core_v1::{Pod, PodStatus};
 use fairlead_typed::{Kind as _, Struct as _};
@@ -175,10 +176,11 @@ impl Worker {
             || old.annotations() != new.annotations()
             || self.pod.generation() != pod.generation();
         let granted = |name: &str| container_statuses(&self.status).find(|status| status.name() == name)?.resources();
+        let is_same = |one: &Map, other: &Map| equal_by_value("io.k8s.api.core.v1.ResourceRequirements", one, other);
         let is_resized = pod
             .spec()
             .all_containers()
-            .any(|each| granted(each.name()).is_some_and(|it| it.as_map() != each.resources().as_map()));
+            .any(|each| granted(each.name()).is_some_and(|it| !is_same(it.as_map(), each.resources().as_map())));
         self.pod = pod.clone();
         self.has_pending_resize = is_resized;
         if is_resized {
