@@ -138,7 +138,7 @@ impl Context {
 
     /// A queue with its metrics under that name.
     pub fn queue<K: Clone + Hash + Ord + Send + 'static>(&self, name: &'static str) -> Queue<K> {
-        let queue = Queue::new(RateLimit::default(), Some(self.metrics.queue(name)));
+        let queue = Queue::new(RateLimit::for_controllers(), Some(self.metrics.queue(name)));
         let watched = queue.clone();
         self.metrics.watch_load(name, move || watched.load());
         queue

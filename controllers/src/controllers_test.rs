@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use fairlead_api::object::{Map, Object, Value};
+use fairlead_api::status::Status;
 use fairlead_client::cache::Key;
 use fairlead_client::fake::Server;
 use fairlead_client::rest::{Client, DeleteOptions, Propagation, Resource, Source};
@@ -211,5 +212,68 @@ async fn the_second_replica_goes_on_when_the_first_is_cut_off() {
     for running in [one, two] {
         running.stop.cancel();
         running.task.await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn dependents_of_an_unserved_kind_are_collected_only_if_a_deletion_was_seen() {
+    const CRDS: Resource =
+        Resource::cluster("apiextensions.k8s.io", "v1", "customresourcedefinitions", "CustomResourceDefinition");
+    for (deleted, left) in [(Some((FOOS, "foo")), 0), (Some((CRDS, "foos.example.com")), 0), (None, 2)] {
+        let server = Server::new([LEASES, CRDS, FOOS, PODS]);
+        server.put(object(&CRDS, "", "foos.example.com", &[]));
+        let owner = server.put(object(&FOOS, "", "foo", &[]));
+        server.put(object(&PODS, "x", "early", &[&owner]));
+        let _running = run(server.client(1), server.client(2));
+        sleep(Duration::from_secs(20)).await;
+        // The collector gets to the dependents only after the kind has left discovery.
+        server.refuse(Some(("GET /pods/", Status::internal("busy"))));
+        server.stop_serving(&FOOS);
+        if let Some((resource, name)) = &deleted {
+            server.delete(resource, &Key::new("", name));
+        }
+        sleep(Duration::from_secs(400)).await;
+        server.put(object(&PODS, "y", "late", &[&owner]));
+        sleep(Duration::from_secs(1)).await;
+        server.refuse(None);
+        sleep(Duration::from_secs(70)).await;
+        assert_eq!(names(&server, &PODS).len(), left, "{deleted:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn custom_events_and_dependents_that_name_an_unserved_version_are_collected() {
+    const CUSTOM: Resource = Resource::namespaced("example.com", "v1", "events", "Event");
+    let server = Server::new([LEASES, FOOS, CUSTOM]);
+    let mut owner = server.put(object(&FOOS, "", "foo", &[]));
+    server.put(object(&CUSTOM, "x", "kept", &[&owner]));
+    owner.kind.version = "v1beta1".into();
+    owner.set_uid("deleted-long-ago");
+    server.put(object(&CUSTOM, "x", "orphan", &[&owner]));
+    let _running = run(server.client(1), server.client(2));
+    sleep(Duration::from_secs(20)).await;
+    assert_eq!(names(&server, &CUSTOM), ["kept"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_namespace_is_deleted_within_a_minute_after_a_long_obstacle() {
+    for is_refused in [true, false] {
+        let server = server();
+        let _running = run(server.client(1), server.client(2));
+        server.put(object(&NAMESPACES, "", "a", &[]));
+        let mut pod = object(&PODS, "a", "slow", &[]);
+        pod.fields.map_entry("spec").insert("terminationGracePeriodSeconds", i64::MAX);
+        pod.set_finalizers(["x/y".to_owned()]);
+        server.put(pod);
+        server.refuse(is_refused.then(|| ("DELETE /pods", Status::internal("a webhook is down"))));
+        server.delete(&NAMESPACES, &Key::new("", "a"));
+        sleep(Duration::from_secs(1_500)).await;
+        assert_eq!(names(&server, &NAMESPACES), ["a"]);
+        server.refuse(None);
+        let mut pod = server.get(&PODS, &Key::new("a", "slow")).unwrap();
+        pod.set_finalizers([]);
+        server.put(pod);
+        sleep(Duration::from_secs(65)).await;
+        assert_eq!(names(&server, &NAMESPACES), [""; 0], "{is_refused}");
     }
 }

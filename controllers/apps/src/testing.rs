@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use fairlead_api::status::{Reason, Status};
 use fairlead_harness::{Cluster, Running};
-use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Pod, PodCondition, PodSpec, PodTemplateSpec};
+use fairlead_typed::{Kind as _, Quantity};
 
 use crate::CONTROLLERS;
 
@@ -30,6 +30,12 @@ pub(crate) async fn settle(cluster: &Cluster, rounds: usize) {
 
 pub(crate) fn set_image(template: &mut PodTemplateSpec, image: &str) {
     template.spec_mut().containers_mut().iter_mut().for_each(|container| container.set_image(image));
+}
+
+pub(crate) fn set_memory(template: &mut PodTemplateSpec, limit: &str) {
+    for container in template.spec_mut().containers_mut().iter_mut() {
+        container.resources_mut().set_limits([("memory", Quantity::parse(limit).unwrap())]);
+    }
 }
 
 pub(crate) fn image(spec: &PodSpec) -> String {

@@ -1,4 +1,4 @@
-//! Controllers for nodes, endpoints, volumes, certificates and bootstrap tokens.
+//! Controllers for nodes, endpoints, ServiceCIDRs, volumes, ResourceClaims, certificates and bootstrap tokens.
 //!
 //! They follow those of kube-controller-manager 1.36. [`CONTROLLERS`] lists them, and [`Settings`] holds their flags.
 
@@ -10,11 +10,16 @@ use futures::future::BoxFuture;
 mod bootstrap;
 mod certificates;
 mod endpoints;
+mod finalizer;
 mod node;
+mod resource_claim;
+mod service_cidr;
 mod settings;
 mod support;
 mod volume;
 
+#[cfg(test)]
+mod finalizer_test;
 #[cfg(test)]
 mod settings_test;
 
@@ -43,6 +48,9 @@ pub const CONTROLLERS: &[(&str, Start)] = &[
     ("persistentvolume-binder-controller", start!(volume::binder::run)),
     ("persistentvolume-protection-controller", start!(volume::protection::run_for_volumes)),
     ("persistentvolumeclaim-protection-controller", start!(volume::protection::run_for_claims)),
+    ("volumeattributesclass-protection-controller", start!(volume::attributes_class::run)),
+    ("service-cidr-controller", start!(service_cidr::run)),
+    ("resourceclaim-controller", start!(resource_claim::run)),
     ("ephemeral-volume-controller", start!(volume::ephemeral::run)),
     ("certificatesigningrequest-approving-controller", start!(certificates::approver::run)),
     ("certificatesigningrequest-signing-controller", start!(certificates::signer::run)),

@@ -148,9 +148,12 @@ impl Collector {
             return Ok(Some(Fate::Gone));
         }
         let kind = owner.group_version().kind(owner.kind.clone());
-        let Some(resource) = self.monitors.resource(&kind) else {
-            return Err(Error::NotYet(format!("the server has no resource for an owner of kind {kind}")));
+        // An owner whose kind is not served may still exist, or be restored later.
+        let unserved = || match self.relations.graph().is_deleted(owner, object.namespace()) {
+            true => Ok(Some(Fate::Gone)),
+            false => Err(Error::NotYet(format!("the server has no resource for an owner of kind {kind}"))),
         };
+        let Some(resource) = self.monitors.resource(&kind) else { return unserved() };
         if resource.namespaced && object.namespace().is_empty() {
             tracing::warn!(
                 object = object.name(),
@@ -166,7 +169,11 @@ impl Collector {
                 let waits = there.deletion_timestamp().is_some() && there.finalizers().any(|each| each == FOREGROUND);
                 if waits { Fate::Waits } else { Fate::Stays }
             }
-            Err(error) if error.is_not_found() => Fate::Gone,
+            // A 404 that names no object is about the resource.
+            Err(error) if error.is_not_found() => match error.status().and_then(|status| status.details.as_ref()) {
+                Some(details) if !details.name.is_empty() => Fate::Gone,
+                _ => return unserved(),
+            },
             Err(error) => return Err(error.into()),
         };
         if fate == Fate::Gone {

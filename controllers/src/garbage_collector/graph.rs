@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use fairlead_api::object::Object;
 use fairlead_client::cache::Key;
+use fairlead_client::recent::Recent;
 use fairlead_client::rest::Resource;
 
 use crate::owner::Owner;
@@ -64,15 +65,56 @@ impl Node {
     }
 }
 
+/// Deletions that are remembered for dependents that an informer has yet to deliver.
+const RECENT_DELETIONS_MAX: usize = 10_000;
+
 /// The graph.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Graph {
     nodes: HashMap<Uid, Node>,
     /// By owner, known or not.
     dependents: HashMap<Uid, HashSet<Uid>>,
+    /// The resources of deleted owners, until their last dependent is gone.
+    deleted_owners: HashMap<Uid, Arc<Resource>>,
+    /// The resources of the objects that were deleted last; `None` if a restore of the store has brought one back.
+    recent_deletions: Recent<Uid, Option<Arc<Resource>>>,
+}
+
+impl Default for Graph {
+    fn default() -> Graph {
+        let recent_deletions = Recent::new(RECENT_DELETIONS_MAX);
+        Graph { nodes: HashMap::new(), dependents: HashMap::new(), deleted_owners: HashMap::new(), recent_deletions }
+    }
 }
 
 impl Graph {
+    /// Like [`Graph::forget`], for an object that is known to be deleted and not just no longer watched.
+    pub(super) fn observe_deletion(&mut self, resource: &Arc<Resource>, uid: &str) -> HashSet<Uid> {
+        *self.recent_deletions.entry(uid.into(), || None) = Some(Arc::clone(resource));
+        if self.dependents.contains_key(uid) {
+            self.deleted_owners.insert(uid.into(), Arc::clone(resource));
+        }
+        self.forget(uid)
+    }
+
+    /// A CRD is deleted after its objects, but their watch may end before it has delivered that.
+    ///
+    /// The objects stay in the graph until their monitor stops, in case they belong to a new CRD of that name.
+    pub(super) fn observe_crd_deletion(&mut self, name: &str) {
+        let is_defined =
+            |resource: &Resource| name.split_once('.') == Some((&*resource.name, &*resource.group_version.group));
+        let owners = self.dependents.keys().filter_map(|uid| Some((uid, &self.nodes.get(uid)?.resource)));
+        let deleted = owners.filter(|(_, resource)| is_defined(resource));
+        self.deleted_owners.extend(deleted.map(|(uid, resource)| (Arc::clone(uid), Arc::clone(resource))));
+    }
+
+    /// Whether the deletion of an owner was seen, and an object in `namespace` can refer to it.
+    pub(super) fn is_deleted(&self, owner: &Owner, namespace: &str) -> bool {
+        self.deleted_owners
+            .get(owner.uid.as_str())
+            .is_some_and(|resource| !resource.namespaced || !namespace.is_empty())
+    }
+
     pub(super) fn node(&self, uid: &str) -> Option<&Node> {
         self.nodes.get(uid)
     }
@@ -102,6 +144,10 @@ impl Graph {
             next.insert(Arc::clone(&uid));
         }
         if old.is_none() {
+            self.deleted_owners.remove(&uid);
+            if self.recent_deletions.get(&uid).is_some() {
+                *self.recent_deletions.entry(Arc::clone(&uid), || None) = None;
+            }
             // Some may have named it by another name, and others were waiting to see it.
             let mistaken = self.dependents(&uid).filter(|(_, dependent)| {
                 let references = dependent.owners.iter().filter(|owner| *owner.uid == *uid);
@@ -133,7 +179,11 @@ impl Graph {
             }
         }
         for owner in after {
-            self.dependents.entry(owner.uid.as_str().into()).or_default().insert(Arc::clone(uid));
+            let owner = Uid::from(owner.uid.as_str());
+            if let Some(Some(resource)) = self.recent_deletions.get(&owner) {
+                self.deleted_owners.insert(Arc::clone(&owner), Arc::clone(resource));
+            }
+            self.dependents.entry(owner).or_default().insert(Arc::clone(uid));
         }
     }
 
@@ -142,6 +192,7 @@ impl Graph {
             dependents.remove(uid);
             if dependents.is_empty() {
                 self.dependents.remove(owner);
+                self.deleted_owners.remove(owner);
             }
         }
     }

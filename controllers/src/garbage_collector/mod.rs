@@ -4,8 +4,9 @@
 //!  discovery ─▶ monitors: a metadata informer a resource ─▶ graph ─▶ queue of uids ─▶ act: ask the API, plan, do
 //! ```
 //!
-//! Promises: nothing is deleted that has an owner; an owner counts as absent only when the API has said so, by name and uid, and
-//! not because an informer does not know it. An object that changed since it was looked at is looked at again.
+//! Promises: nothing is deleted that has an owner; an owner counts as absent only when the API has said so, by name and uid or
+//! by a deletion event, and not because an informer does not know it.
+//! An object that changed since it was looked at is looked at again.
 //! Does not promise: that an object made while its owner is already being deleted without it is spared, as upstream does not.
 //! Source: upstream `pkg/controller/garbagecollector`.
 

@@ -33,7 +33,15 @@ const QUIET_TIME: Duration = Duration::from_secs(300);
 const SYNC_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Resources whose objects say what else there is.
-const DEFINITIONS: [&str; 2] = ["customresourcedefinitions", "apiservices"];
+const DEFINITIONS: [(&str, &str); 2] = [CRDS, ("apiregistration.k8s.io", "apiservices")];
+const CRDS: (&str, &str) = ("apiextensions.k8s.io", "customresourcedefinitions");
+
+/// Resources that are not watched.
+const IGNORED: [(&str, &str); 2] = [("", "events"), ("events.k8s.io", "events")];
+
+fn is_among(resource: &Resource, names: &[(&str, &str)]) -> bool {
+    names.iter().any(|(group, name)| resource.group_version.group == *group && resource.name == *name)
+}
 
 struct Monitor {
     informer: Informer,
@@ -123,7 +131,7 @@ impl Monitors {
         state.kinds.extend(resources);
         let wanted: Vec<&Resource> = found
             .preferred()
-            .filter(|offer| offer.offers(&["delete", "list", "watch"]) && offer.resource.name != "events")
+            .filter(|offer| offer.offers(&["delete", "list", "watch"]) && !is_among(&offer.resource, &IGNORED))
             .map(|offer| &offer.resource)
             .collect();
         let is_unknown = |resource: &Resource| {
@@ -152,13 +160,18 @@ impl Monitors {
         let informer = shared.unwrap_or_else(|| context.metadata_informer(resource, options, stop.clone()));
         let (changes, relations, known) = (informer.changes(None), self.relations.clone(), Arc::new(resource.clone()));
         let told = changes.synced();
-        let offers_changed = DEFINITIONS.contains(&&*resource.name).then(|| Arc::clone(&self.changed));
+        let offers_changed = is_among(resource, &DEFINITIONS).then(|| Arc::clone(&self.changed));
         handlers.add(changes, move |delta| {
             match delta {
                 Delta::Added(object) | Delta::Updated { new: object, .. } => {
                     relations.change(|graph| graph.observe(&known, &object));
                 }
-                Delta::Deleted { last, .. } => relations.change(|graph| graph.forget(last.uid())),
+                Delta::Deleted { last, .. } => {
+                    relations.change(|graph| graph.observe_deletion(&known, last.uid()));
+                    if is_among(&known, &[CRDS]) {
+                        relations.graph().observe_crd_deletion(last.name());
+                    }
+                }
             }
             if let Some(changed) = &offers_changed {
                 changed.notify_one();
@@ -169,7 +182,10 @@ impl Monitors {
 
     /// The resource of a kind; `None` when the server does not offer it, and then it is asked again.
     pub(super) fn resource(&self, kind: &GroupVersionKind) -> Option<Resource> {
-        let found = self.state().kinds.get(kind).cloned();
+        let state = self.state();
+        // An owner reference keeps its version when that is no longer served.
+        let is_same = |each: &&Resource| each.group_version.group == kind.group && each.kind == kind.kind;
+        let found = state.kinds.get(kind).or_else(|| state.kinds.values().filter(is_same).min()).cloned();
         if found.is_none() {
             self.changed.notify_one();
         }

@@ -36,8 +36,8 @@ pub(super) async fn terminate(client: &Client, mut namespace: Object) -> Result<
         )));
     }
     if !findings.left.is_empty() {
-        // Half of the time that it may take, as upstream looks.
-        let seconds = findings.seconds.unsigned_abs() / 2 + 1;
+        // Half of the time that it may take, as upstream looks. A minute at most: pods may exit long before their grace period ends.
+        let seconds = (findings.seconds.unsigned_abs() / 2 + 1).min(60);
         return Ok(Next::After(Duration::from_secs(seconds)));
     }
     match client.api(&NAMESPACES).subresource("finalize").update(&finalized(namespace)).await {
@@ -53,7 +53,11 @@ async fn empty(client: &Client, namespace: &Object) -> Result<Findings, Error> {
     let deletable = discovery.preferred().filter(|offer| offer.resource.namespaced && offer.offers(&["delete"]));
     let (pods, others): (Vec<Offer>, Vec<Offer>) = deletable.cloned().partition(|offer| offer.resource == PODS);
     if !pods.is_empty() {
-        let running = client.api(&PODS).within(name).list_all(&ListOptions::default()).await?.items;
+        let running = match client.api(&PODS).within(name).list_all(&ListOptions::default()).await {
+            // This list only yields the time of the next check, so an undecodable pod must not block the deletion.
+            Err(RequestError::Unreadable { .. }) => Vec::new(),
+            listed => listed?.items,
+        };
         let deleted = namespace.deletion_timestamp().unwrap_or(clock::now());
         let grace = grace_seconds(&running, deleted, clock::now());
         for offer in &pods {

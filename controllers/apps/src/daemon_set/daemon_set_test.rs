@@ -8,7 +8,9 @@ use fairlead_typed::core_v1::{Node, Pod, Taint};
 use super::placement::{self, GENERATION_LABEL};
 use crate::revision::POD_LABEL;
 use crate::template;
-use crate::testing::{Extremes, WEB, assert_event, extremes, images, set_image, set_phase, set_ready, start};
+use crate::testing::{
+    Extremes, WEB, assert_event, extremes, images, set_image, set_memory, set_phase, set_ready, start,
+};
 
 fn create(cluster: &Cluster, nodes: &[&str], spec: &str) -> DaemonSet {
     for node in nodes {
@@ -161,4 +163,15 @@ async fn a_revision_from_another_controller_is_kept_and_a_duplicate_pod_is_not()
     settle(&cluster, 2).await;
     assert_eq!(cluster.list::<Pod>().iter().map(|pod| pod.name()).collect::<Vec<_>>(), [bound.name()]);
     assert!(cluster.requests("POST /controllerrevisions").is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_notation_of_a_quantity_replaces_no_pod() {
+    let cluster = Cluster::new();
+    let _running = running(&cluster, &["a"], "minReadySeconds: 0").await;
+    for (limit, created) in [("1Gi", 2), ("1073741824", 2), ("1073741825", 3)] {
+        cluster.edit::<DaemonSet>("web", |owner| set_memory(owner.spec_mut().template_mut(), limit));
+        settle(&cluster, 3).await;
+        assert_eq!(extremes(&cluster).created, created, "{limit}");
+    }
 }

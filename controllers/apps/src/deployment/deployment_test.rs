@@ -8,7 +8,7 @@ use fairlead_typed::core_v1::Pod;
 use super::plan::{Rollout, size};
 use super::revisions::{self, HASH_LABEL, REVISION, REVISION_HISTORY, ROLLBACK_TO};
 use crate::testing::{
-    Extremes, WEB, assert_event, extremes, forbid, image, images, set_image, set_ready, settle, start,
+    Extremes, WEB, assert_event, extremes, forbid, image, images, set_image, set_memory, set_ready, settle, start,
 };
 
 fn create(cluster: &Cluster, spec: &str) -> Deployment {
@@ -228,4 +228,35 @@ async fn rejected_sets_and_pods_show_in_conditions() {
     cluster.respond("POST /pods", None);
     cluster.advance(1_000).await;
     assert_eq!(condition(&cluster, "ReplicaFailure"), "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_notation_of_a_quantity_replaces_no_pod() {
+    let cluster = Cluster::new();
+    let _running = running(&cluster, "replicas: 1").await;
+    for (limit, created) in [("1Gi", 2), ("1073741824", 2), ("1073741825", 3)] {
+        cluster.edit::<Deployment>("web", |owner| set_memory(owner.spec_mut().template_mut(), limit));
+        settle(&cluster, 3).await;
+        assert_eq!(extremes(&cluster).created, created, "{limit}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn undecodable_objects_are_neither_replaced_nor_acted_on() {
+    for kind in ["Pod", "ReplicaSet", "Deployment"] {
+        let cluster = Cluster::new();
+        drop(running(&cluster, "replicas: 2").await);
+        let (pod, set) = (cluster.list::<Pod>().remove(0), set_of(&cluster, "v1"));
+        match kind {
+            "Pod" => cluster.overwrite::<Pod>(pod.name(), |pod| pod.spec_mut().set_priority(i64::MAX)),
+            "ReplicaSet" => cluster.overwrite::<ReplicaSet>(set.name(), |set| set.spec_mut().set_replicas(i64::MAX)),
+            _ => cluster.overwrite::<Deployment>("web", |web| web.spec_mut().set_replicas(i64::MAX)),
+        }
+        let (writes, _running) = (cluster.writes(), start_both(&cluster));
+        cluster.advance(100).await;
+        assert_eq!(cluster.writes(), writes, "{kind}");
+        cluster.create(parse::<Deployment>(&format!("{{metadata: {{name: web, namespace: other}}, spec: {{{WEB}}}}}")));
+        cluster.advance(5).await;
+        assert_eq!(images(&cluster).len(), 3, "{kind}");
+    }
 }

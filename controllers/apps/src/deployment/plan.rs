@@ -54,7 +54,10 @@ pub(super) fn is_recreate(deployment: &Deployment) -> bool {
 impl<'a> Rollout<'a> {
     pub(super) fn new(deployment: &'a Deployment, mut sets: Vec<Cached<ReplicaSet>>) -> Rollout<'a> {
         sets.sort_by_cached_key(|set| (set.creation_timestamp(), set.name().to_owned()));
-        let new = sets.iter().position(|set| revisions::is_current(deployment, set));
+        // Releases up to 0.2.0 created a set for each notation of a quantity. The one that they rolled out stays the new one.
+        let current = (0..sets.len()).filter(|index| revisions::is_current(deployment, &sets[*index]));
+        let new =
+            current.min_by_key(|index| sets[*index].spec().template().spec() != deployment.spec().template().spec());
         let replicas = deployment.spec().replicas().unwrap_or(1);
         let resolve = |bound: Option<IntOrString>, round_up| {
             bound.and_then(|bound| bound.scaled(replicas, round_up)).unwrap_or(0).clamp(0, i32::MAX.into())

@@ -1,6 +1,6 @@
 //! ReplicaSets as the revisions of a Deployment: their templates, names and annotations.
 
-use fairlead_api::object::Value;
+use fairlead_api::object::{Value, equal_by_value};
 use fairlead_client::events::Severity;
 use fairlead_typed::apps_v1::{Deployment, ReplicaSet};
 use fairlead_typed::core_v1::PodTemplateSpec;
@@ -30,7 +30,7 @@ pub(super) fn number(set: &ReplicaSet, key: &str) -> Option<i64> {
     set.annotation(key)?.parse().ok()
 }
 
-/// Whether a set has the Deployment's template, apart from the hash label.
+/// Whether a set has the Deployment's template, apart from the hash label and the notation of quantities.
 pub(super) fn is_current(deployment: &Deployment, set: &ReplicaSet) -> bool {
     fn labels(template: &PodTemplateSpec) -> impl Iterator<Item = (&str, &str)> {
         template.metadata().labels().iter().filter(|(key, _)| *key != HASH_LABEL)
@@ -41,7 +41,7 @@ pub(super) fn is_current(deployment: &Deployment, set: &ReplicaSet) -> bool {
     let (wanted, actual) = (deployment.spec().template(), set.spec().template());
     labels(wanted).eq(labels(actual))
         && other_metadata(wanted).eq(other_metadata(actual))
-        && wanted.spec() == actual.spec()
+        && equal_by_value("io.k8s.api.core.v1.PodSpec", wanted.spec().as_map(), actual.spec().as_map())
 }
 
 pub(super) fn set_size(set: &mut ReplicaSet, replicas: i64, rollout: &Rollout<'_>) {

@@ -271,3 +271,15 @@ async fn finalizers_are_removed_only_when_the_job_is_really_gone() {
     cluster.advance(1).await;
     assert_eq!(tracked(cluster), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_is_created_within_a_minute_after_a_long_rejection() {
+    let cluster = Cluster::new();
+    cluster.respond("POST /pods", Some(Status::bad_request("over quota").to_object()));
+    let _running = start(&cluster, "completions: 1").await;
+    cluster.advance(1_500).await;
+    assert!(active(&cluster).is_empty());
+    cluster.respond("POST /pods", None);
+    cluster.advance(61).await;
+    assert_eq!(active(&cluster).len(), 1);
+}

@@ -217,6 +217,33 @@ async fn a_removed_taint_evicts_nothing_even_if_the_cache_still_has_it() {
     assert_eq!(cluster.events(), ["TaintManagerEviction: Cancelling deletion of Pod default/p"]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn each_toleration_counts_from_its_own_taint() {
+    let (not_ready, unreachable) = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable");
+    let tolerations = [("long", 3600), ("short", 60), (not_ready, 100), (unreachable, 100)].map(|(key, seconds)| {
+        format!("{{key: {key}, operator: Exists, effect: NoExecute, tolerationSeconds: {seconds}}}")
+    });
+    for (first, then, left) in [
+        ("long", vec!["long", "short"], 60),
+        (not_ready, vec![not_ready, "short"], 30),
+        (not_ready, vec!["short"], 60),
+        (not_ready, vec![unreachable], 30),
+    ] {
+        let cluster = Cluster::new();
+        node(&cluster, "a", "z");
+        pod(&cluster, "p", &format!("nodeName: a, tolerations: [{}]", tolerations.join(", ")));
+        let _running = start(&cluster, &["taint-eviction"], &[]);
+        for (keys, seconds) in [(&vec![first], 70), (&then, left - 2)] {
+            let taints = keys.iter().map(|key| Taint::default().with_key(*key).with_effect("NoExecute"));
+            cluster.edit::<Node>("a", |node| node.spec_mut().set_taints(taints));
+            cluster.advance(seconds).await;
+        }
+        assert_eq!(pods(&cluster), ["p"], "{then:?}");
+        cluster.advance(4).await;
+        assert_eq!(pods(&cluster), [""; 0], "{then:?}");
+    }
+}
+
 fn cidrs(cluster: &Cluster) -> Vec<String> {
     let nodes = cluster.list::<Node>();
     let mut cidrs: Vec<_> = nodes.iter().flat_map(|node| node.spec().pod_cidrs()).map(str::to_owned).collect();

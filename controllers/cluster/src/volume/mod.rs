@@ -4,6 +4,7 @@ use fairlead_client::cache::Key;
 use fairlead_client::typed::{Cached, Index, Lister};
 use fairlead_typed::core_v1::{PersistentVolumeClaim, Pod, Volume};
 
+pub(crate) mod attributes_class;
 pub(crate) mod binder;
 pub(crate) mod ephemeral;
 pub(crate) mod protection;

@@ -7,29 +7,21 @@ use fairlead_client::cache::Key;
 use fairlead_client::controller::{Context, Error, Next, Reconciler, Writer};
 use fairlead_client::rest::ListOptions;
 use fairlead_client::typed::{Api, Delta, Index, Lister};
+use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{PersistentVolume, PersistentVolumeClaim, Pod};
-use fairlead_typed::{Kind, ResourceKind};
 
 use super::{claim_key, claim_keys, is_owned_by, pods_using};
 use crate::Settings;
+use crate::finalizer::{is_unsettled, settle};
 
 const VOLUME_FINALIZER: &str = "kubernetes.io/pv-protection";
 const CLAIM_FINALIZER: &str = "kubernetes.io/pvc-protection";
 
-/// Whether the finalizer is missing from a live object, or is still on a terminating one.
-fn is_unsettled(object: &impl Kind, finalizer: &str) -> bool {
-    object.meta().finalizers().contains(finalizer) == object.is_terminating()
-}
+/// Upstream's binder adds it to volumes that an in-tree plugin deletes. There are no such plugins here.
+const IN_TREE_FINALIZER: &str = "kubernetes.io/pv-controller";
 
-/// Adds the finalizer to a live object, and removes it from a terminating one.
-async fn settle<K: ResourceKind>(writer: &Writer, mut object: K, finalizer: &str) -> Result<(), Error> {
-    if object.is_terminating() {
-        object.meta_mut().finalizers_mut().retain(|each| each != finalizer);
-    } else {
-        object.meta_mut().finalizers_mut().push(finalizer);
-    }
-    writer.update(&object).await?;
-    Ok(())
+fn is_volume_unsettled(volume: &PersistentVolume) -> bool {
+    is_unsettled(volume, VOLUME_FINALIZER) || (volume.is_terminating() && is_unsettled(volume, IN_TREE_FINALIZER))
 }
 
 struct VolumeProtection(Lister<PersistentVolume>);
@@ -37,7 +29,7 @@ struct VolumeProtection(Lister<PersistentVolume>);
 pub(crate) async fn run_for_volumes(context: Context, _: Arc<Settings>) -> Result<(), Error> {
     let mut controller = context.controller::<Key>("pvprotection", "pv-protection-controller")?;
     let volumes = controller.watch::<PersistentVolume>(|delta, queue| {
-        if is_unsettled(&**delta.object(), VOLUME_FINALIZER) {
+        if is_volume_unsettled(delta.object()) {
             queue.add(delta.key());
         }
     });
@@ -49,10 +41,14 @@ impl Reconciler for VolumeProtection {
 
     async fn reconcile(&self, key: &Key, writer: &Writer) -> Result<Next, Error> {
         if let Some(volume) = self.0.get(key)
-            && is_unsettled(&*volume, VOLUME_FINALIZER)
+            && is_volume_unsettled(&volume)
             && !(volume.is_terminating() && volume.status().phase() == "Bound")
         {
-            settle(writer, volume.to_mut(), VOLUME_FINALIZER).await?;
+            let mut volume = volume.to_mut();
+            if volume.is_terminating() {
+                volume.meta_mut().finalizers_mut().retain(|each| each != IN_TREE_FINALIZER);
+            }
+            settle(writer, volume, VOLUME_FINALIZER).await?;
         }
         Ok(Next::Done)
     }

@@ -1,6 +1,6 @@
 //! The taint eviction controller: deletes pods that do not tolerate a `NoExecute` taint of their node, or not any longer.
 //!
-//! `tolerationSeconds` count from when this process first sees the pod on the tainted node, so a new leader starts them anew.
+//! `tolerationSeconds` count for each taint from when this process first sees it on the pod's node, so a new leader starts them anew.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -24,14 +24,11 @@ mod plan;
 const WORKERS: usize = 8;
 const REASON: &str = "TaintManagerEviction";
 
-/// Longer waits are split, since `tolerationSeconds` can exceed what a timer holds.
-const WAIT_MAX: Duration = Duration::from_secs(24 * 3600);
-
 struct TaintEviction {
     pods: Lister<Pod>,
     nodes: Lister<Node>,
-    /// The UID of each pod whose time is running, and since when.
-    countdowns: Mutex<HashMap<Key, (String, Instant)>>,
+    /// The UID of each pod whose time is running, and its countdown for each taint.
+    countdowns: Mutex<HashMap<Key, (String, Vec<plan::Countdown>)>>,
     clock: Clock,
     recorder: Recorder,
 }
@@ -68,18 +65,22 @@ impl Reconciler for TaintEviction {
             return Ok(Next::Done);
         };
         let node_name = pod.spec().node_name();
-        let Some(tolerated) = self.nodes.named("", node_name).and_then(|node| plan::tolerated_for(&pod, &node)) else {
-            if lock(&self.countdowns).remove(key).is_some_and(|(uid, _)| uid == pod.uid()) {
+        let (now, running) = (Instant::now(), lock(&self.countdowns).remove(key));
+        let running = running.filter(|(uid, _)| uid == pod.uid()).map(|(_, running)| running).unwrap_or_default();
+        let on = |node: &Node| plan::countdowns(&pod, node, &running, now);
+        let countdowns = self.nodes.named("", node_name).map(|node| on(&node)).unwrap_or_default();
+        let Some(left) = plan::time_left(&countdowns, now) else {
+            if !running.is_empty() {
                 self.recorder.normal(&pod, REASON, format!("Cancelling deletion of Pod {key}"));
             }
             return Ok(Next::Done);
         };
-        let elapsed = self.elapsed(key, &pod);
-        if elapsed < tolerated {
-            return Ok(Next::After((tolerated - elapsed).min(WAIT_MAX)));
+        lock(&self.countdowns).insert(key.clone(), (pod.uid().to_owned(), countdowns));
+        if !left.is_zero() {
+            return Ok(Next::After(left));
         }
         let live = writer.read::<Node>("", node_name).await?;
-        if live.and_then(|node| plan::tolerated_for(&pod, &node)).is_none_or(|tolerated| elapsed < tolerated) {
+        if live.and_then(|node| plan::time_left(&on(&node), now)) != Some(Duration::ZERO) {
             // The cache is behind. The taint may be back before it catches up, and then there is no event.
             return Ok(Next::Retry);
         }
@@ -91,16 +92,5 @@ impl Reconciler for TaintEviction {
         self.recorder.normal(&pod, REASON, format!("Marking for deletion Pod {key}"));
         writer.delete(&*pod).await?;
         Ok(Next::Done)
-    }
-}
-
-impl TaintEviction {
-    fn elapsed(&self, key: &Key, pod: &Pod) -> Duration {
-        let mut countdowns = lock(&self.countdowns);
-        if let Some((_, since)) = countdowns.get(key).filter(|(uid, _)| uid == pod.uid()) {
-            return since.elapsed();
-        }
-        countdowns.insert(key.clone(), (pod.uid().to_owned(), Instant::now()));
-        Duration::ZERO
     }
 }
