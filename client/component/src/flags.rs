@@ -131,6 +131,7 @@ impl Common {
             "tls-sni-cert-key" => return Err(invalid("SNI certificates are not supported".to_owned())),
             "tls-cert-file" => self.certificate = path(value),
             "tls-private-key-file" => self.key = path(value),
+            "client-ca-file" => limits.client_ca = path(value),
             "tls-cipher-suites" => limits.cipher_suites.extend(list(value)),
             "tls-curve-preferences" => limits.curves.extend(list(value)),
             "disable-http2-serving" => limits.http1_only = switch(value).map_err(invalid)?,

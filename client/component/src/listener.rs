@@ -8,8 +8,8 @@ use fairlead_http::server::{Connection, Handler, Server};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::{ProtocolVersion, SupportedCipherSuite};
 
-/// What `--tls-cipher-suites`, `--tls-curve-preferences`, `--disable-http2-serving` and `--http2-max-streams-per-connection`
-/// specify. The default restricts nothing.
+/// What `--tls-cipher-suites`, `--tls-curve-preferences`, `--disable-http2-serving`, `--http2-max-streams-per-connection`
+/// and `--client-ca-file` specify. The default restricts nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListenerLimits {
     /// Allowed cipher suites of TLS 1.2, by Go's names; empty for all.
@@ -19,6 +19,8 @@ pub struct ListenerLimits {
     pub(crate) http1_only: bool,
     /// Concurrent streams on an HTTP/2 connection; 0 for hyper's default.
     pub(crate) streams_max: u32,
+    /// The CAs of client certificates. Without them only tokens authenticate.
+    pub(crate) client_ca: Option<std::path::PathBuf>,
 }
 
 fn is_tls12(suite: &SupportedCipherSuite) -> bool {
@@ -67,6 +69,7 @@ impl ListenerLimits {
             ("tls-curve-preferences", !self.curves.is_empty()),
             ("disable-http2-serving", self.http1_only),
             ("http2-max-streams-per-connection", self.streams_max > 0),
+            ("client-ca-file", self.client_ca.is_some()),
         ];
         flags.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| name)
     }

@@ -1,8 +1,8 @@
 //! Health and metrics over HTTPS.
 //!
 //! `/healthz`, `/livez` and `/readyz` say ok while the process runs; `/metrics` has all families. Paths that are not open to all are
-//! for those whom the API server knows by their token and lets read them.
-//! Promises: at most [`CONNECTIONS_MAX`] connections, each ended when it is idle for long. Does not: know client certificates.
+//! for users with a client certificate or a token, if the API server authorizes them.
+//! Promises: at most [`CONNECTIONS_MAX`] connections, each ended when it is idle for long.
 //! Source: apiserver `pkg/server/options/{serving,authentication,authorization}.go`.
 
 use std::net::SocketAddr;
@@ -16,12 +16,13 @@ use fairlead_api::status::Status;
 use fairlead_client::rest::{self, Client, Options, Resource, chain};
 use fairlead_http::server::Handler;
 use fairlead_task::SpawnBoxed as _;
-use fairlead_tls::{PrivateKey, certified_key, pem};
+use fairlead_tls::{ClientVerifier, PrivateKey, Purpose, Roots, certified_key, pem};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioTimer;
+use rustls::pki_types::CertificateDer;
 use rustls::sign::SingleCertAndKey;
 use rustls::version::{TLS12, TLS13};
 use tokio::net::TcpStream;
@@ -55,6 +56,7 @@ struct Door {
     tls: Arc<rustls::ServerConfig>,
     limits: ListenerLimits,
     open_paths: Vec<String>,
+    client_roots: Option<Roots>,
     authentication: Option<Client>,
     authorization: Option<Client>,
     metrics: Arc<Metrics>,
@@ -79,8 +81,12 @@ impl Server {
             let Some(path) = kubeconfig else { return Ok(None) };
             Ok(Some(Client::new(rest::Config::of_component(Some(path), None)?, Options::default())?))
         };
+        let read_roots = |path| Ok::<_, rest::BoxError>(Roots::from_pem(&std::fs::read(path)?)?);
+        let client_roots = limits.client_ca.clone().map(read_roots).transpose();
+        let client_roots = client_roots.map_err(|source| Error::File { setting: "client-ca-file", source })?;
         let door = Door {
-            tls: Arc::new(tls(serving, &limits)?),
+            tls: Arc::new(tls(serving, &limits, client_roots.as_ref())?),
+            client_roots,
             limits,
             open_paths: serving.open_paths.clone(),
             authentication: client(&serving.authentication)?,
@@ -136,15 +142,15 @@ impl Server {
 impl Door {
     async fn serve(self: Arc<Self>, stream: TcpStream) {
         let handshake = fairlead_http::tls::accept(Arc::clone(&self.tls), Box::new(stream));
-        let Ok(Ok((stream, _))) = tokio::time::timeout(HANDSHAKE_TIME_MAX, handshake).await else { return };
+        let Ok(Ok((stream, session))) = tokio::time::timeout(HANDSHAKE_TIME_MAX, handshake).await else { return };
         let mut server = fairlead_http::server::Server::default();
         server.http1.timer(TokioTimer::new()).header_read_timeout(HANDSHAKE_TIME_MAX);
         server.http2.timer(TokioTimer::new()).keep_alive_interval(HANDSHAKE_TIME_MAX);
         let requested = Notify::new();
         let answer = Handler::new(|request| {
             requested.notify_one();
-            let door = Arc::clone(&self);
-            async move { Ok::<_, std::convert::Infallible>(door.answer(&request).await) }
+            let (door, certificates) = (Arc::clone(&self), session.peer_certificates.clone());
+            async move { Ok::<_, std::convert::Infallible>(door.answer(&request, &certificates).await) }
         });
         // hyper's own timers start only once the first bytes have shown the protocol, and HTTP/2 has none for idle connections.
         let idle = async { while tokio::time::timeout(IDLE_TIME_MAX, requested.notified()).await.is_ok() {} };
@@ -161,9 +167,13 @@ impl Door {
         }
     }
 
-    async fn answer(&self, request: &Request<Incoming>) -> Response<Full<bytes::Bytes>> {
+    async fn answer(
+        &self,
+        request: &Request<Incoming>,
+        certificates: &[CertificateDer<'static>],
+    ) -> Response<Full<bytes::Bytes>> {
         let path = request.uri().path();
-        if let Err(status) = self.admit(path, request.method(), request.headers()).await {
+        if let Err(status) = self.admit(path, request.method(), request.headers(), certificates).await {
             return refusal(&status);
         }
         let text = match path {
@@ -182,18 +192,17 @@ impl Door {
         }
     }
 
-    async fn admit(&self, path: &str, method: &Method, headers: &HeaderMap) -> Result<(), Status> {
-        let is_open = |open: &String| match open.strip_suffix('*') {
-            Some(start) => path.starts_with(start),
-            None => path == open,
-        };
-        if self.open_paths.iter().any(is_open) {
-            return Ok(());
-        }
-        let unavailable = |error: rest::Error| {
-            tracing::warn!(error = chain(&error), "failed to authenticate or authorize a request");
-            Status::internal("cannot query the API server")
-        };
+    /// The chain is verified for each request, so that a bad certificate gets a 401 and an expired one ends the access.
+    fn certificate_user(&self, certificates: &[CertificateDer<'static>]) -> Option<Map> {
+        let now = fairlead_client::clock::now().seconds;
+        let leaf = self.client_roots.as_ref()?.verify(certificates, Purpose::Client, now).ok()?;
+        let groups = leaf.organizations().iter().map(String::as_str).chain(["system:authenticated"]);
+        let groups = Value::List(groups.map(Value::from).collect());
+        let name = Some(leaf.common_name()).filter(|name| !name.is_empty())?;
+        Some(Map::from_iter([("username", Value::from(name)), ("groups", groups)]))
+    }
+
+    async fn token_user(&self, headers: &HeaderMap) -> Result<Map, Status> {
         let token = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
         let (Some(token), Some(client)) = (token, &self.authentication) else { return Err(Status::unauthorized()) };
         let review = asking(&TOKEN_REVIEWS, [("token", Value::from(token))]);
@@ -203,7 +212,27 @@ impl Door {
             .get("user")
             .and_then(Value::as_map)
             .filter(|_| status.get("authenticated") == Some(&Value::Bool(true)));
-        let user = user.ok_or_else(Status::unauthorized)?;
+        user.cloned().ok_or_else(Status::unauthorized)
+    }
+
+    async fn admit(
+        &self,
+        path: &str,
+        method: &Method,
+        headers: &HeaderMap,
+        certificates: &[CertificateDer<'static>],
+    ) -> Result<(), Status> {
+        let is_open = |open: &String| match open.strip_suffix('*') {
+            Some(start) => path.starts_with(start),
+            None => path == open,
+        };
+        if self.open_paths.iter().any(is_open) {
+            return Ok(());
+        }
+        let user = match self.certificate_user(certificates) {
+            Some(user) => user,
+            None => self.token_user(headers).await?,
+        };
         let name = user.text("username").unwrap_or_default();
         let verb = method.as_str().to_lowercase();
         let denied = || {
@@ -226,6 +255,11 @@ impl Door {
     }
 }
 
+fn unavailable(error: rest::Error) -> Status {
+    tracing::warn!(error = chain(&error), "failed to authenticate or authorize a request");
+    Status::internal("cannot query the API server")
+}
+
 fn asking<const N: usize>(resource: &Resource, spec: [(&'static str, Value); N]) -> Object {
     let kind: GroupVersionKind = resource.gvk();
     Object { kind, fields: Map::from_iter([("spec", Value::Map(Map::from_iter(spec)))]) }
@@ -239,7 +273,11 @@ fn refusal(status: &Status) -> Response<Full<bytes::Bytes>> {
     response
 }
 
-fn tls(serving: &Serving, limits: &ListenerLimits) -> Result<rustls::ServerConfig, Error> {
+fn tls(
+    serving: &Serving,
+    limits: &ListenerLimits,
+    client_roots: Option<&Roots>,
+) -> Result<rustls::ServerConfig, Error> {
     let unusable = |setting| move |source: rest::BoxError| Error::File { setting, source };
     let (chain, key) = match &serving.certificate {
         Some((certificate, key)) => {
@@ -260,7 +298,11 @@ fn tls(serving: &Serving, limits: &ListenerLimits) -> Result<rustls::ServerConfi
     let provider = Arc::new(limits.narrow(fairlead_tls::provider()));
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(versions)
-        .map(|builder| builder.with_no_client_auth().with_cert_resolver(Arc::new(SingleCertAndKey::from(pair))));
+        .map(|builder| match client_roots {
+            Some(roots) => builder.with_client_cert_verifier(Arc::new(ClientVerifier::unverified(roots.subjects()))),
+            None => builder.with_no_client_auth(),
+        })
+        .map(|builder| builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(pair))));
     let mut config = config.map_err(|error| unusable("tls-cert-file")(error.into()))?;
     config.alpn_protocols = limits.protocols();
     Ok(config)

@@ -63,7 +63,7 @@ scenarios! {
         service-account-private-key-file concurrent-serviceaccount-token-syncs kube-api-qps kube-api-burst",
     listener_flags(false, listener): "bind-address secure-port tls-cert-file tls-private-key-file tls-min-version
         tls-cipher-suites tls-curve-preferences disable-http2-serving http2-max-streams-per-connection
-        authorization-always-allow-paths authentication-kubeconfig authorization-kubeconfig",
+        authorization-always-allow-paths authentication-kubeconfig authorization-kubeconfig client-ca-file",
 }
 
 /// Flags that are checked only as far as the parser: the binary applies the first two, and the last has one supported value.
@@ -390,6 +390,7 @@ async fn client(checks: &Checks) {
 struct Port {
     address: SocketAddr,
     roots: rustls::RootCertStore,
+    identity: Option<rcgen::CertifiedKey<rcgen::KeyPair>>,
 }
 
 impl Port {
@@ -402,7 +403,14 @@ impl Port {
         let mut provider = rustls::crypto::ring::default_provider();
         narrow(&mut provider);
         let config = rustls::ClientConfig::builder_with_provider(Arc::new(provider)).with_protocol_versions(&[version]);
-        let mut config = config.unwrap().with_root_certificates(self.roots.clone()).with_no_client_auth();
+        let config = config.unwrap().with_root_certificates(self.roots.clone());
+        let mut config = match &self.identity {
+            Some(pair) => {
+                let key = pair.signing_key.serialize_der().try_into().unwrap();
+                config.with_client_auth_cert(vec![pair.cert.der().clone()], key).unwrap()
+            }
+            None => config.with_no_client_auth(),
+        };
         config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
         let socket = TcpStream::connect(self.address).await?;
         TlsConnector::from(Arc::new(config)).connect("localhost".try_into().unwrap(), socket).await
@@ -448,13 +456,14 @@ async fn listener(checks: &Checks) {
              --tls-cert-file=$/tls.crt --tls-private-key-file=$/tls.key {flags}",
             server.url
         ));
-        (manager, Port { address: SocketAddr::new(address.parse().unwrap(), number), roots: roots.clone() })
+        let address = SocketAddr::new(address.parse().unwrap(), number);
+        (manager, Port { address, roots: roots.clone(), identity: None })
     };
 
     let (_manager, port) = start(
         "127.0.0.2",
         "--tls-cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305 --tls-curve-preferences=23 \
-         --http2-max-streams-per-connection=7 --authorization-always-allow-paths=/livez \
+         --http2-max-streams-per-connection=7 --authorization-always-allow-paths=/livez --client-ca-file=$/tls.crt \
          --authentication-kubeconfig=$/authentication --authorization-kubeconfig=$/authorization",
     );
     checks.equal(
@@ -470,6 +479,12 @@ async fn listener(checks: &Checks) {
         ("authorization-kubeconfig", "/subjectaccessreviews", "Bearer authorization"),
     ] {
         checks.equal(flag, &server.calls("POST", review)[0].authorization, token);
+    }
+    let foreign = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    for (identity, expected) in [(pair, "200 403"), (foreign, "401 401")] {
+        let port = Port { address: port.address, roots: roots.clone(), identity: Some(identity) };
+        let statuses = [port.status("/metrics", "bad").await, port.status("/healthz", "bad").await];
+        checks.equal("client-ca-file", statuses.join(" "), expected);
     }
     checks.equal("http2-max-streams-per-connection", port.max_concurrent_streams().await, Some(7));
     for (suite, is_allowed) in [

@@ -67,7 +67,7 @@ pub(super) fn alias(word: &str) -> Option<&'static str> {
 
 /// Flags that work. The parser applies no other, and `flags_test` holds each to its effect.
 pub(super) const WORKING: &str = "
-authentication-kubeconfig authorization-always-allow-paths authorization-kubeconfig bind-address concurrent-gc-syncs
+authentication-kubeconfig authorization-always-allow-paths authorization-kubeconfig bind-address client-ca-file concurrent-gc-syncs
 concurrent-namespace-syncs concurrent-serviceaccount-token-syncs controllers disable-http2-serving enable-garbage-collector
 http2-max-streams-per-connection kube-api-burst kube-api-qps kubeconfig leader-elect leader-elect-lease-duration
 leader-elect-renew-deadline leader-elect-resource-lock leader-elect-resource-name leader-elect-resource-namespace
@@ -85,7 +85,7 @@ permit-port-sharing profiling";
 pub(super) const IDLE_VALUES: &str = "
 allow-metric-labels allow-metric-labels-manifest attach-detach-reconcile-sync-period
 authentication-token-webhook-cache-ttl authorization-webhook-cache-authorized-ttl
-authorization-webhook-cache-unauthorized-ttl cert-dir client-ca-file cloud-config cloud-provider cluster-name
+authorization-webhook-cache-unauthorized-ttl cert-dir cloud-config cloud-provider cluster-name
 concurrent-device-taint-eviction-syncs concurrent-resource-claim-syncs concurrent-service-syncs
 concurrent-validating-admission-policy-status-syncs controller-shutdown-timeout controller-start-interval
 disabled-metrics emulated-version external-cloud-volume-plugin feature-gates flex-volume-plugin-dir

@@ -19,7 +19,7 @@ enable-leader-migration permit-address-sharing permit-port-sharing profiling use
 
 const IDLE_VALUES: &str = "
 authentication-token-webhook-cache-ttl authorization-webhook-cache-authorized-ttl
-authorization-webhook-cache-unauthorized-ttl cert-dir cidr-allocator-type client-ca-file cluster-name
+authorization-webhook-cache-unauthorized-ttl cert-dir cidr-allocator-type cluster-name
 controller-start-interval external-cloud-volume-plugin feature-gates kube-api-content-type leader-migration-config
 log-flush-frequency min-resync-period requestheader-allowed-names requestheader-client-ca-file
 requestheader-extra-headers-prefix requestheader-group-headers requestheader-uid-headers requestheader-username-headers
@@ -78,6 +78,7 @@ Health, metrics and logs:
   --tls-curve-preferences=                 allowed key exchange groups
   --disable-http2-serving=false            serve HTTP/1.1 only
   --http2-max-streams-per-connection=      limit on a connection's streams
+  --client-ca-file=                        the CAs of callers' certificates
   --authentication-kubeconfig=             the API server that reviews callers' tokens
   --authorization-kubeconfig=              the API server that authorizes callers
   --authorization-always-allow-paths=/healthz,/readyz,/livez

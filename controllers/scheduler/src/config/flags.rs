@@ -18,14 +18,14 @@ log-json-split-stream log-text-split-stream permit-address-sharing permit-port-s
 
 const IDLE_VALUES: &str = "
 allow-metric-labels allow-metric-labels-manifest authentication-token-webhook-cache-ttl
-authorization-webhook-cache-authorized-ttl authorization-webhook-cache-unauthorized-ttl cert-dir client-ca-file
+authorization-webhook-cache-authorized-ttl authorization-webhook-cache-unauthorized-ttl cert-dir
 disabled-metrics emulated-version feature-gates kube-api-content-type log-flush-frequency log-json-info-buffer-size
 log-text-info-buffer-size min-compatibility-version requestheader-allowed-names requestheader-client-ca-file
 requestheader-extra-headers-prefix requestheader-group-headers requestheader-uid-headers requestheader-username-headers
 show-hidden-metrics-for-version vmodule";
 
 const WORKING_VALUES: &str = "
-authentication-kubeconfig authorization-always-allow-paths authorization-kubeconfig bind-address config
+authentication-kubeconfig authorization-always-allow-paths authorization-kubeconfig bind-address client-ca-file config
 http2-max-streams-per-connection kube-api-burst kube-api-qps kubeconfig leader-elect-lease-duration
 leader-elect-renew-deadline leader-elect-resource-lock leader-elect-resource-name leader-elect-resource-namespace
 leader-elect-retry-period logging-format master pod-max-in-unschedulable-pods-duration secure-port tls-cert-file
