@@ -7,13 +7,17 @@ use std::time::Duration;
 
 use fairlead_assembly::Component;
 use fairlead_client::rest::{self, Client, Login, Source, chain};
+use fairlead_client::typed::Api;
+use fairlead_nodeagent::{FOREIGN_NODE, NODE_OWNER};
 use fairlead_pki::files::{self, PUBLIC};
 use fairlead_pki::{Credentials, kubeconfig};
+use fairlead_typed::{Kind as _, core_v1};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
 use crate::balancer::{Balancer, PROBE_INTERVAL};
 use crate::certificates::BOOTSTRAP_KUBECONFIG;
+use crate::clock;
 use crate::error::{During as _, Error, Result, retry};
 use crate::flags::{self, NODE_IDENTITY, Node};
 use crate::host::{self, APISERVER_PORT, BALANCER_PORT, LOOPBACK, NODE_HEALTH_PORT, NODE_PORT, https};
@@ -23,7 +27,8 @@ use crate::state::{AgentState, DataDir};
 use crate::supervisor::{GiveUp, Supervisor};
 use crate::token::Role;
 
-/// Runs an agent until `stop` is cancelled. `ready` is awaited once the node agent runs and has a certificate.
+/// Runs an agent until `stop` is cancelled. `ready` is awaited once the node agent runs and has a certificate, and at
+/// the first start also its Node.
 ///
 /// # Errors
 /// If the machine cannot join, or the node agent fails to start repeatedly.
@@ -33,7 +38,14 @@ pub async fn run_agent(
     ready: impl Future<Output = ()>,
 ) -> Result<()> {
     let (data, supervisor) = (DataDir::open(&options.data_dir, Role::Agent)?, Supervisor::new()?);
-    supervisor.run(stop, serve(&data, &options.common, &supervisor, ready)).await
+    let result = supervisor.run(stop, serve(&data, &options.common, &supervisor, ready)).await;
+    if result.as_ref().is_err_and(|error| error.to_string().contains(FOREIGN_NODE))
+        && let Some(state) = data.load::<AgentState>()?.filter(|state| state.is_joining)
+    {
+        data.undo_join()?;
+        return Err(join::name_taken(&state.name));
+    }
+    result
 }
 
 pub(crate) async fn check_node_ports() -> Result<()> {
@@ -62,10 +74,18 @@ async fn load_or_join(data: &DataDir, options: &Common) -> Result<AgentState> {
         (Some(state), ..) => state,
         (None, Some(server), Some(token)) => {
             data.check_unused()?;
+            clock::wait(None).await?;
             let name = host::name(options.node_name.as_deref())?;
             let cluster = Cluster::contact(server, token, &name, options.join_timeout).await?;
             let (bootstrap_token, servers) = (token.bootstrap(), addresses(&cluster.servers));
-            AgentState { name, ca: cluster.ca, bootstrap_token, cluster_cidr: cluster.cluster_cidr, servers }
+            AgentState {
+                name,
+                ca: cluster.ca,
+                bootstrap_token,
+                cluster_cidr: cluster.cluster_cidr,
+                servers,
+                is_joining: true,
+            }
         }
         (None, ..) => return Err(Error::permanent("the first start of an agent needs --server and --token")),
     };
@@ -96,38 +116,104 @@ async fn serve(
     let (local, token) = (https(LOOPBACK, BALANCER_PORT), Credentials::Token(&state.bootstrap_token));
     data.write(BOOTSTRAP_KUBECONFIG, &kubeconfig("fairlead", &local, state.ca.as_bytes(), token))?;
 
-    let servers = state.servers.iter().filter_map(|server| server.parse::<SocketAddr>().ok());
-    let mut routes = servers.filter_map(|server| host::source_address(server.ip()));
-    let address = options.node_ip.or_else(|| routes.find(|address| !address.is_loopback()));
-    let node = Node { name: &state.name, address, cluster_cidr: &state.cluster_cidr, is_server: false };
-    supervisor.start(Component::NodeAgent, flags::nodeagent(data, &node, options), GiveUp::BeforeFirstRun);
+    let (id, balancer) = (data.agent_id()?, Balancer::new(state.servers.clone()));
+    let node_flags = |detected: Option<IpAddr>| {
+        let (address, agent_id) = (options.node_ip.or(detected), Some(id.as_str()));
+        flags::nodeagent(
+            data,
+            &Node { name: &state.name, address, cluster_cidr: &state.cluster_cidr, agent_id },
+            options,
+        )
+    };
+    let address = own_address(&balancer);
+    supervisor.start(Component::NodeAgent, node_flags(address), GiveUp::BeforeFirstRun);
 
-    let balancer = Balancer::new(state.servers.clone());
+    let prober = Prober { data, state: state.clone(), clients: RefCell::default() };
+    let saved = RefCell::new(state.clone());
     let announce = async {
         wait_for_node(data).await?;
+        if state.is_joining {
+            wait_for_registration(&prober.connect(&format!("{LOOPBACK}:{BALANCER_PORT}"))?, &state.name, &id).await?;
+            saved.borrow_mut().is_joining = false;
+            data.save(&*saved.borrow())?;
+        }
         tracing::info!(node = state.name, "the agent is ready");
         ready.await;
         Ok(())
     };
-    let balance = async {
-        tokio::join!(balancer.serve(listener), watch_servers(data, state.clone(), &balancer));
+    let on_new_address = |address| {
+        prober.clients.take();
+        balancer.reconnect();
+        if options.node_ip.is_none() {
+            supervisor.restart_with(Component::NodeAgent, |flags| *flags = node_flags(Some(address)));
+        }
+    };
+    let maintain = async {
+        tokio::join!(
+            balancer.serve(listener),
+            watch_servers(&prober, &saved, &balancer),
+            watch_address(address, &balancer, on_new_address),
+            watch_clock(supervisor),
+        );
         Ok(())
     };
-    tokio::try_join!(announce, balance).map(drop)
+    tokio::try_join!(announce, maintain).map(drop)
+}
+
+/// If another machine registers the name first, the node agent exits, and that ends the wait.
+async fn wait_for_registration(client: &Client, name: &str, id: &str) -> Result<()> {
+    retry("the Node", Duration::MAX, async || {
+        match Api::<core_v1::Node>::new(client).get(name).await.during("read it")? {
+            Some(node) if node.annotation(NODE_OWNER) == Some(id) => Ok(()),
+            _ => Err(Error::transient("the node agent has not registered it")),
+        }
+    })
+    .await
+}
+
+/// The source address of the route to the servers.
+fn own_address(balancer: &Balancer) -> Option<IpAddr> {
+    let servers = balancer.servers().into_iter().filter_map(|server| server.parse::<SocketAddr>().ok());
+    servers.filter_map(|server| host::source_address(server.ip())).find(|address| !address.is_loopback())
+}
+
+/// Keeps an address for as long as the machine has it, so that a change of routes alone moves no node. Never returns.
+async fn watch_address(mut current: Option<IpAddr>, balancer: &Balancer, on_change: impl Fn(IpAddr)) {
+    loop {
+        tokio::time::sleep(PROBE_INTERVAL).await;
+        if current.is_none_or(host::lacks)
+            && let Some(address) = own_address(balancer)
+        {
+            tracing::warn!(%address, "this machine has a new address");
+            current = Some(address);
+            on_change(address);
+        }
+    }
+}
+
+/// After a jump of the clock, a restart gives the pods new ServiceAccount tokens. Never returns.
+async fn watch_clock(supervisor: &Supervisor) {
+    let mut steps = clock::Steps::new();
+    loop {
+        tokio::time::sleep(PROBE_INTERVAL).await;
+        if steps.take() {
+            supervisor.restart(Component::NodeAgent);
+        }
+    }
 }
 
 /// Checks the servers, and saves their list when it changes. Never returns.
-async fn watch_servers(data: &DataDir, mut state: AgentState, balancer: &Balancer) {
-    let prober = Prober { data, state: state.clone(), clients: RefCell::default() };
+async fn watch_servers(prober: &Prober<'_>, saved: &RefCell<AgentState>, balancer: &Balancer) {
     loop {
         balancer.check(async |server| prober.probe(server).await).await;
-        if state.servers != balancer.servers() {
-            state.servers = balancer.servers();
-            if let Err(error) = data.save(&state) {
+        let servers = balancer.servers();
+        prober.clients.borrow_mut().retain(|server, _| servers.contains(server));
+        if saved.borrow().servers != servers {
+            saved.borrow_mut().servers = servers;
+            if let Err(error) = prober.data.save(&*saved.borrow()) {
                 tracing::warn!(%error, "cannot save the list of servers");
             }
         }
-        prober.clients.borrow_mut().retain(|server, _| state.servers.contains(server));
         tokio::time::sleep(PROBE_INTERVAL).await;
     }
 }

@@ -57,6 +57,11 @@ impl Balancer {
         tracing::warn!(server = current, error, "no server responds");
     }
 
+    /// Closes all connections, so that their clients open new ones.
+    pub(crate) fn reconnect(&self) {
+        self.current.send_modify(|_| {});
+    }
+
     fn learn(&self, mut listed: Vec<String>) {
         let mut servers = self.servers.borrow_mut();
         servers.retain(|server| !listed.contains(server));

@@ -31,8 +31,7 @@ pub(crate) struct Certificates<'a> {
 }
 
 fn is_due(certificate: &Certificate, lifetime: Duration, now: i64) -> bool {
-    // The second case follows a clock that was set back.
-    certificate.not_after() - now <= (lifetime / 3).as_secs().cast_signed() || certificate.not_before() > now
+    certificate.not_after() - now <= (lifetime / 3).as_secs().cast_signed()
 }
 
 impl Certificates<'_> {
@@ -117,7 +116,8 @@ impl Certificates<'_> {
                     .is_ok_and(|ca| ca.not_after() == old.not_after());
                 let is_ours =
                     authority.has_signed(&old) && parsed_key.belongs_to(&old) && Subject::of(&old) == *subject;
-                is_ours && (expires_with_ca || !is_due(&old, lifetime, unix_time()))
+                // It has not begun if the clock was set back.
+                is_ours && old.not_before() <= unix_time() && (expires_with_ca || !is_due(&old, lifetime, unix_time()))
             })
         };
         if let Some(certificate) = files::read(&path)?.filter(is_current) {

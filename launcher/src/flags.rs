@@ -59,15 +59,22 @@ pub(crate) fn apiserver(data: &DataDir, address: IpAddr, secrets: &Secrets, opti
         .joining_nodes()
         .node_connections("InternalIP", &data.file("pki/node-ca.crt"))
         .pair("kubelet-client-certificate", "kubelet-client-key", &pair(data, "node-client"))
-        .file("requestheader-client-ca-file", &data.file("pki/front-proxy-ca.crt"))
-        .set("requestheader-allowed-names", FRONT_PROXY_USER)
-        .pair("proxy-client-cert-file", "proxy-client-key-file", &pair(data, "front-proxy-client"))
+        .front_proxy(FRONT_PROXY_USER, &pair(data, "front-proxy-client"), &data.file("pki/front-proxy-ca.crt"))
         .extend(&options.apiserver_arg)
         .args()
 }
 
+fn manager(data: &DataDir, name: &str) -> ManagerFlags {
+    let kubeconfig = data.file(format!("pki/{name}.kubeconfig"));
+    ManagerFlags::default()
+        .kubeconfig(&kubeconfig)
+        .bind_loopback()
+        .delegated_auth(&kubeconfig, &data.file("pki/ca.crt"))
+        .clone()
+}
+
 pub(crate) fn controllers(data: &DataDir, secrets: &Secrets, options: &ServerOptions) -> Vec<OsString> {
-    let mut flags = ManagerFlags::default();
+    let mut flags = manager(data, "controllers");
     for (signer, ca) in [("kubelet-client", "ca"), ("kube-apiserver-client", "ca"), ("kubelet-serving", "node-ca")] {
         flags.pair(
             &format!("cluster-signing-{signer}-cert-file"),
@@ -77,9 +84,7 @@ pub(crate) fn controllers(data: &DataDir, secrets: &Secrets, options: &ServerOpt
     }
     flags
         .set("cluster-signing-duration", &format!("{}s", options.certificate_lifetime.as_secs()))
-        .kubeconfig(&data.file("pki/controllers.kubeconfig"))
-        .bind_loopback()
-        .set("use-service-account-credentials", "true")
+        .separate_identities()
         .service_accounts(&data.file("pki"))
         .joining_nodes()
         .cluster_cidr(&secrets.cluster_cidr)
@@ -89,17 +94,11 @@ pub(crate) fn controllers(data: &DataDir, secrets: &Secrets, options: &ServerOpt
 }
 
 pub(crate) fn scheduler(data: &DataDir, options: &ServerOptions) -> Vec<OsString> {
-    ManagerFlags::default()
-        .kubeconfig(&data.file("pki/scheduler.kubeconfig"))
-        .bind_loopback()
-        .extend(&options.scheduler_arg)
-        .args()
+    manager(data, "scheduler").extend(&options.scheduler_arg).args()
 }
 
 pub(crate) fn cloud(data: &DataDir, secrets: &Secrets, pool: &str) -> Vec<OsString> {
-    ManagerFlags::default()
-        .kubeconfig(&data.file("pki/cloud.kubeconfig"))
-        .bind_loopback()
+    manager(data, "cloud")
         .set("load-balancer-pool", pool)
         .cluster_cidr(&secrets.cluster_cidr)
         .service_cidr(&secrets.service_cidr)
@@ -111,7 +110,8 @@ pub(crate) struct Node<'a> {
     pub(crate) name: &'a str,
     pub(crate) address: Option<IpAddr>,
     pub(crate) cluster_cidr: &'a str,
-    pub(crate) is_server: bool,
+    /// `None` on a server.
+    pub(crate) agent_id: Option<&'a str>,
 }
 
 pub(crate) fn nodeagent(data: &DataDir, node: &Node<'_>, options: &Common) -> Vec<OsString> {
@@ -119,7 +119,7 @@ pub(crate) fn nodeagent(data: &DataDir, node: &Node<'_>, options: &Common) -> Ve
     if let Some(address) = node.address {
         flags.node_ip(address);
     }
-    if node.is_server {
+    if node.agent_id.is_none() {
         flags.set("node-labels", "fairlead.io/server=true");
     }
     for archive in &options.image_archive {
@@ -134,6 +134,9 @@ pub(crate) fn nodeagent(data: &DataDir, node: &Node<'_>, options: &Common) -> Ve
     }
     flags
         .name(node.name)
+        // The store keeps the names of servers distinct, and a server that is restored on a new machine takes its Node along.
+        .set("node-owner", node.agent_id.unwrap_or("server"))
+        .token_authentication()
         .file("bootstrap-kubeconfig", &data.file(BOOTSTRAP_KUBECONFIG))
         .kubeconfig(&data.file("pki/node.kubeconfig"))
         .cert_dir(&data.file("pki/node"))

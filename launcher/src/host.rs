@@ -47,6 +47,11 @@ pub(crate) fn source_address(target: IpAddr) -> Option<IpAddr> {
     Some(socket.local_addr().ok()?.ip())
 }
 
+/// Whether no interface of this machine has the address.
+pub(crate) fn lacks(address: IpAddr) -> bool {
+    UdpSocket::bind((address, 0)).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
+}
+
 /// A server's address: `given`, or that of the route to `peer`, or that of the default route.
 pub(crate) fn address(given: Option<IpAddr>, peer: Option<IpAddr>) -> Result<IpAddr> {
     let documentation = Ipv4Addr::new(192, 0, 2, 1).into();

@@ -64,6 +64,13 @@ async fn cluster_info(config: rest::Config, token: &Token) -> Result<(String, St
     Ok((ca, cidr))
 }
 
+pub(crate) fn name_taken(name: &str) -> Error {
+    Error::permanent(format_args!(
+        "the cluster already has a node named {name}; set --node-name, or if this machine replaces that one, \
+         run `kubectl delete node {name}`"
+    ))
+}
+
 impl Cluster {
     /// Fails if a node called `name` exists.
     pub(crate) async fn contact(server: &str, token: &Token, name: &str, limit: Duration) -> Result<Cluster> {
@@ -77,17 +84,16 @@ impl Cluster {
             let servers = list_servers(&client).await;
             rejections += u32::from(servers.as_ref().is_err_and(|it| it.status().is_some_and(|it| it.code == 401)));
             if rejections >= REJECTIONS_MAX {
-                return Err(Error::permanent(format_args!("https://{server} rejects the token: it is wrong or revoked")));
+                return Err(Error::permanent(format_args!(
+                    "https://{server} rejects the token: it is wrong or revoked"
+                )));
             }
             let servers = servers.during("list the servers with the token")?;
             if servers.is_empty() {
                 return Err(Error::transient("the Service default/kubernetes has no endpoints"));
             }
             if Api::<Node>::new(&client).get(name).await.during("look up the node's name")?.is_some() {
-                return Err(Error::permanent(format_args!(
-                    "the cluster already has a node named {name}; set --node-name, or if this machine replaces that one, \
-                     run `kubectl delete node {name}`"
-                )));
+                return Err(name_taken(name));
             }
             Ok(Cluster { client, ca, cluster_cidr, servers })
         })

@@ -115,6 +115,23 @@ pub(crate) async fn promote(secrets: &Secrets, learner: &Learner) -> Result<()> 
     Ok(())
 }
 
+/// Makes `address` the peer address of the member that has started there. Other members must be told first, or they never reach it.
+pub(crate) async fn move_member(secrets: &Secrets, address: IpAddr) -> Result<()> {
+    let (client, url) = (connect(secrets, &[address])?, https(address, PEER_PORT));
+    let goal = format!(
+        "the store at its new address; if there are other servers, run `etcdctl member update ID --peer-urls {url}` on one"
+    );
+    retry(&goal, Duration::MAX, async || {
+        let listed = client.member_list(true).await.during("list the store's members")?;
+        let id = listed.header.unwrap_or_default().member_id;
+        if !listed.members.iter().any(|member| member.id == id && member.peer_ur_ls.contains(&url)) {
+            client.member_update(id, vec![url.clone()]).await.during("change the member's peer URL")?;
+        }
+        Ok(())
+    })
+    .await
+}
+
 /// Waits until the member at `address` serves a linearizable read.
 pub(crate) async fn wait_for_quorum(secrets: &Secrets, address: IpAddr) -> Result<()> {
     let client = connect(secrets, &[address])?;

@@ -54,8 +54,11 @@ async fn grant(client: &Client, namespace: &str, name: &str, rule: PolicyRule, t
     ensure(client, &binding.with_subjects(groups(to))).await
 }
 
-/// The local volume provisioner is no controller of upstream's, so the default roles have none for it.
-async fn ensure_provisioner_role(client: &Client) -> Result<()> {
+/// Creates the role of the local volume provisioner. It is no controller of upstream's, so the default roles have none for it.
+///
+/// # Errors
+/// If a request fails.
+pub async fn grant_controller_rights(client: &Client) -> Result<()> {
     const NAME: &str = "fairlead:local-volume-provisioner";
     let rules = [
         ("", "persistentvolumes", &["get", "create", "update", "delete"][..]),
@@ -80,7 +83,7 @@ async fn ensure_permissions(client: &Client) -> Result<()> {
     grant(client, SYSTEM, "fairlead:keys", may_get("secrets", &[KEYS]), &[SERVERS]).await?;
     let rules = [may_get("nodes", &[]), may_get("endpoints", &["kubernetes"])];
     ensure(client, &ClusterRole::named("", "fairlead:join").with_rules(rules)).await?;
-    ensure_provisioner_role(client).await?;
+    grant_controller_rights(client).await?;
     for (name, role, to) in [
         ("fairlead:join", "fairlead:join", &[AGENTS, SERVERS][..]),
         ("fairlead:request-node-certificate", "system:node-bootstrapper", &[AGENTS]),

@@ -10,6 +10,7 @@ use std::process::Stdio;
 use fairlead_assembly::StoreFlags;
 use jiff::Timestamp;
 
+use crate::clock::CLOCK_MIN;
 use crate::error::{During as _, Error, Result};
 use crate::host::{self, PEER_PORT, https};
 use crate::options::Common;
@@ -18,8 +19,6 @@ use crate::state::{CLUSTER, DataDir, STORE, ServerState, Stage};
 
 /// The bump if the clock cannot be used: more than the writes since the backup. See `docs/backup.md`.
 const FIXED_BUMP: i64 = 1_000_000_000;
-/// A clock before 2025 has not been set.
-const CLOCK_MIN: Timestamp = Timestamp::constant(1_735_689_600, 0);
 
 /// What to add to a backup's revision.
 fn bump(revision: i64, now: Timestamp) -> i64 {

@@ -4,6 +4,7 @@ use fairlead_pki::{Authority, DAY, Pair};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use serde::{Deserialize, Serialize};
 
+use crate::clock::CLOCK_MIN;
 use crate::error::{During as _, Error, Result};
 use crate::token::{Token, hex};
 
@@ -55,7 +56,7 @@ pub(crate) struct Secrets {
     pub(crate) service_cidr: String,
 }
 
-fn random<const N: usize>() -> Result<[u8; N]> {
+pub(crate) fn random<const N: usize>() -> Result<[u8; N]> {
     let generated = ring::rand::generate(&ring::rand::SystemRandom::new());
     Ok(generated
         .map_err(|_| Error::permanent("cannot generate a secret: the system provides no random numbers"))?
@@ -69,8 +70,10 @@ fn cipher(token: &Token) -> Result<LessSafeKey> {
 
 impl Secrets {
     pub(crate) fn generate(cluster_cidr: String, service_cidr: String) -> Result<Secrets> {
+        let start = std::time::UNIX_EPOCH + CLOCK_MIN.as_duration().unsigned_abs();
         let authority = |ca: Ca| {
-            let Pair { certificate, key } = Pair::authority(&format!("fairlead-{}", ca.name()), DAY * CA_DAYS)?;
+            let Pair { certificate, key } =
+                Pair::authority_since(&format!("fairlead-{}", ca.name()), start, DAY * CA_DAYS)?;
             Ok::<_, Error>(KeyPair { certificate, key })
         };
         Ok(Secrets {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use fairlead_assembly::Component;
 use fairlead_client::rest::{self, Client, Source};
 use ipnet::IpNet;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::agent::{check_node_ports, wait_for_node};
@@ -22,11 +23,13 @@ use crate::secrets::Secrets;
 use crate::state::{CLUSTER, DataDir, STORE, STORE_IDENTITY, ServerState, Stage};
 use crate::supervisor::{GiveUp, Supervisor};
 use crate::token::{Role, Token};
-use crate::{approver, membership, objects, restore};
+use crate::{approver, clock, membership, objects, pool_notice, restore};
 
 const CLUSTER_CIDR: &str = "10.42.0.0/16";
 const SERVICE_CIDR: &str = "10.43.0.0/16";
 const RENEWAL_CHECK_MAX: Duration = Duration::from_secs(600);
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Runs a server until `stop` is cancelled. `ready` is awaited once the API serves and the node agent, if any, has a certificate.
 ///
@@ -52,7 +55,7 @@ pub async fn run_server(
 
 /// Rejects wrong flags of the node agent before anything is created or joined, because its failures do not stop a server.
 fn check_node_flags(data: &DataDir, options: &ServerOptions) -> Result<()> {
-    let node = Node { name: "server", address: None, cluster_cidr: CLUSTER_CIDR, is_server: true };
+    let node = Node { name: "server", address: None, cluster_cidr: CLUSTER_CIDR, agent_id: None };
     let request = fairlead_nodeagent::parse(flags::nodeagent(data, &node, &options.common));
     if !matches!(request.during("use --nodeagent-arg")?, fairlead_nodeagent::Request::Run(..)) {
         return Err(Error::permanent("--nodeagent-arg cannot be --help or --version; run `fairlead nodeagent --help`"));
@@ -148,20 +151,43 @@ async fn join(server: &str, token: &Token, options: &ServerOptions) -> Result<(S
     Ok((ServerState { name, address, stage: Stage::Joining(learner) }, secrets))
 }
 
+fn check_address(address: IpAddr) -> Result<()> {
+    if host::lacks(address) {
+        return Err(Error::permanent(format_args!(
+            "this machine lacks the server's address {address}; give it that address, or start the server with --node-ip and the \
+             new one, see docs/cluster.md#change-an-address"
+        )));
+    }
+    Ok(())
+}
+
+/// A server moves only on request. Its address may be late at boot, and a copy of its disk must not take its place in the store.
+fn current_address(data: &DataDir, state: &ServerState, secrets: &Secrets, options: &ServerOptions) -> Result<IpAddr> {
+    if matches!(state.stage, Stage::Joining(_)) {
+        data.check_fixed("--node-ip", options.common.node_ip, state.address)?;
+    }
+    let address = options.common.node_ip.unwrap_or(state.address);
+    if address != state.address {
+        check_joining(secrets, host::address(Some(address), None)?, options)?;
+    }
+    check_address(address).map(|()| address)
+}
+
 async fn load_or_create(data: &DataDir, options: &ServerOptions) -> Result<(ServerState, Secrets)> {
     let (server, token) = (options.common.server()?, options.common.token(Role::Server)?);
     let (state, secrets) = (data.load::<ServerState>()?, data.read_json::<Secrets>(CLUSTER)?);
     let has_store = data.has(&format!("{STORE}/member"))?;
     let (state, secrets) = match (state, secrets) {
-        (Some(state), Some(secrets)) => {
+        (Some(mut state), Some(secrets)) => {
             data.check_cluster(token.as_ref(), secrets.ca())?;
             data.check_fixed("--node-name", options.common.node_name.as_ref(), &state.name)?;
-            data.check_fixed("--node-ip", options.common.node_ip, state.address)?;
             check_ranges(&secrets, options)?;
             if state.stage == Stage::Member && !data.has(STORE_IDENTITY)? {
                 return Err(data.error(format_args!("has lost its store: {STORE_IDENTITY} is missing; put it back, use --restore, or move the directory away and join as a replacement")));
             }
+            state.address = current_address(data, &state, &secrets, options)?;
             check_server_ports(state.address).await?;
+            clock::wait(Some(secrets.ca())).await?;
             return Ok((state, secrets));
         }
         (None, Some(_)) => {
@@ -177,6 +203,7 @@ async fn load_or_create(data: &DataDir, options: &ServerOptions) -> Result<(Serv
         }
         (state, None) => {
             data.check_unused()?;
+            clock::wait(None).await?;
             match (server, token) {
                 (Some(server), Some(token)) => join(&server, &token, options).await?,
                 (None, None) if state.is_none_or(|state| state.stage == Stage::Founding) => found(options).await?,
@@ -210,6 +237,10 @@ async fn start_store(
     supervisor.start(Component::Store, flags::store(data, &state, secrets, options), GiveUp::Always);
     if let Stage::Joining(learner) = &state.stage {
         membership::promote(secrets, learner).await?;
+    }
+    if let Some(old) = data.load::<ServerState>()?.filter(|old| old.address != state.address) {
+        membership::move_member(secrets, state.address).await?;
+        tracing::info!(from = %old.address, to = %state.address, "this server has a new address");
     }
     membership::wait_for_quorum(secrets, state.address).await?;
     data.save(&ServerState { stage: Stage::Member, ..state })
@@ -256,10 +287,16 @@ async fn serve(
             }
             std::future::pending().await
         };
+        let pool_notice = async {
+            if options.load_balancer_pool.is_none() {
+                pool_notice::run(&admin).await;
+            }
+            std::future::pending().await
+        };
         let announce = async {
             if !options.disable_agent {
                 let (address, cluster_cidr) = (Some(state.address), &secrets.cluster_cidr);
-                let node = Node { name: &state.name, address, cluster_cidr, is_server: true };
+                let node = Node { name: &state.name, address, cluster_cidr, agent_id: None };
                 // The cluster's quorum may depend on this server's store, whatever is wrong with its node.
                 supervisor.start(Component::NodeAgent, flags::nodeagent(data, &node, &options.common), GiveUp::Never);
                 wait_for_node(data).await?;
@@ -271,19 +308,40 @@ async fn serve(
         tokio::select! {
             result = announce => result,
             result = network => result,
+            result = pool_notice => result,
             () = approver::run(&admin) => Err(Error::permanent("the approver of serving certificates has ended")),
         }
     };
     tokio::select! {
         result = run => result,
         never = renew(&certificates, supervisor, &admin) => match never {},
+        never = watch_address(state.address) => match never {},
+    }
+}
+
+/// The server keeps running without its address, which returns if only a link was down.
+async fn watch_address(address: IpAddr) -> std::convert::Infallible {
+    loop {
+        sleep(ADDRESS_CHECK_INTERVAL).await;
+        if let Err(error) = check_address(address) {
+            tracing::error!(%error, "the server cannot work");
+        }
     }
 }
 
 async fn renew(certificates: &Certificates<'_>, supervisor: &Supervisor, admin: &Client) -> std::convert::Infallible {
-    let mut has_failed = false;
+    let interval = (certificates.options.certificate_lifetime / 20).min(RENEWAL_CHECK_MAX);
+    let (mut has_failed, mut steps, mut checked) = (false, clock::Steps::new(), Instant::now());
     loop {
-        tokio::time::sleep((certificates.options.certificate_lifetime / 20).min(RENEWAL_CHECK_MAX)).await;
+        sleep(interval.min(CLOCK_CHECK_INTERVAL)).await;
+        if steps.take() {
+            // The ServiceAccount tokens of controllers and pods are of the old time.
+            supervisor.restart(Component::Controllers);
+            supervisor.restart(Component::NodeAgent);
+        } else if checked.elapsed() < interval {
+            continue;
+        }
+        checked = Instant::now();
         match certificates.refresh() {
             // The store reloads its files. These read their client certificates only at startup.
             // A failed attempt may have replaced some.

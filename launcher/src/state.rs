@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::error::{During as _, Error, Result};
+use crate::secrets::random;
 use crate::token::{Role, Token, hex};
 
 const STATE: &str = "state.json";
@@ -17,6 +18,8 @@ const STATE: &str = "state.json";
 pub(crate) const CLUSTER: &str = "cluster.json";
 pub(crate) const STORE: &str = "store";
 pub(crate) const STORE_IDENTITY: &str = "store/member/IDENTITY";
+/// Not a field of `state.json`, from which an older release would drop it.
+const AGENT_ID: &str = "agent-id";
 const FORMAT: u32 = 1;
 /// The field of a JSON file that covers its other fields. Older releases neither write nor read it.
 const CHECKSUM: &str = "checksum";
@@ -60,6 +63,9 @@ pub(crate) struct AgentState {
     pub(crate) cluster_cidr: String,
     /// `HOST:PORT` of the servers, the most recently listed first.
     pub(crate) servers: Vec<String>,
+    /// The Node has not been registered yet, so another machine may still take the name.
+    #[serde(default)]
+    pub(crate) is_joining: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -178,6 +184,22 @@ impl DataDir {
 
     pub(crate) fn save(&self, state: &impl Serialize) -> Result<()> {
         self.write_json(STATE, &Stored { format: FORMAT, role: self.role, state })
+    }
+
+    /// What tells this agent from another one with the same name. It is generated at the first call.
+    pub(crate) fn agent_id(&self) -> Result<String> {
+        let Some(text) = files::read(&self.file(AGENT_ID))? else {
+            let id = hex(&random::<16>()?);
+            return self.write(AGENT_ID, &format!("{id}\n")).map(|()| id);
+        };
+        let id = Some(text.trim()).filter(|id| id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit()));
+        id.map(str::to_owned).ok_or_else(|| self.damaged(AGENT_ID, &"it is not 32 hexadecimal digits"))
+    }
+
+    /// Removes what an agent's join has written, so that the next start is a first one.
+    pub(crate) fn undo_join(&self) -> Result<()> {
+        let removed = std::fs::remove_dir_all(self.file("pki")).and_then(|()| std::fs::remove_file(self.file(STATE)));
+        removed.during(format_args!("undo the join in {}", self.path.display()))
     }
 
     /// Fails if a flag contradicts a value that was fixed earlier.

@@ -8,13 +8,13 @@ use std::io::{BufRead as _, BufReader, PipeReader, Read as _, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_assembly::Component;
+use fairlead_nodeagent::FOREIGN_NODE;
 use rustix::process::{Pid, Signal, getppid, kill_process, set_parent_process_death_signal};
 use tokio::process::{Child, Command};
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -92,7 +92,8 @@ impl Starts {
 struct Running {
     command: &'static str,
     stop: CancellationToken,
-    restart: Arc<Notify>,
+    /// Each value that is sent restarts the component.
+    flags: watch::Sender<Vec<OsString>>,
     task: AbortOnDropHandle<()>,
 }
 
@@ -112,21 +113,27 @@ impl Supervisor {
     /// Starts `fairlead COMMAND FLAGS`, and keeps it running.
     pub(crate) fn start(&self, component: Component, flags: Vec<OsString>, give_up: GiveUp) {
         let command = component.command();
-        let (stop, restart) = (CancellationToken::new(), Arc::new(Notify::new()));
+        let (stop, flags) = (CancellationToken::new(), watch::Sender::new(flags));
         let executable = self.executable.clone();
-        let process = Process { executable, command, flags, stop: stop.clone(), restart: restart.clone() };
+        let process = Process { executable, command, flags: flags.subscribe(), stop: stop.clone() };
         let failure = self.failure.clone();
         let task = fairlead_task::spawn(async move {
             if let Err(error) = process.keep_running(Starts { give_up, failed: 0 }).await {
                 failure.send_replace(Some(error));
             }
         });
-        self.running.borrow_mut().push(Running { command, stop, restart, task: AbortOnDropHandle::new(task) });
+        self.running.borrow_mut().push(Running { command, stop, flags, task: AbortOnDropHandle::new(task) });
     }
 
     pub(crate) fn restart(&self, component: Component) {
-        let command = component.command();
-        self.running.borrow().iter().filter(|it| it.command == command).for_each(|it| it.restart.notify_one());
+        self.restart_with(component, |_| {});
+    }
+
+    /// Restarts a component with changed flags.
+    pub(crate) fn restart_with(&self, component: Component, change: impl FnOnce(&mut Vec<OsString>)) {
+        if let Some(running) = self.running.borrow().iter().find(|it| it.command == component.command()) {
+            running.flags.send_modify(change);
+        }
     }
 
     /// Runs `work` until it ends, a component fails for good, or `stop` is cancelled. Then stops all components.
@@ -148,9 +155,8 @@ impl Supervisor {
 struct Process {
     executable: PathBuf,
     command: &'static str,
-    flags: Vec<OsString>,
+    flags: watch::Receiver<Vec<OsString>>,
     stop: CancellationToken,
-    restart: Arc<Notify>,
 }
 
 /// How one run of a component has ended.
@@ -162,8 +168,8 @@ enum Ended {
 }
 
 impl Process {
-    async fn keep_running(&self, mut starts: Starts) -> Result<()> {
-        let component = self.command;
+    async fn keep_running(mut self, mut starts: Starts) -> Result<()> {
+        let (component, may_give_up) = (self.command, starts.give_up != GiveUp::Never);
         loop {
             let started = Instant::now();
             let cause = match self.run().await? {
@@ -173,6 +179,9 @@ impl Process {
                         starts.record(started.elapsed());
                     }
                     continue;
+                }
+                Ended::Failed(cause) if may_give_up && cause.contains(FOREIGN_NODE) => {
+                    return Err(Error::permanent(cause.trim_start_matches("error: ")));
                 }
                 Ended::Failed(cause) => cause,
             };
@@ -191,17 +200,17 @@ impl Process {
     }
 
     /// Fails if a restart cannot help.
-    async fn run(&self) -> Result<Ended> {
-        let component = self.command;
+    async fn run(&mut self) -> Result<Ended> {
+        let (component, flags) = (self.command, self.flags.borrow_and_update().clone());
         // This fails for a while if memory or processes run out, or an upgrade replaces the program.
-        let (mut child, mut last_line) = match spawn(&self.executable, component, &self.flags) {
+        let (mut child, mut last_line) = match spawn(&self.executable, component, &flags) {
             Ok(spawned) => spawned,
             Err(error) => return Ok(Ended::Failed(format!("cannot run {}: {error}", self.executable.display()))),
         };
         tracing::info!(component, pid = child.id(), "started a component");
         let status = tokio::select! {
             status = child.wait() => status.during(format_args!("wait for `fairlead {component}`"))?,
-            () = self.restart.notified() => {
+            Ok(()) = self.flags.changed() => {
                 terminate(component, child).await;
                 return Ok(Ended::RestartRequested);
             }

@@ -1,7 +1,9 @@
-//! Removes the pods of an agent that no longer runs.
+//! Stops or removes the pods of an agent that no longer runs.
 
 use std::ffi::OsString;
+use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use fairlead_cri::{Labels, Runtime as _};
 use fairlead_runtime::Embedded;
@@ -10,17 +12,37 @@ use rustix::mount::{MountPropagationFlags, UnmountFlags, mount_change, unmount};
 use crate::agent::embedded_settings;
 use crate::{Error, files};
 
+/// Returns the directory's canonical path too.
+fn lock(root_dir: &Path) -> Result<(PathBuf, File), Error> {
+    let root_dir = root_dir.canonicalize().map_err(|error| format!("cannot open {}: {error}", root_dir.display()))?;
+    if !root_dir.join(files::LOCK).exists() {
+        return Err(Error(format!("{} is not the root directory of a node agent", root_dir.display())));
+    }
+    Ok(files::lock_root(&root_dir).map(|lock| (root_dir, lock))?)
+}
+
+/// Stops the embedded runtime's pods gracefully, within `limit`, and returns their number. The next agent restarts them.
+///
+/// # Errors
+/// If an agent is using the directory, or a pod cannot be stopped.
+pub async fn stop_pods(root_dir: &Path, shim_command: &[OsString], limit: Duration) -> Result<usize, Error> {
+    let (root_dir, _lock) = lock(root_dir)?;
+    let settings = embedded_settings(&root_dir, shim_command);
+    if !settings.state_dir.exists() {
+        return Ok(0);
+    }
+    let stop = async { fairlead_pods::stop_for_shutdown(&Embedded::open(settings).await?, limit).await };
+    stop.await.map_err(|error| Error(format!("cannot stop the pods of {}: {error}", root_dir.display())))
+}
+
 /// Removes the embedded runtime's pods with their cgroups and interfaces, and unmounts their volumes. Images and
 /// the content of volumes on disk stay. Returns the numbers of pods and of mounts.
 ///
 /// # Errors
 /// If an agent is using the directory, or something cannot be removed.
 pub async fn remove_pods(root_dir: &Path, shim_command: &[OsString]) -> Result<(usize, usize), Error> {
-    let root_dir = root_dir.canonicalize().map_err(|error| format!("cannot open {}: {error}", root_dir.display()))?;
-    if !root_dir.join(files::LOCK).exists() {
-        return Err(Error(format!("{} is not the root directory of a node agent", root_dir.display())));
-    }
-    let (_lock, settings, mut pods) = (files::lock_root(&root_dir)?, embedded_settings(&root_dir, shim_command), 0);
+    let (root_dir, _lock) = lock(root_dir)?;
+    let (settings, mut pods) = (embedded_settings(&root_dir, shim_command), 0);
     // The pods of another runtime keep running, and need their volumes.
     if !settings.state_dir.exists() {
         return Ok((0, 0));

@@ -16,6 +16,8 @@ use crate::telemetry;
 
 /// Time to stop all components, one after the other.
 const SHUTDOWN_WITHIN: Duration = Duration::from_secs(45);
+/// That of Guaranteed pods, and of kubeadm's control plane.
+const OOM_SCORE_ADJ: &str = "-997";
 
 pub(crate) fn server(options: &ServerOptions) -> ExitCode {
     exit_code(launch(async |stop| run_server(options, stop, notify_ready()).await))
@@ -29,9 +31,18 @@ pub(crate) fn supervised(arguments: &Supervised) -> ExitCode {
     exit_code(Err(run_supervised(arguments).into()))
 }
 
+/// The components inherit the score. One that the operator has set stays.
+fn lower_oom_score() -> std::io::Result<()> {
+    const FILE: &str = "/proc/self/oom_score_adj";
+    if std::fs::read_to_string(FILE)?.trim() == "0" { std::fs::write(FILE, OOM_SCORE_ADJ) } else { Ok(()) }
+}
+
 fn launch(run: impl AsyncFnOnce(&CancellationToken) -> Result<(), Error>) -> anyhow::Result<u8> {
     telemetry::start(&logging(0, false))?;
     telemetry::abort_on_panic(|| false);
+    if let Err(error) = lower_oom_score() {
+        tracing::info!(%error, "cannot protect the components from the OOM killer");
+    }
     // The launcher must start its children from the main thread.
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;

@@ -74,6 +74,15 @@ impl ApiserverFlags {
         self.set("enable-admission-plugins", "NodeRestriction").set("enable-bootstrap-token-auth", "true")
     }
 
+    /// Authenticates to aggregated APIs with `identity`, a certificate of `ca` for `user`.
+    pub fn front_proxy(&mut self, user: &str, identity: &PairFiles, ca: &Path) -> &mut Self {
+        self.file("requestheader-client-ca-file", ca).set("requestheader-allowed-names", user).pair(
+            "proxy-client-cert-file",
+            "proxy-client-key-file",
+            identity,
+        )
+    }
+
     /// Connects to a node at the first of `address_types` that it has, and verifies it with `ca`.
     pub fn node_connections(&mut self, address_types: &str, ca: &Path) -> &mut Self {
         self.set("kubelet-preferred-address-types", address_types).file("kubelet-certificate-authority", ca)

@@ -20,6 +20,18 @@ impl ManagerFlags {
         self.set("bind-address", "127.0.0.1")
     }
 
+    /// Serves metrics to the holders of tokens, and of certificates of `client_ca`, that the apiserver authorizes.
+    pub fn delegated_auth(&mut self, kubeconfig: &Path, client_ca: &Path) -> &mut Self {
+        self.file("authentication-kubeconfig", kubeconfig)
+            .file("authorization-kubeconfig", kubeconfig)
+            .file("client-ca-file", client_ca)
+    }
+
+    /// Runs each controller under a ServiceAccount of its own. Only for a controller manager.
+    pub fn separate_identities(&mut self) -> &mut Self {
+        self.set("use-service-account-credentials", "true")
+    }
+
     /// Serves neither health nor metrics, so that several replicas can share a machine.
     pub fn without_port(&mut self) -> &mut Self {
         self.set("secure-port", "0")

@@ -57,14 +57,28 @@ impl NodeFlags {
         self.set("fail-swap-on", "false")
     }
 
-    /// One of several nodes on a workstation: files in `directory`, a free port of 127.0.0.1, and no client rate limit.
+    /// Authenticates bearer tokens, such as those of ServiceAccounts, through the apiserver.
+    pub fn token_authentication(&mut self) -> &mut Self {
+        self.set("authentication-token-webhook", "true")
+    }
+
+    /// Runs without a client rate limit.
+    pub fn unthrottled(&mut self) -> &mut Self {
+        self.set("kube-api-qps", "0")
+    }
+
+    /// [`Self::beside_other_nodes`] and [`Self::unthrottled`].
     pub fn sharing_machine(&mut self, directory: &Path) -> &mut Self {
+        self.beside_other_nodes(directory).unthrottled()
+    }
+
+    /// One of several nodes on a workstation: files in `directory`, and a free port of 127.0.0.1.
+    pub fn beside_other_nodes(&mut self, directory: &Path) -> &mut Self {
         self.root_dir(&directory.join("agent"))
             .file("pod-logs-dir", &directory.join("logs"))
             .set("address", "127.0.0.1")
             .set("port", "0")
             .set("healthz-port", "0")
-            .set("kube-api-qps", "0")
             .allow_swap()
     }
 

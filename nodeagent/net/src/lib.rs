@@ -6,8 +6,10 @@
 //! event of the Node and in [`Status`], and is tried again; the others go on.
 
 mod announce;
+mod checks;
 pub mod data_plane;
 mod gate;
+mod health;
 mod network;
 mod peers;
 mod problems;
@@ -19,7 +21,7 @@ mod status;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
-pub use fairlead_cni::{Attachment, Error, netlink};
+pub use fairlead_cni::{Attachment, Error, PluginList, netlink};
 use fairlead_overlay::Encapsulation;
 use ipnet::{IpNet, Ipv4Net};
 

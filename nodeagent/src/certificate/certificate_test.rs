@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fairlead_api::status::Status;
 use fairlead_client::rest::Login;
 use fairlead_typed::certificates_v1::CertificateSigningRequest;
 use fairlead_typed::core_v1::Node;
@@ -25,11 +26,17 @@ fn pending(bench: &Bench) -> Vec<CertificateSigningRequest> {
 
 /// Issues a certificate for the one pending request.
 fn sign(bench: &Bench, prefix: &'static str, names: &[&str], lifetime: u64) {
+    sign_ahead(bench, prefix, names, lifetime, 0);
+}
+
+/// Like [`sign`], by a signer whose clock is some seconds ahead.
+fn sign_ahead(bench: &Bench, prefix: &'static str, names: &[&str], lifetime: u64, ahead: u64) {
     let [request] = &pending(bench)[..] else { panic!("{:?}", pending(bench)) };
     let key = Store::new(&bench.path("root/pki"), prefix).pending_key().unwrap();
     let mut params =
         rcgen::CertificateParams::new(names.iter().map(|name| name.to_string()).collect::<Vec<_>>()).unwrap();
-    params.not_before = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(bench.cluster.now().seconds as u64);
+    params.not_before =
+        rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(bench.cluster.now().seconds as u64 + ahead);
     params.not_after = params.not_before + Duration::from_secs(lifetime);
     let pem = params.self_signed(&key).unwrap().pem();
     let set = |request: &mut CertificateSigningRequest| request.status_mut().set_certificate(pem.as_bytes());
@@ -115,4 +122,31 @@ async fn the_serving_certificate_is_requested_for_the_nodes_addresses() {
     agent.stop().await;
     let _agent = bench.start("--rotate-server-certificates --node-ip=10.0.0.7").await;
     assert_eq!(pending(&bench).len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_certificate_from_the_future_is_replaced_only_if_the_apiserver_rejects_it() {
+    let bench = bench();
+    let _agent = bench.start(BOOTSTRAP).await;
+    sign_ahead(&bench, "kubelet-client", &[], 100_000, 36_000);
+    bench.cluster.advance(60).await;
+    assert_eq!(pending(&bench), []);
+    bench.cluster.respond("/leases", Some(Status::unauthorized().to_object()));
+    bench.cluster.advance(11).await;
+    assert!(last_used_the_token(&bench));
+    sign(&bench, "kubelet-client", &[], 100_000);
+    bench.cluster.advance(40).await;
+    assert_eq!(pending(&bench), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_serving_certificate_from_the_future_is_requested_again_once_for_each_start() {
+    let bench = Bench::new();
+    for _ in 0..2 {
+        let agent = bench.start("--rotate-server-certificates").await;
+        sign_ahead(&bench, "kubelet-server", &["n", "127.0.0.1"], 100_000, 36_000);
+        bench.cluster.advance(60).await;
+        assert_eq!(pending(&bench), []);
+        agent.stop().await;
+    }
 }

@@ -8,10 +8,15 @@ use fairlead_client::clock::Clock;
 use fairlead_client::rest::{self, Client, Login, Source, chain};
 use serde_json::json;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
+use super::Rejections;
 use super::request::{Purpose, obtain};
 use super::store::{Pair, Store};
 use crate::files;
+
+/// A rejected certificate is replaced at most this often, because the next one may be rejected too.
+const REPLACEMENT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Builds a client from a kubeconfig's content.
 pub(crate) type Connect<'a> = &'a (dyn Fn(rest::Config) -> Result<Client, String> + Send + Sync);
@@ -95,7 +100,13 @@ impl Identity {
     }
 
     /// Sets `joined` once the node has credentials, and keeps them valid. `clients` move to each new certificate.
-    pub(crate) async fn maintain(&self, connect: Connect<'_>, clients: &[Client; 3], joined: &watch::Sender<bool>) {
+    pub(crate) async fn maintain(
+        &self,
+        connect: Connect<'_>,
+        clients: &[Client; 3],
+        joined: &watch::Sender<bool>,
+        rejections: &Rejections,
+    ) {
         let Some(store) = &self.store else {
             joined.send_replace(true);
             return;
@@ -103,8 +114,10 @@ impl Identity {
         let chance = clients[0].chance();
         let (mut backoff, mut must_write_kubeconfig) = (super::backoff(chance), self.must_write_kubeconfig);
         let mut current = store.load(self.clock.now());
+        let mut next_replacement = Instant::now();
         loop {
-            if let Some(pair) = current {
+            let mut is_rejected = false;
+            if let Some(pair) = &current {
                 if std::mem::take(&mut must_write_kubeconfig)
                     && let Err(error) = self.write_kubeconfig(store)
                 {
@@ -112,27 +125,42 @@ impl Identity {
                 }
                 joined.send_replace(true);
                 let fraction = if self.settings.rotate { super::rotation_point(chance) } else { 1.0 };
-                super::wait_for_age(&pair, fraction, self.clock).await;
+                let rejected = async {
+                    tokio::time::sleep_until(next_replacement).await;
+                    rejections.rejected.notified().await;
+                };
+                tokio::select! {
+                    () = super::wait_for_age(pair, fraction, self.clock) => {}
+                    () = rejected, if self.settings.bootstrap_kubeconfig.is_some() => {
+                        let (begins, expires) = (pair.leaf.not_before(), pair.leaf.not_after());
+                        tracing::warn!(begins, expires, "the apiserver rejects the client certificate; requesting another");
+                        is_rejected = true;
+                    }
+                }
             }
-            current = match self.renew(connect, store).await {
+            current = match self.renew(connect, store, is_rejected).await {
                 Ok(pair) => {
                     tracing::info!(expires = pair.leaf.not_after(), "obtained a client certificate");
                     clients.iter().for_each(Client::reconnect);
                     backoff.succeeded();
+                    if is_rejected {
+                        next_replacement = Instant::now() + REPLACEMENT_INTERVAL;
+                        rejections.replaced.notify_one();
+                    }
                     Some(pair)
                 }
                 Err(error) => {
                     tracing::warn!(error, "cannot obtain a client certificate");
                     tokio::time::sleep(backoff.failed()).await;
-                    None
+                    store.load(self.clock.now())
                 }
             };
         }
     }
 
-    async fn renew(&self, connect: Connect<'_>, store: &Store) -> Result<Pair, String> {
+    async fn renew(&self, connect: Connect<'_>, store: &Store, is_rejected: bool) -> Result<Pair, String> {
         let now = self.clock.now();
-        let current = store.load(now);
+        let current = store.load(now).filter(|_| !is_rejected);
         let config = match (&current, &self.settings.bootstrap_kubeconfig) {
             (Some(_), _) => self.config(),
             // It is read again because its token may have been replaced.

@@ -11,11 +11,31 @@ use std::time::Duration;
 
 use fairlead_client::chance::{Backoff, Chance};
 use fairlead_client::clock::Clock;
+use fairlead_client::rest;
+use tokio::sync::Notify;
 
 use store::Pair;
 
-/// Timers stand still while a machine is suspended, so the time of day is read again this often.
-const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(600);
+/// Timers follow neither a suspension nor a step of the clock, so the time of day is read again this often.
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Carries the apiserver's rejection of the client certificate to the tasks that renew certificates.
+///
+/// The node's own clock cannot tell whether a certificate has begun: it may be the one that is wrong.
+#[derive(Debug, Default)]
+pub(crate) struct Rejections {
+    rejected: Notify,
+    /// A rejected certificate has been replaced. The serving certificate probably has the same fault.
+    replaced: Notify,
+}
+
+impl Rejections {
+    pub(crate) fn note(&self, error: &rest::Error) {
+        if error.status().is_some_and(|status| status.code == 401) {
+            self.rejected.notify_waiters();
+        }
+    }
+}
 
 fn backoff(chance: &Chance) -> Backoff {
     Backoff::new(Duration::from_millis(100), Duration::from_secs(16), Duration::from_secs(3600), chance.clone())
@@ -34,5 +54,12 @@ async fn wait_for_age(pair: &Pair, fraction: f64, clock: Clock) {
             Duration::ZERO => return,
             left => tokio::time::sleep(left.min(CLOCK_CHECK_INTERVAL)).await,
         }
+    }
+}
+
+/// Returns once the clock is before a Unix time.
+async fn wait_for_clock_before(seconds: i64, clock: Clock) {
+    while clock.now().seconds >= seconds {
+        tokio::time::sleep(CLOCK_CHECK_INTERVAL).await;
     }
 }

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_client::clock::Clock;
@@ -10,6 +11,7 @@ use fairlead_server::ServingCertificate;
 use fairlead_typed::InstantExt as _;
 use rcgen::{CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyPair};
 
+use super::Rejections;
 use super::request::{Purpose, obtain};
 use super::store::{Pair, Store};
 use crate::files;
@@ -32,6 +34,7 @@ pub(crate) struct Serving {
     pub(crate) node: String,
     pub(crate) addresses: Vec<IpAddr>,
     pub(crate) clock: Clock,
+    pub(crate) rejections: Arc<Rejections>,
 }
 
 fn read_pair(certificate: &Path, key: &Path) -> Result<Pair, String> {
@@ -59,13 +62,14 @@ impl Serving {
         }
     }
 
-    /// The pair in `kubelet.crt` and `kubelet.key`. It is generated if it is missing, or if it was generated and has expired.
+    /// The pair in `kubelet.crt` and `kubelet.key`. It is generated if it is missing, or if it was generated and is not valid now.
     fn self_signed(&self) -> Result<Pair, String> {
         let (certificate_path, key_path) = (self.cert_dir.join("kubelet.crt"), self.cert_dir.join("kubelet.key"));
         let now = self.clock.now();
         if certificate_path.exists() {
             let pair = read_pair(&certificate_path, &key_path)?;
-            if pair.is_valid(now.plus(RELOAD_INTERVAL * 2)) || !pair.leaf.has_generated_serial() {
+            let is_valid = pair.leaf.not_before() <= now.seconds && pair.is_valid(now.plus(RELOAD_INTERVAL * 2));
+            if is_valid || !pair.leaf.has_generated_serial() {
                 return Ok(pair);
             }
             // A crash between the two writes below must not leave a certificate beside another key.
@@ -106,11 +110,16 @@ impl Serving {
     async fn rotate(&self, client: &Client, mut node: NodeWatch) {
         let (store, mut backoff) = (self.store(), super::backoff(client.chance()));
         let mut current = store.load(self.clock.now());
+        // A certificate that had not begun when it arrived shows that this clock is behind, and the next would be no better.
+        let mut obtained_at = i64::MAX;
         loop {
             let names = next_names(&mut node, &[]).await;
             let attempt = async {
                 if let Some(pair) = current.as_ref().filter(|pair| names_of(pair) == names) {
-                    super::wait_for_age(pair, super::rotation_point(client.chance()), self.clock).await;
+                    tokio::select! {
+                        () = super::wait_for_age(pair, super::rotation_point(client.chance()), self.clock) => {}
+                        () = super::wait_for_clock_before(pair.leaf.not_before().min(obtained_at), self.clock) => {}
+                    }
                 }
                 let pair = obtain(client, &store, &self.node, Purpose::Serving(&names), self.clock).await?;
                 self.install(&pair).map(|()| pair)
@@ -118,9 +127,13 @@ impl Serving {
             let result = tokio::select! {
                 result = attempt => result,
                 _ = next_names(&mut node, &names) => continue,
+                () = self.rejections.replaced.notified() => {
+                    current = None;
+                    continue;
+                }
             };
             match result {
-                Ok(pair) => current = Some(pair),
+                Ok(pair) => (current, obtained_at) = (Some(pair), self.clock.now().seconds),
                 Err(error) => tracing::warn!(error, "cannot obtain a serving certificate"),
             }
             tokio::time::sleep(backoff.failed()).await;

@@ -30,6 +30,7 @@ const LABEL_DOMAINS: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.io"]
 #[derive(Clone, Debug)]
 pub(crate) struct NodeSettings {
     pub(crate) register: bool,
+    pub(crate) owner: Option<String>,
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) taints: Vec<Taint>,
     pub(crate) provider_id: String,
@@ -59,6 +60,7 @@ impl NodeSettings {
         }
         Ok(NodeSettings {
             register: values.is_on("registerNode"),
+            owner: Some(values.string("node-owner").to_owned()).filter(|owner| !owner.is_empty()),
             labels: labels(values)?,
             taints: taints(values)?,
             provider_id: values.string("providerID").to_owned(),

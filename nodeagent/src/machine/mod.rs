@@ -131,6 +131,11 @@ impl Demands {
     }
 }
 
+/// Whether no interface of this machine has the address.
+pub(crate) fn lacks(address: IpAddr) -> bool {
+    UdpSocket::bind((address, 0)).is_err_and(|error| error.kind() == std::io::ErrorKind::AddrNotAvailable)
+}
+
 /// The node's address when none is set: the one that its name resolves to, else the default route's, else loopback.
 pub(crate) fn default_address(name: &str, prefer_v6: bool) -> IpAddr {
     if let Ok(address) = name.parse() {

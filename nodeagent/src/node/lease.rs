@@ -1,5 +1,6 @@
 //! Renews the node's Lease, whatever happens to status updates and to the runtime.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_client::chance::Backoff;
@@ -12,11 +13,19 @@ use fairlead_typed::meta_v1::OwnerReference;
 use tokio::time::Instant;
 
 use super::NodeWatch;
+use crate::certificate::Rejections;
 
 const NAMESPACE: &str = "kube-node-lease";
 
 /// Never returns. `phase`, from 0 to 1, shifts the renewals so that the nodes of one agent are spread over the interval.
-pub(crate) async fn renew(client: Client, mut node: NodeWatch, seconds: u32, phase: f64, clock: Clock) {
+pub(crate) async fn renew(
+    client: Client,
+    mut node: NodeWatch,
+    seconds: u32,
+    phase: f64,
+    clock: Clock,
+    rejections: Arc<Rejections>,
+) {
     let api = Api::<Lease>::new(&client).within(NAMESPACE);
     let interval = Duration::from_secs(seconds.into()) / 4;
     let mut backoff = Backoff::new(Duration::from_millis(200), interval / 2, interval * 4, client.chance().clone());
@@ -39,6 +48,7 @@ pub(crate) async fn renew(client: Client, mut node: NodeWatch, seconds: u32, pha
                 next = started + std::mem::replace(&mut pause, interval);
             }
             Ok(Err(error)) => {
+                rejections.note(&error);
                 tracing::warn!(node = owner.name(), error = chain(&error), "cannot renew the node's Lease");
                 next = Instant::now() + backoff.failed();
             }

@@ -4,6 +4,7 @@
 //! and patched, and its own Lease is created, read and updated.
 
 pub(crate) mod lease;
+pub(crate) mod owner;
 pub(crate) mod plan;
 pub(crate) mod reporter;
 mod runtime_state;

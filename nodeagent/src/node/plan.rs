@@ -13,6 +13,7 @@ use fairlead_typed::core_v1::{
 };
 use fairlead_typed::{Element as _, Instant, Kind as _, Quantity, Struct as _};
 
+use super::owner::NODE_OWNER;
 use super::runtime_state::RuntimeState;
 use crate::config::NodeSettings;
 use crate::eviction::thresholds::{Policy, Pressure, Pressures, Signal, bytes};
@@ -124,13 +125,15 @@ impl Profile {
         ]
     }
 
-    fn own_annotations(&self) -> [(&'static str, Option<String>); 2] {
+    fn own_annotations(&self) -> impl Iterator<Item = (&'static str, Option<String>)> {
         let given = self.settings.addresses.iter().filter(|address| !address.is_unspecified());
         let given = given.map(IpAddr::to_string).collect::<Vec<_>>().join(",");
         [
             (ATTACH_ANNOTATION, self.settings.controller_attaches_volumes.then(|| "true".to_owned())),
             (PROVIDED_IP_ANNOTATION, (self.settings.has_cloud_provider && !given.is_empty()).then_some(given)),
         ]
+        .into_iter()
+        .chain(self.settings.owner.clone().map(|owner| (NODE_OWNER, Some(owner))))
     }
 
     /// The Node to register, with its status, so that one request makes it ready.
@@ -140,7 +143,7 @@ impl Profile {
         for (key, value) in &self.settings.labels {
             node.metadata_mut().labels_mut().insert(key.as_str(), value.as_str());
         }
-        let annotations = self.own_annotations().into_iter().filter_map(|(key, value)| Some((key, value?)));
+        let annotations = self.own_annotations().filter_map(|(key, value)| Some((key, value?)));
         node.metadata_mut().set_annotations(annotations);
         let uninitialized = self.settings.has_cloud_provider.then(|| {
             let taint = Taint::default().with_key("node.cloudprovider.kubernetes.io/uninitialized");

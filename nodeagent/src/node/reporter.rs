@@ -2,12 +2,13 @@
 //!
 //! It wakes when the Node or the pressure changes, and to check the runtime. It writes only on a change or at the report interval.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_client::chance::Backoff;
 use fairlead_client::clock::Clock;
-use fairlead_client::rest::{Client, chain};
+use fairlead_client::rest::{self, Client, chain};
 use fairlead_client::typed::{Api, Delta};
 use fairlead_cri::Runtime;
 use fairlead_pods::PodManager;
@@ -15,10 +16,12 @@ use fairlead_typed::core_v1::{Node, NodeStatus};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::NodeEvents;
 use super::plan::{self, Facts, Profile};
 use super::runtime_state::RuntimeMonitor;
+use super::{NodeEvents, owner};
+use crate::certificate::Rejections;
 use crate::eviction::thresholds::Pressures;
+use crate::machine;
 
 /// How long the pod manager may take to list the runtime's containers for the first time.
 const PODS_START_TIME_MAX: Duration = Duration::from_secs(30);
@@ -31,12 +34,26 @@ pub(crate) struct Reporter {
     /// Whether registration records events. Thousands of fake nodes would overflow the queue.
     pub(crate) announces: bool,
     pub(crate) port: u16,
+    /// Those of the node's addresses that the machine had at the start. Others may be behind NAT.
+    pub(crate) local_addresses: Vec<IpAddr>,
+    pub(crate) rejections: Arc<Rejections>,
     pub(crate) pods: PodManager,
+    pub(crate) network: Option<Arc<fairlead_net::Network>>,
     /// Whether the client has credentials.
     pub(crate) joined: watch::Receiver<bool>,
     pub(crate) watched: watch::Receiver<Option<Delta<Node>>>,
     pub(crate) pressures: watch::Receiver<Pressures>,
     pub(crate) published: watch::Sender<Option<Arc<Node>>>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error(transparent)]
+    Request(#[from] rest::Error),
+    #[error("it does not exist, and registerNode is false")]
+    Unregistered,
+    #[error("{0}")]
+    Foreign(String),
 }
 
 struct State {
@@ -48,8 +65,8 @@ struct State {
 }
 
 impl Reporter {
-    /// Never returns.
-    pub(crate) async fn run(mut self, runtime: Arc<dyn Runtime>) {
+    /// Returns only if the Node is another machine's, with the error.
+    pub(crate) async fn run(mut self, runtime: Arc<dyn Runtime>) -> String {
         let (started, frequency) = (Instant::now(), self.profile.settings.update_frequency);
         let mut state = State { node: None, runtime: RuntimeMonitor::new(runtime), started, next_report: started };
         let backoff = |first, most| {
@@ -66,7 +83,12 @@ impl Reporter {
             if *self.joined.borrow_and_update()
                 && let Err(error) = self.report(&mut state).await
             {
-                tracing::warn!(node = self.events.node, error, "cannot update the Node");
+                match &error {
+                    Failure::Foreign(message) => return message.clone(),
+                    Failure::Request(error) => self.rejections.note(error),
+                    Failure::Unregistered => {}
+                }
+                tracing::warn!(node = self.events.node, error = chain(&error), "cannot update the Node");
                 state.node = None;
                 pause = api_backoff.failed();
             }
@@ -122,18 +144,33 @@ impl Reporter {
         self.events.normal(reason, format!("Node {} status is now: {reason}", self.events.node));
     }
 
+    fn address_problem(&self) -> Option<String> {
+        let lost = self.local_addresses.iter().find(|address| machine::lacks(**address))?;
+        Some(format!("the machine has lost the node's address {lost}; restart the node agent with its new one"))
+    }
+
+    fn check_owner(&self, node: &Node) -> Result<(), Failure> {
+        owner::check(node, self.profile.settings.owner.as_deref()).map_err(Failure::Foreign)
+    }
+
     fn facts<'a>(&'a self, state: &'a State, pressures: &'a Pressures) -> Facts<'a> {
         Facts {
             name: &self.events.node,
             port: self.port,
             runtime: &state.runtime.state,
             pressures,
-            pods_problem: self.pods.health().err().filter(|_| state.started.elapsed() > PODS_START_TIME_MAX),
+            pods_problem: self
+                .pods
+                .health()
+                .err()
+                .filter(|_| state.started.elapsed() > PODS_START_TIME_MAX)
+                .or_else(|| self.address_problem())
+                .or_else(|| self.network.as_ref()?.health().err()),
             now: self.clock.now(),
         }
     }
 
-    async fn report(&mut self, state: &mut State) -> Result<(), String> {
+    async fn report(&mut self, state: &mut State) -> Result<(), Failure> {
         let api = Api::<Node>::new(&self.client);
         let pressures = self.pressures.borrow_and_update().clone();
         let node = match state.node.clone() {
@@ -148,13 +185,14 @@ impl Reporter {
                 node
             }
         };
+        self.check_owner(&node)?;
         let facts = self.facts(state, &pressures);
         let wanted = self.profile.status(node.status(), &facts);
         if wanted == *node.status() && Instant::now() < state.next_report {
             return Ok(());
         }
         let patch = plan::status_patch(&node, &wanted, facts.now);
-        let patched = api.subresource("status").patch(node.name(), &patch).await.map_err(|error| chain(&error))?;
+        let patched = api.subresource("status").patch(node.name(), &patch).await?;
         plan::transitions(node.status(), &wanted).into_iter().for_each(|reason| self.announce(reason));
         let (old_boot, boot) = (node.status().node_info().boot_id(), wanted.node_info().boot_id());
         if !old_boot.is_empty() && old_boot != boot {
@@ -171,7 +209,7 @@ impl Reporter {
         state.next_report = Instant::now() + self.client.chance().between(frequency.mul_f64(0.8), frequency);
     }
 
-    async fn register(&self, api: &Api<Node>, state: &mut State, pressures: &Pressures) -> Result<Arc<Node>, String> {
+    async fn register(&self, api: &Api<Node>, state: &mut State, pressures: &Pressures) -> Result<Arc<Node>, Failure> {
         let name = &self.events.node;
         if self.profile.settings.register {
             let node = self.profile.new_node(&self.facts(state, pressures));
@@ -185,21 +223,22 @@ impl Reporter {
                 }
                 // A node may be allowed to use a Node that it is not allowed to create.
                 Err(error) if error.is_already_exists() || error.status().is_some_and(|status| status.code == 403) => {
-                    if let Some(node) = api.get(name).await.map_err(|error| chain(&error))? {
+                    if let Some(node) = api.get(name).await? {
                         return self.adopt(api, state, node).await;
                     }
-                    return Err(chain(&error));
+                    return Err(error.into());
                 }
-                Err(error) => return Err(chain(&error)),
+                Err(error) => return Err(error.into()),
             }
         }
-        let node = api.get(name).await.map_err(|error| chain(&error))?;
-        self.adopt(api, state, node.ok_or("it does not exist, and registerNode is false")?).await
+        let node = api.get(name).await?;
+        self.adopt(api, state, node.ok_or(Failure::Unregistered)?).await
     }
 
-    async fn adopt(&self, api: &Api<Node>, state: &mut State, mut node: Node) -> Result<Arc<Node>, String> {
+    async fn adopt(&self, api: &Api<Node>, state: &mut State, mut node: Node) -> Result<Arc<Node>, Failure> {
+        self.check_owner(&node)?;
         if let Some(patch) = self.profile.metadata_patch(&node) {
-            node = api.patch(node.name(), &patch).await.map_err(|error| chain(&error))?;
+            node = api.patch(node.name(), &patch).await?;
         }
         Ok(self.accept(state, node))
     }

@@ -65,7 +65,10 @@ fn parameters(subject: &Subject, lifetime: Duration) -> Result<CertificateParams
 
 /// A CA's certificate for `key`.
 pub(crate) fn self_signed(name: &str, key: &str, lifetime: Duration) -> Result<String, Error> {
-    let mut parameters = parameters(&Subject::client(name, None), lifetime)?;
+    sign_authority(parameters(&Subject::client(name, None), lifetime)?, key)
+}
+
+fn sign_authority(mut parameters: CertificateParams, key: &str) -> Result<String, Error> {
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     parameters.extended_key_usages.clear();
     parameters.key_usages.extend([KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign]);
@@ -81,6 +84,16 @@ impl Pair {
     pub fn authority(name: &str, lifetime: Duration) -> Result<Pair, Error> {
         let key = generate_key()?;
         Ok(Pair { certificate: self_signed(name, &key, lifetime)?, key })
+    }
+
+    /// Like [`Pair::authority`], and valid from `start` on, so that it survives the correction of a clock that is ahead.
+    ///
+    /// # Errors
+    /// As for [`Pair::authority`].
+    pub fn authority_since(name: &str, start: SystemTime, lifetime: Duration) -> Result<Pair, Error> {
+        let (mut parameters, key) = (parameters(&Subject::client(name, None), lifetime)?, generate_key()?);
+        parameters.not_before = parameters.not_before.min(start.into());
+        Ok(Pair { certificate: sign_authority(parameters, &key)?, key })
     }
 }
 

@@ -16,9 +16,10 @@ use crate::observed::{CRASHES, IMAGE};
 use crate::plan::{self, Role, Start};
 use crate::settings::Settings;
 use crate::shared::SOURCE;
+use crate::shutdown;
 
 /// On a container that is expected to exit: `init`, or `job`. The fake runtime acts on it.
-const COMPLETES: &str = "fairlead.io/completes";
+pub(crate) const COMPLETES: &str = "fairlead.io/completes";
 
 /// Formats as Go does, to the millisecond.
 pub(crate) fn go_duration(duration: Duration) -> String {
@@ -90,8 +91,13 @@ pub(crate) fn container(
         Role::Regular if plan::restart_policy(pod.spec(), container, role) != "Always" => Some("job"),
         _ => None,
     };
-    let annotations =
-        [(IMAGE, container.image()), (CRASHES, &crashes), ("io.kubernetes.container.restartCount", &attempt)];
+    let stop = shutdown::annotation(pod, container);
+    let annotations = [
+        (IMAGE, container.image()),
+        (shutdown::STOP, &stop),
+        (CRASHES, &crashes),
+        ("io.kubernetes.container.restartCount", &attempt),
+    ];
     Ok(v1::ContainerConfig {
         metadata: Some(v1::ContainerMetadata { name: container.name().into(), attempt: start.attempt }),
         image: Some(v1::ImageSpec {

@@ -2,6 +2,8 @@
 
 use std::collections::HashSet;
 use std::fs;
+use std::net::IpAddr;
+use std::path::Path;
 
 use fairlead_cri::v1;
 use fairlead_typed::core_v1::{ContainerPort, Pod};
@@ -10,6 +12,9 @@ use crate::settings::Settings;
 
 const SERVERS_MAX: usize = 3;
 const SEARCHES_MAX: usize = 32;
+const MACHINE_RESOLV_CONF: &str = "/etc/resolv.conf";
+/// The servers behind the stub of systemd-resolved.
+const RESOLVED_RESOLV_CONF: &str = "/run/systemd/resolve/resolv.conf";
 
 /// The short host name, and the full one if the pod has a subdomain.
 fn names(settings: &Settings, pod: &Pod) -> (String, Option<String>) {
@@ -90,6 +95,18 @@ fn inherited(settings: &Settings) -> Result<v1::DnsConfig, String> {
     Ok(parse_resolv_conf(&String::from_utf8_lossy(&bytes)))
 }
 
+/// A resolver on the node's loopback is out of a pod's reach. Without other servers, those behind systemd-resolved take its
+/// place, or else the cluster's DNS, which forwards to it.
+fn reachable_servers(servers: Vec<String>, resolved: &Path, cluster_dns: &[String]) -> Vec<String> {
+    let without_loopback = |mut servers: Vec<String>| {
+        servers.retain(|server| !server.parse::<IpAddr>().is_ok_and(|address| address.is_loopback()));
+        Some(servers).filter(|servers| !servers.is_empty())
+    };
+    without_loopback(servers)
+        .or_else(|| without_loopback(parse_resolv_conf(&fs::read_to_string(resolved).ok()?).servers))
+        .unwrap_or_else(|| cluster_dns.to_vec())
+}
+
 pub(crate) fn wants_cluster_dns(pod: &Pod) -> bool {
     match pod.spec().dns_policy() {
         "None" | "Default" => false,
@@ -108,6 +125,11 @@ pub(crate) fn dns(settings: &Settings, pod: &Pod) -> Result<v1::DnsConfig, Strin
         }
         config.servers.clone_from(&settings.cluster_dns);
         config.options = vec!["ndots:5".into()];
+    } else if !config.servers.is_empty()
+        && !pod.spec().host_network()
+        && settings.resolv_conf.as_deref() == Some(Path::new(MACHINE_RESOLV_CONF))
+    {
+        config.servers = reachable_servers(config.servers, Path::new(RESOLVED_RESOLV_CONF), &settings.cluster_dns);
     }
     if let Some(own) = pod.spec().dns_config() {
         config.servers.extend(own.nameservers().iter().map(Into::into));
@@ -139,4 +161,24 @@ pub(crate) fn port_mappings(pod: &Pod) -> Vec<v1::PortMapping> {
         })
     };
     pod.spec().all_containers().flat_map(|container| container.ports()).filter_map(mapping).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pod_gets_no_name_server_on_the_nodes_loopback() {
+        let resolved = tempfile::NamedTempFile::new().unwrap();
+        for (of_node, behind_stub, expected) in [
+            ("127.0.0.53", "nameserver 10.0.0.2", "10.0.0.2"),
+            ("::1 10.0.0.1", "nameserver 10.0.0.2", "10.0.0.1"),
+            ("127.0.0.53", "nameserver 127.0.0.1", "10.0.0.3"),
+            ("127.0.0.1", "", "10.0.0.3"),
+        ] {
+            fs::write(&resolved, behind_stub).unwrap();
+            let servers = of_node.split(' ').map(str::to_owned).collect();
+            assert_eq!(reachable_servers(servers, resolved.path(), &["10.0.0.3".into()]), [expected], "{of_node}");
+        }
+    }
 }

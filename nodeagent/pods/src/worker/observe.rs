@@ -40,6 +40,12 @@ impl Worker {
         let mut observed = read.clone();
         observed.recall(&self.status);
         self.probe(&mut observed);
+        if self.shared.settings.addresses_from_pod_cidrs
+            && self.ending.is_none()
+            && let Some(node) = self.shared.node()
+        {
+            crate::range::retire_stray_sandbox(&mut observed, &node);
+        }
         plan::mark_superseded(self.pod.spec(), &mut observed);
         let is_known = |id: &String| observed.instances.iter().any(|instance| instance.id == *id);
         self.replaced.retain(is_known);

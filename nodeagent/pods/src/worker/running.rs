@@ -132,7 +132,9 @@ impl Worker {
     /// Whether no back-off holds a start. Records why the container waits.
     fn may_start(&mut self, start: &Start) -> bool {
         let (pod, name) = (self.pod.clone(), &start.name);
+        // An exit in the future was recorded before the clock was set back.
         if let Some((until, length)) = start.back_off
+            && until.since(self.shared.clock.now()) <= length * 2
             && !self.is_due(
                 Some(Instant::now() + until.since(self.shared.clock.now())).filter(|_| until > self.shared.clock.now()),
             )

@@ -1,0 +1,40 @@
+//! Records on each LoadBalancer Service without an address that the server has no pool.
+
+use std::time::Duration;
+
+use fairlead_client::cache::InformerOptions;
+use fairlead_client::events::{self, Severity};
+use fairlead_client::rest::Client;
+use fairlead_client::typed::{Api, Delta, Informer};
+use fairlead_typed::core_v1::Service;
+use tokio_util::sync::CancellationToken;
+
+/// Events expire after an hour.
+const REPEAT: Duration = Duration::from_secs(30 * 60);
+const MESSAGE: &str =
+    "no address is assigned: start the servers with --load-balancer-pool, or run another load balancer controller";
+
+/// A Service with a class is another controller's.
+fn is_waiting(service: &Service) -> bool {
+    let spec = service.spec();
+    spec.type_() == "LoadBalancer"
+        && spec.load_balancer_class().is_none()
+        && service.status().load_balancer().ingress().is_empty()
+}
+
+/// Never returns.
+pub(crate) async fn run(client: &Client) {
+    let informer = Informer::new(&Api::<Service>::new(client), InformerOptions::default());
+    let (recorder, reporter) = events::recorder(client, "service-controller");
+    let mut changes = informer.changes(Some(REPEAT));
+    let record = async {
+        while let Some(delta) = changes.next().await {
+            if let Delta::Added(service) | Delta::Updated { new: service, .. } = delta
+                && is_waiting(&service)
+            {
+                recorder.record(&**service, Severity::Warning, "NoLoadBalancerPool", MESSAGE.to_owned());
+            }
+        }
+    };
+    tokio::join!(informer.run(CancellationToken::new()), reporter.run(CancellationToken::new()), record);
+}
