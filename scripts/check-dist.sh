@@ -40,12 +40,12 @@ inspect() {
     done
     expect "etcd's version" grep -q '^etcd Version: ' <("$prefix/lib/fairlead/bin/etcd" --version)
     mkdir -p "$work/units"
-    for unit in store server agent; do
-        sed "s,^ExecStart=fairlead,ExecStart=$fairlead," "$prefix/lib/systemd/system/fairlead-$unit.service" >"$work/units/$unit.service"
-        expect "the command $unit, which a unit runs" "$fairlead" "$unit" --help >/dev/null
+    for unit in store server agent pods; do
+        sed -E "s,^(ExecStart|ExecStop)=fairlead,\1=$fairlead," "$prefix/lib/systemd/system/fairlead-$unit.service" >"$work/units/$unit.service"
+        expect "the command $unit, which a unit runs" "$fairlead" "${unit/pods/stop-pods}" --help >/dev/null
     done
     MANPATH=$prefix/share/man systemd-analyze verify "$work"/units/*.service 2>&1 | tee "$work/findings"
-    expect "valid units" test -z "$(grep -E '(store|server|agent)\.service' "$work/findings" || true)"
+    expect "valid units" test -z "$(grep -E '(store|server|agent|pods)\.service' "$work/findings" || true)"
     for page in "$prefix"/share/man/man1/*; do
         expect "$page to render" test -z "$(zcat "$page" | groff -man -Tutf8 -Kutf8 -z -wmac -wsyntax 2>&1)"
     done

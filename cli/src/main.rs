@@ -88,6 +88,8 @@ enum Role {
     Net(role::net::Command),
     /// Remove the pods, mounts, cgroups, interfaces, routes and rules that stopped or killed nodes have left. Data stays.
     Reset(role::reset::Args),
+    /// Stop the pods of a stopped node gracefully, as before a shutdown. The node restarts them at its next start.
+    StopPods(role::reset::StopArgs),
     /// Print the version, the commit, the etcd and Kubernetes levels, and the format versions.
     Version(version::Args),
     /// Print a shell completion script.
@@ -149,6 +151,7 @@ fn main() -> ExitCode {
         Role::Tool(tool) => tool.run(),
         Role::Net(command) => role::net::run(&command),
         Role::Reset(args) => role::reset::run(&args),
+        Role::StopPods(args) => role::reset::run_stop(&args),
         Role::Version(args) => version::run(&args, &versions()),
         Role::Completion(args) => role::reference::completion(&args, Arguments::command()),
         Role::Man(args) => role::reference::man(&args, Arguments::command()),

@@ -1,9 +1,11 @@
 //! `fairlead reset`: removes what nodes have left in the kernel. Files stay, and so does everything of a node that still runs.
+//! `fairlead stop-pods` only stops their pods.
 
 use std::ffi::OsString;
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 
@@ -14,9 +16,44 @@ const DEFAULT_ROOT_DIR: &str = "/var/lib/kubelet";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The root directory of a node agent whose pods are to be removed. Repeatable. Default: /var/lib/kubelet, as for nodeagent, server and agent.
+    /// The root directory of a node agent that has stopped. Repeatable. Default: /var/lib/kubelet, as for nodeagent, server and agent.
     #[arg(long, value_name = "DIR")]
     root_dir: Vec<PathBuf>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct StopArgs {
+    #[command(flatten)]
+    nodes: Args,
+    /// Shorten longer grace periods of pods to this.
+    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    max_grace_period: u32,
+}
+
+impl Args {
+    fn roots(&self) -> Vec<PathBuf> {
+        let default = Some(PathBuf::from(DEFAULT_ROOT_DIR))
+            .filter(|root| self.root_dir.is_empty() && root.join("runtime").exists());
+        self.root_dir.iter().cloned().chain(default).collect()
+    }
+}
+
+fn shim() -> anyhow::Result<[OsString; 3]> {
+    Ok([std::env::current_exe().context("cannot find this program")?.into(), "nodeagent".into(), "shim".into()])
+}
+
+pub(crate) fn run_stop(args: &StopArgs) -> ExitCode {
+    exit_code(runtime("stop-pods").and_then(|runtime| runtime.block_on(stop(args))).map(|()| 0))
+}
+
+async fn stop(args: &StopArgs) -> anyhow::Result<()> {
+    ensure!(rustix::process::geteuid().is_root(), "stop-pods needs root");
+    for root in args.nodes.roots() {
+        let pods =
+            fairlead_nodeagent::stop_pods(&root, &shim()?, Duration::from_secs(args.max_grace_period.into())).await?;
+        drop(writeln!(std::io::stdout(), "Stopped {pods} pods of {}.", root.display()));
+    }
+    Ok(())
 }
 
 pub(crate) fn run(args: &Args) -> ExitCode {
@@ -35,12 +72,8 @@ async fn reset(args: &Args) -> anyhow::Result<()> {
         count => report(format!("{count} cgroups of killed dev and demo nodes")),
     }
     let claim = fairlead_net::Claim::take()?;
-    let defaults =
-        Some(PathBuf::from(DEFAULT_ROOT_DIR)).filter(|root| args.root_dir.is_empty() && root.join("runtime").exists());
-    let shim: [OsString; 3] =
-        [std::env::current_exe().context("cannot find this program")?.into(), "nodeagent".into(), "shim".into()];
-    for root in args.root_dir.iter().cloned().chain(defaults) {
-        match fairlead_nodeagent::remove_pods(&root, &shim).await? {
+    for root in args.roots() {
+        match fairlead_nodeagent::remove_pods(&root, &shim()?).await? {
             (0, 0) => {}
             (pods, mounts) => report(format!("{pods} pods and {mounts} volume mounts of {}", root.display())),
         }
