@@ -35,7 +35,7 @@ pub mod server;
 mod websocket;
 
 pub use fairlead_apiserver_auth::{audit, authn};
-pub use fairlead_apiserver_base::{answer, call, file, objects, remote, request, service, webhook};
+pub use fairlead_apiserver_base::{answer, call, cluster_network, file, objects, remote, request, service, webhook};
 use fairlead_apiserver_base::{recover, refusal};
 pub use fairlead_apiserver_registry::{allocation, crd, registry};
 pub use fairlead_apiserver_storage::{cacher, storage};

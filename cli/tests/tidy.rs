@@ -188,7 +188,21 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("bench-common", &["typed", "client", "assembly"]),
     ("launcher", &["typed", "tls", "pki", "client", "net", "nodeagent", "assembly"]),
     ("cluster-bench", &["api", "typed", "client", "assembly", "bench-common"]),
-    ("testing", &["pki", "typed", "store", "client", "apiserver", "controllers", "scheduler", "nodeagent", "assembly"]),
+    (
+        "testing",
+        &[
+            "pki",
+            "typed",
+            "store",
+            "client",
+            "apiserver",
+            "controllers",
+            "scheduler",
+            "nodeagent",
+            "assembly",
+            "launcher",
+        ],
+    ),
     (
         "cli",
         &[

@@ -29,6 +29,7 @@ pub struct Builder {
     pub(crate) data_dir: Option<PathBuf>,
     pub(crate) is_durable: bool,
     pub(crate) waits: bool,
+    pub(crate) is_like_server: bool,
 }
 
 impl Builder {
@@ -48,6 +49,13 @@ impl Builder {
     #[must_use]
     pub fn scratch_dir(self, directory: impl Into<PathBuf>) -> Builder {
         Builder { data_dir: Some(directory.into()), is_durable: false, ..self }
+    }
+
+    /// Uses the rate limits and the controllers' separate identities of `fairlead server`. By default, and with more than ten
+    /// fake nodes, no client has a rate limit and the controllers have all rights.
+    #[must_use]
+    pub fn like_server(self) -> Builder {
+        Builder { is_like_server: true, ..self }
     }
 
     /// Makes [`Builder::start`] return once the apiserver is ready, for a caller that adds nodes and then uses a
@@ -164,7 +172,7 @@ impl TestCluster {
 
     /// For other settings.
     pub fn builder() -> Builder {
-        Builder { nodes: 1, data_dir: None, is_durable: false, waits: true }
+        Builder { nodes: 1, data_dir: None, is_durable: false, waits: true, is_like_server: false }
     }
 
     /// A client with all rights and no rate limit.

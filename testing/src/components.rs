@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::pki::{LIFETIME, MASTERS, local_server, write_pair, write_private};
-use crate::{Builder, During as _, Error, NodeWaiter, Pki, node_name};
+use crate::{Builder, During as _, Error, NodeWaiter, Pki, SERVICE_CIDR, node_name};
 
 /// Above this, one agent with one identity is all the nodes.
 const SEPARATE_AGENTS_MAX: usize = 10;
@@ -53,6 +53,17 @@ pub(crate) fn connect(kubeconfig: &Path) -> Result<Client, Error> {
 /// For flags that ask for help instead of a component, which ours do not.
 fn not_settings(component: &str) -> Error {
     Error(format!("the flags of the {component} do not start it"))
+}
+
+/// Without leader election, for which a restart after a kill would wait.
+fn single_replica(pki: &Pki) -> ManagerFlags {
+    let mut flags = ManagerFlags::default();
+    if pki.is_like_server {
+        flags.set("leader-elect", "false");
+    } else {
+        flags.single_unthrottled();
+    }
+    flags
 }
 
 impl Components {
@@ -150,15 +161,21 @@ impl Components {
         directory: &Path,
         store: ApiserverFlags,
     ) -> Result<Started, Error> {
-        let pki = Pki::open(&directory.join("pki"))?;
+        let mut pki = Pki::open(&directory.join("pki"))?;
+        pki.is_like_server = builder.is_like_server && builder.nodes <= SEPARATE_AGENTS_MAX;
         let port = self.start_apiserver(&pki, store)?;
-        let kubeconfig = |user, file| {
-            write_private(&directory.join("pki"), file, &pki.kubeconfig(&pki.client(user, MASTERS)?, port))
+        let kubeconfig = |user, group, file| {
+            write_private(&directory.join("pki"), file, &pki.kubeconfig(&pki.client(user, group)?, port))
         };
-        let admin = kubeconfig("kubernetes-admin", "dev.kubeconfig")?;
-        let controllers = kubeconfig("system:kube-controller-manager", "controllers.kubeconfig")?;
+        let admin = kubeconfig("kubernetes-admin", MASTERS, "dev.kubeconfig")?;
+        let group = MASTERS.filter(|_| !pki.is_like_server);
+        let controllers = kubeconfig("system:kube-controller-manager", group, "controllers.kubeconfig")?;
         pki.wait_for_apiserver(port).await?;
-        let waiter = NodeWaiter::new(&connect(&admin)?).await?;
+        let client = connect(&admin)?;
+        if pki.is_like_server {
+            fairlead_launcher::grant_controller_rights(&client).await.during("grant the controllers their rights")?;
+        }
+        let waiter = NodeWaiter::new(&client).await?;
         self.start_controllers(&pki, &controllers)?;
         self.start_scheduler(&pki, port)?;
         self.start_nodes(&pki, port, builder.nodes, &directory.join("nodes")).await?;
@@ -169,7 +186,8 @@ impl Components {
     }
 
     fn start_apiserver(&mut self, pki: &Pki, mut flags: ApiserverFlags) -> Result<u16, Error> {
-        flags.extend(&pki.apiserver_flags()).listen((Ipv4Addr::LOCALHOST, 0).into()).service_cidr("10.0.0.0/16");
+        flags.extend(&pki.apiserver_flags()).listen((Ipv4Addr::LOCALHOST, 0).into()).service_cidr(SERVICE_CIDR);
+        pki.add_front_proxy(&mut flags)?;
         let Command::Serve(settings) = Settings::parse(flags.args()).during("configure the apiserver")? else {
             return Err(not_settings("apiserver"));
         };
@@ -191,12 +209,11 @@ impl Components {
 
     fn start_controllers(&mut self, pki: &Pki, kubeconfig: &Path) -> Result<(), Error> {
         use fairlead_controllers::config::{Request, parse_all};
-        let flags = ManagerFlags::default()
-            .extend(&pki.controllers_flags())
-            .kubeconfig(kubeconfig)
-            .without_port()
-            .single_unthrottled()
-            .args();
+        let mut flags = single_replica(pki);
+        if pki.is_like_server {
+            flags.separate_identities();
+        }
+        let flags = flags.extend(&pki.controllers_flags()).kubeconfig(kubeconfig).without_port().args();
         let (Request::Serve(config, _), extended) = parse_all(flags).during("configure the controllers")? else {
             return Err(not_settings("controller manager"));
         };
@@ -207,8 +224,7 @@ impl Components {
 
     fn start_scheduler(&mut self, pki: &Pki, port: u16) -> Result<(), Error> {
         use fairlead_scheduler::config::{Request, parse};
-        let flags =
-            ManagerFlags::default().extend(&pki.scheduler_flags("scheduler", port)?).single_unthrottled().args();
+        let flags = single_replica(pki).extend(&pki.scheduler_flags("scheduler", port)?).args();
         let Request::Serve(config, _) = parse(flags).during("configure the scheduler")? else {
             return Err(not_settings("scheduler"));
         };

@@ -17,7 +17,7 @@ mod pki;
 mod ready;
 
 pub use cluster::{Builder, TestCluster, node_name};
-pub use pki::{CLUSTER_CIDR, Pki};
+pub use pki::{CLUSTER_CIDR, Pki, SERVICE_CIDR};
 pub use ready::NodeWaiter;
 
 /// Why a cluster cannot start or go on. The message names the operation and its causes.

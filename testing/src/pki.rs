@@ -17,6 +17,8 @@ use crate::{During as _, Error};
 
 /// The range of all pods: shared address space (RFC 6598), with room for 16,384 nodes.
 pub const CLUSTER_CIDR: &str = "100.64.0.0/10";
+/// The range of all Services of a [`TestCluster`](crate::TestCluster).
+pub const SERVICE_CIDR: &str = "10.0.0.0/16";
 pub(crate) const MASTERS: Option<&str> = Some("system:masters");
 pub(crate) const LIFETIME: Duration = DAY.saturating_mul(365);
 
@@ -25,6 +27,8 @@ pub(crate) const LIFETIME: Duration = DAY.saturating_mul(365);
 pub struct Pki {
     directory: PathBuf,
     pub(crate) authority: Authority,
+    /// See [`Builder::like_server`](crate::Builder::like_server).
+    pub(crate) is_like_server: bool,
 }
 
 /// Writes a file that only its owner can read, and returns its path.
@@ -75,7 +79,7 @@ impl Pki {
         };
         let authority =
             Authority::from_pem(&Pair { certificate: read("ca.crt")?, key: read("ca.key")? }).during("open the CA")?;
-        Ok(Pki { directory: directory.to_owned(), authority })
+        Ok(Pki { directory: directory.to_owned(), authority, is_like_server: false })
     }
 
     pub(crate) fn client(&self, user: &str, group: Option<&str>) -> Result<Pair, Error> {
@@ -90,6 +94,19 @@ impl Pki {
             .joining_nodes()
             .node_connections("ExternalIP,InternalIP", &self.directory.join("ca.crt"))
             .args()
+    }
+
+    /// Writes the apiserver's credentials for aggregated APIs, from a CA of their own, and adds their flags.
+    pub(crate) fn add_front_proxy(&self, flags: &mut ApiserverFlags) -> Result<(), Error> {
+        const USER: &str = "front-proxy-client";
+        let authority = Authority::generate("front-proxy-ca", LIFETIME).during("generate the front proxy's CA")?;
+        let identity = write_pair(&authority, &Subject::client(USER, None), &self.directory, USER)?;
+        flags.front_proxy(
+            USER,
+            &identity,
+            &write_private(&self.directory, "front-proxy-ca.crt", authority.certificate())?,
+        );
+        Ok(())
     }
 
     /// The controller manager's flags for signing tokens and certificates, and for allocating pod CIDRs.
@@ -130,11 +147,16 @@ impl Pki {
         identity: &Pair,
     ) -> Result<Vec<OsString>, Error> {
         let serving = write_pair(&self.authority, &local_server(name), directory, "serving")?;
-        Ok(NodeFlags::default()
+        let mut flags = NodeFlags::default();
+        if !self.is_like_server {
+            flags.unthrottled();
+        }
+        Ok(flags
             .name(name)
             .kubeconfig(&write_private(directory, "kubeconfig", &self.kubeconfig(identity, apiserver))?)
             .tls(&serving, &self.directory.join("ca.crt"))
-            .sharing_machine(directory)
+            .token_authentication()
+            .beside_other_nodes(directory)
             // A workstation's disk is mostly full of other things.
             .set("eviction-hard", "memory.available<100Mi")
             .set("image-gc-high-threshold", "100")

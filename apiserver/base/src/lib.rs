@@ -5,6 +5,7 @@
 pub mod answer;
 pub mod attributes;
 pub mod call;
+pub mod cluster_network;
 pub mod done;
 pub mod expiring;
 pub mod file;

@@ -27,6 +27,7 @@ use tokio::sync::Semaphore;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use crate::cluster_network::{self, Dialing};
 use pool::{Connection, Destination, Pool};
 
 /// The longest that a call may take.
@@ -150,7 +151,9 @@ impl Remote {
     /// [`Error::Url`] for a name that nobody can have, [`Error::Connect`], [`Error::Handshake`].
     pub async fn connect(&self, name: &str, called: &str, address: (&str, u16)) -> Result<TlsStream<TcpStream>, Error> {
         let server = ServerName::try_from(name.to_owned()).map_err(|_| Error::Url(called.to_owned()))?;
-        let socket = socket(called, address).await?;
+        // A Service is verified by its name, and reached at an address.
+        let dialing = if name == address.0 { None } else { cluster_network::dial(address.0, address.1) };
+        let socket = socket(called, address, dialing).await?;
         let connector = TlsConnector::from(Arc::clone(&self.tls));
         connector.connect(server, socket).await.map_err(|error| Error::Handshake(called.to_owned(), error))
     }
@@ -206,7 +209,7 @@ impl Remote {
         let address = (destination.host.as_str(), destination.port);
         let connection = match &destination.server_name {
             Some(name) => handshake(Box::new(self.connect(name, called, address).await?)).await,
-            None => handshake(Box::new(socket(called, address).await?)).await,
+            None => handshake(Box::new(socket(called, address, None).await?)).await,
         };
         let broke = |error| Error::Exchange(called.to_owned(), error);
         let mut connection = connection.map_err(broke)?;
@@ -215,9 +218,12 @@ impl Remote {
     }
 }
 
-async fn socket(called: &str, address: (&str, u16)) -> Result<TcpStream, Error> {
+async fn socket(called: &str, address: (&str, u16), dialing: Option<Dialing>) -> Result<TcpStream, Error> {
     let failed = |error| Error::Connect(called.to_owned(), error);
-    let socket = TcpStream::connect(address).await.map_err(failed)?;
+    let socket = match dialing {
+        Some(dialing) => dialing.await.map_err(failed)?,
+        None => TcpStream::connect(address).await.map_err(failed)?,
+    };
     socket.set_nodelay(true).map_err(failed)?;
     let keep_alive = TcpKeepalive::new().with_time(KEEP_ALIVE).with_interval(KEEP_ALIVE);
     SockRef::from(&socket).set_tcp_keepalive(&keep_alive).map_err(failed)?;

@@ -196,7 +196,10 @@ impl Dialer {
         if target.is_proxied && !resolved.iter().all(|each| may_proxy_to(each.ip(), self.allows_loopback)) {
             return Err(Error::NotAllowed);
         }
-        let stream = TcpStream::connect(resolved.as_slice()).await.map_err(failed)?;
+        let stream = match crate::cluster_network::dial(host, *port) {
+            Some(dialing) => dialing.await.map_err(failed)?,
+            None => TcpStream::connect(resolved.as_slice()).await.map_err(failed)?,
+        };
         stream.set_nodelay(true)?;
         // Finds a node that has vanished under a silent stream.
         socket2::SockRef::from(&stream).set_tcp_keepalive(&socket2::TcpKeepalive::new().with_time(CONNECT_TIMEOUT))?;

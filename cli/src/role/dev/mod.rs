@@ -27,7 +27,7 @@ use super::process::{complain, logging, raise_open_files_limit};
 use crate::telemetry::{self, LogOutput};
 use guard::Guard;
 use kubeconfig::Installed;
-use node::{Fabric, NetworkArgs, Node, Nodes, Runtime};
+use node::{Dialer, Fabric, NetworkArgs, Node, Nodes, Runtime};
 
 /// Each is three processes and a copy of its images.
 const CONTAINER_NODES_MAX: usize = 100;
@@ -167,7 +167,8 @@ impl Run<'_> {
             Some(_) => builder.scratch_dir(&self.directory),
             None => builder.data_dir(&self.directory),
         };
-        let cluster = builder.start().await?;
+        let dialer = Dialer::install()?;
+        let cluster = builder.like_server().start().await?;
         let waiter = NodeWaiter::new(&cluster.client()).await?;
         delete_surplus_nodes(&cluster, &waiter, count).await?;
         let mut fabric = match self.runtime {
@@ -184,6 +185,9 @@ impl Run<'_> {
             tokio::select! {
                 ready = nodes.ready(&waiter) => ready?,
                 error = cluster.failure() => bail!(error),
+            }
+            if let Some(first) = nodes.iter().next() {
+                dialer.connect_from(first)?;
             }
         }
         let install = |path| Installed::new(path, cluster.kubeconfig());

@@ -34,6 +34,7 @@ const UPLINK: &str = "eth0";
 /// The bridge's own address, in the range for benchmarks (RFC 2544). It is the nodes' gateway.
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
 const PREFIX_LENGTH: u8 = 24;
+pub(super) const SUBNET: Ipv4Net = Ipv4Net::new_assert(GATEWAY, PREFIX_LENGTH);
 const FIRST_NODE: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 11);
 /// Only pods and nodes reach these addresses.
 const LOAD_BALANCER_POOL: &str = "198.18.1.0/24";
@@ -118,9 +119,11 @@ impl Fabric {
             // The apiserver reaches the agent through the init's relay.
             format!("--node-external-ip={}", Ipv4Addr::LOCALHOST),
         ];
+        // A node whose Service proxy cannot work is not ready.
+        let without_nft = Self::limitation().map(|_| "--network-disable=proxy".to_owned());
         Uplink {
             init_flags: [format!("--fabric={path}"), format!("--address={address}")],
-            agent_flags: [&own, &self.args.agent_flag[..]].concat(),
+            agent_flags: [&own, without_nft.as_slice(), &self.args.agent_flag[..]].concat(),
         }
     }
 
@@ -161,7 +164,7 @@ async fn create() -> anyhow::Result<Arc<OwnedFd>> {
     let netlink = in_namespace(Arc::clone(&namespace), Netlink::connect).await?;
     // Without an address of its own a bridge takes that of a port, which changes as nodes join.
     netlink.0.link().add(LinkBridge::new(BRIDGE).address(vec![0x0a, 0x5a, 0, 0, 0, 1]).up().build()).execute().await?;
-    netlink.add_address(netlink.index_of(BRIDGE).await?, Ipv4Net::new(GATEWAY, PREFIX_LENGTH)?.into()).await?;
+    netlink.add_address(netlink.index_of(BRIDGE).await?, SUBNET.into()).await?;
     Ok(namespace)
 }
 

@@ -9,6 +9,7 @@
 //! routes, firewall and sysctls are never changed. A fake node has no namespaces, and its keeper does the init's work.
 
 mod cgroup;
+mod dialer;
 mod fabric;
 mod init;
 mod mounts;
@@ -33,6 +34,7 @@ use tokio::sync::watch;
 
 use super::guard::Guard;
 pub(crate) use cgroup::sweep as remove_dead_cgroups;
+pub(crate) use dialer::Dialer;
 pub(crate) use fabric::{Fabric, NetworkArgs};
 pub(crate) use init::{Args, run};
 pub(crate) use network::splice;
