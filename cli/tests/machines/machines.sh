@@ -15,25 +15,7 @@ fail() {
     tail -n 12 ./*.log >&2 || true
     exit 1
 }
-trap '[ $BASH_SUBSHELL != 0 ] || fail "${BASH_SOURCE[0]##*/}:$LINENO: $BASH_COMMAND"' ERR
-step() { echo "  $SECONDS s: $*"; }
-
-# eventually COMMAND...: repeats it until it succeeds.
-eventually() {
-    local deadline=$((SECONDS + PATIENCE))
-    until "$@" >attempt.out 2>&1; do
-        ((SECONDS < deadline)) || fail "$*: $(cat attempt.out)"
-        sleep 0.5
-    done
-}
-
-# manual PAGE TEXT: prints the first sh block of the page that contains the text.
-manual() {
-    awk -v text="$2" '/^```sh$/ { inside = 1; block = ""; next }
-        /^```$/ && inside { inside = 0; if (index(block, text)) { printf "%s", block; found = 1; exit } }
-        inside { block = block $0 "\n" }
-        END { if (!found) print "echo the manual lacks this block >&2; exit 1" }' "$TESTS/../../../docs/$1"
-}
+. "$TESTS/common.sh"
 
 boot() {
     local parent
@@ -87,6 +69,8 @@ logs() {
     eventually has_logged_or_ended "$@"
     grep -qF -- "$2" "n$1.log" || fail "n$1 has exited without logging: $2"
 }
+# The process ID of a component that machine $1 has started last.
+component() { grep -a "started a component.*\"$2\"" "n$1.log" | tail -n 1 | grep -o '"pid": *[0-9]*' | tr -dc 0-9; }
 signal() { on "$2" "kill -$1 \$(cat n$2.pid)"; }
 exits_with() {
     eventually test -s "n$1.status"
@@ -109,19 +93,6 @@ rejects() {
 
 readonly READY_NODES="kubectl get nodes --no-headers | awk '\$2 == \"Ready\" { print \$1 }'"
 
-# A Docker archive of busybox that serves its host name on port 80.
-build_image() {
-    mkdir -p image/files/{bin,www}
-    cp "$(command -v busybox)" image/files/bin
-    tar -C image/files -cf image/layer.tar .
-    printf '{"architecture":"%s","os":"linux","rootfs":{"type":"layers","diff_ids":["sha256:%s"]},"config":%s}' \
-        "$(uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')" "$(sha256sum <image/layer.tar | cut -d' ' -f1)" \
-        '{"Env":["PATH=/bin"],"StopSignal":"SIGKILL","Cmd":["busybox","sh","-c","busybox hostname | busybox tee /www/index.html; exec busybox httpd -f -h /www"]}' \
-        >image/config.json
-    echo "[{\"Config\":\"config.json\",\"RepoTags\":[\"$IMAGE\"],\"Layers\":[\"layer.tar\"]}]" >image/manifest.json
-    tar -C image -cf web.tar manifest.json config.json layer.tar
-}
-
 # first_server [FLAG...]: boots three machines, and starts a server on n1.
 first_server() {
     build_image
@@ -136,4 +107,29 @@ deploy() {
     eventually prints 1 "$READY_NODES" 'n1 n2 n3'
     eventually prints 1 "kubectl get nodes -o jsonpath='{..taints}'" ''
     on 1 "$(manual cluster.md 'create deployment')" >/dev/null
+}
+
+# add_agents [FLAG...]: starts agents on n2 and n3.
+add_agents() {
+    TOKEN=$(on 1 "$(manual cluster.md agent-token)")
+    for machine in 2 3; do start_node $machine "$(manual cluster.md 'fairlead agent')" "$@"; done
+    for machine in 2 3; do logs $machine 'the agent is ready'; done
+}
+
+stop() {
+    signal TERM "$1"
+    exits_with "$1" 0
+}
+
+# set_address MACHINE ADDRESS: as a DHCP client does with a new lease.
+set_address() { on "$1" "ip -4 address flush dev eth0; ip address add $2/24 dev eth0; ip route add default via 10.0.0.254"; }
+
+# Succeeds if machines 1 to 3 reach each pod of the Deployment at its address, and the apiserver reaches its node.
+pods_are_reached() {
+    local pods pod address machine
+    pods=$(on 1 'kubectl get pods -l app=web --no-headers -o custom-columns=:metadata.name,:status.podIP') || return
+    while read -r pod address; do
+        for machine in 1 2 3; do prints $machine "curl -fsS -m 2 http://$address" "$pod" || return; done
+        prints 1 "kubectl logs --request-timeout=5s $pod" "$pod" || return
+    done <<<"$pods"
 }

@@ -4,11 +4,15 @@
 #     FAIRLEAD_BIN=PROGRAM run.sh [PART...]         FAIRLEAD_PACKAGE=FILE.deb run.sh [PART...]
 #
 # The parts are the scripts in parts/; all run by default. FAIRLEAD_KEEP=1 keeps their files and logs.
+# The part `upgrade` starts from the program in RELEASE_BIN, and `monitoring` installs MONITORING_MANIFEST if that is set.
 # Exit status: 0 if all passed, 77 if this machine cannot run them, otherwise 1.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 readonly here namespaces=(--net --uts --mount --pid --fork --mount-proc --kill-child --propagation private)
-[ $# -gt 0 ] || set -- store agents failures servers
+if [ $# = 0 ]; then
+    set -- store agents failures servers changes clock dev monitoring ${RELEASE_BIN:+upgrade}
+    [ -n "${RELEASE_BIN:-}" ] || echo 'skipped: upgrade, because RELEASE_BIN is not set'
+fi
 [ -n "${FAIRLEAD_BIN:-}${FAIRLEAD_PACKAGE:-}" ] || { echo 'set FAIRLEAD_BIN or FAIRLEAD_PACKAGE' >&2; exit 1; }
 PATH=${FAIRLEAD_KUBERNETES_BIN:+$FAIRLEAD_KUBERNETES_BIN:}$PATH:/usr/sbin
 
@@ -17,6 +21,12 @@ for program in busybox curl etcdctl ip kubectl nft nsenter python3 unshare; do
     command -v $program >/dev/null || cannot_run "there is no $program"
 done
 ! ldd "$(command -v busybox)" &>/dev/null || cannot_run 'busybox is not statically linked'
+if [[ " $* " == *' monitoring '* ]]; then
+    # Where scripts/setup.sh installs a Prometheus with Kubernetes discovery.
+    PATH=${XDG_CACHE_HOME:-$HOME/.cache}/fairlead/prometheus/bin:$PATH
+    for program in prometheus prometheus-node-exporter; do command -v $program >/dev/null || cannot_run "there is no $program"; done
+    grep -qaF discovery/kubernetes "$(command -v prometheus)" || cannot_run "this prometheus lacks Kubernetes discovery, as Debian's does"
+fi
 unshare "${namespaces[@]}" true || cannot_run 'the machines need root, with the right to create namespaces'
 
 top=$(mktemp -d -t fairlead-machines-XXXXXX)
@@ -48,6 +58,7 @@ for part; do
     mkdir "$top/$part"
     SECONDS=0
     env -i -C "$top/$part" PATH="$bin:$PATH" HOME="$top/$part" TESTS="$here" CGROUP="$cgroup-$part" \
+        RELEASE_BIN="${RELEASE_BIN:+$(realpath "$RELEASE_BIN")}" MANIFEST="$(realpath "${MONITORING_MANIFEST:-$here/monitoring.yaml}")" \
         unshare "${namespaces[@]}" bash -Eeuo pipefail -c '. "$TESTS/machines.sh"; . "$TESTS/parts/$0.sh"' "$part" </dev/null ||
         { echo "FAILED: $part"; exit 1; }
     echo "passed: $part ($SECONDS s)"

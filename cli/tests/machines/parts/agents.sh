@@ -3,9 +3,7 @@ step 'a server'
 first_server --load-balancer-pool=10.0.1.7-10.0.1.7
 
 step 'two agents'
-TOKEN=$(on 1 "$(manual cluster.md agent-token)")
-for machine in 2 3; do start_node $machine "$(manual cluster.md 'fairlead agent')"; done
-for machine in 2 3; do logs $machine 'the agent is ready'; done
+add_agents
 
 step 'a Deployment with a pod on each node'
 deploy
@@ -22,6 +20,13 @@ eventually prints 1 'kubectl exec deployment/web -- busybox timeout 5 wget -qO- 
 eventually prints 1 "kubectl get service web -o jsonpath='{..ingress[0].ip}'" 10.0.1.7
 eventually prints 2 'curl -fsS -m 5 http://10.0.1.7 | cut -c-4' web-
 eventually on 2 'curl -fsS -m 5 --cacert /var/lib/fairlead/agent/pki/ca.crt https://10.43.0.1/version'
+
+step 'metrics need a certificate or a token with the right to read them'
+pki=/var/lib/fairlead/server/pki
+status="curl -sk -m 30 -o /dev/null -w '%{http_code} ' 'https://127.0.0.1:{10250,10257,10258,10259}/metrics'"
+eventually prints 1 "$status --cert $pki/admin.crt --key $pki/admin.key" '200 200 200 200'
+prints 1 "$status --oauth2-bearer ${TOKEN: -23}" '403 403 403 403'
+prints 1 "$status --cert $pki/store-client.crt --key $pki/store-client.key" '401 401 401 401'
 
 step "an agent's token and disk give no more than a node's rights"
 as_agent="KUBECONFIG= kubectl --server https://10.0.0.1:6443 --certificate-authority /var/lib/fairlead/agent/pki/ca.crt --token ${TOKEN: -23}"

@@ -1,6 +1,4 @@
 # docs/cluster.md: wrong settings, crashes, systemd's notification and the renewal of certificates.
-# The process ID of a component that machine $1 has started last.
-component() { grep -a "started a component.*\"$2\"" "n$1.log" | tail -n 1 | grep -o '"pid": *[0-9]*' | tr -dc 0-9; }
 first_server
 TOKEN=$(on 1 "$(manual cluster.md agent-token)")
 server_token=$(on 1 "$(manual cluster.md server-token)")

@@ -18,6 +18,14 @@ on 1 "$(manual cluster.md store.env)" >/dev/null
 eventually prints 1 "$MEMBERS" 'n1, false n2, false n3, false'
 deploy
 
+step 'n2 gets another address'
+stop 2
+set_address 2 10.0.0.12
+start_node 2 "NEW_IP=10.0.0.12"$'\n'"$(manual cluster.md 'server --node-ip')"
+eventually on 1 "NEW_IP=10.0.0.12; $(manual cluster.md 'member update')"
+logs 2 'the server is ready'
+eventually pods_are_reached
+
 step 'an agent that joins through n3'
 boot 4
 start_node 4 "fairlead agent --server https://10.0.0.3:6443 --token $(on 3 "$(manual cluster.md agent-token)")"
