@@ -15,6 +15,8 @@ pub struct Config {
     pub domain: String,
     /// The resolvers for all other names, in order of preference. Without any, such queries are refused.
     pub upstreams: Vec<SocketAddr>,
+    /// A file whose name servers replace `upstreams` whenever it changes. Default: none.
+    pub resolv_conf: Option<PathBuf>,
     /// How long one upstream resolver may take to respond. Default 1.5 s, so that three fit in a client's 5 s.
     pub upstream_timeout: Duration,
 }
@@ -22,7 +24,13 @@ pub struct Config {
 impl Config {
     /// Settings with default timeouts.
     pub fn new(listen: Vec<SocketAddr>, domain: &str, upstreams: Vec<SocketAddr>) -> Config {
-        Config { listen, domain: domain.into(), upstreams, upstream_timeout: Duration::from_millis(1500) }
+        Config {
+            listen,
+            domain: domain.into(),
+            upstreams,
+            resolv_conf: None,
+            upstream_timeout: Duration::from_millis(1500),
+        }
     }
 }
 

@@ -271,6 +271,18 @@ async fn nothing_is_denied_before_sync_and_records_survive_an_outage() {
 }
 
 #[tokio::test]
+async fn kube_dns_is_this_server_unless_that_service_exists() {
+    let (dns, name) = (start(&[], PATIENCE), "kube-dns.kube-system.svc.cluster.local");
+    dns.until(name, (RCODE::NoError, 1)).await;
+    let service = "metadata: {name: kube-dns, namespace: kube-system}\nspec: {clusterIP: 'fd00::a'}";
+    dns.api.put(parse::<Service>(service).into_object());
+    dns.until(name, (RCODE::NoError, 0)).await;
+    dns.api.delete(&resource::<Service>(), &Key::new("kube-system", "kube-dns"));
+    dns.until(name, (RCODE::NoError, 1)).await;
+    assert_eq!(dns.dig(name).await, "NOERROR; A 127.0.0.1");
+}
+
+#[tokio::test]
 async fn a_slice_that_changes_its_service_leaves_the_old_one() {
     let dns = start(&[], PATIENCE);
     dns.service("a", "{clusterIP: None}");

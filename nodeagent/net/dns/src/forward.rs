@@ -25,7 +25,7 @@ type Outcome = Option<Arc<Response>>;
 
 #[derive(Debug)]
 pub(crate) struct Forwarder {
-    upstreams: Vec<SocketAddr>,
+    pub(crate) upstreams: watch::Sender<Vec<SocketAddr>>,
     timeout: Duration,
     /// The index of the upstream that responded last.
     preferred: AtomicUsize,
@@ -50,7 +50,12 @@ impl Drop for Flight<'_> {
 
 impl Forwarder {
     pub(crate) fn new(upstreams: Vec<SocketAddr>, timeout: Duration) -> Forwarder {
-        Forwarder { upstreams, timeout, preferred: AtomicUsize::new(0), state: Mutex::default() }
+        Forwarder {
+            upstreams: watch::Sender::new(upstreams),
+            timeout,
+            preferred: AtomicUsize::new(0),
+            state: Mutex::default(),
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -58,7 +63,7 @@ impl Forwarder {
     }
 
     pub(crate) fn has_upstreams(&self) -> bool {
-        !self.upstreams.is_empty()
+        !self.upstreams.borrow().is_empty()
     }
 
     /// A cached response, with its age in seconds.
@@ -90,10 +95,11 @@ impl Forwarder {
     }
 
     async fn ask_upstreams(&self, question: &Question) -> Option<Response> {
-        let (first, count) = (self.preferred.load(Relaxed), self.upstreams.len());
+        let upstreams = self.upstreams.borrow().clone();
+        let (first, count) = (self.preferred.load(Relaxed), upstreams.len());
         // A single upstream gets a second attempt, in case a datagram was lost.
         for index in (0..count.clamp(2, ATTEMPTS_MAX)).filter_map(|attempt| (first + attempt).checked_rem(count)) {
-            let upstream = self.upstreams[index];
+            let upstream = upstreams[index];
             let error = match tokio::time::timeout(self.timeout, exchange(upstream, question)).await {
                 Ok(Ok(message)) => match Response::parse(message) {
                     Some(response) => {

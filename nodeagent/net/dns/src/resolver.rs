@@ -12,7 +12,7 @@ const MEMO_ENTRIES_MAX: usize = 4096;
 #[derive(Debug)]
 pub(crate) struct Resolver {
     zone: RwLock<Zone>,
-    forwarder: Forwarder,
+    pub(crate) forwarder: Forwarder,
 }
 
 /// One listener's encoded cluster responses, valid until the zone changes.

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::config::{Config, Error};
+use crate::config::{Config, Error, name_servers};
 use crate::forward::{Forwarder, read_message, write_message};
 use crate::records::{self, Records};
 use crate::resolver::{Memo, Resolver};
@@ -28,6 +29,7 @@ pub(crate) const FORWARDS_MAX: usize = 512;
 const CONNECTIONS_MAX: usize = 256;
 /// How long a TCP client may take to send a query, or to read a response.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
+const RESOLV_CONF_INTERVAL: Duration = Duration::from_secs(1);
 const RECEIVE_BUFFER: usize = 1 << 20;
 /// Leaves space for the names of the zone's own records.
 const DOMAIN_MAX: usize = 200;
@@ -39,6 +41,7 @@ pub struct Server {
     addresses: Vec<SocketAddr>,
     domain: String,
     resolver: Arc<Resolver>,
+    resolv_conf: Option<PathBuf>,
 }
 
 impl Server {
@@ -66,7 +69,7 @@ impl Server {
         }
         let zone = Zone::new(&domain, addresses.iter().map(SocketAddr::ip));
         let resolver = Arc::new(Resolver::new(zone, Forwarder::new(upstreams, config.upstream_timeout)));
-        Ok(Server { sockets, addresses, domain, resolver })
+        Ok(Server { sockets, addresses, domain, resolver, resolv_conf: config.resolv_conf })
     }
 
     /// The addresses that it listens on, with the ports chosen for port 0.
@@ -81,6 +84,9 @@ impl Server {
         for (udp, tcp) in self.sockets {
             tasks.spawn_boxed(serve_udp(Arc::new(udp), self.resolver.clone()));
             tasks.spawn_boxed(serve_tcp(tcp, self.resolver.clone()));
+        }
+        if let Some(file) = self.resolv_conf {
+            tasks.spawn_boxed(follow_upstreams(file, self.addresses, self.resolver.clone()));
         }
         context.shutdown().run_until_cancelled(follow(context, &self.domain, &self.resolver)).await;
         tasks.shutdown().await;
@@ -103,6 +109,22 @@ fn open(address: SocketAddr) -> io::Result<(UdpSocket, TcpListener, SocketAddr)>
             Err(error) if retries == 0 => return Err(error),
             Err(_) => retries -= 1,
         }
+    }
+}
+
+/// A file that is missing or names no server, as while it is being rewritten, leaves the upstreams as they are.
+async fn follow_upstreams(file: PathBuf, own: Vec<SocketAddr>, resolver: Arc<Resolver>) {
+    let mut known = Vec::new();
+    loop {
+        if let Some(content) = std::fs::read(&file).ok().filter(|content| *content != known) {
+            let mut upstreams = name_servers(&String::from_utf8_lossy(&content));
+            upstreams.retain(|upstream| !own.contains(upstream));
+            if !upstreams.is_empty() {
+                resolver.forwarder.upstreams.send_replace(upstreams);
+            }
+            known = content;
+        }
+        tokio::time::sleep(RESOLV_CONF_INTERVAL).await;
     }
 }
 
@@ -183,5 +205,22 @@ async fn serve_connection(mut stream: TcpStream, resolver: Arc<Resolver>) -> io:
             out = resolver.forward(&message, Transport::Tcp).await;
         }
         timeout(CLIENT_TIMEOUT, write_message(&mut stream, &out)).await??;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn upstreams_follow_the_resolv_conf() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let resolver = Arc::new(Resolver::new(Zone::new("test", []), Forwarder::new(Vec::new(), Duration::ZERO)));
+        fairlead_task::spawn(follow_upstreams(file.path().into(), vec![([192, 0, 2, 9], 53).into()], resolver.clone()));
+        for (text, last) in [("nameserver 192.0.2.1", 1), ("", 1), ("nameserver 192.0.2.9\nnameserver 192.0.2.2", 2)] {
+            std::fs::write(&file, text).unwrap();
+            tokio::time::sleep(RESOLV_CONF_INTERVAL * 2).await;
+            assert_eq!(*resolver.forwarder.upstreams.borrow(), [([192, 0, 2, last], 53).into()]);
+        }
     }
 }

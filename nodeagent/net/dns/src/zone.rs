@@ -17,6 +17,8 @@ use crate::wire::{self, Response};
 const TTL: u32 = 5;
 /// The longest chain of ExternalName Services.
 const ALIASES_MAX: usize = 8;
+/// The Service under which charts expect the name server. Its name has this server's addresses unless it exists.
+const KUBE_DNS: (&str, &str) = ("kube-system", "kube-dns");
 /// The size of the smallest record that we encode.
 const RECORD_SIZE_MIN: usize = 14;
 
@@ -76,11 +78,18 @@ impl Zone {
         let (nodes, owned) = Default::default();
         let mut zone = Zone { domain: domain.into(), name_server, mailbox, nodes, owned, serial: 0, is_synced: false };
         zone.replace(&Key::new("", ""), records);
+        zone.replace(&Key::new(KUBE_DNS.0, KUBE_DNS.1), Records::default());
         zone
     }
 
     /// Replaces the records of a Service.
-    pub(crate) fn replace(&mut self, service: &Key, records: Records) {
+    pub(crate) fn replace(&mut self, service: &Key, mut records: Records) {
+        if records.0.is_empty() && (service.namespace(), service.name()) == KUBE_DNS {
+            let name = format!("{}.{}.svc.{}", service.name(), service.namespace(), self.domain);
+            for address in self.records(&self.name_server).unwrap_or_default() {
+                records.add(&name, address.into_owned());
+            }
+        }
         self.serial = self.serial.wrapping_add(1);
         for name in self.owned.remove(service).unwrap_or_default() {
             if let Some(node) = self.nodes.get_mut(&name) {
