@@ -1,4 +1,4 @@
-//! The objects that nodes' networks need in the cluster: their rights, and the default IngressClass.
+//! The objects that nodes' networks need in the cluster: their rights, the default IngressClass, and Gateways' Services.
 //!
 //! Nodes may read what describes the network, but of the Secrets only the TLS ones that our Ingresses and Gateways name.
 //! This runs beside the control plane, with an administrator's rights.
@@ -62,6 +62,8 @@ pub async fn grant_rights(admin: &Client) -> Result<(), rest::Error> {
         rule("networking.k8s.io", &["ingresses/status"], &["patch", "update"]),
         rule(GATEWAY_API, &["gatewayclasses", "gateways", "httproutes", "referencegrants"], READ),
         rule(GATEWAY_API, &["gatewayclasses/status", "gateways/status", "httproutes/status"], &["patch", "update"]),
+        rule(GATEWAY_API, &["backendtlspolicies"], READ),
+        rule(GATEWAY_API, &["backendtlspolicies/status"], &["patch", "update"]),
         rule("apiextensions.k8s.io", &["customresourcedefinitions"], READ),
         rule("events.k8s.io", &["events"], &["create", "patch"]),
     ];
@@ -186,8 +188,8 @@ async fn grant_secrets(admin: &Client, wanted: &Secrets, current: &Secrets) -> R
     outcome
 }
 
-/// Calls [`grant_rights`], then lets nodes read the Secrets that Ingresses and Gateways name. It never returns, and may run
-/// in several processes at once.
+/// Calls [`grant_rights`], then lets nodes read the Secrets that Ingresses and Gateways name, and keeps the Services of
+/// Gateways. It never returns, and may run in several processes at once.
 pub async fn prepare_cluster(admin: Client) {
     while let Err(error) = grant_rights(&admin).await {
         tracing::warn!(error = chain(&error), "cannot grant nodes the rights for their networks");
@@ -201,6 +203,9 @@ pub async fn prepare_cluster(admin: Client) {
     let _tasks = optional
         .clone()
         .map(|informer| AbortOnDropHandle::new(fairlead_task::spawn(run_once_served(informer, stop.clone()))));
+    let [gateways, gateway_classes, _] = optional.clone();
+    let services = fairlead_ingress::keep_gateway_services(context.clone(), gateway_classes, gateways);
+    let _services = AbortOnDropHandle::new(fairlead_task::spawn(services));
     let required = [ingresses.untyped(), classes.untyped(), secrets.untyped(), roles.untyped()];
     let mut changes: Vec<_> = required.into_iter().chain(optional).map(|informer| informer.changes(None)).collect();
     futures::future::join_all(required.map(cache::Informer::synced)).await;

@@ -9,8 +9,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, We
 use fairlead_client::cache::Key;
 use fairlead_client::typed::Lister;
 use fairlead_services::slices_of;
+use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Service, ServicePort};
 use fairlead_typed::discovery_v1::EndpointSlice;
+
+/// Where other controllers read the protocol of a Service.
+const SCHEME_ANNOTATIONS: [&str; 2] = ["traefik.ingress.kubernetes.io/service.serversscheme", "konghq.com/protocol"];
 
 /// How a route names a Service's port.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +67,7 @@ impl Backend {
 
 /// The backends that routes use, by Service.
 pub(crate) struct Backends {
-    services: Lister<Service>,
+    pub(crate) services: Lister<Service>,
     slices: Lister<EndpointSlice>,
     used: Mutex<HashMap<Key, Vec<Weak<Backend>>>>,
 }
@@ -73,6 +77,12 @@ fn find_port<'s>(service: &'s Service, wanted: &PortName) -> Option<&'s ServiceP
         PortName::Name(name) => port.name() == name,
         PortName::Number(number) => port.port() == *number,
     })
+}
+
+fn expects_tls(service: &Service, port: &ServicePort) -> bool {
+    let annotated = SCHEME_ANNOTATIONS.into_iter().filter_map(|key| service.annotation(key));
+    let mut protocols = annotated.chain(port.app_protocol());
+    protocols.any(|it| ["https", "grpcs", "kubernetes.io/wss"].contains(&it.to_ascii_lowercase().as_str()))
 }
 
 impl Backends {
@@ -93,13 +103,21 @@ impl Backends {
         if service.spec().type_() == "ExternalName" {
             return Err(format!("Service {key} has the type ExternalName, which cannot be a backend"));
         }
-        find_port(&service, &port).ok_or_else(|| format!("Service {key} has no TCP port {port}"))?;
+        let found = find_port(&service, &port).ok_or_else(|| format!("Service {key} has no TCP port {port}"))?;
+        if expects_tls(&service, found) {
+            return Err(format!("port {port} of Service {key} expects TLS, which is not supported for backends"));
+        }
         Ok(known.iter().filter_map(Weak::upgrade).find(|backend| backend.port == port).unwrap_or_else(|| {
             let endpoints = RwLock::new(self.endpoints(key, &port).unwrap_or_default());
             let backend = Arc::new(Backend { port, endpoints, turn: AtomicUsize::new(0) });
             known.push(Arc::downgrade(&backend));
             backend
         }))
+    }
+
+    /// The name of a Service's port.
+    pub(crate) fn port_name(&self, key: &Key, port: &PortName) -> Option<String> {
+        Some(find_port(&*self.services.get(key)?, port)?.name().to_owned())
     }
 
     /// Reads a Service's endpoints again. Returns whether a route names the Service.

@@ -19,10 +19,17 @@ use tokio_util::task::AbortOnDropHandle;
 /// How long a Secret may stay unread before that is reported.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// A key with its chain.
+#[derive(Debug)]
+pub(crate) struct Identity {
+    pub(crate) certified: Arc<CertifiedKey>,
+    pub(crate) leaf: fairlead_tls::Certificate,
+}
+
 /// What is known of one Secret. Both fields are empty while it is first being read.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Certificate {
-    pub(crate) key: Option<Arc<CertifiedKey>>,
+    pub(crate) key: Option<Arc<Identity>>,
     pub(crate) problem: Option<String>,
 }
 
@@ -112,9 +119,11 @@ fn watch(client: &Client, key: &Key, changed: Arc<Notify>) -> Watch {
     }
 }
 
-fn of_secret(secret: &Secret) -> Result<Arc<CertifiedKey>, String> {
+fn of_secret(secret: &Secret) -> Result<Arc<Identity>, String> {
     let entry = |name| secret.data().get(name).ok_or_else(|| format!("it has no {name}"));
-    parse(&entry("tls.crt")?, &entry("tls.key")?)
+    let certified = parse(&entry("tls.crt")?, &entry("tls.key")?)?;
+    let leaf = fairlead_tls::Certificate::from_der(certified.cert.first().ok_or("tls.crt has no certificate")?);
+    Ok(Arc::new(Identity { leaf: leaf.map_err(|error| format!("tls.crt: {error}"))?, certified }))
 }
 
 fn parse(chain: &[u8], key: &[u8]) -> Result<Arc<CertifiedKey>, String> {

@@ -62,10 +62,15 @@ pub async fn run(config: Config, context: &Context) -> Result<(), Error> {
     let probed = Notify::new();
     let gateway_api = async {
         let started = gateway::Informers::start(context, &probed).await;
-        let informers = gateways.get_or_init(|| started);
-        probed.notify_one();
-        changed.notify_one();
-        notify_of(informers.all(), &changed).await;
+        let policies = started.policies.clone();
+        let publish = async {
+            policies.known().await;
+            let informers = gateways.get_or_init(|| started);
+            probed.notify_one();
+            changed.notify_one();
+            notify_of(informers.all(), &changed).await;
+        };
+        futures::join!(policies.follow(context.client(), &changed), publish);
     };
     let serve = async {
         let routes =
@@ -101,7 +106,7 @@ pub async fn run(config: Config, context: &Context) -> Result<(), Error> {
     Ok(())
 }
 
-async fn notify_of(informers: Vec<Informer>, changed: &Notify) {
+pub(crate) async fn notify_of(informers: Vec<Informer>, changed: &Notify) {
     let follow = |informer: &Informer| {
         let mut changes = informer.changes(None);
         async move {
@@ -120,7 +125,7 @@ async fn follow_backends(context: &Context, backends: &Backends, changed: &Notif
     let mut nodes = context.informer::<Node>().changes(None);
     loop {
         let matters = tokio::select! {
-            Some(delta) = services.next() => backends.refresh(&delta.key()),
+            Some(delta) = services.next() => backends.refresh(&delta.key()) || delta.states().any(|it| gateway::is_managed(it)),
             Some(delta) = slices.next() => {
                 let keys: BTreeSet<_> = delta.states().filter_map(|slice| service_of(slice)).collect();
                 keys.iter().for_each(|key| _ = backends.refresh(key));

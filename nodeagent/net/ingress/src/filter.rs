@@ -71,6 +71,16 @@ impl Filters {
 }
 
 impl Redirect {
+    pub(crate) fn to_https(port: u16) -> Redirect {
+        Redirect {
+            status: StatusCode::PERMANENT_REDIRECT,
+            is_tls: Some(true),
+            host: None,
+            port: Some(port),
+            path: None,
+        }
+    }
+
     /// The headers of the redirect for a request that came to `host` and `port`.
     pub(crate) fn headers(&self, is_tls: bool, host: &str, port: u16, matched: &str, uri: &Uri) -> Option<HeaderMap> {
         let (scheme, usual_port) = if self.is_tls.unwrap_or(is_tls) { ("https", 443) } else { ("http", 80) };

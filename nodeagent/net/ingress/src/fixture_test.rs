@@ -40,6 +40,8 @@ use crate::{Config, Error, gateway};
 
 pub(crate) const HTTP: u16 = 18080;
 pub(crate) const HTTPS: u16 = 18443;
+/// Of a backend's HTTP/2 connection.
+pub(crate) const STREAMS_MAX: u32 = 10;
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Waits until `observe` returns `expected`.
@@ -77,7 +79,9 @@ impl Cluster {
         let others =
             [resource::<Event>(), resource::<EndpointSlice>(), resource::<Ingress>(), resource::<IngressClass>()];
         let custom = [gateway::CLASSES, gateway::GATEWAYS, gateway::ROUTES, gateway::GRANTS];
-        Cluster(fake::Server::new([&core[..], &others, &custom, &[gateway::CRDS]].concat()))
+        Cluster(fake::Server::new(
+            [&core[..], &others, &custom, &[gateway::CRDS], &gateway::TLS_POLICIES[1..2]].concat(),
+        ))
     }
 
     /// Creates or replaces an object. `name` may have a namespace, which is otherwise `shop`.
@@ -174,7 +178,9 @@ impl Backend {
                     served.fetch_add(1, Relaxed);
                     describe(name.clone(), request)
                 });
-                tasks.spawn_boxed(server::Server::default().serve(Box::new(stream), service));
+                let mut server = server::Server::default();
+                server.http2.max_concurrent_streams(STREAMS_MAX);
+                tasks.spawn_boxed(server.serve(Box::new(stream), service));
             }
         });
         Backend { address, connections, requests, _task: AbortOnDropHandle::new(task) }
@@ -196,6 +202,9 @@ async fn describe(name: Arc<str>, mut request: Request<Incoming>) -> Result<Resp
     }
     if request.uri().path() == "/hang" {
         std::future::pending::<()>().await;
+    }
+    if request.uri().path() == "/large" {
+        return Ok(Response::new(vec![0; 40 << 20].into()));
     }
     let (head, body) = request.into_parts();
     let mut text = format!("{name} {} {} {:?}\n", head.method, head.uri, head.version);

@@ -2,6 +2,7 @@
 
 use http::{HeaderValue, Request, header};
 
+use crate::path;
 use crate::proxy::headers::{self, Peer};
 
 /// Treats the lines as a request's URI and its `name:value` headers. What is forwarded has only our proxy headers.
@@ -16,6 +17,11 @@ pub fn request(bytes: &[u8]) {
     let Some(authority) = headers::check(&head).ok().filter(|authority| headers::host(authority).is_some()) else {
         return;
     };
+    let normal = path::normalize(head.uri.path());
+    assert_eq!(path::normalize(&normal), normal);
+    let prefix = &normal[..normal.rfind('/').unwrap_or(0)];
+    assert_eq!(path::normalize(&path::with_prefix(head.uri.path(), prefix)), normal);
+    assert!(path::other_readings(&normal, prefix).iter().all(|reading| reading.starts_with(prefix)));
     let peer = Peer { ip: HeaderValue::from_static("192.0.2.1"), port: 80.into(), is_tls: false };
     headers::rewrite(&mut head, &authority, &peer);
     assert!(head.headers.get_all("x-forwarded-for").iter().eq([&peer.ip]));

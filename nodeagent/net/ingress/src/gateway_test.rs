@@ -3,13 +3,16 @@
 use fairlead_api::json;
 use fairlead_api::status::Status;
 use fairlead_client::cache::Key;
+use fairlead_client::controller::Context;
 use fairlead_client::rest::Resource;
 use fairlead_client::typed::resource;
-use fairlead_typed::core_v1::Namespace;
+use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::{Namespace, Service};
+use fairlead_typed::discovery_v1::EndpointSlice;
 use serde_json::Value;
 
 use crate::fixture_test::{Cluster, Connection, HTTP, HTTPS, until};
-use crate::gateway::{CLASSES, CRDS, GATEWAYS, GRANTS, ROUTES};
+use crate::gateway::{CLASSES, CRDS, GATEWAYS, GRANTS, ROUTES, TLS_POLICIES};
 
 const CRD: &str = "httproutes.gateway.networking.k8s.io";
 
@@ -160,7 +163,7 @@ async fn filters_edit_and_redirect_and_unsupported_ones_fail_closed() {
     client.until("x.test/back", "edited").await;
     let body = client.send("x.test/head a:1 b:2 c:3", "").await.body;
     assert!(body.contains("\na: s\n") && body.contains("\nb: 2\nb: t\n") && !body.contains("\nc:"), "{body}");
-    for (request, uri) in [("x.test/old", "/"), ("x.test/old/a?q", "/a?q")] {
+    for (request, uri) in [("x.test/old", "/"), ("x.test/old/a?q", "/a?q"), ("x.test//%6fld/%61", "/%61")] {
         let body = client.send(request, "").await.body;
         assert!(body.starts_with(&format!("a GET {uri} ")) && body.contains("\nhost: in.test\n"), "{body}");
     }
@@ -176,6 +179,9 @@ async fn filters_edit_and_redirect_and_unsupported_ones_fail_closed() {
     cluster.route_has("main", "Accepted ResolvedRefs UnsupportedValue").await;
     cluster.route("main", "", "rules: [{matches: [{path: {type: RegularExpression, value: /.*}}]}]");
     cluster.route_has("main", "!UnsupportedValue ResolvedRefs").await;
+    let guarded = "{matches: [{path: {type: RegularExpression, value: /a.*}}], filters: [{type: ExtensionRef}]}";
+    cluster.route("main", "", &format!("rules: [{guarded}, {{{}}}]", to("a")));
+    client.until("x.test/admin", "500").await;
 }
 
 #[tokio::test]
@@ -235,16 +241,18 @@ async fn https_listeners_are_isolated_and_invalid_ones_reported() {
         )
     };
     let listeners = [
-        https("x", "{name: x}"),
+        https("x", "{name: w}, {name: x}"),
         https("far", "{name: far, namespace: other}"),
         https("broken", "{name: broken}"),
         format!("{{name: clash, protocol: HTTP, port: {HTTPS}}}"),
         "{name: udp, protocol: UDP, port: 18053}".into(),
         "{name: reserved, protocol: HTTP, port: 10258}".into(),
+        "{name: mutual, protocol: HTTPS, port: 18444, tls: {frontendValidation: {}}}".into(),
     ];
     let cluster = cluster(&listeners.join(","));
     let _backend = cluster.service("a").await;
     let (roots, far) = (cluster.certificate("x", "x.test"), cluster.certificate("other/far", "far.test"));
+    cluster.certificate("w", "w.test");
     cluster.secret("broken", "", "");
     cluster.route("main", "", &format!("rules: [{{{}}}]", to("a")));
     let mutual = "listeners: [{name: a, protocol: HTTP, port: 18082}], tls: {frontend: {}}";
@@ -258,6 +266,7 @@ async fn https_listeners_are_isolated_and_invalid_ones_reported() {
     cluster.listener_has(3, "!PortUnavailable !Invalid ResolvedRefs ProtocolConflict").await;
     cluster.listener_has(4, "!UnsupportedProtocol !Invalid ResolvedRefs !NoConflicts").await;
     cluster.listener_has(5, "!PortUnavailable !Invalid ResolvedRefs !NoConflicts").await;
+    cluster.listener_has(6, "!UnsupportedValue !Invalid ResolvedRefs !NoConflicts").await;
     assert_eq!(reasons(&cluster.status(&GATEWAYS, "edge")), "ListenersNotValid Programmed");
     until("!Invalid !Invalid", async || reasons(&cluster.status(&GATEWAYS, "mutual"))).await;
     assert_eq!((cluster.status(&GATEWAYS, "theirs"), cluster.0.requests("other/secrets")), (Value::Null, vec![]));
@@ -265,4 +274,82 @@ async fn https_listeners_are_isolated_and_invalid_ones_reported() {
     cluster.grant("Gateway", "kind: Secret");
     assert_eq!(proxy.https("far.test", &far, "h2").await.source("far.test/").await, "a");
     assert_eq!(client.source("far.test/").await, "421");
+}
+
+#[tokio::test]
+async fn a_backend_with_a_tls_policy_gets_nothing_in_clear() {
+    let (cluster, policies) = (plain(), &TLS_POLICIES[1]);
+    let _backend = cluster.service("a").await;
+    cluster.route("main", "", &format!("rules: [{{{}}}]", to("a")));
+    let mut client = cluster.start("n", |_| ()).http().await;
+    client.until("x.test/", "a").await;
+    let mut forbidden = Status::no_such_resource();
+    forbidden.code = 403;
+    cluster.0.refuse(Some(("/backendtlspolicies", forbidden)));
+    cluster.put(&CRDS, "backendtlspolicies.gateway.networking.k8s.io", "", "");
+    client.until("x.test/", "500").await;
+    cluster.0.refuse(None);
+    client.until("x.test/", "a").await;
+
+    let target = |rest| cluster.put(policies, "tls", "", &format!("spec: {{targetRefs: [{{kind: Service, {rest}}}]}}"));
+    target("name: a");
+    client.until("x.test/", "500").await;
+    cluster.route_has("main", "Accepted !UnsupportedProtocol").await;
+    until("!Invalid", async || reasons(&cluster.status(policies, "tls")["ancestors"][0])).await;
+    assert_eq!(cluster.status(policies, "tls")["ancestors"][0]["ancestorRef"]["name"], "edge");
+    assert_eq!(cluster.start("n", |_| ()).http().await.source("x.test/").await, "500", "from the first request");
+    target("name: a, sectionName: other");
+    client.until("x.test/", "a").await;
+}
+
+#[tokio::test]
+async fn gateways_with_equal_listeners_serve_only_their_own_routes() {
+    let cluster = plain();
+    let _backends = (cluster.service("a").await, cluster.service("b").await);
+    let gateway = |name, port: u16, rest| {
+        let listeners = format!("listeners: [{{name: http, protocol: HTTP, port: {port}}}]");
+        cluster.put(&GATEWAYS, name, "", &format!("spec: {{gatewayClassName: ours, {listeners}, {rest}}}"));
+    };
+    gateway("inner", HTTP, "");
+    cluster.route("main", "", &format!("rules: [{{{}}}]", to("a")));
+    cluster.put(&ROUTES, "inner", "", &format!("spec: {{parentRefs: [{{name: inner}}], rules: [{{{}}}]}}", to("b")));
+    let proxy = cluster.start("n", |_| ());
+    let state = async || {
+        let status = cluster.status(&GATEWAYS, "inner");
+        format!("{} {}", reasons(&status), status["addresses"][0]["value"].as_str().unwrap_or("-"))
+    };
+    until("Accepted !AddressNotAssigned -", state).await;
+    let mut outer = proxy.http().await;
+    assert_eq!(outer.source("x.test/").await, "a");
+
+    let context = Context::new(cluster.0.client(2), proxy.stop.clone());
+    let [classes, gateways] = [CLASSES, GATEWAYS].map(|resource| context.untyped_informer(&resource));
+    // The fake server cannot select by label.
+    fairlead_task::spawn(crate::gateway::keep_services(context, classes, gateways, Default::default()));
+    let services = || cluster.0.list(&resource::<Service>()).into_iter().map(Service::from_object);
+    let service = || services().find(crate::gateway::is_managed);
+    until(true, async || service().is_some()).await;
+    // As an apiserver does.
+    let mut allocated = service().unwrap();
+    allocated.spec_mut().set_cluster_ip("10.43.0.7");
+    allocated.spec_mut().ports_mut().iter_mut().for_each(|port| _ = port.set_node_port(18090));
+    let key = Key::of(&allocated);
+    cluster.0.put(allocated.into_object());
+    until("Accepted Programmed 10.43.0.7", state).await;
+    let endpoint = async || {
+        let slice = EndpointSlice::from_object(cluster.0.get(&resource::<EndpointSlice>(), &key)?);
+        Some(format!("{}:{}", slice.endpoints().first()?.addresses().first()?, slice.ports().first()?.port()?))
+    };
+    until(Some("192.0.2.1:18090".to_owned()), endpoint).await;
+    let mut inner = Connection::new(proxy.tcp(18090).await, false).await;
+    let body = inner.send("x.test/", "").await.body;
+    assert!(body.starts_with("b ") && body.contains("x-forwarded-port: 18080"), "{body}");
+
+    // The older Gateway cannot take the node port, and the newer one does not move to the port that is free now.
+    gateway("edge", 18090, "");
+    cluster.listener_has(0, "!PortUnavailable !Invalid ResolvedRefs !NoConflicts").await;
+    assert_eq!([outer.source("x.test/").await, inner.source("x.test/").await], ["404", "b"]);
+    gateway("inner", HTTP, "addresses: [{value: 192.0.2.80}]");
+    until("Accepted !AddressNotAssigned -", state).await;
+    until("192.0.2.80", async || service().unwrap().spec().load_balancer_ip().to_owned()).await;
 }

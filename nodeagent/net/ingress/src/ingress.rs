@@ -9,14 +9,13 @@ use fairlead_typed::Kind;
 use fairlead_typed::networking_v1::{Ingress, IngressBackend, IngressClass, IngressLoadBalancerIngress};
 use http::StatusCode;
 
-use crate::backend::PortName;
+use crate::annotations::{self, IGNORE, Meaning};
+use crate::backend::{Backend, PortName};
 use crate::config::{CLASS, CONTROLLER, Config};
 use crate::filter::Filters;
-use crate::plan::Compiler;
+use crate::plan::{Compiler, Plan};
 use crate::status::{Situation, Update};
 use crate::table::{self, Action, Ingresses, Matcher, Rule, Table, Target};
-
-const FOREIGN_ANNOTATIONS: [&str; 2] = ["nginx.ingress.kubernetes.io/", "traefik.ingress.kubernetes.io/"];
 
 /// Whether this proxy serves an Ingress. One without a class is ours if a class of ours is the default, or if no other
 /// controller has a class.
@@ -30,28 +29,72 @@ pub fn is_ours(ingress: &Ingress, classes: &[Cached<IngressClass>]) -> bool {
     }
 }
 
+/// The names of the Ingress's annotations that have this meaning.
+fn annotated(ingress: &Ingress, meaning: Meaning) -> Vec<&str> {
+    let is_waived = |key| ingress.annotation(IGNORE).is_some_and(|keys| keys.split(',').any(|it| it.trim() == key));
+    let has_tls = !ingress.spec().tls().is_empty();
+    let all = ingress.meta().annotations().iter();
+    let chosen =
+        all.filter(|(key, value)| !is_waived(*key) && annotations::meaning(key, value, has_tls) == Some(meaning));
+    chosen.map(|(key, _)| key).collect()
+}
+
 fn ports(config: &Config, ingress: &Ingress) -> impl Iterator<Item = u16> {
-    [config.http_port].into_iter().chain((!ingress.spec().tls().is_empty()).then_some(config.https_port))
+    let has_https = !ingress.spec().tls().is_empty() || !annotated(ingress, Meaning::HttpsOnly).is_empty();
+    [config.http_port].into_iter().chain(has_https.then_some(config.https_port))
+}
+
+/// Reports the annotations that have no effect. Returns whether the Ingress may be served without them.
+fn check_annotations(plan: &mut Plan, ingress: &Ingress) -> bool {
+    let [ignored, lacking] = [Meaning::Ignored, Meaning::Unenforceable].map(|it| annotated(ingress, it).join(", "));
+    if !ignored.is_empty() {
+        plan.warn(
+            ingress,
+            "IgnoredAnnotations",
+            format!("annotations for other controllers have no effect: {ignored}"),
+        );
+    }
+    if !lacking.is_empty() {
+        let message = format!(
+            "requests get 503, because these annotations cannot be enforced: {lacking}; to serve without them, list them in the annotation {IGNORE}"
+        );
+        plan.warn(ingress, "UnsupportedProtection", message);
+    }
+    lacking.is_empty()
+}
+
+/// What precedes the first operator, if a path is a regular expression.
+fn literal_prefix(path: &str) -> &str {
+    path.find(['(', '[', '*', '+', '?', '$', '\\', '|', '{']).map_or(path, |at| path[..at].trim_end_matches('.'))
 }
 
 /// Adds our Ingresses, oldest first, to the plan.
 pub(crate) fn compile(compiler: &mut Compiler<'_>, ours: &[Cached<Ingress>]) {
     let (mut all, mut last_resorts) = (Ingresses::default(), Vec::new());
     for ingress in ours {
-        let spec = ingress.spec();
+        let (spec, is_served) = (ingress.spec(), check_annotations(&mut compiler.plan, ingress));
+        let needs_tls = !annotated(ingress, Meaning::HttpsOnly).is_empty();
+        // An Ingress that is not served keeps its paths, or a wider rule could lead to the same backend.
+        let mut action = |backend| {
+            let backend = is_served.then(|| resolve(compiler, ingress, backend)).flatten();
+            let backend = backend.ok_or(StatusCode::SERVICE_UNAVAILABLE);
+            let targets = vec![Target { weight: 1, backend, filters: Filters::default() }];
+            Arc::new(Action { targets, timeout: None, needs_tls })
+        };
         let hosts = || spec.rules().iter().map(|rule| rule.host());
         for rule in spec.rules() {
             for path in rule.http().into_iter().flat_map(|http| http.paths()) {
                 let matcher = match path.path_type() {
                     Some("Exact") => Matcher::of_path(path.path(), true),
+                    _ if !is_served => Matcher::of_path(literal_prefix(path.path()), false),
                     Some("Prefix") => Matcher::of_path(path.path(), false),
                     _ => Matcher::of_path(path.path().strip_suffix("/*").unwrap_or(path.path()), false),
                 };
-                all.rules.entry(rule.host()).push(Rule { matcher, action: action(compiler, ingress, path.backend()) });
+                all.rules.entry(rule.host()).push(Rule { matcher, action: action(path.backend()) });
             }
         }
         if let Some(backend) = spec.default_backend() {
-            let rule = Rule { matcher: Matcher::default(), action: action(compiler, ingress, backend) };
+            let rule = Rule { matcher: Matcher::default(), action: action(backend) };
             hosts().for_each(|host| all.default_backends.entry(host).push(rule.clone()));
             match spec.rules().is_empty() {
                 true => all.default_backends.entry("").push(rule),
@@ -68,12 +111,6 @@ pub(crate) fn compile(compiler: &mut Compiler<'_>, ours: &[Cached<Ingress>]) {
                 all.certificates.entry(name).extend(certificate.key.clone());
             }
         }
-        let names = ingress.annotations().map(|(name, _)| name);
-        let ignored: Vec<_> = names.filter(|name| FOREIGN_ANNOTATIONS.iter().any(|it| name.starts_with(it))).collect();
-        if !ignored.is_empty() {
-            let message = format!("annotations for other controllers have no effect: {}", ignored.join(", "));
-            compiler.plan.warn(ingress, "IgnoredAnnotations", message);
-        }
         compiler.plan.users.extend(ports(compiler.config, ingress).map(|port| (port, (&***ingress).into())));
     }
     all.default_backends.entry("").extend(last_resorts);
@@ -84,12 +121,12 @@ pub(crate) fn compile(compiler: &mut Compiler<'_>, ours: &[Cached<Ingress>]) {
         compiler.plan.tables.entry(port).or_insert_with(|| Table {
             is_tls,
             ingresses: ingresses.clone(),
-            listeners: Default::default(),
+            ..Table::default()
         });
     }
 }
 
-fn action(compiler: &mut Compiler<'_>, ingress: &Ingress, backend: &IngressBackend) -> Arc<Action> {
+fn resolve(compiler: &mut Compiler<'_>, ingress: &Ingress, backend: &IngressBackend) -> Option<Arc<Backend>> {
     let backend = backend.service().ok_or_else(|| "only a Service can be a backend".to_owned()).and_then(|service| {
         let port = match service.port().name() {
             "" => PortName::Number(service.port().number()),
@@ -97,11 +134,7 @@ fn action(compiler: &mut Compiler<'_>, ingress: &Ingress, backend: &IngressBacke
         };
         compiler.backends.get(&Key::new(ingress.namespace(), service.name()), port)
     });
-    let backend = backend.map_err(|problem| {
-        compiler.plan.warn(ingress, "InvalidBackend", problem);
-        StatusCode::SERVICE_UNAVAILABLE
-    });
-    Arc::new(Action { targets: vec![Target { weight: 1, backend, filters: Filters::default() }], timeout: None })
+    backend.map_err(|problem| compiler.plan.warn(ingress, "InvalidBackend", problem)).ok()
 }
 
 /// The status updates of our Ingresses, and of `others` that were ours. `served` has the UIDs of both.

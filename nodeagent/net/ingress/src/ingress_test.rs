@@ -23,7 +23,7 @@ fn backend(service: &str) -> String {
 }
 
 /// Rules from lines of host, path type, path and Service.
-fn rules(lines: &[&str]) -> String {
+pub(crate) fn rules(lines: &[&str]) -> String {
     let rule = |line: &&str| {
         let [host, kind, path, service] = line.split(' ').collect::<Vec<_>>()[..] else { panic!("{line}") };
         format!(
@@ -39,7 +39,7 @@ impl Cluster {
         self.put(&resource::<Ingress>(), name, "", &format!("spec: {{{spec}}}"));
     }
 
-    fn catch_all(&self, service: &str) {
+    pub(crate) fn catch_all(&self, service: &str) {
         self.ingress("all", &format!("defaultBackend: {}", backend(service)));
     }
 
@@ -128,7 +128,7 @@ async fn only_our_classes_are_served() {
         cluster.ingress(name, &format!("ingressClassName: {name}, {}", rules(&[&format!("{name} Prefix / a")])));
     }
     cluster.ingress("none", &rules(&["none Prefix / a"]));
-    let annotations = "annotations: {kubernetes.io/ingress.class: fairlead, nginx.ingress.kubernetes.io/auth-url: x}";
+    let annotations = "annotations: {kubernetes.io/ingress.class: fairlead, nginx.ingress.kubernetes.io/affinity: x}";
     cluster.put(&resource::<Ingress>(), "old", annotations, &format!("spec: {{{}}}", rules(&["old Prefix / a"])));
     cluster.node("n", "192.0.2.1", "True");
     let mut client = cluster.start("n", |_| ()).http().await;
@@ -148,7 +148,7 @@ async fn only_our_classes_are_served() {
     class("edge", crate::CONTROLLER, true);
     until("a a a 404 a", &mut served).await;
     assert_eq!(cluster.addresses("other"), "");
-    cluster.event("have no effect: nginx.ingress.kubernetes.io/auth-url").await;
+    cluster.event("have no effect: nginx.ingress.kubernetes.io/affinity").await;
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@
 //! change of routes, certificates or endpoints therefore closes no connection, and the last state is served while the
 //! apiservers are away. Every node runs its own copy; `status` explains how they share the objects' status.
 
+mod annotations;
 mod backend;
 mod certificate;
 mod config;
@@ -14,6 +15,7 @@ mod filter;
 pub mod fuzzing;
 mod gateway;
 mod ingress;
+mod path;
 mod plan;
 mod proxy;
 mod status;
@@ -21,6 +23,7 @@ mod table;
 
 pub use config::{CLASS, CONTROLLER, Config, Error};
 pub use control::run;
+pub use gateway::keep_gateway_services;
 pub use ingress::is_ours;
 
 #[cfg(test)]
@@ -29,3 +32,5 @@ mod fixture_test;
 mod gateway_test;
 #[cfg(test)]
 mod ingress_test;
+#[cfg(test)]
+mod protection_test;

@@ -7,10 +7,11 @@ use std::time::Duration;
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use rustc_hash::FxHashMap;
-use rustls::sign::CertifiedKey;
 
 use crate::backend::Backend;
+use crate::certificate::Identity;
 use crate::filter::Filters;
+use crate::path;
 
 /// Values by host pattern: a name, `*.` and a name, or the empty pattern for all hosts.
 #[derive(Debug, Default)]
@@ -69,6 +70,8 @@ pub(crate) struct Action {
     pub(crate) targets: Vec<Target>,
     /// Replaces the configured response timeout.
     pub(crate) timeout: Option<Duration>,
+    /// Whether plain HTTP is redirected to HTTPS.
+    pub(crate) needs_tls: bool,
 }
 
 impl Action {
@@ -89,7 +92,7 @@ impl Action {
 /// The conditions that a request must meet.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Matcher {
-    /// A prefix has no trailing slash, and matches whole segments.
+    /// In normal form. A prefix has no trailing slash, and matches whole segments.
     pub(crate) path: String,
     pub(crate) is_exact: bool,
     pub(crate) method: Option<Method>,
@@ -100,14 +103,14 @@ pub(crate) struct Matcher {
 impl Matcher {
     pub(crate) fn of_path(path: &str, is_exact: bool) -> Matcher {
         Matcher {
-            path: if is_exact { path } else { path.trim_end_matches('/') }.into(),
+            path: path::normalize(if is_exact { path } else { path.trim_end_matches('/') }).into(),
             is_exact,
             ..Matcher::default()
         }
     }
 
-    fn matches(&self, request: &Parts) -> bool {
-        let rest = request.uri.path().strip_prefix(&self.path);
+    fn matches(&self, path: &str, request: &Parts) -> bool {
+        let rest = path.strip_prefix(&self.path);
         let has_parameter = |(name, value): &(String, String)| {
             let mut parameters = form_urlencoded::parse(request.uri.query().unwrap_or("").as_bytes());
             parameters.find(|(each, _)| each == name).is_some_and(|(_, each)| each == *value)
@@ -139,25 +142,27 @@ pub(crate) fn sort(rules: &mut Hosts<Vec<Rule>>) {
 pub(crate) struct Ingresses {
     pub(crate) rules: Hosts<Vec<Rule>>,
     pub(crate) default_backends: Hosts<Vec<Rule>>,
-    pub(crate) certificates: Hosts<Vec<Arc<CertifiedKey>>>,
+    pub(crate) certificates: Hosts<Vec<Arc<Identity>>>,
 }
 
-/// The Gateway listeners that have one port and hostname.
+/// A listener of a Gateway.
 #[derive(Debug, Default)]
 pub(crate) struct Listener {
     pub(crate) rules: Hosts<Vec<Rule>>,
-    pub(crate) certificates: Vec<Arc<CertifiedKey>>,
+    pub(crate) certificates: Vec<Arc<Identity>>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Table {
     pub(crate) is_tls: bool,
+    /// The port that clients connect to, if a Service translates it.
+    pub(crate) public_port: Option<u16>,
     pub(crate) ingresses: Arc<Ingresses>,
     pub(crate) listeners: Hosts<Listener>,
 }
 
-fn first_match<'t>(rules: impl IntoIterator<Item = &'t Vec<Rule>>, request: &Parts) -> Option<&'t Rule> {
-    rules.into_iter().flatten().find(|rule| rule.matcher.matches(request))
+fn first_match<'t>(rules: impl IntoIterator<Item = &'t Vec<Rule>>, path: &str, request: &Parts) -> Option<&'t Rule> {
+    rules.into_iter().flatten().find(|rule| rule.matcher.matches(path, request))
 }
 
 impl Table {
@@ -166,8 +171,31 @@ impl Table {
     }
 
     /// The rule for a request. `host` and `server_name`, which is from the TLS handshake, are lowercase and have no port.
-    pub(crate) fn route(&self, host: &str, server_name: Option<&str>, request: &Parts) -> Result<&Rule, StatusCode> {
-        if let Some(rule) = first_match(self.ingresses.rules.named(host, Wildcard::OneLabel), request) {
+    ///
+    /// The part of the path that has matched is put in normal form. A path that a backend may read as another rule's is rejected.
+    pub(crate) fn route(
+        &self,
+        host: &str,
+        server_name: Option<&str>,
+        request: &mut Parts,
+    ) -> Result<&Rule, StatusCode> {
+        let normal = path::normalize(request.uri.path());
+        let rule = self.find(host, server_name, &normal, request)?;
+        for reading in path::other_readings(&normal, &rule.matcher.path) {
+            if !Arc::ptr_eq(&self.find(host, server_name, &reading, request)?.action, &rule.action) {
+                return Err(StatusCode::BAD_REQUEST);
+            }
+        }
+        if normal != request.uri.path() {
+            let mut target = path::with_prefix(request.uri.path(), &rule.matcher.path);
+            target.extend(request.uri.query().into_iter().flat_map(|query| ["?", query]));
+            request.uri = target.parse().map_err(|_| StatusCode::URI_TOO_LONG)?;
+        }
+        Ok(rule)
+    }
+
+    fn find(&self, host: &str, server_name: Option<&str>, path: &str, request: &Parts) -> Result<&Rule, StatusCode> {
+        if let Some(rule) = first_match(self.ingresses.rules.named(host, Wildcard::OneLabel), path, request) {
             return Ok(rule);
         }
         if let Some(listener) = self.listener(host) {
@@ -175,16 +203,16 @@ impl Table {
             if !server_name.is_none_or(is_same) {
                 return Err(StatusCode::MISDIRECTED_REQUEST);
             }
-            if let Some(rule) = first_match(listener.rules.all(host, Wildcard::AnyLabels), request) {
+            if let Some(rule) = first_match(listener.rules.all(host, Wildcard::AnyLabels), path, request) {
                 return Ok(rule);
             }
         }
         let defaults = self.ingresses.default_backends.all(host, Wildcard::OneLabel);
-        first_match(self.ingresses.rules.any.iter().chain(defaults), request).ok_or(StatusCode::NOT_FOUND)
+        first_match(self.ingresses.rules.any.iter().chain(defaults), path, request).ok_or(StatusCode::NOT_FOUND)
     }
 
-    /// The certificates for a server name, best first.
-    pub(crate) fn certificates(&self, name: &str) -> impl Iterator<Item = &Arc<CertifiedKey>> {
+    /// The certificates that are configured for a server name, by precedence.
+    pub(crate) fn certificates(&self, name: &str) -> impl Iterator<Item = &Arc<Identity>> {
         let of_ingresses = &self.ingresses.certificates;
         let of_listener = self.listener(name).map(|listener| &listener.certificates);
         of_ingresses.named(name, Wildcard::OneLabel).chain(of_listener).chain(&of_ingresses.any).flatten()

@@ -18,6 +18,8 @@ use crate::config::{Config, NodePortAddresses};
 
 /// A Service with this label belongs to another proxy.
 const PROXY_NAME_LABEL: &str = "service.kubernetes.io/service-proxy-name";
+/// The earlier form of `spec.loadBalancerSourceRanges`.
+const SOURCE_RANGES_ANNOTATION: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
 const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 const AFFINITY_SECONDS_DEFAULT: i64 = 10_800;
 const AFFINITY_SECONDS_MAX: i64 = 86_400;
@@ -215,9 +217,12 @@ impl Plan {
 
     /// A range that cannot be parsed allows nothing, and the Service stays restricted.
     fn source_ranges(&mut self, service: &Service) -> Option<Vec<IpNet>> {
-        let texts = service.spec().load_balancer_source_ranges();
+        let mut texts: Vec<_> = service.spec().load_balancer_source_ranges().iter().collect();
+        if texts.is_empty() {
+            texts.extend(service.annotation(SOURCE_RANGES_ANNOTATION).unwrap_or_default().trim().split_terminator(','));
+        }
         let mut ranges = Vec::new();
-        for text in texts {
+        for text in &texts {
             match text.trim().parse() {
                 Ok(range) => ranges.push(range),
                 Err(_) => drop(self.problems.insert(format!("source range {text:?} is not a CIDR"))),

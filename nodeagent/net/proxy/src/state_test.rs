@@ -149,6 +149,13 @@ fn bad_fields_are_reported_and_open_nothing() {
 }
 
 #[test]
+fn the_annotation_for_source_ranges_restricts_the_load_balancer() {
+    let service = "metadata: {annotations: {service.beta.kubernetes.io/load-balancer-source-ranges: 203.0.113.0/24}}\n\
+                   spec: {clusterIP: 10.0.0.1, ports: [{port: 80}]}\nstatus: {loadBalancer: {ingress: [{ip: 192.0.2.1}]}}";
+    assert_eq!(plan_of(service, "").unwrap().frontends[1].sources, Some(vec!["203.0.113.0/24".parse().unwrap()]));
+}
+
+#[test]
 fn hints_count_only_when_all_ready_endpoints_have_them() {
     let chosen = |hints: [&str; 2]| {
         let endpoints = format!(

@@ -1,19 +1,23 @@
 //! Validates a Gateway's listeners, and adds the valid ones to the plan.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use fairlead_api::object::Object;
-use rustls::sign::CertifiedKey;
 
-use super::objects::{GatewaySpec, ListenerSpec, Parsed};
+use super::address::Placement;
+use super::objects::{Address, GatewaySpec, ListenerSpec, Parsed};
 use super::status::Condition;
 use super::{GROUP, Grants};
+use crate::certificate::Identity;
 use crate::plan::Compiler;
 use crate::table::Table;
 
 pub(super) struct Gateway {
     pub(super) object: Arc<Object>,
     pub(super) accepted: Condition,
+    pub(super) placement: Placement,
+    pub(super) static_address: Option<String>,
     pub(super) listeners: Vec<Listener>,
     /// Whether a Secret is still being read, so that the conditions are not known yet.
     pub(super) is_pending: bool,
@@ -25,19 +29,21 @@ pub(super) struct Listener {
     pub(super) conflicted: Condition,
     pub(super) resolved: Condition,
     pub(super) takes_http_routes: bool,
-    /// Whether it is in the plan.
-    pub(super) is_served: bool,
+    /// The port of its table, if it is in the plan.
+    pub(super) local_port: Option<u16>,
     /// Whether it is served on every node. A node may still have the last good certificate of a broken Secret.
     pub(super) is_valid: bool,
     pub(super) attached_routes: usize,
 }
 
-fn unsupported(spec: &GatewaySpec) -> Option<Condition> {
-    let (reason, message) = if spec.addresses.iter().any(|address| !address.value.is_empty()) {
-        ("UnsupportedAddress", "spec.addresses is not supported: a Gateway has the addresses of the nodes")
+pub(super) fn unsupported(spec: &GatewaySpec) -> Option<Condition> {
+    let is_ipv4 =
+        |it: &Address| it.kind.as_ref().is_none_or(|kind| kind == "IPAddress") && it.value.parse::<Ipv4Addr>().is_ok();
+    let (reason, message) = if spec.static_addresses().count() > 1 || !spec.static_addresses().all(is_ipv4) {
+        ("UnsupportedAddress", "spec.addresses can have only one IPv4 address")
     } else if spec.infrastructure.parameters_ref.is_some() {
         ("InvalidParameters", "spec.infrastructure.parametersRef is not supported")
-    } else if spec.tls.is_some() {
+    } else if spec.tls.is_some() || spec.backend_tls.is_some() {
         ("Invalid", "spec.tls is not supported: client certificates are neither verified nor presented")
     } else {
         return None;
@@ -45,9 +51,15 @@ fn unsupported(spec: &GatewaySpec) -> Option<Condition> {
     Some(Condition::no("Accepted", reason, message))
 }
 
-pub(super) fn compile(compiler: &mut Compiler<'_>, grants: &Grants, parsed: Parsed<GatewaySpec>) -> Gateway {
+pub(super) fn compile(
+    compiler: &mut Compiler<'_>,
+    grants: &Grants,
+    parsed: Parsed<GatewaySpec>,
+    placement: Placement,
+) -> Gateway {
     let (Parsed { object, spec }, accepted) = (parsed, Condition::yes("Accepted"));
-    let mut gateway = Gateway { object, accepted, listeners: Vec::new(), is_pending: false };
+    let static_address = spec.static_addresses().next().map(|address| address.value.clone());
+    let mut gateway = Gateway { object, accepted, placement, static_address, listeners: Vec::new(), is_pending: false };
     if let Some(rejection) = unsupported(&spec) {
         return Gateway { accepted: rejection, ..gateway };
     }
@@ -77,7 +89,7 @@ fn compile_listener(
         conflicted: Condition::no("Conflicted", "NoConflicts", ""),
         resolved: Condition::yes("ResolvedRefs"),
         takes_http_routes: false,
-        is_served: false,
+        local_port: None,
         is_valid: false,
         attached_routes: 0,
     };
@@ -95,13 +107,22 @@ fn compile_listener(
     if !kinds.iter().all(|kind| kind.is(GROUP, "HTTPRoute")) {
         listener.resolved = Condition::no("ResolvedRefs", "InvalidRouteKinds", "only HTTPRoute is supported");
     }
-    if matches!(spec.port, 0 | 22 | 53 | 179 | 2379..=2381 | 6443 | 10248..=10259) {
-        // The proxy would take the port as soon as its owner restarts.
-        let message = format!("port {} is reserved for the node and the control plane", spec.port);
+    if spec.tls.frontend_validation.is_some() || !spec.tls.options.is_empty() {
+        let message = "tls.frontendValidation and tls.options are not supported";
+        return Listener { accepted: Condition::no("Accepted", "UnsupportedValue", message), ..listener };
+    }
+    let local_port = gateway.placement.local_port(spec.port);
+    let public_port = matches!(gateway.placement, Placement::Service(_)).then_some(spec.port);
+    let table = local_port.and_then(|port| compiler.plan.tables.get(&port));
+    // The proxy would take the port as soon as its owner restarts.
+    let is_reserved = matches!(local_port, Some(0 | 22 | 53 | 179 | 2379..=2381 | 6443 | 10248..=10259));
+    if is_reserved || table.is_some_and(|table| table.public_port != public_port) {
+        let message = format!("port {} is reserved for the node, the control plane or another Gateway", spec.port);
         return Listener { accepted: Condition::no("Accepted", "PortUnavailable", message), ..listener };
     }
-    let reserved = [(config.http_port, false), (config.https_port, true)].into_iter().find(|it| it.0 == spec.port);
-    let existing = reserved.map(|it| it.1).or(compiler.plan.tables.get(&spec.port).map(|table| table.is_tls));
+    let reserved =
+        [(config.http_port, false), (config.https_port, true)].into_iter().find(|it| Some(it.0) == local_port);
+    let existing = reserved.map(|it| it.1).or(table.map(|table| table.is_tls));
     if existing == Some(!is_tls) {
         let message = format!("port {} serves {}", spec.port, if is_tls { "HTTP" } else { "HTTPS" });
         listener.accepted = Condition::no("Accepted", "PortUnavailable", &message);
@@ -118,10 +139,11 @@ fn compile_listener(
     if is_tls && keys.is_empty() {
         return listener;
     }
-    let table = compiler.plan.tables.entry(spec.port).or_insert_with(|| Table { is_tls, ..Table::default() });
+    let Some(port) = local_port else { return Listener { is_valid, ..listener } };
+    let table = compiler.plan.tables.entry(port).or_insert_with(|| Table { is_tls, public_port, ..Table::default() });
     table.listeners.entry(&spec.hostname).certificates.extend(keys);
-    compiler.plan.users.push((spec.port, (&*gateway.object).into()));
-    Listener { is_served: true, is_valid, ..listener }
+    compiler.plan.users.push((port, (&*gateway.object).into()));
+    Listener { local_port, is_valid, ..listener }
 }
 
 /// Collects a listener's usable certificates in `keys`, and returns the first problem.
@@ -130,7 +152,7 @@ fn certificates(
     grants: &Grants,
     gateway: &mut Gateway,
     spec: &ListenerSpec,
-    keys: &mut Vec<Arc<CertifiedKey>>,
+    keys: &mut Vec<Arc<Identity>>,
 ) -> Option<Condition> {
     let invalid = |message: String| Condition::no("ResolvedRefs", "InvalidCertificateRef", message);
     let mut first = spec.tls.certificate_refs.is_empty().then(|| invalid("tls.certificateRefs is empty".into()));

@@ -1,11 +1,12 @@
 //! The Gateway API: GatewayClasses, Gateways, HTTPRoutes and ReferenceGrants, once their CRDs are installed.
-//!
-//! All Gateways share the nodes' addresses, so listeners with the same port and hostname are merged.
 
+mod address;
 mod listener;
 mod objects;
+mod policy;
 mod route;
 mod rule;
+mod service;
 mod status;
 
 use std::collections::HashSet;
@@ -13,15 +14,20 @@ use std::time::Duration;
 
 use fairlead_client::cache::{Informer, InformerOptions, Key};
 use fairlead_client::controller::Context;
-use fairlead_client::rest::{ListOptions, Resource, Selection};
+use fairlead_client::rest::{Client, ListOptions, Resource, Selection};
 use fairlead_client::typed;
 use fairlead_typed::core_v1::Namespace;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use self::address::Placement;
+pub(crate) use self::address::is_managed;
 use self::objects::{ClassSpec, GrantSpec, Parsed};
+pub use self::service::keep_gateway_services;
 use self::status::Condition;
 pub(crate) use self::status::Outcome;
+#[cfg(test)]
+pub(crate) use self::{policy::TLS_POLICIES, service::keep_services};
 use crate::config::CONTROLLER;
 use crate::plan::{Compiler, oldest_first};
 use crate::table;
@@ -43,15 +49,20 @@ pub(crate) struct Informers {
     routes: Informer,
     grants: Informer,
     namespaces: typed::Informer<Namespace>,
+    pub(crate) policies: policy::Source,
+}
+
+/// An informer, not yet running, of one CRD of the Gateway API.
+fn crd_informer(client: &Client, plural: &str) -> Informer {
+    let selection = Selection { fields: format!("metadata.name={plural}.{GROUP}"), ..Selection::default() };
+    Informer::new(client.api(&CRDS).metadata(), InformerOptions { selection, ..InformerOptions::default() })
 }
 
 impl Informers {
     /// Waits until the Gateway API is installed, and returns synced informers. `settled` is notified as soon as it is known
     /// that there are no Gateways to wait for.
     pub(crate) async fn start(context: &Context, settled: &Notify) -> Informers {
-        let selection = Selection { fields: format!("metadata.name=httproutes.{GROUP}"), ..Selection::default() };
-        let options = InformerOptions { selection, ..InformerOptions::default() };
-        let crd = Informer::new(context.client().api(&CRDS).metadata(), options);
+        let crd = crd_informer(context.client(), "httproutes");
         let mut changes = crd.changes(None);
         let installed = async {
             crd.synced().await;
@@ -78,7 +89,14 @@ impl Informers {
             }
         }
         let [classes, gateways, routes, grants] = resources.map(|resource| context.untyped_informer(&resource));
-        let informers = Informers { classes, gateways, routes, grants, namespaces: context.informer() };
+        let informers = Informers {
+            classes,
+            gateways,
+            routes,
+            grants,
+            namespaces: context.informer(),
+            policies: policy::Source::default(),
+        };
         for informer in informers.all() {
             informer.synced().await;
         }
@@ -139,13 +157,17 @@ pub(crate) fn compile(compiler: &mut Compiler<'_>, informers: &Informers) -> Out
         }
     }
     let grants = Grants(parse_all(compiler, &informers.grants));
-    for gateway in parse_all::<objects::GatewaySpec>(compiler, &informers.gateways) {
-        if classes.contains(&gateway.spec.gateway_class_name) {
-            outcome.gateways.push(listener::compile(compiler, &grants, gateway));
-        }
+    let mut gateways = parse_all::<objects::GatewaySpec>(compiler, &informers.gateways);
+    gateways.retain(|gateway| classes.contains(&gateway.spec.gateway_class_name));
+    let mut placed: Vec<_> = address::place(&gateways, &compiler.backends.services).into_iter().zip(gateways).collect();
+    // Node ports come first, so that no listener on the nodes' addresses can take one.
+    placed.sort_by_key(|(placement, _)| matches!(placement, Placement::Nodes));
+    for (placement, gateway) in placed {
+        outcome.gateways.push(listener::compile(compiler, &grants, gateway, placement));
     }
+    outcome.policies = informers.policies.current(compiler);
     for route in parse_all(compiler, &informers.routes) {
-        let parents = route::attach(compiler, &grants, &informers.namespaces.lister(), &mut outcome.gateways, &route);
+        let parents = route::attach(compiler, &grants, &informers.namespaces.lister(), &mut outcome, &route);
         outcome.routes.push((route.object, parents));
     }
     for listener in compiler.plan.tables.values_mut().flat_map(|table| table.listeners.values_mut()) {

@@ -1,5 +1,6 @@
 //! The fields of the Gateway API's kinds that we read, with the CRDs' defaults.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fairlead_api::json;
@@ -63,8 +64,16 @@ specs! {
         addresses: Vec<Address>,
         infrastructure: Infrastructure,
         tls: Option<IgnoredAny>,
+        #[serde(rename = "backendTLS")]
+        backend_tls: Option<IgnoredAny>,
+    }
+    PolicySpec {
+        target_refs: Vec<Reference>,
+        target_ref: Option<Reference>,
     }
     Address {
+        #[serde(rename = "type")]
+        kind: Option<String>,
         value: String,
     }
     Infrastructure {
@@ -81,6 +90,8 @@ specs! {
     ListenerTls {
         mode: Option<String>,
         certificate_refs: Vec<Reference>,
+        frontend_validation: Option<IgnoredAny>,
+        options: BTreeMap<String, IgnoredAny>,
     }
     AllowedRoutes {
         namespaces: AllowedNamespaces,

@@ -11,7 +11,7 @@ use fairlead_typed::core_v1::Namespace;
 
 use super::listener::{Gateway, Listener};
 use super::objects::{Parsed, Reference, RouteSpec};
-use super::status::Condition;
+use super::status::{Condition, Outcome};
 use super::{GROUP, Grants, rule};
 use crate::plan::Compiler;
 
@@ -70,7 +70,7 @@ pub(super) fn attach(
     compiler: &mut Compiler<'_>,
     grants: &Grants,
     namespaces: &Lister<Namespace>,
-    gateways: &mut [Gateway],
+    Outcome { gateways, policies, .. }: &mut Outcome,
     route: &Parsed<RouteSpec>,
 ) -> Vec<Parent> {
     let position = |reference: &Reference| {
@@ -81,7 +81,9 @@ pub(super) fn attach(
     if ours.is_empty() {
         return Vec::new();
     }
-    let compiled = rule::compile(compiler.backends, grants, route);
+    let keys: Vec<_> = ours.iter().map(|(reference, _)| reference.key(&route.object)).collect();
+    let compiled =
+        rule::compile(compiler.backends, grants, route, &mut |service, port| policies.check(service, port, &keys));
     let hostnames = if route.spec.hostnames.is_empty() { &[String::new()][..] } else { &route.spec.hostnames };
     let (mut parents, mut attached) = (Vec::new(), BTreeSet::new());
     for (reference, index) in ours {
@@ -108,7 +110,7 @@ pub(super) fn attach(
     for (gateway, listener) in attached {
         let listener = &mut gateways[gateway].listeners[listener];
         listener.attached_routes += usize::from(compiled.has_valid_rule);
-        if let Some(table) = compiler.plan.tables.get_mut(&listener.spec.port).filter(|_| listener.is_served) {
+        if let Some(table) = listener.local_port.and_then(|port| compiler.plan.tables.get_mut(&port)) {
             let rules = &mut table.listeners.entry(&listener.spec.hostname).rules;
             for hostname in hostnames.iter().filter(|name| overlap(name, &listener.spec.hostname)) {
                 rules.entry(hostname).extend(compiled.rules.iter().cloned());

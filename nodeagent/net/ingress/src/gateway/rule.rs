@@ -1,10 +1,12 @@
 //! Compiles the rules of an HTTPRoute.
 //!
 //! A filter that is not supported is never skipped, since it might be what protects the backend: its rule responds with 500.
+//! If that rule's matches are not supported either, the whole route does.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_client::cache::Key;
 use http::uri::PathAndQuery;
 use http::{HeaderName, HeaderValue, StatusCode, header};
 
@@ -20,6 +22,9 @@ use crate::table::{Action, Matcher, Rule, Target};
 
 const NO_BACKEND: StatusCode = StatusCode::INTERNAL_SERVER_ERROR;
 
+/// Fails if the policies forbid plain HTTP to a Service's port of this name.
+type CheckPolicies<'a> = &'a mut dyn FnMut(&Key, &str) -> Result<(), String>;
+
 pub(super) struct Compiled {
     pub(super) rules: Vec<Rule>,
     pub(super) resolved: Condition,
@@ -28,10 +33,16 @@ pub(super) struct Compiled {
     pub(super) has_valid_rule: bool,
 }
 
-pub(super) fn compile(backends: &Backends, grants: &Grants, route: &Parsed<RouteSpec>) -> Compiled {
+pub(super) fn compile(
+    backends: &Backends,
+    grants: &Grants,
+    route: &Parsed<RouteSpec>,
+    check: CheckPolicies<'_>,
+) -> Compiled {
     let (mut rules, mut unresolved, mut unsupported, mut has_valid_rule) = (Vec::new(), None, None, false);
+    let mut is_closed = false;
     let mut backend = |reference: &BackendRef| {
-        resolve(backends, grants, route, reference).map_err(|condition| {
+        resolve(backends, grants, route, reference, check).map_err(|condition| {
             unresolved.get_or_insert(condition);
             NO_BACKEND
         })
@@ -43,11 +54,18 @@ pub(super) fn compile(backends: &Backends, grants: &Grants, route: &Parsed<Route
         for each in if spec.matches.is_empty() { &everything[..] } else { &spec.matches } {
             match matcher(each) {
                 Ok(matcher) => rules.push(Rule { matcher, action: action.clone() }),
-                Err(message) => problem = Some(message),
+                Err(message) => {
+                    is_closed |= action.targets.is_empty();
+                    problem = Some(message);
+                }
             }
         }
         has_valid_rule |= problem.is_none();
         unsupported = unsupported.or(problem.map(|problem| format!("{index}: {problem}")));
+    }
+    if is_closed {
+        rules.iter_mut().for_each(|rule| rule.action = Arc::default());
+        has_valid_rule = false;
     }
     let resolved = unresolved.unwrap_or(Condition::yes("ResolvedRefs"));
     Compiled { rules, resolved, has_valid_rule: has_valid_rule || unsupported.is_none(), unsupported }
@@ -58,6 +76,7 @@ fn resolve(
     grants: &Grants,
     route: &Parsed<RouteSpec>,
     BackendRef { to, .. }: &BackendRef,
+    check: CheckPolicies<'_>,
 ) -> Result<Arc<Backend>, Condition> {
     let (key, unresolved) = (to.key(&route.object), |reason, message| Condition::no("ResolvedRefs", reason, message));
     if !to.is("", "Service") {
@@ -66,7 +85,12 @@ fn resolve(
     if !grants.allow("HTTPRoute", route.object.namespace(), "Service", &key) {
         return Err(unresolved("RefNotPermitted", format!("no ReferenceGrant allows Service {key}")));
     }
-    backends.get(&key, PortName::Number(to.port.unwrap_or(0).into())).map_err(|it| unresolved("BackendNotFound", it))
+    let port = PortName::Number(to.port.unwrap_or(0).into());
+    // This comes first, because it also subscribes to the Service's changes.
+    let backend = backends.get(&key, port.clone());
+    check(&key, &backends.port_name(&key, &port).unwrap_or_default())
+        .map_err(|it| unresolved("UnsupportedProtocol", it))?;
+    backend.map_err(|it| unresolved("BackendNotFound", it))
 }
 
 fn action(
@@ -84,7 +108,7 @@ fn action(
     if targets.is_empty() {
         targets.push(Target { weight: 1, backend: Err(NO_BACKEND), filters: common });
     }
-    Ok(Action { targets, timeout: timeout(&spec.timeouts)? })
+    Ok(Action { targets, timeout: timeout(&spec.timeouts)?, needs_tls: false })
 }
 
 /// The shorter of the two timeouts. Zero means none.

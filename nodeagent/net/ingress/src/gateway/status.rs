@@ -1,4 +1,4 @@
-//! The status of GatewayClasses, Gateways and HTTPRoutes. Entries and conditions of other controllers are kept.
+//! The status of GatewayClasses, Gateways, HTTPRoutes and BackendTLSPolicies. Entries and conditions of other controllers are kept.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,13 +8,17 @@ use fairlead_api::object::Object;
 use fairlead_client::rest::{self, Client, ListOptions, Resource};
 use serde_json::{Value, json};
 
+use super::address::{self, Placement};
 use super::listener::Gateway;
-use super::objects::field;
+use super::objects::{Reference, field};
+use super::policy::{Policies, Policy};
 use super::route::Parent;
 use super::{CLASSES, GATEWAYS, GROUP, ROUTES};
 use crate::config::CONTROLLER;
 use crate::status::{Situation, Update};
 
+/// The most that a policy's status can hold.
+const ANCESTORS_MAX: usize = 16;
 /// The condition types that we set and remove.
 const TYPES: [&str; 5] = ["Accepted", "Conflicted", "PartiallyInvalid", "Programmed", "ResolvedRefs"];
 
@@ -42,6 +46,7 @@ pub(crate) struct Outcome {
     pub(super) classes: Vec<(Arc<Object>, Condition)>,
     pub(super) gateways: Vec<Gateway>,
     pub(super) routes: Vec<(Arc<Object>, Vec<Parent>)>,
+    pub(super) policies: Policies,
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
@@ -109,14 +114,26 @@ fn of_gateway(gateway: &Gateway, situation: &Situation) -> Option<Update> {
     let ports: Vec<_> = gateway.listeners.iter().filter(|it| it.is_valid).map(|it| it.spec.port).collect();
     let listed: Vec<_> =
         items(&editor.old["addresses"]).filter_map(|it| it["value"].as_str().map(Into::into)).collect();
-    let addresses = match ports.is_empty() {
-        true => Vec::new(),
-        false => situation.addresses(&listed, situation.serves(ports.iter().copied())),
+    let has_ports = !ports.is_empty() && ports.iter().all(|port| gateway.placement.local_port(*port).is_some());
+    let addresses = match &gateway.placement {
+        Placement::Nodes if has_ports => situation.addresses(&listed, situation.serves(ports.iter().copied())),
+        Placement::Service(Some(service)) if has_ports => {
+            address::addresses(service, gateway.static_address.as_deref())
+        }
+        _ => Vec::new(),
+    };
+    let service = address::service_name(&gateway.object);
+    let (obstacle, note) = match gateway.placement {
+        Placement::Nodes => ("no ready node listens on all ports; see the events".to_owned(), String::new()),
+        Placement::Service(_) => (
+            format!("waiting for the address and node ports of Service {service}; see the events of both"),
+            format!("served through Service {service}, and not on the nodes' own ports"),
+        ),
     };
     let programmed = |is_valid: bool, waiting| match (is_valid, addresses.is_empty()) {
         (false, _) => Condition::no("Programmed", "Invalid", "see the other conditions"),
-        (true, true) => Condition::no("Programmed", waiting, "no ready node listens on all ports; see the events"),
-        (true, false) => Condition::yes("Programmed"),
+        (true, true) => Condition::no("Programmed", waiting, &obstacle),
+        (true, false) => Condition { message: note.clone(), ..Condition::yes("Programmed") },
     };
     let listeners = gateway.listeners.iter().map(|it| {
         let old = items(&editor.old["listeners"]).find(|old| old["name"] == it.spec.name);
@@ -137,23 +154,38 @@ fn of_gateway(gateway: &Gateway, situation: &Situation) -> Option<Update> {
     editor.update(GATEWAYS, fields)
 }
 
-fn of_route(route: &Object, parents: &[Parent], situation: &Situation) -> Option<Update> {
-    let editor = Editor::new(route, situation);
-    let (old, is_ours) = (&editor.old["parents"], |entry: &&Value| entry["controllerName"] == CONTROLLER);
+fn of_policy(policy: &Policy, situation: &Situation) -> Option<Update> {
+    let message = "TLS to backends is not supported, so requests for the targets get 500";
+    let ancestors = policy.gateways.iter().take(ANCESTORS_MAX).map(|key| {
+        let [group, kind, namespace] = [GROUP, "Gateway", key.namespace()].map(|text| Some(text.to_owned()));
+        let reference = Reference { group, kind, namespace, name: key.name().into(), ..Reference::default() };
+        (reference, vec![Condition::no("Accepted", "Invalid", message)])
+    });
+    let editor = Editor::new(&policy.parsed.object, situation);
+    by_parent(&editor, policy.resource.clone(), ["ancestors", "ancestorRef"], &ancestors.collect::<Vec<_>>())
+}
+
+/// Replaces our entries in the `list` of a status, each of which names a Gateway in its field `key`.
+fn by_parent(
+    editor: &Editor<'_>,
+    resource: Resource,
+    [list, key]: [&'static str; 2],
+    parents: &[Parent],
+) -> Option<Update> {
+    let (old, is_ours) = (&editor.old[list], |entry: &&Value| entry["controllerName"] == CONTROLLER);
     if parents.is_empty() && !items(old).any(|entry| is_ours(&entry)) {
         return None;
     }
     let mut ours = parents.iter().map(|(reference, conditions)| {
         let reference = json!(reference);
-        let conditions =
-            editor.conditions(items(old).filter(is_ours).find(|it| it["parentRef"] == reference), conditions);
-        json!({"parentRef": reference, "controllerName": CONTROLLER, "conditions": conditions})
+        let conditions = editor.conditions(items(old).filter(is_ours).find(|it| it[key] == reference), conditions);
+        json!({key: reference, "controllerName": CONTROLLER, "conditions": conditions})
     });
     // Each entry keeps its place, or two controllers would reorder them for ever.
     let mut entries: Vec<_> =
         items(old).filter_map(|it| if is_ours(&it) { ours.next() } else { Some(it.clone()) }).collect();
     entries.extend(ours);
-    editor.update(ROUTES, [("parents", entries.into())])
+    editor.update(resource, [(list, entries.into())])
 }
 
 impl Outcome {
@@ -161,6 +193,7 @@ impl Outcome {
     pub(crate) async fn reload(&mut self, client: &Client) -> Result<(), rest::Error> {
         self.classes.clear();
         self.routes.clear();
+        self.policies.all.clear();
         if self.gateways.is_empty() {
             return Ok(());
         }
@@ -180,7 +213,10 @@ impl Outcome {
                 .update(CLASSES, [("conditions", editor.conditions(Some(&editor.old), std::slice::from_ref(accepted)))])
         });
         let gateways = self.gateways.iter().filter(|it| !it.is_pending).map(|it| of_gateway(it, situation));
-        let routes = self.routes.iter().map(|(route, parents)| of_route(route, parents, situation));
-        classes.chain(gateways).chain(routes).flatten().collect()
+        let routes = self.routes.iter().map(|(route, parents)| {
+            by_parent(&Editor::new(route, situation), ROUTES, ["parents", "parentRef"], parents)
+        });
+        let policies = self.policies.all.iter().map(|policy| of_policy(policy, situation));
+        classes.chain(gateways).chain(routes).chain(policies).flatten().collect()
     }
 }

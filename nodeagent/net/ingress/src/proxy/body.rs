@@ -1,8 +1,8 @@
 //! Streamed bodies, and the record of progress that tells a slow connection from a stalled one.
 
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -66,16 +66,27 @@ impl Activity {
 
 /// The body of a request to a backend, or of a response to a client.
 enum Relayed {
-    Upload(Incoming, Arc<Activity>),
+    Upload {
+        body: Incoming,
+        activity: Arc<Activity>,
+        _alive: Arc<()>,
+    },
     /// Returns the backend connection to its pool at the end. If it is dropped earlier, that connection is closed.
     Download(Incoming, Arc<Activity>, Option<Lease>),
 }
 
-pub(super) fn upload(body: Incoming, activity: &Arc<Activity>) -> Body {
-    if body.is_end_stream() { Body::empty() } else { Body::new(Relayed::Upload(body, activity.clone())) }
+/// The second value can be upgraded for as long as the body is being sent.
+pub(super) fn upload(body: Incoming, activity: &Arc<Activity>) -> (Body, Weak<()>) {
+    if body.is_end_stream() {
+        return (Body::empty(), Weak::new());
+    }
+    let alive = Arc::new(());
+    let upload = Arc::downgrade(&alive);
+    (Body::new(Relayed::Upload { body, activity: activity.clone(), _alive: alive }), upload)
 }
 
-pub(super) fn download(body: Incoming, activity: &Arc<Activity>, mut lease: Option<Lease>) -> Body {
+pub(super) fn download(body: Incoming, activity: &Arc<Activity>, lease: Lease) -> Body {
+    let mut lease = Some(lease);
     if let Some(lease) = lease.take_if(|_| body.is_end_stream()) {
         lease.release();
     }
@@ -88,7 +99,7 @@ impl hyper::body::Body for Relayed {
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
         Poll::Ready(match self.get_mut() {
-            Relayed::Upload(body, activity) => {
+            Relayed::Upload { body, activity, .. } => {
                 let frame = ready!(Pin::new(body).poll_frame(context));
                 activity.uploads.fetch_add(1, Relaxed);
                 activity.touch();
@@ -108,13 +119,13 @@ impl hyper::body::Body for Relayed {
 
     fn is_end_stream(&self) -> bool {
         match self {
-            Relayed::Upload(body, _) | Relayed::Download(body, ..) => body.is_end_stream(),
+            Relayed::Upload { body, .. } | Relayed::Download(body, ..) => body.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
-            Relayed::Upload(body, _) | Relayed::Download(body, ..) => body.size_hint(),
+            Relayed::Upload { body, .. } | Relayed::Download(body, ..) => body.size_hint(),
         }
     }
 }

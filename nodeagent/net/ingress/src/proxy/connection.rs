@@ -45,7 +45,7 @@ pub(super) async fn serve(
     stream.set_nodelay(true)?;
     let (is_tls, idle) = (port.routing.table().is_tls, port.shared.config.idle_timeout);
     let ip = HeaderValue::try_from(address.ip().to_canonical().to_string()).map_err(io::Error::other)?;
-    let peer = Peer { ip, port: port.number.into(), is_tls };
+    let peer = Peer { ip, port: port.routing.table().public_port.unwrap_or(port.number).into(), is_tls };
     let mut client = Client { port, pool, peer, server_name: None, activity: Arc::default(), _permit: permit };
     let (stream, is_http2) = if is_tls {
         let (stream, session) = timeout(idle, tls::accept(client.port.tls.clone(), Box::new(stream))).await??;

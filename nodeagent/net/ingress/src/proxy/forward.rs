@@ -17,7 +17,7 @@ use super::body::{self, Activity};
 use super::connection::Client;
 use super::headers;
 use super::pool::Lease;
-use crate::filter::edit_headers;
+use crate::filter::{Redirect, edit_headers};
 
 const WEBSOCKET_IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
 
@@ -40,10 +40,13 @@ async fn forward(client: &Arc<Client>, request: Request<Incoming>) -> Result<Res
     if table.is_tls != client.peer.is_tls {
         return Err(StatusCode::NOT_FOUND);
     }
-    let rule = table.route(&host, client.server_name.as_deref(), &head)?;
+    let rule = table.route(&host, client.server_name.as_deref(), &mut head)?;
     let target = rule.action.choose().ok_or(StatusCode::INTERNAL_SERVER_ERROR)?;
-    if let Some(redirect) = &target.filters.redirect {
-        let headers = redirect.headers(client.peer.is_tls, &host, client.port.number, &rule.matcher.path, &head.uri);
+    let to_https =
+        (rule.action.needs_tls && !table.is_tls).then(|| Redirect::to_https(client.port.shared.config.https_port));
+    if let Some(redirect) = to_https.as_ref().or(target.filters.redirect.as_ref()) {
+        let port = table.public_port.unwrap_or(client.port.number);
+        let headers = redirect.headers(client.peer.is_tls, &host, port, &rule.matcher.path, &head.uri);
         let mut response = Response::new(Body::empty());
         *response.status_mut() = redirect.status;
         *response.headers_mut() = headers.ok_or(StatusCode::BAD_REQUEST)?;
@@ -56,7 +59,7 @@ async fn forward(client: &Arc<Client>, request: Request<Incoming>) -> Result<Res
 
     headers::rewrite(&mut head, &authority, &client.peer);
     target.filters.edit_request(&rule.matcher.path, &mut head)?;
-    let body = body::upload(body, &client.activity);
+    let (body, upload) = body::upload(body, &client.activity);
     let has_body = !body.is_end_stream();
     match is_http2 {
         true => headers::to_http2(&mut head)?,
@@ -73,7 +76,7 @@ async fn forward(client: &Arc<Client>, request: Request<Incoming>) -> Result<Res
         }
     };
     // Pinned here, because `select!` would copy this large future.
-    let exchange = pin!(client.pool.send(backend, Request::from_parts(head, body)));
+    let exchange = pin!(client.pool.send(backend, Request::from_parts(head, body), upload));
     let (mut response, lease) = tokio::select! {
         biased;
         result = exchange => result?,
@@ -95,7 +98,7 @@ async fn forward(client: &Arc<Client>, request: Request<Incoming>) -> Result<Res
 }
 
 /// Holds `client` so that the tunnel counts as a connection, and the lease so that the upgrade can complete.
-async fn tunnel(sides: (OnUpgrade, OnUpgrade), client: Arc<Client>, _lease: Option<Lease>) {
+async fn tunnel(sides: (OnUpgrade, OnUpgrade), client: Arc<Client>, _lease: Lease) {
     let copy = async {
         let (front, back) = futures::try_join!(sides.0, sides.1).map_err(io::Error::other)?;
         let (front, back) = (tokio::io::split(TokioIo::new(front)), tokio::io::split(TokioIo::new(back)));

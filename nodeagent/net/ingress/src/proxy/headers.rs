@@ -110,7 +110,9 @@ pub(crate) fn check(request: &Parts) -> Result<HeaderValue, StatusCode> {
         _ => None,
     };
     let path = request.uri.path();
-    authority.filter(|_| path.starts_with('/') && !has_dot_segment(path)).ok_or(StatusCode::BAD_REQUEST)
+    authority
+        .filter(|_| path.starts_with('/') && !has_dot_segment(path) && !path.contains("%00"))
+        .ok_or(StatusCode::BAD_REQUEST)
 }
 
 /// The host of an authority, in lowercase and without port or final dot; `None` if the authority is malformed.

@@ -1,11 +1,14 @@
 //! One worker's connections to endpoints, and the retry rules.
 //!
+//! A connection carries one request at a time, also with HTTP/2. Requests would otherwise share its flow control window and its
+//! limit of streams, which one stalled client can use up.
+//!
 //! A request of which nothing was sent is tried on another connection, whatever its method. One that may have arrived is
 //! repeated only if it is idempotent and has no body.
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use fairlead_http::Body;
@@ -27,6 +30,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const ATTEMPTS_MAX: usize = 8;
 /// How often a request that may have arrived is repeated. It might be what crashes the endpoints.
 const REPEATS_MAX: usize = 2;
+/// The most of a response that is buffered for a slow client of an HTTP/2 backend.
+const WINDOW_BYTES: u32 = 256 << 10;
 /// Idle connections per endpoint.
 const IDLE_MAX: usize = 256;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -43,15 +48,32 @@ struct Http1 {
 
 enum Link {
     Http1(Http1),
-    Http2(Http2Sender),
+    /// With the body of its last request. The connection ends when its sender and its stream are gone.
+    Http2(Http2Sender, Weak<()>),
+}
+
+impl Link {
+    fn is_ready(&self) -> bool {
+        match self {
+            Link::Http1(connection) => connection.sender.is_ready(),
+            Link::Http2(_, upload) => upload.strong_count() == 0,
+        }
+    }
+
+    fn is_closed(&self) -> bool {
+        match self {
+            Link::Http1(connection) => connection.sender.is_closed(),
+            Link::Http2(sender, _) => sender.is_closed(),
+        }
+    }
 }
 
 /// Times are counted in sweeps, which spares each request a reading of the clock.
 #[derive(Default)]
 struct State {
     now: u64,
-    idle: FxHashMap<SocketAddr, Vec<(Http1, u64)>>,
-    multiplexed: FxHashMap<SocketAddr, (Http2Sender, u64)>,
+    /// By endpoint, and whether they use HTTP/2.
+    idle: FxHashMap<(SocketAddr, bool), Vec<(Link, u64)>>,
     unreachable: FxHashMap<SocketAddr, u64>,
 }
 
@@ -61,11 +83,11 @@ pub(super) struct Pool {
     permits: Arc<Semaphore>,
 }
 
-/// An HTTP/1.1 connection that carries a response.
+/// A connection that carries a response.
 pub(super) struct Lease {
     pool: Arc<Pool>,
     address: SocketAddr,
-    connection: Http1,
+    connection: Link,
 }
 
 impl Lease {
@@ -73,7 +95,7 @@ impl Lease {
     pub(super) fn release(self) {
         let mut state = self.pool.state();
         let now = state.now;
-        let idle = state.idle.entry(self.address).or_default();
+        let idle = state.idle.entry((self.address, matches!(self.connection, Link::Http2(..)))).or_default();
         if idle.len() < IDLE_MAX {
             idle.push((self.connection, now));
         }
@@ -82,17 +104,12 @@ impl Lease {
 
 impl State {
     fn take(&mut self, address: SocketAddr, is_http2: bool) -> Option<Link> {
-        if is_http2 {
-            let (sender, used) = self.multiplexed.get_mut(&address).filter(|(sender, _)| !sender.is_closed())?;
-            *used = self.now;
-            return Some(Link::Http2(sender.clone()));
-        }
-        let idle = self.idle.get_mut(&address)?;
+        let idle = self.idle.get_mut(&(address, is_http2))?;
         // One that is neither ready nor closed still sends the body of a request that got an early response.
-        while let Some(at) = idle.iter().rposition(|(it, _)| it.sender.is_ready() || it.sender.is_closed()) {
+        while let Some(at) = idle.iter().rposition(|(it, _)| it.is_ready() || it.is_closed()) {
             let (connection, _) = idle.remove(at);
-            if !connection.sender.is_closed() {
-                return Some(Link::Http1(connection));
+            if !connection.is_closed() {
+                return Some(connection);
             }
         }
         None
@@ -129,10 +146,9 @@ impl Pool {
             state.now += 1;
             let now = state.now;
             state.idle.retain(|_, idle| {
-                idle.retain(|(connection, since)| now - since < IDLE_SWEEPS && !connection.sender.is_closed());
+                idle.retain(|(connection, since)| now - since < IDLE_SWEEPS && !connection.is_closed());
                 !idle.is_empty()
             });
-            state.multiplexed.retain(|_, (_, used)| now - *used < IDLE_SWEEPS);
             state.unreachable.retain(|_, since| now - *since < AVOID_SWEEPS);
         }
     }
@@ -154,14 +170,13 @@ impl Pool {
             let mut builder = http2::Builder::new(TokioExecutor::new());
             // gRPC servers close connections that are pinged more often.
             builder.timer(TokioTimer::new()).keep_alive_interval(Duration::from_secs(300));
-            builder.max_header_list_size(HEAD_MAX as u32).max_send_buf_size(HEAD_MAX);
+            builder
+                .max_header_list_size(HEAD_MAX as u32)
+                .max_send_buf_size(HEAD_MAX)
+                .initial_stream_window_size(WINDOW_BYTES);
             let (sender, connection) = client::http2_with(&builder, io).await.map_err(io::Error::other)?;
-            // It ends when its last sender and stream are gone.
             fairlead_task::spawn(holding(permit, connection));
-            let mut state = self.state();
-            let now = state.now;
-            state.multiplexed.insert(address, (sender.clone(), now));
-            return Ok(Link::Http2(sender));
+            return Ok(Link::Http2(sender, Weak::new()));
         }
         let handshake = client::http1_with(http1::Builder::new().max_buf_size(HEAD_MAX), io);
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
@@ -171,12 +186,13 @@ impl Pool {
         }))
     }
 
-    /// Sends a request, in the HTTP version that it has, to one of the backend's endpoints.
+    /// Sends a request, in the HTTP version that it has, to one of the backend's endpoints. `upload` lasts as long as its body.
     pub(super) async fn send(
         self: &Arc<Pool>,
         backend: &Backend,
         mut request: Request<Body>,
-    ) -> Result<(Response<Incoming>, Option<Lease>), StatusCode> {
+        upload: Weak<()>,
+    ) -> Result<(Response<Incoming>, Lease), StatusCode> {
         let is_http2 = request.version() == Version::HTTP_2;
         let is_repeatable = request.method().is_idempotent() && request.body().is_end_stream();
         let (mut tried, mut repeats) = (Vec::new(), if is_repeatable { REPEATS_MAX } else { 0 });
@@ -211,14 +227,14 @@ impl Pool {
             let copy = (repeats > 0).then(|| copy_without_body(&request));
             let result = match &mut link {
                 Link::Http1(connection) => connection.sender.try_send_request(request).await,
-                Link::Http2(sender) => sender.try_send_request(request).await,
-            };
-            let mut error = match (result, link) {
-                (Ok(response), Link::Http1(connection)) => {
-                    return Ok((response, Some(Lease { pool: self.clone(), address, connection })));
+                Link::Http2(sender, last) => {
+                    last.clone_from(&upload);
+                    sender.try_send_request(request).await
                 }
-                (Ok(response), Link::Http2(_)) => return Ok((response, None)),
-                (Err(error), _) => error,
+            };
+            let mut error = match result {
+                Ok(response) => return Ok((response, Lease { pool: self.clone(), address, connection: link })),
+                Err(error) => error,
             };
             request = match error.take_message() {
                 Some(unsent) => unsent,
@@ -230,9 +246,7 @@ impl Pool {
             };
             if was_pooled {
                 // The endpoint has probably closed its other idle connections too.
-                let mut state = self.state();
-                state.idle.remove(&address);
-                state.multiplexed.remove(&address);
+                self.state().idle.remove(&(address, is_http2));
             } else {
                 tried.push(address);
             }

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use rustls::pki_types::ServerName;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use tokio::net::{TcpListener, TcpSocket};
@@ -46,8 +47,11 @@ impl Routing {
 impl ResolvesServerCert for Routing {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let (table, name) = (self.table(), hello.server_name().unwrap_or("").to_ascii_lowercase());
-        let usable = table.certificates(&name).find(|it| it.key.choose_scheme(hello.signature_schemes()).is_some());
-        Some(usable.unwrap_or(&self.fallback).clone())
+        let schemes = hello.signature_schemes();
+        let usable = || table.certificates(&name).filter(|it| it.certified.key.choose_scheme(schemes).is_some());
+        let named =
+            ServerName::try_from(name.as_str()).ok().and_then(|host| usable().find(|it| it.leaf.is_valid_for(&host)));
+        Some(named.or_else(|| usable().next()).map_or(&self.fallback, |it| &it.certified).clone())
     }
 }
 

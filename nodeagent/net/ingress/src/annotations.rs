@@ -1,0 +1,89 @@
+//! What the annotations of other ingress controllers mean for an Ingress that we serve. No I/O.
+//!
+//! One that protects the backend is enforced, or the Ingress is not served. They are recognized by parts of their names, so that
+//! the variants of each controller count too.
+
+/// Lists, with commas, the annotations that an Ingress can do without.
+pub(crate) const IGNORE: &str = "fairlead.io/ignore-annotations";
+
+/// Parts of the prefixes of other controllers.
+const CONTROLLERS: &str = "ingress. nginx. haproxy traefik konghq.com projectcontour.io apisix zalando.org bunkerweb \
+    higress.io ngrok.com getambassador.io networking.gke.io";
+/// Parts of the names of protections, without their punctuation.
+const PROTECTIONS: &str = "auth jwt oidc apikey whitelist allow deny blacklist block sourcerange cidrs accesscontrol \
+    limit security waf owasp protect snippet middleware plugin polic filter predicate configbackend configfrontend \
+    passthrough proxyssl serverssl serverca sslservices securebackend secureverify clientca ciphers sslprotocols \
+    tlsoptions tlsminimum hideheaders";
+/// The names that ask for HTTPS only, with the value `true`.
+const HTTPS_ONLY: &str = "forcesslredirect redirecttohttps forcehttps httptohttps routertls";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Meaning {
+    Ignored,
+    /// Plain HTTP must not reach the backend.
+    HttpsOnly,
+    /// A protection that we lack.
+    Unenforceable,
+}
+
+/// `None` for an annotation that is not for an ingress controller.
+pub(crate) fn meaning(key: &str, value: &str, has_tls: bool) -> Option<Meaning> {
+    let (prefix, name) = key.split_once('/').unwrap_or((key, key));
+    if !CONTROLLERS.split(' ').any(|part| prefix.contains(part)) && key != "kubernetes.io/ingress.allow-http" {
+        return None;
+    }
+    let (name, value) = (name.replace(['-', '_', '.'], "").to_ascii_lowercase(), value.trim().to_ascii_lowercase());
+    let items = || value.split(',').map(str::trim);
+    let has = |parts: &str| parts.split(' ').any(|part| name.contains(part));
+    let when = |condition, meaning| if condition { meaning } else { Meaning::Ignored };
+    Some(match name.as_str() {
+        "ingressallowhttp" => when(value == "false", Meaning::HttpsOnly),
+        _ if ["", "false", "off"].contains(&value.as_str()) || has("cors") => Meaning::Ignored,
+        "sslredirect" => when(has_tls, Meaning::HttpsOnly),
+        "routerentrypoints" | "protocols" if items().any(|it| ["web", "http", "grpc"].contains(&it)) => {
+            Meaning::Ignored
+        }
+        "routerentrypoints" | "protocols" if items().any(|it| ["websecure", "https", "grpcs"].contains(&it)) => {
+            Meaning::HttpsOnly
+        }
+        "routerentrypoints" => Meaning::Unenforceable,
+        "backendprotocol" | "protocol" | "upstreamscheme" => {
+            when(value.ends_with('s') || value.ends_with("ssl"), Meaning::Unenforceable)
+        }
+        "scheme" => when(value == "internal", Meaning::Unenforceable),
+        _ if HTTPS_ONLY.split(' ').any(|each| each == name) => Meaning::HttpsOnly,
+        // cert-manager's Ingresses for ACME challenges have such a list.
+        _ if has("whitelist allowlist") && items().any(|range| range == "0.0.0.0/0") => Meaning::Ignored,
+        _ => when(has(PROTECTIONS), Meaning::Unenforceable),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn protections_are_told_from_tuning() {
+        let protections = "nginx~/auth-url=x nginx~/auth-tls-secret=x nginx~/whitelist-source-range=10.0.0.0/8 \
+            nginx~/denylist-source-range=0.0.0.0/0 nginx~/server-snippet=x nginx~/enable-modsecurity=true nginx~/limit-rps=1 \
+            nginx~/backend-protocol=HTTPS nginx~/ssl-passthrough=true traefik~/router.middlewares=x alb~/inbound-cidrs=x \
+            traefik~/router.entrypoints=internal ingress.kubernetes.io/auth-type=basic nginx.org/basic-auth-secret=x \
+            haproxy.org/allow-list=x konghq.com/plugins=x ingress.pomerium.io/policy=x zalando.org/skipper-filter=x";
+        let https_only = "nginx~/force-ssl-redirect=true traefik~/router.tls=true traefik~/router.entrypoints=websecure \
+            kubernetes.io/ingress.allow-http=false";
+        let harmless = "nginx~/proxy-body-size=0 nginx~/whitelist-source-range=0.0.0.0/0,::/0 nginx~/cors-allow-origin=x \
+            nginx~/enable-global-auth=false nginx~/backend-protocol=HTTP nginx~/ssl-redirect=true \
+            traefik~/router.entrypoints=web,websecure traefik~/router.tls.certresolver=x";
+        for (annotations, expected) in [
+            (protections, Some(Meaning::Unenforceable)),
+            (https_only, Some(Meaning::HttpsOnly)),
+            (harmless, Some(Meaning::Ignored)),
+            ("helm.sh/resource-policy=keep kubernetes.io/ingress.class=x author=x", None),
+        ] {
+            for annotation in annotations.replace('~', ".ingress.kubernetes.io").split(' ') {
+                let (key, value) = annotation.split_once('=').unwrap();
+                assert_eq!(meaning(key, value, false), expected, "{annotation}");
+            }
+        }
+    }
+}

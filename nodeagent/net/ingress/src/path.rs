@@ -1,0 +1,60 @@
+//! The normal form in which paths are matched, and the other ways in which backends read them. No I/O.
+
+use std::borrow::Cow;
+use std::fmt::Write as _;
+
+/// Whether a byte means the same in a segment with and without percent-encoding.
+fn is_plain(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'&'..=b'.' | b'_' | b'~' | b'!' | b'$' | b'=' | b':' | b'@')
+}
+
+/// Merges slashes, decodes what needs no encoding, and encodes all else in uppercase. `%2F` and `%3B` are not delimiters.
+pub(crate) fn normalize(path: &str) -> Cow<'_, str> {
+    if path.bytes().all(|byte| is_plain(byte) || byte == b'/') && !path.contains("//") {
+        return path.into();
+    }
+    let (mut normal, mut rest) = (String::with_capacity(path.len()), path.as_bytes());
+    while let [first, after @ ..] = rest {
+        let digit = |at: usize| char::from(*after.get(at).filter(|_| *first == b'%')?).to_digit(16);
+        let decoded = digit(0).zip(digit(1)).map(|(high, low)| (high * 16 + low) as u8);
+        rest = if decoded.is_some() { &after[2..] } else { after };
+        match (*first, decoded.unwrap_or(*first)) {
+            (b'/', _) if normal.ends_with('/') => {}
+            (b'/' | b';', byte) => normal.push(byte.into()),
+            (_, byte) if is_plain(byte) => normal.push(byte.into()),
+            (_, byte) => _ = write!(normal, "%{byte:02X}"),
+        }
+    }
+    normal.into()
+}
+
+fn without_parameters(path: &str) -> String {
+    path.split('/').filter_map(|segment| segment.split(';').next()).collect::<Vec<_>>().join("/")
+}
+
+/// What else a backend may take a normal path for, after its `matched` prefix. Some split at an encoded slash or at a backslash,
+/// and some drop what follows a `;` in a segment, before or after decoding. There are fewer than 32 readings.
+pub(crate) fn other_readings(normal: &str, matched: &str) -> Vec<String> {
+    let Some(rest) = normal.strip_prefix(matched).filter(|rest| rest.contains(['%', ';'])) else { return Vec::new() };
+    let steps: [fn(&str) -> String; 5] = [
+        without_parameters,
+        |path| path.replace("%2F", "/"),
+        |path| path.replace("%5C", "/"),
+        |path| path.replace("%3B", ";"),
+        without_parameters,
+    ];
+    let mut readings = vec![rest.to_owned()];
+    for step in steps {
+        let new: Vec<_> = readings.iter().map(|each| step(each)).filter(|each| !readings.contains(each)).collect();
+        readings.extend(new);
+    }
+    readings[1..].iter().map(|rest| normalize(&[matched, rest].concat()).into_owned()).collect()
+}
+
+/// Replaces the segments of `path` that have matched a prefix by that prefix. The rest stays as it was sent, since signatures and
+/// the keys of object stores depend on it.
+pub(crate) fn with_prefix(path: &str, matched: &str) -> String {
+    let rest =
+        matched.matches('/').fold(path, |rest, _| rest.trim_start_matches('/').trim_start_matches(|it| it != '/'));
+    [matched, rest].concat()
+}

@@ -1,0 +1,106 @@
+//! Ingresses fail closed, and keep their clients apart.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use fairlead_client::typed::resource;
+use fairlead_typed::core_v1::Service;
+use fairlead_typed::networking_v1::Ingress;
+use tokio::io::AsyncWriteExt as _;
+
+use crate::fixture_test::{Cluster, HTTP, PATIENCE, STREAMS_MAX, until};
+use crate::ingress_test::rules;
+
+#[tokio::test]
+async fn a_protection_is_enforced_or_its_paths_are_not_served() {
+    let cluster = Cluster::new();
+    let (backend, roots) = (cluster.service("a").await, cluster.certificate("x", "x.test"));
+    let annotate = |annotations: &str| {
+        let metadata = format!("annotations: {{{}}}", annotations.replace('~', "nginx.ingress.kubernetes.io/"));
+        let rules = rules(&["x.test Prefix /admin a", "x.test ImplementationSpecific /ops(/|$)(.*) a"]);
+        cluster.put(
+            &resource::<Ingress>(),
+            "admin",
+            &metadata,
+            &format!("spec: {{tls: [{{secretName: x}}], {rules}}}"),
+        );
+    };
+    annotate("~auth-type: basic");
+    cluster.ingress("open", &rules(&["x.test Prefix / a"]));
+    let proxy = cluster.start("n", |_| ());
+    let mut client = proxy.http().await;
+    assert_eq!([client.source("x.test/admin").await, client.source("x.test/ops/x").await], ["503", "503"]);
+    assert_eq!((backend.requests.load(Relaxed), client.source("x.test/").await.as_str()), (0, "a"));
+    cluster.event("cannot be enforced: nginx.ingress.kubernetes.io/auth-type").await;
+    annotate("~auth-type: basic, fairlead.io/ignore-annotations: ~auth-type");
+    client.until("x.test/admin", "a").await;
+
+    annotate("~ssl-redirect: 'true'");
+    client.until("x.test/admin", "308").await;
+    assert_eq!(client.send("x.test/admin?q", "").await.headers["location"], "https://x.test:18443/admin?q");
+    assert_eq!(proxy.https("x.test", &roots, "h2").await.source("x.test/admin").await, "a");
+    cluster.put(&resource::<Service>(), "a", "", "spec: {ports: [{name: http, port: 80, appProtocol: https}]}");
+    client.until("x.test/", "503").await;
+}
+
+#[tokio::test]
+async fn paths_are_matched_in_normal_form() {
+    let cluster = Cluster::new();
+    let _backends = (cluster.service("open").await, cluster.service("gate").await);
+    let lines = ["x Prefix / open", "x Prefix /admin gate", "x Exact /a/b/ gate", "x Prefix /é:%7e gate"];
+    cluster.ingress("web", &rules(&lines));
+    let mut client = cluster.start("n", |_| ()).http().await;
+    for (path, expected) in [
+        ("//admin", "gate GET /admin "),
+        ("/%61dmin//%61%2f?%61", "gate GET /admin//%61%2f?%61 "),
+        ("/a///%62//", "gate GET /a/b/ "),
+        ("/%c3%A9%3a~/x", "gate GET /%C3%A9:~/x "),
+        ("//bucket//a%2Fb;v=1%", "open GET //bucket//a%2Fb;v=1% "),
+        ("/%2561dmin", "open "),
+        ("/admin%2fx", "400"),
+        ("/%2Fadmin", "400"),
+        ("/admin\\x", "400"),
+        ("/admin;x", "400"),
+        ("/;x/admin", "400"),
+        ("/a;x%2Fy/b/", "400"),
+        ("/admin%00", "400"),
+    ] {
+        let body = client.send(&format!("x{path}"), "").await.body;
+        assert!(body.starts_with(expected), "{path}: {body}");
+        crate::fuzzing::request(format!("{path}\nhost:x").as_bytes());
+    }
+}
+
+#[tokio::test]
+async fn stalled_clients_use_up_neither_the_window_nor_the_streams_of_an_h2c_backend() {
+    for (path, clients) in [("large", 4), ("hang", STREAMS_MAX as usize)] {
+        let cluster = Cluster::new();
+        let backend = cluster.service("a").await;
+        let spec = "spec: {ports: [{name: http, port: 80, appProtocol: kubernetes.io/h2c}]}";
+        cluster.put(&resource::<Service>(), "a", "", spec);
+        cluster.catch_all("a");
+        let hour = Duration::from_secs(3600);
+        let proxy = cluster.start("n", |config| (config.idle_timeout, config.response_timeout) = (hour, hour));
+        let mut stalled = Vec::new();
+        for count in 1..=clients {
+            let mut stream = proxy.tcp(HTTP).await;
+            stream.write_all(format!("GET /{path} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes()).await.unwrap();
+            stalled.push(stream);
+            until(count, async || backend.requests.load(Relaxed)).await;
+        }
+        let reply = tokio::time::timeout(PATIENCE, proxy.http().await.send("POST x/", "data")).await;
+        assert!(reply.expect(path).body.ends_with("data"));
+        assert_eq!(backend.connections.load(Relaxed), clients + 1);
+    }
+}
+
+#[tokio::test]
+async fn of_several_certificates_the_one_with_the_name_is_served() {
+    let cluster = Cluster::new();
+    let (a, b) = (cluster.certificate("a", "a.test"), cluster.certificate("b", "*.b.test"));
+    let rules = rules(&["a.test Prefix / a", "www.b.test Prefix / a"]);
+    cluster.ingress("web", &format!("tls: [{{secretName: a}}, {{secretName: b}}], {rules}"));
+    let proxy = cluster.start("n", |_| ());
+    proxy.https("a.test", &a, "h2").await;
+    proxy.https("www.b.test", &b, "h2").await;
+}
