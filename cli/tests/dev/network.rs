@@ -2,7 +2,7 @@
 //! the control plane, of agents and of data plane processes; and what is left after a kill.
 //!
 //! It runs with VXLAN. `FAIRLEAD_BACKENDS` (`make network`) names others, each optionally with `+bridge` or `+plugins`,
-//! and also enforces the time allowed after a heal.
+//! enforces the time allowed after a heal, and adds the steps that wait for periodic checks.
 
 use std::fs;
 use std::io::Write as _;
@@ -344,6 +344,78 @@ fn replace_data_planes(demo: &Demo, traffic: &Traffic) {
     });
 }
 
+fn separate_gateways(demo: &Demo) {
+    let mut crds = String::new();
+    for (kind, plural, version, scope) in [
+        ("GatewayClass", "gatewayclasses", "v1", "Cluster"),
+        ("Gateway", "gateways", "v1", "Namespaced"),
+        ("ReferenceGrant", "referencegrants", "v1beta1", "Namespaced"),
+        ("BackendTLSPolicy", "backendtlspolicies", "v1", "Namespaced"),
+        ("HTTPRoute", "httproutes", "v1", "Namespaced"),
+    ] {
+        let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+        let version =
+            json!({"name": version, "served": true, "storage": true, "schema": schema, "subresources": {"status": {}}});
+        let (group, annotations) = ("gateway.networking.k8s.io", json!({"api-approved.kubernetes.io": "unapproved"}));
+        let crd = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+            "metadata": {"name": format!("{plural}.{group}"), "annotations": annotations},
+            "spec": {"group": group, "scope": scope, "names": {"kind": kind, "plural": plural}, "versions": [version]}});
+        crds += &crd.to_string();
+    }
+    fs::write(demo.scratch.path().join("crds.json"), crds).unwrap();
+    fs::write(demo.scratch.path().join("gateways.yaml"), include_str!("gateways.yaml")).unwrap();
+    demo.kubectl("create -f crds.json");
+    demo.kubectl("wait crds --all --for=condition=Established");
+    demo.kubectl("create -f gateways.yaml");
+    demo.kubectl("wait gateways --all --for=condition=Programmed --timeout=120s");
+    let address = || demo.kubectl("get gateway second -o jsonpath={.status.addresses[0].value}");
+    let service =
+        |field| demo.kubectl(&format!("get services -l app.kubernetes.io/managed-by -o jsonpath={{..{field}}}"));
+    let page = |address: &str| demo.shell("client", &format!("timeout 5 wget -qO- http://{address}/ 2>&1 || true"));
+    until("the second Gateway has a load balancer's address", || address() == service("ip"));
+    for address in [address(), service("clusterIP"), format!("198.18.0.12:{}", service("nodePort"))] {
+        until(&format!("{address} serves the route"), || page(&address) == "static\n");
+    }
+    assert!(page("198.18.0.12").contains("404"), "the first Gateway has the nodes' addresses");
+}
+
+/// What other programs do to w1 is undone, or reported.
+fn damage_a_node(demo: &Demo, traffic: &Traffic, has_plugins: bool) {
+    let reports = |text: &str| {
+        until(&format!("the status has {text:?}"), || {
+            let output = demo.command(FAIRLEAD, "net status w1").output().unwrap();
+            output.status.code() == Some(1) && String::from_utf8_lossy(&output.stdout).contains(text)
+        });
+    };
+    stdout(demo.on_node("w1", "ip route flush proto 70; ip addr del 169.254.20.10/32 dev lo"));
+    if !has_plugins {
+        stdout(
+            Command::new("nsenter")
+                .args(["-n", "-t", &traffic.0.to_string(), "ip", "link", "del", "eth0"])
+                .output()
+                .unwrap(),
+        );
+    }
+    until("the pod's network is restored", || traffic.reaches("web"));
+    until("the database is reachable again", || demo.browse() == "two stored\n".repeat(3));
+
+    stdout(demo.on_node("w1", "iptables-nft -P FORWARD DROP"));
+    reports("chain FORWARD of table ip filter drops");
+    let cluster = demo.agent_flag("w1", "--cluster-cidr");
+    stdout(
+        demo.on_node("w1", &format!("for side in s d; do iptables-nft -I FORWARD -$side {cluster} -j ACCEPT; done")),
+    );
+    demo.status();
+    until("the firewall passes pod traffic", || traffic.reaches("web"));
+
+    let sysctl = "/proc/sys/net/ipv4/ip_forward";
+    stdout(demo.on_node("w1", &format!("mount --bind /proc/version {sysctl}")));
+    reports(sysctl);
+    demo.kubectl("wait node/w1 --for=condition=Ready=false --timeout=60s");
+    stdout(demo.on_node("w1", &format!("umount {sysctl}")));
+    demo.kubectl("wait node/w1 --for=condition=Ready --timeout=60s");
+}
+
 /// On a node whose agent was killed, as on a real machine.
 fn reset_a_node(demo: &Demo, has_plugins: bool) {
     let root = demo.agent_flag("w1", "--root-dir");
@@ -415,6 +487,10 @@ fn an_application_works_across_nodes_through_faults_and_leaves_nothing() {
         let traffic = Traffic::start(&demo);
         survive_faults(&demo, &traffic, requested.is_some());
         replace_data_planes(&demo, &traffic);
+        if requested.is_some() {
+            separate_gateways(&demo);
+            damage_a_node(&demo, &traffic, attachment == "plugins");
+        }
         reset_a_node(&demo, attachment == "plugins");
         kill_everything(demo);
         assert_eq!(machine_network(), before);

@@ -1,4 +1,4 @@
-//! Holds a new sandbox back until its NetworkPolicies are in force.
+//! Holds a new sandbox back until its NetworkPolicies are in force, and receives the runtime's problems with sandboxes.
 
 use std::time::Duration;
 
@@ -15,13 +15,17 @@ const ADMIT_TIMEOUT: Duration = Duration::from_secs(70);
 pub(crate) enum Enforcement {
     #[default]
     Starting,
+    Disabled,
     Running(fairlead_policy_rules::Gate),
     /// The kernel cannot enforce policies, so only pods that no policy can select may start.
     Impossible(Informer<NetworkPolicy>, Error),
 }
 
 #[derive(Default)]
-pub(crate) struct Gate(pub(crate) watch::Sender<Enforcement>);
+pub(crate) struct Gate {
+    pub(crate) enforcement: watch::Sender<Enforcement>,
+    pub(crate) problems: watch::Sender<Vec<Error>>,
+}
 
 impl std::fmt::Debug for Gate {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -36,11 +40,12 @@ pub(crate) fn for_policy(sandbox: &Sandbox) -> fairlead_policy_rules::Sandbox {
 
 impl Gate {
     async fn pass(&self, sandbox: &Sandbox) -> std::result::Result<(), String> {
-        let mut changes = self.0.subscribe();
+        let mut changes = self.enforcement.subscribe();
         loop {
             let enforcement = changes.borrow_and_update().clone();
             match enforcement {
                 Enforcement::Starting => changes.changed().await.map_err(|error| error.to_string())?,
+                Enforcement::Disabled => return Ok(()),
                 Enforcement::Running(gate) => {
                     return gate.admit(for_policy(sandbox)).await.map_err(|error| error.to_string());
                 }
@@ -62,8 +67,12 @@ impl fairlead_cni::Gate for Gate {
         })
     }
 
+    fn report(&self, problems: Vec<Error>) {
+        self.problems.send_replace(problems);
+    }
+
     fn release(&self, sandbox: &Sandbox) {
-        if let Enforcement::Running(gate) = &*self.0.borrow() {
+        if let Enforcement::Running(gate) = &*self.enforcement.borrow() {
             gate.release(&sandbox.uid);
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use fairlead_client::controller::Context;
 use fairlead_client::rest::Client;
@@ -18,9 +18,10 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::data_plane::{Launch, Supervisor};
 use crate::gate::{Enforcement, Gate, for_policy};
+use crate::health::Health;
 use crate::problems::{CHECK_INTERVAL, Problems};
 use crate::routing::{BGP_PORT, Routing};
-use crate::{Backend, Claim, Settings, Status};
+use crate::{Backend, Claim, Settings, Status, checks};
 
 /// For a node whose address is on no interface yet.
 const ASSUMED_MTU: u32 = 1500;
@@ -31,10 +32,11 @@ pub struct Network {
     settings: Settings,
     attachment: Attachment,
     node: String,
-    address: Ipv4Addr,
+    address: watch::Sender<Ipv4Addr>,
     mtu: u32,
     gate: Arc<Gate>,
     status: watch::Sender<Status>,
+    health: watch::Sender<Health>,
     data_plane: Supervisor,
     _claim: Claim,
 }
@@ -96,13 +98,17 @@ impl Network {
             ..Status::default()
         };
         let data_plane = Supervisor::new(launch);
-        let (node, gate, status) = (node.to_owned(), Arc::default(), watch::Sender::new(status));
-        Ok(Network { settings, attachment, node, address, mtu, gate, status, data_plane, _claim })
+        let (node, gate, status) = (node.to_owned(), Arc::<Gate>::default(), watch::Sender::new(status));
+        if !settings.policy {
+            gate.enforcement.send_replace(Enforcement::Disabled);
+        }
+        let (address, health) = (watch::Sender::new(address), watch::Sender::default());
+        Ok(Network { settings, attachment, node, address, mtu, gate, status, health, data_plane, _claim })
     }
 
     /// For the container runtime.
     pub fn pod_settings(&self) -> fairlead_cni::Settings {
-        let gate = self.settings.policy.then(|| Arc::clone(&self.gate) as _);
+        let gate = Some(Arc::clone(&self.gate) as _);
         fairlead_cni::Settings { attachment: self.attachment.clone(), mtu: Some(self.mtu), gate }
     }
 
@@ -117,6 +123,14 @@ impl Network {
         status
     }
 
+    /// Whether the node may be ready.
+    ///
+    /// # Errors
+    /// With the reason, while a part that all pods need keeps failing.
+    pub fn health(&self) -> std::result::Result<(), String> {
+        self.health.borrow().verdict()
+    }
+
     /// Runs until `shutdown`. Rules and routes stay in the kernel, and the data plane process keeps running.
     ///
     /// `sandboxes` returns the node's running sandboxes that have addresses.
@@ -129,13 +143,46 @@ impl Network {
             recorder: context.recorder("fairlead-network", &client),
             status: &self.status,
         };
-        let routing = Routing { settings: &self.settings, address: self.address, mtu: self.mtu, problems: &problems };
+        let routing = Routing { settings: &self.settings, address: &self.address, mtu: self.mtu, problems: &problems };
+        // The lock keeps this future `Send` for a function that is not `Sync`.
+        let sandboxes = Mutex::new(sandboxes);
+        let sandboxes = || sandboxes.lock().unwrap_or_else(PoisonError::into_inner)();
         let parts = async {
-            let (routes, rules) = (routing.run(context.informer()), self.run_nftables(&context, &problems, sandboxes));
-            let data_plane = self.data_plane.run(&self.settings, self.address, &problems);
-            tokio::join!(self.keep_sysctls(&problems), routes, rules, data_plane);
+            tokio::join!(
+                self.keep_sysctls(&problems),
+                routing.run(context.informer()),
+                self.run_nftables(&context, &problems, sandboxes),
+                self.run_data_plane(&problems),
+                checks::pod_cidrs(context.informer(), &self.attachment, sandboxes, &problems),
+                follow(self.gate.problems.subscribe(), |reported| problems.set("pods", reported)),
+                self.check_health(),
+            );
         };
         shutdown.run_until_cancelled(parts).await;
+    }
+
+    async fn check_health(&self) {
+        loop {
+            let mut problems = self.data_plane.failures();
+            problems.extend(self.status.borrow().problems.clone());
+            // Without the Service proxy, the node does not depend on nftables.
+            problems.retain(|part, _| part != "nftables" || self.settings.proxy);
+            self.health.send_modify(|health| health.observe(&problems));
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// The IPIP relay is bound to the node's address, so a new address needs a new process.
+    async fn run_data_plane(&self, problems: &Problems<'_>) {
+        let mut addresses = self.address.subscribe();
+        loop {
+            let address = *addresses.borrow();
+            let changed = async { drop(addresses.wait_for(|now| *now != address).await) };
+            tokio::select! {
+                () = self.data_plane.run(&self.settings, address, problems) => return,
+                () = changed, if self.settings.backend == Backend::Ipip => {}
+            }
+        }
     }
 
     async fn keep_sysctls(&self, problems: &Problems<'_>) {
@@ -145,7 +192,8 @@ impl Network {
         loop {
             let forwarding = names.iter().filter_map(|name| sysctl(name, "1").err());
             let bridges = (self.attachment != Attachment::Routed).then(filter_bridges).and_then(Result::err);
-            problems.set("sysctls", forwarding.chain(bridges));
+            problems.set("forwarding", forwarding);
+            problems.set("sysctls", bridges);
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
@@ -163,7 +211,7 @@ impl Network {
         while let Err(error) = rules.ensure().await {
             problems.set("nftables", [format!("Services, NetworkPolicy and masquerade do not work: {error}")]);
             if self.settings.policy {
-                self.gate.0.send_replace(Enforcement::Impossible(context.informer(), error));
+                self.gate.enforcement.send_replace(Enforcement::Impossible(context.informer(), error));
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
@@ -175,7 +223,8 @@ impl Network {
         };
         let (proxy, announce) =
             (self.run_proxy(context, problems), crate::announce::run(&self.settings, context, problems));
-        tokio::join!(keep_rules, proxy, announce, self.run_policy(context, problems, sandboxes));
+        let firewall = checks::firewall(cluster, problems);
+        tokio::join!(keep_rules, proxy, announce, firewall, self.run_policy(context, problems, sandboxes));
     }
 
     async fn run_proxy(&self, context: &Context, problems: &Problems<'_>) {
@@ -199,7 +248,7 @@ impl Network {
             return problems.retry("policy", || delete_table(fairlead_policy_rules::TABLE)).await;
         }
         while let Some(Err(error)) = (self.attachment == Attachment::Bridge).then(filter_bridges) {
-            self.gate.0.send_replace(Enforcement::Impossible(context.informer(), error));
+            self.gate.enforcement.send_replace(Enforcement::Impossible(context.informer(), error));
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
         let prefix = match self.attachment {
@@ -213,7 +262,7 @@ impl Network {
             sandboxes: sandboxes().iter().map(for_policy).collect(),
         };
         let enforcer = Enforcer::new(config, context);
-        self.gate.0.send_replace(Enforcement::Running(enforcer.gate()));
+        self.gate.enforcement.send_replace(Enforcement::Running(enforcer.gate()));
         let report = follow(enforcer.summary(), |summary| {
             let mut policies = BTreeMap::new();
             summary

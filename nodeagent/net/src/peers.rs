@@ -42,9 +42,6 @@ pub(crate) fn usable(own: &Member, mut all: Vec<Member>, cluster: Ipv4Net) -> (V
     all.retain(|member| member.name != own.name);
     all.sort_by(|a, b| (a.created, &a.name).cmp(&(b.created, &b.name)));
     let (mut accepted, mut problems) = (BTreeMap::from([(own.pods, own.clone())]), Vec::new());
-    if !cluster.contains(&own.pods) {
-        problems.push(format!("this node's pod CIDR {} is outside --cluster-cidr {cluster}", own.pods));
-    }
     for member in all {
         let Member { name, address, pods, .. } = &member;
         // The accepted ranges are disjoint, so only the last one that starts before this one's end can overlap it.

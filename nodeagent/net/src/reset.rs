@@ -6,7 +6,6 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 use fairlead_cni::netlink::{LOOPBACK, Netlink, name_of, remove_link};
 use fairlead_cni::{BRIDGE_PREFIX, During as _, Error, ROUTED_PREFIX, Result};
-use futures::TryStreamExt as _;
 use rtnetlink::packet_route::link::LinkAttribute;
 
 use crate::DNS_ADDRESS;
@@ -45,7 +44,7 @@ fn is_numbered(name: &str, prefix: &str, digits: usize) -> bool {
 /// If pods are still attached, which would lose their policies; or if something cannot be removed.
 pub async fn reset(_: &Claim) -> Result<Vec<String>> {
     let (netlink, mut removed) = (Netlink::connect()?, Vec::new());
-    let links: Vec<_> = netlink.0.link().get().execute().try_collect().await.during("list the interfaces")?;
+    let links = netlink.links().await?;
     let bridges = || links.iter().filter(|link| is_numbered(name_of(link), BRIDGE_PREFIX, 8));
     let attached = links.iter().find(|link| {
         let is_bridged =

@@ -26,7 +26,8 @@ struct Topology {
 
 pub(crate) struct Routing<'a> {
     pub(crate) settings: &'a Settings,
-    pub(crate) address: Ipv4Addr,
+    /// Follows the Node, whose address is where the other nodes send to.
+    pub(crate) address: &'a watch::Sender<Ipv4Addr>,
     pub(crate) mtu: u32,
     pub(crate) problems: &'a Problems<'a>,
 }
@@ -41,13 +42,21 @@ impl Routing<'_> {
         let (sender, mut topology) = watch::channel(None::<Topology>);
         let route = async {
             loop {
-                let own_pods = |topology: &Option<Topology>| topology.as_ref().map(|topology| topology.own.pods);
-                let Ok(Some(pods)) = topology.wait_for(Option::is_some).await.map(|now| own_pods(&now)) else { return };
-                self.problems.status.send_modify(|status| status.pod_cidr = pods.to_string());
+                let own = |topology: &Option<Topology>| topology.as_ref().map(|it| (it.own.address, it.own.pods));
+                let Ok(Some((address, pods))) = topology.wait_for(Option::is_some).await.map(|now| own(&now)) else {
+                    return;
+                };
+                self.address.send_replace(address);
+                self.problems
+                    .status
+                    .send_modify(|status| (status.address, status.pod_cidr) = (address.to_string(), pods.to_string()));
+                let cluster = self.settings.cluster_cidr;
+                let outside = || format!("this node's pod CIDR {pods} is outside --cluster-cidr {cluster}");
+                self.problems.set("pod CIDR", (!cluster.contains(&pods)).then(outside));
                 let current = topology.clone();
                 tokio::select! {
-                    () = self.route(pods, current) => {}
-                    () = async { drop(topology.wait_for(|now| own_pods(now) != Some(pods)).await) } => {}
+                    () = self.route(address, pods, current) => {}
+                    () = async { drop(topology.wait_for(|now| own(now) != Some((address, pods))).await) } => {}
                 }
             }
         };
@@ -83,11 +92,11 @@ impl Routing<'_> {
         }
     }
 
-    async fn route(&self, pods: Ipv4Net, mut topology: watch::Receiver<Option<Topology>>) {
-        let (settings, address) = (self.settings, self.address);
+    async fn route(&self, address: Ipv4Addr, pods: Ipv4Net, mut topology: watch::Receiver<Option<Topology>>) {
+        let settings = self.settings;
         let config =
             fairlead_overlay::Config { encapsulation: settings.backend.encapsulation(), address, pods, mtu: self.mtu };
-        let mut overlay = self.problems.retry("routes", || Overlay::open(config)).await;
+        let mut overlay = self.problems.retry("overlay", || Overlay::open(config)).await;
         let (neighbors, (learned, mut table)) = (watch::Sender::new(BTreeMap::new()), watch::channel(Table::default()));
         let speak = async {
             let cluster = prefix(settings.cluster_cidr);
@@ -106,8 +115,9 @@ impl Routing<'_> {
                 let wanted = peers::neighbors(&own, &others, settings);
                 neighbors.send_if_modified(|old| std::mem::replace(old, wanted.clone()) != wanted);
                 let (routes, is_complete, peers) = self.plan(&others, &table.borrow_and_update());
-                self.problems
-                    .set("routes", overlay.apply(&routes, is_complete).await.unwrap_or_else(|error| vec![error.0]));
+                let applied = overlay.apply(&routes, is_complete).await;
+                self.problems.set("overlay", applied.as_ref().err());
+                self.problems.set("routes", applied.unwrap_or_default());
                 self.problems.status.send_modify(|status| {
                     (status.peers, status.user_space_tunnel) = (peers, overlay.is_in_user_space())
                 });

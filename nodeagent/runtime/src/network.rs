@@ -133,15 +133,34 @@ impl Node {
         host_ports.set(&self.built_in_sandboxes(), changed).await.map_err(error)
     }
 
-    /// Never returns.
-    pub(crate) async fn repair_host_ports(&self) {
+    /// Restores what other programs remove of the sandboxes' attachments and host ports. Never returns.
+    pub(crate) async fn repair_network(&self) {
         loop {
             tokio::time::sleep(REPAIR_INTERVAL).await;
-            let mut host_ports = self.host_ports.lock().await;
-            if let Err(error) = host_ports.repair(&self.built_in_sandboxes()).await {
-                tracing::debug!(%error, "failed to restore the host ports");
+            let mut problems = self.repair_attachments().await;
+            problems.extend(self.host_ports.lock().await.repair(&self.built_in_sandboxes()).await.err());
+            match &self.network.gate {
+                Some(gate) => gate.report(problems),
+                None => problems.iter().for_each(|error| tracing::warn!(%error, "failed to restore the pod network")),
             }
         }
+    }
+
+    /// Leaves out the sandboxes that are being started or stopped, and those of plugins.
+    async fn repair_attachments(&self) -> Vec<fairlead_cni::Error> {
+        let sandboxes = self.sandboxes();
+        let settled = sandboxes.iter().filter_map(|sandbox| {
+            let guard = sandbox.changing.try_read().ok()?;
+            let shim = sandbox.require_ready().ok().filter(|shim| !has_exited(shim))?;
+            let described = Some(sandbox.describe_network()).filter(|described| !described.addresses.is_empty())?;
+            let pid = Some(lock(&sandbox.record)).filter(|record| record.plugins.is_empty())?.shim_pid;
+            sandbox.is_complete().then_some((guard, (described, pid, shim)))
+        });
+        let (_guards, settled): (Vec<_>, Vec<_>) = settled.unzip();
+        let has_plugins = matches!(self.network.attachment, Attachment::Plugins { .. });
+        let veth = lock(&self.state).veth.clone().filter(|_| !settled.is_empty() && !has_plugins);
+        let Some(veth) = veth else { return Vec::new() };
+        veth.repair(&settled).await.unwrap_or_else(|error| vec![error])
     }
 
     async fn pass_gate(&self, sandbox: &fairlead_cni::Sandbox) -> Result<()> {

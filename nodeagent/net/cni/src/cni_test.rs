@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairlead_nft::lab::{Namespace, Outcome, PATIENCE};
+use fairlead_nft::lab::{Namespace, Outcome, PATIENCE, eventually};
 
 use super::*;
 
@@ -29,9 +29,24 @@ impl Pod {
     async fn attached(node: &Namespace, veth: &mut Veth, name: &str) -> Pod {
         let mut pod = Pod::new(node, name);
         pod.sandbox.addresses = veth.ranges.allocate(&HashSet::new()).unwrap();
-        let file = Arc::new(File::open(pod.namespace.path()).unwrap().into());
-        veth.attach(&pod.sandbox, pod.process.id(), file).await.unwrap();
+        let (sandbox, pid, file) = pod.handles();
+        veth.attach(&sandbox, pid, file).await.unwrap();
         pod
+    }
+
+    fn handles(&self) -> (Sandbox, u32, Arc<std::os::fd::OwnedFd>) {
+        (self.sandbox.clone(), self.process.id(), Arc::new(File::open(self.namespace.path()).unwrap().into()))
+    }
+
+    /// Sends a router advertisement, as radvd does. The kernel delivers it during the call.
+    fn advertise(&self) {
+        use socket2::{Domain, Socket, Type};
+        let socket = self.namespace.inside(|| Socket::new(Domain::IPV6, Type::RAW, Some(socket2::Protocol::ICMPV6)));
+        let socket = socket.unwrap();
+        socket.set_multicast_hops_v6(255).unwrap();
+        socket.bind_device(Some(b"eth0")).unwrap();
+        let all_nodes: SocketAddr = "[ff02::1]:0".parse().unwrap();
+        socket.send_to(&[134, 0, 0, 0, 64, 0, 7, 8, 0, 0, 0, 0, 0, 0, 0, 0], &all_nodes.into()).unwrap();
     }
 }
 
@@ -110,6 +125,61 @@ async fn routed_pods_reach_each_other_the_outside_and_host_ports() {
 async fn bridged_pods_reach_each_other_the_outside_and_host_ports() {
     fairlead_nft::skip_without_root!();
     check_built_in(false).await;
+}
+
+#[tokio::test]
+async fn a_pod_cannot_become_the_nodes_router() {
+    fairlead_nft::skip_without_root!();
+    for is_routed in [true, false] {
+        let node = Namespace::enter();
+        node.shell("echo 0 >/proc/sys/net/ipv6/conf/all/forwarding");
+        let mut veth = Veth { ranges: Ranges::parse("10.1.0.0/24").unwrap(), is_routed, mtu: None };
+        let pod = Pod::attached(&node, &mut veth, "a").await;
+        let has_address = |namespace: &Namespace| !namespace.shell("ip -6 addr show scope link -tentative").is_empty();
+        eventually("IPv6 is up", async || has_address(&node) && has_address(&pod.namespace)).await;
+        let is_router = || {
+            pod.advertise();
+            !node.shell("ip -6 route show default").is_empty()
+        };
+        assert!(!is_router());
+        let trust = "echo 1 | tee /proc/sys/net/ipv6/conf/fl*/accept_ra";
+        node.shell(trust);
+        eventually("an unguarded node accepts the advertisement", async || is_router()).await;
+        assert_eq!(veth.repair(&[pod.handles()]).await.unwrap(), []);
+        assert!(!is_router());
+        node.shell(trust);
+        PodRules::new("10.1.0.0/16".parse().unwrap(), true, None).ensure().await.unwrap();
+        assert!(!is_router(), "the rules alone must drop it");
+    }
+}
+
+#[tokio::test]
+async fn a_damaged_attachment_is_restored_and_an_earlier_range_removed() {
+    fairlead_nft::skip_without_root!();
+    for (is_routed, damages) in [
+        (true, "route del 10.1.0.2, -6 route flush proto 70, addr flush dev flpa, link set flpa down, link del flpa"),
+        (false, "route del 10.1.0.0/24, -6 route del fd00::/64, addr flush dev BRIDGE, link set BRIDGE down"),
+        (false, "link del BRIDGE, link set vetha nomaster, link set vetha down, link del vetha"),
+    ] {
+        let node = Namespace::enter();
+        let mut veth = Veth { ranges: Ranges::parse("10.1.0.0/24,fd00::/64").unwrap(), is_routed, mtu: None };
+        let pod = Pod::attached(&node, &mut veth, "a").await;
+        for damage in damages.replace("BRIDGE", &veth::bridge_name(veth.ranges.cidrs())).split(',') {
+            node.shell(&format!("ip {damage}"));
+            assert_eq!(veth.repair(&[pod.handles()]).await.unwrap(), [], "{damage}");
+            assert_eq!(ask(&node, Protocol::Tcp, pod.sandbox.addresses[0], 80).await, "a 10.1.0.1", "{damage}");
+            assert_eq!(ask(&node, Protocol::Tcp, pod.sandbox.addresses[1], 80).await, "a fd00::1", "{damage}");
+        }
+        detach("a").await.unwrap();
+        pod.namespace.shell("ip link add eth0 type bridge");
+        assert!(veth.repair(&[pod.handles()]).await.unwrap()[0].0.contains("failed to restore the network of pod"));
+
+        veth.ranges = Ranges::parse("10.1.1.0/24").unwrap();
+        assert_eq!(veth.repair(&[pod.handles()]).await.unwrap(), []);
+        remove_other_ranges(veth.ranges.cidrs()).await.unwrap();
+        let routes = node.shell("ip route show table all");
+        assert!(routes.contains("10.1.1.0/24") && !routes.contains("10.1.0.") && !routes.contains("fd00"), "{routes}");
+    }
 }
 
 #[tokio::test]

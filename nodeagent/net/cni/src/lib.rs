@@ -8,6 +8,7 @@ mod cni_test;
 mod ipam;
 pub mod netlink;
 mod plugins;
+mod repair;
 mod rules;
 mod taken;
 mod veth;
@@ -22,6 +23,7 @@ use futures::future::BoxFuture;
 pub use fairlead_nft::Protocol;
 pub use ipam::Ranges;
 pub use plugins::{Invocation, PluginList};
+pub use repair::remove_other_ranges;
 pub use rules::{HostPort, HostPorts, PodRules, TABLES};
 pub use taken::check_ports_are_free;
 pub use veth::{BRIDGE_PREFIX, ROUTED_PREFIX, Veth, bring_up_loopback, detach};
@@ -98,4 +100,7 @@ pub trait Gate: Debug + Send + Sync {
 
     /// The sandbox's interface is gone.
     fn release(&self, sandbox: &Sandbox);
+
+    /// What the latest check of the sandboxes' interfaces, routes and host ports could not restore.
+    fn report(&self, _problems: Vec<Error>) {}
 }

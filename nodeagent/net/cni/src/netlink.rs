@@ -7,9 +7,9 @@ use std::sync::Arc;
 use futures::TryStreamExt as _;
 use ipnet::IpNet;
 use nix::errno::Errno;
-use rtnetlink::packet_route::address::{AddressHeaderFlags, AddressScope};
+use rtnetlink::packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressScope};
 use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
-use rtnetlink::packet_route::route::{RouteAttribute, RouteMessage, RouteProtocol, RouteScope};
+use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteScope};
 use rtnetlink::{Handle, LinkUnspec, RouteMessageBuilder};
 
 use crate::{During as _, Error, Result};
@@ -62,6 +62,16 @@ pub fn route(destination: IpNet, gateway: Option<IpAddr>, interface: Option<u32>
     route
 }
 
+/// `None` for a default route.
+pub(crate) fn destination_of(route: &RouteMessage) -> Option<IpNet> {
+    let address = route.attributes.iter().find_map(|attribute| match attribute {
+        RouteAttribute::Destination(RouteAddress::Inet(address)) => Some(IpAddr::from(*address)),
+        RouteAttribute::Destination(RouteAddress::Inet6(address)) => Some(IpAddr::from(*address)),
+        _ => None,
+    });
+    IpNet::new(address?, route.header.destination_prefix_length).ok()
+}
+
 /// Sets a sysctl below `/proc/sys/net`, in the calling thread's network namespace.
 pub fn sysctl(name: &str, value: &str) -> Result<()> {
     let path = format!("/proc/sys/net/{name}");
@@ -86,6 +96,25 @@ impl Netlink {
             Err(error) if is_errno(&error, Errno::ENODEV) => Ok(None),
             links => Ok(links.during(format_args!("look up the interface {name}"))?.pop()),
         }
+    }
+
+    /// All interfaces.
+    #[fairlead_task::compiled_once]
+    pub async fn links(&self) -> Result<Vec<LinkMessage>> {
+        self.0.link().get().execute().try_collect().await.during("list the interfaces")
+    }
+
+    /// All addresses, each with the index of its interface.
+    #[fairlead_task::compiled_once]
+    pub async fn addresses(&self) -> Result<Vec<(u32, IpAddr)>> {
+        let messages: Vec<_> = self.0.address().get().execute().try_collect().await.during("list the addresses")?;
+        let addresses = messages.iter().filter_map(|message| {
+            message.attributes.iter().find_map(|attribute| match attribute {
+                AddressAttribute::Address(address) => Some((message.header.index, *address)),
+                _ => None,
+            })
+        });
+        Ok(addresses.collect())
     }
 
     /// The index of an interface that must exist.
@@ -160,9 +189,13 @@ impl Netlink {
     /// The routes of both families that are marked with [`PROTOCOL`].
     #[fairlead_task::compiled_once]
     pub async fn own_routes(&self) -> Result<Vec<RouteMessage>> {
+        self.routes_of(&[PROTOCOL]).await
+    }
+
+    pub(crate) async fn routes_of(&self, protocols: &[RouteProtocol]) -> Result<Vec<RouteMessage>> {
         let routes = self.0.route().get(RouteMessage::default()).execute();
-        let own = routes.try_filter(|route| std::future::ready(route.header.protocol == PROTOCOL));
-        own.try_collect().await.during("list the routes")
+        let chosen = routes.try_filter(|route| std::future::ready(protocols.contains(&route.header.protocol)));
+        chosen.try_collect().await.during("list the routes")
     }
 
     /// Removes a route that [`Netlink::own_routes`] has returned, unless it is gone.

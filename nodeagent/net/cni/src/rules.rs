@@ -25,7 +25,8 @@ pub struct HostPort {
     pub container_port: u16,
 }
 
-/// Drops packets from routed pods with another's source address, and masquerades those that leave the cluster.
+/// Drops pods' router advertisements and redirects, and routed pods' packets with another's source address. Masquerades packets
+/// that leave the cluster.
 #[derive(Debug)]
 pub struct PodRules(Table);
 
@@ -37,6 +38,12 @@ impl PodRules {
             Interface::prefix(ROUTED_PREFIX).map(|pods| text!("iifname ", pods, " fib saddr . iif oif missing drop"));
         let hook = text!("type filter hook prerouting priority -300");
         table.add(Item::base_chain(&Name::new("check-source"), hook, check.into_iter().collect()));
+        // The sysctls protect only the node's kernel: not its network manager, or the other pods of a bridge.
+        let interfaces = [ROUTED_PREFIX, BRIDGE_PREFIX].into_iter().filter_map(Interface::prefix);
+        let messages = ["icmpv6 type nd-router-advert", "icmpv6 type nd-redirect", "icmp type redirect"];
+        let rules = interfaces.flat_map(|pods| messages.map(|message| text!("iifname ", pods, " ", message, " drop")));
+        let hook = text!("type filter hook prerouting priority -300");
+        table.add(Item::base_chain(&Name::new("guard-routes"), hook, rules.collect()));
         if let Some(reserved) = reserved {
             let interfaces = [ROUTED_PREFIX, BRIDGE_PREFIX].into_iter().filter_map(Interface::prefix);
             let senders = interfaces.map(|pods| text!("iifname ", pods)).chain([text!("ip saddr ", cluster)]);

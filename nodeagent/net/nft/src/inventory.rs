@@ -2,14 +2,15 @@
 //!
 //! Source of the numbers: `linux/netfilter/nf_tables.h`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::ControlFlow;
 
 use crate::Name;
-use crate::netlink::{ACK, DUMP, Socket, attribute, field};
+use crate::netlink::{ACK, DUMP, Socket, attribute, field, find};
 
 const INET: u8 = 1;
+const IPV4: u8 = 2;
 const GET_TABLE: u16 = 0xa01;
 const GET_CHAIN: u16 = 0xa04;
 const GET_RULE: u16 = 0xa07;
@@ -20,6 +21,9 @@ const GET_GENERATION: u16 = 0xa10;
 const TABLE: u16 = 1;
 const TABLE_FLAGS: u16 = 2;
 const CHAIN_NAME: u16 = 3;
+const CHAIN_HOOK: u16 = 4;
+const HOOK_NUMBER: u16 = 1;
+const FORWARD: u32 = 2;
 const RULE_CHAIN: u16 = 2;
 const SET_NAME: u16 = 2;
 const SET_FLAGS: u16 = 3;
@@ -90,6 +94,21 @@ pub(crate) fn read(table: &str) -> io::Result<Option<Inventory>> {
         (None, _) => is_usable = false,
     })?;
     Ok(is_usable.then_some(inventory))
+}
+
+/// The family and name of each table that sees forwarded IPv4 packets.
+pub(crate) fn forwarding_tables() -> io::Result<BTreeSet<(&'static str, String)>> {
+    let (socket, mut tables) = (Socket::open()?, BTreeSet::new());
+    for (number, family) in [(INET, "inet"), (IPV4, "ip")] {
+        socket.request((GET_CHAIN, DUMP, number), &[], |payload| {
+            if field(payload, CHAIN_HOOK).and_then(|hook| find(hook, HOOK_NUMBER)) == Some(&FORWARD.to_be_bytes()) {
+                let table = field(payload, TABLE).and_then(|name| name.strip_suffix(&[0]));
+                tables.extend(table.map(|table| (family, String::from_utf8_lossy(table).into_owned())));
+            }
+            ControlFlow::Continue(())
+        })?;
+    }
+    Ok(tables)
 }
 
 /// Whether a set has an element. Only the first message of its dump is read.

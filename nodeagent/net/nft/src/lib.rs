@@ -5,6 +5,7 @@
 //! failure or when [`Table::verify`] finds it damaged. Everything acts on the network namespace of the calling thread.
 
 pub mod conntrack;
+pub mod firewall;
 mod inventory;
 #[cfg(any(test, feature = "lab"))]
 pub mod lab;

@@ -143,6 +143,12 @@ impl Overlay {
         let settings = LinkUnspec::new_with_index(index).mtu(mtu).up().build();
         self.netlink.0.link().set(settings).execute().await.during(format_args!("set the tunnel's MTU to {mtu}"))?;
         self.netlink.add_address(index, Ipv4Net::from(pods.network()).into()).await?;
+        // The node would send from the address of an earlier pod CIDR. It is removed last, as routes go with the only address.
+        for (interface, other) in self.netlink.addresses().await? {
+            if interface == index && other.is_ipv4() && other != pods.network() {
+                self.netlink.remove_address(index, other).await?;
+            }
+        }
         Ok(index)
     }
 

@@ -82,6 +82,23 @@ fn each_backend_carries_pod_traffic_without_nat_and_replaces_the_one_before() {
     }
 }
 
+#[tokio::test]
+async fn a_tunnel_follows_the_pod_cidr_and_the_nodes_address() {
+    fairlead_nft::skip_without_root!();
+    let (node, others) = (Namespace::enter(), routes(&[("10.1.9.0/24", "198.18.0.9")]));
+    node.shell("ip addr add 198.18.0.1 dev lo; ip addr add 198.18.0.2 dev lo");
+    for encapsulation in [Encapsulation::Vxlan, Encapsulation::Ipip] {
+        for (last, range) in [(1, "10.1.1.0"), (1, "10.1.2.0"), (2, "10.1.2.0")] {
+            let (address, pods) = ([198, 18, 0, last].into(), format!("{range}/24").parse().unwrap());
+            let mut overlay = Overlay::open(Config { encapsulation, address, pods, mtu: 1400 }).await.unwrap();
+            assert_eq!(overlay.apply(&others, true).await.unwrap(), [""; 0]);
+            assert_eq!(node.shell("ip -o addr show to 10.1.0.0/16").lines().count(), 1);
+            assert!(node.shell("ip route get 10.1.9.2").contains(&format!("src {range} ")));
+            assert!(overlay.is_in_user_space() || node.shell("ip -d link").contains(&format!("local {address} ")));
+        }
+    }
+}
+
 #[test]
 fn ipip_packets_are_accepted_only_whole_and_from_nodes() {
     let header = |source: [u8; 4]| [&[0x45][..], &[0; 11], &source, &[0; 4]].concat();

@@ -83,7 +83,9 @@ pub struct Spec {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Dns {
     domain: String,
+    /// Those of `resolv_conf` when the agent started.
     upstreams: Vec<SocketAddr>,
+    resolv_conf: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

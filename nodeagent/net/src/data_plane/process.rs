@@ -1,7 +1,9 @@
 //! What runs inside the data plane process.
 
+use std::fs::File;
 use std::net::IpAddr;
 use std::os::fd::AsFd as _;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use fairlead_client::controller::Context;
@@ -182,15 +184,28 @@ async fn run_relay(spec: &Spec, problems: &Problems<'_>) {
 /// Returns at shutdown, with its sockets closed.
 async fn run_dns(spec: &Spec, context: &Context, problems: &Problems<'_>) {
     let Some(dns) = &spec.dns else { return };
+    let add_address = || async { Netlink::connect()?.add_address(LOOPBACK, IpAddr::from(DNS_ADDRESS).into()).await };
+    let check = async {
+        loop {
+            problems.set("dns", add_address().await.err());
+            let open = |file: &PathBuf| File::open(file).during(format_args!("read {}", file.display())).err();
+            problems.set("dns forwarding", dns.resolv_conf.as_ref().and_then(open));
+            sleep(CHECK_INTERVAL).await;
+        }
+    };
     let listen = || async {
-        Netlink::connect()?.add_address(LOOPBACK, IpAddr::from(DNS_ADDRESS).into()).await?;
-        let config =
+        add_address().await?;
+        let mut config =
             fairlead_dns::Config::new(vec![(DNS_ADDRESS, DNS_PORT).into()], &dns.domain, dns.upstreams.clone());
+        config.resolv_conf.clone_from(&dns.resolv_conf);
         fairlead_dns::Server::bind(config).during("start the DNS server")
     };
     if let Some(server) = context.shutdown().run_until_cancelled(problems.retry("dns", listen)).await {
         let context = context.clone();
-        spawned(async move { server.run(&context).await }).await;
+        tokio::select! {
+            () = spawned(async move { server.run(&context).await }) => {}
+            never = check => never,
+        }
     }
 }
 

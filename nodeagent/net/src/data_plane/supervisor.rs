@@ -41,6 +41,13 @@ impl Supervisor {
         self.reported.borrow().clone()
     }
 
+    /// The problems without those of a process that is starting.
+    pub(crate) fn failures(&self) -> BTreeMap<String, Vec<String>> {
+        let mut problems = self.problems();
+        problems.remove(PART);
+        problems
+    }
+
     fn set_state(&self, state: &str) {
         self.reported.send_replace(BTreeMap::from([(PART.to_owned(), vec![state.to_owned()])]));
     }
@@ -70,10 +77,9 @@ impl Supervisor {
         let binary = format!("{}-{}-{}.{}", file.ino(), file.size(), file.mtime(), file.mtime_nsec());
         let dns = settings.dns_domain.clone().map(|domain| {
             let upstreams = settings.resolv_conf.as_deref().map_or(Ok(Vec::new()), fairlead_dns::upstreams);
-            problems.set("dns forwarding", upstreams.as_ref().err());
             let mut upstreams = upstreams.unwrap_or_default();
             upstreams.retain(|upstream| upstream.ip() != DNS_ADDRESS);
-            Dns { domain, upstreams }
+            Dns { domain, upstreams, resolv_conf: settings.resolv_conf.clone() }
         });
         let ingress = settings.ingress_ports.map(|(http_port, https_port)| Ingress {
             address: settings.ingress_address,
