@@ -115,5 +115,10 @@ fn attribute(manifest: &Path, error: engine::Error) -> Problem {
     } else {
         Kind::Corrupt
     };
-    Problem { offset, ..Problem::new(Part::State, kind, &path, format_args!("cannot read the database: {message}")) }
+    let mut reason = format!("cannot read the database: {message}");
+    // A manifest that has lost its last records lists tables that a compaction has since removed.
+    if kind == Kind::Missing && table.is_some() {
+        reason += &format!("; either this table is lost, or {} is cut short", manifest.display());
+    }
+    Problem { offset, ..Problem::new(Part::State, kind, &path, reason) }
 }

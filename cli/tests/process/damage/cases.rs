@@ -95,6 +95,8 @@ impl Tree {
             }
             cases.extend(kinds.into_iter().map(|damage| (path.clone(), damage)));
         }
+        let part = std::env::var("DAMAGE_PATH").unwrap_or_default();
+        cases.retain(|(path, _)| path.to_str().unwrap().contains(&part));
         cases
     }
 }

@@ -118,6 +118,7 @@ async fn losses_that_resemble_a_crash_or_a_new_member_are_refused() {
         (member.subject.data().join("member/state"), Damage::Missing, "fairlead doctor"),
         (newest.clone(), Damage::Changed(last_put, 1), "had been synced"),
         (newest, Damage::Missing, "is missing"),
+        (table.clone(), Damage::Missing, "MANIFEST"),
         (table, Damage::Changed(20, 1), ".sst at offset 0"),
         (identity, Damage::Changed(field + 22, 1), "checksum"),
     ] {
