@@ -32,12 +32,15 @@ pub(super) async fn play(script: &Script<'_>) -> Result<Figures> {
         sleep(BALLAST_PAUSE).await;
     }
     hosts.take_down(member, false).await?;
+    // Before the purge: the leader keeps trying to send its snapshot, and one attempt may be under way when the member starts.
+    for peer in script.peers(member) {
+        hosts.throttle(script.fault, peer, member, BYTES_PER_SECOND);
+    }
     script.write_until(leader(script.operator).await.1 + PURGE_ENTRIES).await?;
 
     let term = until_ok(&mut session, || script.put(0)).await.term;
     let (sender, _) = leader(script.operator).await;
     let before = hosts.metrics(sender).await?.sum(SENT);
-    hosts.throttle(script.fault, sender, member, BYTES_PER_SECOND);
     hosts.bring_up(member).await?;
     let mut polls = 0;
     while polls < POLLS_IN_FLIGHT {
