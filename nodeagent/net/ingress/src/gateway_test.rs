@@ -332,7 +332,7 @@ async fn gateways_with_equal_listeners_serve_only_their_own_routes() {
     // As an apiserver does.
     let mut allocated = service().unwrap();
     allocated.spec_mut().set_cluster_ip("10.43.0.7");
-    allocated.spec_mut().ports_mut().iter_mut().for_each(|port| _ = port.set_node_port(18090));
+    allocated.spec_mut().ports_mut().iter_mut().for_each(|port| port.set_node_port(18090));
     let key = Key::of(&allocated);
     cluster.0.put(allocated.into_object());
     until("Accepted Programmed 10.43.0.7", state).await;
