@@ -124,7 +124,8 @@ pub(super) fn build(input: &Input<'_>, context: &v1::LinuxContainerSecurityConte
         return failed("the image's /dev is not a directory");
     }
     let files = pod_files(input, context.readonly_rootfs);
-    let mut volumes: Vec<_> = files.iter().chain(&input.config.mounts).collect();
+    // The files come last: a running shim of version 0.2.0 mounts a volume that contains the bundle only if it is the first.
+    let mut volumes: Vec<_> = input.config.mounts.iter().chain(&files).collect();
     volumes.sort_by_key(|mount| target(mount).components().count());
     let mut list = standard(input, context);
     list.retain(|mount| {

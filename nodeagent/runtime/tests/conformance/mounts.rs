@@ -18,6 +18,10 @@ pub(crate) async fn a_volume_may_contain_the_runtimes_directories(f: Fixture) {
     let files = "/host/proc/stat /host/root/proc/stat /host/sys/kernel";
     assert_eq!(f.output(&pod, &format!("ls -d {files}"), |config| config.mounts = mounts.into()).await, files);
 
+    // A shim of version 0.2.0 fails if a staging point stays.
+    let alone = |config: &mut v1::ContainerConfig| config.mounts = vec![host_path("/", "/host/root")];
+    assert_eq!(f.output(&pod, "test -e /dev/.volumes; echo $?", alone).await, "1");
+
     let ((path, own), root) = (f.volume("/csi"), f.backend.directory.display().to_string());
     let mut shared = v1::Mount { readonly: false, ..host_path(&root, &root) };
     shared.set_propagation(MountPropagation::PropagationBidirectional);
