@@ -70,11 +70,15 @@ impl Cgroups {
 
     /// The cgroup v2 settings of every container: it does not swap, and runs out of memory as a whole.
     pub(crate) fn container_files(&self, single_process_oom_kill: bool) -> BTreeMap<String, String> {
+        // Some kernels, such as Raspberry Pi's, boot with the memory controller off.
+        if !read(self.mount.join("cgroup.controllers")).split_whitespace().any(|name| name == "memory") {
+            return BTreeMap::new();
+        }
         // The root has no such file, and no cgroup has one if the kernel does not account for swap.
         let mut children = std::fs::read_dir(&self.mount).into_iter().flatten().flatten();
         let has_swap = children.any(|child| child.path().join("memory.swap.max").exists());
         let files = [("memory.oom.group", "1", !single_process_oom_kill), ("memory.swap.max", "0", has_swap)];
-        let wanted = files.into_iter().filter(|(_, _, applies)| self.is_v2 && *applies);
+        let wanted = files.into_iter().filter(|(_, _, applies)| *applies);
         wanted.map(|(file, value, _)| (file.into(), value.into())).collect()
     }
 }

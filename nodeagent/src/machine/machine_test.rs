@@ -44,6 +44,7 @@ fn containers_get_the_cgroup_v2_settings_that_the_kernel_has() {
     assert_eq!(files(&v2, false), r#"{"memory.oom.group": "1", "memory.swap.max": "0"}"#);
     assert_eq!(files(&v2, true), r#"{"memory.swap.max": "0"}"#);
     assert_eq!(files(&v2[..1], false), r#"{"memory.oom.group": "1"}"#);
+    assert_eq!(files(&[("cgroup.controllers", "cpu pids")], false), "{}");
     assert_eq!(files(&[("memory/memory.stat", "")], false), "{}");
 }
 
