@@ -31,7 +31,7 @@ scripts/setup.sh $(1)
 . scripts/rocksdb.sh "$(CARGO_TARGET_DIR)"
 endef
 
-.PHONY: help setup demo test conformance machines network patroni lint compat store build dist distcheck verify fix proof fuzz
+.PHONY: help setup demo test conformance machines vm network patroni lint compat store build dist distcheck verify fix proof fuzz
 
 help: ## this list
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 20
@@ -51,9 +51,16 @@ conformance: ## one kubectl script on every mix of our components and upstream's
 
 machines: ## follow the manual on three machines in network namespaces, as root; PACKAGE=FILE.deb tests that package
 	@if [ -n "$(PACKAGE)" ]; then FAIRLEAD_PACKAGE="$(PACKAGE)" exec cli/tests/machines/run.sh $(ARGS); fi
-	$(call prepare,test,debug)
+	$(call prepare,machines,debug)
 	cargo build $(DEV_BINARY)
 	FAIRLEAD_BIN="$(BINARY)" cli/tests/machines/run.sh $(ARGS)
+
+vm: ## the package on two Debian machines with systemd and cgroup v2 under qemu, as root; PACKAGE=FILE.deb, ARGS=parts
+	@[ -n "$(PACKAGE)" ] || $(MAKE) --no-print-directory build
+	$(call prepare,vm,debug)
+	tests=$$(cargo build $(DEV) --test conformance --message-format=json-render-diagnostics |
+		jq -r 'select(.target.name == "conformance").executable')
+	FAIRLEAD_PACKAGE="$(PACKAGE)" FAIRLEAD_BIN=bin/fairlead FAIRLEAD_CONTAINER_TESTS=$$tests cli/tests/vm/run.sh $(ARGS)
 
 network: ## an application on three nodes with each network backend, as root; BACKENDS=names runs some
 	@FAIRLEAD_BACKENDS="$(or $(BACKENDS),vxlan host-gw ipip bgp vxlan+bridge host-gw+plugins)" $(MAKE) --no-print-directory test ARGS=--only=cli:integration TEST=an_application_works_across_nodes
@@ -72,7 +79,7 @@ compat: ## check every library's public API against the releases, with cargo-sem
 	scripts/compat.py $(RELEASES)
 
 store: ## bin/etcd: the store and its commands, without Kubernetes (release profile)
-	@$(call prepare,store,release,20)
+	@$(call prepare,store,release,17)
 	FAIRLEAD_COMMIT=$$(scripts/commit.sh) cargo build --release --config profile.release.lto=false --locked --package fairlead-store-cli --bin etcd
 	mkdir -p bin
 	# `make build` leaves a link to bin/fairlead here.

@@ -3,8 +3,8 @@
 #
 # Each need is found by what is used (a program, a header), so that other ways of installing count too. Installs with apt
 # as root, or through a password-less sudo; otherwise says what is missing. Never installs a Rust toolchain: that choice
-# is yours. Usage: scripts/setup.sh [store|build|compat|dist|test|proof|distcheck|patroni]   (each after store includes build;
-# proof and distcheck include test, the default; patroni is what scripts/patroni.sh runs, and nothing else)
+# is yours. Usage: scripts/setup.sh [store|build|compat|dist|test|machines|proof|vm|distcheck|patroni]   (each after store includes build;
+# proof, vm and distcheck include test, the default; patroni is what scripts/patroni.sh runs, and nothing else)
 set -euo pipefail
 
 readonly what=${1:-test}
@@ -54,7 +54,7 @@ find_missing() {
     has nft || [ -x /usr/sbin/nft ] || need nftables
     # Slow and failing disk syncs, in `fairlead chaos run smoke` too.
     has strace || need strace
-    if [[ $what == dist* ]]; then
+    if [[ $what == dist* || $what == vm ]]; then
         has dpkg-shlibdeps || need dpkg-dev
         has jq || need jq
         [ -e /etc/ssl/certs/ca-certificates.crt ] || need ca-certificates
@@ -86,6 +86,13 @@ find_missing() {
     python3 -c 'import ensurepip, venv' 2>/dev/null || need python3-venv
     # Faults of the clock and of the disk: `fairlead chaos doctor` says what they need.
     compgen -G '/usr/lib*/*/faketime/libfaketimeMT.so.1' >/dev/null || need libfaketime
+    if [ "$what" = vm ]; then
+        has qemu-system-x86_64 || need qemu-system-x86
+        has debootstrap || need debootstrap
+        has mke2fs || need e2fsprogs
+        has ssh || need openssh-client
+    fi
+    [ "$what" != machines ] || has prometheus-node-exporter || need prometheus-node-exporter
     if [ "$what" = distcheck ]; then
         has systemd-analyze || need systemd
         has man || need man-db
@@ -148,6 +155,14 @@ install_kubernetes() {
         fail "micromamba could not install Kubernetes $kubernetes_version; FAIRLEAD_KUBERNETES_BIN can name another copy"
 }
 
+# Debian's Prometheus is built without Kubernetes discovery.
+install_prometheus() {
+    local directory=${kubernetes_dir%/*}/prometheus
+    [ ! -x "$directory/bin/prometheus" ] && has micromamba || return 0
+    micromamba create --yes --quiet --prefix "$directory" --override-channels --channel conda-forge prometheus </dev/null >&2 ||
+        fail 'micromamba could not install Prometheus'
+}
+
 if [ "$what" = patroni ]; then
     find_missing_for_patroni
     [ ${#missing[@]} -eq 0 ] || install_missing
@@ -157,3 +172,4 @@ check_rust
 find_missing
 [ ${#missing[@]} -eq 0 ] || install_missing
 [[ $what == store || $what == build || $what == compat || $what == dist* ]] || install_kubernetes
+[ "$what" != machines ] || install_prometheus

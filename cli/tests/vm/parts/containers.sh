@@ -1,0 +1,8 @@
+# The embedded runtime's conformance cases, on cgroup v2 and with AppArmor.
+step 'the container tests'
+boot 1
+prints 'cgroup2fs Y' on 1 'stat -f -c %T /sys/fs/cgroup; cat /sys/module/apparmor/parameters/enabled'
+# That case reads device rules, which only cgroup v1 shows.
+on 1 'container-tests embedded:: --skip the_nodes_console_is_denied' &>containers.log || fail "$(cat containers.log)"
+! grep -B1 '^skipped' containers.log || fail 'container tests were skipped'
+grep '^test result: ok. [1-9]' containers.log

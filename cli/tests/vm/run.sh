@@ -1,0 +1,33 @@
+#!/usr/bin/env bash
+# Tests the package on Debian with systemd and cgroup v2: two machines under qemu, on a network that leads nowhere.
+# Needs root, and a Debian machine for amd64, whose release the guests get.
+#
+#     FAIRLEAD_PACKAGE=FILE.deb FAIRLEAD_CONTAINER_TESTS=PROGRAM run.sh [PART...]
+#
+# Without a package, FAIRLEAD_BIN is packaged. The parts are the scripts in parts/; all run by default, on the same machines.
+# FAIRLEAD_KEEP=1 keeps the disks and the logs.
+set -euo pipefail
+here=$(cd "$(dirname "$0")" && pwd)
+readonly here cache=${XDG_CACHE_HOME:-$HOME/.cache}/fairlead
+[ $# -gt 0 ] || set -- containers store manual resources nfs restart reboot power removal
+PATH=${FAIRLEAD_KUBERNETES_BIN:-$cache/kubernetes/bin}:$PATH:/usr/sbin
+for part; do
+    [ -e "$here/parts/$part.sh" ] || { echo "there is no part $part" >&2; exit 1; }
+done
+[ "$(id -u)" = 0 ] || { echo 'the machines need root' >&2; exit 1; }
+
+top=$(mktemp -d -t fairlead-vm-XXXXXX)
+trap 'if [ -n "${FAIRLEAD_KEEP:-}" ]; then echo "disks and logs are in $top"; else rm -rf "$top"; fi' EXIT
+if [ -n "${FAIRLEAD_PACKAGE:-}" ]; then
+    cp "$FAIRLEAD_PACKAGE" "$top/fairlead.deb"
+else
+    "$here/../../../scripts/dist.sh" "${FAIRLEAD_BIN:?or FAIRLEAD_PACKAGE must be set}" "$top/dist" deb
+    mv "$top"/dist/*.deb "$top/fairlead.deb"
+fi
+[[ " $* " != *' containers '* ]] || strip -o "$top/container-tests" "${FAIRLEAD_CONTAINER_TESTS:?names no program}"
+
+isolated=(unshare --mount --pid --fork --mount-proc --kill-child --propagation private)
+env -C "$top" "${isolated[@]}" bash "$here/disk.sh" "$cache/vm" </dev/null
+env -i -C "$top" PATH="$PATH" HOME="$top" TESTS="$here" "${isolated[@]}" --net bash -Eeuo pipefail -c '
+    . "$TESTS/guests.sh"
+    for part; do . "$TESTS/parts/$part.sh"; echo "passed: $part"; done' vm "$@" </dev/null
