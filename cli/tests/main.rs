@@ -4,6 +4,7 @@ mod chaos;
 mod chaos_controller;
 mod demo;
 mod dev;
+mod differential;
 mod kubectl;
 mod swap;
 mod upstream;

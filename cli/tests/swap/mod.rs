@@ -17,8 +17,8 @@
 
 mod cluster;
 mod isolation;
-mod mix;
-mod nodes;
+pub(crate) mod mix;
+pub(crate) mod nodes;
 mod player;
 
 use std::path::Path;

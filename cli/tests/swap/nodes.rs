@@ -36,7 +36,7 @@ pub(crate) async fn simulate(kubeconfig: PathBuf) -> anyhow::Result<()> {
     tokio::try_join!(heartbeats(&client), pods(&client)).map(drop)
 }
 
-fn fields(value: &Value) -> Map {
+pub(crate) fn fields(value: &Value) -> Map {
     decode_free(value.to_string().as_bytes(), Unknown::Ignore).unwrap().fields
 }
 
