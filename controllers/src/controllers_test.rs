@@ -219,10 +219,17 @@ async fn the_second_replica_goes_on_when_the_first_is_cut_off() {
 async fn dependents_of_an_unserved_kind_are_collected_only_if_a_deletion_was_seen() {
     const CRDS: Resource =
         Resource::cluster("apiextensions.k8s.io", "v1", "customresourcedefinitions", "CustomResourceDefinition");
-    for (deleted, left) in [(Some((FOOS, "foo")), 0), (Some((CRDS, "foos.example.com")), 0), (None, 2)] {
+    for (deleted, finalizer, left) in [
+        (Some((FOOS, "foo")), None, 0),
+        (Some((CRDS, "foos.example.com")), None, 0),
+        (Some((CRDS, "foos.example.com")), Some("x/y"), 2),
+        (None, None, 2),
+    ] {
         let server = Server::new([LEASES, CRDS, FOOS, PODS]);
         server.put(object(&CRDS, "", "foos.example.com", &[]));
-        let owner = server.put(object(&FOOS, "", "foo", &[]));
+        let mut owner = object(&FOOS, "", "foo", &[]);
+        owner.set_finalizers(finalizer.map(str::to_owned));
+        let owner = server.put(owner);
         server.put(object(&PODS, "x", "early", &[&owner]));
         let _running = run(server.client(1), server.client(2));
         sleep(Duration::from_secs(20)).await;
@@ -237,7 +244,7 @@ async fn dependents_of_an_unserved_kind_are_collected_only_if_a_deletion_was_see
         sleep(Duration::from_secs(1)).await;
         server.refuse(None);
         sleep(Duration::from_secs(70)).await;
-        assert_eq!(names(&server, &PODS).len(), left, "{deleted:?}");
+        assert_eq!(names(&server, &PODS).len(), left, "{deleted:?} {finalizer:?}");
     }
 }
 

@@ -42,6 +42,7 @@ pub(super) struct Node {
     pub(super) key: Key,
     pub(super) owners: Vec<Owner>,
     pub(super) ending: Option<Ending>,
+    has_finalizers: bool,
 }
 
 impl Node {
@@ -52,7 +53,8 @@ impl Node {
             (false, true) => Ending::Last,
             (false, false) => Ending::Alone,
         });
-        Node { resource: Arc::clone(resource), key: Key::of(object), owners: Owner::all(object), ending }
+        let (owners, has_finalizers) = (Owner::all(object), object.finalizers().next().is_some());
+        Node { resource: Arc::clone(resource), key: Key::of(object), owners, ending, has_finalizers }
     }
 
     /// Whether a reference of an object in that namespace means this one by name too, and not only by uid.
@@ -97,15 +99,16 @@ impl Graph {
         self.forget(uid)
     }
 
-    /// A CRD is deleted after its objects, but their watch may end before it has delivered that.
+    /// A CRD is deleted after its objects, but their watch may end before it has delivered that. An object with a finalizer does
+    /// not count as deleted: if the CRD's own finalizer was removed by hand, it is still stored, and returns with the CRD.
     ///
     /// The objects stay in the graph until their monitor stops, in case they belong to a new CRD of that name.
     pub(super) fn observe_crd_deletion(&mut self, name: &str) {
         let is_defined =
             |resource: &Resource| name.split_once('.') == Some((&*resource.name, &*resource.group_version.group));
-        let owners = self.dependents.keys().filter_map(|uid| Some((uid, &self.nodes.get(uid)?.resource)));
-        let deleted = owners.filter(|(_, resource)| is_defined(resource));
-        self.deleted_owners.extend(deleted.map(|(uid, resource)| (Arc::clone(uid), Arc::clone(resource))));
+        let owners = self.dependents.keys().filter_map(|uid| Some((uid, self.nodes.get(uid)?)));
+        let deleted = owners.filter(|(_, node)| is_defined(&node.resource) && !node.has_finalizers);
+        self.deleted_owners.extend(deleted.map(|(uid, node)| (Arc::clone(uid), Arc::clone(&node.resource))));
     }
 
     /// Whether the deletion of an owner was seen, and an object in `namespace` can refer to it.
