@@ -183,6 +183,18 @@ async fn a_damaged_attachment_is_restored_and_an_earlier_range_removed() {
 }
 
 #[tokio::test]
+async fn an_interface_that_a_listing_has_missed_is_kept() {
+    fairlead_nft::skip_without_root!();
+    let node = Namespace::enter();
+    let netlink = netlink::Netlink::connect().unwrap();
+    let listing = repair::Snapshot::read(&netlink).await.unwrap();
+    let mut veth = Veth { ranges: Ranges::parse("10.1.0.0/24").unwrap(), is_routed: true, mtu: None };
+    let pod = Pod::attached(&node, &mut veth, "a").await;
+    veth.repair_sandbox(&netlink, &listing, &pod.handles()).await.unwrap();
+    assert_eq!(ask(&node, Protocol::Tcp, pod.sandbox.addresses[0], 80).await, "a 10.1.0.1");
+}
+
+#[tokio::test]
 async fn installed_plugins_attach_a_pod_and_release_its_address_without_its_namespace() {
     fairlead_nft::skip_without_root!();
     let (node, directory) = (Namespace::enter(), tempfile::tempdir().unwrap());

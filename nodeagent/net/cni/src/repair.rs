@@ -17,7 +17,7 @@ use crate::veth::{bridge_name, distrust, veth_name};
 use crate::{BRIDGE_PREFIX, During as _, Error, Result, Sandbox, Veth, detach};
 
 /// The kernel's state, read once for all sandboxes.
-struct Snapshot {
+pub(crate) struct Snapshot {
     links: HashMap<String, LinkMessage>,
     addresses: HashSet<(u32, IpAddr)>,
     /// Ours, and those from router advertisements.
@@ -25,7 +25,7 @@ struct Snapshot {
 }
 
 impl Snapshot {
-    async fn read(node: &Netlink) -> Result<Snapshot> {
+    pub(crate) async fn read(node: &Netlink) -> Result<Snapshot> {
         Ok(Snapshot {
             links: node.links().await?.into_iter().map(|link| (name_of(&link).to_owned(), link)).collect(),
             addresses: node.addresses().await?.into_iter().collect(),
@@ -67,7 +67,7 @@ impl Veth {
         Ok(problems)
     }
 
-    async fn repair_sandbox(
+    pub(crate) async fn repair_sandbox(
         &self,
         node: &Netlink,
         kernel: &Snapshot,
@@ -85,6 +85,12 @@ impl Veth {
             Some(link) if self.is_connected(kernel, sandbox, link) => Ok(()),
             Some(link) => self.connect(node, sandbox, link.header.index).await,
             None => {
+                // A listing can skip an interface while another is being removed.
+                for is_routed in [true, false] {
+                    if node.link(&veth_name(is_routed, &sandbox.id)).await?.is_some() {
+                        return Ok(());
+                    }
+                }
                 let attached = self.attach(sandbox, *pid, process.clone()).await;
                 if attached.is_err() {
                     // The next check would take a half-configured pair for a complete one.
