@@ -58,6 +58,11 @@ pub(crate) fn meaning(key: &str, value: &str, has_tls: bool) -> Option<Meaning> 
     })
 }
 
+/// Whether a protection also covers what other Ingresses serve on the same host.
+pub(crate) fn covers_host(key: &str) -> bool {
+    ["auth-tls", "client-ca", "server-snippet", "passthrough", "tls.options"].iter().any(|part| key.contains(part))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -22,6 +22,7 @@ pub fn request(bytes: &[u8]) {
     let prefix = &normal[..normal.rfind('/').unwrap_or(0)];
     assert_eq!(path::normalize(&path::with_prefix(head.uri.path(), prefix)), normal);
     assert!(path::other_readings(&normal, prefix).iter().all(|reading| reading.starts_with(prefix)));
+    assert!(head.uri.path().starts_with(path::common_start(head.uri.path()).trim_end_matches('/')));
     let peer = Peer { ip: HeaderValue::from_static("192.0.2.1"), port: 80.into(), is_tls: false };
     headers::rewrite(&mut head, &authority, &peer);
     assert!(head.headers.get_all("x-forwarded-for").iter().eq([&peer.ip]));

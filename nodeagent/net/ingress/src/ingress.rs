@@ -13,6 +13,7 @@ use crate::annotations::{self, IGNORE, Meaning};
 use crate::backend::{Backend, PortName};
 use crate::config::{CLASS, CONTROLLER, Config};
 use crate::filter::Filters;
+use crate::path::literal_prefix;
 use crate::plan::{Compiler, Plan};
 use crate::status::{Situation, Update};
 use crate::table::{self, Action, Ingresses, Matcher, Rule, Table, Target};
@@ -63,15 +64,24 @@ fn check_annotations(plan: &mut Plan, ingress: &Ingress) -> bool {
     lacking.is_empty()
 }
 
-/// What precedes the first operator, if a path is a regular expression.
-fn literal_prefix(path: &str) -> &str {
-    path.find(['(', '[', '*', '+', '?', '$', '\\', '|', '{']).map_or(path, |at| path[..at].trim_end_matches('.'))
+/// The hosts that an Ingress protects as a whole, in a way that we cannot enforce. A rule without paths protects its host, as in
+/// NGINX's mergeable Ingresses.
+fn closed_hosts(ingress: &Ingress) -> impl Iterator<Item = &str> {
+    let lacking = annotated(ingress, Meaning::Unenforceable);
+    let rules = ingress.spec().rules().iter();
+    let closed =
+        rules.filter(move |rule| lacking.iter().any(|key| rule.http().is_none() || annotations::covers_host(key)));
+    closed.map(|rule| rule.host())
 }
 
 /// Adds our Ingresses, oldest first, to the plan.
 pub(crate) fn compile(compiler: &mut Compiler<'_>, ours: &[Cached<Ingress>]) {
     let (mut all, mut last_resorts) = (Ingresses::default(), Vec::new());
-    for ingress in ours {
+    let closed: HashSet<_> = ours.iter().flat_map(|ingress| closed_hosts(ingress)).collect();
+    // A canary relies on the protections of the Ingress whose paths it repeats, so it must not replace that.
+    let mut ordered: Vec<_> = ours.iter().collect();
+    ordered.sort_by_key(|ingress| ingress.annotation("nginx.ingress.kubernetes.io/canary") == Some("true"));
+    for ingress in ordered {
         let (spec, is_served) = (ingress.spec(), check_annotations(&mut compiler.plan, ingress));
         let needs_tls = !annotated(ingress, Meaning::HttpsOnly).is_empty();
         // An Ingress that is not served keeps its paths, or a wider rule could lead to the same backend.
@@ -90,7 +100,12 @@ pub(crate) fn compile(compiler: &mut Compiler<'_>, ours: &[Cached<Ingress>]) {
                     Some("Prefix") => Matcher::of_path(path.path(), false),
                     _ => Matcher::of_path(path.path().strip_suffix("/*").unwrap_or(path.path()), false),
                 };
-                all.rules.entry(rule.host()).push(Rule { matcher, action: action(path.backend()) });
+                let (rules, action) = (all.rules.entry(rule.host()), action(path.backend()));
+                let is_pattern = path.path_type() != Some("Prefix") || literal_prefix(path.path()) != path.path();
+                if !is_served && !matcher.is_exact && is_pattern {
+                    rules.push(Rule { matcher: Matcher::covering(path.path()), action: action.clone() });
+                }
+                rules.push(Rule { matcher, action });
             }
         }
         if let Some(backend) = spec.default_backend() {
@@ -100,6 +115,10 @@ pub(crate) fn compile(compiler: &mut Compiler<'_>, ours: &[Cached<Ingress>]) {
                 true => all.default_backends.entry("").push(rule),
                 false => last_resorts.push(rule),
             }
+        }
+        if let Some(host) = hosts().find(|host| is_served && closed.contains(host)) {
+            let message = format!("requests get 503, because another Ingress protects the whole host {host:?}");
+            compiler.plan.warn(ingress, "UnsupportedProtection", message);
         }
         for tls in spec.tls().iter().filter(|tls| !tls.secret_name().is_empty()) {
             let certificate = compiler.certificates.get(&Key::new(ingress.namespace(), tls.secret_name()));
@@ -114,6 +133,11 @@ pub(crate) fn compile(compiler: &mut Compiler<'_>, ours: &[Cached<Ingress>]) {
         compiler.plan.users.extend(ports(compiler.config, ingress).map(|port| (port, (&***ingress).into())));
     }
     all.default_backends.entry("").extend(last_resorts);
+    for host in closed {
+        let target = Target { weight: 1, backend: Err(StatusCode::SERVICE_UNAVAILABLE), filters: Filters::default() };
+        let action = Arc::new(Action { targets: vec![target], ..Action::default() });
+        *all.rules.entry(host) = vec![Rule { matcher: Matcher::default(), action }];
+    }
     table::sort(&mut all.rules);
     let ingresses = Arc::new(all);
     for port in ours.iter().flat_map(|ingress| ports(compiler.config, ingress)) {

@@ -28,6 +28,29 @@ pub(crate) fn normalize(path: &str) -> Cow<'_, str> {
     normal.into()
 }
 
+/// What precedes the first operator, if a path is a regular expression.
+pub(crate) fn literal_prefix(path: &str) -> &str {
+    path.find(['(', '[', '*', '+', '?', '$', '\\', '|', '{']).map_or(path, |at| path[..at].trim_end_matches('.'))
+}
+
+/// How the paths that match a regular expression begin. For `/a(/|$)` that is `/a/`, which leaves out `/a` itself.
+pub(crate) fn common_start(pattern: &str) -> String {
+    let mut start = literal_prefix(pattern).to_owned();
+    let (rest, mut depth) = (&pattern[start.len()..], 0);
+    let has_alternatives = rest.chars().any(|it| {
+        depth += i32::from(it == '(') - i32::from(it == ')');
+        it == '|' && depth <= 0
+    });
+    if has_alternatives {
+        start.clear();
+    } else if rest.starts_with("(/|$)") {
+        start.push('/');
+    } else if rest.starts_with(['*', '?', '{']) {
+        start.pop();
+    }
+    start
+}
+
 fn without_parameters(path: &str) -> String {
     path.split('/').filter_map(|segment| segment.split(';').next()).collect::<Vec<_>>().join("/")
 }

@@ -44,6 +44,44 @@ async fn a_protection_is_enforced_or_its_paths_are_not_served() {
 }
 
 #[tokio::test]
+async fn no_other_ingress_serves_what_a_protection_covers() {
+    let cluster = Cluster::new();
+    let _backend = cluster.service("a").await;
+    let put = |name: &str, annotation: &str, rules: &str| {
+        let metadata = format!("annotations: {{nginx.ingress.kubernetes.io/{annotation}: 'true'}}");
+        cluster.put(&resource::<Ingress>(), name, &metadata, &format!("spec: {{{rules}}}"));
+    };
+    // The host, its protection, the protected path, a closed path and an open one.
+    let cases = [
+        ("group", "auth-url", "/(admin|ops)", "/ops", Some("/exact")),
+        ("class", "auth-url", "/api/v[0-9]+/admin", "/api/v1/admin", Some("/api")),
+        ("either", "auth-url", "/admin|/ops", "/ops", Some("/exact")),
+        ("optional", "auth-url", "/users?/x", "/user/x", Some("/use")),
+        ("case", "auth-url", "/ops(/|$)(.*)", "/OPS/x", Some("/ops-docs")),
+        ("string", "auth-url", "/admin", "/admin.php", Some("/")),
+        ("client", "auth-tls-secret", "/admin", "/exact", None),
+        ("master", "auth-url", "", "/exact", None),
+        ("canary", "auth-url", "/", "/", None),
+    ];
+    for (host, protection, path, ..) in cases {
+        let open = ["Prefix /", "Prefix /api/v1", "Exact /exact"].map(|path| format!("{host} {path} a"));
+        put(&format!("a-{host}"), host, &rules(&open.each_ref().map(String::as_str)));
+        let backend = "backend: {service: {name: a, port: {number: 80}}}";
+        let http = format!(", http: {{paths: [{{path: '{path}', pathType: ImplementationSpecific, {backend}}}]}}");
+        let http = if path.is_empty() { "" } else { &http };
+        put(&format!("b-{host}"), protection, &format!("rules: [{{host: {host}{http}}}]"));
+    }
+    let mut client = cluster.start("n", |_| ()).http().await;
+    for (host, _, _, closed, open) in cases {
+        assert_eq!(client.source(&format!("{host}{closed}")).await, "503", "{host}");
+        if let Some(open) = open {
+            assert_eq!(client.source(&format!("{host}{open}")).await, "a", "{host}");
+        }
+    }
+    cluster.event("another Ingress protects the whole host").await;
+}
+
+#[tokio::test]
 async fn paths_are_matched_in_normal_form() {
     let cluster = Cluster::new();
     let _backends = (cluster.service("open").await, cluster.service("gate").await);

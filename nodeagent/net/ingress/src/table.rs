@@ -95,6 +95,8 @@ pub(crate) struct Matcher {
     /// In normal form. A prefix has no trailing slash, and matches whole segments.
     pub(crate) path: String,
     pub(crate) is_exact: bool,
+    /// Set if `path` is the start of a pattern of this length. It then matches in any case, and may end within a segment.
+    pub(crate) pattern_length: Option<usize>,
     pub(crate) method: Option<Method>,
     pub(crate) headers: Vec<(HeaderName, HeaderValue)>,
     pub(crate) query: Vec<(String, String)>,
@@ -109,7 +111,19 @@ impl Matcher {
         }
     }
 
+    /// Matches at least what another controller may match with `pattern`, as a string prefix or a regular expression.
+    pub(crate) fn covering(pattern: &str) -> Matcher {
+        Matcher {
+            path: path::normalize(&path::common_start(pattern)).into(),
+            pattern_length: Some(pattern.trim_end_matches('/').len()),
+            ..Matcher::default()
+        }
+    }
+
     fn matches(&self, path: &str, request: &Parts) -> bool {
+        if self.pattern_length.is_some() {
+            return path.get(..self.path.len()).is_some_and(|start| start.eq_ignore_ascii_case(&self.path));
+        }
         let rest = path.strip_prefix(&self.path);
         let has_parameter = |(name, value): &(String, String)| {
             let mut parameters = form_urlencoded::parse(request.uri.query().unwrap_or("").as_bytes());
@@ -132,7 +146,8 @@ pub(crate) struct Rule {
 pub(crate) fn sort(rules: &mut Hosts<Vec<Rule>>) {
     for rules in rules.values_mut() {
         rules.sort_by_key(|Rule { matcher: it, .. }| {
-            Reverse((it.is_exact, it.path.len(), it.method.is_some(), it.headers.len(), it.query.len()))
+            let length = it.pattern_length.unwrap_or(it.path.len());
+            Reverse((it.is_exact, length, it.method.is_some(), it.headers.len(), it.query.len()))
         });
     }
 }
