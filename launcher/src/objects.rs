@@ -26,9 +26,13 @@ const AGENTS: &str = "system:bootstrappers:fairlead:agent";
 const SERVERS: &str = "system:bootstrappers:fairlead:server";
 const RBAC: &str = "rbac.authorization.k8s.io";
 
+/// Reads first, because even the creation of an existing object calls admission webhooks, whose pods may be waiting for this server.
 async fn ensure<K: ResourceKind>(client: &Client, object: &K) -> Result<()> {
     let (meta, api) = (object.meta(), Api::<K>::new(client));
     let api = if meta.namespace().is_empty() { api } else { api.within(meta.namespace()) };
+    if api.get(meta.name()).await.during(format_args!("read the {} {}", K::KIND, meta.name()))?.is_some() {
+        return Ok(());
+    }
     match api.create(object).await {
         Err(error) if error.is_already_exists() => Ok(()),
         created => created.map(drop).during(format_args!("create the {} {}", K::KIND, meta.name())),

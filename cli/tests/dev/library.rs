@@ -5,6 +5,9 @@ use std::time::{Duration, Instant};
 use fairlead_client::rest::{Client, Config, ListOptions, Options};
 use fairlead_client::typed::Api;
 use fairlead_testing::TestCluster;
+use fairlead_typed::admissionregistration_v1::{
+    RuleWithOperations, ServiceReference, ValidatingWebhook, ValidatingWebhookConfiguration, WebhookClientConfig,
+};
 use fairlead_typed::apps_v1::{Deployment, DeploymentSpec};
 use fairlead_typed::core_v1::{ConfigMap, Container, Node, Pod, PodSpec, PodTemplateSpec};
 use fairlead_typed::meta_v1::{LabelSelector, ObjectMeta};
@@ -72,4 +75,28 @@ async fn a_data_directory_keeps_objects_and_serves_one_cluster_at_a_time() {
     first.stop().await.unwrap();
     let second = start().await.unwrap();
     assert!(maps(&second).get("kept").await.unwrap().is_some());
+}
+
+#[tokio::test]
+async fn a_restart_does_not_need_the_pods_of_admission_webhooks() {
+    let directory = tempfile::tempdir().unwrap();
+    let start = || TestCluster::builder().like_server().data_dir(directory.path()).start();
+    let first = start().await.unwrap();
+    let mut configuration = ValidatingWebhookConfiguration::named("", "policy");
+    let rule =
+        RuleWithOperations::default().with_operations(["CREATE"]).with_api_groups(["*"]).with_api_versions(["*"]);
+    let service = ServiceReference::default().with_namespace("default").with_name("policy");
+    configuration.set_webhooks([ValidatingWebhook::default()
+        .with_name("policy.example.com")
+        .with_side_effects("None")
+        .with_admission_review_versions(["v1"])
+        .with_client_config(WebhookClientConfig::default().with_service(service))
+        .with_rules([rule.with_resources(["*"])])]);
+    Api::new(&first.client()).create(&configuration).await.unwrap();
+    first.stop().await.unwrap();
+
+    let second = tokio::time::timeout(PATIENCE, start()).await.unwrap().unwrap();
+    let maps = Api::<ConfigMap>::new(&second.client()).within("default");
+    let error = maps.create(&ConfigMap::named("default", "new")).await.unwrap_err().to_string();
+    assert!(error.contains("failed calling webhook"), "{error}");
 }

@@ -221,8 +221,9 @@ impl Reporter {
                     self.reported(state);
                     return Ok(self.accept(state, created));
                 }
-                // A node may be allowed to use a Node that it is not allowed to create.
-                Err(error) if error.is_already_exists() || error.status().is_some_and(|status| status.code == 403) => {
+                // A node may be allowed to use a Node that it is not allowed to create. An admission webhook fails with
+                // 500 while its pod is waiting for this node.
+                Err(error) if error.status().is_some_and(|status| [403, 409, 500].contains(&status.code)) => {
                     if let Some(node) = api.get(name).await? {
                         return self.adopt(api, state, node).await;
                     }
