@@ -15,6 +15,7 @@ use fairlead_typed::{Kind as _, core_v1};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
+use crate::address;
 use crate::balancer::{Balancer, PROBE_INTERVAL};
 use crate::certificates::BOOTSTRAP_KUBECONFIG;
 use crate::clock;
@@ -125,7 +126,7 @@ async fn serve(
             options,
         )
     };
-    let address = own_address(&balancer);
+    let address = address::guess(&balancer);
     supervisor.start(Component::NodeAgent, node_flags(address), GiveUp::BeforeFirstRun);
 
     let prober = Prober { data, state: state.clone(), clients: RefCell::default() };
@@ -152,7 +153,7 @@ async fn serve(
         tokio::join!(
             balancer.serve(listener),
             watch_servers(&prober, &saved, &balancer),
-            watch_address(address, &balancer, on_new_address),
+            address::watch(address, async || address::working(&balancer).await, on_new_address),
             watch_clock(supervisor),
         );
         Ok(())
@@ -169,26 +170,6 @@ async fn wait_for_registration(client: &Client, name: &str, id: &str) -> Result<
         }
     })
     .await
-}
-
-/// The source address of the route to the servers.
-fn own_address(balancer: &Balancer) -> Option<IpAddr> {
-    let servers = balancer.servers().into_iter().filter_map(|server| server.parse::<SocketAddr>().ok());
-    servers.filter_map(|server| host::source_address(server.ip())).find(|address| !address.is_loopback())
-}
-
-/// Keeps an address for as long as the machine has it, so that a change of routes alone moves no node. Never returns.
-async fn watch_address(mut current: Option<IpAddr>, balancer: &Balancer, on_change: impl Fn(IpAddr)) {
-    loop {
-        tokio::time::sleep(PROBE_INTERVAL).await;
-        if current.is_none_or(host::lacks)
-            && let Some(address) = own_address(balancer)
-        {
-            tracing::warn!(%address, "this machine has a new address");
-            current = Some(address);
-            on_change(address);
-        }
-    }
 }
 
 /// After a jump of the clock, a restart gives the pods new ServiceAccount tokens. Never returns.

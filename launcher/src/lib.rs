@@ -11,6 +11,7 @@
 //!
 //! Run these functions on the main thread: a child process is killed when the thread that started it ends.
 
+mod address;
 mod agent;
 mod approver;
 mod balancer;
