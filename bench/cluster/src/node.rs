@@ -69,8 +69,6 @@ pub(crate) fn start_agent(sandbox: &Sandbox, program: &Program, more: &[&str]) -
         "evictionHard": {"memory.available": "1Mi"},
         "imageGCHighThresholdPercent": 100,
         "imageGCLowThresholdPercent": 99,
-        "kubeAPIQPS": 100_000,
-        "kubeAPIBurst": 100_000,
         "makeIPTablesUtilChains": false,
         "protectKernelDefaults": true,
         "resolvConf": "",

@@ -1,12 +1,14 @@
 //! A whole cluster with one node: `fairlead dev`, or etcd with upstream's four programs and containerd.
 //!
-//! Upstream's programs are set up as `fairlead dev` sets up its own: no leader election, and a store that does not sync. Each
-//! starts as soon as what it needs is ready. Their certificates exist beforehand, while `fairlead dev` generates its own.
+//! Upstream's programs are set up as `fairlead dev` sets up its own: default rate limits, a ServiceAccount for each controller,
+//! no leader election, and a store that does not sync. Each starts as soon as what it needs is ready.
+//! Their certificates exist beforehand, while `fairlead dev` generates its own.
 
 use std::net::Ipv4Addr;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
-use fairlead_assembly::Component;
+use fairlead_assembly::{Component, ManagerFlags};
 use fairlead_bench_common::control_plane::{ControlPlane, KUBECONFIG, connect, until};
 use fairlead_bench_common::error::{During as _, Result, require};
 use fairlead_bench_common::program::Program;
@@ -14,7 +16,6 @@ use fairlead_bench_common::sandbox::{Sandbox, Stop};
 use fairlead_bench_common::usage::Cpu;
 use fairlead_client::rest::Client;
 
-use crate::control_plane;
 use crate::node;
 use crate::programs::{Programs, Side};
 use crate::report::{Figure, Figures};
@@ -80,8 +81,11 @@ async fn start_upstream(sandbox: &Sandbox, programs: &Programs) -> Result<(Clien
     node::start_containerd(sandbox)?;
     plane.start_store(&programs.etcd, &["--unsafe-no-fsync"]).await?;
     let client = plane.start_apiserver(&programs.upstream(Component::Apiserver), &[]).await?;
-    control_plane::start_component(sandbox, Component::Controllers, &programs.controllers(Side::Upstream))?;
-    control_plane::start_component(sandbox, Component::Scheduler, &programs.scheduler(Side::Upstream))?;
+    let mut flags = ManagerFlags::default();
+    let scheduler = flags.kubeconfig(Path::new(KUBECONFIG)).set("leader-elect", "false").without_port().strings();
+    let controllers = flags.separate_identities().strings();
+    sandbox.start_component(Component::Controllers, &programs.controllers(Side::Upstream), &controllers, &[])?;
+    sandbox.start_component(Component::Scheduler, &programs.scheduler(Side::Upstream), &scheduler, &[])?;
     node::wait_for_containerd(sandbox).await?;
     node::start_agent(sandbox, &programs.nodeagent(Side::Upstream), &[node::CONTAINERD_FLAG])?;
     Ok((client, begun))

@@ -62,7 +62,8 @@ async fn start_node(sandbox: &Sandbox, programs: &Programs, side: Side, client: 
         }
     };
     sandbox.step("waiting for a Ready node");
-    node::start_agent(sandbox, &programs.nodeagent(side), runtime)?;
+    let flags = [runtime, &["--kube-api-qps=100000", "--kube-api-burst=100000"]].concat();
+    node::start_agent(sandbox, &programs.nodeagent(side), &flags)?;
     until(async || node::is_ready(client).await).await
 }
 
