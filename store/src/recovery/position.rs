@@ -40,10 +40,11 @@ impl Position {
         (self.term, self.index) > (0, 1)
     }
 
-    /// Whether it knows `other` by another data directory than the one that `other` has now.
+    /// Whether `other` has data that does not descend from the same beginning: they have no data directory on record in common.
+    /// A member that knows no peer's directory cannot tell.
     #[must_use]
-    pub fn knows_other_disk_of(&self, other: &Position) -> bool {
-        let [known, own] = [self, other].map(|it| it.incarnations.get(&other.member));
-        self.has_data() && known.zip(own).is_some_and(|(known, own)| known != own)
+    pub fn has_other_history_than(&self, other: &Position) -> bool {
+        let is_shared = |(member, incarnation)| other.incarnations.get(member) == Some(incarnation);
+        self.incarnations.len() > 1 && other.has_data() && !self.incarnations.iter().any(is_shared)
     }
 }

@@ -105,19 +105,33 @@ async fn members_that_began_anew_on_empty_disks_are_no_survivors_and_can_be_repa
     first.spawn().await;
     second.spawn().await;
     etcdctl(&format!("--endpoints={} put later value", url(first.client_port))).await;
+    run(survivor, "member recover --data-dir=d", 1, "shares no history").await;
+    run(survivor, "member repair --data-dir=d --force", 1, "may lack its data").await;
+    // One member with another history does not stop a majority.
+    survivor.spawn().await;
+    for node in [&first, &second] {
+        assert!(node.logs(&["rejected a peer request"]).await);
+    }
+    etcdctl(&format!("--endpoints={} put later again", url(first.client_port))).await;
+    for node in [&mut *survivor, first, second] {
+        node.kill().await;
+    }
+    let both = format!("member recover --data-dir=d --data-dir={}", first.path("d").display());
+    run(survivor, &both, 1, "shares no history").await;
     run(survivor, "member recover --data-dir=d", 0, "Continue from m0").await;
-    run(survivor, "member repair --data-dir=d --force", 1, "lacks its data").await;
-    first.kill().await;
-    second.kill().await;
-    let [one, two] = [&first, &second].map(|node| node.path("d").display().to_string());
-    run(survivor, &format!("member recover --data-dir=d --data-dir={one} --data-dir={two}"), 0, "Continue from m0")
-        .await;
 
     survivor.add("--force-new-cluster");
     survivor.start().await;
     let repair = format!("member repair --data-dir=d --force {endpoint}");
-    for node in [&mut *first, second] {
-        run(node, &format!("{repair} --no-wait"), 0, "moved the old files").await;
+    for (node, name) in [(&mut *first, "m1"), (second, "m2")] {
+        shell(node, "mv d unwanted; mkdir d").await;
+        run(
+            node,
+            &format!("{repair} --no-wait --name={name} --peer-urls={}", url(node.peer_port)),
+            0,
+            "start the member now",
+        )
+        .await;
         node.start().await;
         run(node, &repair, 0, "is a voting member").await;
     }

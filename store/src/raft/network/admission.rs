@@ -33,7 +33,9 @@ impl Node {
         });
         admitted.inspect_err(|refused| {
             tracing::warn!(target: "raft", reason = %refused, "rejected a peer request");
-            if matches!(refused, Refused::WeAreReplaced { .. }) {
+            // A majority has recorded this directory, so the caller has another history, as after a restore.
+            let is_recorded = self.incarnations().of(self.identity().member) == Some(self.identity().incarnation);
+            if matches!(refused, Refused::WeAreReplaced { .. }) && !is_recorded {
                 self.replaced(&refused.to_string());
             }
         })

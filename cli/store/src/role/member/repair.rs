@@ -180,14 +180,14 @@ async fn find_peers(stopped: &Stopped, connection: &mut Connection) -> Result<Op
     Ok(None)
 }
 
-/// Fails if the peers began anew on empty disks: the directory may then be the only copy of the data.
+/// Fails if the peers began anew, as on empty disks: the directory may then be the only copy of the data.
 async fn check_history(stopped: &Stopped, cluster: &Survey, connection: &Connection) -> Result<()> {
     let Some(own) = stopped.position() else { return Ok(()) };
     for url in cluster.members.iter().filter_map(|it| it.healthy_url()) {
         match recover::running(url, connection).await {
             Ok(peer) => ensure!(
-                !own.knows_other_disk_of(&peer.position),
-                "nothing was changed: the member at {url} has another disk than this one knows, and lacks its data. \
+                !own.has_other_history_than(&peer.position),
+                "nothing was changed: the member at {url} shares no history with this one, and may lack its data. \
                  Run `{} member recover`. {GIVE_UP}",
                 program::name()
             ),

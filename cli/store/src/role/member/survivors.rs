@@ -46,42 +46,33 @@ impl Survivor {
 }
 
 pub(super) fn advise(mut survivors: Vec<Survivor>) -> Result<String> {
-    let emptied = take_emptied(&mut survivors)?;
     survivors.sort_by_key(|it| (Reverse(it.reach()), it.damage.is_some(), it.position.member));
     let first = survivors.first().context("no survivor found")?;
     for other in &survivors {
         let is_same = other.position.cluster == first.position.cluster;
         ensure!(is_same, "{} and {} belong to different clusters; leave one out", first.label(), other.label());
     }
-    let rows = survivors.iter().map(Survivor::row).chain(emptied).chain([String::new()]);
+    check_histories(&survivors)?;
+    let rows = survivors.iter().map(Survivor::row).chain([String::new()]);
     Ok(rows.chain(steps(&survivors, first)).collect::<Vec<_>>().join("\n"))
 }
 
-/// Removes the members that began anew on empty disks, and describes them. Together they can even have a quorum.
-fn take_emptied(survivors: &mut Vec<Survivor>) -> Result<Vec<String>> {
-    let (mut emptied, mut rows) = (Vec::new(), Vec::new());
-    for it in survivors.iter() {
-        let Some(witness) = survivors.iter().find(|other| other.position.knows_other_disk_of(&it.position)) else {
-            continue;
-        };
-        let (own, other) = (it.row(), witness.label());
+/// Positions in different histories cannot be compared, and only the operator knows which history is wanted.
+fn check_histories(survivors: &[Survivor]) -> Result<()> {
+    for one in survivors {
+        let differs = |it: &&Survivor| one.position.has_other_history_than(&it.position);
+        let others: Vec<_> = survivors.iter().filter(differs).map(Survivor::row).collect();
         ensure!(
-            !it.position.knows_other_disk_of(&witness.position),
-            "these have the same ids but different data; stop the wrong one and leave it out:\n{own}\n{}",
-            witness.row()
+            others.is_empty(),
+            "this member:\n  {}\nshares no history with:\n  {}\nOne side was started on emptied disks, or restored from a \
+             backup; even with a quorum it may lack your data. Stop the side that you do not want, move its data away, and \
+             run this again without it. `{} member repair --salvage` saves either side and prints its revision",
+            one.row(),
+            others.join("\n  "),
+            program::name()
         );
-        rows.push(format!("{own}\n     NOT COUNTED: its disk was emptied, so it lacks the data of {other}."));
-        if it.position.has_data() {
-            rows.push(format!(
-                "     To keep what was written to it since, stop it and run\n{}",
-                it.repair("--salvage")
-            ));
-        }
-        rows.push(format!("     Once the cluster serves, stop it and run\n{}", it.repair("--force --endpoints URL")));
-        emptied.push(it.position.clone());
     }
-    survivors.retain(|it| !emptied.contains(&it.position));
-    Ok(rows)
+    Ok(())
 }
 
 fn steps(survivors: &[Survivor], first: &Survivor) -> Vec<String> {
@@ -151,6 +142,19 @@ mod tests {
             Survivor { position, url: None, directory_flags: None, damage: text.ends_with('!').then(String::new) }
         };
         advise(text.split(' ').map(survivor).collect()).unwrap_or_else(|error| error.to_string())
+    }
+
+    #[test]
+    fn survivors_are_compared_only_if_they_know_a_directory_in_common() {
+        let survivor = |disks: [(u64, u64); 2]| {
+            let mut position = Position::default();
+            (position.member, position.term, position.incarnations) = (disks[0].0, 2, disks.into());
+            Survivor { position, url: None, directory_flags: None, damage: None }
+        };
+        let is_compared = |other| advise(vec![survivor([(1, 10), (4, 40)]), survivor(other)]).is_ok();
+        assert!(is_compared([(2, 20), (1, 10)]), "a member that has been replaced since");
+        assert!(!is_compared([(4, 41), (3, 31)]), "an emptied member");
+        assert!(!is_compared([(2, 21), (3, 31)]), "an emptied member with the id of a removed founder");
     }
 
     #[test]
