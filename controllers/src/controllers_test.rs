@@ -249,17 +249,35 @@ async fn dependents_of_an_unserved_kind_are_collected_only_if_a_deletion_was_see
 }
 
 #[tokio::test(start_paused = true)]
-async fn custom_events_and_dependents_that_name_an_unserved_version_are_collected() {
+async fn custom_events_are_collected() {
     const CUSTOM: Resource = Resource::namespaced("example.com", "v1", "events", "Event");
     let server = Server::new([LEASES, FOOS, CUSTOM]);
     let mut owner = server.put(object(&FOOS, "", "foo", &[]));
     server.put(object(&CUSTOM, "x", "kept", &[&owner]));
-    owner.kind.version = "v1beta1".into();
     owner.set_uid("deleted-long-ago");
     server.put(object(&CUSTOM, "x", "orphan", &[&owner]));
     let _running = run(server.client(1), server.client(2));
     sleep(Duration::from_secs(20)).await;
     assert_eq!(names(&server, &CUSTOM), ["kept"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn dependents_that_name_an_unserved_version_are_collected_only_if_a_deletion_was_seen() {
+    for propagation in [Propagation::Background, Propagation::Foreground] {
+        let server = Server::new([LEASES, FOOS, PODS]);
+        let mut owner = server.put(object(&FOOS, "", "foo", &[]));
+        owner.kind.version = "v1beta1".into();
+        server.put(object(&PODS, "x", "owned", &[&owner]));
+        owner.set_uid("before-a-restore");
+        server.put(object(&PODS, "x", "restored", &[&owner]));
+        let _running = run(server.client(1), server.client(2));
+        sleep(Duration::from_secs(20)).await;
+        assert_eq!(names(&server, &PODS), ["owned", "restored"]);
+        delete(&server.client(3), &FOOS, "", "foo", propagation).await;
+        sleep(Duration::from_secs(70)).await;
+        assert_eq!(names(&server, &PODS), ["restored"]);
+        assert_eq!(names(&server, &FOOS), [""; 0]);
+    }
 }
 
 #[tokio::test(start_paused = true)]

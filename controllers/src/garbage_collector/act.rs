@@ -177,6 +177,10 @@ impl Collector {
             Err(error) => return Err(error.into()),
         };
         if fate == Fate::Gone {
+            // Upstream never resolves such a reference, so objects that are in use can have outlived their owner by years.
+            if resource.gvk() != kind {
+                return unserved();
+            }
             self.gone.lock().unwrap_or_else(PoisonError::into_inner).entry(remembered, || ());
         }
         Ok(Some(fate))

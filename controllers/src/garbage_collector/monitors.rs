@@ -180,16 +180,16 @@ impl Monitors {
         Monitor { informer, told, since: Instant::now(), stop }
     }
 
-    /// The resource of a kind; `None` when the server does not offer it, and then it is asked again.
+    /// The resource of a kind. If that version is not served, returns another, if any, and repeats discovery.
     pub(super) fn resource(&self, kind: &GroupVersionKind) -> Option<Resource> {
         let state = self.state();
         // An owner reference keeps its version when that is no longer served.
         let is_same = |each: &&Resource| each.group_version.group == kind.group && each.kind == kind.kind;
-        let found = state.kinds.get(kind).or_else(|| state.kinds.values().filter(is_same).min()).cloned();
+        let found = state.kinds.get(kind);
         if found.is_none() {
             self.changed.notify_one();
         }
-        found
+        found.or_else(|| state.kinds.values().filter(is_same).min()).cloned()
     }
 
     /// Waits until the graph knows all that there was to know at first.
