@@ -13,6 +13,8 @@ use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Service, ServicePort};
 use fairlead_typed::discovery_v1::EndpointSlice;
 
+use crate::annotations;
+
 /// Where other controllers read the protocol of a Service.
 const SCHEME_ANNOTATIONS: [&str; 2] = ["traefik.ingress.kubernetes.io/service.serversscheme", "konghq.com/protocol"];
 
@@ -107,6 +109,7 @@ impl Backends {
         if expects_tls(&service, found) {
             return Err(format!("port {port} of Service {key} expects TLS, which is not supported for backends"));
         }
+        annotations::check(&service).map_err(|problem| format!("Service {key}: {problem}"))?;
         Ok(known.iter().filter_map(Weak::upgrade).find(|backend| backend.port == port).unwrap_or_else(|| {
             let endpoints = RwLock::new(self.endpoints(key, &port).unwrap_or_default());
             let backend = Arc::new(Backend { port, endpoints, turn: AtomicUsize::new(0) });

@@ -23,6 +23,7 @@ pub fn request(bytes: &[u8]) {
     assert_eq!(path::normalize(&path::with_prefix(head.uri.path(), prefix)), normal);
     assert!(path::other_readings(&normal, prefix).iter().all(|reading| reading.starts_with(prefix)));
     assert!(head.uri.path().starts_with(path::common_start(head.uri.path()).trim_end_matches('/')));
+    assert!(!path::regex_start(&String::from_utf8_lossy(bytes)).contains('.'));
     let peer = Peer { ip: HeaderValue::from_static("192.0.2.1"), port: 80.into(), is_tls: false };
     headers::rewrite(&mut head, &authority, &peer);
     assert!(head.headers.get_all("x-forwarded-for").iter().eq([&peer.ip]));

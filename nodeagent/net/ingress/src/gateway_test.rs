@@ -353,3 +353,67 @@ async fn gateways_with_equal_listeners_serve_only_their_own_routes() {
     until("Accepted !AddressNotAssigned -", state).await;
     until("192.0.2.80", async || service().unwrap().spec().load_balancer_ip().to_owned()).await;
 }
+
+#[tokio::test]
+async fn no_wider_route_serves_what_an_unsupported_match_protects() {
+    let cluster = plain();
+    let _backend = cluster.service("a").await;
+    // The host, the protected match, a closed request and an open one.
+    let cases = [
+        ("plain", "path: {~ '/admin/.*'}", "/admin/x", "/"),
+        ("anchor", r"path: {~ '(?i)^\/admin(/|$)'}", "/Admin", "/"),
+        ("dot", "path: {~ '/v./admin'}", "/v1/admin", "/"),
+        ("suffix", "path: {~ 'php$'}, headers: [{name: a, value: b}]", "/x.php a:b", "/x.php"),
+        ("header", "path: {value: /api}, headers: [{name: a, ~ 'b+'}]", "/api a:bb", "/"),
+    ];
+    for (host, protected, ..) in cases {
+        let open = format!("matches: [{{}}, {{path: {{value: /api}}}}], {}", to("a"));
+        let protected = protected.replace('~', "type: RegularExpression, value:");
+        let closed = format!("matches: [{{{protected}}}], filters: [{{type: ExtensionRef}}]");
+        for (name, rule) in [("a", open), ("b", closed)] {
+            cluster.route(&format!("{name}-{host}"), "", &format!("hostnames: [{host}], rules: [{{{rule}}}]"));
+        }
+    }
+    let mut client = cluster.start("n", |_| ()).http().await;
+    for (host, _, closed, open) in cases {
+        assert_eq!(client.source(&format!("{host}{closed}")).await, "500", "{host}");
+        assert_eq!(client.source(&format!("{host}{open}")).await, "a", "{host}");
+    }
+}
+
+#[tokio::test]
+async fn protections_annotated_on_services_and_routes_fail_closed() {
+    let cluster = plain();
+    let _backend = cluster.service("a").await;
+    cluster.ingress("web", &crate::ingress_test::rules(&["ingress.test Prefix / a"]));
+    cluster.route("main", "", &format!("rules: [{{{}}}]", to("a")));
+    let mut client = cluster.start("n", |_| ()).http().await;
+    for (annotations, of_ingress, of_route) in [
+        ("konghq.com/plugins: key", "503", "500"),
+        ("konghq.com/plugins: key, fairlead.io/ignore-annotations: konghq.com/plugins", "a", "a"),
+        ("haproxy.org/allow-list: 10.0.0.0/8", "503", "500"),
+        ("haproxy.org/check: 'true', networking.gke.io/internal-load-balancer-allow-global-access: 'true'", "a", "a"),
+    ] {
+        let metadata = format!("annotations: {{{annotations}}}");
+        cluster.put(&resource::<Service>(), "a", &metadata, "spec: {ports: [{name: http, port: 80}]}");
+        client.until("ingress.test/", of_ingress).await;
+        client.until("x.test/", of_route).await;
+    }
+    cluster.event("Service shop/a: these annotations cannot be enforced: konghq.com/plugins").await;
+    let spec = format!("spec: {{parentRefs: [{{name: edge}}], rules: [{{{}}}]}}", to("a"));
+    cluster.put(&ROUTES, "main", "annotations: {konghq.com/plugins: key}", &spec);
+    client.until("x.test/", "500").await;
+    cluster.route_has("main", "!UnsupportedValue ResolvedRefs").await;
+}
+
+#[tokio::test]
+async fn no_wider_listener_serves_a_host_that_needs_client_certificates() {
+    let https = format!("protocol: HTTPS, port: {HTTPS}, tls: {{certificateRefs: [{{name: x}}]");
+    let cluster = cluster(&format!(
+        "{{name: mutual, hostname: mutual.test, {https}, frontendValidation: {{}}}}}}, {{name: all, {https}}}}}"
+    ));
+    let (_backend, roots) = (cluster.service("a").await, cluster.certificate("x", "x.test"));
+    cluster.route("main", "", &format!("rules: [{{{}}}]", to("a")));
+    let mut client = cluster.start("n", |_| ()).https("x.test", &roots, "h2").await;
+    assert_eq!([client.source("x.test/").await, client.source("mutual.test/").await], ["a", "421"]);
+}

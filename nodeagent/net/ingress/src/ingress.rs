@@ -9,7 +9,7 @@ use fairlead_typed::Kind;
 use fairlead_typed::networking_v1::{Ingress, IngressBackend, IngressClass, IngressLoadBalancerIngress};
 use http::StatusCode;
 
-use crate::annotations::{self, IGNORE, Meaning};
+use crate::annotations::{self, Meaning};
 use crate::backend::{Backend, PortName};
 use crate::config::{CLASS, CONTROLLER, Config};
 use crate::filter::Filters;
@@ -32,12 +32,7 @@ pub fn is_ours(ingress: &Ingress, classes: &[Cached<IngressClass>]) -> bool {
 
 /// The names of the Ingress's annotations that have this meaning.
 fn annotated(ingress: &Ingress, meaning: Meaning) -> Vec<&str> {
-    let is_waived = |key| ingress.annotation(IGNORE).is_some_and(|keys| keys.split(',').any(|it| it.trim() == key));
-    let has_tls = !ingress.spec().tls().is_empty();
-    let all = ingress.meta().annotations().iter();
-    let chosen =
-        all.filter(|(key, value)| !is_waived(*key) && annotations::meaning(key, value, has_tls) == Some(meaning));
-    chosen.map(|(key, _)| key).collect()
+    annotations::with_meaning(ingress, meaning, !ingress.spec().tls().is_empty())
 }
 
 fn ports(config: &Config, ingress: &Ingress) -> impl Iterator<Item = u16> {
@@ -56,9 +51,7 @@ fn check_annotations(plan: &mut Plan, ingress: &Ingress) -> bool {
         );
     }
     if !lacking.is_empty() {
-        let message = format!(
-            "requests get 503, because these annotations cannot be enforced: {lacking}; to serve without them, list them in the annotation {IGNORE}"
-        );
+        let message = format!("requests get 503, because {}", annotations::advice(&lacking));
         plan.warn(ingress, "UnsupportedProtection", message);
     }
     lacking.is_empty()

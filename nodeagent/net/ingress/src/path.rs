@@ -51,6 +51,14 @@ pub(crate) fn common_start(pattern: &str) -> String {
     start
 }
 
+/// Like [`common_start`], for what is certain to be a regular expression and need not begin with a slash.
+pub(crate) fn regex_start(pattern: &str) -> String {
+    let pattern = pattern.trim_start_matches("(?i)").trim_start_matches('^').replace("\\/", "/");
+    let mut start = common_start(&pattern);
+    start.truncate(if start.starts_with('/') { start.find('.').unwrap_or(literal_prefix(&pattern).len()) } else { 0 });
+    start
+}
+
 fn without_parameters(path: &str) -> String {
     path.split('/').filter_map(|segment| segment.split(';').next()).collect::<Vec<_>>().join("/")
 }

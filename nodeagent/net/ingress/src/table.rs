@@ -97,6 +97,8 @@ pub(crate) struct Matcher {
     pub(crate) is_exact: bool,
     /// Set if `path` is the start of a pattern of this length. It then matches in any case, and may end within a segment.
     pub(crate) pattern_length: Option<usize>,
+    /// Whether unsupported conditions were left out. It then precedes the other rules of its path, as it might with them.
+    pub(crate) is_widened: bool,
     pub(crate) method: Option<Method>,
     pub(crate) headers: Vec<(HeaderName, HeaderValue)>,
     pub(crate) query: Vec<(String, String)>,
@@ -121,15 +123,17 @@ impl Matcher {
     }
 
     fn matches(&self, path: &str, request: &Parts) -> bool {
-        if self.pattern_length.is_some() {
-            return path.get(..self.path.len()).is_some_and(|start| start.eq_ignore_ascii_case(&self.path));
-        }
-        let rest = path.strip_prefix(&self.path);
+        let has_path = match self.pattern_length {
+            Some(_) => path.get(..self.path.len()).is_some_and(|start| start.eq_ignore_ascii_case(&self.path)),
+            None => path
+                .strip_prefix(&self.path)
+                .is_some_and(|rest| rest.is_empty() || !self.is_exact && rest.starts_with('/')),
+        };
         let has_parameter = |(name, value): &(String, String)| {
             let mut parameters = form_urlencoded::parse(request.uri.query().unwrap_or("").as_bytes());
             parameters.find(|(each, _)| each == name).is_some_and(|(_, each)| each == *value)
         };
-        rest.is_some_and(|rest| rest.is_empty() || !self.is_exact && rest.starts_with('/'))
+        has_path
             && self.method.as_ref().is_none_or(|method| method == request.method)
             && self.headers.iter().all(|(name, value)| request.headers.get(name) == Some(value))
             && self.query.iter().all(has_parameter)
@@ -147,7 +151,7 @@ pub(crate) fn sort(rules: &mut Hosts<Vec<Rule>>) {
     for rules in rules.values_mut() {
         rules.sort_by_key(|Rule { matcher: it, .. }| {
             let length = it.pattern_length.unwrap_or(it.path.len());
-            Reverse((it.is_exact, length, it.method.is_some(), it.headers.len(), it.query.len()))
+            Reverse((it.is_exact, length, it.is_widened, it.method.is_some(), it.headers.len(), it.query.len()))
         });
     }
 }

@@ -146,6 +146,23 @@ fn compile_listener(
     Listener { local_port, is_valid, ..listener }
 }
 
+/// Keeps the hostnames of rejected TLS listeners from wider ones, which would serve them without asking for a client certificate.
+/// Call it once all ports have their tables.
+pub(super) fn reserve_hostnames(compiler: &mut Compiler<'_>, gateway: &Gateway) {
+    let has_service = matches!(gateway.placement, Placement::Service(_));
+    for Listener { spec, .. } in gateway.listeners.iter().filter(|listener| !listener.accepted.is_true) {
+        if ["HTTPS", "TLS"].contains(&spec.protocol.as_str())
+            && !spec.hostname.is_empty()
+            && let Some(port) = gateway.placement.local_port(spec.port)
+            && let Some(table) = compiler.plan.tables.get_mut(&port)
+            && table.is_tls
+            && table.public_port.is_some() == has_service
+        {
+            table.listeners.entry(&spec.hostname);
+        }
+    }
+}
+
 /// Collects a listener's usable certificates in `keys`, and returns the first problem.
 fn certificates(
     compiler: &mut Compiler<'_>,

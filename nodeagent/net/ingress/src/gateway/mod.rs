@@ -165,6 +165,7 @@ pub(crate) fn compile(compiler: &mut Compiler<'_>, informers: &Informers) -> Out
     for (placement, gateway) in placed {
         outcome.gateways.push(listener::compile(compiler, &grants, gateway, placement));
     }
+    outcome.gateways.iter().for_each(|gateway| listener::reserve_hostnames(compiler, gateway));
     outcome.policies = informers.policies.current(compiler);
     for route in parse_all(compiler, &informers.routes) {
         let parents = route::attach(compiler, &grants, &informers.namespaces.lister(), &mut outcome, &route);

@@ -1,7 +1,7 @@
 //! Compiles the rules of an HTTPRoute.
 //!
 //! A filter that is not supported is never skipped, since it might be what protects the backend: its rule responds with 500.
-//! If that rule's matches are not supported either, the whole route does.
+//! If that rule's matches are not supported either, the whole route does, and so does every request that they might match.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +19,7 @@ use crate::backend::{Backend, Backends, PortName};
 use crate::filter::{Filters, HeaderEdit, PathEdit, Redirect};
 use crate::proxy::headers::is_hop_by_hop;
 use crate::table::{Action, Matcher, Rule, Target};
+use crate::{annotations, path};
 
 const NO_BACKEND: StatusCode = StatusCode::INTERNAL_SERVER_ERROR;
 
@@ -40,7 +41,7 @@ pub(super) fn compile(
     check: CheckPolicies<'_>,
 ) -> Compiled {
     let (mut rules, mut unresolved, mut unsupported, mut has_valid_rule) = (Vec::new(), None, None, false);
-    let mut is_closed = false;
+    let (mut is_closed, annotated) = (false, annotations::check(&route.object));
     let mut backend = |reference: &BackendRef| {
         resolve(backends, grants, route, reference, check).map_err(|condition| {
             unresolved.get_or_insert(condition);
@@ -49,13 +50,17 @@ pub(super) fn compile(
     };
     for (index, spec) in route.spec.rules.as_deref().unwrap_or(&[RuleSpec::default()]).iter().enumerate() {
         let mut problem = None;
-        let action = Arc::new(action(spec, &mut backend).map_err(|it| problem = Some(it)).unwrap_or_default());
+        let action = annotated.clone().and_then(|()| action(spec, &mut backend));
+        let action = Arc::new(action.map_err(|it| problem = Some(it)).unwrap_or_default());
         let everything = [MatchSpec::default()];
         for each in if spec.matches.is_empty() { &everything[..] } else { &spec.matches } {
             match matcher(each) {
                 Ok(matcher) => rules.push(Rule { matcher, action: action.clone() }),
                 Err(message) => {
-                    is_closed |= action.targets.is_empty();
+                    if action.targets.is_empty() {
+                        is_closed = true;
+                        rules.push(Rule { matcher: widened(each), action: action.clone() });
+                    }
                     problem = Some(message);
                 }
             }
@@ -150,6 +155,21 @@ fn matcher(spec: &MatchSpec) -> Result<Matcher, String> {
     }
     matcher.query = spec.query_params.iter().map(|each| (each.name.clone(), each.value.clone())).collect();
     Ok(matcher)
+}
+
+/// Matches at least the requests of an unsupported match.
+fn widened(spec: &MatchSpec) -> Matcher {
+    let mut known = spec.clone();
+    for conditions in [&mut known.headers, &mut known.query_params] {
+        conditions.retain(|each| each.kind.as_ref().is_none_or(|kind| kind == "Exact"));
+    }
+    let is_pattern = known.path.kind.take_if(|kind| !["Exact", "PathPrefix"].contains(&kind.as_str())).is_some();
+    let mut matcher = matcher(&known).unwrap_or_else(|_| Matcher::of_path(&spec.path.value, false));
+    if is_pattern {
+        matcher.path = path::normalize(&path::regex_start(&spec.path.value)).into();
+        matcher.pattern_length = Some(spec.path.value.len());
+    }
+    Matcher { is_widened: true, ..matcher }
 }
 
 fn header_edits(modifier: &HeaderModifier, edits: &mut Vec<HeaderEdit>) -> Result<(), String> {
