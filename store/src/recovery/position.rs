@@ -41,10 +41,12 @@ impl Position {
     }
 
     /// Whether `other` has data that does not descend from the same beginning: they have no data directory on record in common.
-    /// A member that knows no peer's directory cannot tell.
+    /// Records that conflict show the same. Without those, a member that knows no peer's directory cannot tell.
     #[must_use]
     pub fn has_other_history_than(&self, other: &Position) -> bool {
         let is_shared = |(member, incarnation)| other.incarnations.get(member) == Some(incarnation);
-        self.incarnations.len() > 1 && other.has_data() && !self.incarnations.iter().any(is_shared)
+        let conflicts = |(member, incarnation)| other.incarnations.get(member).is_some_and(|it| it != incarnation);
+        let is_unrelated = self.incarnations.len() > 1 && !self.incarnations.iter().any(is_shared);
+        self.has_data() && other.has_data() && (is_unrelated || self.incarnations.iter().any(conflicts))
     }
 }

@@ -143,3 +143,19 @@ async fn members_that_began_anew_on_empty_disks_are_no_survivors_and_can_be_repa
     run(second, &repair, 0, "is a voting member").await;
     assert_eq!(second.client().range(kv::key("key")).await.unwrap().count, 1);
 }
+
+#[tokio::test]
+async fn the_emptied_founder_of_a_grown_cluster_exits_once_a_peer_calls() {
+    let [mut founder, mut joined] = cluster::<2>();
+    founder.add(&format!("--data-dir=d --initial-cluster=m0={}", url(founder.peer_port)));
+    founder.start().await;
+    founder.client().member_add(vec![url(joined.peer_port)], false).await.unwrap();
+    joined.add("--initial-cluster-state=existing");
+    joined.start().await;
+    joined.kill().await;
+    founder.kill().await;
+    shell(&founder, "rm -r d").await;
+    founder.start().await;
+    joined.spawn().await;
+    assert!(founder.logs(&["its disk was emptied", "restore the disk"]).await, "{}", founder.log());
+}

@@ -25,6 +25,15 @@ impl Node {
     pub(crate) fn admit(&self, headers: &HeaderMap) -> Result<u64, Refused> {
         let standing = |id| self.standing(id, headers);
         let caller = hello::check(&hello::of(headers), self.identity(), self.incarnations(), standing);
+        // An emptied member that founded its cluster alone has founded it again, and knows none of those that joined.
+        let caller = caller.map_err(|refused| match refused {
+            Refused::NotMember(_) if self.is_lone_founder() => {
+                let as_member =
+                    hello::check(&hello::of(headers), self.identity(), self.incarnations(), |_| Standing::Member);
+                as_member.err().unwrap_or(refused)
+            }
+            other => other,
+        });
         let admitted = caller.and_then(|member| {
             let (theirs, cluster) = (hello::version(headers), self.cluster_version());
             // Below that version a member may be rolled back.
@@ -35,10 +44,15 @@ impl Node {
             tracing::warn!(target: "raft", reason = %refused, "rejected a peer request");
             // A majority has recorded this directory, so the caller has another history, as after a restore.
             let is_recorded = self.incarnations().of(self.identity().member) == Some(self.identity().incarnation);
-            if matches!(refused, Refused::WeAreReplaced { .. }) && !is_recorded {
+            if matches!(refused, Refused::WeAreReplaced { .. }) && (!is_recorded || self.is_lone_founder()) {
                 self.replaced(&refused.to_string());
             }
         })
+    }
+
+    /// Whether its membership is still the first entry of a cluster of one. A restored one has a later index.
+    fn is_lone_founder(&self) -> bool {
+        self.effective_log_id() == Some((0, 0)) && self.tables().members.roster().seats.len() == 1
     }
 
     fn standing(&self, id: u64, headers: &HeaderMap) -> Standing {

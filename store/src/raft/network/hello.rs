@@ -24,6 +24,9 @@ const VERSION_KEY: HeaderName = HeaderName::from_static("fairlead-version");
 pub(super) const MEMBERSHIP_KEY: &str = "fairlead-membership";
 /// The last entry that the callee acknowledged to the caller (`voting`).
 const ACKNOWLEDGED_KEY: &str = "fairlead-acknowledged";
+/// The ids and incarnations that the caller knows, 8 bytes each, big-endian. Sent only to a callee whose own it does not know.
+const HISTORY_KEY: &str = "fairlead-history-bin";
+const HISTORY_MEMBERS_MAX: usize = 64;
 /// In the response to a caller that has been removed.
 pub(super) const REMOVED_KEY: &str = "fairlead-removed";
 
@@ -54,6 +57,19 @@ impl Incarnations {
     pub(crate) fn of(&self, member: u64) -> Option<u64> {
         self.0.read().expect("no holder panics").get(&member).copied()
     }
+
+    fn encode(&self) -> Vec<u8> {
+        let mut all: Vec<_> = self.0.read().expect("no holder panics").iter().map(|(id, disk)| [*id, *disk]).collect();
+        all.sort_unstable();
+        all.into_iter().take(HISTORY_MEMBERS_MAX).flatten().flat_map(u64::to_be_bytes).collect()
+    }
+
+    /// A member of which the caller knows another incarnation.
+    fn conflict(&self, metadata: &MetadataMap) -> Option<u64> {
+        let bytes = metadata.get_bin(HISTORY_KEY)?.to_bytes().ok()?;
+        let mut pairs = bytes.as_chunks::<8>().0.as_chunks::<2>().0.iter().map(|pair| pair.map(u64::from_be_bytes));
+        pairs.find(|[member, theirs]| self.of(*member).is_some_and(|ours| ours != *theirs)).map(|[member, _]| member)
+    }
 }
 
 /// Adds the hello for `target` to a call.
@@ -66,12 +82,15 @@ pub(crate) fn put(metadata: &mut MetadataMap, me: Identity, target: u64, incarna
         to_incarnation: incarnations.of(target).unwrap_or(0),
     };
     metadata.insert_bin(KEY, BinaryMetadataValue::from_bytes(&hello.encode_to_vec()));
+    if hello.to_incarnation == 0 {
+        metadata.insert_bin(HISTORY_KEY, BinaryMetadataValue::from_bytes(&incarnations.encode()));
+    }
 }
 
 /// The hello among the headers of a call.
 pub(super) fn of(headers: &HeaderMap) -> MetadataMap {
-    let hello = headers.get(KEY).map(|value| (HeaderName::from_static(KEY), value.clone()));
-    MetadataMap::from_headers(HeaderMap::from_iter(hello))
+    let header = |key| Some((HeaderName::from_static(key), headers.get(key)?.clone()));
+    MetadataMap::from_headers([KEY, HISTORY_KEY].into_iter().filter_map(header).collect())
 }
 
 /// Adds this binary's version to a call or a response.
@@ -141,6 +160,10 @@ pub(crate) enum Refused {
         "this member ({member:x}) uses a different data directory than the cluster has recorded: its disk was emptied or copied"
     )]
     WeAreReplaced { member: u64 },
+    #[error(
+        "caller {caller:x} has another history, with a different data directory of member {member:x}: run `fairlead member recover`"
+    )]
+    OtherHistory { caller: u64, member: u64 },
 }
 
 impl From<Refused> for Status {
@@ -164,6 +187,10 @@ pub(crate) fn check(
     let hello = Hello::decode(bytes).map_err(|_| Refused::Stranger)?;
     if hello.cluster_id != me.cluster {
         return Err(Refused::Cluster { theirs: hello.cluster_id, ours: me.cluster });
+    }
+    // Before a removal, which ends the caller and holds only in this member's history.
+    if let Some(member) = incarnations.conflict(metadata) {
+        return Err(Refused::OtherHistory { caller: hello.from, member });
     }
     // Before the callee's id: the address that a removed member calls may belong to a successor by now.
     let standing = standing(hello.from);
@@ -196,6 +223,20 @@ mod tests {
         let mut metadata = MetadataMap::new();
         put(&mut metadata, from, to, known);
         metadata
+    }
+
+    #[test]
+    fn a_caller_from_another_history_is_neither_admitted_nor_told_that_it_is_removed() {
+        let [me, peer] = [1, 3].map(|member| Identity { cluster: 1, member, incarnation: member * 10 });
+        let (ours, theirs) = (Incarnations::default(), Incarnations::default());
+        ours.replace([(1, 10), (2, 20)].into());
+        theirs.replace([(2, 20), (3, 30)].into());
+        let check = |standing| check(&of(&call(peer, 1, &theirs).into_headers()), me, &ours, |_| standing);
+        assert_eq!(check(Standing::Member), Ok(3));
+        theirs.set(2, 21);
+        for standing in [Standing::Member, Standing::Removed] {
+            assert_eq!(check(standing), Err(Refused::OtherHistory { caller: 3, member: 2 }));
+        }
     }
 
     #[test]
