@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use fairlead_client::rest::{Client, Config, ListOptions, Options};
+use fairlead_client::rest::{Client, Config, DeleteOptions, ListOptions, Options, Patch, Resource};
 use fairlead_client::typed::Api;
 use fairlead_testing::TestCluster;
 use fairlead_typed::admissionregistration_v1::{
@@ -99,4 +99,19 @@ async fn a_restart_does_not_need_the_pods_of_admission_webhooks() {
     let maps = Api::<ConfigMap>::new(&second.client()).within("default");
     let error = maps.create(&ConfigMap::named("default", "new")).await.unwrap_err().to_string();
     assert!(error.contains("failed calling webhook"), "{error}");
+}
+
+#[tokio::test]
+async fn a_delete_succeeds_although_a_concurrent_update_finishes_it() {
+    let cluster = TestCluster::start().await.unwrap();
+    let pods = cluster.client().api(&Resource::namespaced("", "v1", "pods", "Pod")).within("default");
+    let container = Container::default().with_name("web").with_image("web:1");
+    let spec = PodSpec::default().with_scheduler_name("none").with_containers([container]);
+    let (pod, options) = (Pod::named("default", "web").with_spec(spec), DeleteOptions::default());
+    let patch = Patch::Merge(Default::default());
+    for _ in 0..30 {
+        Api::<Pod>::new(&cluster.client()).within("default").create(&pod).await.unwrap();
+        let update = async || while pods.patch("web", &patch).await.is_ok() {};
+        tokio::join!(update(), update(), async { pods.delete("web", &options).await.unwrap() });
+    }
 }

@@ -41,7 +41,13 @@ impl Store {
             Ending::MarkedAndGone => {
                 let uid = done.object.attributes.uid.as_deref().map(str::to_owned);
                 let revision = options.resource_version.is_some().then_some(done.object.revision);
-                let gone = self.run(place, terms, &Preconditions { uid, revision }, &mut Finishing).await?;
+                let gone = match self.run(place, terms, &Preconditions { uid, revision }, &mut Finishing).await {
+                    // Another client has seen the mark, and has finished the deletion.
+                    Err(status) if status.reason == Some(Reason::NotFound) => {
+                        return Ok(self.farewell(place, done.object));
+                    }
+                    gone => gone?,
+                };
                 self.release(terms, &gone.object).await;
                 Ok(self.farewell(place, if terms.dry_run { done.object } else { gone.object }))
             }
