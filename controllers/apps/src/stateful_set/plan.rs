@@ -80,7 +80,9 @@ impl<'a> Members<'a> {
         let ready = self.count(|member| member.health >= Health::Ready);
         let updated = self.count(|member| member.is_updated && !member.is_terminating);
         let wanted = self.set.spec().replicas().unwrap_or(1);
-        let (revision, current) = if self.is_rolling() && updated >= wanted && ready >= wanted {
+        // With surplus pods, the updated ones need not be the ready ones.
+        let done = self.count(|member| member.is_updated && !member.is_terminating && member.health >= Health::Ready);
+        let (revision, current) = if self.is_rolling() && done >= wanted {
             (self.history.latest.name(), updated)
         } else {
             (self.current.name(), self.count(|member| member.is_current && !member.is_terminating))

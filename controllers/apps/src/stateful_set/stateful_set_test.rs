@@ -248,3 +248,16 @@ async fn a_scale_down_that_was_taken_back_deletes_no_further_pod_with_its_claim(
     cluster.advance(1).await;
     assert_eq!(claim_owners(&cluster), ["web", "web", "web-2"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_revision_that_was_never_ready_does_not_become_current_by_scaling_down() {
+    let cluster = Cluster::new();
+    let _running = running(&cluster, "replicas: 2").await;
+    deploy(&cluster, "v2");
+    settle(&cluster, 1).await;
+    assert_eq!(images(&cluster), ["v1", "v2"]);
+    scale(&cluster, 1);
+    cluster.advance(5).await;
+    let status = cluster.get::<StatefulSet>("web").status().clone();
+    assert_ne!(status.current_revision(), status.update_revision());
+}
