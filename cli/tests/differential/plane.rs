@@ -26,9 +26,9 @@ use crate::swap::nodes::{self, fields};
 use crate::upstream::layout::Layout;
 
 const READY_WITHIN: Duration = Duration::from_secs(180);
-/// The nodes send no heartbeats.
+/// The nodes send no heartbeats. Upstream's quota controller races with admission, and corrects that at its next full pass.
 const CONTROLLER_FLAGS: &str = "--leader-elect=false --kube-api-qps=1000 --kube-api-burst=1000 \
-    --allocate-node-cidrs=false --node-monitor-grace-period=24h --controllers=*,-ttl";
+    --allocate-node-cidrs=false --node-monitor-grace-period=24h --controllers=*,-ttl --resource-quota-sync-period=15s";
 /// On by default in the release that we follow.
 const NEWER_FEATURES: &str = "--feature-gates=DeploymentReplicaSetTerminatingReplicas=true";
 
@@ -158,6 +158,14 @@ impl Plane {
         state.changed = Some(Instant::now());
     }
 
+    /// Keeps the namespace busy until the object's next event, unless the watch has delivered `version` already.
+    fn expect_event(&self, namespace: &str, kind: &str, name: &str, version: u64) {
+        let mut states = self.states.borrow_mut();
+        let objects = &mut states.entry(namespace.to_owned()).or_default().objects;
+        let summary = objects.entry((kind.to_owned(), name.to_owned())).or_default();
+        summary.is_busy |= summary.version < version;
+    }
+
     pub(super) async fn perform(&self, namespace: &str, action: &Action) -> Result<()> {
         let mut pods: Vec<_> = self.state(namespace).objects.into_iter().filter(|(key, _)| key.0 == "Pod").collect();
         // Pods at the same place in this order are alike on both sides.
@@ -168,28 +176,34 @@ impl Plane {
             Action::Create(kind, name, body) => {
                 let (api, mut body) = (self.api(kind, namespace), body.clone());
                 body["metadata"]["name"] = json!(name);
+                self.expect_event(namespace, kind, name, u64::MAX);
                 api.create(&Object { kind: api.resource().gvk(), fields: fields(&body) }).await?;
             }
             Action::Patch(kind, name, patch) => {
-                self.api(kind, namespace).patch(name, &Patch::Merge(fields(patch))).await?;
+                let patched = self.api(kind, namespace).patch(name, &Patch::Merge(fields(patch))).await?;
+                self.expect_event(namespace, kind, name, patched.resource_version().parse()?);
             }
             Action::Delete(kind, name, propagation) => {
                 let options = DeleteOptions { propagation: Some(*propagation), ..gracefully };
+                self.expect_event(namespace, kind, name, u64::MAX);
                 self.api(kind, namespace).delete(name, &options).await?;
             }
             Action::DeletePod(index) => {
                 if let Some(name) = nth_pod(*index) {
+                    self.expect_event(namespace, "Pod", name, u64::MAX);
                     pod_api.delete(name, &gracefully).await?;
                 }
             }
             Action::RelabelPod(index) => {
                 if let Some(name) = nth_pod(*index) {
                     let patch = json!({"metadata": {"labels": {"app": "other"}}});
-                    pod_api.patch(name, &Patch::Merge(fields(&patch))).await?;
+                    let patched = pod_api.patch(name, &Patch::Merge(fields(&patch))).await?;
+                    self.expect_event(namespace, "Pod", name, patched.resource_version().parse()?);
                 }
             }
             Action::DeleteUnscheduledPods => {
                 for ((_, name), _) in pods.iter().filter(|(_, pod)| pod.is_unscheduled) {
+                    self.expect_event(namespace, "Pod", name, u64::MAX);
                     pod_api.delete(name, &gracefully).await?;
                 }
             }

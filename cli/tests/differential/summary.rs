@@ -8,15 +8,16 @@ use serde_json::{Value, json};
 
 /// Removed at every depth, as are keys that end in `Time`.
 const VOLATILE: &str = "uid resourceVersion managedFields generation observedGeneration creationTimestamp generateName \
-    message containerStatuses podIP podIPs ip targetRef clusterIP clusterIPs pod-template-hash controller-revision-hash \
+    message timeAdded containerStatuses podIP podIPs ip targetRef clusterIP clusterIPs pod-template-hash controller-revision-hash \
     controller.kubernetes.io/hash controller-uid batch.kubernetes.io/controller-uid currentRevision updateRevision \
     endpoints.kubernetes.io/last-change-trigger-time";
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Summary {
     pub(super) line: String,
     /// Whether a controller or a node has yet to act on the object.
-    is_busy: bool,
+    pub(super) is_busy: bool,
+    pub(super) version: u64,
     pub(super) is_unscheduled: bool,
 }
 
@@ -75,7 +76,7 @@ pub(super) fn summarize(kind: &str, object: &Object) -> Summary {
     // Only an affinity leaves the scheduler no choice between equal nodes.
     let has_fixed_node = !value["spec"]["affinity"].is_null();
     normalize(&mut value, has_fixed_node);
-    Summary { line: value.to_string(), is_busy, is_unscheduled }
+    Summary { line: value.to_string(), is_busy, version: object.resource_version().parse().unwrap(), is_unscheduled }
 }
 
 fn normalize(value: &mut Value, has_fixed_node: bool) {
