@@ -6,10 +6,11 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use fairlead_task::spawn_blocking;
-use reqwest::header::{ACCEPT, RANGE, RETRY_AFTER, WWW_AUTHENTICATE};
+use reqwest::header::{ACCEPT, LOCATION, RANGE, RETRY_AFTER, WWW_AUTHENTICATE};
+use reqwest::redirect::Policy;
 use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
 use serde_json::Value;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OnceCell};
 use tokio::time::timeout;
 
 use crate::digest::Digest;
@@ -29,6 +30,7 @@ pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(250);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// How many challenges one request may meet, over all the servers that it is redirected to.
 const MAX_CHALLENGES: usize = 6;
+const MAX_REDIRECTS: usize = 10;
 const MEDIA_TYPES: &[&str] = &[
     manifest::OCI_INDEX,
     manifest::OCI_MANIFEST,
@@ -88,6 +90,21 @@ async fn send(request: &(dyn Fn() -> RequestBuilder + Sync)) -> Result<Response>
     }
 }
 
+async fn new_client(accepts_any_certificate: bool) -> Result<Client> {
+    // The HTTP client panics without a default provider. An error means that there is one already.
+    drop(rustls::crypto::ring::default_provider().install_default());
+    let builder = Client::builder().connect_timeout(CONNECT_TIMEOUT).read_timeout(STALL_TIMEOUT);
+    let builder = builder.redirect(Policy::none()).tls_danger_accept_invalid_certs(accepts_any_certificate);
+    let client = spawn_blocking(move || builder.user_agent("fairlead").build());
+    client.await.context("failed to create the registry client")?.map_err(request_error)
+}
+
+fn redirect_target(response: &Response) -> Option<Url> {
+    let is_redirect = matches!(response.status().as_u16(), 301..=303 | 307 | 308);
+    let location = response.headers().get(LOCATION).filter(|_| is_redirect)?;
+    response.url().join(str::from_utf8(location.as_bytes()).ok()?).ok()
+}
+
 fn origin(url: &Url) -> String {
     url.origin().ascii_serialization()
 }
@@ -137,6 +154,10 @@ pub(crate) fn bearer_challenge(header: &str) -> Option<HashMap<String, String>> 
 
 pub(crate) struct Repository {
     client: Client,
+    /// The host of an insecure registry. `client` then checks no certificate.
+    insecure_host: Option<String>,
+    /// For HTTPS to the other hosts that an insecure registry names.
+    verifying_client: OnceCell<Client>,
     /// The URL that `/manifests` and `/blobs` follow.
     base: String,
     name: String,
@@ -152,18 +173,16 @@ impl Repository {
         credentials: &Credentials,
         is_insecure: bool,
     ) -> Result<(Self, Vec<u8>)> {
-        // The HTTP client panics without a default provider. An error means that there is one already.
-        drop(rustls::crypto::ring::default_provider().install_default());
-        let builder = Client::builder().connect_timeout(CONNECT_TIMEOUT).read_timeout(STALL_TIMEOUT);
-        let builder = builder.tls_danger_accept_invalid_certs(is_insecure);
-        let client = spawn_blocking(move || builder.user_agent("fairlead").build());
-        let client = client.await.context("failed to create the registry client")?.map_err(request_error)?;
+        let client = new_client(is_insecure).await?;
         let host = if reference.registry == "docker.io" { "registry-1.docker.io" } else { &reference.registry };
-        let probe = async || client.get(format!("https://{host}/v2/")).timeout(STALL_TIMEOUT).send().await;
+        let root = Url::parse(&format!("https://{host}/v2/")).context("invalid registry address")?;
+        let probe = async || client.get(root.clone()).timeout(STALL_TIMEOUT).send().await;
         let https_error = if is_insecure { probe().await.err().map(request_error) } else { None };
         let scheme = if https_error.is_some() { "http" } else { "https" };
         let repository = Self {
             client,
+            insecure_host: root.host_str().filter(|_| is_insecure).map(str::to_owned),
+            verifying_client: OnceCell::new(),
             base: format!("{scheme}://{host}/v2/{}", reference.repository),
             name: reference.repository.clone(),
             credentials: credentials.clone(),
@@ -178,10 +197,38 @@ impl Repository {
         }
     }
 
+    async fn client_for(&self, url: &Url) -> Result<&Client> {
+        let is_other_host = self.insecure_host.is_some() && self.insecure_host.as_deref() != url.host_str();
+        if is_other_host && url.scheme() == "https" {
+            return self.verifying_client.get_or_try_init(|| new_client(false)).await;
+        }
+        Ok(&self.client)
+    }
+
+    /// Follows redirects. The HTTP client would treat all hosts' certificates alike, and would send the credentials to
+    /// another server once that redirects to itself.
+    async fn follow(
+        &self,
+        mut url: Url,
+        mut credentials: Credentials,
+        add_headers: &(dyn Fn(RequestBuilder) -> RequestBuilder + Sync),
+    ) -> Result<Response> {
+        for _ in 0..=MAX_REDIRECTS {
+            let client = self.client_for(&url).await?;
+            let response = send(&|| credentials.add_to(add_headers(client.get(url.clone())))).await?;
+            let Some(next) = redirect_target(&response) else { return Ok(response) };
+            if next.origin() != url.origin() {
+                credentials = Credentials::Anonymous;
+            }
+            url = next;
+        }
+        failed(format!("more than {MAX_REDIRECTS} redirects"))
+    }
+
     async fn request(&self, url: &Url, offset: u64) -> Result<Response> {
         let authorization = self.authorizations.lock().await.get(&origin(url)).cloned().unwrap_or_default();
-        send(&|| {
-            let request = authorization.add_to(self.client.get(url.clone()).header(ACCEPT, MEDIA_TYPES.join(", ")));
+        self.follow(url.clone(), authorization, &|request: RequestBuilder| {
+            let request = request.header(ACCEPT, MEDIA_TYPES.join(", "));
             if offset > 0 { request.header(RANGE, format!("bytes={offset}-")) } else { request }
         })
         .await
@@ -230,7 +277,8 @@ impl Repository {
         let mut query: Vec<_> = named.filter(|scope| *scope != own).map(|scope| ("scope", scope)).collect();
         query.push(("scope", &own));
         query.extend(challenge.get("service").map(|service| ("service", service.as_str())));
-        let response = send(&|| credentials.add_to(self.client.get(realm).query(&query))).await?;
+        let url = Url::parse_with_params(realm, &query).context("invalid realm in the registry's challenge")?;
+        let response = self.follow(url, credentials.clone(), &|request: RequestBuilder| request).await?;
         let response = require_success(response).await?;
         let body: Value = serde_json::from_slice(&read_body(response, "token", MAX_MESSAGE).await?)
             .context("invalid token response from the registry")?;

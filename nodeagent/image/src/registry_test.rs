@@ -93,6 +93,7 @@ async fn a_server_that_the_registry_redirects_to_gets_no_credentials() {
     let storage = serve(|own, request| match request {
         _ if request.contains("Basic") => ok("got the credentials"),
         _ if request.contains("/1 ") => ok("manifest"),
+        _ if request.contains("/moved ") => ("307 Moved\r\nLocation: /1".into(), String::new()),
         _ => challenge(own),
     });
     let storage = storage.await;
@@ -104,6 +105,7 @@ async fn a_server_that_the_registry_redirects_to_gets_no_credentials() {
     });
     let (repository, manifest) = resolve(&address.await).await.unwrap();
     assert_eq!(manifest, b"manifest");
+    assert_eq!(repository.manifest(&Version::Tag("moved".into())).await.unwrap(), b"manifest");
     let error = repository.manifest(&Version::Tag("2".into())).await.unwrap_err();
     assert_eq!(error.to_string(), "failed to authorize: unexpected status 401 Unauthorized");
 }
@@ -229,4 +231,11 @@ async fn only_an_insecure_registry_may_have_an_untrusted_certificate() {
     let reference = format!("{address}/app:1").parse().unwrap();
     let error = Repository::resolve(&reference, &Credentials::Anonymous, false).await.err().unwrap();
     assert!(error.to_string().contains("certificate"), "{error}");
+
+    let other_host = address.replace("127.0.0.1", "https://localhost");
+    let redirect = format!("307 Moved\r\nLocation: {other_host}/");
+    for head in [redirect, format!("401 No\r\nWWW-Authenticate: Bearer realm=\"{other_host}/\"")] {
+        let error = failure(&serve(move |_, _| (head.clone(), String::new())).await).await;
+        assert!(error.contains("certificate"), "{error}");
+    }
 }
