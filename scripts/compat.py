@@ -29,6 +29,8 @@ RUSTDOC_FLAGS = "-Zunstable-options --output-format=json --document-private-item
 EXCEPTIONS = [
     ("469ad0c", "fairlead_chaos_tests", "enum_variant_added: variant Spec:"),
     ("469ad0c", "fairlead_chaos_tests", "enum_variant_added: variant Blow:"),
+    # A false finding: the trait is unchanged, and other crates can implement it under this path.
+    ("469ad0c", "fairlead_apiserver", "trait_newly_sealed: trait fairlead_apiserver::registry::model::Converter "),
 ]
 
 
