@@ -140,7 +140,8 @@ pub(crate) async fn check(table: Table, target: Target) -> anyhow::Result<()> {
     let is_etcd = matches!(target, Target::Etcd(_));
     let config = Config {
         members: table.members,
-        args: table.args.iter().map(|arg| (*arg).to_owned()).collect(),
+        // The default since etcd 3.5. Without it, a member that was isolated returns with a higher term and forces elections.
+        args: table.args.iter().chain(&["--pre-vote"]).map(|arg| (*arg).to_owned()).collect(),
         ..Config::new(target)
     };
     let cluster = Arc::new(Cluster::start(config).await?);
