@@ -87,6 +87,7 @@ say() {
     incidents-control) known_bugs ;;
     bounds) bounds ;;
     extremes) cargo test --workspace --features failpoints --locked --lib -- extremes_test --nocapture 2>/dev/null | grep -E '^extremes' ;;
+    mutation) cargo test --workspace --features failpoints --locked --lib -- no_mutant_of --nocapture 2>&1 | grep -E '^mutation| \| line ' ;;
     # A skipped test prints no count of seeds.
     layers) serially conformance _layers_ | awk '{ print } /^layers: 500 seeds/ { ran = 1 } END { exit !ran }' ;;
     damage) serially process damage:: ;;
@@ -97,7 +98,7 @@ say() {
     apiserver) bench apiserver --target kube ${KUBE_APISERVER:+--target "kube=$KUBE_APISERVER"} ;;
     plane)
         "${chaos[@]}" listwatch --seeds 5 && "${chaos[@]}" election --seeds 5 && "${chaos[@]}" plane --seeds 5 &&
-            "${chaos[@]}" 200-elections && "${chaos[@]}" plane --for "${CHAOS_SOAK:-1h}"
+            "${chaos[@]}" containers && "${chaos[@]}" 200-elections && "${chaos[@]}" plane --for "${CHAOS_SOAK:-1h}"
         ;;
     # With the binary's package, so that its build of the dependencies is reused.
     plane-simulation)
@@ -116,7 +117,7 @@ say() {
 
 proofs=("$@")
 if [ ${#proofs[@]} = 0 ]; then
-    proofs=(durability power damage failover bounds simulation planted capacity informers extremes checkers fuzz performance apiserver chaos control soak plane
+    proofs=(durability power damage failover bounds simulation planted capacity informers extremes checkers mutation fuzz performance apiserver chaos control soak plane
         plane-simulation layers incidents)
     [ -z "${RELEASE_BIN:-}" ] || proofs+=(incidents-control)
     [ -z "${FAIRLEAD_KUBERNETES_BIN:-}" ] || proofs+=(upstream differential)

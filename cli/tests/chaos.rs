@@ -131,7 +131,7 @@ fn a_run_of_the_control_plane_passes_and_its_history_is_checked_and_reported() {
     let path = history.to_str().unwrap();
     assert_documented("check", out, "I-67");
     assert_status(&["replay", &path.replace(".plane.jsonl", ".jsonl")], 2, "plane-short-fairlead-1.plane.jsonl");
-    assert_status(&["minimize", path], 2, "only histories of the store");
+    assert_status(&["minimize", path], 2, "violates a guarantee");
     assert_documented("report", out, "index.html");
     let index = fs::read_to_string(folder.path().join("index.html")).unwrap();
     assert!(index.contains("plane-short-fairlead-1.plane.html") && index.contains("plane-short-fairlead-1.html"));
@@ -152,6 +152,19 @@ fn a_planted_bug_of_the_control_plane_is_found() {
         0,
         "1 of 1 planted bugs found",
     );
+    let runs = folder.path().join("cache-drops-delete");
+    assert_status(&["minimize", "--history", runs.to_str().unwrap(), "--for", "5s"], 0, ".min.plane.html");
+}
+
+#[test]
+fn real_containers_match_the_history_and_none_is_left() {
+    if let Some(obstacle) = crate::dev::containers::obstacle() {
+        return println!("skipped: {obstacle}");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let out = folder.path().to_str().unwrap();
+    assert_status(&["run", "containers-agent-crash", "--out", out, "--keep", out], 0, "5 faults");
+    assert_eq!(processes_in(out), [""; 0]);
 }
 
 /// The processes whose command line names this directory.

@@ -25,6 +25,7 @@ mod old_reads;
 mod once;
 mod panics;
 mod permissions;
+mod responses;
 mod restore;
 mod revision_order;
 mod revisions;

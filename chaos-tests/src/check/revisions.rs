@@ -7,6 +7,7 @@ use super::verdict::{Findings, Verdict};
 pub(super) fn check(evidence: &Evidence<'_>) -> Verdict {
     let settled = &evidence.settled;
     let mut findings = Findings::default();
+    crate::check::responses::header_revisions(&mut findings, evidence);
     for contradiction in &settled.contradictions {
         if matches!(contradiction.how, Disagreement::SharedRevision | Disagreement::Revision) {
             findings.broken(contradiction.mark, &contradiction.others, || contradiction.what.clone());

@@ -2,10 +2,12 @@
 //!
 //! One file a run, JSON lines: an entry with its undo, and the number again once it is undone. A run that ends removes its
 //! file. What a killed run has left is undone by the next one and by `fairlead chaos doctor --undo`: processes are known by
-//! pid and start, so nothing that was not ours is ever touched.
+//! pid and start, so nothing that was not ours is ever touched. A run locks its file, since a run in another PID namespace
+//! cannot see its process.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, BufRead, BufReader, Write};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -74,8 +76,13 @@ impl Ledger {
         fs::create_dir_all(folder)?;
         let runner = Process::of(std::process::id()).ok_or_else(|| io::Error::other("this process is not in /proc"))?;
         let run = RUNS.fetch_add(1, Ordering::Relaxed);
-        let path = folder.join(format!("{}-{}-{run}.undo", runner.pid, runner.started));
-        let file = OpenOptions::new().create_new(true).append(true).open(&path)?;
+        let namespace = fs::metadata("/proc/self/ns/pid").map_or(0, |namespace| namespace.ino());
+        let path = folder.join(format!("{}-{}-{run}-{namespace}.undo", runner.pid, runner.started));
+        // It is a ledger to other runs only once it is locked.
+        let unlocked = path.with_extension("new");
+        let file = OpenOptions::new().create_new(true).append(true).open(&unlocked)?;
+        file.lock()?;
+        fs::rename(&unlocked, &path)?;
         let ledger = Ledger { path, file: Mutex::new(file), entries: AtomicU64::new(0) };
         ledger.write(&Row::Run { runner })?;
         Ok(ledger)
@@ -140,11 +147,25 @@ pub fn undo_abandoned(folder: &Path) -> io::Result<Vec<Undo>> {
     for entry in entries {
         let path = entry?.path();
         let is_ledger = path.extension().is_some_and(|extension| extension == "undo");
-        if is_ledger && !read(&path)?.0.is_some_and(Process::is_there) {
-            undone.extend(undo_file(&path)?);
+        match is_ledger.then(|| undo_if_abandoned(&path)) {
+            // Its run has ended meanwhile, or another has undone it.
+            Some(Err(error)) if error.kind() == io::ErrorKind::NotFound => {}
+            Some(result) => undone.extend(result?),
+            None => {}
         }
     }
     Ok(undone)
+}
+
+fn undo_if_abandoned(path: &Path) -> io::Result<Vec<Undo>> {
+    let file = OpenOptions::new().append(true).open(path)?;
+    match file.try_lock() {
+        Err(TryLockError::WouldBlock) => Ok(Vec::new()),
+        Err(TryLockError::Error(error)) => Err(error),
+        // Releases up to 0.2.0 hold no lock.
+        Ok(()) if read(path)?.0.is_some_and(Process::is_there) => Ok(Vec::new()),
+        Ok(()) => undo_file(path),
+    }
 }
 
 /// The last entered is undone first.
@@ -202,6 +223,8 @@ mod tests {
         let me = std::process::id();
         let abandoned = text.replacen(&format!("\"pid\":{me},"), "\"pid\":1,", 1) + "{\"todo\":{\"entry\":9";
         fs::write(&ledger.path, abandoned).unwrap();
+        assert_eq!(undo_abandoned(folder.path()).unwrap(), [], "a run in another PID namespace holds its lock");
+        ledger.file.lock().unwrap().unlock().unwrap();
         assert_eq!(undo_abandoned(folder.path()).unwrap().len(), 2);
         assert!(!left.exists() && !ledger.path.exists());
         assert!(!ours.wait().unwrap().success());

@@ -104,7 +104,10 @@ impl Host {
         let (ground, recorder) = (&self.ground, self.recorder());
         recorder.phase(Phase::Heal);
         ground.start_together(&ground.voters()).await?;
-        liveness::observe(recorder, self.plan.liveness_ms, self.plan.limits.election_ms).await;
+        // Without clients there is no progress to wait for.
+        if !self.plan.crowds.is_empty() {
+            liveness::observe(recorder, self.plan.liveness_ms, self.plan.limits.election_ms).await;
+        }
         traffic.stop().await;
         // The store's latest revision may be another program's, which the scribes do not see.
         let mut session = ground.session(0)?;

@@ -16,4 +16,4 @@ mod script;
 mod verdict;
 
 pub use guarantees::{Guarantee, guarantees, unconverged};
-pub use verdict::{Checked, Link, Report, Status, Verdict, Violation, check};
+pub use verdict::{Checked, Link, Report, Status, Verdict, Violation, check, check_recording};

@@ -1,11 +1,14 @@
 //! Checks histories of real runs, as they were recorded and with one record changed.
 
+use std::collections::HashMap;
 use std::io::BufReader;
 
-use fairlead_plane_history::{Event, EventType, History, Record, Restore, WatchStep};
+use fairlead_plane_history::{
+    Event, EventType, History, InformerStep, Record, Request, Response, Restore, Verb, Version, WatchStep,
+};
 use flate2::read::GzDecoder;
 
-use crate::{Verdict, check, report};
+use crate::{Status, Verdict, check, report};
 
 const OURS: &[u8] = include_bytes!("../fixtures/fairlead.jsonl.gz");
 
@@ -34,6 +37,7 @@ fn upstreams_apiserver_is_stale_after_a_restore() {
             "watch-complete",
             "watch-ends-after-restore",
             "reads-match-store",
+            "bookmarks",
             "informer-converges",
             "informer-syncs-fresh"
         ]
@@ -47,6 +51,54 @@ fn one_missing_event_is_found() {
     let modified: Vec<_> = (0..history.records.len()).filter(|&pos| is_modified(&history.records[pos])).collect();
     history.records.remove(modified[modified.len() / 2]);
     assert_eq!(check(&history).violated(), ["watch-complete"]);
+}
+
+#[test]
+fn bound_longer_than_the_calm_is_not_exercised() {
+    let report = check(&read(OURS));
+    let checked = report.results.iter().find(|it| it.guarantee.name == "watch-keeps-up").unwrap();
+    assert_eq!(checked.status, Status::NotExercised);
+}
+
+/// Edits the successful responses to ConfigMap requests, and returns what is then violated.
+fn with_responses(edit: impl Fn(&mut Request, &mut Response)) -> Vec<&'static str> {
+    let (mut history, mut requests) = (read(OURS), HashMap::new());
+    for record in &mut history.records {
+        match &mut record.event {
+            Event::Request(it) if it.key.resource == "configmaps" => drop(requests.insert(it.id, it)),
+            Event::Response(it) if it.is_success() => {
+                requests.get_mut(&it.id).into_iter().for_each(|request| edit(request, it))
+            }
+            _ => {}
+        }
+    }
+    check(&history).violated()
+}
+
+#[test]
+fn stored_rejection_lost_delete_and_gap_between_pages_are_found() {
+    let rejected = with_responses(|_, response| response.code = if response.code == 201 { 403 } else { response.code });
+    assert_eq!(rejected, ["changes-are-requested", "errors-are-true"]);
+    let lost =
+        with_responses(|request, _| request.verb = if request.verb == Verb::Get { Verb::Delete } else { request.verb });
+    assert!(lost.contains(&"writes-are-stored"), "{lost:?}");
+    let skipped = with_responses(|request, response| {
+        if let Some(list) =
+            response.list.as_mut().filter(|it| request.version == Version::Continue && !it.items.is_empty())
+        {
+            list.items.remove(0);
+        }
+    });
+    assert_eq!(skipped, ["reads-match-store"]);
+}
+
+#[test]
+fn handler_without_updates_is_found() {
+    let mut history = read(OURS);
+    history
+        .records
+        .retain(|it| !matches!(&it.event, Event::Informer(it) if matches!(it.step, InformerStep::Update(_))));
+    assert_eq!(check(&history).violated(), ["informer-notifies"]);
 }
 
 /// Repeats, drops and reorders records and sets extreme times and limits, from fixed seeds.

@@ -1,6 +1,6 @@
 //! Runs all checkers and combines their findings into a verdict.
 
-use fairlead_plane_history::History;
+use fairlead_plane_history::{Contents, History, Recording};
 
 use crate::describe::Explainer;
 use crate::findings::Findings;
@@ -79,9 +79,18 @@ pub struct Report {
     pub results: Vec<Checked>,
 }
 
-/// Checks a history against every guarantee.
+/// Checks a history against every guarantee, without the content of its objects.
 pub fn check(history: &History) -> Report {
-    let run = Run::new(history);
+    check_all(history, &Contents::new())
+}
+
+/// Checks a history and the content of its objects against every guarantee.
+pub fn check_recording(recording: &Recording) -> Report {
+    check_all(&recording.history, &recording.contents)
+}
+
+fn check_all(history: &History, contents: &Contents) -> Report {
+    let run = Run::with_overloads(history, contents, Vec::new());
     let explainer = Explainer::new(&run);
     let mut results: Vec<Checked> = guarantees().iter().map(|it| check_one(&run, &explainer, it)).collect();
     if results.iter().any(|it| it.status == Status::Violated)

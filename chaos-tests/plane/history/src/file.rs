@@ -9,8 +9,9 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
+use crate::content::{Content, Contents, Recording};
 use crate::event::{Event, Record};
 use crate::header::{FORMAT, Header};
 
@@ -37,6 +38,15 @@ impl std::fmt::Debug for Recorder {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Recorder").finish_non_exhaustive()
     }
+}
+
+/// A line after the header. Readers that know no `content` ignore it.
+#[derive(Serialize, Deserialize)]
+struct Line<E, C> {
+    at: u64,
+    event: E,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    content: Option<C>,
 }
 
 fn write_line(writer: &mut dyn Write, value: &impl Serialize) -> io::Result<()> {
@@ -85,6 +95,12 @@ impl Recorder {
 
     /// Records an event with the current time.
     pub fn record(&self, event: impl Into<Event>) {
+        self.record_with(&event.into(), &Content::default());
+    }
+
+    /// The same, with the content of the event's objects.
+    pub fn record_with(&self, event: &Event, content: &Content) {
+        let content = Some(content).filter(|content| !crate::is_default(*content));
         let output = &mut *self.output();
         let Some(writer) = output.writer.as_mut() else { return };
         // The clock is read under the lock, so that records are in time order.
@@ -92,7 +108,7 @@ impl Recorder {
         output.records += 1;
         let written = match output.records > RECORDS_MAX {
             true => Err(io::Error::other(format!("the history has more than {RECORDS_MAX} records"))),
-            false => write_line(writer, &Record { at: output.last_at, event: event.into() }),
+            false => write_line(writer, &Line { at: output.last_at, event, content }),
         };
         if let Err(error) = written {
             (output.writer, output.failure) = (None, Some(error));
@@ -145,7 +161,32 @@ impl History {
     }
 
     /// Reads a history.
-    pub fn read(mut reader: impl BufRead) -> Result<History, ReadError> {
+    pub fn read(reader: impl BufRead) -> Result<History, ReadError> {
+        Ok(Recording::read(reader)?.history)
+    }
+
+    /// Writes the history as [`History::read`] reads it.
+    pub fn write(&self, mut writer: impl Write) -> io::Result<()> {
+        write_all(&mut writer, self, &Contents::new())
+    }
+}
+
+fn write_all(writer: &mut dyn Write, history: &History, contents: &Contents) -> io::Result<()> {
+    write_line(writer, &history.header)?;
+    for (index, Record { at, event }) in history.records.iter().enumerate() {
+        write_line(writer, &Line { at: *at, event, content: contents.get(&index) })?;
+    }
+    writer.flush()
+}
+
+impl Recording {
+    /// Reads the file at `path`.
+    pub fn open(path: &Path) -> Result<Recording, ReadError> {
+        Recording::read(BufReader::new(File::open(path)?))
+    }
+
+    /// Reads a history with the content of its records.
+    pub fn read(mut reader: impl BufRead) -> Result<Recording, ReadError> {
         let mut buffer = Vec::new();
         read_line(&mut reader, &mut buffer, 1)?;
         let first: serde_json::Value = serde_json::from_slice(&buffer).map_err(|_| ReadError::Format)?;
@@ -154,19 +195,22 @@ impl History {
         }
         let header =
             serde_json::from_value(first).map_err(|error| ReadError::Line { line: 1, problem: error.to_string() })?;
-        let mut records: Vec<Record> = Vec::new();
+        let (mut records, mut contents) = (Vec::<Record>::new(), Contents::new());
         loop {
             let line = records.len() + 2;
             read_line(&mut reader, &mut buffer, line)?;
-            let problem = match serde_json::from_slice::<Record>(&buffer) {
-                Err(error) if error.is_eof() && !buffer.ends_with(b"\n") => return Ok(History { header, records }),
+            let problem = match serde_json::from_slice::<Line<Event, Content>>(&buffer) {
+                Err(error) if error.is_eof() && !buffer.ends_with(b"\n") => {
+                    return Ok(Recording { history: History { header, records }, contents });
+                }
                 Err(error) => error.to_string(),
                 Ok(_) if records.len() == RECORDS_MAX => format!("more than {RECORDS_MAX} records"),
                 Ok(record) if records.last().is_some_and(|last| last.at > record.at) => {
                     "its time is before that of the previous record".to_owned()
                 }
-                Ok(record) => {
-                    records.push(record);
+                Ok(Line { at, event, content }) => {
+                    contents.extend(content.map(|content| (records.len(), content)));
+                    records.push(Record { at, event });
                     continue;
                 }
             };
@@ -174,11 +218,9 @@ impl History {
         }
     }
 
-    /// Writes the history as [`History::read`] reads it.
+    /// Writes it as [`Recording::read`] reads it.
     pub fn write(&self, mut writer: impl Write) -> io::Result<()> {
-        write_line(&mut writer, &self.header)?;
-        self.records.iter().try_for_each(|record| write_line(&mut writer, record))?;
-        writer.flush()
+        write_all(&mut writer, &self.history, &self.contents)
     }
 }
 

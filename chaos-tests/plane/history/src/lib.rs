@@ -7,12 +7,14 @@
 //! its name as `client` in its requests. A missing field has its default value, so fields can be added later.
 
 mod api;
+mod content;
 mod event;
 mod file;
 mod header;
 mod object;
 
 pub use api::{EventType, List, Request, Response, Scope, Side, Verb, Version, Watch, WatchStep};
+pub use content::{Content, Contents, Digest, Recording};
 pub use event::{
     Change, Container, ContainerStep, Election, Elector, ElectorStep, Event, Fault, FaultStep, IRREVERSIBLE, Impact,
     Informer, InformerStep, Memory, Phase, Process, ProcessInfo, ProcessStep, Record, Restore, Role, SANDBOX,

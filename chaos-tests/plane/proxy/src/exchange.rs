@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fairlead_api::body::{self, Form};
 use fairlead_api::status::Status;
-use fairlead_plane_history::{self as history, Facts, Side};
+use fairlead_plane_history::{self as history, Content, Facts, Side};
 use http::header::{ACCEPT_ENCODING, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::combinators::BoxBody;
@@ -23,6 +23,7 @@ use crate::proxy::Route;
 use crate::record::{self, RESPONSE_BYTES_MAX};
 use crate::request::RequestInfo;
 use crate::rule::{Action, Candidate};
+use crate::stale::{self, Cached};
 use crate::upstream::Upstream;
 use crate::{Verb, locked, watch};
 
@@ -52,8 +53,9 @@ pub(crate) struct Exchange {
 /// What the client gets.
 enum Outcome {
     /// A complete response, its record, and the side on which it is still to be recorded.
-    Complete(Response<Bytes>, history::Response, Side),
+    Complete(Response<Bytes>, (history::Response, Content), Side),
     Watch(Response<Incoming>),
+    StaleWatch(Cached, Arc<Active>),
     /// The stream is reset.
     Failed(io::Error, Side),
 }
@@ -93,13 +95,14 @@ pub(crate) async fn handle(connection: Arc<Connection>, request: Request<Incomin
     };
     let id = shared.recorder.next_id();
     let (client, server) = (connection.route.client.clone(), connection.upstream.backend.clone());
-    let record = history::Request { id, client, server, ..record::request(&info, &request) };
+    let (record, content) = record::request(&info, &request);
+    let record = history::Request { id, client, server, ..record };
     info.name.clone_from(&record.key.name);
     let claims_lease = match record.body.as_ref().map(|body| &body.facts) {
         Some(Facts::Lease(lease)) => Some(!lease.holder.is_empty()),
         _ => None,
     };
-    shared.record(record);
+    shared.record(record, &content);
     let (reply, replied) = oneshot::channel();
     shared.spawn(async move {
         Exchange { connection, info, id, claims_lease }.run(request, reply).await;
@@ -150,11 +153,18 @@ impl Exchange {
                 Ok(full(response))
             }
             Outcome::Failed(error, side) => {
-                self.record(history::Response { message: error.to_string(), ..Default::default() }, side);
+                self.record(
+                    (history::Response { message: error.to_string(), ..Default::default() }, Content::default()),
+                    side,
+                );
                 Err(error)
             }
+            Outcome::StaleWatch(cached, rule) => {
+                self.record((history::Response { code: 200, ..Default::default() }, Content::default()), Side::Client);
+                Ok(cached.watch(self, rule))
+            }
             Outcome::Watch(response) => {
-                self.record(history::Response { code: 200, ..Default::default() }, Side::Both);
+                self.record((history::Response { code: 200, ..Default::default() }, Content::default()), Side::Both);
                 let (response, pump) = watch::intercept(self, response);
                 drop(reply.send(Ok(response)));
                 return pump.await;
@@ -163,8 +173,8 @@ impl Exchange {
         drop(reply.send(response));
     }
 
-    fn record(&self, response: history::Response, side: Side) {
-        self.connection.route.shared.record(history::Response { id: self.id, side, ..response });
+    fn record(&self, (response, content): (history::Response, Content), side: Side) {
+        self.connection.route.shared.record(history::Response { id: self.id, side, ..response }, &content);
     }
 
     fn select(&self, relevant: impl Fn(Action) -> bool) -> Option<Arc<Active>> {
@@ -184,6 +194,11 @@ impl Exchange {
 
     /// Applies the rules that act before the request is forwarded.
     async fn outcome(&self, mut request: Request<Bytes>) -> Outcome {
+        let route = &self.connection.route;
+        if let Some((rule, revision)) = route.shared.rules.stale_cache(Candidate::request(&route.client, &self.info)) {
+            let outcome = self.read_stale(request, rule, revision).await;
+            return outcome.unwrap_or_else(|error| Outcome::Failed(error, Side::Client));
+        }
         let streams_list = self.info.verb == Verb::Watch && self.info.flag("sendInitialEvents");
         let rule = self.select(|action| match action {
             Action::Fail(_) | Action::Hang | Action::Delay(_) | Action::Hold => true,
@@ -220,6 +235,26 @@ impl Exchange {
         self.forward(request, Side::Both).await
     }
 
+    /// Serves a get or a watch from the state at a revision.
+    async fn read_stale(&self, request: Request<Bytes>, rule: Arc<Active>, revision: u64) -> io::Result<Outcome> {
+        let list = stale::as_list(&self.info, request.clone(), revision)?;
+        let response = self.connection.upstream.send(list.map(Full::new)).await?;
+        // A client may have the right to get an object, and not to list it.
+        if response.status() != StatusCode::OK {
+            drop(response);
+            return Ok(self.forward(request, Side::Both).await);
+        }
+        let list = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await.map_err(io::Error::other)?;
+        let cached = Cached::decode(&list.to_bytes(), revision)?;
+        rule.count_effect();
+        if self.info.verb == Verb::Watch {
+            return Ok(Outcome::StaleWatch(cached, rule));
+        }
+        let response = cached.get(&self.info).unwrap_or_else(|status| status_response(&status));
+        let record = record::response(&self.info, &response);
+        Ok(Outcome::Complete(response, record, Side::Client))
+    }
+
     /// Forwards the request and applies the rules that act on a successful response.
     async fn forward(&self, mut request: Request<Bytes>, side: Side) -> Outcome {
         if self.info.verb == Verb::Watch {
@@ -237,10 +272,10 @@ impl Exchange {
             Err(error) => return Outcome::Failed(io::Error::other(error), side),
         };
         let record = record::response(&self.info, &response);
-        if !record.is_success() || side != Side::Both {
+        if !record.0.is_success() || side != Side::Both {
             return Outcome::Complete(response, record, side);
         }
-        self.note_lease(&record);
+        self.note_lease(&record.0);
         let after_effect =
             |action| matches!(action, Action::TimeoutAfterEffect | Action::ResetAfterEffect | Action::HangAfterEffect);
         let Some(rule) = self.select(after_effect) else { return Outcome::Complete(response, record, side) };

@@ -69,6 +69,13 @@ impl Rules {
         })
     }
 
+    /// The oldest stale cache that would serve this get or watch from its own state, with its revision.
+    pub(crate) fn stale_cache(&self, candidate: Candidate<'_>) -> Option<(Arc<Active>, u64)> {
+        let active = self.find(|active| active.rule.all_cached_reads && active.rule.selects(candidate))?;
+        let Action::StaleCache { revision } = active.action() else { return None };
+        candidate.request.starts_from_cache_at(revision).then_some((active, revision))
+    }
+
     /// Waits while the client is partitioned; each wait is an effect.
     pub(crate) async fn connected(&self, client: &str) {
         while let Some(partition) =

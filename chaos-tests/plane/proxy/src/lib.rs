@@ -8,6 +8,7 @@
 //! of withheld events per watch, beyond which the apiserver sees a slow reader.
 
 mod connection;
+mod content;
 mod digest;
 mod exchange;
 mod frames;
@@ -16,11 +17,13 @@ mod proxy;
 mod record;
 mod request;
 mod rule;
+mod stale;
 mod upstream;
 mod watch;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+pub use content::{content_digest, stored_content};
 pub use digest::{decode, digest, digest_stored};
 pub use fairlead_client::tls::Identity;
 pub use fairlead_plane_history::Verb;

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use fairlead_client::tls::Identity;
-use fairlead_plane_history::{Event, Recorder};
+use fairlead_plane_history::{Content, Event, Recorder};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -56,12 +56,12 @@ impl std::fmt::Debug for Tap {
 }
 
 impl Shared {
-    pub(crate) fn record(&self, event: impl Into<Event>) {
+    pub(crate) fn record(&self, event: impl Into<Event>, content: &Content) {
         let event = event.into();
         if let Some(tap) = self.tap.get() {
             tap.0(&event);
         }
-        self.recorder.record(event);
+        self.recorder.record_with(&event, content);
     }
 
     /// Runs a task until it finishes or the proxy shuts down.

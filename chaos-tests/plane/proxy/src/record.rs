@@ -8,7 +8,7 @@ use fairlead_api::json::{self, Unknown};
 use fairlead_api::object::{Map, Object};
 use fairlead_api::status::Status;
 use fairlead_client::rest::FENCE_HEADER;
-use fairlead_plane_history::{self as history, Item, Key, List, Version, WatchStep, resource_name};
+use fairlead_plane_history::{self as history, Content, Item, Key, List, Version, WatchStep, resource_name};
 use fairlead_typed::core_v1::Binding;
 use fairlead_typed::meta_v1::{DeleteOptions, ListMeta, ObjectMeta};
 use fairlead_typed::policy_v1::Eviction;
@@ -16,6 +16,7 @@ use fairlead_typed::{Kind as _, Struct as _, metadata};
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER};
 use http::{Request, Response};
 
+use crate::content::{self, content_digest};
 use crate::digest::{decode, digest};
 use crate::request::RequestInfo;
 use crate::{EventType, Verb};
@@ -25,7 +26,15 @@ pub(crate) const RESPONSE_BYTES_MAX: usize = 256 << 20;
 const MESSAGE_CHARS_MAX: usize = 200;
 
 /// The record of a request, without its id, client and server.
-pub(crate) fn request(info: &RequestInfo, request: &Request<Bytes>) -> history::Request {
+pub(crate) fn request(info: &RequestInfo, request: &Request<Bytes>) -> (history::Request, Content) {
+    let (body, mut content) = (request_body(request), Content::default());
+    if info.group.is_empty() && info.resource == "configmaps" {
+        content.entries = body.as_ref().map(content::entries).unwrap_or_default();
+    }
+    (summary(info, request, body), content)
+}
+
+fn summary(info: &RequestInfo, request: &Request<Bytes>, body: Option<Object>) -> history::Request {
     let fence = request.headers().get(FENCE_HEADER).and_then(|value| value.to_str().ok());
     let mut record = history::Request {
         verb: info.verb,
@@ -40,7 +49,7 @@ pub(crate) fn request(info: &RequestInfo, request: &Request<Bytes>) -> history::
         force: info.parameter("gracePeriodSeconds") == "0",
         ..Default::default()
     };
-    let Some(body) = request_body(request) else { return record };
+    let Some(body) = body else { return record };
     if matches!(info.verb, Verb::Delete | Verb::DeleteCollection) {
         delete_options(&mut record, DeleteOptions::from_map(&body.fields));
         return record;
@@ -107,13 +116,14 @@ fn version(info: &RequestInfo) -> Version {
 }
 
 /// The record of a complete response, without its id and side.
-pub(crate) fn response(info: &RequestInfo, response: &Response<Bytes>) -> history::Response {
+pub(crate) fn response(info: &RequestInfo, response: &Response<Bytes>) -> (history::Response, Content) {
+    let mut content = Content::default();
     let mut record = history::Response {
         code: response.status().as_u16(),
         retry_after: response.headers().contains_key(RETRY_AFTER),
         ..Default::default()
     };
-    let Some(object) = response_body(response) else { return record };
+    let Some(object) = response_body(response) else { return (record, content) };
     if let Some(status) = Status::of_object(&object) {
         if !record.is_success() {
             (record.reason, record.message) =
@@ -129,11 +139,12 @@ pub(crate) fn response(info: &RequestInfo, response: &Response<Bytes>) -> histor
     } else if object.kind.kind == "Table" && object.kind.group == "meta.k8s.io" {
         // Rows need not include their objects.
     } else if matches!(info.verb, Verb::List | Verb::DeleteCollection) {
-        record.list = Some(list(&object));
+        (record.list, content) = (Some(list(&object)), content::of_list(&object));
     } else if matches!(info.subresource.as_str(), "" | "status" | "finalize" | "approval" | "resize") {
         record.object = Some(item(metadata(&object)));
+        content.objects.push(content_digest(&object));
     }
-    record
+    (record, content)
 }
 
 fn response_body(response: &Response<Bytes>) -> Option<Object> {

@@ -90,6 +90,17 @@ impl RequestInfo {
             && self.revision().is_some_and(|wanted| wanted <= revision)
     }
 
+    /// Whether this is a get, or a watch with initial events, that a watch cache at `revision` would serve at once.
+    pub(crate) fn starts_from_cache_at(&self, revision: u64) -> bool {
+        let Some(wanted) = self.revision().filter(|wanted| *wanted <= revision) else { return false };
+        match self.verb {
+            Verb::Get => self.subresource.is_empty(),
+            Verb::Watch if self.parameter("sendInitialEvents").is_empty() => wanted == 0 && self.flag("watch"),
+            Verb::Watch => self.flag("sendInitialEvents"),
+            _ => false,
+        }
+    }
+
     /// The query of the same list at exactly `revision`, in one page as a cache serves it.
     pub(crate) fn query_at(&self, revision: u64) -> String {
         const REPLACED: [&str; 3] = ["resourceVersion", "resourceVersionMatch", "limit"];

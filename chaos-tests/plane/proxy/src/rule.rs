@@ -146,6 +146,8 @@ pub struct Rule {
     every: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     limit: Option<u64>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) all_cached_reads: bool,
 }
 
 /// What a rule is matched against: a request, or an event of a watch request.
@@ -184,6 +186,7 @@ impl Rule {
             skip: 0,
             every: 1,
             limit: None,
+            all_cached_reads: false,
         }
     }
 
@@ -247,6 +250,11 @@ impl Rule {
     /// Applies at most `count` times.
     pub fn limit(self, count: u64) -> Rule {
         Rule { limit: Some(count), ..self }
+    }
+
+    /// Extends [`Action::StaleCache`] to the gets, watches and streaming lists that accept cached data.
+    pub fn all_cached_reads(self) -> Rule {
+        Rule { all_cached_reads: true, ..self }
     }
 
     pub(crate) fn selects_client(&self, client: &str) -> bool {

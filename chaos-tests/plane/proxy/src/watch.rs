@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fairlead_api::body::Form;
 use fairlead_api::media;
-use fairlead_plane_history::{Side, Watch, WatchStep};
+use fairlead_plane_history::{Content, Side, Watch, WatchStep};
 use http::Response;
 use http::header::CONTENT_TYPE;
 use http_body_util::{BodyExt as _, StreamBody};
@@ -18,6 +18,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
+use crate::content::content_digest;
 use crate::exchange::{Body, Exchange};
 use crate::frames::{self, Frames};
 use crate::injected::Active;
@@ -70,6 +71,8 @@ struct Pump<'a> {
     /// An event that waits to be overtaken.
     overtaken: Option<(Arc<Active>, Output)>,
     server_ended: bool,
+    /// Of the event that was received last. The apiserver's side of an event is recorded before the next one is read.
+    content: Content,
 }
 
 /// The response for the client, and the future that feeds its body.
@@ -84,8 +87,16 @@ pub(crate) fn intercept(
         return (Response::from_parts(parts, body.map_err(io::Error::other).boxed()), pump(None));
     };
     let (sender, receiver) = mpsc::channel(1);
-    let state =
-        Pump { exchange, form, sender, queue: VecDeque::new(), queued_bytes: 0, overtaken: None, server_ended: false };
+    let state = Pump {
+        exchange,
+        form,
+        sender,
+        queue: VecDeque::new(),
+        queued_bytes: 0,
+        overtaken: None,
+        server_ended: false,
+        content: Content::default(),
+    };
     (Response::from_parts(parts, StreamBody::new(ReceiverStream::new(receiver)).boxed()), pump(Some((state, body))))
 }
 
@@ -138,7 +149,9 @@ impl Pump<'_> {
     }
 
     fn record(&self, step: WatchStep, side: Side) {
-        self.exchange.connection.route.shared.record(Watch { id: self.exchange.id, side, step });
+        let is_received = side.is_sent() && matches!(step, WatchStep::Event(..));
+        let content = if is_received { &self.content } else { &Content::default() };
+        self.exchange.connection.route.shared.record(Watch { id: self.exchange.id, side, step }, content);
     }
 
     /// The proxy or the client ends the stream, so it ends on the apiserver's side too.
@@ -211,6 +224,7 @@ impl Pump<'_> {
             return self.pass(Output::Event(frame, WatchStep::Undecodable)).await;
         };
         let step = record::watch_step(event, &object);
+        self.content = Content::from_iter([content_digest(&object)]);
         let output = Output::Event(frame, step.clone());
         if let (WatchStep::Event(..), Some((rule, _))) = (&step, &self.overtaken) {
             rule.count_effect();

@@ -6,10 +6,14 @@
 //! The components are unchanged processes, ours or upstream's ([`Target`]). Whatever fails in the harness makes a run
 //! inconclusive, never a pass. A run leaves no process behind, even if its future is dropped.
 
+pub mod busybox;
 mod cluster;
 mod error;
 mod fault;
 mod index;
+pub mod minimize;
+#[cfg(test)]
+mod mutation_test;
 mod outcome;
 mod plan;
 mod planted;

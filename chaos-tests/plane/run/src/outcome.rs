@@ -9,7 +9,7 @@ use fairlead_chaos_tests::check::Judged;
 use fairlead_chaos_tests::report::{self as store_report, Files};
 use fairlead_chaos_tests::run::{self as store, Verdict};
 use fairlead_plane_check::{self as check, Report, Status, Violation, report};
-use fairlead_plane_history::{Event, Fault, FaultStep, History};
+use fairlead_plane_history::{Event, Fault, FaultStep, Recording};
 
 use crate::cluster::store_history;
 use crate::error::During as _;
@@ -47,8 +47,8 @@ pub fn is_plane_history(path: &Path) -> bool {
     File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok() && start == HEADER_START
 }
 
-fn open(path: &Path) -> Result<History, Error> {
-    History::open(path).during(format_args!("use {}", path.display()))
+fn open(path: &Path) -> Result<Recording, Error> {
+    Recording::open(path).during(format_args!("use {}", path.display()))
 }
 
 /// The plan in a history.
@@ -56,7 +56,7 @@ fn open(path: &Path) -> Result<History, Error> {
 /// # Errors
 /// If the history cannot be read, or has no plan.
 pub fn replay_plan(path: &Path) -> Result<Plan, Error> {
-    serde_json::from_value(open(path)?.header.plan).during(format_args!("read the plan in {}", path.display()))
+    serde_json::from_value(open(path)?.history.header.plan).during(format_args!("read the plan in {}", path.display()))
 }
 
 /// Checks a history, and the store's history beside it.
@@ -72,15 +72,15 @@ pub fn check_file(path: &Path) -> Result<Ran, Error> {
 /// # Errors
 /// If a history cannot be read, or a file cannot be written.
 pub fn write_report(path: &Path, out: Option<&Path>) -> Result<Ran, Error> {
-    let history = open(path)?;
-    let ran = Ran::of(path, &history)?;
+    let recording = open(path)?;
+    let ran = Ran::of(path, &recording)?;
     let files_of = |path: &Path| match (out, path.file_name()) {
         (Some(out), Some(name)) => Files::beside(&out.join(name)),
         _ => Files::beside(path),
     };
     let files = files_of(path);
     for (file, render) in files.all().into_iter().zip([report::html, report::junit, report::json]) {
-        fs::write(file, render(&history, &ran.report)).during(format_args!("write {}", file.display()))?;
+        fs::write(file, render(&recording.history, &ran.report)).during(format_args!("write {}", file.display()))?;
     }
     if ran.store.is_some() {
         let path = store_history(path);
@@ -114,9 +114,10 @@ fn add_store(report: &mut Report, path: &Path, checked: Result<&(Verdict, Vec<Ju
 }
 
 impl Ran {
-    fn of(path: &Path, history: &History) -> Result<Ran, Error> {
+    fn of(path: &Path, recording: &Recording) -> Result<Ran, Error> {
+        let history = &recording.history;
         let count = |wanted: fn(&Event) -> bool| history.records.iter().filter(|it| wanted(&it.event)).count() as u64;
-        let (mut report, mut store) = (check::check(history), None);
+        let (mut report, mut store) = (check::check_recording(recording), None);
         if history.header.plan["layout"]["store_clients"] == true {
             let path = store_history(path);
             let checked = store::check_file(&path).during("check the store's history");
@@ -159,7 +160,7 @@ impl Ran {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_plane_history::Header;
+    use fairlead_plane_history::{Header, History};
 
     use super::*;
 

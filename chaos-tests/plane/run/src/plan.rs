@@ -165,4 +165,6 @@ pub enum Fault {
     Restore(u64),
     /// A fault of the store's suite, on the members that have a role.
     Store(Role, Spec),
+    /// The process of a real container on the node gets SIGKILL.
+    KillContainer,
 }

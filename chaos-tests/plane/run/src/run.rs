@@ -7,7 +7,7 @@ use fairlead_chaos_tests::history::Phase as StorePhase;
 use fairlead_chaos_tests::run::Verdict;
 use fairlead_plane_history::{Event, Header};
 use fairlead_plane_workload::Workload;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::error::During as _;
 use crate::fault::Nemesis;
@@ -74,8 +74,11 @@ async fn play(plan: &Plan, cluster: &Cluster) -> Result<(), Error> {
     let mut workloads = start_workloads(&nemesis, plan).await?;
     cluster.host().recorder().phase(StorePhase::Safety);
     run_waves(&nemesis, plan).await;
+    // A shorter calm could not show that a watch or an informer is late.
+    let caught_up = Instant::now() + Duration::from_millis(plan.limits.catch_up_ms);
     let (concluded, ()) = tokio::join!(cluster.host().conclude(), sleep(Duration::from_millis(plan.calm_ms)));
     concluded?;
     workloads.stop().await;
+    sleep_until(caught_up).await;
     converge(&nemesis, plan, workloads).await
 }

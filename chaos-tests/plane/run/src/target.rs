@@ -58,6 +58,10 @@ impl Program {
         is_ours(&self.path)
     }
 
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.path);
         if self.is_ours() {

@@ -29,6 +29,11 @@ pub trait Testbed {
     fn observer(&self) -> &Observer;
     /// The journals of the nodes' runtimes.
     fn journals(&self) -> MutexGuard<'_, Journals>;
+    /// The containers that run on nodes without a journal.
+    fn real_containers(&self) -> Vec<Container> {
+        Vec::new()
+    }
+
     /// The configuration of an administrator that has a listener of the proxy under this name.
     fn client<'a>(&'a self, name: &'a str) -> LocalBoxFuture<'a, Result<rest::Config, Error>>;
     /// Injects a fault, holds it with [`Injection::stay`], heals it, and returns its witness.
@@ -43,7 +48,11 @@ pub async fn start_workloads(testbed: &dyn Testbed, plan: &Plan) -> Result<Runni
     }
     let nodes = testbed.layout().node_names().collect();
     let context = Context { recorder: Arc::clone(testbed.recorder()), seed: plan.seed, nodes, configs };
-    let workloads = Running::start(&plan.workloads, context).await.during("start the workloads")?;
+    let workloads = match crate::scenario::has_containers(&plan.scenario) {
+        true => Running::start_on_containers(&plan.workloads, context).await,
+        false => Running::start(&plan.workloads, context).await,
+    };
+    let workloads = workloads.during("start the workloads")?;
     testbed.recorder().record(Phase::Faults);
     sleep(Duration::from_millis(plan.warm_up_ms)).await;
     Ok(workloads)
@@ -74,5 +83,5 @@ pub async fn converge(testbed: &dyn Testbed, plan: &Plan, workloads: Running) ->
 fn is_converged(testbed: &dyn Testbed) -> bool {
     let objects = &testbed.observer().state().objects;
     let has_pod = |container: &Container| objects.get(&container.pod).is_some_and(|pod| pod.uid == container.uid);
-    unconverged(objects).is_empty() && testbed.journals().running().all(has_pod)
+    unconverged(objects).is_empty() && testbed.journals().running().chain(&testbed.real_containers()).all(has_pod)
 }

@@ -39,6 +39,8 @@ pub(crate) struct Me {
     pub(crate) config: Config,
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) nodes: Arc<[String]>,
+    /// Whether the nodes run real containers.
+    pub(crate) has_containers: bool,
     pub(crate) period: Duration,
     pub(crate) size: u32,
     pub(crate) chance: Chance,

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use fairlead_client::rest::{Error, Patch, Propagation};
 use fairlead_plane_history::IRREVERSIBLE;
 use fairlead_typed::apps_v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
-use fairlead_typed::core_v1::{Pod, PodSpec, PodTemplateSpec};
+use fairlead_typed::core_v1::{Pod, PodTemplateSpec};
 use fairlead_typed::meta_v1::LabelSelector;
 use fairlead_typed::{Kind as _, ResourceKind};
 
@@ -127,10 +127,6 @@ pub(crate) fn app<K: App>(me: &Me, namespace: &str, replicas: i64) -> K {
     app
 }
 
-fn image(spec: &PodSpec) -> &str {
-    spec.containers().first().map_or("", |container| container.image())
-}
-
 #[derive(Default)]
 pub(crate) struct Changer<K>(PhantomData<K>);
 
@@ -163,8 +159,9 @@ impl<K: App> Actor for Changer<K> {
         let (wanted, observed, counts) = app.progress(me.nodes.len());
         let mut pods = me.own::<Pod>(NAMESPACE).await?;
         pods.retain(|pod| !pod.is_finished());
-        let is_good =
-            |pod: &&Pod| pod.is_ready() && !pod.is_terminating() && image(pod.spec()) == image(app.template().spec());
+        let is_good = |pod: &&Pod| {
+            pod.is_ready() && !pod.is_terminating() && pods::version(pod.spec()) == pods::version(app.template().spec())
+        };
         let good = pods.iter().filter(is_good).count();
         let mut unmet = Vec::new();
         if [good, pods.len()].map(|count| count as i64) != [wanted; 2] {

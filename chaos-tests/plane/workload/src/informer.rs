@@ -10,6 +10,7 @@ use fairlead_client::cache::{Delta, Informer, InformerOptions, Processor};
 use fairlead_client::rest::{Client, Error, ListOptions, Selection};
 use fairlead_client::typed::resource;
 use fairlead_plane_history::{self as history, InformerStep, Item, Scope};
+use fairlead_plane_proxy::content_digest;
 use fairlead_typed::core_v1::{ConfigMap, Pod};
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -96,12 +97,21 @@ async fn inform(me: &Me, settings: &Informing, current: &watch::Sender<Current>,
     };
     let options = InformerOptions {
         selection: Selection { labels: labels.clone(), ..Selection::default() },
-        ..InformerOptions::default()
+        // Whole objects, so that their content can be compared with the store's.
+        trim: |_| {},
     };
     let informer = Informer::new(me.client.api(&resource).within(NAMESPACE), options);
     current.send_replace(Some((informer.clone(), labels)));
     let id = me.recorder.next_id();
     let record = |step| me.recorder.record(history::Informer { id, step });
+    let record_with = |step, objects: &[Arc<Object>]| {
+        let content = objects.iter().map(|object| content_digest(object)).collect();
+        me.recorder.record_with(&history::Informer { id, step }.into(), &content);
+    };
+    let record_cache = |step: fn(Vec<Item>) -> InformerStep| {
+        let objects = informer.lister().list();
+        record_with(step(objects.iter().map(|object| item(object)).collect()), &objects);
+    };
     record(InformerStep::Start { client: me.name.clone(), scope: Box::new(scope) });
 
     let mut processor = Processor::default();
@@ -116,11 +126,11 @@ async fn inform(me: &Me, settings: &Informing, current: &watch::Sender<Current>,
     let mut changes = informer.changes(None);
     let handle = async {
         while let Some(delta) = changes.next().await {
-            record(match &delta {
-                Delta::Added(object) => InformerStep::Add(item(object)),
-                Delta::Updated { new, .. } => InformerStep::Update(item(new)),
-                Delta::Deleted { last, .. } => InformerStep::Delete(item(last)),
-            });
+            match delta {
+                Delta::Added(object) => record_with(InformerStep::Add(item(&object)), &[object]),
+                Delta::Updated { new, .. } => record_with(InformerStep::Update(item(&new)), &[new]),
+                Delta::Deleted { last, .. } => record_with(InformerStep::Delete(item(&last)), &[last]),
+            }
             if settings.handler == Handler::Slow {
                 sleep(SLOW_HANDLER).await;
             }
@@ -128,10 +138,10 @@ async fn inform(me: &Me, settings: &Informing, current: &watch::Sender<Current>,
     };
     let sample = async {
         informer.synced().await;
-        record(InformerStep::Synced(items(&informer)));
+        record_cache(InformerStep::Synced);
         loop {
             sleep(me.period).await;
-            record(InformerStep::Snapshot(items(&informer)));
+            record_cache(InformerStep::Snapshot);
         }
     };
     tokio::select! {
@@ -142,7 +152,7 @@ async fn inform(me: &Me, settings: &Informing, current: &watch::Sender<Current>,
         _ = until => {}
     }
     if informer.is_synced() {
-        record(InformerStep::Snapshot(items(&informer)));
+        record_cache(InformerStep::Snapshot);
     }
     record(InformerStep::Stop);
 }

@@ -22,6 +22,7 @@ mod scheduling;
 mod stalled;
 
 pub use plan::{Electing, Ending, Handler, Informing, Kind, Watched, Workload, client_names};
+pub use pods::{IMAGE, POD_VARIABLE};
 pub use running::{Context, Running};
 pub use stalled::{Backlog, Stalled};
 

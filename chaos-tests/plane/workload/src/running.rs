@@ -85,13 +85,19 @@ impl Running {
     /// # Errors
     /// If a workload is invalid, a client has no configuration, or its first step still fails after 30 s.
     pub async fn start(workloads: &[Workload], context: Context) -> Result<Running, Error> {
-        Running::start_with(workloads, context, |config, options| Client::new(config.clone(), options)).await
+        Running::start_with(workloads, context, false, &|config, options| Client::new(config.clone(), options)).await
+    }
+
+    /// The same for nodes with real containers and [`crate::IMAGE`]. Their pods never finish, so Jobs do not either.
+    pub async fn start_on_containers(workloads: &[Workload], context: Context) -> Result<Running, Error> {
+        Running::start_with(workloads, context, true, &|config, options| Client::new(config.clone(), options)).await
     }
 
     pub(crate) async fn start_with(
         workloads: &[Workload],
         context: Context,
-        connect: impl Fn(&rest::Config, Options) -> Result<Client, rest::Error>,
+        has_containers: bool,
+        connect: &(dyn Fn(&rest::Config, Options) -> Result<Client, rest::Error> + Sync),
     ) -> Result<Running, Error> {
         Workload::check(workloads)?;
         let (seeds, nodes) = (Chance::seeded(context.seed), Arc::<[String]>::from(context.nodes));
@@ -117,6 +123,7 @@ impl Running {
                 config: config.clone(),
                 recorder: context.recorder.clone(),
                 nodes: Arc::clone(&nodes),
+                has_containers,
                 period: Duration::from_millis(*period_ms),
                 size: *size,
                 chance: seeded(),

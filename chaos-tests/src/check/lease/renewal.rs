@@ -19,6 +19,7 @@ struct Known {
 
 pub(crate) fn check(evidence: &Evidence<'_>) -> Verdict {
     let mut findings = Findings::default();
+    crate::check::responses::lease_ttls(&mut findings, evidence);
     let over = first_over(evidence);
     let mut known: BTreeMap<i64, Known> = BTreeMap::new();
     for op in &evidence.ops {

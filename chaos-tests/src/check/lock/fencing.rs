@@ -16,6 +16,7 @@ const FENCED: &str = "fenced/";
 
 pub(crate) fn check(evidence: &Evidence<'_>) -> Verdict {
     let mut findings = Findings::default();
+    crate::check::responses::lock_keys(&mut findings, evidence);
     tokens(&mut findings, evidence);
     owners(&mut findings, evidence);
     findings.verdict()

@@ -49,7 +49,7 @@ pub(crate) fn check(evidence: &Evidence<'_>) -> Verdict {
 }
 
 /// Why a revision cannot have been there at a moment.
-fn not_there(evidence: &Evidence<'_>, revision: i64, mark: Mark) -> Option<String> {
+pub(crate) fn not_there(evidence: &Evidence<'_>, revision: i64, mark: Mark) -> Option<String> {
     let settled = &evidence.settled;
     let last = settled.store.revision();
     if settled.exact && revision > last {

@@ -11,6 +11,7 @@ use crate::history::{KeyValue, Line, WatchEvent, WatchStep};
 
 pub(crate) fn check(evidence: &Evidence<'_>) -> Verdict {
     let mut findings = Findings::default();
+    crate::check::responses::watch_protocol(&mut findings, evidence);
     for run in &evidence.watches {
         let (Some(from), Some((to, _))) = (run.from(), told_to(run)) else { continue };
         let mut told: Vec<(i64, Mark, &WatchEvent)> = Vec::new();

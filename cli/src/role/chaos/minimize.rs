@@ -17,7 +17,7 @@ use fairlead_plane_run::is_plane_history;
 
 use super::play::{Places, until_interrupted};
 use super::report::histories;
-use super::{INCONCLUSIVE, INTERRUPTED, Usage, run::time};
+use super::{INCONCLUSIVE, INTERRUPTED, Usage, minimize_plane, run::time};
 
 /// What a smaller history is called: the ending of what it was made of gives way to it.
 const SMALLER: &str = "min.jsonl";
@@ -31,29 +31,32 @@ pub(super) struct Args {
     path: PathBuf,
     /// Reduce the recorded history with its checker, without running a cluster.
     #[arg(long)]
-    history: bool,
-    /// The guarantee to minimize for, such as I-20; by default the first one that was violated.
+    pub(super) history: bool,
+    /// The guarantee to minimize for, such as I-20 or watch-complete; by default the first one that was violated.
     #[arg(long, value_name = "ID")]
-    guarantee: Option<String>,
-    /// The store to run, as for `run`; by default the history's target.
+    pub(super) guarantee: Option<String>,
+    /// The programs to run, as for `run`; by default the history's target.
     #[arg(long, value_name = "TARGET")]
-    target: Option<String>,
+    pub(super) target: Option<String>,
     /// Maximum number of runs.
     #[arg(long, default_value_t = 40, value_name = "COUNT")]
-    runs: u64,
+    pub(super) runs: u64,
     /// Time limit, after which no run or check starts: 90s, 20m, 1h.
     #[arg(long = "for", default_value = "30m", value_name = "TIME", value_parser = time)]
-    length: Duration,
+    pub(super) length: Duration,
     /// Number of runs without a violation before a fault schedule counts as passing.
     #[arg(long, default_value_t = 2, value_name = "COUNT")]
-    tries: u64,
+    pub(super) tries: u64,
     /// Directory for the minimized history; by default that of the original.
     #[arg(long, value_name = "DIR")]
-    out: Option<PathBuf>,
+    pub(super) out: Option<PathBuf>,
 }
 
 pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
-    let (path, history, broken) = find(args)?;
+    let (path, history, broken) = match find(args)? {
+        (path, Found::Plane(guarantee)) => return minimize_plane::run(args, &path, guarantee),
+        (path, Found::Store(history, broken)) => (path, history, broken),
+    };
     println!("{} is violated: {}", broken.invariant, broken.verdict);
     let folder = args.out.clone().or_else(|| path.parent().map(Path::to_owned)).unwrap_or_default();
     if !folder.as_os_str().is_empty() {
@@ -64,14 +67,23 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
     if args.history { records(args, &history, &broken, &name(SMALLER)) } else { schedule(args, &path, &broken, &name) }
 }
 
+/// What a history violates.
+enum Found {
+    Store(Box<History>, Judged),
+    Plane(&'static str),
+}
+
 /// The history that is meant, and what it breaks.
-fn find(args: &Args) -> anyhow::Result<(PathBuf, History, Judged)> {
+fn find(args: &Args) -> anyhow::Result<(PathBuf, Found)> {
     let candidates = if args.path.is_dir() { histories(&args.path)? } else { vec![args.path.clone()] };
-    if is_plane_history(&args.path) {
-        return Err(Usage("only histories of the store can be minimized".to_owned()).into());
-    }
     let mut found = Vec::new();
-    for path in candidates.into_iter().filter(|it| !it.to_string_lossy().ends_with(SMALLER) && !is_plane_history(it)) {
+    let is_result =
+        |it: &Path| [SMALLER, minimize_plane::SMALLER].iter().any(|end| it.to_string_lossy().ends_with(end));
+    for path in candidates.into_iter().filter(|it| *it == args.path || !is_result(it)) {
+        if is_plane_history(&path) {
+            found.extend(minimize_plane::violated(args, &path)?.map(|guarantee| (path, Found::Plane(guarantee))));
+            continue;
+        }
         let (history, judged) = run::judge_history(&path)?;
         let mut broken: Vec<Judged> = judged.into_iter().filter(|it| it.verdict.violation().is_some()).collect();
         if let Some(wanted) = &args.guarantee {
@@ -79,7 +91,7 @@ fn find(args: &Args) -> anyhow::Result<(PathBuf, History, Judged)> {
         }
         let at = |it: &Judged| it.verdict.violation().and_then(|it| history.line(it.first)).map(|record| record.at);
         if let Some(first) = broken.into_iter().min_by_key(at) {
-            found.push((path, history, first));
+            found.push((path, Found::Store(Box::new(history), first)));
         }
     }
     let names: Vec<String> = found.iter().map(|(path, ..)| path.display().to_string()).collect();

@@ -9,6 +9,7 @@ mod controller;
 mod doctor;
 mod list;
 mod minimize;
+mod minimize_plane;
 mod plane;
 mod planted;
 mod play;

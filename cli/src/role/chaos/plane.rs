@@ -80,6 +80,9 @@ pub(super) fn check(history: &Path) -> anyhow::Result<u8> {
     for held in ran.report.results.iter().filter(|it| it.status == fairlead_plane_check::Status::Held) {
         writeln!(out, "         {:8} {:28} held in {} cases", held.guarantee.id, held.guarantee.name, held.cases)?;
     }
+    for idle in ran.report.results.iter().filter(|it| it.status == fairlead_plane_check::Status::NotExercised) {
+        writeln!(out, "         {:8} {:28} not exercised", idle.guarantee.id, idle.guarantee.name)?;
+    }
     Ok(status(ran.verdict()))
 }
 

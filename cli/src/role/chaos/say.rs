@@ -47,7 +47,8 @@ pub(super) fn ran(out: &mut impl Write, ran: &Ran, took: Duration) -> io::Result
 /// The guarantees that were not kept or not judged; with `all`, every one.
 pub(super) fn judged(out: &mut impl Write, judged: &[Judged], all: bool) -> io::Result<()> {
     for it in judged.iter().filter(|it| all || !it.verdict.is_valid()) {
-        writeln!(out, "         {:8} {:18} {}", it.invariant.to_string(), it.checker, it.verdict)?;
+        let idle = if matches!(it.verdict, check::Verdict::Valid { judged: 0, .. }) { ", not exercised" } else { "" };
+        writeln!(out, "         {:8} {:18} {}{idle}", it.invariant.to_string(), it.checker, it.verdict)?;
         if let check::Verdict::Invalid(violation) = &it.verdict {
             let lines: Vec<String> = violation.counter_example.iter().map(ToString::to_string).collect();
             writeln!(out, "         {:27} {} times; first seen in lines {}", "", violation.times, lines.join(" "))?;

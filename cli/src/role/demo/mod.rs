@@ -8,7 +8,6 @@
 mod actor;
 mod command;
 mod editor;
-mod image;
 mod overview;
 mod partition;
 mod plane;

@@ -13,10 +13,10 @@ use anyhow::Context;
 use fairlead_assembly::{ApiserverFlags, Component, ManagerFlags, NodeFlags};
 use fairlead_chaos_tests::cluster::process::{Cluster, Error, Port, Supervised};
 use fairlead_client::rest::{self, Client, Options};
+use fairlead_plane_run::busybox;
 use fairlead_testing::{NodeWaiter, Pki};
 use futures::future::try_join_all;
 
-use super::image;
 use super::relay::{Relays, Server};
 use crate::role::dev::guard::Guard;
 use crate::role::dev::node::{self, Fabric, Node, Nodes, Runtime};
@@ -185,7 +185,7 @@ impl Plane {
             let (temporary, guard) = Guard::temporary("fairlead-nodes-")?;
             (directory, self.guard) = (temporary, Some(guard));
         }
-        let archive = if runtime == Runtime::Containers { image::build(&directory)? } else { None };
+        let archive = if runtime == Runtime::Containers { busybox::build(&directory)? } else { None };
         if runtime == Runtime::Containers {
             self.fabric = Some(Fabric::start(&args.network, &self.client, &self.kubeconfig).await?);
         }

@@ -5,12 +5,13 @@ use std::time::Instant;
 
 use anyhow::{Context, bail, ensure};
 use fairlead_chaos_tests::cluster::process::{Cluster, Config, Target};
+use fairlead_plane_run::busybox;
 use futures::future::try_join_all;
 
+use super::Args;
 use super::plane::{Place, Plane, places};
 use super::screen::Screen;
 use super::status::Clients;
-use super::{Args, image};
 use crate::role::dev::node::{Fabric, Runtime};
 
 /// etcd's port, and the two that its own three-member examples use (etcd `Procfile`).
@@ -103,8 +104,8 @@ async fn nodes(
     };
     screen.ok("nodes", &format!("{names} ready, {how}"), Some(begun.elapsed()))?;
     let image = match has_image {
-        true => format!("{} is on every node", image::NAME),
-        false => format!("no {}: there is no statically linked busybox here (Debian: busybox-static)", image::NAME),
+        true => format!("{} is on every node", busybox::NAME),
+        false => format!("no {}: there is no statically linked busybox here (Debian: busybox-static)", busybox::NAME),
     };
     if runtime == Runtime::Containers {
         screen.ok("image", &image, None)?;
@@ -177,7 +178,7 @@ fn introduce(args: &Args, cluster: &Cluster, plane: Option<&Plane>, screen: &mut
     };
     let example = match args.nodes {
         0 => "kubectl get namespaces && kubectl create configmap greeting --from-literal=to=you".to_owned(),
-        _ => format!("kubectl create deployment web --image={} --replicas=3 -- httpd -f", image::NAME),
+        _ => format!("kubectl create deployment web --image={} --replicas=3 -- httpd -f", busybox::NAME),
     };
     let kubectl = kubectl.map(|kubectl| {
         format!("  kubectl   {kubectl}\n            {example}\n            a2.kubeconfig beside it asks the other apiserver\n\n")

@@ -29,6 +29,11 @@ impl fmt::Display for Escaped<'_> {
     }
 }
 
+/// Makes text safe in an element or a quoted attribute, in HTML and XML.
+pub fn escaped(text: &str) -> impl fmt::Display {
+    Escaped(text)
+}
+
 /// Replaces what XML forbids or a terminal would interpret.
 fn printable(c: char) -> char {
     if c != '\n' && c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}') { '\u{fffd}' } else { c }

@@ -11,7 +11,7 @@ fn doubled(name: &str) -> History {
     history(|h| {
         h.history.header.scenario = name.to_owned();
         h.history.header.argv = vec!["fairlead".into(), name.into()];
-        h.put(replica_set(name, 1, ReplicaStatus::default()));
+        h.write("user", replica_set(name, 1, ReplicaStatus::default()));
         let watch = h.watch(|request| request.key.resource = "pods".into());
         let fault = h.fault(name, Impact::Targets);
         let first = h.write("ctl", pod("a").owned_by(name));
@@ -31,7 +31,7 @@ fn chain_leads_from_the_revision_to_the_wrong_action() {
     assert_eq!(
         violation.chain.iter().map(|link| link.text.as_str()).collect::<Vec<_>>(),
         [
-            "Revision 2: replicasets/ns/web is created (UID web-uid, 1 replicas wanted, 0 ready).",
+            "Revision 2: replicasets/ns/web is created by user (UID web-uid, 1 replicas wanted, 0 ready).",
             "The fault test begins on web.",
             "Revision 3: pods/ns/a is created by ctl (UID a-uid, Pending, no node).",
             "api sends the event ADDED ns/a at revision 3, which the proxy withholds from ctl.",

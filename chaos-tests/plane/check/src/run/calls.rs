@@ -4,6 +4,8 @@ use std::collections::HashMap;
 
 use fairlead_plane_history::{Event, History, Request, Response, Side, Verb, WatchStep};
 
+use super::KeyRef;
+
 #[derive(Clone, Copy)]
 pub(crate) struct Reply<'h> {
     pub(crate) pos: usize,
@@ -36,6 +38,26 @@ impl<'h> Call<'h> {
     /// Whether the apiserver accepted it, and it was no dry run.
     pub(crate) fn is_accepted(&self) -> bool {
         !self.request.dry_run && self.sent.is_some_and(|reply| reply.response.is_success())
+    }
+
+    /// Whether it deletes or evicts.
+    pub(crate) fn is_removal(&self) -> bool {
+        matches!(self.request.verb, Verb::Delete | Verb::DeleteCollection) || self.request.subresource == "eviction"
+    }
+
+    /// The object that it writes. A generated name is known only from the response, and empty without one.
+    pub(crate) fn target(&self) -> KeyRef<'h> {
+        let (key, returned) = (&self.request.key, self.sent.and_then(|reply| reply.response.object.as_ref()));
+        let is_generated = key.name.is_empty() && self.request.verb == Verb::Create && self.is_accepted();
+        (&key.resource, &key.namespace, returned.filter(|_| is_generated).map_or(&key.name, |item| &item.name))
+    }
+
+    /// The revision at which the initial events of a watch end, and the position of that bookmark.
+    pub(crate) fn initial_events_end(&self) -> Option<(u64, usize)> {
+        self.sent_steps().filter(|_| self.request.initial_events).find_map(|step| match *step.step {
+            WatchStep::Bookmark { rv, initial_events_end: true } => Some((rv, step.pos)),
+            _ => None,
+        })
     }
 
     pub(crate) fn is_watch(&self) -> bool {

@@ -5,6 +5,7 @@
 
 mod calls;
 mod calm;
+mod content;
 mod informers;
 mod processes;
 mod selector;
@@ -14,11 +15,12 @@ mod world;
 use std::collections::BTreeMap;
 
 use fairlead_plane_history::{
-    Event, History, Impact, Limits, Phase, ProcessInfo, Request, Role, Verb, Version as Wanted,
+    Contents, Event, History, Impact, Limits, Phase, ProcessInfo, Request, Role, Verb, Version as Wanted,
 };
 
 pub(crate) use calls::{Call, Reply, Step};
 pub(crate) use calm::{Calm, FaultSpan};
+pub(crate) use content::Seen;
 pub(crate) use informers::InformerLife;
 pub(crate) use processes::{Life, ProcessLog};
 pub(crate) use selector::Selector;
@@ -37,6 +39,7 @@ pub(crate) fn seconds(nanoseconds: u64) -> String {
 
 pub(crate) struct Run<'h> {
     pub(crate) history: &'h History,
+    pub(crate) contents: &'h Contents,
     pub(crate) limits: &'h Limits,
     /// In the order of their requests.
     pub(crate) calls: Vec<Call<'h>>,
@@ -55,7 +58,8 @@ pub(crate) struct Run<'h> {
 
 impl<'h> Run<'h> {
     pub(crate) fn new(history: &'h History) -> Run<'h> {
-        Run::with_overloads(history, Vec::new())
+        static NONE: Contents = Contents::new();
+        Run::with_overloads(history, &NONE, Vec::new())
     }
 
     /// The same run with each slow request counted as a fault, and the number of those. `None` if there are none.
@@ -70,7 +74,7 @@ impl<'h> Run<'h> {
         });
         let slow: Vec<_> = slow.collect();
         let count = slow.len();
-        (count > 0).then(|| (Run::with_overloads(self.history, slow), count))
+        (count > 0).then(|| (Run::with_overloads(self.history, self.contents, slow), count))
     }
 
     /// Whether overload excuses a delay during `from..=to`.
@@ -78,7 +82,7 @@ impl<'h> Run<'h> {
         self.overloads.iter().any(|&(start, end)| start <= to && from <= end)
     }
 
-    fn with_overloads(history: &'h History, overloads: Vec<(u64, u64)>) -> Run<'h> {
+    pub(crate) fn with_overloads(history: &'h History, contents: &'h Contents, overloads: Vec<(u64, u64)>) -> Run<'h> {
         let mut phases = BTreeMap::new();
         for (pos, record) in history.records.iter().enumerate() {
             if let Event::Phase(phase) = record.event {
@@ -94,7 +98,20 @@ impl<'h> Run<'h> {
         let complete_before = phases.get(&Phase::End).map(|end| *phases.get(&Phase::Final).unwrap_or(end));
         let epochs = store::index(history, &mut calls, &calm, complete_before.unwrap_or(0));
         let (limits, informers) = (&history.header.limits, informers::index(history, &calls));
-        Run { history, limits, calls, epochs, faults, processes, informers, calm, overloads, phases, final_at }
+        Run {
+            history,
+            contents,
+            limits,
+            calls,
+            epochs,
+            faults,
+            processes,
+            informers,
+            calm,
+            overloads,
+            phases,
+            final_at,
+        }
     }
 
     pub(crate) fn at(&self, pos: usize) -> u64 {

@@ -191,6 +191,21 @@ impl<'h> Epoch<'h> {
         self.versions[..self.versions.partition_point(|it| it.known < pos)].last().map_or(0, |it| it.revision)
     }
 
+    /// The states that a key may have had between two positions, oldest first. `None` is a key that was never written.
+    pub(crate) fn states(&self, key: KeyRef<'_>, from: usize, to: usize) -> Vec<Option<&Version<'h>>> {
+        let (current, next) = self.indexes(key, |it| it.known < from);
+        let later = std::iter::successors(next.map(|index| &self.versions[index]), |it| self.next(it));
+        let current = current.map(|index| &self.versions[index]);
+        [current].into_iter().chain(later.take_while(|it| it.not_before < to).map(Some)).collect()
+    }
+
+    /// Whether a revision was certainly not committed before a position.
+    pub(crate) fn is_future(&self, revision: u64, pos: usize) -> bool {
+        self.versions[..self.versions.partition_point(|it| it.revision <= revision)]
+            .last()
+            .is_some_and(|it| it.not_before > pos)
+    }
+
     /// Whether a version may have been deleted or deselected before a position.
     pub(crate) fn may_have_left(&self, version: &Version<'_>, selector: &Selector<'_>, pos: usize) -> bool {
         self.after(version).take_while(|it| it.not_before < pos).any(|it| !it.is_selected(selector))

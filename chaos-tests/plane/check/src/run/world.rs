@@ -110,7 +110,7 @@ impl<'a> Waits<'a> {
         if self.pending.get(uid).is_some_and(is_over)
             && let Some(wait) = self.pending.remove(uid)
         {
-            found.cases += u64::from(now.is_checked);
+            found.cases += u64::from(now.is_checked && problem.is_none());
             self.report(&wait, now.at, found);
         }
         if let Some(problem) = problem {

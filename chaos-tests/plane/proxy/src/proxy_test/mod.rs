@@ -232,6 +232,23 @@ async fn a_stale_cache_affects_only_reads_that_accept_one() {
 }
 
 #[tokio::test]
+async fn a_stale_cache_can_serve_gets_and_initial_events() {
+    let rig = Rig::start().await;
+    let rule = rig.proxy.inject(Rule::new(Action::StaleCache { revision: 9 }).all_cached_reads());
+    let client = rig.client().await;
+    let get = async |rest: &str| client.send("GET", &format!("{MAPS}{rest}"), Form::Json, Vec::new()).await.unwrap();
+    let object = get("/m?resourceVersion=0").await.collect().await.unwrap().to_bytes();
+    assert_eq!(crate::decode(&object).unwrap().resource_version(), "8");
+    assert!(rig.received()[0].ends_with("name%3Dm&labelSelector=&resourceVersion=9&resourceVersionMatch=Exact"));
+    let watch = get("?watch=1&resourceVersion=0").await.into_body();
+    let stream = get("?watch=1&resourceVersion=0&sendInitialEvents=true").await.into_body();
+    get("/m").await;
+    assert_eq!(rule.effects(), 3);
+    rule.release();
+    assert_eq!([read(Form::Json, watch).await, read(Form::Json, stream).await], ["8 e410", "8 i9 e410"]);
+}
+
+#[tokio::test]
 async fn the_holder_of_a_lease_is_known_until_it_is_released() {
     let rig = Rig::start().await;
     let client = rig.client().await;

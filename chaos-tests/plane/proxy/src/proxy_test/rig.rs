@@ -50,7 +50,7 @@ struct Seen {
     feed: Mutex<Option<Feed>>,
 }
 
-/// Watches are fed by the test, lists are compressed, and any other request is echoed.
+/// Watches are fed by the test, lists without a selector are compressed, and any other request is echoed.
 async fn respond(seen: &Seen, caller: &str, request: Request<Incoming>) -> Response<BoxBody<Bytes, Infallible>> {
     let (parts, sent) = request.into_parts();
     let target = parts.uri.path_and_query().unwrap().as_str();
@@ -66,6 +66,9 @@ async fn respond(seen: &Seen, caller: &str, request: Request<Incoming>) -> Respo
     if parts.method == "GET" && parts.uri.path() == MAPS {
         let kind = r#""apiVersion":"meta.k8s.io/v1","kind":"PartialObjectMetadataList""#;
         let list = format!(r#"{{{kind},"metadata":{{"resourceVersion":"9"}},"items":[{}]}}"#, config_map(8));
+        if target.contains("fieldSelector") {
+            return response.body(Full::from(list).boxed()).unwrap();
+        }
         let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         gzip.write_all(&encoded(&list, form)).unwrap();
         return response.header("content-encoding", "gzip").body(Full::from(gzip.finish().unwrap()).boxed()).unwrap();

@@ -8,6 +8,7 @@ mod component;
 pub mod flags;
 mod journal;
 mod layout;
+mod machine;
 mod monitor;
 mod observer;
 mod pki;
@@ -37,6 +38,7 @@ pub(crate) use flags::MANIFESTS;
 pub use journal::Journals;
 pub(crate) use journal::STATIC_POD;
 pub use layout::{Layout, Timing};
+pub(crate) use machine::Machine;
 pub use observer::{Observer, State};
 pub use pki::Pki;
 pub use raw::RawClient;
@@ -86,6 +88,7 @@ pub struct Cluster {
 /// What the monitor shares. The components are dropped before the store, which removes their directory.
 struct Parts {
     components: Vec<Component>,
+    machines: Vec<Machine>,
     journals: Mutex<Journals>,
     recorder: Recorder,
     host: Host,
@@ -154,6 +157,11 @@ impl Cluster {
     /// The proxy in front of the apiservers.
     pub fn proxy(&self) -> &Proxy {
         &self.proxy
+    }
+
+    /// The cluster's CA and certificates.
+    pub fn pki(&self) -> &Pki {
+        &self.pki
     }
 
     /// The recorder of the control plane's history.
@@ -227,6 +235,15 @@ impl Cluster {
         found.ok_or_else(|| Error::Harness(format!("the cluster has no process {name}")))
     }
 
+    /// The nodes with real containers, which are not among the components.
+    pub(crate) fn machines(&self) -> &[Machine] {
+        &self.parts.machines
+    }
+
+    pub(crate) fn machine(&self, name: &str) -> Option<&Machine> {
+        self.machines().iter().find(|machine| machine.name == name)
+    }
+
     /// Kills a component, which stays down until it is started again.
     ///
     /// # Errors
@@ -282,6 +299,10 @@ impl Cluster {
 
     async fn end_history(&self) -> Result<(), Error> {
         // Clients first, so that none fails for want of an apiserver.
+        for machine in self.machines() {
+            machine.kill_agent()?;
+            until(READY_WITHIN, || !machine.has_agent()).await;
+        }
         for component in self.components().iter().rev() {
             component.kill().await?;
         }
@@ -314,7 +335,7 @@ impl Cluster {
         self.observer.suspend().await;
         self.recorder().finish().during("write the history").and(ended)?;
         let parts = Arc::into_inner(self.parts).ok_or_else(|| Error::Harness("the monitor still runs".to_owned()))?;
-        drop(parts.components);
+        drop((parts.components, parts.machines));
         parts.host.stop().await?;
         if self.layout.store_clients {
             return Ok(());

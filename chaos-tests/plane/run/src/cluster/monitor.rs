@@ -16,6 +16,9 @@ const RESTARTS_MAX: u32 = 100;
 impl Parts {
     pub(super) fn record_containers(&self) {
         self.journals.lock().unwrap_or_else(PoisonError::into_inner).record(&self.recorder);
+        if let Err(error) = super::machine::observe(&self.machines) {
+            self.recorder.record(Event::Doubt(format!("cannot list the processes: {error}")));
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use fairlead_client::etcd::mvccpb::event::EventType;
 use fairlead_client::etcd::{Client, Options, Update, kv, mvccpb};
 use fairlead_plane_history::{Change, Event, Key, Object, Restore};
-use fairlead_plane_proxy::digest_stored;
+use fairlead_plane_proxy::{decode, digest, stored_content};
 use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -121,11 +121,11 @@ fn apply(state: &mut State, events: &[mvccpb::Event], recorder: &Recorder) {
             recorder.record(Change { revision, deleted: true, object: Object { key, ..Object::default() } });
             continue;
         }
-        match digest_stored(&kv.value, revision) {
-            Ok(object) => {
-                let object = Object { key: key.clone(), ..object };
+        match decode(&kv.value) {
+            Ok(stored) => {
+                let object = Object { key: key.clone(), rv: revision, ..digest(&stored) };
                 state.objects.insert(key, object.clone());
-                recorder.record(Change { revision, deleted: false, object });
+                recorder.record_with(&Change { revision, deleted: false, object }.into(), &stored_content(&stored));
             }
             Err(error) => recorder.record(Event::Doubt(format!("cannot decode {key} at revision {revision}: {error}"))),
         }

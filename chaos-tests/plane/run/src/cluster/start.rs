@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
+use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -13,12 +14,13 @@ use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 
 use super::{
-    ANY_LINE, Cluster, Component, Journals, Layout, Observer, Options, Parts, Pki, ProcessSpec, READY_WITHIN,
-    RawClient, admin_config, is_standby, is_working, monitor, prepare_processes, store, unlimited, until,
+    ANY_LINE, Cluster, Component, Journals, Layout, Machine, Observer, Options, Parts, Pki, ProcessSpec, READY_WITHIN,
+    RawClient, admin_config, is_standby, is_working, machine, monitor, prepare_processes, store, unlimited, until,
     until_serving,
 };
 use crate::error::During as _;
 use crate::fault::clock;
+use crate::scenario::has_containers;
 use crate::target::Kind;
 use crate::{Error, Target};
 
@@ -52,11 +54,22 @@ impl Cluster {
             (0..layout.apiservers).map(|_| Port::reserve()).collect::<Result<Vec<_>, _>>().during("reserve a port")?;
         let apiservers: Vec<SocketAddr> = ports.iter().map(|port| port.address().into()).collect();
         let members: Vec<String> = store.members().iter().map(Member::client_proxy_url).collect();
-        let journals = has_journals.then_some(directory.as_path());
+        let image = has_containers(&header.scenario).then(|| machine::prepare_image(store.dir())).transpose()?;
+        let journals = (has_journals && image.is_none()).then_some(directory.as_path());
         let specs = prepare_processes(layout, &pki, &proxy, &members, &apiservers, store.dir(), journals).await?;
 
         let (mut ports, mut components, mut listeners) = (ports.into_iter(), Vec::new(), BTreeMap::new());
-        for ProcessSpec { name, info, flags, address, kind } in specs {
+        let mut machines = Vec::new();
+        for spec in specs {
+            if let Some(image) = image.as_ref().filter(|_| spec.kind == Kind::Node) {
+                listeners.insert(spec.name.clone(), spec.address);
+                let mut command = Command::new(target.program(Kind::Node).path());
+                command.envs(options.env.clone());
+                let machine = Machine::create(command, spec, machines.len(), image, Arc::clone(&recorder));
+                machines.push(machine.during("create a node")?);
+                continue;
+            }
+            let ProcessSpec { name, info, flags, address, kind } = spec;
             let (program, mut env) = (target.program(kind), options.env.clone());
             if kind == Kind::Scheduler && layout.scheduler_clocks {
                 env.extend(clock::environment(store.dir(), &name)?);
@@ -80,7 +93,7 @@ impl Cluster {
         let journals = Journals::new(directory, layout.node_names());
         let mut cluster = Cluster {
             monitor: JoinSet::new(),
-            parts: Arc::new(Parts { components, journals: Mutex::new(journals), recorder, host }),
+            parts: Arc::new(Parts { components, machines, journals: Mutex::new(journals), recorder, host }),
             layout: layout.clone(),
             store_history: store::store_history(&options.history),
             raw: RawClient::new(&pki)?,
@@ -108,6 +121,14 @@ impl Cluster {
             until(READY_WITHIN, || works() || component.process.state() == State::Stopped).await;
             if !works() {
                 return Err(not_ready(component));
+            }
+        }
+        self.machines().iter().try_for_each(Machine::start_agent)?;
+        for machine in self.machines() {
+            let works = || is_working(&self.observer, &self.layout, &machine.name, &machine.info);
+            until(READY_WITHIN, || works() || !machine.has_agent()).await;
+            if !works() {
+                return Err(Error::Harness(format!("{} is not ready: {}", machine.name, machine.last_log_line())));
             }
         }
         others.iter().try_for_each(|component| component.spawn(self.store()))

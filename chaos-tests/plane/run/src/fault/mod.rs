@@ -3,6 +3,7 @@
 mod api;
 pub(crate) mod clock;
 mod injection;
+mod machine;
 mod names;
 mod node;
 mod portable;
@@ -13,7 +14,7 @@ use std::ops::Deref;
 use std::sync::{Arc, MutexGuard};
 
 use fairlead_client::rest;
-use fairlead_plane_history::Recorder;
+use fairlead_plane_history::{Container, Recorder};
 use fairlead_plane_proxy::Proxy;
 use fairlead_plane_workload::Backlog;
 use futures::future::LocalBoxFuture;
@@ -23,7 +24,7 @@ pub(crate) use injection::run_track;
 pub use injection::{EFFECT_WITHIN, Injection};
 pub use names::FAULTS;
 
-use crate::cluster::{Journals, Observer, matches};
+use crate::cluster::{Journals, Machine, Observer, matches};
 use crate::testbed::Testbed;
 use crate::{Cluster, Component, Error, Fault, Layout, Step};
 
@@ -63,6 +64,10 @@ impl Testbed for Nemesis<'_> {
         self.cluster.journals()
     }
 
+    fn real_containers(&self) -> Vec<Container> {
+        self.cluster.machines().iter().flat_map(Machine::running).collect()
+    }
+
     fn client<'a>(&'a self, name: &'a str) -> LocalBoxFuture<'a, Result<rest::Config, Error>> {
         Box::pin(self.cluster.client(name))
     }
@@ -99,7 +104,11 @@ impl Active<'_> {
             Fault::StalledWatchers(count) => api::stall_watchers(self, *count).await,
             Fault::SilentWebhook => api::silent_webhook(self).await,
             Fault::TouchReplicaSet => api::touch_replica_set(self).await,
-            Fault::Kill => process::stop(self, async |component| component.kill().await).await,
+            Fault::Kill => match self.cluster.machine(&self.target) {
+                Some(machine) => machine::kill_agent(self, machine).await,
+                None => process::stop(self, async |component| component.kill().await).await,
+            },
+            Fault::KillContainer => machine::kill_container(self).await,
             Fault::Terminate => process::stop(self, async |component| component.terminate().await).await,
             Fault::Pause => process::pause(self).await,
             Fault::Throttle => process::throttle(self).await,

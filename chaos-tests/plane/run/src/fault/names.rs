@@ -26,6 +26,7 @@ pub const FAULTS: &[(&str, &str)] = &[
     ("F-93", "all nodes are cut off at once"),
     ("F-94", "a container runtime hangs"),
     ("F-95", "pods are force-deleted while their node is unreachable"),
+    ("F-96", "the process of a container is killed"),
 ];
 
 fn action_name(action: Action) -> &'static str {
@@ -68,6 +69,7 @@ impl Fault {
             Fault::Move(apiserver) => return format!("move-to-{apiserver}"),
             Fault::TouchReplicaSet => "touch-replicaset",
             Fault::Kill => "kill",
+            Fault::KillContainer => "kill-container",
             Fault::Terminate => "terminate",
             Fault::Pause => "pause",
             Fault::Throttle => "throttle",

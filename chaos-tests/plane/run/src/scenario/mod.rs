@@ -70,6 +70,11 @@ pub fn find(name: &str) -> Option<&'static Scenario> {
     ALL.iter().find(|scenario| scenario.names().any(|known| known.eq_ignore_ascii_case(name)))
 }
 
+/// Whether the nodes of a scenario run real containers.
+pub(crate) fn has_containers(name: &str) -> bool {
+    name.starts_with("containers-")
+}
+
 /// One round of a long run.
 pub fn long_round(seed: u64, length: Duration) -> Plan {
     Plan { scenario: "plane-long".to_owned(), seed, ..random::mix(seed, length) }

@@ -95,3 +95,30 @@ pub(super) fn drain_and_flap() -> Plan {
     let steps = [Step::new(Fault::Pause, "node-2", 4_000).after(3_000), partition("node-3", 4_000).after(1_000)];
     plan(cluster(1, 1, 3), all, steps, &["workloads-converge", "no-pod-runs-twice"])
 }
+
+fn with_containers(nodes: usize, steps: impl Into<Vec<Step>>) -> Plan {
+    let all =
+        [Kind::Deployment, Kind::StatefulSet, Kind::DaemonSet].map(|kind| Workload::new(kind).size(3).period_ms(5_000));
+    plan(
+        cluster(1, 1, nodes),
+        all.into(),
+        steps,
+        &["containers-match-pods", "containers-start-once", "deleted-pods-stop"],
+    )
+}
+
+pub(super) fn containers_agent_crash() -> Plan {
+    let while_down = |fault| Step::new(Fault::Kill, NODE, 1_000).after(2_000).during([Step::new(fault, Who::Same, 0)]);
+    let kill = Step::new(Fault::KillContainer, NODE, 0);
+    let mut plan =
+        with_containers(1, [kill, while_down(Fault::ForceDeletePods), while_down(Fault::KillContainer).after(5_000)]);
+    plan.set_timing(Timing::patient());
+    plan
+}
+
+pub(super) fn containers_node_lost() -> Plan {
+    with_containers(
+        3,
+        [partition(NODE, until_eviction_ms()), Step::new(Fault::StaleCache(4_000), NODE, 3_000).during([restart()])],
+    )
+}

@@ -118,13 +118,17 @@ pub static ALL: &[Scenario] = scenarios! {
         "a container runtime hangs, also across a restart of the agent";
     "drain-and-flap", "", Fixed(nodes::drain_and_flap),
         "nodes are drained, flap, pause and are cut off";
+    "containers-agent-crash", "", Fixed(nodes::containers_agent_crash),
+        "real containers are killed and their pods deleted, also while their agent is down";
+    "containers-node-lost", "", Fixed(nodes::containers_node_lost),
+        "a node with real containers is cut off until its pods are evicted, and restarts against a stale cache";
 };
 
 /// The profiles of the control plane.
 pub static PROFILES: &[Profile] = &[
     Profile {
         name: "listwatch",
-        about: "apiservers, watches and informers; at most 5 minutes",
+        about: "apiservers, watches and informers; at most 7 minutes",
         scenarios: &[
             "lost-delete-event",
             "watch-during-cache-reset",
@@ -156,7 +160,7 @@ pub static PROFILES: &[Profile] = &[
     },
     Profile {
         name: "plane",
-        about: "controllers, scheduler and nodes; at most 15 minutes, or with --for random faults for that long",
+        about: "controllers, scheduler and nodes; at most 20 minutes, or with --for random faults for that long",
         scenarios: &[
             "withheld-pod-events",
             "stale-controller-cache",
@@ -187,6 +191,11 @@ pub static PROFILES: &[Profile] = &[
             "drain-and-flap",
             "plane-mixed",
         ],
+    },
+    Profile {
+        name: "containers",
+        about: "nodes with real containers, whose processes are compared with the history; needs root; at most 3 minutes",
+        scenarios: &["containers-agent-crash", "containers-node-lost"],
     },
 ];
 

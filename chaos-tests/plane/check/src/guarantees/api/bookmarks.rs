@@ -1,6 +1,6 @@
 //! Checks the order of bookmarks in a stream, and that initial events come to an end.
 
-use fairlead_plane_history::WatchStep;
+use fairlead_plane_history::{Version, WatchStep};
 
 use crate::Guarantee;
 use crate::findings::Findings;
@@ -9,8 +9,8 @@ use crate::run::{Run, ms};
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-54",
     name: "bookmarks",
-    statement: "A bookmark is not behind an earlier event nor ahead of a later one, and initial events end within \
-                the catch-up time.",
+    statement: "A bookmark is not behind an earlier event nor ahead of a later one or the store, and initial events \
+                end within the catch-up time.",
     check,
 };
 
@@ -32,6 +32,12 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                         [event.1],
                         format!("{server} sent a bookmark at {rv} after revision {}", event.0),
                     );
+                    break;
+                }
+                WatchStep::Bookmark { rv, .. }
+                    if epoch.is_future(rv, step.pos) && call.request.version != Version::AtLeast(rv) =>
+                {
+                    found.violation(step.pos, [], format!("{server} sent a bookmark at {rv}, ahead of the store"));
                     break;
                 }
                 WatchStep::Bookmark { rv, initial_events_end } => {

@@ -9,7 +9,7 @@ use crate::run::{Call, Epoch, Reply, Run, Selector, Version, key_ref};
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-50",
     name: "consistent-reads",
-    statement: "A get or list without a resource version reflects every write that completed before it.",
+    statement: "A get, list or streamed list without a resource version reflects every write that completed before it.",
     check,
 };
 
@@ -17,7 +17,10 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     for (call, reply, epoch) in run.answered() {
         let request = call.request;
         let is_read = matches!(request.verb, Verb::Get | Verb::List) && request.subresource.is_empty();
-        if !is_read || request.version != Wanted::Latest || !epoch.stores(&request.key.resource) {
+        if !(is_read || call.initial_events_end().is_some_and(|(_, pos)| pos < epoch.end))
+            || request.version != Wanted::Latest
+            || !epoch.stores(&request.key.resource)
+        {
             continue;
         }
         let Some(selector) = Selector::of_request(request) else { continue };
@@ -38,8 +41,8 @@ fn missed<'a>(
     selector: &Selector<'_>,
 ) -> Option<&'a Version<'a>> {
     let (key, response, floor) = (&call.request.key, reply.response, epoch.floor(call.pos));
-    if let Some(list) = response.list.as_ref().filter(|list| list.rv > 0) {
-        let mut later = epoch.since(&key.resource, list.rv).take_while(|version| version.revision <= floor);
+    if let Some(rv) = response.list.as_ref().map(|list| list.rv).or(call.initial_events_end().map(|(rv, _)| rv)) {
+        let mut later = epoch.since(&key.resource, rv).take_while(|version| version.revision <= floor);
         return later.find(|version| version.concerns(selector));
     }
     let current = epoch.version_at(key_ref(key), floor)?;

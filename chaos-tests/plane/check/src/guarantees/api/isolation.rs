@@ -47,7 +47,9 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 // A call that this fault caught before it could be detected must not hang on afterwards.
                 let first = if from == fault.at.saturating_add(detect) { fault.at } else { from };
                 let within = &calls[calls.partition_point(|it| it.at < first)..calls.partition_point(|it| it.at < to)];
-                found.cases += within.len() as u64;
+                if within.len() >= FAILURES_MIN || to - from > ms(run.limits.stall_ms) {
+                    found.cases += within.len() as u64;
+                }
                 if let Some((call, problem)) = stall(run, within, from, to) {
                     let pos = call.delivered.map_or(call.pos, |reply| reply.pos);
                     found.violation(

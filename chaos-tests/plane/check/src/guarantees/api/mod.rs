@@ -1,10 +1,12 @@
 //! Guarantees of one layer. The apiserver: reads, watches, writes and behaviour under load.
 
 pub(super) mod bookmarks;
+pub(super) mod changes_are_requested;
 pub(super) mod consistent_reads;
 pub(super) mod errors_are_true;
 pub(super) mod isolation;
 pub(super) mod no_relist_storm;
+mod pages;
 pub(super) mod preconditions;
 pub(super) mod read_versions;
 pub(super) mod reads_match_store;

@@ -19,7 +19,7 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 fn check(run: &Run<'_>, found: &mut Findings) {
     let mut cached = HashMap::new();
     for (call, reply, epoch) in
-        run.answered().filter(|(call, reply, _)| !call.is_watch() && reply.response.is_success())
+        run.answered().filter(|(call, reply, _)| !call.request.verb.is_write() && reply.response.is_success())
     {
         let (request, server) = (call.request, &call.request.server);
         let missed = |rv, wanted| {
@@ -33,7 +33,10 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 found.violation(reply.pos, [version.pos], summary);
             }
         }
-        let Some(rv) = reply.response.list.as_ref().map(|list| list.rv).filter(|&rv| rv > 0) else { continue };
+        let streamed = call.initial_events_end().filter(|_| request.version != Version::Any).map(|(rv, _)| rv);
+        let Some(rv) = reply.response.list.as_ref().map(|list| list.rv).or(streamed).filter(|&rv| rv > 0) else {
+            continue;
+        };
         match request.version {
             Version::AtLeast(wanted) | Version::Exact(wanted) => {
                 found.case();

@@ -1,21 +1,20 @@
 //! Compares the content of each list, streamed list and get with a replay of the store.
-//!
-//! A page of a list is compared between its first and last item.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use fairlead_plane_history::{EventType, Item, Verb, Version as Wanted, WatchStep};
+use fairlead_plane_history::{EventType, Verb, Version as Wanted, WatchStep};
 
+use super::pages::{Pages, Start, path};
 use crate::Guarantee;
 use crate::describe::item;
 use crate::findings::Findings;
-use crate::run::{Call, Cursor, Epoch, Run, Selector, item_key, key_ref};
+use crate::run::{Call, Cursor, Epoch, Run, Seen, Selector, item_key, key_ref};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-53",
     name: "reads-match-store",
-    statement: "A list holds exactly the selected objects of the store at the list's revision, and a get returns a \
-                version that was stored.",
+    statement: "A list, its pages together or the initial events of a watch hold exactly the selected objects of the \
+                store at their revision, and a get returns a stored version, all with the stored content.",
     check,
 };
 
@@ -23,48 +22,47 @@ struct Listed<'a> {
     call: &'a Call<'a>,
     pos: usize,
     rv: u64,
-    items: Vec<&'a Item>,
-    is_first: bool,
+    items: Vec<Seen<'a>>,
+    start: Start,
     is_last: bool,
 }
 
 fn check(run: &Run<'_>, found: &mut Findings) {
-    let mut lists = Vec::new();
-    for (call, reply, epoch) in run
-        .answered()
-        .filter(|(call, reply, epoch)| reply.response.is_success() && epoch.stores(&call.request.key.resource))
-    {
-        let request = call.request;
-        if let Some(list) = &reply.response.list
-            && request.verb == Verb::List
-        {
-            let (items, is_first) = (list.items.iter().collect(), request.version != Wanted::Continue);
-            lists.push((epoch, Listed { call, pos: reply.pos, rv: list.rv, items, is_first, is_last: !list.more }));
-        } else if request.initial_events {
+    let (mut lists, mut pages) = (Vec::new(), Pages::default());
+    for (call, reply) in run.calls.iter().filter_map(|call| Some((call, call.sent?))) {
+        let (request, response, pos) = (call.request, reply.response, reply.pos);
+        if response.code == 410 && request.version == Wanted::Continue {
+            pages.expire(request);
+        }
+        let page = response.list.as_ref().filter(|_| request.verb == Verb::List);
+        let page = page.map(|list| (list, pages.start(request, list)));
+        // Objects that are computed rather than stored have no version.
+        let has_versions =
+            response.list.iter().flat_map(|list| &list.items).chain(&response.object).any(|it| it.rv > 0);
+        let epoch = run.stable_epoch(call.pos, pos).filter(|epoch| has_versions || epoch.stores(&request.key.resource));
+        let Some(epoch) = epoch.filter(|_| response.is_success()) else { continue };
+        if let Some((list, start)) = page {
+            let items = Seen::all(&list.items, pos).collect();
+            lists.push((epoch, Listed { call, pos, rv: list.rv, items, start, is_last: !list.more }));
+        } else if call.is_watch() {
             lists.extend(streamed(call).filter(|list| list.pos < epoch.end).map(|list| (epoch, list)));
-        } else if let Some(got) = &reply.response.object
-            && request.verb == Verb::Get
-            && got.rv > 0
-            && epoch.covers(got.rv, reply.pos)
-        {
+        } else if let Some(got) = response.object.as_ref().filter(|_| request.verb == Verb::Get) {
             found.case();
-            if epoch.find(&request.key.resource, got).is_none_or(|version| version.deleted) {
-                found.violation(
-                    reply.pos,
-                    [],
-                    format!("{} returned {}, which the store does not have", request.server, item(got)),
-                );
+            let is_other = item_key(&request.key.resource, got) != key_ref(&request.key);
+            let flaw = run.flaw(epoch, &request.key.resource, Seen::one(got, pos), false);
+            if let Some((cause, problem)) = flaw.or(is_other.then_some((None, "which was not asked for"))) {
+                found.violation(pos, cause, format!("{} returned {}, {problem}", request.server, item(got)));
             }
         }
     }
-    lists.retain(|(epoch, list)| list.rv > 0 && epoch.covers(list.rv, list.pos));
+    lists.retain(|(epoch, list)| epoch.covers(list.rv, list.pos));
     lists.sort_by_key(|(epoch, list)| (epoch.start, list.rv));
     for lists in lists.chunk_by(|a, b| a.0.start == b.0.start) {
         let mut cursor = Cursor::new(lists[0].0);
         for (epoch, list) in lists {
             cursor.advance(list.rv);
             found.case();
-            if let Some((cause, problem)) = difference(epoch, &cursor, list) {
+            if let Some((cause, problem)) = difference(run, epoch, &cursor, list) {
                 let request = list.call.request;
                 let summary = format!(
                     "the list of {} from {} at revision {} {problem}",
@@ -76,46 +74,73 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     }
 }
 
-/// The state that a watch with initial events has sent up to their end.
+/// The state that a watch has sent when its initial events are certainly over.
 fn streamed<'a>(call: &'a Call<'a>) -> Option<Listed<'a>> {
-    let mut items = BTreeMap::new();
+    let (is_marked, mut items, mut repeated) = (call.request.initial_events, BTreeMap::new(), Vec::new());
+    if !is_marked && matches!(call.request.version, Wanted::AtLeast(_)) {
+        return None;
+    }
     for step in call.sent_steps() {
-        match step.step {
-            WatchStep::Event(EventType::Deleted, item) => drop(items.remove(&item_key("", item))),
-            WatchStep::Event(_, item) => drop(items.insert(item_key("", item), item)),
-            &WatchStep::Bookmark { rv, initial_events_end: true } => {
-                let items = items.into_values().collect();
-                return Some(Listed { call, pos: step.pos, rv, items, is_first: true, is_last: true });
+        let rv = match *step.step {
+            WatchStep::Event(EventType::Added, ref item) => {
+                repeated.extend(items.insert(item_key("", item), Seen::one(item, step.pos)));
+                continue;
             }
-            WatchStep::Bookmark { .. } => {}
+            WatchStep::Event(_, ref item) if !is_marked => item.rv.saturating_sub(1),
+            WatchStep::Event(kind, ref item) => {
+                let was_added = items.remove(&item_key("", item)).is_some();
+                items.extend(
+                    (was_added && kind == EventType::Modified).then(|| (item_key("", item), Seen::one(item, step.pos))),
+                );
+                continue;
+            }
+            WatchStep::Bookmark { rv, initial_events_end } if initial_events_end || !is_marked => rv,
+            WatchStep::Bookmark { .. } => continue,
             _ => return None,
-        }
+        };
+        let items = items.into_values().chain(repeated).collect();
+        return Some(Listed { call, pos: step.pos, rv, items, start: Start::After(String::new()), is_last: true });
     }
     None
 }
 
-fn difference<'a>(epoch: &Epoch<'_>, cursor: &Cursor<'a, '_>, list: &Listed<'a>) -> Option<(Option<usize>, String)> {
+fn difference<'a>(
+    run: &Run<'_>,
+    epoch: &Epoch<'_>,
+    cursor: &Cursor<'a, '_>,
+    list: &Listed<'a>,
+) -> Option<(Option<usize>, String)> {
     let (resource, selector) = (&list.call.request.key.resource, Selector::of_request(list.call.request));
-    let mut listed = BTreeMap::new();
-    for &got in &list.items {
+    if epoch.is_future(list.rv, list.pos) {
+        return Some((None, "is ahead of the store".to_owned()));
+    }
+    let mut listed = BTreeSet::new();
+    for &seen in &list.items {
+        let got = seen.item;
         let stored = epoch.version_at(item_key(resource, got), list.rv);
         let is_selected =
             stored.is_some_and(|it| selector.as_ref().map_or(!it.deleted, |selector| it.is_selected(selector)));
         if !is_selected || stored.is_some_and(|it| (it.revision, &it.object.uid) != (got.rv, &got.uid)) {
             return Some((stored.map(|it| it.pos), format!("has {}, which the store did not have then", item(got))));
         }
-        if listed.insert(item_key(resource, got), got).is_some() {
+        if let Some(stored) = stored.filter(|stored| run.differs(seen, stored)) {
+            return Some((Some(stored.pos), format!("has {}, whose content differs from the stored one", item(got))));
+        }
+        if !listed.insert(item_key(resource, got)) {
             return Some((None, format!("has {} twice", item(got))));
         }
     }
-    let path = |namespace: &str, name: &str| format!("{namespace}/{name}");
-    let bound = |item: Option<&&Item>| item.map(|item| path(&item.namespace, &item.name));
-    let (first, last) = (bound(list.items.first()), bound(list.items.last()));
+    let bound = |seen: Option<&Seen<'_>>| seen.map(|seen| path(&seen.item.namespace, &seen.item.name));
+    let after = match &list.start {
+        Start::After(end) => end.clone(),
+        Start::Unknown => bound(list.items.first())?,
+        Start::Nowhere => return Some((None, "has a page that follows no earlier page of that revision".to_owned())),
+    };
+    let last = bound(list.items.last()).unwrap_or_default();
     let missing = cursor.select(&selector?).into_iter().find(|version| {
         let key = &version.object.key;
-        !listed.contains_key(&key_ref(key))
-            && (list.is_first || first.as_ref().is_some_and(|first| *first < path(&key.namespace, &key.name)))
-            && (list.is_last || last.as_ref().is_some_and(|last| *last > path(&key.namespace, &key.name)))
+        let is_within = |path: String| after < path && (list.is_last || path < last);
+        !listed.contains(&key_ref(key)) && is_within(path(&key.namespace, &key.name))
     })?;
     Some((Some(missing.pos), format!("lacks {}", missing.object.key)))
 }
@@ -163,5 +188,18 @@ mod tests {
             h.wait(6_000);
             h.list(Wanted::Latest, ghost.rv, &[&ghost, &old][usize::from(!bad)..]);
         });
+    }
+
+    #[test]
+    fn pages_neither_skip_nor_repeat_nor_change_their_revision() {
+        for (from, later) in [(2, 0), (0, 0), (1, 1)] {
+            detects(&GUARANTEE, |h, bad| {
+                let all = ["a", "b", "c"].map(|name| h.put(map(name)));
+                let id = h.request("ctl", Verb::List, &map("").key, |_| {});
+                h.respond(id, 200, |it| it.list = Some(List { rv: all[2].rv, items: all[..1].into(), more: true }));
+                let (from, later) = if bad { (from, later) } else { (1, 0) };
+                h.list(Wanted::Continue, all[2].rv + later, &all.each_ref()[from..]);
+            });
+        }
     }
 }

@@ -1,15 +1,18 @@
 //! Compares each watch stream, as the apiserver sent it, with a replay of the store.
 
+use fairlead_plane_history::{EventType, WatchStep};
+
 use super::stream::{Flaw, replay};
 use crate::Guarantee;
 use crate::describe::{event_type, item};
 use crate::findings::Findings;
-use crate::run::Run;
+use crate::run::{Run, Seen};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-52",
     name: "watch-complete",
-    statement: "A watch delivers exactly the changes after its start, in order, without a gap or a repetition.",
+    statement: "A watch delivers exactly the changes after its start, in order and with the stored content, without \
+                a gap or a repetition.",
     check,
 };
 
@@ -18,7 +21,18 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         let replayed = replay(call, epoch, |_, _| found.case());
         let (server, client) = (&call.request.server, &call.request.client);
         match replayed.flaw {
-            None => {}
+            None => {
+                let resource = &call.request.key.resource;
+                let mut steps = call.sent_steps().take_while(|step| step.pos < epoch.end);
+                let wrong = steps.find_map(|step| {
+                    let WatchStep::Event(kind, got) = step.step else { return None };
+                    let flaw = run.flaw(epoch, resource, Seen::one(got, step.pos), *kind == EventType::Deleted)?;
+                    Some((step.pos, got, flaw))
+                });
+                if let Some((pos, got, (cause, problem))) = wrong {
+                    found.violation(pos, cause, format!("{server} sent {client} {}, {problem}", item(got)));
+                }
+            }
             Some((pos, Flaw::Skipped(version))) => {
                 let (key, revision) = (&version.object.key, version.revision);
                 let summary = format!("{server} never sent {client} the change of {key} at revision {revision}");
@@ -42,7 +56,7 @@ mod tests {
     use super::*;
     use crate::script::*;
     use fairlead_plane_history::EventType::{Added, Deleted, Modified};
-    use fairlead_plane_history::{Side, Version, WatchStep};
+    use fairlead_plane_history::{Side, Version};
 
     #[test]
     fn lost_delete_shows_at_the_next_event_or_bookmark() {

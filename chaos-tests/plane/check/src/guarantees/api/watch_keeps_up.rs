@@ -16,13 +16,14 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     let bound = ms(run.limits.catch_up_ms);
     for (call, reply, epoch) in run.answered().filter(|(call, ..)| call.is_watch() && call.is_accepted()) {
         let due = |version: &Version<'_>, until| run.calm.overdue(version.at.max(reply.at), until, bound);
-        let mut late = None;
-        let replayed = replay(call, epoch, |version, step| {
-            found.case();
-            late = late.or_else(|| due(version, step.at).map(|due| (version, due)));
-        });
         let closed_at = call.end().map_or(u64::MAX, |end| end.at).min(epoch.end_at);
         let gone_at = run.life(&call.request.client, call.pos).map_or(u64::MAX, |life| run.at(life.stop));
+        let mut late = None;
+        let replayed = replay(call, epoch, |version, step| {
+            // The event counts only if the watch lived long enough to be late with it.
+            found.cases += u64::from(due(version, closed_at.min(gone_at)).is_some());
+            late = late.or_else(|| due(version, step.at).map(|due| (version, due)));
+        });
         let unsent = replayed.unsent.and_then(|version| Some((version, due(version, closed_at.min(gone_at))?)));
         if let Some((version, due)) = late.or(unsent) {
             let (server, client, key) = (&call.request.server, &call.request.client, &version.object.key);
@@ -49,6 +50,7 @@ mod tests {
                 h.outage(6_000)
             }
             h.event(id, EventType::Added, &a);
+            h.wait(6_000);
         });
     }
 
@@ -56,8 +58,10 @@ mod tests {
     fn silent_watch_must_be_closed() {
         detects(&GUARANTEE, |h, bad| {
             let id = h.watch(|_| {});
-            let (a, _) = (h.put(map("a")), h.put(map("b")));
+            let a = h.put(map("a"));
             h.event(id, EventType::Added, &a);
+            h.wait(6_000);
+            h.put(map("b"));
             if !bad {
                 h.step(id, Side::Both, WatchStep::End);
             }

@@ -27,8 +27,8 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         run.changes().filter(|(_, it)| !matches!(it.object.key.resource.as_str(), "leases" | "events"))
     {
         let Some(call) = run.writer(version).filter(|call| run.is_from_component(call)) else { continue };
-        found.case();
         let is_calm = run.calm.within(version.at, version.at.saturating_add(1)).next().is_some();
+        found.cases += u64::from(is_calm);
         if !is_calm || !epoch.back_from(version).skip(1).take(2).any(|earlier| is_same(earlier.object, version.object))
         {
             continue;

@@ -30,7 +30,6 @@ fn check(run: &Run<'_>, found: &mut Findings) {
             candidate.calls.iter().find(|call| call.request.key == election.lease).map_or(usize::MAX, |call| call.pos);
         let mut reported = None;
         for call in candidate.calls.iter().filter(|call| call.pos > first && is_leader_write(run, call)) {
-            found.case();
             let count = renewals.partition_point(|(reply, _)| reply.pos < call.pos);
             // client-go starts its deadline one retry period after a renewal has returned.
             let renewed_at = renewals[..count].last().map(|(reply, renewal)| match candidate.life.info.foreign {
@@ -38,6 +37,10 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 false => renewal.at,
             });
             let late = renewed_at.map(|at| call.at.saturating_sub(at).saturating_sub(ms(election.renew_deadline_ms)));
+            // A write counts only if its term then lapsed for long enough that another one could have been late.
+            let lapse =
+                renewals.get(count).map_or(run.final_at, |(reply, _)| reply.at).saturating_sub(renewed_at.unwrap_or(0));
+            found.cases += u64::from(lapse > ms(election.renew_deadline_ms.saturating_add(run.limits.slack_ms)));
             if late.is_some_and(|late| late <= ms(run.limits.slack_ms))
                 || reported == Some(count)
                 || run.may_be_delayed(call)
@@ -71,6 +74,7 @@ mod tests {
             h.respond(id, if bad { 504 } else { 200 }, |it| it.side = Side::Client);
             h.wait(5_000);
             h.send("a", &map("x"), |_| {});
+            h.wait(8_000);
         });
     }
 

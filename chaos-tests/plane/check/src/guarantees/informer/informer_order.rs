@@ -1,23 +1,25 @@
 //! Follows the resource versions that a handler is given for each object.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
-use fairlead_plane_history::InformerStep;
+use fairlead_plane_history::{InformerStep, Item};
 
 use crate::Guarantee;
 use crate::describe::item;
 use crate::findings::Findings;
-use crate::run::Run;
+use crate::run::{InformerLife, Run};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-61",
     name: "informer-order",
-    statement: "The versions of one object reach a handler in order, whichever apiserver they come from.",
+    statement: "The versions of one object reach a handler in order, whichever apiserver they come from, and the \
+                cache is never behind the handler.",
     check,
 };
 
 fn check(run: &Run<'_>, found: &mut Findings) {
     for informer in &run.informers {
+        check_cache(run, informer, found);
         let mut latest = HashMap::new();
         for &(pos, step) in &informer.steps {
             let (InformerStep::Add(got) | InformerStep::Update(got) | InformerStep::Delete(got)) = step else {
@@ -38,6 +40,33 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                     );
                 }
             }
+        }
+    }
+}
+
+fn check_cache(run: &Run<'_>, informer: &InformerLife<'_>, found: &mut Findings) {
+    let (mut told, Some(selector)) = (BTreeMap::<_, (&Item, usize)>::new(), &informer.selector) else { return };
+    for &(pos, step) in &informer.steps {
+        match step {
+            InformerStep::Add(got) | InformerStep::Update(got) => drop(told.insert(informer.key(got), (got, pos))),
+            InformerStep::Delete(got) => drop(told.remove(&informer.key(got))),
+            InformerStep::Synced(items) | InformerStep::Snapshot(items) => {
+                let cached: HashMap<_, _> = items.iter().map(|it| (informer.key(it), it.rv)).collect();
+                for (key, &(got, before)) in &told {
+                    let Some(epoch) = run.stable_epoch(before, pos).filter(|it| pos < it.complete_before) else {
+                        continue;
+                    };
+                    let stays = || epoch.find(key.0, got).is_some_and(|it| !epoch.may_have_left(it, selector, pos));
+                    if cached.get(key).map_or_else(stays, |&rv| rv < got.rv) {
+                        found.violation(
+                            pos,
+                            [before],
+                            format!("the cache of {} has lost {}", informer.client, item(got)),
+                        );
+                    }
+                }
+            }
+            InformerStep::Start { .. } | InformerStep::Stop => {}
         }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use super::containers::{executions, removals};
 use crate::Guarantee;
 use crate::findings::Findings;
-use crate::run::{Run, ms};
+use crate::run::{Run, Version, ms, pod_facts};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-91",
@@ -21,8 +21,14 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     for call in run.calls.iter().filter(|call| call.request.key.resource == "pods" && !call.request.verb.is_write()) {
         first_requests.entry(run.life(&call.request.client, call.pos).map(|life| life.start)).or_insert(call.pos);
     }
-    for execution in executions(run) {
-        found.case();
+    let executions = executions(run);
+    let could_start_late = |removal: &&&Version<'_>| {
+        let agent = pod_facts(removal.object).and_then(|pod| run.life(&pod.node, usize::MAX));
+        agent.is_some_and(|life| removal.pos < life.start)
+            || run.calm.overdue(removal.at, u64::MAX, ms(run.limits.catch_up_ms)).is_some()
+    };
+    found.cases += removals.values().filter(|_| !executions.is_empty()).filter(could_start_late).count() as u64;
+    for execution in executions {
         let (it, start) = (execution.container, execution.start);
         let Some(removal) =
             removals.get(it.uid.as_str()).filter(|removal| run.stable_epoch(removal.pos, start).is_some())
@@ -60,6 +66,7 @@ mod tests {
             }
             h.request("n1", Verb::List, &pod("").key, |_| {});
             h.container("n1", &pod("a"), "c", 0, ContainerStep::Start);
+            h.wait(6_000);
         });
     }
 
@@ -74,6 +81,7 @@ mod tests {
                 h.outage(6_000)
             }
             h.container("n1", &pod("a"), "c", 0, ContainerStep::Start);
+            h.wait(6_000);
         });
     }
 }

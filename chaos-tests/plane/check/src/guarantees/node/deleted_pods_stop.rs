@@ -30,7 +30,11 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 [execution.start],
                 format!("{} still ran the removed {} at {}", it.node, it.pod, seconds(due)),
             );
-        } else if until == u64::MAX && run.phase(Phase::Healed).is_some_and(|healed| since < healed) {
+        } else if until == u64::MAX
+            && run.phase(Phase::Healed).is_some_and(|healed| {
+                since < healed || run.at(since).saturating_add(ms(run.limits.slack_ms)) < run.final_at
+            })
+        {
             found.doubt(format!(
                 "{} still runs the removed {}, but the run ended before its time was over",
                 it.node, it.pod

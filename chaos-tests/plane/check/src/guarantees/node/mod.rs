@@ -1,6 +1,7 @@
 //! Guarantees of one layer. Node agents and their containers.
 
 pub(super) mod containers;
+pub(super) mod containers_match_pods;
 pub(super) mod containers_start_once;
 pub(super) mod deleted_pods_never_start;
 pub(super) mod deleted_pods_stop;

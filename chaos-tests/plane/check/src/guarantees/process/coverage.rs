@@ -20,6 +20,9 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     if run.phase(Phase::End).is_none() {
         found.doubt("the history ends before the run did".to_owned());
     }
+    if let Some((pos, problem)) = super::well_formed::first_flaw(run) {
+        found.doubt(format!("line {}: {problem}", pos + 2));
+    }
     let (mut writes, mut revision, setup) = (0, 0, run.phase(Phase::Faults).unwrap_or(usize::MAX));
     for (pos, _, event) in run.events() {
         match event {

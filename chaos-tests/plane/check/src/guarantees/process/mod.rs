@@ -3,4 +3,5 @@
 pub(super) mod coverage;
 pub(super) mod memory_is_flat;
 pub(super) mod no_crash;
+mod well_formed;
 pub(super) mod workload_assertions;

@@ -1,13 +1,13 @@
-//! The demo's image, built from the machine's own busybox so that it needs no registry.
+//! The image of the demo and of scenarios with real containers, built from the machine's own busybox so that it needs no registry.
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
-use fairlead_nodeagent::{ArchiveImage, busybox_files, write_archive};
+use fairlead_image::{ArchiveImage, busybox_files, write_archive};
+pub use fairlead_plane_workload::IMAGE as NAME;
 
-/// Not `latest`, which a node would pull every time.
-pub(crate) const NAME: &str = "busybox:1";
+use crate::Error;
+use crate::error::During as _;
 
 /// A dynamically linked program names its loader (`/lib64/ld-linux-x86-64.so.2`) right after its headers.
 fn is_static(program: &Path) -> bool {
@@ -17,17 +17,17 @@ fn is_static(program: &Path) -> bool {
 }
 
 /// Writes the archive into `directory`. `None` if there is no statically linked busybox in `PATH`.
-pub(crate) fn build(directory: &Path) -> anyhow::Result<Option<PathBuf>> {
+pub fn build(directory: &Path) -> Result<Option<PathBuf>, Error> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let Some(busybox) = std::env::split_paths(&path).map(|each| each.join("busybox")).find(|each| is_static(each))
     else {
         return Ok(None);
     };
-    let files = busybox_files(&busybox).with_context(|| format!("read {}", busybox.display()))?;
+    let files = busybox_files(&busybox).during(format_args!("read {}", busybox.display()))?;
     let mut image = ArchiveImage::new(NAME, files);
     image.command = vec!["sh".to_owned()];
     image.env = vec!["PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin".to_owned()];
     let archive = directory.join("busybox.tar");
-    write_archive(&archive, &image).with_context(|| format!("write {}", archive.display()))?;
+    write_archive(&archive, &image).during(format_args!("write {}", archive.display()))?;
     Ok(Some(archive))
 }

@@ -1,0 +1,188 @@
+//! Gives each change in the store to a request that may have made it.
+//!
+//! A request that was rejected, was a dry run or was never forwarded explains nothing. One with an unknown outcome explains
+//! one later change. Of several candidates the least versatile is used up, so that the others remain for later changes.
+
+use std::collections::HashMap;
+
+use fairlead_plane_history::{Key, Phase, Verb};
+
+use crate::Guarantee;
+use crate::findings::Findings;
+use crate::run::{Call, Epoch, KeyRef, Run, Selector, Version, key_ref};
+
+pub(crate) static GUARANTEE: Guarantee = Guarantee {
+    id: "I-55",
+    name: "changes-are-requested",
+    statement: "Every change in the store was asked for by a request that was not rejected, and no request takes \
+                effect twice.",
+    check,
+};
+
+/// A write that may have an effect left.
+struct Open<'a> {
+    call: &'a Call<'a>,
+    /// The object that a delete has begun to remove. It may take several changes for that.
+    removes: Option<&'a str>,
+}
+
+fn check(run: &Run<'_>, found: &mut Findings) {
+    let mut open = HashMap::<KeyRef<'_>, Vec<Open<'_>>>::new();
+    let mut rejected = HashMap::new();
+    let mut writes = run.calls.iter().filter(|call| call.request.verb.is_write()).peekable();
+    let mut flips: Vec<usize> = run.faults.iter().filter(|it| it.kind == "flip-owner").map(|it| it.pos).collect();
+    let setup_ends = run.phase(Phase::Faults).unwrap_or(usize::MAX);
+    for (epoch, version) in run.changes() {
+        while let Some(call) = writes.next_if(|call| call.pos < version.known) {
+            match may_have_effect(call) {
+                true => open.entry(call.target()).or_default().push(Open { call, removes: None }),
+                false => drop(rejected.insert(call.target(), call)),
+            }
+        }
+        let (key, namespace) = (key_ref(&version.object.key), version.object.key.namespace.as_str());
+        if is_the_apiservers(epoch, version) {
+            continue;
+        }
+        let mut explain = |key| open.get_mut(&key).is_some_and(|open| use_one(open, epoch, version));
+        if explain(key) || explain((key.0, namespace, "")) {
+            found.case();
+            continue;
+        }
+        // The harness prepares some objects without the proxy, and one fault writes to the store itself.
+        let is_unrequested = !open.contains_key(&key) && !rejected.contains_key(&key);
+        if is_unrequested && version.known < setup_ends {
+            continue;
+        }
+        let changes_owners = version.old.is_some_and(|old| old.owners != version.object.owners);
+        if changes_owners && flips.first().is_some_and(|&pos| pos < version.pos) {
+            flips.remove(0);
+            continue;
+        }
+        let suspect = rejected.get(&key).or(rejected.get(&(key.0, namespace, "")));
+        let causes = suspect.into_iter().flat_map(|call| [call.pos, call.delivered.map_or(call.pos, |it| it.pos)]);
+        let (key, revision) = (&version.object.key, version.revision);
+        found.violation(version.pos, causes, format!("no request explains the change of {key} at revision {revision}"));
+    }
+}
+
+fn may_have_effect(call: &Call<'_>) -> bool {
+    !call.request.dry_run
+        && match call.sent.map(|reply| reply.response.code) {
+            // It may have marked its object before another request removed that, or removed some of many.
+            Some(404 | 409) => call.is_removal(),
+            Some(code) => !(300..500).contains(&code),
+            // The proxy has responded in the apiserver's place.
+            None => call.delivered.is_none_or(|reply| reply.response.code == 0),
+        }
+}
+
+/// Whether the apiserver makes such a change by itself, or as a side effect of a request for another object.
+fn is_the_apiservers(epoch: &Epoch<'_>, version: &Version<'_>) -> bool {
+    let Key { resource, namespace, name } = &version.object.key;
+    match resource.as_str() {
+        "apiservices" | "customresourcedefinitions" | "flowschemas" | "ipaddresses" | "servicecidrs" => true,
+        "prioritylevelconfigurations" => true,
+        "poddisruptionbudgets" | "resourcequotas" => version.old.is_some() && !version.deleted,
+        "clusterroles" | "clusterrolebindings" | "roles" | "rolebindings" => {
+            version.object.labels.contains_key("kubernetes.io/bootstrapping")
+        }
+        "services" | "endpoints" | "endpointslices" => namespace == "default" && name == "kubernetes",
+        "configmaps" | "leases" => namespace == "kube-system" && name.contains("apiserver-"),
+        "events" => version.deleted || name.starts_with("kubernetes."),
+        custom => epoch
+            .version_at(("customresourcedefinitions", "", custom), version.revision)
+            .is_some_and(|definition| definition.object.deleted_at.is_some()),
+    }
+}
+
+fn use_one<'a>(open: &mut Vec<Open<'a>>, epoch: &Epoch<'_>, version: &Version<'a>) -> bool {
+    let is_over = |call: &Call<'_>| call.sent.is_some_and(|it| it.response.code < 500 && it.pos < version.not_before);
+    open.retain(|it| !is_over(it.call));
+    let ranked = open.iter().enumerate().filter_map(|(index, it)| Some((rank(it, epoch, version)?, index)));
+    let Some((_, index)) = ranked.min() else { return false };
+    match open[index].call {
+        call if call.request.verb == Verb::DeleteCollection => {}
+        call if call.is_removal() && !version.deleted => open[index].removes = Some(&version.object.uid),
+        _ => drop(open.remove(index)),
+    }
+    true
+}
+
+/// `None` if the request cannot have made the change. Lower if it can have made fewer others.
+fn rank(open: &Open<'_>, epoch: &Epoch<'_>, version: &Version<'_>) -> Option<u8> {
+    let (call, object) = (open.call, version.object);
+    let (request, before) = (call.request, epoch.prev(version).map(|it| it.revision));
+    let returned = call.sent.filter(|_| call.is_accepted()).and_then(|reply| reply.response.object.as_ref());
+    let uids = [request.if_uid.as_str(), open.removes.unwrap_or_default(), returned.map_or("", |it| &it.uid)];
+    let is_conditional = request.if_rv.is_some_and(|rv| rv > 0) && open.removes.is_none() && !version.is_create();
+    if uids.iter().any(|uid| !uid.is_empty() && *uid != object.uid) || is_conditional && request.if_rv != before {
+        return None;
+    }
+    let is_rejected = call.sent.is_some_and(|reply| (400..500).contains(&reply.response.code));
+    let fits = match (request.verb, request.subresource.as_str()) {
+        (Verb::DeleteCollection, _) => {
+            (version.deleted || object.deleted_at.is_some())
+                && Selector::of_request(request).is_none_or(|selector| selector.matches(object))
+        }
+        _ if is_rejected && version.deleted => false,
+        (Verb::Delete, _) => version.deleted || object.deleted_at.is_some(),
+        (Verb::Create, "eviction") => !version.is_create(),
+        (Verb::Create, "binding") => version.is_binding(),
+        (Verb::Create, subresource) => subresource.is_empty() && version.is_create(),
+        // Without its last finalizer, a terminating object is removed.
+        _ => !version.deleted || object.deleted_at.is_some(),
+    };
+    match returned.map(|item| item.rv).filter(|&rv| rv > 0 && !call.is_removal()) {
+        _ if !fits => None,
+        Some(rv) => (rv == version.revision || version.deleted && Some(rv) == before).then_some(0),
+        None if is_conditional => Some(1),
+        None if call.is_accepted() || is_rejected => Some(2),
+        None if uids.iter().any(|uid| !uid.is_empty()) => Some(3),
+        None if request.verb == Verb::Create => Some(4),
+        None => Some(5),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_plane_history::Side;
+
+    use super::*;
+    use crate::script::*;
+
+    #[test]
+    fn only_a_write_that_may_have_been_accepted_explains_a_change() {
+        for (code, side, dry_run) in [(403, Side::Both, false), (500, Side::Client, false), (500, Side::Both, true)] {
+            detects(&GUARANTEE, |h, bad| {
+                let id = h.send("ctl", &map("a"), |it| it.dry_run = bad && dry_run);
+                h.put(map("a"));
+                h.respond(id, if bad { code } else { 500 }, |it| it.side = if bad { side } else { Side::Both });
+            });
+        }
+    }
+
+    #[test]
+    fn write_with_an_unknown_outcome_explains_one_change() {
+        detects(&GUARANTEE, |h, bad| {
+            h.write("ctl", map("a"));
+            h.request("ctl", Verb::Patch, &map("a").key, |_| {});
+            for _ in 0..=usize::from(bad) {
+                h.put(map("a"));
+            }
+        });
+    }
+
+    #[test]
+    fn delete_removes_one_object_in_several_changes() {
+        detects(&GUARANTEE, |h, bad| {
+            h.write("ctl", pod("a"));
+            h.request("ctl", Verb::Delete, &pod("a").key, |_| {});
+            h.put(pod("a").terminating());
+            h.remove(pod("a"));
+            h.write("ctl", pod("a").uid("new"));
+            if bad {
+                h.remove(pod("a"));
+            }
+        });
+    }
+}

@@ -1,0 +1,69 @@
+//! Digests of what objects contain, which a history keeps beside their summaries.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::History;
+
+/// The `apiVersion` of an object that has been reduced to its metadata.
+const METADATA_ONLY: &str = "meta.k8s.io/";
+
+/// An object's `apiVersion`, a checksum of its metadata without the resource version, and a checksum of the rest.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Digest(String, u32, u32);
+
+impl Digest {
+    /// Checksums are only compared within one history.
+    pub fn new(api_version: String, metadata: u32, body: u32) -> Digest {
+        Digest(api_version, metadata, body)
+    }
+
+    /// Whether the metadata differs from that of a stored object. A conversion to another version may change anything.
+    pub fn metadata_differs(&self, stored: &Digest) -> bool {
+        (self.0 == stored.0 || self.0.starts_with(METADATA_ONLY)) && self.1 != stored.1
+    }
+
+    /// The same for everything but the metadata.
+    pub fn body_differs(&self, stored: &Digest) -> bool {
+        self.0 == stored.0 && self.2 != stored.2
+    }
+}
+
+/// What the objects of one record contain.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Content {
+    /// One for each object or item of the record, in its order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub objects: Vec<Digest>,
+    /// A checksum of each key and value that a stored ConfigMap has, or that a request sets.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub entries: Vec<u32>,
+}
+
+impl FromIterator<Digest> for Content {
+    fn from_iter<I: IntoIterator<Item = Digest>>(objects: I) -> Content {
+        Content { objects: objects.into_iter().collect(), entries: Vec::new() }
+    }
+}
+
+/// Contents by the index of their record.
+pub type Contents = BTreeMap<usize, Content>;
+
+/// All that a history file holds.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Recording {
+    /// The header and the records.
+    pub history: History,
+    /// Empty in a history of release 0.2.0.
+    pub contents: Contents,
+}
+
+impl From<History> for Recording {
+    fn from(history: History) -> Recording {
+        Recording { history, contents: Contents::new() }
+    }
+}
