@@ -183,7 +183,10 @@ const ARROWS: &[(&str, &[&str])] = &[
             "plane-workload",
         ],
     ),
-    ("plane-subject", &["api", "client", "plane-history", "plane-proxy", "plane-run"]),
+    (
+        "plane-subject",
+        &["api", "typed", "client", "chaos-tests", "plane-check", "plane-history", "plane-proxy", "plane-run"],
+    ),
     ("assembly", &[]),
     ("bench-common", &["typed", "client", "assembly"]),
     ("launcher", &["typed", "tls", "pki", "client", "net", "nodeagent", "assembly"]),
