@@ -417,3 +417,12 @@ async fn no_wider_listener_serves_a_host_that_needs_client_certificates() {
     let mut client = cluster.start("n", |_| ()).https("x.test", &roots, "h2").await;
     assert_eq!([client.source("x.test/").await, client.source("mutual.test/").await], ["a", "421"]);
 }
+
+#[tokio::test]
+async fn a_rejected_gateway_displaces_no_other() {
+    let cluster = plain();
+    let rest = format!("listeners: [{{name: a, protocol: HTTP, port: {HTTP}}}], tls: {{frontend: {{}}}}");
+    cluster.put(&GATEWAYS, "earlier", "", &format!("spec: {{gatewayClassName: ours, {rest}}}"));
+    let _proxy = cluster.start("n", |_| ());
+    until("Accepted Programmed", async || reasons(&cluster.status(&GATEWAYS, "edge"))).await;
+}

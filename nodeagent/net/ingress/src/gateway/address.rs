@@ -9,6 +9,7 @@ use fairlead_client::typed::{Cached, Lister};
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::Service;
 
+use super::listener::unsupported;
 use super::objects::{Address, GatewaySpec, ListenerSpec, Parsed};
 
 pub(super) const MANAGER_LABEL: &str = "app.kubernetes.io/managed-by";
@@ -53,7 +54,7 @@ pub(super) fn place(gateways: &[Parsed<GatewaySpec>], services: &Lister<Service>
         if service.is_some() || spec.static_addresses().next().is_some() || spec.http_listeners().any(collides) {
             placements.push(Placement::Service(service));
         } else {
-            shared.extend(spec.http_listeners());
+            shared.extend(spec.http_listeners().filter(|_| unsupported(spec).is_none()));
             placements.push(Placement::Nodes);
         }
     }
