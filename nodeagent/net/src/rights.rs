@@ -50,6 +50,21 @@ async fn apply<K: ResourceKind>(client: &Client, object: &Object) -> Result<(), 
     client.api(&resource::<K>()).apply(object, FIELD_MANAGER, true).await.map(drop)
 }
 
+async fn grant(admin: &Client, name: &str, rules: Vec<PolicyRule>) -> Result<(), rest::Error> {
+    apply::<ClusterRole>(admin, &ClusterRole::named("", name).with_rules(rules)).await?;
+    let binding = ClusterRoleBinding::named("", name).with_subjects(nodes());
+    apply::<ClusterRoleBinding>(admin, &binding.with_role_ref(role_ref("ClusterRole", name))).await
+}
+
+/// An older server that starts during an upgrade overwrites the roles that it knows, so each new right gets a new role.
+fn added_roles() -> Vec<(String, Vec<PolicyRule>)> {
+    let of_kind = |plural: &str| {
+        let status = rule(GATEWAY_API, &[&format!("{plural}/status")], &["patch", "update"]);
+        (format!("{NETWORK_ROLE}:{plural}"), vec![rule(GATEWAY_API, &[plural], READ), status])
+    };
+    vec![of_kind("backendtlspolicies")]
+}
+
 /// Gives nodes the rights that their networks need, except to Secrets, and creates the IngressClass `fairlead` if there is no class.
 ///
 /// # Errors
@@ -62,14 +77,13 @@ pub async fn grant_rights(admin: &Client) -> Result<(), rest::Error> {
         rule("networking.k8s.io", &["ingresses/status"], &["patch", "update"]),
         rule(GATEWAY_API, &["gatewayclasses", "gateways", "httproutes", "referencegrants"], READ),
         rule(GATEWAY_API, &["gatewayclasses/status", "gateways/status", "httproutes/status"], &["patch", "update"]),
-        rule(GATEWAY_API, &["backendtlspolicies"], READ),
-        rule(GATEWAY_API, &["backendtlspolicies/status"], &["patch", "update"]),
         rule("apiextensions.k8s.io", &["customresourcedefinitions"], READ),
         rule("events.k8s.io", &["events"], &["create", "patch"]),
     ];
-    apply::<ClusterRole>(admin, &ClusterRole::named("", NETWORK_ROLE).with_rules(rules)).await?;
-    let binding = ClusterRoleBinding::named("", NETWORK_ROLE).with_subjects(nodes());
-    apply::<ClusterRoleBinding>(admin, &binding.with_role_ref(role_ref("ClusterRole", NETWORK_ROLE))).await?;
+    grant(admin, NETWORK_ROLE, rules.into()).await?;
+    for (name, rules) in added_roles() {
+        grant(admin, &name, rules).await?;
+    }
     if Api::<IngressClass>::new(admin).list(&Default::default()).await?.is_empty() {
         let mut class = IngressClass::named("", CLASS);
         class.metadata_mut().set_annotations([("ingressclass.kubernetes.io/is-default-class", "true")]);
@@ -209,6 +223,7 @@ pub async fn prepare_cluster(admin: Client) {
     let required = [ingresses.untyped(), classes.untyped(), secrets.untyped(), roles.untyped()];
     let mut changes: Vec<_> = required.into_iter().chain(optional).map(|informer| informer.changes(None)).collect();
     futures::future::join_all(required.map(cache::Informer::synced)).await;
+    futures::future::join_all(optional.iter().map(synced_or_absent)).await;
     loop {
         let wanted = sources.wanted();
         let names =
@@ -227,6 +242,14 @@ pub async fn prepare_cluster(admin: Client) {
                 tokio::time::sleep(RETRY_DELAY).await;
             }
         }
+    }
+}
+
+/// Until this returns, an empty cache does not mean that there are no objects.
+async fn synced_or_absent(informer: &cache::Informer) {
+    let probe = rest::ListOptions { limit: 1, ..Default::default() };
+    while !informer.is_synced() && !informer.api().list(&probe).await.is_err_and(|error| error.is_not_found()) {
+        drop(tokio::time::timeout(RETRY_DELAY, informer.synced()).await);
     }
 }
 
@@ -272,6 +295,23 @@ mod tests {
             tokio::join!(sources.ingresses.synced(), sources.classes.synced(), sources.secrets.synced());
             assert_eq!(sources.wanted().len(), granted, "{controller}");
         }
+    }
+
+    #[tokio::test]
+    async fn gateways_that_are_not_read_yet_are_not_taken_for_none() {
+        let server = fake::Server::new([GATEWAYS]);
+        let informer = |resource| cache::Informer::new(server.client(1).api(&resource), InformerOptions::default());
+        synced_or_absent(&informer(GRANTS)).await;
+        let gateways = informer(GATEWAYS);
+        assert!(tokio::time::timeout(Duration::from_millis(200), synced_or_absent(&gateways)).await.is_err());
+        fairlead_task::spawn(run_once_served(gateways.clone(), CancellationToken::new()));
+        synced_or_absent(&gateways).await;
+    }
+
+    #[test]
+    fn the_right_to_policies_is_in_a_role_that_older_servers_leave_alone() {
+        let allows = |rule: &PolicyRule| rule.resources().iter().any(|it| it == "backendtlspolicies");
+        assert!(added_roles().iter().any(|(name, rules)| name != NETWORK_ROLE && rules.iter().any(allows)));
     }
 
     #[test]
