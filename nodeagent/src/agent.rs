@@ -136,7 +136,7 @@ impl Agent {
         let network = match config.network.clone().zip(data_plane_launch(&config)) {
             Some((settings, launch)) => {
                 let network = Network::new(settings, config.attachment.clone(), launch, first_name, &profile.addresses);
-                Some(Arc::new(network.await.map_err(|error| error.0)?))
+                Some(Arc::new(network.await.map_err(|error| error.0)?.with_options(config.network_options.clone())))
             }
             None => None,
         };

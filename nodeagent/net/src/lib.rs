@@ -103,3 +103,11 @@ pub struct Settings {
     /// The HTTP and the HTTPS port, if Ingresses are served.
     pub ingress_ports: Option<(u16, u16)>,
 }
+
+/// Further settings of a node's network.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// The proxies in front of ingress, whose `X-Forwarded` headers describe the client.
+    pub trusted_proxies: Vec<IpNet>,
+}

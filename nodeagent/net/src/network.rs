@@ -21,7 +21,7 @@ use crate::gate::{Enforcement, Gate, for_policy};
 use crate::health::Health;
 use crate::problems::{CHECK_INTERVAL, Problems};
 use crate::routing::{BGP_PORT, Routing};
-use crate::{Backend, Claim, Settings, Status, checks};
+use crate::{Backend, Claim, Options, Settings, Status, checks};
 
 /// For a node whose address is on no interface yet.
 const ASSUMED_MTU: u32 = 1500;
@@ -30,6 +30,7 @@ const ASSUMED_MTU: u32 = 1500;
 #[derive(Debug)]
 pub struct Network {
     settings: Settings,
+    options: Options,
     attachment: Attachment,
     node: String,
     address: watch::Sender<Ipv4Addr>,
@@ -103,7 +104,25 @@ impl Network {
             gate.enforcement.send_replace(Enforcement::Disabled);
         }
         let (address, health) = (watch::Sender::new(address), watch::Sender::default());
-        Ok(Network { settings, attachment, node, address, mtu, gate, status, health, data_plane, _claim })
+        Ok(Network {
+            settings,
+            options: Options::default(),
+            attachment,
+            node,
+            address,
+            mtu,
+            gate,
+            status,
+            health,
+            data_plane,
+            _claim,
+        })
+    }
+
+    /// Adds further settings. Call it once, before any other method.
+    #[must_use]
+    pub fn with_options(self, options: Options) -> Network {
+        Network { options, ..self }
     }
 
     /// For the container runtime.
@@ -179,7 +198,7 @@ impl Network {
             let address = *addresses.borrow();
             let changed = async { drop(addresses.wait_for(|now| *now != address).await) };
             tokio::select! {
-                () = self.data_plane.run(&self.settings, address, problems) => return,
+                () = self.data_plane.run(&self.settings, &self.options, address, problems) => return,
                 () = changed, if self.settings.backend == Backend::Ipip => {}
             }
         }

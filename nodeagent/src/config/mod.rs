@@ -87,6 +87,7 @@ pub struct Config {
     pub(crate) attachment: fairlead_net::Attachment,
     /// `None` without `--network`.
     pub(crate) network: Option<fairlead_net::Settings>,
+    pub(crate) network_options: fairlead_net::Options,
     pub(crate) eviction: Policy,
     pub(crate) images: ImagePolicy,
     pub(crate) demands: Demands,
@@ -183,6 +184,7 @@ impl Config {
             serving: serving(values)?,
             server: server(values)?,
             attachment: network::attachment(values, &runtime)?,
+            network_options: network::options(values)?,
             eviction: resources::eviction(values)?,
             images: resources::images(values)?,
             demands: Demands {

@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use fairlead_net::{Attachment, Backend, DNS_ADDRESS, Settings};
+use fairlead_net::{Attachment, Backend, DNS_ADDRESS, Options, Settings};
 use ipnet::IpNet;
 
 use super::RuntimeChoice;
@@ -10,7 +10,7 @@ use super::values::{Values, invalid};
 
 const PARTS: [&str; 6] = ["proxy", "announce", "policy", "dns", "ingress", "masquerade"];
 /// The flags that mean nothing without `--network`.
-const DEPENDENT: [&str; 9] = [
+const DEPENDENT: [&str; 10] = [
     "cluster-cidr",
     "network-backend",
     "network-disable",
@@ -20,6 +20,7 @@ const DEPENDENT: [&str; 9] = [
     "ingress-address",
     "ingress-http-port",
     "ingress-https-port",
+    "ingress-trusted-proxy",
 ];
 const DEFAULT_DOMAIN: &str = "cluster.local";
 
@@ -100,6 +101,12 @@ pub(super) fn settings(
         ingress_address: values.parsed("ingress-address")?,
         ingress_ports: runs("ingress").then_some(ports),
     }))
+}
+
+pub(super) fn options(values: &Values) -> Result<Options, String> {
+    let mut options = Options::default();
+    options.trusted_proxies = values.parsed_list("ingress-trusted-proxy")?;
+    Ok(options)
 }
 
 fn bgp_peer(text: &str, own_as: u32) -> Result<(Ipv4Addr, u32), String> {

@@ -84,6 +84,7 @@ const USED: &str = "
 - ingress-address string 0.0.0.0
 - ingress-http-port int 80
 - ingress-https-port int 443
+- ingress-trusted-proxy list -
 address address string 0.0.0.0
 allowedUnsafeSysctls allowed-unsafe-sysctls list -
 authentication.anonymous.enabled anonymous-auth bool false

@@ -4,6 +4,8 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
+use ipnet::IpNet;
+
 /// The `spec.controller` of our IngressClasses, and the `spec.controllerName` of our GatewayClasses.
 pub const CONTROLLER: &str = "fairlead.io/ingress";
 /// The ingress class that is served even without an IngressClass object.
@@ -30,6 +32,10 @@ pub struct Config {
     /// Client connections at once, on all ports. More wait in the kernel's queue. Default 10,000. There can be twice as many
     /// connections to endpoints.
     pub connections_max: usize,
+    /// Connections, and also requests in flight, of one client address that is not a trusted proxy's. Default 5,000.
+    pub client_connections_max: usize,
+    /// The proxies whose `X-Forwarded-For`, `-Proto` and `-Port` describe the client. Default: none.
+    pub trusted_proxies: Vec<IpNet>,
 }
 
 impl Config {
@@ -44,6 +50,8 @@ impl Config {
             idle_timeout: Duration::from_secs(60),
             response_timeout: Duration::from_secs(60),
             connections_max: 10_000,
+            client_connections_max: 5_000,
+            trusted_proxies: Vec::new(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Entry points for the fuzz targets.
 
-use http::{HeaderValue, Request, header};
+use http::{Request, header};
 
 use crate::path;
 use crate::proxy::headers::{self, Peer};
@@ -24,7 +24,8 @@ pub fn request(bytes: &[u8]) {
     assert!(path::other_readings(&normal, prefix).iter().all(|reading| reading.starts_with(prefix)));
     assert!(head.uri.path().starts_with(path::common_start(head.uri.path()).trim_end_matches('/')));
     assert!(!path::regex_start(&String::from_utf8_lossy(bytes)).contains('.'));
-    let peer = Peer { ip: HeaderValue::from_static("192.0.2.1"), port: 80.into(), is_tls: false };
+    let peer = Peer::new([192, 0, 2, 1].into(), 80, false);
+    drop(peer.behind(&head.headers, &[peer.address.into()]));
     headers::rewrite(&mut head, &authority, &peer);
     assert!(head.headers.get_all("x-forwarded-for").iter().eq([&peer.ip]));
     assert!(head.headers.get_all(header::HOST).iter().eq([&authority]));

@@ -8,7 +8,7 @@ use fairlead_typed::core_v1::Service;
 use fairlead_typed::networking_v1::Ingress;
 use tokio::io::AsyncWriteExt as _;
 
-use crate::fixture_test::{Cluster, HTTP, PATIENCE, STREAMS_MAX, until};
+use crate::fixture_test::{Cluster, Connection, HTTP, PATIENCE, STREAMS_MAX, until};
 use crate::ingress_test::rules;
 
 #[tokio::test]
@@ -141,4 +141,39 @@ async fn of_several_certificates_the_one_with_the_name_is_served() {
     let proxy = cluster.start("n", |_| ());
     proxy.https("a.test", &a, "h2").await;
     proxy.https("www.b.test", &b, "h2").await;
+}
+
+#[tokio::test]
+async fn one_client_cannot_take_all_connections() {
+    let cluster = Cluster::new();
+    let backend = cluster.service("a").await;
+    cluster.catch_all("a");
+    let proxy = cluster.start("n", |config| config.client_connections_max = 1);
+    let Connection::Http2(sender) = Connection::new(proxy.tcp(HTTP).await, true).await else { unreachable!() };
+    let (mut first, mut second) = (Connection::Http2(sender.clone()), Connection::Http2(sender));
+    let hanging = fairlead_task::spawn(async move { first.source("x/hang").await });
+    until(1, async || backend.requests.load(Relaxed)).await;
+    assert_eq!(second.source("x/").await, "429");
+    assert_eq!(proxy.raw("GET / HTTP/1.0\r\n\r\n").await, "");
+    let other = tokio::net::TcpSocket::new_v4().unwrap();
+    other.bind((proxy.ip, 0).into()).unwrap();
+    let other = other.connect((proxy.ip, HTTP).into()).await.unwrap();
+    assert_eq!(Connection::new(other, false).await.source("x/").await, "a");
+    hanging.abort();
+    second.until("x/", "a").await;
+}
+
+#[tokio::test]
+async fn only_a_trusted_proxy_can_state_the_scheme_and_the_client() {
+    let cluster = Cluster::new();
+    let _backend = cluster.service("a").await;
+    let metadata = "annotations: {nginx.ingress.kubernetes.io/force-ssl-redirect: 'true'}";
+    cluster.put(&resource::<Ingress>(), "web", metadata, &format!("spec: {{{}}}", rules(&["x Prefix / a"])));
+    let request = "x/ x-forwarded-proto:https x-forwarded-for:192.0.2.1,192.0.2.2,127.0.0.9";
+    assert_eq!(cluster.start("n", |_| ()).http().await.source(request).await, "308");
+    let mut front = cluster.start("n", |it| it.trusted_proxies = vec!["127.0.0.0/8".parse().unwrap()]).http().await;
+    let body = front.send(request, "").await.body;
+    assert!(["-for: 192.0.2.2\n", "-proto: https\n", "-port: 443\n"].iter().all(|it| body.contains(it)), "{body}");
+    assert_eq!(front.send("x/ x-forwarded-proto:http", "").await.headers["location"], "https://x/");
+    assert_eq!(front.source("x/ x-forwarded-for:unknown").await, "400");
 }

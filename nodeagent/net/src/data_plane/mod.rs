@@ -88,11 +88,13 @@ struct Dns {
     resolv_conf: Option<PathBuf>,
 }
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Ingress {
     address: IpAddr,
     http_port: u16,
     https_port: u16,
+    #[serde(default)]
+    trusted_proxies: Vec<String>,
 }
 
 impl Spec {

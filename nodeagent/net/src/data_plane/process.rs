@@ -211,7 +211,7 @@ async fn run_dns(spec: &Spec, context: &Context, problems: &Problems<'_>) {
 
 /// Returns after shutdown, once its requests have finished.
 async fn run_ingress(spec: &Spec, context: &Context, problems: &Problems<'_>) {
-    let Some(ingress) = spec.ingress else { return };
+    let Some(ingress) = &spec.ingress else { return };
     let run = || async {
         if context.shutdown().is_cancelled() {
             return Ok(());
@@ -219,6 +219,7 @@ async fn run_ingress(spec: &Spec, context: &Context, problems: &Problems<'_>) {
         let (mut config, context) = (fairlead_ingress::Config::new(&spec.node), context.clone());
         (config.address, config.http_port, config.https_port) =
             (ingress.address, ingress.http_port, ingress.https_port);
+        config.trusted_proxies = ingress.trusted_proxies.iter().filter_map(|range| range.parse().ok()).collect();
         spawned(async move { fairlead_ingress::run(config, &context).await }).await
     };
     problems.retry("ingress", run).await;

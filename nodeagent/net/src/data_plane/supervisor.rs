@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use super::control::{Process, Report};
 use super::{Dns, Ingress, Launch, Spec};
 use crate::problems::{CHECK_INTERVAL, Problems};
-use crate::{Backend, DNS_ADDRESS, Settings};
+use crate::{Backend, DNS_ADDRESS, Options, Settings};
 
 const PART: &str = "data plane";
 /// How often the agent looks whether a new process has taken the socket.
@@ -53,8 +53,8 @@ impl Supervisor {
     }
 
     /// Keeps the process running; or, if nothing needs it, ends an earlier one and returns. `address` is the node's.
-    pub(crate) async fn run(&self, settings: &Settings, address: Ipv4Addr, problems: &Problems<'_>) {
-        let spec = problems.retry(PART, || async { self.spec(settings, address, problems) }).await;
+    pub(crate) async fn run(&self, settings: &Settings, options: &Options, address: Ipv4Addr, problems: &Problems<'_>) {
+        let spec = problems.retry(PART, || async { self.spec(settings, options, address, problems) }).await;
         if spec.dns.is_none() && spec.ingress.is_none() && spec.ipip.is_none() {
             self.reported.send_replace(BTreeMap::new());
             let stop =
@@ -70,7 +70,7 @@ impl Supervisor {
         }
     }
 
-    fn spec(&self, settings: &Settings, address: Ipv4Addr, problems: &Problems<'_>) -> Result<Spec> {
+    fn spec(&self, settings: &Settings, options: &Options, address: Ipv4Addr, problems: &Problems<'_>) -> Result<Spec> {
         let Launch { command, access, log } = self.launch.clone();
         let program = std::fs::metadata(command.first().cloned().unwrap_or_default());
         let file = program.during("find the program of the data plane process")?;
@@ -85,6 +85,7 @@ impl Supervisor {
             address: settings.ingress_address,
             http_port,
             https_port,
+            trusted_proxies: options.trusted_proxies.iter().map(ToString::to_string).collect(),
         });
         let ipip = (settings.backend == Backend::Ipip).then_some(address);
         Ok(Spec { log, binary, access, node: problems.node.to_owned(), dns, ingress, ipip })

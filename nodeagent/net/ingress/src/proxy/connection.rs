@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use fairlead_http::server::{Connection, Handler, Server};
 use fairlead_http::{Stream, tls};
-use http::HeaderValue;
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
@@ -17,6 +16,7 @@ use super::forward;
 use super::headers::Peer;
 use super::pool::Pool;
 use super::ports::Port;
+use super::share::Share;
 
 /// The largest head of a request or response.
 pub(super) const HEAD_MAX: usize = 64 << 10;
@@ -31,6 +31,7 @@ pub(super) struct Client {
     pub(super) peer: Peer,
     pub(super) server_name: Option<String>,
     pub(super) activity: Arc<Activity>,
+    pub(super) share: Arc<Share>,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -44,9 +45,9 @@ pub(super) async fn serve(
     let stream = TcpStream::from_std(stream)?;
     stream.set_nodelay(true)?;
     let (is_tls, idle) = (port.routing.table().is_tls, port.shared.config.idle_timeout);
-    let ip = HeaderValue::try_from(address.ip().to_canonical().to_string()).map_err(io::Error::other)?;
-    let peer = Peer { ip, port: port.routing.table().public_port.unwrap_or(port.number).into(), is_tls };
-    let mut client = Client { port, pool, peer, server_name: None, activity: Arc::default(), _permit: permit };
+    let peer = Peer::new(address.ip(), port.routing.table().public_port.unwrap_or(port.number), is_tls);
+    let Some(share) = port.shared.shares.connect(peer.address, &port.shared.config) else { return Ok(()) };
+    let mut client = Client { port, pool, peer, server_name: None, activity: Arc::default(), share, _permit: permit };
     let (stream, is_http2) = if is_tls {
         let (stream, session) = timeout(idle, tls::accept(client.port.tls.clone(), Box::new(stream))).await??;
         client.server_name = session.server_name.map(|name| name.trim_end_matches('.').to_ascii_lowercase());

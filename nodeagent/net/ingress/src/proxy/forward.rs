@@ -42,8 +42,11 @@ async fn forward(client: &Arc<Client>, request: Request<Incoming>) -> Result<Res
     }
     let rule = table.route(&host, client.server_name.as_deref(), &mut head)?;
     let target = rule.action.choose().ok_or(StatusCode::INTERNAL_SERVER_ERROR)?;
-    let to_https =
-        (rule.action.needs_tls && !table.is_tls).then(|| Redirect::to_https(client.port.shared.config.https_port));
+    let config = &client.port.shared.config;
+    let behind = client.peer.behind(&head.headers, &config.trusted_proxies)?;
+    let peer = behind.as_ref().unwrap_or(&client.peer);
+    let https_port = if behind.is_some() { 443 } else { config.https_port };
+    let to_https = (rule.action.needs_tls && !peer.is_tls).then(|| Redirect::to_https(https_port));
     if let Some(redirect) = to_https.as_ref().or(target.filters.redirect.as_ref()) {
         let port = table.public_port.unwrap_or(client.port.number);
         let headers = redirect.headers(client.peer.is_tls, &host, port, &rule.matcher.path, &head.uri);
@@ -57,7 +60,7 @@ async fn forward(client: &Arc<Client>, request: Request<Incoming>) -> Result<Res
     let upgrade = head.extensions.remove::<OnUpgrade>().filter(|_| headers::is_websocket(&head.headers));
     let is_http2 = backend.is_http2() && upgrade.is_none();
 
-    headers::rewrite(&mut head, &authority, &client.peer);
+    headers::rewrite(&mut head, &authority, peer);
     target.filters.edit_request(&rule.matcher.path, &mut head)?;
     let (body, upload) = body::upload(body, &client.activity);
     let has_body = !body.is_end_stream();
@@ -76,7 +79,7 @@ async fn forward(client: &Arc<Client>, request: Request<Incoming>) -> Result<Res
         }
     };
     // Pinned here, because `select!` would copy this large future.
-    let exchange = pin!(client.pool.send(backend, Request::from_parts(head, body), upload));
+    let exchange = pin!(client.pool.send(backend, Request::from_parts(head, body), upload, client.share.request()?));
     let (mut response, lease) = tokio::select! {
         biased;
         result = exchange => result?,

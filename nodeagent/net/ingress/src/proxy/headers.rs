@@ -1,11 +1,13 @@
 //! Checks a request's head, and rewrites heads for the next hop (RFC 9110, section 7.6). No I/O.
 
 use std::borrow::Cow;
+use std::net::{IpAddr, SocketAddr};
 
 use http::header::{self, Entry};
 use http::request::Parts;
 use http::uri::{Authority, Scheme};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, Version};
+use ipnet::IpNet;
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
@@ -15,10 +17,42 @@ const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
 /// The client's side of a connection.
 pub(crate) struct Peer {
+    pub(crate) address: IpAddr,
     pub(crate) ip: HeaderValue,
     /// The port that the client connected to.
     pub(crate) port: HeaderValue,
     pub(crate) is_tls: bool,
+}
+
+impl Peer {
+    pub(crate) fn new(address: IpAddr, port: u16, is_tls: bool) -> Peer {
+        let address = address.to_canonical();
+        let ip = address.to_string().try_into().expect("an address has no control characters");
+        Peer { address, ip, port: port.into(), is_tls }
+    }
+
+    /// The client behind this peer, if that is a `trusted` proxy. Each proxy appends its own client, so the last entry that is
+    /// not trusted cannot be forged.
+    pub(crate) fn behind(&self, headers: &HeaderMap, trusted: &[IpNet]) -> Result<Option<Peer>, StatusCode> {
+        let is_trusted = |address: IpAddr| trusted.iter().any(|range| range.contains(&address.to_canonical()));
+        if !is_trusted(self.address) {
+            return Ok(None);
+        }
+        let (mut address, mut hops) = (self.address, Vec::from_iter(tokens(headers, FORWARDED_FOR)));
+        while is_trusted(address)
+            && let Some(hop) = hops.pop()
+        {
+            let hop = String::from_utf8_lossy(hop);
+            let parsed = hop.parse().or_else(|_| hop.parse::<SocketAddr>().map(|it| it.ip()));
+            address = parsed.map_err(|_| StatusCode::BAD_REQUEST)?;
+        }
+        let Some(scheme) = tokens(headers, FORWARDED_PROTO).last() else {
+            return Ok(Some(Peer { port: self.port.clone(), ..Peer::new(address, 0, self.is_tls) }));
+        };
+        let is_tls = scheme.eq_ignore_ascii_case(b"https") || scheme.eq_ignore_ascii_case(b"wss");
+        let port = tokens(headers, FORWARDED_PORT).last().and_then(|it| str::from_utf8(it).ok()?.parse().ok());
+        Ok(Some(Peer::new(address, port.unwrap_or(if is_tls { 443 } else { 80 }), is_tls)))
+    }
 }
 
 /// Whether a header concerns only one connection.

@@ -9,5 +9,6 @@ mod forward;
 pub(crate) mod headers;
 mod pool;
 mod ports;
+mod share;
 
 pub(crate) use ports::Ports;

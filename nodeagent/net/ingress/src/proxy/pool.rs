@@ -88,6 +88,7 @@ pub(super) struct Lease {
     pool: Arc<Pool>,
     address: SocketAddr,
     connection: Link,
+    _share: OwnedSemaphorePermit,
 }
 
 impl Lease {
@@ -192,6 +193,7 @@ impl Pool {
         backend: &Backend,
         mut request: Request<Body>,
         upload: Weak<()>,
+        share: OwnedSemaphorePermit,
     ) -> Result<(Response<Incoming>, Lease), StatusCode> {
         let is_http2 = request.version() == Version::HTTP_2;
         let is_repeatable = request.method().is_idempotent() && request.body().is_end_stream();
@@ -233,7 +235,9 @@ impl Pool {
                 }
             };
             let mut error = match result {
-                Ok(response) => return Ok((response, Lease { pool: self.clone(), address, connection: link })),
+                Ok(response) => {
+                    return Ok((response, Lease { pool: self.clone(), address, connection: link, _share: share }));
+                }
                 Err(error) => error,
             };
             request = match error.take_message() {

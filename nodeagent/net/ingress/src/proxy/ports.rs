@@ -17,6 +17,7 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use super::connection;
 use super::pool::Pool;
+use super::share::Shares;
 use crate::certificate;
 use crate::config::{Config, Error};
 use crate::table::Table;
@@ -60,6 +61,7 @@ pub(super) struct Shared {
     pub(super) config: Config,
     /// Cancelled when connections are to finish their requests and close.
     pub(super) draining: CancellationToken,
+    pub(super) shares: Shares,
     workers: Vec<(Handle, Arc<Pool>)>,
     permits: Arc<Semaphore>,
     connections: TaskTracker,
@@ -116,7 +118,14 @@ impl Ports {
         }
         let (draining, connections) = (CancellationToken::new(), TaskTracker::new());
         Ok(Ports {
-            shared: Arc::new(Shared { config: config.clone(), draining, workers, permits, connections }),
+            shared: Arc::new(Shared {
+                config: config.clone(),
+                draining,
+                shares: Shares::default(),
+                workers,
+                permits,
+                connections,
+            }),
             fallback: certificate::fallback().map_err(Error::Tls)?,
             routings: BTreeMap::new(),
             open: BTreeMap::new(),
