@@ -246,6 +246,28 @@ async fn objects_go_before_their_definition() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_forced_crd_deletion_ends_its_cleanup() {
+    let server = Server::new();
+    let _definitions = server.follow_definitions();
+    let settle = || tokio::time::sleep(std::time::Duration::from_secs(120));
+    let mut tasks = Vec::new();
+    for name in ["first", "second", "third"] {
+        server.define(&definition("foos", "Foo", "{strategy: None}")).await;
+        let held = foo("v1", "held", "{}").replace("{name: held}", &format!("{{name: {name}, finalizers: [a.b/c]}}"));
+        assert_eq!(server.yaml(&format!("POST {FOOS}"), &held).await.code, 201);
+        settle().await;
+        assert_eq!(get(&server, &format!("{FOOS}/{name}")).await["metadata"]["deletionTimestamp"], Value::Null);
+        server.send(&format!("DELETE {DEFINITIONS}/foos.a.b"), &[], "").await;
+        settle().await;
+        let (merge, release) = (["content-type: application/merge-patch+json"], r#"{"metadata":{"finalizers":null}}"#);
+        assert_eq!(server.send(&format!("PATCH {DEFINITIONS}/foos.a.b"), &merge, release).await.code, 200);
+        settle().await;
+        tasks.push(tokio::runtime::Handle::current().metrics().num_alive_tasks());
+    }
+    assert_eq!(tasks[1], tasks[2]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_name_is_had_by_one_and_then_by_the_next() {
     let server = Server::new();
     let _definitions = server.follow_definitions();

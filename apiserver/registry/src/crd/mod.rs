@@ -14,7 +14,7 @@ mod ending;
 mod model;
 mod webhook;
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use fairlead_api::object::{Object, Value};
 use fairlead_api::status::{Reason, Status};
 use fairlead_crd::{Definition, is_true, life};
 use fairlead_task::SpawnBoxed as _;
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -64,7 +64,7 @@ pub struct Definitions {
     known: BTreeMap<String, Known>,
     /// Definitions whose objects are being deleted, by uid.
     endings: JoinSet<(String, Result<(), Status>)>,
-    ending: HashSet<String>,
+    ending: HashMap<String, AbortHandle>,
     /// Definitions of which something could not be written.
     again: BTreeSet<String>,
 }
@@ -89,7 +89,7 @@ impl Definitions {
             served,
             known: BTreeMap::new(),
             endings: JoinSet::new(),
-            ending: HashSet::new(),
+            ending: HashMap::new(),
             again: BTreeSet::new(),
         }
     }
@@ -126,7 +126,10 @@ impl Definitions {
         match change {
             Change::All(all) => {
                 let there: BTreeSet<_> = all.iter().map(|object| object.name().to_owned()).collect();
-                let gone: Vec<_> = self.known.keys().filter(|name| !there.contains(*name)).cloned().collect();
+                // A CRD may have been deleted and created again since the last event.
+                let uids: BTreeSet<_> = all.iter().map(|object| object.uid()).collect();
+                let gone = self.known.iter().filter(|(_, known)| !uids.contains(known.object.uid()));
+                let gone: Vec<_> = gone.map(|(name, _)| name.clone()).collect();
                 gone.iter().for_each(|name| self.forget(name));
                 names = there;
                 for object in all {
@@ -161,6 +164,10 @@ impl Definitions {
 
     fn forget(&mut self, name: &str) {
         let Some(known) = self.known.remove(name) else { return };
+        // After a forced deletion the cleanup still runs, and must not reach the objects of the next CRD of this name.
+        if let Some(cleanup) = self.ending.remove(known.object.uid()) {
+            cleanup.abort();
+        }
         if known.serving.is_some() {
             self.stores.forget(&resource_of(&known.object));
         }
@@ -245,15 +252,17 @@ impl Definitions {
     /// Begins to delete the objects of a definition, unless that is under way.
     fn end(&mut self, definition: &Arc<Object>) {
         let is_held = definition.finalizers().any(|finalizer| finalizer == life::CLEANUP);
-        if !is_held || !self.ending.insert(definition.uid().to_owned()) {
+        if !is_held || self.ending.contains_key(definition.uid()) {
             return;
         }
         let serving = self.known.get(definition.name()).and_then(|known| known.serving.as_ref());
         let resources = serving.map(|serving| Arc::clone(&serving.resources));
         let (stores, definition) = (Arc::clone(&self.stores), Arc::clone(definition));
-        self.endings.spawn_boxed(async move {
+        let uid = definition.uid().to_owned();
+        let cleanup = self.endings.spawn_boxed(async move {
             let result = ending::end(&stores, &definition, resources.as_deref()).await;
             (definition.uid().to_owned(), result)
         });
+        self.ending.insert(uid, cleanup);
     }
 }
