@@ -48,11 +48,16 @@ pub(crate) fn run_stop(args: &StopArgs) -> ExitCode {
 
 async fn stop(args: &StopArgs) -> anyhow::Result<()> {
     ensure!(rustix::process::geteuid().is_root(), "stop-pods needs root");
-    for root in args.nodes.roots() {
-        let pods =
-            fairlead_nodeagent::stop_pods(&root, &shim()?, Duration::from_secs(args.max_grace_period.into())).await?;
-        drop(writeln!(std::io::stdout(), "Stopped {pods} pods of {}.", root.display()));
+    let (roots, shim, limit) = (args.nodes.roots(), shim()?, Duration::from_secs(args.max_grace_period.into()));
+    let results = futures::future::join_all(roots.iter().map(|root| fairlead_nodeagent::stop_pods(root, &shim, limit)));
+    let mut errors = Vec::new();
+    for (root, result) in roots.iter().zip(results.await) {
+        match result {
+            Ok(pods) => drop(writeln!(std::io::stdout(), "Stopped {pods} pods of {}.", root.display())),
+            Err(error) => errors.push(error.to_string()),
+        }
     }
+    ensure!(errors.is_empty(), errors.join("; "));
     Ok(())
 }
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::config::COMPLETES;
-use crate::shared::seconds;
+use crate::shared::{SOURCE, seconds};
 
 pub(crate) const STOP: &str = "fairlead.io/stop";
 const DEFAULT_GRACE_SECONDS: i64 = 30;
@@ -27,11 +27,22 @@ struct Instructions {
     pre_stop: Vec<String>,
     /// A sidecar's position among the init containers.
     sidecar: Option<usize>,
+    critical: bool,
+}
+
+/// The order in which pods stop: each group may need the later ones until it has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Group {
+    Ordinary,
+    Critical,
+    /// It mounts for other pods, as a CSI node plugin does.
+    Storage,
 }
 
 pub(crate) fn annotation(pod: &Pod, container: &Container) -> String {
     let hook = container.lifecycle().and_then(|lifecycle| lifecycle.pre_stop()?.exec());
     let instructions = Instructions {
+        critical: crate::admission::is_critical(pod, false),
         grace_seconds: pod.spec().termination_grace_period_seconds(),
         pre_stop: hook.into_iter().flat_map(|hook| hook.command()).map(str::to_owned).collect(),
         sidecar: pod.spec().init_containers().iter().position(|it| it.is_sidecar() && it.name() == container.name()),
@@ -43,7 +54,20 @@ fn instructions(container: &v1::Container) -> Instructions {
     container.annotations.get(STOP).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
 }
 
-/// Stops all running pods at once, each within its grace period and `limit`, and returns their number.
+async fn group(runtime: &dyn Runtime, sandbox: &v1::PodSandbox, all: &[v1::Container]) -> Group {
+    let mut is_critical = sandbox.annotations.get(SOURCE).is_some_and(|source| source == "file");
+    for container in all.iter().filter(|it| it.pod_sandbox_id == sandbox.id) {
+        let mounts = runtime.container_status(&container.id).await.unwrap_or_default().mounts;
+        if mounts.iter().any(|mount| mount.propagation() == v1::MountPropagation::PropagationBidirectional) {
+            return Group::Storage;
+        }
+        is_critical |= instructions(container).critical;
+    }
+    if is_critical { Group::Critical } else { Group::Ordinary }
+}
+
+/// Stops all running pods, each within its grace period, and returns their number. Ordinary pods have until `limit`. Critical
+/// pods follow, and then CSI plugins; each of the two groups adds a sixth to that time.
 ///
 /// # Errors
 /// The first failure of the runtime. The other pods are stopped all the same.
@@ -52,7 +76,14 @@ pub async fn stop_for_shutdown(runtime: &dyn Runtime, limit: Duration) -> Result
     sandboxes.retain(|sandbox| sandbox.state() == v1::PodSandboxState::SandboxReady);
     let mut containers = runtime.list_containers(&Labels::new()).await?;
     containers.retain(|container| container.state() == v1::ContainerState::ContainerRunning);
-    let results = join_all(sandboxes.iter().map(|sandbox| stop_pod(runtime, &sandbox.id, &containers, limit))).await;
+    let groups = join_all(sandboxes.iter().map(|sandbox| group(runtime, sandbox, &containers))).await;
+    let (begun, mut results) = (Instant::now(), Vec::new());
+    for current in [Group::Ordinary, Group::Critical, Group::Storage] {
+        let left = limit.saturating_add(limit / 6 * current as u32).saturating_sub(begun.elapsed());
+        let members = sandboxes.iter().zip(&groups).filter(|(_, group)| **group == current);
+        let stops: Vec<_> = members.map(|(sandbox, _)| stop_pod(runtime, &sandbox.id, &containers, left)).collect();
+        results.extend(join_all(stops).await);
+    }
     results.into_iter().collect::<Result<(), _>>().map(|()| sandboxes.len())
 }
 
@@ -94,6 +125,22 @@ async fn stop_container(
 mod tests {
     use super::*;
     use crate::testing::TestNode;
+
+    #[tokio::test(start_paused = true)]
+    async fn critical_pods_and_csi_plugins_outlast_their_users() {
+        let node = TestNode::fake();
+        let plugin = "volumes: [{name: v, hostPath: {path: /v}}], containers: [{name: c, image: i, \
+            securityContext: {privileged: true}, volumeMounts: [{name: v, mountPath: /v, mountPropagation: Bidirectional}]}]";
+        node.run("csi", plugin).await;
+        node.run("critical", "priority: 2000000000, containers: [{name: c, image: i}]").await;
+        node.run("app", "containers: [{name: c, image: i}]").await;
+        node.stop().await;
+        let mut events = node.runtime.events();
+        stop_for_shutdown(&node.runtime, Duration::from_secs(60)).await.unwrap();
+        let mut order: Vec<_> = std::iter::from_fn(|| events.try_recv().ok()).map(|event| event.pod_uid).collect();
+        order.dedup();
+        assert_eq!(order, ["app", "critical", "csi"].map(|name| node.pod(name).uid().to_owned()));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn stopped_pods_restart_and_an_interrupted_job_does_not_succeed() {

@@ -100,6 +100,7 @@ step 'pods are stopped as at a shutdown, and return'
 rejects 2 'fairlead stop-pods' 'another node agent is using'
 stop 2
 prints 2 'fairlead stop-pods' 'Stopped 2 pods of /var/lib/kubelet.'
+rejects 2 'fairlead stop-pods --root-dir /absent --root-dir /var/lib/kubelet' 'Stopped 0 pods of /var/lib/kubelet.'
 prints 2 'cat /var/backups/stopped' 'main sidecar'
 eventually on 2 '! grep -qsx fairlead-shim /proc/[0-9]*/comm'
 start_node 2 'fairlead agent'
