@@ -47,18 +47,32 @@ fn load_default(parser: &str) -> Result<()> {
 }
 
 /// Loads the default profile if the kernel lacks it. Returns false on a node that cannot.
-fn provide_default() -> Result<bool> {
+fn provide_default(is_requested: bool) -> Result<bool> {
     let mut has_loaded = lock(&HAS_LOADED);
     let parser = PARSERS.into_iter().find(|path| Path::new(path).exists());
     let Some((parser, is_loaded)) = parser.zip(is_loaded(DEFAULT)?) else { return Ok(false) };
     if !has_capability(available_capabilities()?, "MAC_ADMIN") {
         return Ok(false);
     }
-    if !(is_loaded && *has_loaded) {
-        load_default(parser)?;
-        *has_loaded = true;
+    if is_loaded && *has_loaded {
+        return Ok(true);
     }
-    Ok(true)
+    let loaded = load_default(parser);
+    *has_loaded = loaded.is_ok();
+    is_usable(loaded, is_loaded, is_requested)
+}
+
+/// A parser that fails stops only the containers that ask for the profile, and only if the kernel has no earlier version of it.
+fn is_usable(loaded: Result<()>, was_loaded: bool, is_requested: bool) -> Result<bool> {
+    match loaded {
+        Ok(()) => Ok(true),
+        Err(error) if is_requested && !was_loaded => Err(error),
+        Err(error) => {
+            let fallback = if was_loaded { "the profile's earlier version" } else { "no AppArmor profile" };
+            tracing::warn!(%error, "starting a container with {fallback}");
+            Ok(was_loaded)
+        }
+    }
 }
 
 /// The name of a loaded profile, or `None` for an unconfined container.
@@ -70,10 +84,21 @@ pub(super) fn profile(context: &v1::LinuxContainerSecurityContext) -> Result<Opt
             unsupported(format!("the AppArmor profile {name:?}: it is not loaded on this node"))
         }
         _ if context.privileged => Ok(None),
-        _ if provide_default()? => Ok(Some(DEFAULT)),
+        named if provide_default(named.is_some())? => Ok(Some(DEFAULT)),
         None => Ok(None),
         Some(_) => unsupported(format!(
             "AppArmor on this node: it needs apparmor_parser (package apparmor), CAP_MAC_ADMIN and {LOADED_PROFILES}"
         )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failing_parser_stops_only_containers_that_ask_for_a_missing_profile() {
+        let outcome = |(was_loaded, is_requested)| is_usable(load_default("false"), was_loaded, is_requested).ok();
+        assert_eq!([(false, false), (false, true), (true, true)].map(outcome), [Some(false), None, Some(true)]);
     }
 }
