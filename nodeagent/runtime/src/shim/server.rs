@@ -208,7 +208,11 @@ impl Shim {
             self.is_done |= pid as u32 == self.pause;
             if let Some(container) = self.containers.values_mut().find(|c| c.status.is_running() && c.status.pid == pid)
             {
-                container.record_exit(super::exit_code(status));
+                container.record_exit(match super::exit_code(status) {
+                    // A job that exits with 0 on its stop signal has not done its work.
+                    0 if self.is_terminating => 128 + Signal::SIGTERM as i32,
+                    code => code,
+                });
                 self.notify();
             }
         }

@@ -160,12 +160,15 @@ pub(crate) async fn sigterm_stops_a_shim_with_its_containers(f: Fixture) {
     let pods = [f.pod_with(share).await, f.pod().await, f.pod().await];
     let orderly = f.start(&pods[0], "trap 'exit 7' TERM; echo ready; sleep 10000 & wait").await;
     let deaf = f.start(&pods[1], IDLE).await;
+    let job = f.start(&pods[1], "trap 'exit 0' TERM; echo ready; sleep 10000 & wait").await;
+    f.logged(&job, "ready").await;
     f.logged(&orderly, "ready").await;
     f.backend.close();
     pods.iter().for_each(|pod| kill(processes(&pod.id)[0], Signal::SIGTERM).unwrap());
     eventually("the exits", || async { processes("@shim").is_empty() && processes("sleep\x0010000").is_empty() }).await;
     f.backend.open().await;
     assert_eq!([f.exited(&orderly).await.exit_code, f.exited(&deaf).await.exit_code], [7, 137]);
+    assert_eq!(f.exited(&job).await.exit_code, 143);
 }
 
 pub(crate) async fn shim_dies_during_a_removal(f: Fixture) {
