@@ -350,6 +350,10 @@ async fn a_stalled_upstream_fills_a_bounded_queue_and_delays_no_cluster_name() {
         assert_eq!(dns.ask("ns.dns.cluster.local").await, (RCODE::NoError, 1));
     }
     assert_eq!(dns.ask("www.test").await, (RCODE::Refused, 0));
+    let (other, mut response) = (UdpSocket::bind("127.0.0.2:0").await.unwrap(), [0; 512]);
+    other.send_to(&Question::new("www.test", wire::A).to_query(1, false), dns.address).await.unwrap();
+    let length = other.recv(&mut response).await.unwrap();
+    assert_eq!(Packet::parse(&response[..length]).unwrap().answers.len(), 1, "another client is still served");
 }
 
 #[tokio::test]

@@ -1,7 +1,8 @@
 //! The UDP and TCP listeners, and the loop that keeps the zone equal to the informers' state.
 
+use std::collections::HashMap;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,10 +24,12 @@ use crate::resolver::{Memo, Resolver};
 use crate::wire::{self, Code, Query, Transport};
 use crate::zone::Zone;
 
-/// UDP queries that wait for an upstream resolver, per address. More are refused.
+/// UDP queries that wait for an upstream resolver, per client. More are refused.
 pub(crate) const FORWARDS_MAX: usize = 512;
-/// TCP connections per address. More wait in the kernel's queue.
-const CONNECTIONS_MAX: usize = 256;
+/// TCP connections per client. More are closed.
+const CONNECTIONS_MAX: usize = 128;
+/// All clients together get this many times the limits of one.
+const SHARES: usize = 4;
 /// How long a TCP client may take to send a query, or to read a response.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
 const RESOLV_CONF_INTERVAL: Duration = Duration::from_secs(1);
@@ -158,17 +161,35 @@ async fn follow(context: &Context, domain: &str, resolver: &Resolver) {
     }
 }
 
+/// Counts what each client has in flight, by references.
+#[derive(Default)]
+struct Clients(HashMap<IpAddr, Arc<()>>);
+
+impl Clients {
+    fn admit(&mut self, client: SocketAddr, most: usize) -> Option<Arc<()>> {
+        if self.0.len() >= 2 * SHARES * most {
+            self.0.retain(|_, slots| Arc::strong_count(slots) > 1);
+        }
+        let slots = self.0.entry(client.ip()).or_default();
+        (Arc::strong_count(slots) <= most).then(|| slots.clone())
+    }
+}
+
 async fn serve_udp(socket: Arc<UdpSocket>, resolver: Arc<Resolver>) {
     let (mut buffer, mut out, mut memo, mut forwards) = (vec![0; 4096], Vec::new(), Memo::default(), JoinSet::new());
+    let mut clients = Clients::default();
     loop {
         let Ok((length, client)) = socket.recv_from(&mut buffer).await else { continue };
         let Some(query) = Query::parse(&buffer[..length], Transport::Udp) else { continue };
         if !resolver.respond(&query, &mut memo, &mut out) {
             while forwards.try_join_next().is_some() {}
-            if forwards.len() < FORWARDS_MAX {
+            if forwards.len() < SHARES * FORWARDS_MAX
+                && let Some(slot) = clients.admit(client, FORWARDS_MAX)
+            {
                 let (message, socket, resolver) = (buffer[..length].to_vec(), socket.clone(), resolver.clone());
                 forwards.spawn_boxed(async move {
                     drop(socket.send_to(&resolver.forward(&message, Transport::Udp).await, client).await);
+                    drop(slot);
                 });
                 continue;
             }
@@ -180,12 +201,14 @@ async fn serve_udp(socket: Arc<UdpSocket>, resolver: Arc<Resolver>) {
 }
 
 async fn serve_tcp(listener: TcpListener, resolver: Arc<Resolver>) {
-    let mut connections = JoinSet::new();
+    let (mut connections, mut clients) = (JoinSet::new(), Clients::default());
     loop {
         tokio::select! {
             Some(_) = connections.join_next() => {}
-            accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                Ok((stream, _)) => drop(connections.spawn_boxed(serve_connection(stream, resolver.clone()))),
+            accepted = listener.accept(), if connections.len() < SHARES * CONNECTIONS_MAX => match accepted {
+                Ok((stream, client)) => if let Some(slot) = clients.admit(client, CONNECTIONS_MAX) {
+                    connections.spawn_boxed(serve_connection(stream, resolver.clone(), slot));
+                },
                 Err(error) => {
                     tracing::warn!(%error, "failed to accept a DNS connection");
                     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -195,7 +218,7 @@ async fn serve_tcp(listener: TcpListener, resolver: Arc<Resolver>) {
     }
 }
 
-async fn serve_connection(mut stream: TcpStream, resolver: Arc<Resolver>) -> io::Result<()> {
+async fn serve_connection(mut stream: TcpStream, resolver: Arc<Resolver>, _slot: Arc<()>) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let mut out = Vec::new();
     loop {
