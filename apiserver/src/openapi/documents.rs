@@ -18,7 +18,7 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use sha2::{Digest, Sha512};
 
-use super::merge;
+use super::{descriptions, merge};
 use crate::discovery;
 use crate::registry::Stores;
 use crate::registry::model::Model;
@@ -59,12 +59,12 @@ enum Subject {
 impl Subject {
     fn json(&self) -> Vec<u8> {
         match self {
-            Subject::Version(version, parts) => openapi::version(version, &served(parts)),
+            Subject::Version(version, parts) => descriptions::add(openapi::version(version, &served(parts))),
             Subject::Group(group) => openapi::group(group),
             Subject::Other(other) => openapi::other(*other),
             Subject::All(parts, others) => {
                 let theirs = others.iter().filter_map(|other| other.specification.as_deref());
-                merge::merge(openapi::all(&served(parts)), theirs)
+                merge::merge(descriptions::add(openapi::all(&served(parts))), theirs)
             }
         }
     }

@@ -5,6 +5,7 @@
 //! Does not: have documents of `v3` for what other servers serve: its index names theirs.
 //! Source: kube-openapi `pkg/handler` and `pkg/handler3`.
 
+mod descriptions;
 mod documents;
 mod merge;
 
