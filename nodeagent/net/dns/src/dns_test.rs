@@ -11,7 +11,7 @@ use fairlead_client::fake;
 use fairlead_client::typed::resource;
 use fairlead_harness::parse;
 use fairlead_typed::Kind;
-use fairlead_typed::core_v1::Service;
+use fairlead_typed::core_v1::{ConfigMap, Service};
 use fairlead_typed::discovery_v1::EndpointSlice;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -37,7 +37,7 @@ struct Fixture {
 }
 
 fn start(upstreams: &[SocketAddr], upstream_timeout: Duration) -> Fixture {
-    let api = fake::Server::new([resource::<Service>(), resource::<EndpointSlice>()]);
+    let api = fake::Server::new([resource::<Service>(), resource::<EndpointSlice>(), resource::<ConfigMap>()]);
     let config = Config { upstream_timeout, ..Config::new(vec![LOOPBACK], "Cluster.Local.", upstreams.to_vec()) };
     let (server, context) = (Server::bind(config).unwrap(), Context::new(api.client(1), CancellationToken::new()));
     let address = server.addresses()[0];
@@ -415,4 +415,36 @@ async fn bad_settings_are_reported() {
         .unwrap();
     assert_eq!(format!("{:?}", crate::upstreams(file.path()).unwrap()), "[192.0.2.1:53, [fd00::1]:53]");
     assert!(matches!(crate::upstreams(&file.path().join("none")), Err(Error::ResolvConf(..))));
+}
+
+#[tokio::test]
+async fn stub_domains_and_overrides_follow_the_config_map() {
+    let ((usual, asked), (stub, stub_asked)) = (upstream().await, upstream().await);
+    let dns = start(&[usual], PATIENCE);
+    dns.service("web", "{clusterIP: 10.43.0.7, clusterIPs: [10.43.0.7]}");
+    let put = |server: &str, rest: &str| {
+        let map = ConfigMap::named("kube-system", crate::CONFIG_MAP);
+        dns.api.put(map.with_data([("a.server", server), ("b.override", rest)]).into_object());
+    };
+    let hosts = "hosts {\n192.0.2.50 missing.corp.test # printer\nfallthrough\n}";
+    put(&format!("Corp.test:53 {{\ncache 30\n{hosts}\nforward . {stub} {{\npolicy random\n}}\n}}"), "");
+    dns.until("missing.corp.test", (RCODE::NoError, 1)).await;
+    put("corp.test {\nforwad . 192.0.2.1\n}", "rewrite name shop.test web.shop.svc.cluster.local");
+    dns.until("shop.test", (RCODE::NoError, 2)).await;
+    assert!(dns.dig("missing.corp.test").await.contains("A 192.0.2.50"));
+    for name in ["corp.test", "www.corp.test", "mycorp.test"] {
+        assert_eq!(dns.ask(name).await, (RCODE::NoError, 1));
+    }
+    assert_eq!(*stub_asked.lock().unwrap(), ["corp.test", "www.corp.test"]);
+    assert_eq!(asked.lock().unwrap().last().unwrap(), "mycorp.test");
+    put("", "");
+    dns.until("missing.corp.test", (RCODE::NameError, 0)).await;
+    for (text, message) in [
+        ("a {\nforwad . ::1\n}", "line 2: \"forwad . ::1\" is not supported"),
+        ("a {\nforward . tls://192.0.2.1\n}", "is not an IP address"),
+        ("a {", "a } is missing"),
+        ("}", "expected a domain"),
+    ] {
+        assert!(crate::corefile::parse("a.server", text).unwrap_err().contains(message), "{text}");
+    }
 }

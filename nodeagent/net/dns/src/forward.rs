@@ -26,7 +26,7 @@ type Outcome = Option<Arc<Response>>;
 #[derive(Debug)]
 pub(crate) struct Forwarder {
     pub(crate) upstreams: watch::Sender<Vec<SocketAddr>>,
-    timeout: Duration,
+    pub(crate) timeout: Duration,
     /// The index of the upstream that responded last.
     preferred: AtomicUsize,
     state: Mutex<State>,

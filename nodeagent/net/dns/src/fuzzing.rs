@@ -7,9 +7,10 @@ use crate::resolver::{Memo, Resolver};
 use crate::wire::{self, Query, Question, Response, Transport};
 use crate::zone::{Answer, Zone};
 
-/// Treats the bytes as a client's query, an upstream's response and a `resolv.conf`. What is sent fits the client's limit.
+/// Treats the bytes as a client's query, an upstream's response, a Corefile and a `resolv.conf`. What is sent fits the client's limit.
 pub fn message(bytes: &[u8]) {
     crate::config::name_servers(&String::from_utf8_lossy(bytes));
+    drop(["a.server", "a.override"].map(|key| crate::corefile::parse(key, &String::from_utf8_lossy(bytes))));
     let (mut zone, mut out) = (Zone::new("k", []), Vec::new());
     zone.is_synced = true;
     if let Some(response) = Response::parse(bytes.to_vec()) {

@@ -5,6 +5,8 @@
 
 mod cache;
 mod config;
+mod corefile;
+mod custom;
 mod forward;
 #[cfg(any(fuzzing, test))]
 #[doc(hidden)]
@@ -16,6 +18,7 @@ mod wire;
 mod zone;
 
 pub use config::{Config, Error, upstreams};
+pub use custom::CONFIG_MAP;
 pub use server::Server;
 
 #[cfg(test)]

@@ -1,18 +1,21 @@
 //! Turns a query into a response, from the zone, the cache or an upstream resolver.
 
 use std::collections::HashMap;
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::net::SocketAddr;
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::forward::Forwarder;
 use crate::wire::{Code, Query, Question, Response, Transport};
-use crate::zone::{Lookup, Zone};
+use crate::zone::{Lookup, Zone, ancestors};
 
 const MEMO_ENTRIES_MAX: usize = 4096;
 
 #[derive(Debug)]
 pub(crate) struct Resolver {
     zone: RwLock<Zone>,
-    pub(crate) forwarder: Forwarder,
+    pub(crate) forwarder: Arc<Forwarder>,
+    /// By domain. The root is the empty string.
+    stubs: RwLock<HashMap<String, Arc<Forwarder>>>,
 }
 
 /// One listener's encoded cluster responses, valid until the zone changes.
@@ -25,7 +28,18 @@ pub(crate) struct Memo {
 
 impl Resolver {
     pub(crate) fn new(zone: Zone, forwarder: Forwarder) -> Resolver {
-        Resolver { zone: RwLock::new(zone), forwarder }
+        Resolver { zone: RwLock::new(zone), forwarder: Arc::new(forwarder), stubs: RwLock::default() }
+    }
+
+    pub(crate) fn set_stubs(&self, stubs: impl Iterator<Item = (String, Vec<SocketAddr>)>) {
+        let stubs = stubs.map(|(domain, to)| (domain, Arc::new(Forwarder::new(to, self.forwarder.timeout))));
+        *self.stubs.write().unwrap_or_else(PoisonError::into_inner) = stubs.collect();
+    }
+
+    /// That of the longest stub domain of a name, or else the node's.
+    fn forwarder_of(&self, name: &str) -> Arc<Forwarder> {
+        let stubs = self.stubs.read().unwrap_or_else(PoisonError::into_inner);
+        ancestors(name).chain([""]).find_map(|domain| stubs.get(domain)).unwrap_or(&self.forwarder).clone()
     }
 
     fn zone(&self) -> RwLockReadGuard<'_, Zone> {
@@ -54,7 +68,9 @@ impl Resolver {
         }
         let (name, kind) = (question.name(), question.kind());
         match zone.lookup(&name, kind, query.limit) {
-            Lookup::Found(answer) if answer.target.is_some() && self.forwarder.has_upstreams() => return false,
+            Lookup::Found(answer) if answer.target.as_ref().is_some_and(|it| self.forwarder_of(it).has_upstreams()) => {
+                return false;
+            }
             Lookup::Found(answer) => match zone.encode(&name, kind, &answer, None) {
                 Some(response) => {
                     query.respond(&response, 0, out);
@@ -66,8 +82,8 @@ impl Resolver {
                 None => query.reject(Code::ServerFailure, out),
             },
             Lookup::Failed => query.reject(Code::ServerFailure, out),
-            Lookup::Outside if !self.forwarder.has_upstreams() => query.reject(Code::Refused, out),
-            Lookup::Outside => match self.forwarder.cached(question) {
+            Lookup::Outside if !self.forwarder_of(&name).has_upstreams() => query.reject(Code::Refused, out),
+            Lookup::Outside => match self.forwarder_of(&name).cached(question) {
                 Some((response, age)) => query.respond(&response, age, out),
                 None => return false,
             },
@@ -94,12 +110,12 @@ impl Resolver {
         match lookup {
             Lookup::Failed => return None,
             Lookup::Outside => {
-                let (response, age) = self.forwarder.resolve(&question).await?;
+                let (response, age) = self.forwarder_of(&name).resolve(&question).await?;
                 query.respond(&response, age, out);
             }
             Lookup::Found(answer) => {
                 let outside = match &answer.target {
-                    Some(target) => Some(self.forwarder.resolve(&Question::new(target, kind)).await?),
+                    Some(target) => Some(self.forwarder_of(target).resolve(&Question::new(target, kind)).await?),
                     None => None,
                 };
                 let outside = outside.as_ref().map(|(response, age)| (&**response, *age));

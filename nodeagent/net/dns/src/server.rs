@@ -91,7 +91,9 @@ impl Server {
         if let Some(file) = self.resolv_conf {
             tasks.spawn_boxed(follow_upstreams(file, self.addresses, self.resolver.clone()));
         }
-        context.shutdown().run_until_cancelled(follow(context, &self.domain, &self.resolver)).await;
+        let (zone, custom) =
+            (follow(context, &self.domain, &self.resolver), crate::custom::follow(context, &self.resolver));
+        context.shutdown().run_until_cancelled(futures::future::join(zone, custom)).await;
         tasks.shutdown().await;
     }
 }

@@ -62,7 +62,7 @@ pub(crate) struct Answer {
 }
 
 /// The name and all names above it.
-fn ancestors(name: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn ancestors(name: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(name), |name| name.split_once('.').map(|(_, parent)| parent))
 }
 
@@ -116,6 +116,11 @@ impl Zone {
         name.strip_suffix(&self.domain).filter(|rest| rest.is_empty() || rest.ends_with('.'))
     }
 
+    /// Whether a name is in the cluster domain, or has records here all the same.
+    fn has(&self, name: &str) -> bool {
+        self.relative(name).is_some() || self.nodes.get(name).is_some_and(|node| !node.records.is_empty())
+    }
+
     /// `None` if the name does not exist. Pod names, `<dashed address>.<namespace>.pod`, are computed.
     fn records(&self, name: &str) -> Option<Vec<Cow<'_, Record>>> {
         if let Some(node) = self.nodes.get(name) {
@@ -134,13 +139,13 @@ impl Zone {
     /// Looks up a lowercase name. Several records come in a random rotation, and only a few more than fit in `limit` bytes.
     pub(crate) fn lookup(&self, name: &str, kind: u16, limit: usize) -> Lookup {
         let is_reverse = name.ends_with(".in-addr.arpa") || name.ends_with(".ip6.arpa");
-        if self.relative(name).is_none() && !is_reverse {
+        if !self.has(name) && !is_reverse {
             return Lookup::Outside;
         }
         if !self.is_synced {
             return Lookup::Failed;
         }
-        if is_reverse && self.nodes.get(name).is_none_or(|node| node.records.is_empty()) {
+        if is_reverse && !self.has(name) {
             return Lookup::Outside;
         }
         let (mut answer, mut name, most) = (Answer::default(), name.to_owned(), limit / RECORD_SIZE_MIN);
@@ -152,7 +157,7 @@ impl Zone {
                 && ![wire::CNAME, wire::ANY].contains(&kind)
             {
                 answer.records.push((std::mem::replace(&mut name, target.clone()), alias.clone()));
-                if self.relative(&name).is_none() {
+                if !self.has(&name) {
                     return Lookup::Found(Answer { target: Some(name), ..answer });
                 }
                 continue;
