@@ -267,3 +267,26 @@ async fn a_host_port_is_taken_only_where_it_would_get_a_listeners_traffic() {
         assert_eq!(result.is_ok(), is_free, "{host_ip}:{port}/{protocol}: {result:?}");
     }
 }
+
+#[tokio::test]
+async fn a_host_port_on_loopback_is_for_the_node_alone() {
+    fairlead_nft::skip_without_root!();
+    for is_routed in [true, false] {
+        let (node, loopback) = (Namespace::enter(), IpAddr::from([127, 0, 0, 1]));
+        let mut veth = Veth { ranges: Ranges::parse("10.1.0.0/24").unwrap(), is_routed, mtu: None };
+        let mut pod = Pod::attached(&node, &mut veth, "a").await;
+        pod.sandbox.host_ports =
+            vec![HostPort { protocol: Protocol::Tcp, host_ip: Some(loopback), host_port: 8080, container_port: 80 }];
+        HostPorts::check(&pod.sandbox.host_ports).unwrap();
+        HostPorts::default().set(&[pod.sandbox.clone()], &[]).await.unwrap();
+        assert_eq!(ask(&node, Protocol::Tcp, loopback, 8080).await, "a 10.1.0.1");
+        assert_eq!(ask(&node, Protocol::Tcp, [10, 1, 0, 1].into(), 8080).await, "Refused");
+
+        node.serve("node", &[81]);
+        pod.namespace.shell("ip addr flush dev lo; echo 1 >/proc/sys/net/ipv4/conf/eth0/route_localnet");
+        let guarded = pod.namespace.request(Protocol::Tcp, 0, (loopback, 81).into(), Duration::from_millis(200));
+        assert_eq!(guarded.await, Outcome::Silence);
+        node.shell("nft flush chain inet fairlead-hostports guard-loopback");
+        assert_eq!(ask(&pod.namespace, Protocol::Tcp, loopback, 81).await, "node 10.1.0.2");
+    }
+}

@@ -5,6 +5,8 @@ use std::net::IpAddr;
 use fairlead_nft::{Family, Interface, Item, Name, Protocol, Ruleset, Table, Text, conntrack, text};
 use ipnet::Ipv4Net;
 
+use crate::netlink::sysctl;
+use crate::veth::veth_name;
 use crate::{BRIDGE_PREFIX, During as _, Error, ROUTED_PREFIX, Result, Sandbox};
 
 const PODS_TABLE: &str = "fairlead-pods";
@@ -95,8 +97,8 @@ impl Default for HostPorts {
 impl HostPorts {
     /// Checks that a sandbox's ports can be mapped.
     pub fn check(ports: &[HostPort]) -> Result<()> {
-        match ports.iter().find_map(|port| port.host_ip.filter(IpAddr::is_loopback)) {
-            Some(address) => Err(Error(format!("a hostPort on the loopback address {address}"))),
+        match ports.iter().find_map(|port| port.host_ip.filter(|ip| ip.is_loopback() && ip.is_ipv6())) {
+            Some(address) => Err(Error(format!("a hostPort on the IPv6 loopback address {address}"))),
             None => Ok(()),
         }
     }
@@ -106,6 +108,7 @@ impl HostPorts {
         self.is_used = true;
         self.table.replace(ruleset(sandboxes));
         self.table.commit().await.during("write the rules for host ports")?;
+        route_loopback(sandboxes)?;
         // A UDP flow would keep its old destination for as long as the client sends.
         let ports: Vec<u16> =
             changed.iter().filter(|port| port.protocol == Protocol::Udp).map(|port| port.host_port).collect();
@@ -121,12 +124,42 @@ impl HostPorts {
     /// Writes the rules again if another program has removed them.
     pub async fn repair(&mut self, sandboxes: &[Sandbox]) -> Result<()> {
         let is_needed = self.is_used || sandboxes.iter().any(|sandbox| !sandbox.host_ports.is_empty());
-        if is_needed && !self.table.verify().await { self.set(sandboxes, &[]).await } else { Ok(()) }
+        if !is_needed {
+            return Ok(());
+        }
+        if self.table.verify().await { route_loopback(sandboxes) } else { self.set(sandboxes, &[]).await }
     }
 }
 
+fn is_on_loopback(port: &HostPort) -> bool {
+    port.host_ip.is_some_and(|address| address.is_loopback())
+}
+
+/// Lets the kernel route loopback addresses, only on the interfaces of pods that have a host port there.
+fn route_loopback(sandboxes: &[Sandbox]) -> Result<()> {
+    let entries = std::fs::read_dir("/proc/sys/net/ipv4/conf").during("list the interfaces")?;
+    let interfaces: Vec<_> = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect();
+    let mut on_bridges = "0";
+    for sandbox in sandboxes.iter().filter(|sandbox| sandbox.host_ports.iter().any(is_on_loopback)) {
+        match veth_name(true, &sandbox.id) {
+            name if interfaces.contains(&name) => sysctl(&format!("ipv4/conf/{name}/route_localnet"), "1")?,
+            _ => on_bridges = "1",
+        }
+    }
+    let mut bridges = interfaces.iter().filter(|name| name.starts_with(BRIDGE_PREFIX));
+    bridges.try_for_each(|name| sysctl(&format!("ipv4/conf/{name}/route_localnet"), on_bridges))
+}
+
+/// With `route_localnet` a pod could reach what listens on the node's loopback addresses. Replies get those only after NAT.
+fn loopback_guard() -> Item {
+    let interfaces = [ROUTED_PREFIX, BRIDGE_PREFIX].into_iter().filter_map(Interface::prefix);
+    let rules = interfaces
+        .flat_map(|pods| ["saddr", "daddr"].map(|end| text!("iifname ", pods, " ip ", end, " 127.0.0.0/8 drop")));
+    Item::base_chain(&Name::new("guard-loopback"), text!("type filter hook prerouting priority -300"), rules.collect())
+}
+
 fn ruleset(sandboxes: &[Sandbox]) -> Ruleset {
-    let (mut mappings, mut hairpins) = (Vec::new(), Vec::new());
+    let (mut mappings, mut on_loopback, mut hairpins) = (Vec::new(), Vec::new(), Vec::new());
     for sandbox in sandboxes.iter().filter(|sandbox| !sandbox.host_ports.is_empty()) {
         for &pod in &sandbox.addresses {
             let family = Family::of(pod);
@@ -141,13 +174,20 @@ fn ruleset(sandboxes: &[Sandbox]) -> Ruleset {
                     None => text!("ip6 daddr != ::1"),
                 };
                 let action = text!("dnat ", family, " to ", target, ":", port.container_port);
-                mappings.push(text!(host, " ", port.protocol, " dport ", port.host_port, " ", action));
+                let rule = text!(host, " ", port.protocol, " dport ", port.host_port, " ", action);
+                if is_on_loopback(port) {
+                    on_loopback.push(rule);
+                    hairpins.push(text!("ip saddr 127.0.0.0/8 ip daddr ", pod, " ct status dnat masquerade"));
+                } else {
+                    mappings.push(rule);
+                }
             }
         }
     }
     let (mut ruleset, ports) = (Ruleset::default(), Name::new("host-ports"));
-    for (chain, hook) in [("from-others", "prerouting"), ("from-node", "output")] {
-        let rules = vec![text!("fib daddr type local jump ", ports)];
+    ruleset.add(loopback_guard());
+    for (chain, hook, mut rules) in [("from-others", "prerouting", Vec::new()), ("from-node", "output", on_loopback)] {
+        rules.push(text!("fib daddr type local jump ", ports));
         ruleset.add(Item::base_chain(&Name::new(chain), text!("type nat hook ", hook, " priority -90"), rules));
     }
     ruleset.add(Item::chain(&ports, mappings));
