@@ -22,7 +22,7 @@ const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers"
 /// How often a Service that the provider rejected is tried again, apart from events.
 const REJECTED_RETRY: Duration = Duration::from_secs(30);
 
-const BY_TYPE: Index<Service> = Index::new("type", |service| vec![service.spec().type_().to_owned()]);
+pub(crate) const BY_TYPE: Index<Service> = Index::new("type", |service| vec![service.spec().type_().to_owned()]);
 
 struct Services {
     term: Term,
@@ -32,7 +32,7 @@ struct Services {
     recorder: Recorder,
 }
 
-fn is_load_balancer(service: &Service) -> bool {
+pub(crate) fn is_load_balancer(service: &Service) -> bool {
     service.spec().type_() == "LoadBalancer"
 }
 
@@ -40,7 +40,7 @@ fn has_finalizer(service: &Service) -> bool {
     service.finalizers().any(|finalizer| finalizer == FINALIZER)
 }
 
-fn is_backend(node: &Node) -> bool {
+pub(crate) fn is_backend(node: &Node) -> bool {
     node.label(EXCLUDED).is_none() && !node.is_terminating()
 }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 use fairlead_harness::{Cluster, crash_after_every_write, parse};
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{LoadBalancerIngress, Node, Service};
-use fairlead_typed::networking_v1::IPAddress;
+use fairlead_typed::discovery_v1::EndpointSlice;
+use fairlead_typed::networking_v1::{IPAddress, Ingress};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
@@ -282,4 +283,36 @@ async fn a_cloud_follows_the_nodes_and_the_finalizer_outlasts_a_failed_deletion(
     cloud.state().failing.clear();
     cluster.advance(20).await;
     assert_eq!((shown(&cluster).as_str(), cloud.state().balancers.len()), ("", 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_pool_each_free_port_of_the_nodes_goes_to_one_service() {
+    let cluster = Cluster::new();
+    for (n, ready) in [(1, "True"), (2, "True"), (3, "False")] {
+        let status = format!(
+            "addresses: [{{type: InternalIP, address: 192.0.2.{n}}}], conditions: [{{type: Ready, status: '{ready}'}}]"
+        );
+        cluster.create(parse::<Node>(&format!("{{metadata: {{name: n{n}}}, status: {{{status}}}}}")));
+    }
+    let _running = start(&cluster, "--load-balancer-node-addresses");
+    let settled = async || {
+        cluster.advance(5).await;
+        shown(&cluster).replace("192.0.2.", "")
+    };
+    let set_port =
+        |port| cluster.edit::<Service>("b", |it| it.spec_mut().ports_mut().iter_mut().for_each(|it| it.set_port(port)));
+    create(&cluster, "a", "");
+    create(&cluster, "b", "externalTrafficPolicy: Local");
+    assert_eq!(settled().await, "a=1,2 b=");
+    cluster.delete::<Service>("a");
+    assert_eq!(settled().await, "b=1,2");
+    let slice = "{metadata: {name: b, labels: {kubernetes.io/service-name: b}}, endpoints: [{nodeName: n2}]}";
+    cluster.create(parse::<EndpointSlice>(slice));
+    assert_eq!(settled().await, "b=2");
+    cluster.create(parse::<Ingress>("{metadata: {name: web}, status: {loadBalancer: {ingress: [{ip: 192.0.2.2}]}}}"));
+    for (port, expected) in [(6443, "b="), (443, "b="), (8080, "b=2")] {
+        set_port(port);
+        assert_eq!(settled().await, expected, "{port}");
+    }
+    assert!(cluster.events().iter().any(|event| event.contains("port 443/TCP is used by Ingress")));
 }

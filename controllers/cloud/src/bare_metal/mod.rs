@@ -1,9 +1,11 @@
-//! The provider for machines without a cloud: load balancer addresses from a pool, and nodes from an optional inventory.
+//! The provider for machines without a cloud: load balancer addresses from a pool or of the nodes, and nodes from an optional inventory.
 //!
 //! It has no routes, which the pod network sets up itself, and leaves it to the nodes to announce the addresses.
 
 mod addresses;
+mod ingress_ports;
 mod inventory;
+mod node_addresses;
 mod plan;
 mod pool;
 
@@ -23,6 +25,7 @@ const NAME: &str = "bare-metal";
 
 pub(crate) struct BareMetal {
     pool: Pool,
+    uses_node_addresses: bool,
     machines: Arc<Machines>,
 }
 
@@ -38,7 +41,11 @@ impl BareMetal {
                 return Err(format!("--load-balancer-pool={} overlaps {cidr} of --{flag}", config.pool));
             }
         }
-        Ok(BareMetal { pool: config.pool.clone(), machines: Arc::new(Machines::open(config.cloud_config.clone())?) })
+        Ok(BareMetal {
+            pool: config.pool.clone(),
+            uses_node_addresses: config.uses_node_addresses,
+            machines: Arc::new(Machines::open(config.cloud_config.clone())?),
+        })
     }
 }
 
@@ -48,6 +55,9 @@ impl Provider for BareMetal {
     }
 
     fn load_balancers(&self, controller: &mut Controller<Key>) -> Option<Arc<dyn LoadBalancers>> {
+        if self.pool.is_empty() && self.uses_node_addresses {
+            return Some(Arc::new(node_addresses::NodeAddresses::new(controller)));
+        }
         if self.pool.is_empty() {
             tracing::warn!(
                 "--load-balancer-pool is not set, so LoadBalancer Services are left to another implementation"

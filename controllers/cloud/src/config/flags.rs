@@ -11,7 +11,7 @@ use crate::manager::CONTROLLERS;
 
 const WORKERS_MAX: usize = 1_000;
 
-const SWITCHES: &str = "allocate-node-cidrs configure-cloud-routes";
+const SWITCHES: &str = "allocate-node-cidrs configure-cloud-routes load-balancer-node-addresses";
 
 const IDLE_SWITCHES: &str = "
 allow-untagged-cloud authentication-skip-lookup authentication-tolerate-lookup-failure contention-profiling
@@ -36,6 +36,7 @@ Upstream's other flags are accepted, and logged as having no effect.
 Provider:
   --cloud-provider=bare-metal              the only built-in provider
   --load-balancer-pool=                    addresses for LoadBalancers: CIDRs, FIRST-LAST ranges or single addresses, separated by commas
+  --load-balancer-node-addresses=false     without a pool, give LoadBalancers the addresses of the nodes
   --load-balancer-class=                   serve the Services with this spec.loadBalancerClass, instead of those without one
   --cloud-config=                          a YAML inventory of machines
   --cluster-cidr=                          the pods' ranges; the pool must not overlap them, and only routes within them are deleted
@@ -141,6 +142,7 @@ fn set(config: &mut Config, flag: &Flag) -> Result<bool, String> {
         // A list's first value replaces the default, and further ones are appended.
         "load-balancer-pool" if flag.is_repeated => config.pool = format!("{},{value}", config.pool).parse()?,
         "load-balancer-pool" => config.pool = value.parse()?,
+        "load-balancer-node-addresses" => config.uses_node_addresses = switch(value)?,
         "load-balancer-class" => config.load_balancer_class = text(),
         "cluster-cidr" => config.cluster_cidrs = cidrs(value)?,
         "service-cluster-ip-range" => config.service_cidrs = cidrs(value)?,

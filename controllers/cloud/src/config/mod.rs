@@ -23,6 +23,8 @@ pub struct Config {
     pub common: Common,
     /// `--load-balancer-pool`.
     pub pool: Pool,
+    /// `--load-balancer-node-addresses`.
+    pub uses_node_addresses: bool,
     /// `--load-balancer-class`.
     pub load_balancer_class: Option<String>,
     /// `--cloud-provider`. Only [`Manager::build`](crate::Manager::build) checks it.
@@ -50,6 +52,7 @@ impl Default for Config {
         Config {
             common: Common::new(LeaderElection::named(COMPONENT), Serving::on(PORT)),
             pool: Pool::default(),
+            uses_node_addresses: false,
             load_balancer_class: None,
             cloud_provider: None,
             cloud_config: None,

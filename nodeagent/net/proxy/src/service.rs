@@ -10,7 +10,7 @@ use std::sync::Arc;
 use fairlead_client::typed::Cached;
 use fairlead_nft::{Family, Protocol};
 use fairlead_typed::Kind as _;
-use fairlead_typed::core_v1::{Node, Service, ServicePort};
+use fairlead_typed::core_v1::{Node, PortStatus, Service, ServicePort};
 use fairlead_typed::discovery_v1::{Endpoint, EndpointSlice};
 use ipnet::IpNet;
 
@@ -158,7 +158,7 @@ impl Plan {
         let external_ips = plan.addresses("external IP", spec.external_ips());
         let ingresses = service.status().load_balancer().ingress().iter();
         let ingresses = ingresses.filter(|each| !each.ip().is_empty() && each.ip_mode() != Some("Proxy"));
-        let balancer_ips = plan.addresses("load balancer IP", ingresses.map(|each| each.ip()));
+        let ingresses = Vec::from_iter(ingresses);
         let source_ranges = plan.source_ranges(service);
         let is_external_local = spec.external_traffic_policy() == "Local";
         let (mut claimed, mut all, mut ready_here) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
@@ -169,6 +169,11 @@ impl Plan {
                 plan.problems.insert(format!("port {:?} has an invalid number or protocol", service_port.name()));
                 continue;
             };
+            // On a node's address, a port that the load balancer has not accepted may be the apiserver's.
+            let is_same =
+                |it: &PortStatus| it.port() == service_port.port() && Protocol::parse(it.protocol()) == Some(protocol);
+            let accepting = ingresses.iter().filter(|each| each.ports().is_empty() || each.ports().iter().any(is_same));
+            let balancer_ips = plan.addresses("load balancer IP", accepting.map(|each| each.ip()));
             for cluster_ip in plan.cluster_ips.clone() {
                 let family = Family::of(cluster_ip);
                 let candidates = plan.candidates(host, family, service_port, slices);

@@ -174,3 +174,14 @@ fn hints_count_only_when_all_ready_endpoints_have_them() {
         ["1.0.0.2"]
     );
 }
+
+#[test]
+fn a_load_balancer_that_lists_its_ports_has_no_others() {
+    let service = parse(
+        "spec: {clusterIP: 10.0.0.1, ports: [{port: 80}, {port: 6443}]}\n\
+         status: {loadBalancer: {ingress: [{ip: 192.0.2.1, ports: [{port: 80, protocol: TCP}]}]}}",
+    );
+    let plan = Plan::new(&host(PodTraffic::ClusterCidrs), &service, &[]).unwrap();
+    let outer = plan.frontends.iter().filter(|it| it.role == crate::service::Role::LoadBalancer);
+    assert_eq!(Vec::from_iter(outer.map(|it| it.address.port)), [80]);
+}

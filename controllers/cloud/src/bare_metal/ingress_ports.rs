@@ -1,0 +1,46 @@
+//! Finds the ports that the built-in ingress serves on the nodes' addresses. That is rarely needed, so nothing is cached.
+
+use std::collections::BTreeMap;
+
+use fairlead_api::object::{Object, Value};
+use fairlead_client::rest::{self, Client, ListOptions, Resource};
+use fairlead_client::typed::Api;
+use fairlead_typed::networking_v1::{Ingress, IngressClass};
+
+const CONTROLLER: &str = "fairlead.io/ingress";
+const GROUP: &str = "gateway.networking.k8s.io";
+
+async fn list_if_installed(client: &Client, resource: Resource) -> Result<Vec<Object>, rest::Error> {
+    match client.api(&resource).list_all(&ListOptions::default()).await {
+        Err(error) if error.is_not_found() => Ok(Vec::new()),
+        listed => Ok(listed?.items),
+    }
+}
+
+/// An object that uses each TCP port on one of `addresses`.
+pub(super) async fn read(client: &Client, addresses: &[String]) -> Result<BTreeMap<i64, String>, rest::Error> {
+    let (mut users, all) = (BTreeMap::new(), ListOptions::default());
+    let is_node = |address: &str| addresses.iter().any(|it| it == address);
+    let mut foreign = Api::<IngressClass>::new(client).list(&all).await?;
+    foreign.retain(|class| class.spec().controller() != CONTROLLER);
+    for ingress in Api::<Ingress>::new(client).list(&all).await? {
+        if foreign.iter().all(|class| ingress.spec().ingress_class_name() != Some(class.name()))
+            && ingress.status().load_balancer().ingress().iter().any(|it| is_node(it.ip()))
+        {
+            users.extend([80, 443].map(|port| (port, format!("Ingress {}/{}", ingress.namespace(), ingress.name()))));
+        }
+    }
+    let mut classes =
+        list_if_installed(client, Resource::cluster(GROUP, "v1", "gatewayclasses", "GatewayClass")).await?;
+    classes.retain(|class| class.fields.map("spec").and_then(|spec| spec.text("controllerName")) == Some(CONTROLLER));
+    for gateway in list_if_installed(client, Resource::namespaced(GROUP, "v1", "gateways", "Gateway")).await? {
+        let Some((spec, status)) = gateway.fields.map("spec").zip(gateway.fields.map("status")) else { continue };
+        if classes.iter().any(|class| spec.text("gatewayClassName") == Some(class.name()))
+            && status.list("addresses").iter().filter_map(|it| it.at(&["value"])?.as_str()).any(is_node)
+        {
+            let ports = spec.list("listeners").iter().filter_map(|it| it.at(&["port"]).and_then(Value::as_int));
+            users.extend(ports.map(|port| (port, format!("Gateway {}/{}", gateway.namespace(), gateway.name()))));
+        }
+    }
+    Ok(users)
+}
