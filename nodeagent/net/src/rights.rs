@@ -1,6 +1,6 @@
 //! The objects that nodes' networks need in the cluster: their rights, the default IngressClass, and Gateways' Services.
 //!
-//! Nodes may read what describes the network, but of the Secrets only the TLS ones that our Ingresses and Gateways name.
+//! Nodes may read what describes the network, but of the Secrets only those that our Ingresses and Gateways name.
 //! This runs beside the control plane, with an administrator's rights.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +11,7 @@ use fairlead_client::cache::{self, InformerOptions};
 use fairlead_client::controller::Context;
 use fairlead_client::rest::{self, Client, DeleteOptions, Resource, Selection, chain};
 use fairlead_client::typed::{Api, Informer, resource};
-use fairlead_ingress::{CLASS, CONTROLLER, is_ours};
+use fairlead_ingress::{CLASS, CONTROLLER, is_ours, password_secret};
 use fairlead_typed::ResourceKind;
 use fairlead_typed::core_v1::Secret;
 use fairlead_typed::networking_v1::{Ingress, IngressClass};
@@ -21,7 +21,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 const NETWORK_ROLE: &str = "fairlead:node-network";
-const SECRETS_ROLE: &str = "fairlead:ingress-secrets";
+/// The Roles for objects that routes name, with their resources, in the order of [`Sources::wanted`].
+const ROLES: [(&str, &str); 3] = [
+    ("fairlead:ingress-secrets", "secrets"),
+    ("fairlead:ingress-passwords", "secrets"),
+    ("fairlead:ingress-cas", "configmaps"),
+];
 const FIELD_MANAGER: &str = "fairlead-network";
 const RBAC: &str = "rbac.authorization.k8s.io";
 const GATEWAY_API: &str = "gateway.networking.k8s.io";
@@ -62,7 +67,13 @@ fn added_roles() -> Vec<(String, Vec<PolicyRule>)> {
         let status = rule(GATEWAY_API, &[&format!("{plural}/status")], &["patch", "update"]);
         (format!("{NETWORK_ROLE}:{plural}"), vec![rule(GATEWAY_API, &[plural], READ), status])
     };
-    vec![of_kind("backendtlspolicies")]
+    let dns = rule("", &["configmaps"], READ).with_resource_names([fairlead_dns::CONFIG_MAP]);
+    vec![
+        of_kind("backendtlspolicies"),
+        of_kind("grpcroutes"),
+        of_kind("tlsroutes"),
+        (format!("{NETWORK_ROLE}:dns"), vec![dns]),
+    ]
 }
 
 /// Gives nodes the rights that their networks need, except to Secrets, and creates the IngressClass `fairlead` if there is no class.
@@ -93,8 +104,8 @@ pub async fn grant_rights(admin: &Client) -> Result<(), rest::Error> {
     Ok(())
 }
 
-/// The names of Secrets, by namespace.
-type Secrets = BTreeMap<String, BTreeSet<String>>;
+/// The names of objects, by namespace.
+type Names = BTreeMap<String, BTreeSet<String>>;
 
 fn list<'a>(value: Option<&'a Value>, path: &[&str]) -> &'a [Value] {
     value.and_then(|value| value.at(path)).and_then(Value::as_list).unwrap_or_default()
@@ -141,6 +152,8 @@ struct Sources {
     secrets: Informer<Secret>,
     /// Gateways, GatewayClasses and ReferenceGrants. They are not started.
     optional: [cache::Informer; 3],
+    /// BackendTLSPolicies, in each version that has `validation`. They are not started either.
+    policies: [cache::Informer; 2],
 }
 
 impl Sources {
@@ -151,11 +164,13 @@ impl Sources {
             classes: context.informer(),
             secrets: context.partial_informer("", with_fields("type=kubernetes.io/tls")),
             optional: [GATEWAYS, CLASSES, GRANTS].map(informer),
+            policies: ["v1", "v1alpha3"]
+                .map(|it| informer(Resource::namespaced(GATEWAY_API, it, "backendtlspolicies", "BackendTLSPolicy"))),
         }
     }
 
-    fn wanted(&self) -> Secrets {
-        let mut wanted = Secrets::new();
+    fn wanted(&self) -> [Names; 3] {
+        let [mut wanted, mut passwords, mut authorities] = <[Names; 3]>::default();
         let mut want = |namespace: &str, name: &str| {
             if self.secrets.lister().named(namespace, name).is_some() {
                 wanted.entry(namespace.to_owned()).or_default().insert(name.to_owned());
@@ -164,6 +179,9 @@ impl Sources {
         let classes = self.classes.lister().list();
         for ingress in self.ingresses.lister().list().iter().filter(|ingress| is_ours(ingress, &classes)) {
             ingress.spec().tls().iter().for_each(|tls| want(ingress.namespace(), tls.secret_name()));
+            if let Some(name) = password_secret(ingress) {
+                passwords.entry(ingress.namespace().to_owned()).or_default().insert(name.to_owned());
+            }
         }
         let [gateways, classes, grants] = self.optional.each_ref().map(|informer| informer.lister().list());
         let grants: Vec<&Object> = grants.iter().map(|grant| &**grant).collect();
@@ -173,28 +191,39 @@ impl Sources {
                 gateway_secrets(gateway, &grants).into_iter().for_each(|(namespace, name)| want(namespace, name));
             }
         }
-        wanted
+        for policy in self.policies.iter().flat_map(|informer| informer.lister().list()) {
+            for reference in list(policy.fields.get("spec"), &["validation", "caCertificateRefs"]) {
+                if let (Some("ConfigMap"), Some(name)) = (text(reference, "kind"), text(reference, "name")) {
+                    authorities.entry(policy.namespace().to_owned()).or_default().insert(name.to_owned());
+                }
+            }
+        }
+        [wanted, passwords, authorities]
     }
 }
 
-/// Keeps one Role and its binding in each namespace that has a wanted Secret.
-async fn grant_secrets(admin: &Client, wanted: &Secrets, current: &Secrets) -> Result<(), rest::Error> {
+/// Keeps one Role and its binding in each namespace that has a wanted object.
+async fn grant_names(
+    admin: &Client,
+    (role, plural): (&str, &str),
+    wanted: &Names,
+    current: &Names,
+) -> Result<(), rest::Error> {
     let mut outcome = Ok(());
     for namespace in wanted.keys().chain(current.keys()).filter(|key| wanted.get(*key) != current.get(*key)) {
         // The Role comes last, since it is what `current` is read from.
         let change = async {
             let Some(names) = wanted.get(namespace) else {
                 for resource in [resource::<RoleBinding>(), resource::<Role>()] {
-                    let deleted =
-                        admin.api(&resource).within(namespace).delete(SECRETS_ROLE, &DeleteOptions::default()).await;
+                    let deleted = admin.api(&resource).within(namespace).delete(role, &DeleteOptions::default()).await;
                     deleted.map(drop).or_else(|error| if error.is_not_found() { Ok(()) } else { Err(error) })?;
                 }
                 return Ok(());
             };
-            let binding = RoleBinding::named(namespace, SECRETS_ROLE).with_subjects(nodes());
-            apply::<RoleBinding>(admin, &binding.with_role_ref(role_ref("Role", SECRETS_ROLE))).await?;
-            let rule = rule("", &["secrets"], READ).with_resource_names(names.iter().map(String::as_str));
-            apply::<Role>(admin, &Role::named(namespace, SECRETS_ROLE).with_rules([rule])).await
+            let binding = RoleBinding::named(namespace, role).with_subjects(nodes());
+            apply::<RoleBinding>(admin, &binding.with_role_ref(role_ref("Role", role))).await?;
+            let rule = rule("", &[plural], READ).with_resource_names(names.iter().map(String::as_str));
+            apply::<Role>(admin, &Role::named(namespace, role).with_rules([rule])).await
         };
         outcome = outcome
             .and(change.await.or_else(|error| if error.is_namespace_terminating() { Ok(()) } else { Err(error) }));
@@ -212,24 +241,41 @@ pub async fn prepare_cluster(admin: Client) {
     let stop = CancellationToken::new();
     let (_stop_when_dropped, context) = (stop.clone().drop_guard(), Context::new(admin.clone(), stop.clone()));
     let sources = Sources::start(&context);
-    let roles = context.partial_informer::<Role>("", with_fields(&format!("metadata.name={SECRETS_ROLE}")));
-    let Sources { ingresses, classes, secrets, optional } = &sources;
+    let roles =
+        ROLES.map(|(name, _)| context.partial_informer::<Role>("", with_fields(&format!("metadata.name={name}"))));
+    let Sources { ingresses, classes, secrets, optional, policies } = &sources;
     let _tasks = optional
         .clone()
         .map(|informer| AbortOnDropHandle::new(fairlead_task::spawn(run_once_served(informer, stop.clone()))));
     let [gateways, gateway_classes, _] = optional.clone();
+    let _policies = policies.clone().map(|informer| {
+        let (gateways, stop) = (gateways.clone(), stop.clone());
+        AbortOnDropHandle::new(fairlead_task::spawn(async move {
+            gateways.synced().await;
+            run_once_served(informer, stop).await;
+        }))
+    });
     let services = fairlead_ingress::keep_gateway_services(context.clone(), gateway_classes, gateways);
     let _services = AbortOnDropHandle::new(fairlead_task::spawn(services));
-    let required = [ingresses.untyped(), classes.untyped(), secrets.untyped(), roles.untyped()];
-    let mut changes: Vec<_> = required.into_iter().chain(optional).map(|informer| informer.changes(None)).collect();
+    let required = [ingresses.untyped(), classes.untyped(), secrets.untyped()]
+        .into_iter()
+        .chain(roles.iter().map(Informer::untyped));
+    let mut changes: Vec<_> =
+        required.clone().chain(optional).chain(policies).map(|informer| informer.changes(None)).collect();
     futures::future::join_all(required.map(cache::Informer::synced)).await;
     futures::future::join_all(optional.iter().map(synced_or_absent)).await;
+    if optional[0].is_synced() {
+        futures::future::join_all(policies.iter().map(synced_or_absent)).await;
+    }
     loop {
-        let wanted = sources.wanted();
+        let mut outcome = Ok(());
         let names =
             |role: &Role| role.rules().iter().flat_map(|rule| rule.resource_names()).map(str::to_owned).collect();
-        let current = roles.lister().list().iter().map(|role| (role.namespace().to_owned(), names(role))).collect();
-        match grant_secrets(&admin, &wanted, &current).await {
+        for ((role, roles), wanted) in ROLES.into_iter().zip(&roles).zip(sources.wanted()) {
+            let current = roles.lister().list().iter().map(|role| (role.namespace().to_owned(), names(role))).collect();
+            outcome = outcome.and(grant_names(&admin, role, &wanted, &current).await);
+        }
+        match outcome {
             Ok(()) => {
                 futures::future::select_all(changes.iter_mut().map(|changes| Box::pin(changes.next()))).await;
                 // One pass covers all changes that are waiting.
@@ -285,6 +331,7 @@ mod tests {
             let (mut class, mut ingress) = (IngressClass::named("", "only"), Ingress::named("web", "shop"));
             class.spec_mut().set_controller(controller);
             ingress.spec_mut().tls_mut().push(IngressTLS::default().with_secret_name("shop"));
+            ingress.meta_mut().set_annotations([("nginx.ingress.kubernetes.io/auth-secret", "web/users")]);
             let secret = Secret::named("web", "shop").with_type("kubernetes.io/tls");
             for object in [class.into_object(), ingress.into_object(), secret.into_object()] {
                 server.put(object);
@@ -293,7 +340,7 @@ mod tests {
             // The fake server cannot select by type.
             let sources = Sources { secrets: context.informer(), ..Sources::start(&context) };
             tokio::join!(sources.ingresses.synced(), sources.classes.synced(), sources.secrets.synced());
-            assert_eq!(sources.wanted().len(), granted, "{controller}");
+            assert_eq!(sources.wanted().map(|it| it.len()), [granted, granted, 0], "{controller}");
         }
     }
 

@@ -66,11 +66,16 @@ pub(crate) fn meaning(key: &str, value: &str, has_tls: bool) -> Option<Meaning> 
     })
 }
 
+pub(crate) fn is_waived(object: &Object, key: &str) -> bool {
+    let waived = fairlead_typed::metadata(object).annotations().get(IGNORE);
+    waived.is_some_and(|keys| keys.split(',').any(|it| it.trim() == key))
+}
+
 /// The names of an object's annotations that have the `wanted` meaning, without those that it can do without.
 pub(crate) fn with_meaning(object: &Object, wanted: Meaning, has_tls: bool) -> Vec<&str> {
     let all = fairlead_typed::metadata(object).annotations();
-    let is_waived = |key| all.get(IGNORE).is_some_and(|keys| keys.split(',').any(|it| it.trim() == key));
-    let chosen = all.iter().filter(|(key, value)| !is_waived(*key) && meaning(key, value, has_tls) == Some(wanted));
+    let chosen =
+        all.iter().filter(|(key, value)| !is_waived(object, key) && meaning(key, value, has_tls) == Some(wanted));
     chosen.map(|(key, _)| key).collect()
 }
 

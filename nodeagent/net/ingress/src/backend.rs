@@ -49,6 +49,12 @@ pub(crate) struct Backend {
 }
 
 impl Backend {
+    /// A server outside the cluster.
+    pub(crate) fn fixed(addresses: Vec<SocketAddr>) -> Backend {
+        let endpoints = RwLock::new(Endpoints { addresses, is_http2: false });
+        Backend { port: PortName::Number(0), endpoints, turn: AtomicUsize::new(0) }
+    }
+
     fn endpoints(&self) -> RwLockReadGuard<'_, Endpoints> {
         self.endpoints.read().unwrap_or_else(PoisonError::into_inner)
     }
@@ -97,7 +103,7 @@ impl Backends {
     }
 
     /// The backend for a Service port, or why there is none.
-    pub(crate) fn get(&self, key: &Key, port: PortName) -> Result<Arc<Backend>, String> {
+    pub(crate) fn get(&self, key: &Key, port: PortName, has_tls: bool) -> Result<Arc<Backend>, String> {
         let mut used = self.used();
         let known = used.entry(key.clone()).or_default();
         let service = self.services.get(key).ok_or_else(|| format!("Service {key} does not exist"))?;
@@ -106,8 +112,10 @@ impl Backends {
             return Err(format!("Service {key} has the type ExternalName, which cannot be a backend"));
         }
         let found = find_port(&service, &port).ok_or_else(|| format!("Service {key} has no TCP port {port}"))?;
-        if expects_tls(&service, found) {
-            return Err(format!("port {port} of Service {key} expects TLS, which is not supported for backends"));
+        if !has_tls && expects_tls(&service, found) {
+            return Err(format!(
+                "port {port} of Service {key} expects TLS, so it needs backend-protocol or a BackendTLSPolicy"
+            ));
         }
         annotations::check(&service).map_err(|problem| format!("Service {key}: {problem}"))?;
         Ok(known.iter().filter_map(Weak::upgrade).find(|backend| backend.port == port).unwrap_or_else(|| {

@@ -1,11 +1,11 @@
 //! The loop that compiles the informers' objects, opens and closes ports, and reports events and status.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use fairlead_api::time::Precision;
-use fairlead_client::cache::Informer;
+use fairlead_client::cache::{Informer, Key};
 use fairlead_client::controller::Context;
 use fairlead_client::events::{Recorder, Severity};
 use fairlead_client::rest::{self, Client, ListOptions};
@@ -19,10 +19,10 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::backend::Backends;
-use crate::certificate::Certificates;
 use crate::config::{Config, Error};
 use crate::plan::{Compiler, Plan, Problem, oldest_first};
 use crate::proxy::Ports;
+use crate::referenced::Referenced;
 use crate::status::{self, Situation, Update, node_address};
 use crate::{gateway, ingress};
 
@@ -53,7 +53,7 @@ pub async fn run(config: Config, context: &Context) -> Result<(), Error> {
         backends: &backends,
         gateways: &gateways,
         ports: Ports::start(&config).await?,
-        certificates: Certificates::new(context.client().clone(), changed.clone()),
+        referenced: Referenced::new(context.client().clone(), changed.clone()),
         recorder: context.recorder("ingress", context.client()),
         reported: HashSet::new(),
         compiled: None,
@@ -62,15 +62,15 @@ pub async fn run(config: Config, context: &Context) -> Result<(), Error> {
     let probed = Notify::new();
     let gateway_api = async {
         let started = gateway::Informers::start(context, &probed).await;
-        let policies = started.policies.clone();
+        let optional = started.optional();
         let publish = async {
-            policies.known().await;
+            join_all(optional.iter().map(|it| it.known())).await;
             let informers = gateways.get_or_init(|| started);
             probed.notify_one();
             changed.notify_one();
             notify_of(informers.all(), &changed).await;
         };
-        futures::join!(policies.follow(context.client(), &changed), publish);
+        futures::join!(join_all(optional.iter().map(|it| it.follow(context.client(), &changed))), publish);
     };
     let serve = async {
         let routes =
@@ -125,7 +125,7 @@ async fn follow_backends(context: &Context, backends: &Backends, changed: &Notif
     let mut nodes = context.informer::<Node>().changes(None);
     loop {
         let matters = tokio::select! {
-            Some(delta) = services.next() => backends.refresh(&delta.key()) || delta.states().any(|it| gateway::is_managed(it)),
+            Some(delta) = services.next() => backends.refresh(&delta.key()) || delta.states().any(|it| it.spec().type_() == "LoadBalancer"),
             Some(delta) = slices.next() => {
                 let keys: BTreeSet<_> = delta.states().filter_map(|slice| service_of(slice)).collect();
                 keys.iter().for_each(|key| _ = backends.refresh(key));
@@ -184,7 +184,7 @@ struct Control<'a> {
     backends: &'a Backends,
     gateways: &'a OnceLock<gateway::Informers>,
     ports: Ports,
-    certificates: Certificates,
+    referenced: Referenced,
     recorder: Recorder,
     /// The UIDs and messages of the current problems, each of which got one event.
     reported: HashSet<(String, String)>,
@@ -197,17 +197,24 @@ impl Control<'_> {
         loop {
             let mut started = Instant::now();
             let mut plan = self.compile();
-            let secrets = self.certificates.sweep();
+            let secrets = self.referenced.sweep();
             if !secrets.is_empty() {
                 drop(timeout(GRACE, join_all(secrets.iter().map(|secret| secret.synced()))).await);
                 started = Instant::now();
                 plan = self.compile();
-                self.certificates.sweep();
+                self.referenced.sweep();
             }
             let failures = self.ports.apply(plan.tables).await;
+            let taken = self.load_balancer_ports();
             for (port, about) in plan.users {
                 if let Some(error) = failures.get(&port) {
                     let message = format!("failed to listen on port {port} of node {}: {error}", self.config.node_name);
+                    plan.problems.push(Problem { about, reason: "PortUnavailable", message });
+                } else if let Some(service) = taken.get(&port.into()) {
+                    let message = format!(
+                        "port {port} of node {} leads to the LoadBalancer Service {service}",
+                        self.config.node_name
+                    );
                     plan.problems.push(Problem { about, reason: "PortUnavailable", message });
                 }
             }
@@ -218,7 +225,7 @@ impl Control<'_> {
             }
             // Under constant change, compiling takes at most a fifth of a core.
             sleep((started.elapsed() * 4).clamp(PAUSE_MIN, GRACE)).await;
-            if failures.is_empty() && !self.certificates.is_pending() {
+            if failures.is_empty() && !self.referenced.is_pending() {
                 retry = PAUSE_MIN;
                 changed.notified().await;
             } else {
@@ -228,10 +235,24 @@ impl Control<'_> {
         }
     }
 
+    /// The TCP ports of this node's address that the Service proxy takes first.
+    fn load_balancer_ports(&self) -> HashMap<i64, Key> {
+        let own =
+            self.context.informer::<Node>().lister().named("", &self.config.node_name).and_then(|it| node_address(&it));
+        let mut taken = HashMap::new();
+        for service in self.backends.services.list() {
+            let entries =
+                service.status().load_balancer().ingress().iter().filter(|it| Some(it.ip()) == own.as_deref());
+            let ports = entries.flat_map(|it| it.ports()).filter(|it| it.protocol() == "TCP");
+            taken.extend(ports.map(|it| (it.port(), Key::of(&service))));
+        }
+        taken
+    }
+
     fn compile(&mut self) -> Plan {
         self.backends.prune();
         let (config, backends) = (self.config, self.backends);
-        let mut compiler = Compiler { config, backends, certificates: &mut self.certificates, plan: Plan::default() };
+        let mut compiler = Compiler { config, backends, referenced: &mut self.referenced, plan: Plan::default() };
         let classes = self.context.informer::<IngressClass>().lister().list();
         let all = oldest_first(self.context.informer::<Ingress>().lister().list(), |ingress| ingress);
         let (ours, others): (Vec<_>, _) = all.into_iter().partition(|each| ingress::is_ours(each, &classes));

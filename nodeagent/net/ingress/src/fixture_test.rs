@@ -18,7 +18,7 @@ use fairlead_client::typed::resource;
 use fairlead_http::{Body, Stream, client, server};
 use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::Kind;
-use fairlead_typed::core_v1::{Event, Namespace, Node, Secret, Service};
+use fairlead_typed::core_v1::{ConfigMap, Event, Namespace, Node, Secret, Service};
 use fairlead_typed::discovery_v1::EndpointSlice;
 use fairlead_typed::networking_v1::{Ingress, IngressClass};
 use futures::{SinkExt, StreamExt};
@@ -80,7 +80,16 @@ impl Cluster {
             [resource::<Event>(), resource::<EndpointSlice>(), resource::<Ingress>(), resource::<IngressClass>()];
         let custom = [gateway::CLASSES, gateway::GATEWAYS, gateway::ROUTES, gateway::GRANTS];
         Cluster(fake::Server::new(
-            [&core[..], &others, &custom, &[gateway::CRDS], &gateway::TLS_POLICIES[1..2]].concat(),
+            [
+                &core[..],
+                &others,
+                &custom,
+                &[gateway::CRDS, resource::<ConfigMap>()],
+                &gateway::TLS_POLICIES[1..2],
+                &gateway::GRPC_ROUTES[..1],
+                &gateway::TLS_ROUTES[2..],
+            ]
+            .concat(),
         ))
     }
 
@@ -107,6 +116,19 @@ impl Cluster {
         let backend = Backend::start(short).await;
         self.endpoint(name, short, backend.address, "");
         backend
+    }
+
+    /// Like [`Cluster::service`], with a self-signed certificate for `NAME.test`.
+    pub(crate) async fn tls_service(&self, name: &str) -> (Backend, rcgen::Certificate) {
+        let made = rcgen::generate_simple_self_signed([format!("{name}.test")]).unwrap();
+        let builder = rustls::ServerConfig::builder_with_provider(Arc::new(fairlead_tls::provider()));
+        let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+        let config = builder
+            .with_single_cert(vec![made.cert.der().clone()], made.signing_key.serialize_der().try_into().unwrap());
+        let backend = Backend::start_with(name, Some(Arc::new(config.unwrap()))).await;
+        self.put(&resource::<Service>(), name, "", "spec: {ports: [{name: http, port: 80, appProtocol: https}]}");
+        self.endpoint(name, name, backend.address, "");
+        (backend, made.cert)
     }
 
     pub(crate) fn endpoint(&self, slice: &str, service: &str, address: SocketAddr, conditions: &str) {
@@ -165,6 +187,10 @@ pub(crate) struct Backend {
 
 impl Backend {
     pub(crate) async fn start(name: &str) -> Backend {
+        Backend::start_with(name, None).await
+    }
+
+    async fn start_with(name: &str, tls: Option<Arc<rustls::ServerConfig>>) -> Backend {
         let listener = TcpListener::bind((unused_loopback(), 0)).await.unwrap();
         let (connections, requests) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
         let (address, accepted, served) = (listener.local_addr().unwrap(), connections.clone(), requests.clone());
@@ -173,6 +199,11 @@ impl Backend {
             let mut tasks = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
                 accepted.fetch_add(1, Relaxed);
+                let mut stream: Stream = Box::new(stream);
+                if let Some(config) = &tls {
+                    let Ok((inner, _)) = fairlead_http::tls::accept(config.clone(), stream).await else { continue };
+                    stream = inner;
+                }
                 let (name, served) = (name.clone(), served.clone());
                 let service = server::Handler::new(move |request| {
                     served.fetch_add(1, Relaxed);
@@ -180,7 +211,7 @@ impl Backend {
                 });
                 let mut server = server::Server::default();
                 server.http2.max_concurrent_streams(STREAMS_MAX);
-                tasks.spawn_boxed(server.serve(Box::new(stream), service));
+                tasks.spawn_boxed(server.serve(stream, service));
             }
         });
         Backend { address, connections, requests, _task: AbortOnDropHandle::new(task) }
@@ -202,6 +233,11 @@ async fn describe(name: Arc<str>, mut request: Request<Incoming>) -> Result<Resp
     }
     if request.uri().path() == "/hang" {
         std::future::pending::<()>().await;
+    }
+    // An auth server, whose status the client chooses.
+    if request.uri().path() == "/check" {
+        let response = Response::builder().status(request.headers()["verdict"].as_bytes()).header("set-cookie", "a=1");
+        return Ok(response.header("x-user", &request.headers()["x-original-url"]).body("text".into()).unwrap());
     }
     if request.uri().path() == "/large" {
         return Ok(Response::new(vec![0; 40 << 20].into()));

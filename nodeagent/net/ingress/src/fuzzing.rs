@@ -2,11 +2,15 @@
 
 use http::{Request, header};
 
+use crate::nginx::{Passwords, Template, Variables};
 use crate::path;
 use crate::proxy::headers::{self, Peer};
 
 /// Treats the lines as a request's URI and its `name:value` headers. What is forwarded has only our proxy headers.
+/// The bytes are also read as an htpasswd file and as a template.
 pub fn request(bytes: &[u8]) {
+    drop(Passwords::parse(bytes));
+    drop(Template::parse(&String::from_utf8_lossy(bytes)).map(|it| it.rewrite(&Variables::default())));
     let mut lines = bytes.split(|byte| *byte == b'\n').take(100);
     let mut builder = Request::builder().uri(lines.next().unwrap_or_default());
     for line in lines {
@@ -19,6 +23,7 @@ pub fn request(bytes: &[u8]) {
     };
     let normal = path::normalize(head.uri.path());
     assert_eq!(path::normalize(&normal), normal);
+    assert_eq!(path::decode(&path::encode(&path::decode(&normal), b"/")), path::decode(&normal));
     let prefix = &normal[..normal.rfind('/').unwrap_or(0)];
     assert_eq!(path::normalize(&path::with_prefix(head.uri.path(), prefix)), normal);
     assert!(path::other_readings(&normal, prefix).iter().all(|reading| reading.starts_with(prefix)));

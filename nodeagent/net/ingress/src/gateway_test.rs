@@ -17,7 +17,7 @@ use crate::gateway::{CLASSES, CRDS, GATEWAYS, GRANTS, ROUTES, TLS_POLICIES};
 const CRD: &str = "httproutes.gateway.networking.k8s.io";
 
 /// A cluster with a ready node, our class, and the Gateway `edge` with these listeners.
-fn cluster(listeners: &str) -> Cluster {
+pub(crate) fn cluster(listeners: &str) -> Cluster {
     let cluster = Cluster::new();
     cluster.put(&CRDS, CRD, "", "");
     cluster.node("n", "192.0.2.1", "True");
@@ -26,23 +26,23 @@ fn cluster(listeners: &str) -> Cluster {
     cluster
 }
 
-fn plain() -> Cluster {
+pub(crate) fn plain() -> Cluster {
     cluster(&format!("{{name: http, protocol: HTTP, port: {HTTP}}}"))
 }
 
-fn to(service: &str) -> String {
+pub(crate) fn to(service: &str) -> String {
     format!("backendRefs: [{{name: {service}, port: 80}}]")
 }
 
 /// The reasons of the conditions, each after a `!` if its status is not True.
-fn reasons(holder: &Value) -> String {
+pub(crate) fn reasons(holder: &Value) -> String {
     let reason =
         |it: &Value| format!("{}{}", if it["status"] == "True" { "" } else { "!" }, it["reason"].as_str().unwrap());
     holder["conditions"].as_array().into_iter().flatten().map(reason).collect::<Vec<_>>().join(" ")
 }
 
 impl Cluster {
-    fn route(&self, name: &str, parent: &str, rest: &str) {
+    pub(crate) fn route(&self, name: &str, parent: &str, rest: &str) {
         self.put(
             &ROUTES,
             name,
@@ -56,7 +56,7 @@ impl Cluster {
         self.put(&GRANTS, "other/grant", "", &format!("spec: {{from: [{from}], to: [{{group: '', {to}}}]}}"));
     }
 
-    fn status(&self, resource: &Resource, name: &str) -> Value {
+    pub(crate) fn status(&self, resource: &Resource, name: &str) -> Value {
         let (namespace, name) = name.split_once('/').unwrap_or((if resource.namespaced { "shop" } else { "" }, name));
         let object = self.0.get(resource, &Key::new(namespace, name)).unwrap();
         serde_json::from_slice::<Value>(&json::encode(&object, None)).unwrap()["status"].take()

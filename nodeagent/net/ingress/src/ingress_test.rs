@@ -50,7 +50,7 @@ impl Cluster {
 }
 
 /// A backend that reads a request's head, writes `response`, and then closes or stalls. Counts the requests.
-async fn scripted(response: &'static str, closes: bool) -> (SocketAddr, Arc<AtomicUsize>) {
+pub(crate) async fn scripted(response: &'static str, closes: bool) -> (SocketAddr, Arc<AtomicUsize>) {
     let (listener, requests) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::new(AtomicUsize::new(0)));
     let (address, counter) = (listener.local_addr().unwrap(), requests.clone());
     fairlead_task::spawn(async move {

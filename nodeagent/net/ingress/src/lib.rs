@@ -1,4 +1,4 @@
-//! An HTTP reverse proxy for Ingresses, and for the Gateway API's Gateways and HTTPRoutes. The manual is `docs/ingress.md`.
+//! An HTTP reverse proxy for Ingresses, and for the Gateway API's Gateways and routes. The manual is `docs/ingress.md`.
 //!
 //! `control` compiles the informers' objects into one immutable `table` per port, which `proxy` reads once per request. A
 //! change of routes, certificates or endpoints therefore closes no connection, and the last state is served while the
@@ -15,16 +15,20 @@ mod filter;
 pub mod fuzzing;
 mod gateway;
 mod ingress;
+mod nginx;
 mod path;
 mod plan;
 mod proxy;
+mod referenced;
 mod status;
 mod table;
+mod transport;
 
 pub use config::{CLASS, CONTROLLER, Config, Error};
 pub use control::run;
 pub use gateway::keep_gateway_services;
 pub use ingress::is_ours;
+pub use nginx::password_secret;
 
 #[cfg(test)]
 mod fixture_test;
@@ -33,4 +37,8 @@ mod gateway_test;
 #[cfg(test)]
 mod ingress_test;
 #[cfg(test)]
+mod nginx_test;
+#[cfg(test)]
 mod protection_test;
+#[cfg(test)]
+mod route_kinds_test;

@@ -28,6 +28,29 @@ pub(crate) fn normalize(path: &str) -> Cow<'_, str> {
     normal.into()
 }
 
+/// The bytes that a normal path stands for, with slashes merged. Regular expressions see this form, as in nginx.
+pub(crate) fn decode(normal: &str) -> Cow<'_, [u8]> {
+    let Some((start, rest)) = normal.split_once('%') else { return normal.as_bytes().into() };
+    let mut bytes = Vec::from(start);
+    for (digits, plain) in rest.split('%').filter_map(|part| part.split_at_checked(2)) {
+        bytes.extend(u8::from_str_radix(digits, 16).into_iter().chain(plain.bytes()));
+    }
+    bytes.dedup_by(|a, b| (*a, *b) == (b'/', b'/'));
+    bytes.into()
+}
+
+/// Percent-encodes all but unreserved bytes and those `kept`.
+pub(crate) fn encode(bytes: &[u8], kept: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for byte in bytes {
+        match byte.is_ascii_alphanumeric() || b"-._~".contains(byte) || kept.contains(byte) {
+            true => text.push(char::from(*byte)),
+            false => _ = write!(text, "%{byte:02X}"),
+        }
+    }
+    text
+}
+
 /// What precedes the first operator, if a path is a regular expression.
 pub(crate) fn literal_prefix(path: &str) -> &str {
     path.find(['(', '[', '*', '+', '?', '$', '\\', '|', '{']).map_or(path, |at| path[..at].trim_end_matches('.'))

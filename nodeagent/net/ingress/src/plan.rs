@@ -6,8 +6,8 @@ use fairlead_api::object::Object;
 use fairlead_client::events::Reference;
 
 use crate::backend::Backends;
-use crate::certificate::Certificates;
 use crate::config::Config;
+use crate::referenced::Referenced;
 use crate::table::Table;
 
 /// A warning about an object, which becomes an event.
@@ -35,7 +35,7 @@ impl Plan {
 pub(crate) struct Compiler<'a> {
     pub(crate) config: &'a Config,
     pub(crate) backends: &'a Backends,
-    pub(crate) certificates: &'a mut Certificates,
+    pub(crate) referenced: &'a mut Referenced,
     pub(crate) plan: Plan,
 }
 

@@ -6,12 +6,18 @@ use std::time::Duration;
 
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Method, StatusCode};
+use regex::bytes::{Regex, RegexBuilder};
 use rustc_hash::FxHashMap;
 
 use crate::backend::Backend;
 use crate::certificate::Identity;
 use crate::filter::Filters;
+use crate::nginx::Policy;
 use crate::path;
+use crate::transport::Transport;
+
+/// Of a compiled regular expression, and of its cache on each thread.
+const REGEX_BYTES_MAX: usize = 256 << 10;
 
 /// Values by host pattern: a name, `*.` and a name, or the empty pattern for all hosts.
 #[derive(Debug, Default)]
@@ -63,6 +69,13 @@ pub(crate) struct Target {
     /// The status to respond with if there is no backend.
     pub(crate) backend: Result<Arc<Backend>, StatusCode>,
     pub(crate) filters: Filters,
+    pub(crate) transport: Transport,
+}
+
+impl Target {
+    pub(crate) fn new(backend: Result<Arc<Backend>, StatusCode>) -> Target {
+        Target { weight: 1, backend, filters: Filters::default(), transport: Transport::default() }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -72,6 +85,7 @@ pub(crate) struct Action {
     pub(crate) timeout: Option<Duration>,
     /// Whether plain HTTP is redirected to HTTPS.
     pub(crate) needs_tls: bool,
+    pub(crate) policy: Option<Policy>,
 }
 
 impl Action {
@@ -95,6 +109,8 @@ pub(crate) struct Matcher {
     /// In normal form. A prefix has no trailing slash, and matches whole segments.
     pub(crate) path: String,
     pub(crate) is_exact: bool,
+    /// Replaces `path`, which is then empty.
+    pub(crate) regex: Option<Arc<Regex>>,
     /// Set if `path` is the start of a pattern of this length. It then matches in any case, and may end within a segment.
     pub(crate) pattern_length: Option<usize>,
     /// Whether unsupported conditions were left out. It then precedes the other rules of its path, as it might with them.
@@ -111,6 +127,15 @@ impl Matcher {
             is_exact,
             ..Matcher::default()
         }
+    }
+
+    /// `length` decides its precedence.
+    pub(crate) fn of_regex(pattern: &str, length: usize) -> Result<Matcher, String> {
+        let mut builder = RegexBuilder::new(pattern);
+        builder.unicode(false).dot_matches_new_line(true).size_limit(REGEX_BYTES_MAX).dfa_size_limit(REGEX_BYTES_MAX);
+        let regex =
+            builder.build().map_err(|error| error.to_string().lines().last().unwrap_or("").replace("error: ", ""))?;
+        Ok(Matcher { regex: Some(Arc::new(regex)), pattern_length: Some(length), ..Matcher::default() })
     }
 
     /// Matches at least what another controller may match with `pattern`, as a string prefix or a regular expression.
@@ -134,6 +159,7 @@ impl Matcher {
             parameters.find(|(each, _)| each == name).is_some_and(|(_, each)| each == *value)
         };
         has_path
+            && self.regex.as_ref().is_none_or(|regex| regex.is_match(&path::decode(path)))
             && self.method.as_ref().is_none_or(|method| method == request.method)
             && self.headers.iter().all(|(name, value)| request.headers.get(name) == Some(value))
             && self.query.iter().all(has_parameter)
@@ -164,9 +190,21 @@ pub(crate) struct Ingresses {
     pub(crate) certificates: Hosts<Vec<Arc<Identity>>>,
 }
 
+/// What a listener does with a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Http,
+    /// Relays TLS as it is.
+    Passthrough,
+    /// Relays what is inside TLS.
+    Terminate,
+}
+
 /// A listener of a Gateway.
 #[derive(Debug, Default)]
 pub(crate) struct Listener {
+    /// `None` if it only reserves its hostname.
+    pub(crate) mode: Option<Mode>,
     pub(crate) rules: Hosts<Vec<Rule>>,
     pub(crate) certificates: Vec<Arc<Identity>>,
 }
@@ -174,6 +212,8 @@ pub(crate) struct Listener {
 #[derive(Debug, Default)]
 pub(crate) struct Table {
     pub(crate) is_tls: bool,
+    /// Whether a listener is for TLSRoutes.
+    pub(crate) has_relays: bool,
     /// The port that clients connect to, if a Service translates it.
     pub(crate) public_port: Option<u16>,
     pub(crate) ingresses: Arc<Ingresses>,
@@ -187,6 +227,14 @@ fn first_match<'t>(rules: impl IntoIterator<Item = &'t Vec<Rule>>, path: &str, r
 impl Table {
     fn listener(&self, host: &str) -> Option<&Listener> {
         self.listeners.all(host, Wildcard::AnyLabels).next()
+    }
+
+    /// The mode and the rule for a server name, if it belongs to a listener for TLSRoutes.
+    pub(crate) fn relay(&self, name: &str) -> Option<(Mode, Option<&Rule>)> {
+        let listener =
+            self.listener(name).filter(|_| self.ingresses.rules.named(name, Wildcard::OneLabel).next().is_none())?;
+        let mode = listener.mode.filter(|mode| *mode != Mode::Http)?;
+        Some((mode, listener.rules.all(name, Wildcard::AnyLabels).flatten().next()))
     }
 
     /// The rule for a request. `host` and `server_name`, which is from the TLS handshake, are lowercase and have no port.
@@ -217,7 +265,10 @@ impl Table {
         if let Some(rule) = first_match(self.ingresses.rules.named(host, Wildcard::OneLabel), path, request) {
             return Ok(rule);
         }
-        if let Some(listener) = self.listener(host) {
+        if self.has_relays && self.relay(host).is_some() {
+            return Err(StatusCode::MISDIRECTED_REQUEST);
+        }
+        if let Some(listener) = self.listener(host).filter(|it| it.mode.is_none_or(|mode| mode == Mode::Http)) {
             let is_same = |name| self.listener(name).is_some_and(|chosen| std::ptr::eq(chosen, listener));
             if !server_name.is_none_or(is_same) {
                 return Err(StatusCode::MISDIRECTED_REQUEST);

@@ -35,8 +35,8 @@ impl GatewaySpec {
         self.addresses.iter().filter(|address| !address.value.is_empty())
     }
 
-    pub(super) fn http_listeners(&self) -> impl Iterator<Item = &ListenerSpec> {
-        self.listeners.iter().filter(|listener| ["HTTP", "HTTPS"].contains(&listener.protocol.as_str()))
+    pub(super) fn supported_listeners(&self) -> impl Iterator<Item = &ListenerSpec> {
+        self.listeners.iter().filter(|listener| ["HTTP", "HTTPS", "TLS"].contains(&listener.protocol.as_str()))
     }
 }
 
@@ -47,14 +47,15 @@ pub(super) fn place(gateways: &[Parsed<GatewaySpec>], services: &Lister<Service>
     for Parsed { object, spec } in gateways {
         let service = services.named(object.namespace(), &service_name(object)).filter(|it| is_managed(it));
         let collides = |new: &ListenerSpec| {
-            shared
-                .iter()
-                .any(|old| old.port == new.port && (old.hostname == new.hostname || old.protocol != new.protocol))
+            shared.iter().any(|old| {
+                old.port == new.port
+                    && (old.hostname == new.hostname || (old.protocol == "HTTP") != (new.protocol == "HTTP"))
+            })
         };
-        if service.is_some() || spec.static_addresses().next().is_some() || spec.http_listeners().any(collides) {
+        if service.is_some() || spec.static_addresses().next().is_some() || spec.supported_listeners().any(collides) {
             placements.push(Placement::Service(service));
         } else {
-            shared.extend(spec.http_listeners().filter(|_| unsupported(spec).is_none()));
+            shared.extend(spec.supported_listeners().filter(|_| unsupported(spec).is_none()));
             placements.push(Placement::Nodes);
         }
     }

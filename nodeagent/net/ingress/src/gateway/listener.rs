@@ -6,12 +6,12 @@ use std::sync::Arc;
 use fairlead_api::object::Object;
 
 use super::address::Placement;
-use super::objects::{Address, GatewaySpec, ListenerSpec, Parsed};
+use super::objects::{Address, GatewaySpec, ListenerSpec, Parsed, RouteKind};
 use super::status::Condition;
 use super::{GROUP, Grants};
 use crate::certificate::Identity;
 use crate::plan::Compiler;
-use crate::table::Table;
+use crate::table::{Mode, Table};
 
 pub(super) struct Gateway {
     pub(super) object: Arc<Object>,
@@ -28,7 +28,8 @@ pub(super) struct Listener {
     pub(super) accepted: Condition,
     pub(super) conflicted: Condition,
     pub(super) resolved: Condition,
-    pub(super) takes_http_routes: bool,
+    pub(super) kinds: Vec<RouteKind>,
+    pub(super) mode: Mode,
     /// The port of its table, if it is in the plan.
     pub(super) local_port: Option<u16>,
     /// Whether it is served on every node. A node may still have the last good certificate of a broken Secret.
@@ -88,24 +89,30 @@ fn compile_listener(
         accepted: Condition::yes("Accepted"),
         conflicted: Condition::no("Conflicted", "NoConflicts", ""),
         resolved: Condition::yes("ResolvedRefs"),
-        takes_http_routes: false,
+        kinds: Vec::new(),
+        mode: Mode::Http,
         local_port: None,
         is_valid: false,
         attached_routes: 0,
     };
     let (spec, config) = (&listener.spec, compiler.config);
-    let is_tls = match (spec.protocol.as_str(), spec.tls.mode.as_deref()) {
-        ("HTTP", _) => false,
-        ("HTTPS", None | Some("Terminate")) => true,
+    let (is_tls, mode) = match (spec.protocol.as_str(), spec.tls.mode.as_deref()) {
+        ("HTTP", _) => (false, Mode::Http),
+        ("HTTPS", None | Some("Terminate")) => (true, Mode::Http),
+        ("TLS", None | Some("Terminate")) => (true, Mode::Terminate),
+        ("TLS", Some("Passthrough")) => (true, Mode::Passthrough),
         _ => {
-            let message = "only the protocols HTTP and HTTPS are supported";
+            let message = "only the protocols HTTP, HTTPS and TLS are supported";
             return Listener { accepted: Condition::no("Accepted", "UnsupportedProtocol", message), ..listener };
         }
     };
     let kinds = &spec.allowed_routes.kinds;
-    listener.takes_http_routes = kinds.is_empty() || kinds.iter().any(|kind| kind.is(GROUP, "HTTPRoute"));
-    if !kinds.iter().all(|kind| kind.is(GROUP, "HTTPRoute")) {
-        listener.resolved = Condition::no("ResolvedRefs", "InvalidRouteKinds", "only HTTPRoute is supported");
+    listener.mode = mode;
+    listener.kinds = if mode == Mode::Http { vec![RouteKind::Http, RouteKind::Grpc] } else { vec![RouteKind::Tls] };
+    listener.kinds.retain(|ours| kinds.is_empty() || kinds.iter().any(|kind| kind.is(GROUP, ours.name())));
+    if !kinds.iter().all(|kind| listener.kinds.iter().any(|ours| kind.is(GROUP, ours.name()))) {
+        let message = "HTTP and HTTPS listeners take HTTPRoutes and GRPCRoutes, and TLS listeners TLSRoutes";
+        listener.resolved = Condition::no("ResolvedRefs", "InvalidRouteKinds", message);
     }
     if spec.tls.frontend_validation.is_some() || !spec.tls.options.is_empty() {
         let message = "tls.frontendValidation and tls.options are not supported";
@@ -123,25 +130,31 @@ fn compile_listener(
     let reserved =
         [(config.http_port, false), (config.https_port, true)].into_iter().find(|it| Some(it.0) == local_port);
     let existing = reserved.map(|it| it.1).or(table.map(|table| table.is_tls));
-    if existing == Some(!is_tls) {
-        let message = format!("port {} serves {}", spec.port, if is_tls { "HTTP" } else { "HTTPS" });
+    let is_rival = |it: &Listener| {
+        it.accepted.is_true && it.mode != mode && (it.spec.port, &it.spec.hostname) == (spec.port, &spec.hostname)
+    };
+    if existing == Some(!is_tls) || gateway.listeners.iter().any(is_rival) {
+        let message = format!("port {} serves another protocol", spec.port);
         listener.accepted = Condition::no("Accepted", "PortUnavailable", &message);
         listener.conflicted = Condition { is_true: true, ..Condition::no("Conflicted", "ProtocolConflict", message) };
         return listener;
     }
-    let mut keys = Vec::new();
-    let problem = if is_tls { certificates(compiler, grants, gateway, spec, &mut keys) } else { None };
+    let (mut keys, needs_keys) = (Vec::new(), is_tls && mode != Mode::Passthrough);
+    let problem = if needs_keys { certificates(compiler, grants, gateway, spec, &mut keys) } else { None };
     let is_valid = problem.is_none();
     if let Some(problem) = problem {
         compiler.plan.warn(&gateway.object, "InvalidCertificate", problem.message.clone());
         listener.resolved = problem;
     }
-    if is_tls && keys.is_empty() {
+    if needs_keys && keys.is_empty() {
         return listener;
     }
     let Some(port) = local_port else { return Listener { is_valid, ..listener } };
     let table = compiler.plan.tables.entry(port).or_insert_with(|| Table { is_tls, public_port, ..Table::default() });
-    table.listeners.entry(&spec.hostname).certificates.extend(keys);
+    table.has_relays |= mode != Mode::Http;
+    let entry = table.listeners.entry(&spec.hostname);
+    entry.mode = Some(mode);
+    entry.certificates.extend(keys);
     compiler.plan.users.push((port, (&*gateway.object).into()));
     Listener { local_port, is_valid, ..listener }
 }
@@ -180,9 +193,9 @@ fn certificates(
         } else if !grants.allow("Gateway", gateway.object.namespace(), "Secret", &key) {
             Some(Condition::no("ResolvedRefs", "RefNotPermitted", format!("no ReferenceGrant allows Secret {key}")))
         } else {
-            let certificate = compiler.certificates.get(&key);
-            gateway.is_pending |= certificate.key.is_none() && certificate.problem.is_none();
-            keys.extend(certificate.key);
+            let certificate = compiler.referenced.certificate(&key);
+            gateway.is_pending |= certificate.value.is_none() && certificate.problem.is_none();
+            keys.extend(certificate.value);
             certificate.problem.map(invalid)
         };
         first = first.or(problem);

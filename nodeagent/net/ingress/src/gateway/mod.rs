@@ -1,8 +1,9 @@
-//! The Gateway API: GatewayClasses, Gateways, HTTPRoutes and ReferenceGrants, once their CRDs are installed.
+//! The Gateway API: GatewayClasses, Gateways, routes, BackendTLSPolicies and ReferenceGrants, once their CRDs are installed.
 
 mod address;
 mod listener;
 mod objects;
+mod optional;
 mod policy;
 mod route;
 mod rule;
@@ -21,13 +22,14 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use self::address::Placement;
-pub(crate) use self::address::is_managed;
-use self::objects::{ClassSpec, GrantSpec, Parsed};
+use self::objects::{ClassSpec, GrantSpec, Parsed, RouteKind};
+pub(crate) use self::optional::{GRPC_ROUTES, TLS_POLICIES, TLS_ROUTES};
+use self::optional::{Source, State};
 pub use self::service::keep_gateway_services;
 use self::status::Condition;
 pub(crate) use self::status::Outcome;
 #[cfg(test)]
-pub(crate) use self::{policy::TLS_POLICIES, service::keep_services};
+pub(crate) use self::{address::is_managed, service::keep_services};
 use crate::config::CONTROLLER;
 use crate::plan::{Compiler, oldest_first};
 use crate::table;
@@ -49,7 +51,11 @@ pub(crate) struct Informers {
     routes: Informer,
     grants: Informer,
     namespaces: typed::Informer<Namespace>,
-    pub(crate) policies: policy::Source,
+    policies: Source,
+    grpc_routes: Source,
+    tls_routes: Source,
+    /// Whether the CRDs are older than 1.2, which changed the type of `supportedFeatures`.
+    is_before_features: bool,
 }
 
 /// An informer, not yet running, of one CRD of the Gateway API.
@@ -89,18 +95,29 @@ impl Informers {
             }
         }
         let [classes, gateways, routes, grants] = resources.map(|resource| context.untyped_informer(&resource));
+        let is_before_features = crd.lister().list().iter().any(|crd| {
+            let release = fairlead_typed::metadata(crd).annotations().get("gateway.networking.k8s.io/bundle-version");
+            release.is_some_and(|it| it.starts_with("v1.0.") || it.starts_with("v1.1."))
+        });
         let informers = Informers {
             classes,
             gateways,
             routes,
             grants,
             namespaces: context.informer(),
-            policies: policy::Source::default(),
+            policies: Source::new(TLS_POLICIES),
+            grpc_routes: Source::new(GRPC_ROUTES),
+            tls_routes: Source::new(TLS_ROUTES),
+            is_before_features,
         };
         for informer in informers.all() {
             informer.synced().await;
         }
         informers
+    }
+
+    pub(crate) fn optional(&self) -> [Source; 3] {
+        [&self.policies, &self.grpc_routes, &self.tls_routes].map(Clone::clone)
     }
 
     pub(crate) fn all(&self) -> Vec<Informer> {
@@ -166,10 +183,18 @@ pub(crate) fn compile(compiler: &mut Compiler<'_>, informers: &Informers) -> Out
         outcome.gateways.push(listener::compile(compiler, &grants, gateway, placement));
     }
     outcome.gateways.iter().for_each(|gateway| listener::reserve_hostnames(compiler, gateway));
-    outcome.policies = informers.policies.current(compiler);
-    for route in parse_all(compiler, &informers.routes) {
-        let parents = route::attach(compiler, &grants, &informers.namespaces.lister(), &mut outcome, &route);
-        outcome.routes.push((route.object, parents));
+    outcome.policies = policy::Policies::read(compiler, &informers.policies);
+    outcome.lists_features = !informers.is_before_features;
+    for (kind, state) in [
+        (RouteKind::Http, State::Watched(ROUTES, informers.routes.clone())),
+        (RouteKind::Grpc, informers.grpc_routes.state()),
+        (RouteKind::Tls, informers.tls_routes.state()),
+    ] {
+        let State::Watched(resource, informer) = state else { continue };
+        for route in parse_all(compiler, &informer) {
+            let parents = route::attach(compiler, &grants, &informers.namespaces.lister(), &mut outcome, kind, &route);
+            outcome.routes.push((resource.clone(), route.object, parents));
+        }
     }
     for listener in compiler.plan.tables.values_mut().flat_map(|table| table.listeners.values_mut()) {
         table::sort(&mut listener.rules);

@@ -70,6 +70,19 @@ specs! {
     PolicySpec {
         target_refs: Vec<Reference>,
         target_ref: Option<Reference>,
+        validation: Validation,
+        options: BTreeMap<String, IgnoredAny>,
+    }
+    Validation {
+        ca_certificate_refs: Vec<Reference>,
+        #[serde(rename = "wellKnownCACertificates")]
+        well_known: String,
+        hostname: String,
+        subject_alt_names: Vec<SubjectAltName>,
+    }
+    SubjectAltName {
+        hostname: Option<String>,
+        uri: Option<String>,
     }
     Address {
         #[serde(rename = "type")]
@@ -122,6 +135,12 @@ specs! {
         path: Comparison,
         headers: Vec<Comparison>,
         query_params: Vec<Comparison>,
+        method: Option<Method>,
+    }
+    GrpcMethod {
+        #[serde(rename = "type")]
+        kind: Option<String>,
+        service: Option<String>,
         method: Option<String>,
     }
     Comparison {
@@ -159,6 +178,31 @@ specs! {
     PathModifier {
         replace_full_path: Option<String>,
         replace_prefix_match: Option<String>,
+    }
+}
+
+#[derive(Clone, Deserialize)]
+#[serde(untagged)]
+pub(super) enum Method {
+    Http(String),
+    Grpc(GrpcMethod),
+}
+
+/// The kinds of routes. All are read as a [`RouteSpec`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RouteKind {
+    Http,
+    Grpc,
+    Tls,
+}
+
+impl RouteKind {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            RouteKind::Http => "HTTPRoute",
+            RouteKind::Grpc => "GRPCRoute",
+            RouteKind::Tls => "TLSRoute",
+        }
     }
 }
 

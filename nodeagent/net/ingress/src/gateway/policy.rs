@@ -1,137 +1,113 @@
-//! BackendTLSPolicies. We have no TLS to backends, so a Service port that has a policy gets no requests from HTTPRoutes.
-//!
-//! Their CRD can be installed after the others, and its version depends on the release of the Gateway API.
+//! BackendTLSPolicies. A Service port whose policy is invalid gets no traffic from routes.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use fairlead_client::cache::{Informer, InformerOptions, Key};
-use fairlead_client::rest::{Client, ListOptions, Resource};
-use tokio::sync::{Notify, watch};
-use tokio_util::sync::CancellationToken;
+use fairlead_client::cache::Key;
+use fairlead_client::rest::Resource;
 
 use super::objects::{Parsed, PolicySpec, Reference};
-use super::{GROUP, RETRY_INTERVAL, crd_informer, parse_all};
+use super::optional::{Source, State};
+use super::parse_all;
+use super::status::Condition;
 use crate::plan::Compiler;
-
-const fn in_version(version: &'static str) -> Resource {
-    Resource::namespaced(GROUP, version, "backendtlspolicies", "BackendTLSPolicy")
-}
-
-pub(crate) const TLS_POLICIES: [Resource; 3] = [in_version("v1"), in_version("v1alpha3"), in_version("v1alpha2")];
-
-#[derive(Clone, Default)]
-enum State {
-    #[default]
-    Unknown,
-    NotInstalled,
-    Forbidden,
-    Watched(Resource, Informer),
-}
-
-/// Watches the policies whenever their CRD exists.
-#[derive(Clone, Default)]
-pub(crate) struct Source(watch::Sender<State>);
-
-impl Source {
-    /// Waits until [`Source::follow`] has a first result.
-    pub(crate) async fn known(&self) {
-        drop(self.0.subscribe().wait_for(|state| !matches!(state, State::Unknown)).await);
-    }
-
-    /// Never returns.
-    pub(crate) async fn follow(&self, client: &Client, changed: &Notify) {
-        let crd = crd_informer(client, "backendtlspolicies");
-        let mut changes = crd.changes(None);
-        let set = |state| {
-            self.0.send_replace(state);
-            changed.notify_one();
-        };
-        let follow = async {
-            crd.synced().await;
-            loop {
-                let is_installed = !crd.lister().is_empty();
-                if !is_installed {
-                    set(State::NotInstalled);
-                }
-                tokio::select! {
-                    _ = changes.next() => {}
-                    () = watch_policies(client, &set), if is_installed => {}
-                }
-            }
-        };
-        futures::join!(crd.run(CancellationToken::new()), follow);
-    }
-
-    pub(super) fn current(&self, compiler: &mut Compiler<'_>) -> Policies {
-        match self.0.borrow().clone() {
-            State::Unknown | State::Forbidden => Policies { is_unreadable: true, all: Vec::new() },
-            State::NotInstalled => Policies::default(),
-            State::Watched(resource, informer) => {
-                let policy = |parsed| Policy { resource: resource.clone(), parsed, gateways: BTreeSet::new() };
-                Policies { is_unreadable: false, all: parse_all(compiler, &informer).into_iter().map(policy).collect() }
-            }
-        }
-    }
-}
-
-async fn watch_policies(client: &Client, set: &(dyn Fn(State) + Sync)) {
-    let resource = 'served: loop {
-        for resource in TLS_POLICIES {
-            match client.api(&resource).list(&ListOptions { limit: 1, ..ListOptions::default() }).await {
-                Ok(_) => break 'served resource,
-                Err(error) if error.status().is_some_and(|status| status.code == 403) => set(State::Forbidden),
-                Err(error) => tracing::debug!(%error, "failed to list BackendTLSPolicies"),
-            }
-        }
-        tokio::time::sleep(RETRY_INTERVAL).await;
-    };
-    let informer = Informer::new(client.api(&resource), InformerOptions::default());
-    let mut changes = informer.changes(None);
-    let publish = async {
-        informer.synced().await;
-        loop {
-            set(State::Watched(resource.clone(), informer.clone()));
-            changes.next().await;
-        }
-    };
-    futures::join!(informer.run(CancellationToken::new()), publish);
-}
+use crate::transport::Tls;
 
 pub(super) struct Policy {
     pub(super) resource: Resource,
     pub(super) parsed: Parsed<PolicySpec>,
     /// The Gateways whose routes lead to its targets.
     pub(super) gateways: BTreeSet<Key>,
+    /// `Accepted` comes first. There are none while a ConfigMap is still being read.
+    pub(super) conditions: Vec<Condition>,
+    tls: Option<Arc<Tls>>,
 }
 
 #[derive(Default)]
 pub(super) struct Policies {
     is_unreadable: bool,
+    /// Oldest first.
     pub(super) all: Vec<Policy>,
 }
 
-impl Policies {
-    /// Fails unless a route of these Gateways may reach a Service's port without TLS. Notes the Gateways in its policies.
-    pub(super) fn check(&mut self, service: &Key, port: &str, gateways: &[Key]) -> Result<(), String> {
-        if self.is_unreadable {
-            return Err("nodes may not list BackendTLSPolicies, so any backend might require TLS".into());
+fn compile(
+    compiler: &mut Compiler<'_>,
+    Parsed { object, spec }: &Parsed<PolicySpec>,
+) -> Result<Arc<Tls>, Vec<Condition>> {
+    let (validation, invalid) = (&spec.validation, |message: &str| vec![Condition::no("Accepted", "Invalid", message)]);
+    let unresolved = |reason, message: String| {
+        vec![
+            Condition::no("Accepted", "NoValidCACertificate", &message),
+            Condition::no("ResolvedRefs", reason, message),
+        ]
+    };
+    if !spec.options.is_empty() {
+        return Err(invalid("options are not supported"));
+    }
+    if validation.ca_certificate_refs.is_empty() && validation.well_known != "System" {
+        return Err(invalid("validation needs caCertificateRefs, or wellKnownCACertificates: System"));
+    }
+    let mut authorities = None::<String>;
+    for reference in &validation.ca_certificate_refs {
+        if !reference.is("", "ConfigMap") {
+            return Err(unresolved("InvalidKind", format!("{} is not a ConfigMap", reference.name)));
         }
-        let mut result = Ok(());
-        for policy in &mut self.all {
-            let Parsed { object, spec } = &policy.parsed;
-            let selects = |target: &Reference| {
-                target.is("", "Service")
-                    && (object.namespace(), target.name.as_str()) == (service.namespace(), service.name())
-                    && target.section_name.as_ref().is_none_or(|name| name == port)
+        let loaded = compiler.referenced.authorities(&Key::new(object.namespace(), &reference.name));
+        if let Some(problem) = loaded.problem {
+            return Err(unresolved("InvalidCACertificateRef", problem));
+        }
+        authorities.get_or_insert_default().extend([loaded.value.ok_or_else(Vec::new)?.as_str(), "\n"]);
+    }
+    let names = match &validation.subject_alt_names[..] {
+        [] => vec![validation.hostname.clone()],
+        names => names.iter().filter_map(|it| it.hostname.clone().or(it.uri.clone())).collect(),
+    };
+    Tls::verified(&validation.hostname, authorities.as_deref(), names).map_err(|message| invalid(&message))
+}
+
+impl Policies {
+    pub(super) fn read(compiler: &mut Compiler<'_>, source: &Source) -> Policies {
+        let (resource, informer) = match source.state() {
+            State::Watched(resource, informer) => (resource, informer),
+            other => return Policies { is_unreadable: !matches!(other, State::NotInstalled), all: Vec::new() },
+        };
+        let all = parse_all(compiler, &informer).into_iter().map(|parsed| {
+            let (tls, conditions) = match compile(compiler, &parsed) {
+                Ok(tls) => (Some(tls), vec![Condition::yes("Accepted"), Condition::yes("ResolvedRefs")]),
+                Err(conditions) => (None, conditions),
             };
-            if spec.target_refs.iter().chain(&spec.target_ref).any(selects) {
+            Policy { resource: resource.clone(), parsed, gateways: BTreeSet::new(), conditions, tls }
+        });
+        Policies { is_unreadable: false, all: all.collect() }
+    }
+
+    /// The TLS settings of a Service's port. A policy for the port wins over one for the Service, and then the older.
+    /// Notes the route's Gateways in its policies.
+    pub(super) fn tls(&mut self, service: &Key, port: &str, gateways: &[Key]) -> Result<Option<Arc<Tls>>, String> {
+        if self.is_unreadable {
+            return Err("nodes cannot list BackendTLSPolicies, so any backend might require TLS".into());
+        }
+        let mut chosen = None;
+        for section in [Some(port), None] {
+            let selects = |it: &Reference| {
+                it.is("", "Service") && it.name == service.name() && it.section_name.as_deref() == section
+            };
+            let applies = |Parsed { object, spec }: &Parsed<PolicySpec>| {
+                object.namespace() == service.namespace()
+                    && spec.target_refs.iter().chain(&spec.target_ref).any(selects)
+            };
+            for (rank, policy) in self.all.iter_mut().filter(|it| applies(&it.parsed)).enumerate() {
                 policy.gateways.extend(gateways.iter().cloned());
-                result = Err(format!(
-                    "Service {service} has the BackendTLSPolicy {}, which is not supported",
-                    object.name()
-                ));
+                if let Some(accepted) = policy.conditions.first_mut().filter(|_| rank > 0) {
+                    *accepted =
+                        Condition::no("Accepted", "Conflicted", format!("an older policy selects Service {service}"));
+                }
+                let unusable = || {
+                    format!("the BackendTLSPolicy {} of Service {service} is not usable", policy.parsed.object.name())
+                };
+                chosen.get_or_insert(policy.tls.clone().ok_or_else(unusable));
             }
         }
-        result
+        chosen.transpose()
     }
 }

@@ -1,4 +1,4 @@
-//! Attaches an HTTPRoute to the listeners that its parent references select and that allow it.
+//! Attaches a route to the listeners that its parent references select and that allow it.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +10,11 @@ use fairlead_typed::Kind;
 use fairlead_typed::core_v1::Namespace;
 
 use super::listener::{Gateway, Listener};
-use super::objects::{Parsed, Reference, RouteSpec};
+use super::objects::{Parsed, Reference, RouteKind, RouteSpec};
 use super::status::{Condition, Outcome};
 use super::{GROUP, Grants, rule};
 use crate::plan::Compiler;
+use crate::table::Mode;
 
 /// A route's conditions for one of its parent references.
 pub(super) type Parent = (Reference, Vec<Condition>);
@@ -31,19 +32,19 @@ fn allows(gateway: &Gateway, listener: &Listener, namespace: &str, namespaces: &
         let namespace = namespaces.named("", namespace)?;
         Some(Labels::from_object(Some(&selector)).ok()?.matches(|key| namespace.label(key)))
     };
-    listener.takes_http_routes
-        && match allowed.from.as_str() {
-            "All" => true,
-            "Selector" => is_selected() == Some(true),
-            "" | "Same" => namespace == gateway.object.namespace(),
-            _ => false,
-        }
+    match allowed.from.as_str() {
+        "All" => true,
+        "Selector" => is_selected() == Some(true),
+        "" | "Same" => namespace == gateway.object.namespace(),
+        _ => false,
+    }
 }
 
 /// The indexes of the listeners that a reference attaches to, or why there are none.
 fn select(
     gateway: &Gateway,
     reference: &Reference,
+    kind: RouteKind,
     namespace: &str,
     hostnames: &[String],
     namespaces: &Lister<Namespace>,
@@ -58,8 +59,9 @@ fn select(
             && reference.port.is_none_or(|port| port == spec.port)
     };
     narrow(&is_named, "NoMatchingParent", "the Gateway is not accepted, or has no listener with this name and port")?;
-    let is_allowed = |listener: &Listener| allows(gateway, listener, namespace, namespaces);
-    narrow(&is_allowed, "NotAllowedByListeners", "no listener allows HTTPRoutes from this namespace")?;
+    let is_allowed =
+        |listener: &Listener| listener.kinds.contains(&kind) && allows(gateway, listener, namespace, namespaces);
+    narrow(&is_allowed, "NotAllowedByListeners", "no listener allows this kind of route from this namespace")?;
     let shares_host = |listener: &Listener| hostnames.iter().any(|name| overlap(name, &listener.spec.hostname));
     narrow(&shares_host, "NoMatchingListenerHostname", "no listener has one of the route's hostnames")?;
     Ok(selected.into_iter().map(|(index, _)| index).collect())
@@ -71,6 +73,7 @@ pub(super) fn attach(
     grants: &Grants,
     namespaces: &Lister<Namespace>,
     Outcome { gateways, policies, .. }: &mut Outcome,
+    kind: RouteKind,
     route: &Parsed<RouteSpec>,
 ) -> Vec<Parent> {
     let position = |reference: &Reference| {
@@ -82,13 +85,18 @@ pub(super) fn attach(
         return Vec::new();
     }
     let keys: Vec<_> = ours.iter().map(|(reference, _)| reference.key(&route.object)).collect();
-    let compiled =
-        rule::compile(compiler.backends, grants, route, &mut |service, port| policies.check(service, port, &keys));
+    // What is passed through has its own TLS.
+    let mut compile = |mode| {
+        rule::compile(compiler.backends, grants, kind, route, &mut |service, port| {
+            if mode == Mode::Passthrough { Ok(None) } else { policies.tls(service, port, &keys) }
+        })
+    };
+    let compiled = compile(if kind == RouteKind::Tls { Mode::Passthrough } else { Mode::Http });
     let hostnames = if route.spec.hostnames.is_empty() { &[String::new()][..] } else { &route.spec.hostnames };
     let (mut parents, mut attached) = (Vec::new(), BTreeSet::new());
     for (reference, index) in ours {
         let mut conditions = vec![Condition::yes("Accepted"), compiled.resolved.clone()];
-        match select(&gateways[index], reference, route.object.namespace(), hostnames, namespaces) {
+        match select(&gateways[index], reference, kind, route.object.namespace(), hostnames, namespaces) {
             Err(rejection) => conditions[0] = rejection,
             Ok(listeners) => {
                 attached.extend(listeners.into_iter().map(|listener| (index, listener)));
@@ -111,9 +119,10 @@ pub(super) fn attach(
         let listener = &mut gateways[gateway].listeners[listener];
         listener.attached_routes += usize::from(compiled.has_valid_rule);
         if let Some(table) = listener.local_port.and_then(|port| compiler.plan.tables.get_mut(&port)) {
+            let terminated = (listener.mode == Mode::Terminate).then(|| compile(Mode::Terminate));
             let rules = &mut table.listeners.entry(&listener.spec.hostname).rules;
             for hostname in hostnames.iter().filter(|name| overlap(name, &listener.spec.hostname)) {
-                rules.entry(hostname).extend(compiled.rules.iter().cloned());
+                rules.entry(hostname).extend(terminated.as_ref().unwrap_or(&compiled).rules.iter().cloned());
             }
         }
     }

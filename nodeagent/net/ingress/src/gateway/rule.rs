@@ -1,4 +1,4 @@
-//! Compiles the rules of an HTTPRoute.
+//! Compiles the rules of a route.
 //!
 //! A filter that is not supported is never skipped, since it might be what protects the backend: its rule responds with 500.
 //! If that rule's matches are not supported either, the whole route does, and so does every request that they might match.
@@ -12,19 +12,24 @@ use http::{HeaderName, HeaderValue, StatusCode, header};
 
 use super::Grants;
 use super::objects::{
-    BackendRef, Comparison, FilterSpec, HeaderModifier, MatchSpec, Parsed, PathModifier, RouteSpec, RuleSpec, Timeouts,
+    BackendRef, Comparison, FilterSpec, GrpcMethod, HeaderModifier, MatchSpec, Method, Parsed, PathModifier, RouteKind,
+    RouteSpec, RuleSpec, Timeouts,
 };
 use super::status::Condition;
-use crate::backend::{Backend, Backends, PortName};
+use crate::backend::{Backends, PortName};
 use crate::filter::{Filters, HeaderEdit, PathEdit, Redirect};
 use crate::proxy::headers::is_hop_by_hop;
 use crate::table::{Action, Matcher, Rule, Target};
+use crate::transport::{Tls, Transport};
 use crate::{annotations, path};
 
 const NO_BACKEND: StatusCode = StatusCode::INTERNAL_SERVER_ERROR;
 
-/// Fails if the policies forbid plain HTTP to a Service's port of this name.
-type CheckPolicies<'a> = &'a mut dyn FnMut(&Key, &str) -> Result<(), String>;
+/// gRPC streams may be quiet for long, and clients have their own deadlines.
+const GRPC_TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// The TLS settings for a Service's port of this name.
+type CheckPolicies<'a> = &'a mut dyn FnMut(&Key, &str) -> Result<Option<Arc<Tls>>, String>;
 
 pub(super) struct Compiled {
     pub(super) rules: Vec<Rule>,
@@ -37,18 +42,21 @@ pub(super) struct Compiled {
 pub(super) fn compile(
     backends: &Backends,
     grants: &Grants,
+    kind: RouteKind,
     route: &Parsed<RouteSpec>,
     check: CheckPolicies<'_>,
 ) -> Compiled {
     let (mut rules, mut unresolved, mut unsupported, mut has_valid_rule) = (Vec::new(), None, None, false);
     let (mut is_closed, annotated) = (false, annotations::check(&route.object));
     let mut backend = |reference: &BackendRef| {
-        resolve(backends, grants, route, reference, check).map_err(|condition| {
+        resolve(backends, grants, kind, route, reference, check).unwrap_or_else(|condition| {
             unresolved.get_or_insert(condition);
-            NO_BACKEND
+            // gRPC clients report 503 as UNAVAILABLE.
+            Target::new(Err(if kind == RouteKind::Grpc { StatusCode::SERVICE_UNAVAILABLE } else { NO_BACKEND }))
         })
     };
-    for (index, spec) in route.spec.rules.as_deref().unwrap_or(&[RuleSpec::default()]).iter().enumerate() {
+    let default = Vec::from_iter((kind == RouteKind::Http).then(RuleSpec::default));
+    for (index, spec) in route.spec.rules.as_deref().unwrap_or(&default).iter().enumerate() {
         let mut problem = None;
         let action = annotated.clone().and_then(|()| action(spec, &mut backend));
         let action = Arc::new(action.map_err(|it| problem = Some(it)).unwrap_or_default());
@@ -79,41 +87,41 @@ pub(super) fn compile(
 fn resolve(
     backends: &Backends,
     grants: &Grants,
+    kind: RouteKind,
     route: &Parsed<RouteSpec>,
     BackendRef { to, .. }: &BackendRef,
     check: CheckPolicies<'_>,
-) -> Result<Arc<Backend>, Condition> {
+) -> Result<Target, Condition> {
     let (key, unresolved) = (to.key(&route.object), |reason, message| Condition::no("ResolvedRefs", reason, message));
     if !to.is("", "Service") {
         return Err(unresolved("InvalidKind", format!("{key} is not a Service")));
     }
-    if !grants.allow("HTTPRoute", route.object.namespace(), "Service", &key) {
+    if !grants.allow(kind.name(), route.object.namespace(), "Service", &key) {
         return Err(unresolved("RefNotPermitted", format!("no ReferenceGrant allows Service {key}")));
     }
     let port = PortName::Number(to.port.unwrap_or(0).into());
-    // This comes first, because it also subscribes to the Service's changes.
-    let backend = backends.get(&key, port.clone());
-    check(&key, &backends.port_name(&key, &port).unwrap_or_default())
-        .map_err(|it| unresolved("UnsupportedProtocol", it))?;
-    backend.map_err(|it| unresolved("BackendNotFound", it))
+    let tls = check(&key, &backends.port_name(&key, &port).unwrap_or_default());
+    // This comes before any failure, because it also subscribes to the Service's changes.
+    let backend = backends.get(&key, port, kind == RouteKind::Tls || matches!(tls, Ok(Some(_))));
+    let (tls, is_http2) = (tls.map_err(|it| unresolved("UnsupportedProtocol", it))?, kind == RouteKind::Grpc);
+    let timeout = is_http2.then_some(GRPC_TIMEOUT);
+    let transport = Transport { is_http2, tls, connect_timeout: None, read_timeout: timeout, send_timeout: timeout };
+    Ok(Target { transport, ..Target::new(Ok(backend.map_err(|it| unresolved("BackendNotFound", it))?)) })
 }
 
-fn action(
-    spec: &RuleSpec,
-    backend: &mut impl FnMut(&BackendRef) -> Result<Arc<Backend>, StatusCode>,
-) -> Result<Action, String> {
+fn action(spec: &RuleSpec, backend: &mut impl FnMut(&BackendRef) -> Target) -> Result<Action, String> {
     if spec.retry.is_some() || spec.session_persistence.is_some() {
         return Err("retry and sessionPersistence are not supported".into());
     }
     let (common, mut targets) = (filters(Filters::default(), &spec.filters)?, Vec::new());
     for reference in &spec.backend_refs {
         let filters = filters(common.clone(), &reference.filters)?;
-        targets.push(Target { weight: reference.weight.unwrap_or(1), backend: backend(reference), filters });
+        targets.push(Target { weight: reference.weight.unwrap_or(1), filters, ..backend(reference) });
     }
     if targets.is_empty() {
-        targets.push(Target { weight: 1, backend: Err(NO_BACKEND), filters: common });
+        targets.push(Target { filters: common, ..Target::new(Err(NO_BACKEND)) });
     }
-    Ok(Action { targets, timeout: timeout(&spec.timeouts)?, needs_tls: false })
+    Ok(Action { targets, timeout: timeout(&spec.timeouts)?, ..Action::default() })
 }
 
 /// The shorter of the two timeouts. Zero means none.
@@ -135,6 +143,20 @@ fn header_value(value: &str) -> Result<HeaderValue, String> {
     value.parse().map_err(|_| "a header value has control characters".into())
 }
 
+/// A gRPC call has the path `/SERVICE/METHOD`.
+fn grpc_matcher(GrpcMethod { kind, service, method }: &GrpcMethod) -> Result<Matcher, String> {
+    if kind.as_ref().is_some_and(|kind| kind != "Exact") {
+        let [service, method] = [service, method].map(|it| it.as_deref().unwrap_or("[^/]+"));
+        return Matcher::of_regex(&format!("^/(?:{service})/(?:{method})$"), 1);
+    }
+    match (service.as_ref().map(|it| it.trim_start_matches('.')), method) {
+        (Some(service), Some(method)) => Ok(Matcher::of_path(&format!("/{service}/{method}"), true)),
+        (Some(service), None) => Ok(Matcher::of_path(&format!("/{service}"), false)),
+        (None, Some(method)) => Matcher::of_regex(&format!("^/[^/]+/{}$", regex::escape(method)), 1),
+        (None, None) => Ok(Matcher::default()),
+    }
+}
+
 fn matcher(spec: &MatchSpec) -> Result<Matcher, String> {
     let unsupported = |kind: &str| format!("the match type {kind} is not supported");
     let mut matcher = match spec.path.kind.as_deref() {
@@ -146,7 +168,11 @@ fn matcher(spec: &MatchSpec) -> Result<Matcher, String> {
     if let Some(kind) = kinds.find(|kind| *kind != "Exact") {
         return Err(unsupported(kind));
     }
-    matcher.method = spec.method.as_deref().map(str::parse).transpose().map_err(|_| "the method is invalid")?;
+    match &spec.method {
+        Some(Method::Http(name)) => matcher.method = Some(name.parse().map_err(|_| "the method is invalid")?),
+        Some(Method::Grpc(method)) => matcher = grpc_matcher(method)?,
+        None => {}
+    }
     for Comparison { name, value, .. } in &spec.headers {
         let name = header_name(name)?;
         if matcher.headers.iter().all(|(earlier, _)| *earlier != name) {

@@ -92,7 +92,7 @@ async fn reconcile(
     nodes: &Lister<Node>,
 ) -> Result<(), rest::Error> {
     let is_deleted = fairlead_typed::metadata(object).deletion_timestamp().is_some();
-    if is_deleted || unsupported(spec).is_some() || spec.http_listeners().next().is_none() {
+    if is_deleted || unsupported(spec).is_some() || spec.supported_listeners().next().is_none() {
         return Ok(());
     }
     let wanted = with_listeners(service.as_ref().map_or_else(|| new_service(object), Cached::to_mut), spec);
@@ -134,7 +134,7 @@ fn new_service(gateway: &Object) -> Service {
 
 /// Keeps the node ports, and whatever else a user has set.
 fn with_listeners(mut service: Service, gateway: &GatewaySpec) -> Service {
-    let mut missing: BTreeSet<_> = gateway.http_listeners().map(|listener| i64::from(listener.port)).collect();
+    let mut missing: BTreeSet<_> = gateway.supported_listeners().map(|listener| i64::from(listener.port)).collect();
     let spec = service.spec_mut();
     spec.ports_mut().retain(|port| missing.remove(&port.port()));
     for port in missing {

@@ -1,4 +1,4 @@
-//! The status of GatewayClasses, Gateways, HTTPRoutes and BackendTLSPolicies. Entries and conditions of other controllers are kept.
+//! The status of GatewayClasses, Gateways, routes and BackendTLSPolicies. Entries and conditions of other controllers are kept.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,12 +13,20 @@ use super::listener::Gateway;
 use super::objects::{Reference, field};
 use super::policy::{Policies, Policy};
 use super::route::Parent;
-use super::{CLASSES, GATEWAYS, GROUP, ROUTES};
+use super::{CLASSES, GATEWAYS, GROUP};
 use crate::config::CONTROLLER;
 use crate::status::{Situation, Update};
 
 /// The most that a policy's status can hold.
 const ANCESTORS_MAX: usize = 16;
+/// By the names of the conformance suite, sorted as the API requires.
+const FEATURES: &str = "BackendTLSPolicy BackendTLSPolicySANValidation GRPCRoute Gateway GatewayAddressEmpty \
+    GatewayHTTPListenerIsolation GatewayPort8080 HTTPRoute HTTPRoute303RedirectStatusCode HTTPRoute307RedirectStatusCode \
+    HTTPRoute308RedirectStatusCode HTTPRouteBackendProtocolH2C HTTPRouteBackendProtocolWebSocket \
+    HTTPRouteBackendRequestHeaderModification HTTPRouteBackendTimeout HTTPRouteDestinationPortMatching HTTPRouteHostRewrite \
+    HTTPRouteMethodMatching HTTPRouteNamedRouteRule HTTPRouteParentRefPort HTTPRoutePathRedirect HTTPRoutePathRewrite \
+    HTTPRoutePortRedirect HTTPRouteQueryParamMatching HTTPRouteRequestTimeout HTTPRouteResponseHeaderModification \
+    HTTPRouteSchemeRedirect ReferenceGrant TLSRoute TLSRouteModeMixed TLSRouteModeTerminate";
 /// The condition types that we set and remove.
 const TYPES: [&str; 5] = ["Accepted", "Conflicted", "PartiallyInvalid", "Programmed", "ResolvedRefs"];
 
@@ -45,8 +53,9 @@ impl Condition {
 pub(crate) struct Outcome {
     pub(super) classes: Vec<(Arc<Object>, Condition)>,
     pub(super) gateways: Vec<Gateway>,
-    pub(super) routes: Vec<(Arc<Object>, Vec<Parent>)>,
+    pub(super) routes: Vec<(Resource, Arc<Object>, Vec<Parent>)>,
     pub(super) policies: Policies,
+    pub(super) lists_features: bool,
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
@@ -137,10 +146,11 @@ fn of_gateway(gateway: &Gateway, situation: &Situation) -> Option<Update> {
     };
     let listeners = gateway.listeners.iter().map(|it| {
         let old = items(&editor.old["listeners"]).find(|old| old["name"] == it.spec.name);
-        let conditions = [it.accepted.clone(), programmed(it.is_valid, "Pending"), it.resolved.clone(), it.conflicted.clone()];
+        let conditions =
+            [it.accepted.clone(), programmed(it.is_valid, "Pending"), it.resolved.clone(), it.conflicted.clone()];
         json!({
             "name": it.spec.name,
-            "supportedKinds": Vec::from_iter(it.takes_http_routes.then(|| json!({"group": GROUP, "kind": "HTTPRoute"}))),
+            "supportedKinds": Vec::from_iter(it.kinds.iter().map(|kind| json!({"group": GROUP, "kind": kind.name()}))),
             "attachedRoutes": it.attached_routes,
             "conditions": editor.conditions(old, &conditions),
         })
@@ -155,11 +165,10 @@ fn of_gateway(gateway: &Gateway, situation: &Situation) -> Option<Update> {
 }
 
 fn of_policy(policy: &Policy, situation: &Situation) -> Option<Update> {
-    let message = "TLS to backends is not supported, so requests for the targets get 500";
     let ancestors = policy.gateways.iter().take(ANCESTORS_MAX).map(|key| {
         let [group, kind, namespace] = [GROUP, "Gateway", key.namespace()].map(|text| Some(text.to_owned()));
         let reference = Reference { group, kind, namespace, name: key.name().into(), ..Reference::default() };
-        (reference, vec![Condition::no("Accepted", "Invalid", message)])
+        (reference, policy.conditions.clone())
     });
     let editor = Editor::new(&policy.parsed.object, situation);
     by_parent(&editor, policy.resource.clone(), ["ancestors", "ancestorRef"], &ancestors.collect::<Vec<_>>())
@@ -209,14 +218,18 @@ impl Outcome {
     pub(crate) fn statuses(&self, situation: &Situation) -> Vec<Update> {
         let classes = self.classes.iter().map(|(class, accepted)| {
             let editor = Editor::new(class, situation);
-            editor
-                .update(CLASSES, [("conditions", editor.conditions(Some(&editor.old), std::slice::from_ref(accepted)))])
+            let conditions = editor.conditions(Some(&editor.old), std::slice::from_ref(accepted));
+            let features = self
+                .lists_features
+                .then(|| ("supportedFeatures", FEATURES.split(' ').map(|name| json!({"name": name})).collect()));
+            editor.update(CLASSES, features.into_iter().chain([("conditions", conditions)]))
         });
         let gateways = self.gateways.iter().filter(|it| !it.is_pending).map(|it| of_gateway(it, situation));
-        let routes = self.routes.iter().map(|(route, parents)| {
-            by_parent(&Editor::new(route, situation), ROUTES, ["parents", "parentRef"], parents)
+        let routes = self.routes.iter().map(|(resource, route, parents)| {
+            by_parent(&Editor::new(route, situation), resource.clone(), ["parents", "parentRef"], parents)
         });
-        let policies = self.policies.all.iter().map(|policy| of_policy(policy, situation));
+        let policies =
+            self.policies.all.iter().filter(|it| !it.conditions.is_empty()).map(|policy| of_policy(policy, situation));
         classes.chain(gateways).chain(routes).chain(policies).flatten().collect()
     }
 }

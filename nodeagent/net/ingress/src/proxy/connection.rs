@@ -12,11 +12,11 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
 use super::body::Activity;
-use super::forward;
 use super::headers::Peer;
 use super::pool::Pool;
 use super::ports::Port;
 use super::share::Share;
+use super::{forward, relay};
 
 /// The largest head of a request or response.
 pub(super) const HEAD_MAX: usize = 64 << 10;
@@ -49,7 +49,11 @@ pub(super) async fn serve(
     let Some(share) = port.shared.shares.connect(peer.address, &port.shared.config) else { return Ok(()) };
     let mut client = Client { port, pool, peer, server_name: None, activity: Arc::default(), share, _permit: permit };
     let (stream, is_http2) = if is_tls {
-        let (stream, session) = timeout(idle, tls::accept(client.port.tls.clone(), Box::new(stream))).await??;
+        let has_relays = client.port.routing.table().has_relays;
+        let stream =
+            if has_relays { Box::pin(relay::serve(stream, &client)).await? } else { Some(Box::new(stream) as Stream) };
+        let Some(stream) = stream else { return Ok(()) };
+        let (stream, session) = timeout(idle, tls::accept(client.port.tls.clone(), stream)).await??;
         client.server_name = session.server_name.map(|name| name.trim_end_matches('.').to_ascii_lowercase());
         (stream, session.is_http2)
     } else {

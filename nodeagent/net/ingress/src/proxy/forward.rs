@@ -1,7 +1,6 @@
 //! One request: routing, filters, the exchange with a backend, and the tunnel of a WebSocket.
 
 use std::convert::Infallible;
-use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,27 +10,35 @@ use http::{HeaderValue, Request, Response, StatusCode, Version, header};
 use hyper::body::{Body as _, Incoming};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use super::body::{self, Activity};
 use super::connection::Client;
-use super::headers;
+use super::policy::Check;
 use super::pool::Lease;
-use crate::filter::{Redirect, edit_headers};
-
-const WEBSOCKET_IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
+use super::{body, headers, relay};
+use crate::filter::{HeaderEdit, Redirect, edit_headers};
+use crate::nginx::Variables;
+use crate::path;
 
 pub(super) async fn respond(client: Arc<Client>, request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
     let _waiting = client.activity.wait();
-    forward(&client, request).await.or_else(|status| {
-        let mut response = Response::new(Body::from(format!("{status}\n")));
+    let mut edits = Vec::new();
+    let mut response = forward(&client, request, &mut edits).await.unwrap_or_else(|status| {
+        let text = if status == StatusCode::NO_CONTENT { Body::empty() } else { format!("{status}\n").into() };
+        let mut response = Response::new(text);
         *response.status_mut() = status;
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
-        Ok(response)
-    })
+        response
+    });
+    edit_headers(&edits, response.headers_mut());
+    Ok(response)
 }
 
-async fn forward(client: &Arc<Client>, request: Request<Incoming>) -> Result<Response<Body>, StatusCode> {
+/// `edits` are for the response, also if that is an error.
+async fn forward(
+    client: &Arc<Client>,
+    request: Request<Incoming>,
+    edits: &mut Vec<HeaderEdit>,
+) -> Result<Response<Body>, StatusCode> {
     let (mut head, body) = request.into_parts();
     let authority = headers::check(&head)?;
     let host = headers::host(&authority).ok_or(StatusCode::BAD_REQUEST)?;
@@ -56,33 +63,57 @@ async fn forward(client: &Arc<Client>, request: Request<Incoming>) -> Result<Res
         edit_headers(&target.filters.response, response.headers_mut());
         return Ok(response);
     }
-    let backend = target.backend.as_ref().map_err(|status| *status)?;
-    let upgrade = head.extensions.remove::<OnUpgrade>().filter(|_| headers::is_websocket(&head.headers));
-    let is_http2 = backend.is_http2() && upgrade.is_none();
 
+    let upgrade = head.extensions.remove::<OnUpgrade>().filter(|_| headers::is_websocket(&head.headers));
     headers::rewrite(&mut head, &authority, peer);
+    let (policy, transport) = (rule.action.policy.as_ref(), &target.transport);
+    if let Some(policy) = policy {
+        let path = path::decode(&path::normalize(head.uri.path())).into_owned();
+        let variables = Variables {
+            is_tls: peer.is_tls,
+            host: &host,
+            authority: authority.to_str().unwrap_or(""),
+            method: head.method.clone(),
+            uri: head.uri.clone(),
+            groups: rule.matcher.regex.as_ref().and_then(|regex| regex.captures(&path)),
+        };
+        let check = Check { client, source: peer.address, variables, head: &mut head, edits };
+        Box::pin(check.apply(policy, body.size_hint().lower())).await?;
+    }
+    let backend = target.backend.as_ref().map_err(|status| *status)?;
+    let is_http2 = (transport.is_http2 || backend.is_http2()) && upgrade.is_none();
     target.filters.edit_request(&rule.matcher.path, &mut head)?;
-    let (body, upload) = body::upload(body, &client.activity);
-    let has_body = !body.is_end_stream();
+    let (body, upload, sent) = body::upload(body, &client.activity, policy.and_then(|it| it.body_bytes_max));
     match is_http2 {
-        true => headers::to_http2(&mut head)?,
-        false => headers::to_http1(&mut head, has_body),
+        true => headers::to_http2(&mut head, transport.tls.is_some())?,
+        false => headers::to_http1(&mut head, sent.is_some()),
     }
     if upgrade.is_some() {
         headers::set_websocket(&mut head.headers);
     }
     let expired = async {
-        let usual = client.port.shared.config.response_timeout;
-        match rule.action.timeout {
-            None if has_body => client.activity.upload_stalled(usual).await,
-            timeout => tokio::time::sleep(timeout.unwrap_or(usual)).await,
+        let [read, send] =
+            [transport.read_timeout, transport.send_timeout].map(|it| it.unwrap_or(config.response_timeout));
+        match (rule.action.timeout, &sent) {
+            (None, Some(sent)) => tokio::select! {
+                () = sent.stalled(send, || upload.strong_count() == 0) => {}
+                () = sent.stalled(read, || upload.strong_count() > 0) => {}
+            },
+            (timeout, _) => tokio::time::sleep(timeout.unwrap_or(read)).await,
         }
     };
+    let is_too_large = || sent.as_ref().is_some_and(|sent| sent.is_too_large());
     // Pinned here, because `select!` would copy this large future.
-    let exchange = pin!(client.pool.send(backend, Request::from_parts(head, body), upload, client.share.request()?));
+    let exchange = pin!(client.pool.send(
+        backend,
+        transport,
+        Request::from_parts(head, body),
+        upload.clone(),
+        client.share.request()?
+    ));
     let (mut response, lease) = tokio::select! {
         biased;
-        result = exchange => result?,
+        result = exchange => if is_too_large() { Err(StatusCode::PAYLOAD_TOO_LARGE) } else { result }?,
         () = expired => return Err(StatusCode::GATEWAY_TIMEOUT),
     };
 
@@ -92,40 +123,17 @@ async fn forward(client: &Arc<Client>, request: Request<Incoming>) -> Result<Res
     edit_headers(&target.filters.response, response.headers_mut());
     *response.version_mut() = Version::HTTP_11;
     if !is_switching {
-        return Ok(response.map(|body| body::download(body, &client.activity, lease)));
+        return Ok(response.map(|body| body::download(body, &client.activity, lease, transport.read_timeout)));
     }
     let sides = (upgrade.ok_or(StatusCode::BAD_GATEWAY)?, hyper::upgrade::on(&mut response));
-    fairlead_task::spawn(tunnel(sides, client.clone(), lease));
+    fairlead_task::spawn(tunnel(sides, client.clone(), lease, transport.read_timeout.unwrap_or(relay::IDLE_TIMEOUT)));
     headers::set_websocket(response.headers_mut());
     Ok(response.map(|_| Body::empty()))
 }
 
 /// Holds `client` so that the tunnel counts as a connection, and the lease so that the upgrade can complete.
-async fn tunnel(sides: (OnUpgrade, OnUpgrade), client: Arc<Client>, _lease: Lease) {
-    let copy = async {
-        let (front, back) = futures::try_join!(sides.0, sides.1).map_err(io::Error::other)?;
-        let (front, back) = (tokio::io::split(TokioIo::new(front)), tokio::io::split(TokioIo::new(back)));
-        futures::try_join!(pump(front.0, back.1, &client.activity), pump(back.0, front.1, &client.activity))
-    };
-    tokio::select! {
-        _ = copy => {}
-        () = client.activity.stalled(WEBSOCKET_IDLE_TIMEOUT) => {}
-    }
-}
-
-async fn pump(
-    mut from: impl AsyncRead + Unpin,
-    mut to: impl AsyncWrite + Unpin,
-    activity: &Activity,
-) -> io::Result<()> {
-    let mut buffer = vec![0; 8192];
-    loop {
-        let length = from.read(&mut buffer).await?;
-        if length == 0 {
-            return to.shutdown().await;
-        }
-        to.write_all(&buffer[..length]).await?;
-        to.flush().await?;
-        activity.touch();
+async fn tunnel(sides: (OnUpgrade, OnUpgrade), client: Arc<Client>, _lease: Lease, idle: Duration) {
+    if let Ok(Ok((front, back))) = tokio::time::timeout(idle, futures::future::try_join(sides.0, sides.1)).await {
+        relay::join(Box::new(TokioIo::new(front)), Box::new(TokioIo::new(back)), &client.activity, idle).await;
     }
 }

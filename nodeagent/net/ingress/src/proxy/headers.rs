@@ -103,6 +103,15 @@ fn strip(headers: &mut HeaderMap, unwanted: fn(&HeaderName) -> bool) {
     names.iter().for_each(|name| drop(headers.remove(name)));
 }
 
+/// Removes a header, also where it is written with `_` for `-`.
+pub(crate) fn remove_all_spellings(headers: &mut HeaderMap, name: &str) {
+    let name = name.replace('_', "-");
+    let is_same = |it: &&HeaderName| it.as_str().len() == name.len() && it.as_str().replace('_', "-") == name;
+    for each in Vec::from_iter(headers.keys().filter(is_same).cloned()) {
+        headers.remove(each);
+    }
+}
+
 pub(crate) fn strip_response(headers: &mut HeaderMap) {
     strip(headers, is_hop_by_hop);
 }
@@ -119,7 +128,7 @@ pub(crate) fn is_websocket(headers: &HeaderMap) -> bool {
 
 /// Whether any usual server would see a segment `.` or `..` in a path, and so might resolve it to a path of another route.
 /// Some decode the path first, split at backslashes too, or drop what follows a `;`.
-fn has_dot_segment(path: &str) -> bool {
+pub(super) fn has_dot_segment(path: &str) -> bool {
     if !path.contains(['%', '\\']) && !path.contains("/.") {
         return false;
     }
@@ -207,9 +216,9 @@ pub(crate) fn to_http1(request: &mut Parts, has_body: bool) {
 }
 
 /// Gives a rewritten request the form of HTTP/2.
-pub(crate) fn to_http2(request: &mut Parts) -> Result<(), StatusCode> {
+pub(crate) fn to_http2(request: &mut Parts, is_tls: bool) -> Result<(), StatusCode> {
     let mut uri = std::mem::take(&mut request.uri).into_parts();
-    uri.scheme = Some(Scheme::HTTP);
+    uri.scheme = Some(if is_tls { Scheme::HTTPS } else { Scheme::HTTP });
     uri.authority = request.headers.remove(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
     request.uri = Uri::from_parts(uri).map_err(|_| StatusCode::BAD_REQUEST)?;
     request.version = Version::HTTP_2;

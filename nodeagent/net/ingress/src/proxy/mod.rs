@@ -7,8 +7,10 @@ mod body;
 mod connection;
 mod forward;
 pub(crate) mod headers;
+mod policy;
 mod pool;
 mod ports;
+mod relay;
 mod share;
 
 pub(crate) use ports::Ports;

@@ -11,8 +11,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use fairlead_http::Body;
 use fairlead_http::client::{self, Driver, Http1Sender, Http2Sender};
+use fairlead_http::{Body, Stream};
 use http::{Request, Response, StatusCode, Version};
 use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::{http1, http2};
@@ -24,9 +24,11 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::connection::HEAD_MAX;
 use crate::backend::Backend;
+use crate::transport::Transport;
 
 /// Longer than the first retransmission of a SYN.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const ATTEMPTS_MAX: usize = 8;
 /// How often a request that may have arrived is repeated. It might be what crashes the endpoints.
 const REPEATS_MAX: usize = 2;
@@ -68,12 +70,14 @@ impl Link {
     }
 }
 
+/// An endpoint, whether HTTP/2 is used, and the ID of the TLS settings.
+type Destination = (SocketAddr, bool, Option<u128>);
+
 /// Times are counted in sweeps, which spares each request a reading of the clock.
 #[derive(Default)]
 struct State {
     now: u64,
-    /// By endpoint, and whether they use HTTP/2.
-    idle: FxHashMap<(SocketAddr, bool), Vec<(Link, u64)>>,
+    idle: FxHashMap<Destination, Vec<(Link, u64)>>,
     unreachable: FxHashMap<SocketAddr, u64>,
 }
 
@@ -86,7 +90,7 @@ pub(super) struct Pool {
 /// A connection that carries a response.
 pub(super) struct Lease {
     pool: Arc<Pool>,
-    address: SocketAddr,
+    destination: Destination,
     connection: Link,
     _share: OwnedSemaphorePermit,
 }
@@ -96,7 +100,7 @@ impl Lease {
     pub(super) fn release(self) {
         let mut state = self.pool.state();
         let now = state.now;
-        let idle = state.idle.entry((self.address, matches!(self.connection, Link::Http2(..)))).or_default();
+        let idle = state.idle.entry(self.destination).or_default();
         if idle.len() < IDLE_MAX {
             idle.push((self.connection, now));
         }
@@ -104,8 +108,8 @@ impl Lease {
 }
 
 impl State {
-    fn take(&mut self, address: SocketAddr, is_http2: bool) -> Option<Link> {
-        let idle = self.idle.get_mut(&(address, is_http2))?;
+    fn take(&mut self, destination: Destination) -> Option<Link> {
+        let idle = self.idle.get_mut(&destination)?;
         // One that is neither ready nor closed still sends the body of a request that got an early response.
         while let Some(at) = idle.iter().rposition(|(it, _)| it.is_ready() || it.is_closed()) {
             let (connection, _) = idle.remove(at);
@@ -162,11 +166,53 @@ impl Pool {
         })
     }
 
-    async fn connect(&self, address: SocketAddr, is_http2: bool, permit: OwnedSemaphorePermit) -> io::Result<Link> {
-        let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
+    async fn dial(&self, address: SocketAddr, transport: &Transport, is_http2: bool) -> io::Result<Stream> {
+        let stream =
+            tokio::time::timeout(transport.connect_timeout.unwrap_or(CONNECT_TIMEOUT), TcpStream::connect(address))
+                .await??;
         stream.set_nodelay(true)?;
+        let mut stream: Stream = Box::new(stream);
+        if let Some(tls) = &transport.tls {
+            stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.connect(stream, address.ip(), is_http2)).await??;
+        }
         self.state().unreachable.remove(&address);
-        let io = Box::new(stream);
+        Ok(stream)
+    }
+
+    fn avoid(&self, address: SocketAddr, error: &io::Error) {
+        let mut state = self.state();
+        let now = state.now;
+        if state.unreachable.insert(address, now).is_none() {
+            tracing::warn!(%address, %error, "ingress failed to connect to an endpoint");
+        }
+    }
+
+    /// A connection that is not for HTTP, and is never pooled.
+    pub(super) async fn open(
+        &self,
+        backend: &Backend,
+        transport: &Transport,
+    ) -> Option<(Stream, OwnedSemaphorePermit)> {
+        let (permit, mut tried) = (self.permit().ok()?, Vec::new());
+        while tried.len() < ATTEMPTS_MAX {
+            let address = backend.choose(&tried, |it| !self.state().unreachable.contains_key(it))?;
+            match self.dial(address, transport, false).await {
+                Ok(stream) => return Some((stream, permit)),
+                Err(error) => self.avoid(address, &error),
+            }
+            tried.push(address);
+        }
+        None
+    }
+
+    async fn connect(
+        &self,
+        address: SocketAddr,
+        transport: &Transport,
+        is_http2: bool,
+        permit: OwnedSemaphorePermit,
+    ) -> io::Result<Link> {
+        let io = self.dial(address, transport, is_http2).await?;
         if is_http2 {
             let mut builder = http2::Builder::new(TokioExecutor::new());
             // gRPC servers close connections that are pinged more often.
@@ -191,11 +237,13 @@ impl Pool {
     pub(super) async fn send(
         self: &Arc<Pool>,
         backend: &Backend,
+        transport: &Transport,
         mut request: Request<Body>,
         upload: Weak<()>,
         share: OwnedSemaphorePermit,
     ) -> Result<(Response<Incoming>, Lease), StatusCode> {
         let is_http2 = request.version() == Version::HTTP_2;
+        let destination = |address| (address, is_http2, transport.tls.as_ref().map(|tls| tls.id));
         let is_repeatable = request.method().is_idempotent() && request.body().is_end_stream();
         let (mut tried, mut repeats) = (Vec::new(), if is_repeatable { REPEATS_MAX } else { 0 });
         for _ in 0..ATTEMPTS_MAX {
@@ -208,19 +256,15 @@ impl Pool {
                         StatusCode::BAD_GATEWAY
                     });
                 };
-                (address, state.take(address, is_http2))
+                (address, state.take(destination(address)))
             };
             let was_pooled = pooled.is_some();
             let mut link = match pooled {
                 Some(link) => link,
-                None => match Box::pin(self.connect(address, is_http2, self.permit()?)).await {
+                None => match Box::pin(self.connect(address, transport, is_http2, self.permit()?)).await {
                     Ok(link) => link,
                     Err(error) => {
-                        let mut state = self.state();
-                        let now = state.now;
-                        if state.unreachable.insert(address, now).is_none() {
-                            tracing::warn!(%address, %error, "ingress failed to connect to an endpoint");
-                        }
+                        self.avoid(address, &error);
                         tried.push(address);
                         continue;
                     }
@@ -236,7 +280,15 @@ impl Pool {
             };
             let mut error = match result {
                 Ok(response) => {
-                    return Ok((response, Lease { pool: self.clone(), address, connection: link, _share: share }));
+                    return Ok((
+                        response,
+                        Lease {
+                            pool: self.clone(),
+                            destination: destination(address),
+                            connection: link,
+                            _share: share,
+                        },
+                    ));
                 }
                 Err(error) => error,
             };
@@ -250,7 +302,7 @@ impl Pool {
             };
             if was_pooled {
                 // The endpoint has probably closed its other idle connections too.
-                self.state().idle.remove(&(address, is_http2));
+                self.state().idle.remove(&destination(address));
             } else {
                 tried.push(address);
             }

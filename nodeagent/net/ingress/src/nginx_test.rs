@@ -1,0 +1,161 @@
+//! Ingresses that are written for ingress-nginx.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use fairlead_client::typed::resource;
+use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::Secret;
+use fairlead_typed::networking_v1::{Ingress, IngressClass};
+
+use crate::fixture_test::Cluster;
+use crate::ingress_test::{rules, scripted};
+
+impl Cluster {
+    /// `~` stands for the annotations' prefix.
+    fn annotated(&self, name: &str, annotations: &str, host: &str, path: &str, service: &str) {
+        let metadata = format!("annotations: {{{}}}", annotations.replace('~', "nginx.ingress.kubernetes.io/"));
+        let rules = rules(&[&format!("{host} ImplementationSpecific {path} {service}")]);
+        self.put(&resource::<Ingress>(), name, &metadata, &format!("spec: {{{rules}}}"));
+    }
+
+    fn passwords(&self, key: &str, text: &str) {
+        let mut secret = Secret::named("shop", "users");
+        secret.data_mut().insert(key, fairlead_typed::Bytes(text.into()));
+        self.0.put(secret.into_object());
+    }
+}
+
+#[tokio::test]
+async fn annotations_rewrite_redirect_and_restrict() {
+    let cluster = Cluster::new();
+    let _backends = (cluster.service("a").await, cluster.service("b").await);
+    let check = "~auth-url: 'http://b.shop.svc.cluster.local/check', ~auth-response-headers: X-User";
+    let sign_in = format!("{check}, ~auth-signin: 'https://$host/in'");
+    let cors = "~enable-cors: 'true', ~cors-allow-origin: 'https://*.x.test', ~denylist-source-range: 127.0.0.0/8";
+    // The annotations, the path, a request to the host `@`, and a part of the response.
+    let cases = [
+        ("~rewrite-target: /$2", "/app(/|$)(.*)", "@/APP//a%20b%3F%2Fc?q", "GET /a%20b%3F/c?q "),
+        ("~rewrite-target: /$2", "/app(/|$)(.*)", "@/apple", "404 "),
+        ("~rewrite-target: /", "/app", "@/app/x", "GET / "),
+        ("~rewrite-target: /", "/", "@/x", "GET /x "),
+        ("~rewrite-target: '/i?p=$1'", "/(.*)", "@/a%26b?q", "GET /i?p=a%26b&q "),
+        ("~rewrite-target: /public/$1", "/app(.*)", "@/app../x", "400 "),
+        ("~rewrite-target: 'https://y/$1'", "/(.*)", "@/a", "location: https://y/a\n"),
+        ("~rewrite-target: /$unknown", "/", "@/", "503 "),
+        ("~use-regex: 'true'", "/(?!api)", "@/x", "503 "),
+        ("~app-root: /ui", "/", "@/", "location: http://@/ui\n"),
+        ("~permanent-redirect: 'https://y$request_uri'", "/", "@/a?b", "location: https://y/a?b\n"),
+        ("~upstream-vhost: inner", "/", "@/", "host: inner\n"),
+        ("~whitelist-source-range: '192.0.2.1, 127.0.0.0/8'", "/", "@/", "200 "),
+        ("~allowlist-source-range: 192.0.2.1", "/a", "@/%61.php x-forwarded-for:192.0.2.1", "403 "),
+        ("~denylist-source-range: 127.0.0/8", "/", "@/", "503 "),
+        ("~proxy-body-size: '4'", "/", "POST @/", "200 "),
+        ("~proxy-body-size: '3'", "/", "POST @/", "413 "),
+        ("~proxy-body-size: '3'", "/", "POST @/ transfer-encoding:chunked", "413 "),
+        ("~backend-protocol: GRPC", "/", "@/", " HTTP/2.0"),
+        ("~backend-protocol: FCGI", "/", "@/", "503 "),
+        ("~enable-cors: 'true'", "/", "@/", "allow-origin: *\n"),
+        (cors, "/", "OPTIONS @/ origin:https://a.x.test", "204 "),
+        (cors, "/", "@/ origin:https://a.x.test", "allow-origin: https://a.x.test\n"),
+        (cors, "/", "OPTIONS @/ origin:https://a.b.x.test", "403 "),
+        (check, "/", "POST @/p?q verdict:200 x-user:forged x_user:forged", "x-user: http://@/p?q\n"),
+        (check, "/", "@/ verdict:202", "set-cookie: a=1\n"),
+        (check, "/", "@/ verdict:401", "401 "),
+        (check, "/", "@/ verdict:302", "500 "),
+        (&sign_in, "/", "@/p?q verdict:401", "location: https://@/in?rd=http://@%2Fp%3Fq\n"),
+        (&sign_in, "/", "@/ verdict:403", "403 "),
+        (&format!("{check}, ~allowlist-source-range: 127.0.0.0/8"), "/", "@/ verdict:401", "401 "),
+        (&format!("{check}, ~allowlist-source-range: 127.0.0.0/8, ~satisfy: any"), "/", "@/ x-user:forged", "200 "),
+        ("~auth-url: 'http://$http_host/check'", "/", "@/", "503 "),
+        ("~auth-type: basic, ~auth-secret: other/users", "/", "@/", "503 "),
+    ];
+    for (index, (annotations, path, ..)) in cases.iter().enumerate() {
+        cluster.annotated(&format!("h{index}"), annotations, &format!("h{index}"), path, "a");
+    }
+    let proxy = cluster.start("n", |_| ());
+    for (index, (annotations, _, request, expected)) in cases.iter().enumerate() {
+        let [request, expected] = [request, expected].map(|it| it.replace('@', &format!("h{index}")));
+        let reply = proxy.http().await.send(&request, if request.starts_with("POST") { "data" } else { "" }).await;
+        let headers =
+            String::from_iter(reply.headers.iter().map(|(name, it)| format!("{name}: {}\n", it.to_str().unwrap())));
+        let text = format!("{} {headers}{}", reply.status, reply.body);
+        assert!(text.contains(&expected) && !text.contains("forged"), "{annotations}; {request}: {text}");
+    }
+    cluster.event("denylist-source-range (\"127.0.0/8\" is not a CIDR)").await;
+}
+
+#[tokio::test]
+async fn an_auth_url_reaches_neither_loopback_nor_a_host_of_the_clients_choice() {
+    let cluster = Cluster::new();
+    let backend = cluster.service("a").await;
+    cluster.annotated("local", &format!("~auth-url: 'http://{}/'", backend.address), "local", "/", "a");
+    cluster.annotated("any", &format!("~auth-url: 'http://$host:{}/'", backend.address.port()), "", "/", "a");
+    let mut client = cluster.start("n", |_| ()).http().await;
+    assert_eq!(client.source("local/").await, "500");
+    assert_eq!(client.source(&format!("{}/", backend.address.ip())).await, "503");
+    assert_eq!(backend.connections.load(Relaxed), 0);
+}
+
+#[tokio::test]
+async fn basic_auth_follows_its_secret() {
+    const PASSWORD: &str = "a password of over 16 bytes";
+    let cluster = Cluster::new();
+    let _backend = cluster.service("a").await;
+    let basic = "~auth-type: basic, ~auth-secret: users, ~auth-realm: Shop";
+    cluster.annotated("web", basic, "x", "/", "a");
+    let proxy = cluster.start("n", |_| ());
+    let mut client = proxy.http().await;
+    assert_eq!(client.source("x/").await, "503");
+    // From openssl.
+    let file = "a:$apr1$abcdefgh$XBVFxzj1rsncUKZtVp7GG.\nb:$1$abcdefgh$x0lO8IB0EsIniRqIgHaFn1:note\r\n\
+                c:{SHA}xcC9xw0rW1/3SYzF93Y7FZQb2uI=";
+    cluster.passwords("auth", &format!("{file}\nd:{}\n", bcrypt::hash(PASSWORD, 4).unwrap().replace("$2b$", "$2y$")));
+    client.until("x/", "401").await;
+    assert_eq!(client.send("x/", "").await.headers["www-authenticate"], "Basic realm=\"Shop\"");
+    let is_admitted = async |user: &str, password: &str| {
+        let credentials = BASE64_STANDARD.encode(format!("{user}:{password}"));
+        let response =
+            proxy.raw(&format!("GET / HTTP/1.0\r\nHost: x\r\nAuthorization: Basic {credentials}\r\n\r\n")).await;
+        assert!(!response.contains(&credentials));
+        response.contains("x-backend")
+    };
+    for user in ["a", "b", "c", "d", "a"] {
+        assert!(is_admitted(user, PASSWORD).await && !is_admitted(user, "").await, "{user}");
+    }
+    cluster.passwords("e", "{PLAIN}new");
+    client.until("x/", "503").await;
+    cluster.annotated("web", &format!("{basic}, ~auth-secret-type: auth-map"), "x", "/", "a");
+    client.until("x/", "401").await;
+    assert!(is_admitted("e", "new").await && !is_admitted("a", PASSWORD).await);
+}
+
+#[tokio::test]
+async fn the_class_nginx_redirects_hosts_with_tls_and_backends_can_have_tls() {
+    let cluster = Cluster::new();
+    let _backends = (cluster.service("a").await, cluster.tls_service("b").await);
+    cluster.put(&resource::<IngressClass>(), "nginx", "", &format!("spec: {{controller: {}}}", crate::CONTROLLER));
+    let rules = rules(&["x Prefix / a", "y Prefix /y a", "x Exact /.well-known/acme-challenge/t a"]);
+    cluster.ingress("web", &format!("ingressClassName: nginx, tls: [{{hosts: [x]}}], {rules}"));
+    cluster.annotated("tls", "~backend-protocol: HTTPS, ~use-regex: 'true'", "y", "/[0-9]", "b");
+    let mut client = cluster.start("n", |_| ()).http().await;
+    for (request, source) in [("x/", "308"), ("x/.well-known/acme-challenge/t", "a"), ("y/Yes", "a"), ("y/7", "b")] {
+        assert_eq!(client.source(request).await, source, "{request}");
+    }
+}
+
+#[tokio::test]
+async fn the_read_timeout_replaces_the_usual_ones() {
+    let cluster = Cluster::new();
+    let _backends = (cluster.service("a").await, cluster.service("half").await);
+    cluster.endpoint("half", "half", scripted("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhalf", false).await.0, "");
+    cluster.annotated("a", "~proxy-read-timeout: '1'", "a", "/", "a");
+    cluster.annotated("half", "~proxy-read-timeout: '5'", "half", "/", "half");
+    let proxy = cluster
+        .start("n", |it| (it.idle_timeout, it.response_timeout) = (Duration::from_secs(2), Duration::from_secs(3600)));
+    assert!(proxy.raw("POST /hang HTTP/1.0\r\nHost: a\r\nContent-Length: 1\r\n\r\nx").await.contains(" 504 "));
+    let started = Instant::now();
+    assert!(proxy.raw("GET / HTTP/1.1\r\nHost: half\r\n\r\n").await.ends_with("half"));
+    assert!(started.elapsed() >= Duration::from_secs(5));
+}
