@@ -9,7 +9,7 @@
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 readonly here cache=${XDG_CACHE_HOME:-$HOME/.cache}/fairlead
-[ $# -gt 0 ] || set -- containers store manual resources nfs restart reboot power removal
+[ $# -gt 0 ] || set -- containers store manual resources nfs restart reboot power wireguard removal
 PATH=${FAIRLEAD_KUBERNETES_BIN:-$cache/kubernetes/bin}:$PATH:/usr/sbin
 for part; do
     [ -e "$here/parts/$part.sh" ] || { echo "there is no part $part" >&2; exit 1; }

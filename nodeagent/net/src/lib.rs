@@ -17,6 +17,7 @@ mod reset;
 mod rights;
 mod routing;
 mod status;
+mod wireguard;
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -110,4 +111,6 @@ pub struct Settings {
 pub struct Options {
     /// The proxies in front of ingress, whose `X-Forwarded` headers describe the client.
     pub trusted_proxies: Vec<IpNet>,
+    /// Whether pod traffic reaches other nodes through WireGuard, whatever the backend is.
+    pub wireguard: bool,
 }

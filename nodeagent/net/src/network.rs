@@ -121,7 +121,13 @@ impl Network {
 
     /// Adds further settings. Call it once, before any other method.
     #[must_use]
-    pub fn with_options(self, options: Options) -> Network {
+    pub fn with_options(mut self, options: Options) -> Network {
+        if options.wireguard {
+            let uplink = self.mtu + self.settings.backend.encapsulation().overhead();
+            self.mtu = self.settings.mtu.unwrap_or(uplink.saturating_sub(fairlead_overlay::wireguard::OVERHEAD));
+            self.settings.backend = Backend::HostGateway;
+            self.status.send_modify(|status| (status.backend, status.mtu) = ("wireguard".to_owned(), self.mtu));
+        }
         Network { options, ..self }
     }
 
@@ -162,7 +168,14 @@ impl Network {
             recorder: context.recorder("fairlead-network", &client),
             status: &self.status,
         };
-        let routing = Routing { settings: &self.settings, address: &self.address, mtu: self.mtu, problems: &problems };
+        let key = self.options.wireguard.then(watch::Sender::default);
+        let routing = Routing {
+            key: key.as_ref(),
+            settings: &self.settings,
+            address: &self.address,
+            mtu: self.mtu,
+            problems: &problems,
+        };
         // The lock keeps this future `Send` for a function that is not `Sync`.
         let sandboxes = Mutex::new(sandboxes);
         let sandboxes = || sandboxes.lock().unwrap_or_else(PoisonError::into_inner)();
@@ -170,6 +183,7 @@ impl Network {
             tokio::join!(
                 self.keep_sysctls(&problems),
                 routing.run(context.informer()),
+                crate::wireguard::publish(key.as_ref(), &context, &problems),
                 self.run_nftables(&context, &problems, sandboxes),
                 self.run_data_plane(&problems),
                 checks::pod_cidrs(context.informer(), &self.attachment, sandboxes, &problems),

@@ -20,7 +20,8 @@ pub(crate) struct Member {
     pub(crate) address: Ipv4Addr,
     pub(crate) pods: Ipv4Net,
     is_reflector: bool,
-    created: i64,
+    pub(crate) created: i64,
+    pub(crate) key: Option<fairlead_overlay::wireguard::Key>,
 }
 
 impl Member {
@@ -33,6 +34,7 @@ impl Member {
             pods: node.spec().pod_cidrs().iter().find_map(|cidr| cidr.parse::<Ipv4Net>().ok())?.trunc(),
             is_reflector: node.label(REFLECTOR_LABEL) == Some("true"),
             created: node.metadata().creation_timestamp().map_or(0, |time| time.seconds),
+            key: crate::wireguard::key_of(node),
         })
     }
 }
@@ -80,7 +82,7 @@ mod tests {
 
     fn member(number: u8, pods: &str) -> Member {
         let (name, address) = (format!("n{number}"), [198, 18, 0, number].into());
-        Member { name, address, pods: pods.parse().unwrap(), is_reflector: false, created: number.into() }
+        Member { name, address, pods: pods.parse().unwrap(), is_reflector: false, created: number.into(), key: None }
     }
 
     #[test]

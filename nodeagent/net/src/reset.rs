@@ -63,7 +63,9 @@ pub async fn reset(_: &Claim) -> Result<Vec<String>> {
     for route in routes {
         netlink.remove_route(route).await?;
     }
-    for link in bridges().chain(links.iter().filter(|link| fairlead_overlay::INTERFACES.contains(&name_of(link)))) {
+    let is_tunnel =
+        |name: &str| fairlead_overlay::INTERFACES.contains(&name) || name == fairlead_overlay::wireguard::NAME;
+    for link in bridges().chain(links.iter().filter(|link| is_tunnel(name_of(link)))) {
         remove_link(name_of(link)).await?;
         removed.push(format!("the interface {}", name_of(link)));
     }

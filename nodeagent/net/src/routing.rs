@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use fairlead_bgp::{Prefix, Table};
 use fairlead_client::typed::{Delta, Informer};
 use fairlead_cni::During as _;
-use fairlead_overlay::{Overlay, Routes};
+use fairlead_overlay::{Overlay, Routes, wireguard};
 use fairlead_typed::core_v1::Node;
 use futures::FutureExt as _;
 use ipnet::Ipv4Net;
@@ -29,6 +29,8 @@ pub(crate) struct Routing<'a> {
     /// Follows the Node, whose address is where the other nodes send to.
     pub(crate) address: &'a watch::Sender<Ipv4Addr>,
     pub(crate) mtu: u32,
+    /// With WireGuard: where this node's public key is reported.
+    pub(crate) key: Option<&'a watch::Sender<Option<wireguard::Key>>>,
     pub(crate) problems: &'a Problems<'a>,
 }
 
@@ -96,7 +98,13 @@ impl Routing<'_> {
         let settings = self.settings;
         let config =
             fairlead_overlay::Config { encapsulation: settings.backend.encapsulation(), address, pods, mtu: self.mtu };
-        let mut overlay = self.problems.retry("overlay", || Overlay::open(config)).await;
+        let open = || async {
+            match self.key {
+                Some(_) => Overlay::open_wireguard(config, settings.cluster_cidr).await,
+                None => Overlay::open(config).await,
+            }
+        };
+        let mut overlay = self.problems.retry("overlay", open).await;
         let (neighbors, (learned, mut table)) = (watch::Sender::new(BTreeMap::new()), watch::channel(Table::default()));
         let speak = async {
             let cluster = prefix(settings.cluster_cidr);
@@ -115,7 +123,13 @@ impl Routing<'_> {
                 let wanted = peers::neighbors(&own, &others, settings);
                 neighbors.send_if_modified(|old| std::mem::replace(old, wanted.clone()) != wanted);
                 let (routes, is_complete, peers) = self.plan(&others, &table.borrow_and_update());
-                let applied = overlay.apply(&routes, is_complete).await;
+                let mut applied = overlay.apply(&routes, is_complete).await;
+                if let Some(published) = self.key.filter(|_| applied.is_ok()) {
+                    match wireguard::configure(&crate::wireguard::peers(&others)).await {
+                        Ok(key) => _ = published.send_if_modified(|old| old.replace(key) != Some(key)),
+                        Err(error) => applied = Err(error),
+                    }
+                }
                 self.problems.set("overlay", applied.as_ref().err());
                 self.problems.set("routes", applied.unwrap_or_default());
                 self.problems.status.send_modify(|status| {
@@ -153,7 +167,10 @@ impl Routing<'_> {
             }
             _ => {
                 let routes = others.iter().map(|other| (other.pods, other.address)).collect();
-                (routes, true, names.keys().map(|address| peer(address, "routed")).collect())
+                let state =
+                    |it: &Member| if self.key.is_some() && it.key.is_none() { "no WireGuard key" } else { "routed" };
+                let states: BTreeMap<_, _> = others.iter().map(|other| (other.address, state(other))).collect();
+                (routes, true, states.iter().map(|(address, state)| peer(address, state)).collect())
             }
         }
     }

@@ -72,7 +72,7 @@ pub(super) fn settings(
     else {
         return Err(invalid("cluster-cidr", "--network needs one IPv4 range, and takes one IPv6 range beside it"));
     };
-    let name = values.choice("network-backend", &Backend::NAMED.map(|(name, _)| name))?;
+    let name = backend_name(values)?;
     let backend = Backend::NAMED.into_iter().find(|(each, _)| *each == name).map_or(Backend::None, |(_, it)| it);
     if let Some(id) = ["bgp-as", "bgp-peer"].into_iter().find(|id| backend != Backend::Bgp && !values.is_default(id)) {
         return Err(invalid(id, "needs --network-backend=bgp"));
@@ -103,9 +103,14 @@ pub(super) fn settings(
     }))
 }
 
+fn backend_name(values: &Values) -> Result<&str, String> {
+    values.choice("network-backend", &[&Backend::NAMED.map(|(name, _)| name)[..], &["wireguard"]].concat())
+}
+
 pub(super) fn options(values: &Values) -> Result<Options, String> {
     let mut options = Options::default();
     options.trusted_proxies = values.parsed_list("ingress-trusted-proxy")?;
+    options.wireguard = backend_name(values)? == "wireguard";
     Ok(options)
 }
 
@@ -140,6 +145,7 @@ mod tests {
             (&["169.254.20.10".to_owned()][..], &Attachment::Routed)
         );
         assert_eq!(on.network.unwrap().bgp_peers, [([192, 0, 2, 1].into(), 64_512), ([192, 0, 2, 2].into(), 65_000)]);
+        assert!(config(&format!("{ON} --network-backend=wireguard")).unwrap().network_options.wireguard);
         let announces = |flags| config(&format!("{ON} {flags}")).unwrap().network.unwrap().announce;
         assert!(announces("") && !announces("--network-disable=announce --network-disable=ingress"));
         assert!(config(&format!("{ON} --network-disable=dns")).unwrap().pods.cluster_dns.is_empty());

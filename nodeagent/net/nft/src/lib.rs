@@ -9,7 +9,7 @@ pub mod firewall;
 mod inventory;
 #[cfg(any(test, feature = "lab"))]
 pub mod lab;
-mod netlink;
+pub mod netlink;
 mod ruleset;
 mod script;
 mod table;

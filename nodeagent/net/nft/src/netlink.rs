@@ -1,6 +1,6 @@
-//! A blocking client for netfilter's netlink protocol: one request at a time, and its attributes.
+//! A blocking client for netfilter's and the generic netlink protocol: one request at a time, and its attributes.
 //!
-//! Source of the numbers: `linux/netlink.h` and `linux/netfilter/nfnetlink.h`.
+//! Source of the numbers: `linux/netlink.h`, `linux/genetlink.h` and `linux/netfilter/nfnetlink.h`.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -11,11 +11,11 @@ use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
 
 /// Request flag: respond with all matching objects.
-pub(crate) const DUMP: u16 = 0x300;
+pub const DUMP: u16 = 0x300;
 /// Request flag: acknowledge success.
-pub(crate) const ACK: u16 = 0x4;
+pub const ACK: u16 = 0x4;
 /// Attribute flag: the value consists of attributes.
-pub(crate) const NESTED: u16 = 0x8000;
+pub const NESTED: u16 = 0x8000;
 const REQUEST: u16 = 0x1;
 const ERROR: u16 = 2;
 const DONE: u16 = 3;
@@ -24,11 +24,16 @@ const HEADER: usize = 16;
 const DATAGRAM_MAX: usize = 64 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
+#[derive(Debug)]
 pub(crate) struct Socket(OwnedFd);
 
 impl Socket {
     pub(crate) fn open() -> io::Result<Socket> {
-        let (family, protocol) = (AddressFamily::NETLINK, Some(netlink::NETFILTER));
+        Socket::of(netlink::NETFILTER)
+    }
+
+    fn of(protocol: rustix::net::Protocol) -> io::Result<Socket> {
+        let (family, protocol) = (AddressFamily::NETLINK, Some(protocol));
         let socket = rustix::net::socket_with(family, SocketType::RAW, SocketFlags::CLOEXEC, protocol)?;
         set_socket_timeout(&socket, Timeout::Recv, Some(TIMEOUT))?;
         Ok(Socket(socket))
@@ -40,11 +45,20 @@ impl Socket {
         &self,
         (kind, flags, family): (u16, u16, u8),
         attributes: &[u8],
+        each: impl FnMut(&[u8]) -> ControlFlow<()>,
+    ) -> io::Result<()> {
+        self.exchange((kind, flags, [family, 0, 0, 0]), attributes, each)
+    }
+
+    fn exchange(
+        &self,
+        (kind, flags, header): (u16, u16, [u8; 4]),
+        attributes: &[u8],
         mut each: impl FnMut(&[u8]) -> ControlFlow<()>,
     ) -> io::Result<()> {
         let length = (HEADER + 4 + attributes.len()) as u32;
         let (kind, flags) = (kind.to_ne_bytes(), (flags | REQUEST).to_ne_bytes());
-        let request = [&length.to_ne_bytes()[..], &kind, &flags, &[0; 8], &[family, 0, 0, 0], attributes].concat();
+        let request = [&length.to_ne_bytes()[..], &kind, &flags, &[0; 8], &header, attributes].concat();
         rustix::io::retry_on_intr(|| rustix::net::send(&self.0, &request, SendFlags::empty()))?;
         let mut buffer = vec![0; DATAGRAM_MAX];
         loop {
@@ -65,6 +79,38 @@ impl Socket {
     }
 }
 
+/// A socket for one family of generic netlink, in version 1.
+#[derive(Debug)]
+pub struct Generic {
+    socket: Socket,
+    family: u16,
+}
+
+impl Generic {
+    /// Looks the family up by its name.
+    pub fn open(name: &std::ffi::CStr) -> io::Result<Generic> {
+        const GENL_ID_CTRL: u16 = 16;
+        const CTRL_CMD_GETFAMILY: u8 = 3;
+        const CTRL_ATTR_FAMILY_ID: u16 = 1;
+        const CTRL_ATTR_FAMILY_NAME: u16 = 2;
+        let control = Generic { socket: Socket::of(netlink::GENERIC)?, family: GENL_ID_CTRL };
+        let found =
+            control.request(CTRL_CMD_GETFAMILY, ACK, &attribute(CTRL_ATTR_FAMILY_NAME, name.to_bytes_with_nul()))?;
+        let id = find(&found, CTRL_ATTR_FAMILY_ID).and_then(<[u8]>::first_chunk).ok_or(io::ErrorKind::InvalidData)?;
+        Ok(Generic { family: u16::from_ne_bytes(*id), ..control })
+    }
+
+    /// Sends a command with [`DUMP`] or [`ACK`], and returns the attributes of all responses.
+    pub fn request(&self, command: u8, flags: u16, attributes: &[u8]) -> io::Result<Vec<u8>> {
+        let mut all = Vec::new();
+        self.socket.exchange((self.family, flags, [command, 1, 0, 0]), attributes, |payload| {
+            all.extend(payload.get(4..).unwrap_or_default());
+            ControlFlow::Continue(())
+        })?;
+        Ok(all)
+    }
+}
+
 /// The type and payload of each message in a datagram.
 pub(crate) fn messages(mut bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     std::iter::from_fn(move || {
@@ -76,17 +122,20 @@ pub(crate) fn messages(mut bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     })
 }
 
-/// The value of an attribute among `attributes`.
-pub(crate) fn find(mut attributes: &[u8], wanted: u16) -> Option<&[u8]> {
-    loop {
-        let [a, b, c, d] = *attributes.first_chunk()?;
+/// The type and value of each attribute.
+pub fn attributes(mut bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
+    std::iter::from_fn(move || {
+        let [a, b, c, d] = *bytes.first_chunk()?;
         let length = usize::from(u16::from_ne_bytes([a, b]));
-        let value = attributes.get(4..length)?;
-        if u16::from_ne_bytes([c, d]) & 0x3fff == wanted {
-            return Some(value);
-        }
-        attributes = attributes.get(length.next_multiple_of(4)..)?;
-    }
+        let value = bytes.get(4..length)?;
+        bytes = bytes.get(length.next_multiple_of(4)..).unwrap_or_default();
+        Some((u16::from_ne_bytes([c, d]) & 0x3fff, value))
+    })
+}
+
+/// The value of the first attribute of a type.
+pub fn find(bytes: &[u8], wanted: u16) -> Option<&[u8]> {
+    attributes(bytes).find(|(kind, _)| *kind == wanted).map(|(_, value)| value)
 }
 
 /// The value of an attribute in a message's payload.
@@ -95,7 +144,7 @@ pub(crate) fn field(payload: &[u8], wanted: u16) -> Option<&[u8]> {
 }
 
 /// Encodes an attribute.
-pub(crate) fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
+pub fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
     let mut bytes = [&(value.len() as u16 + 4).to_ne_bytes()[..], &kind.to_ne_bytes(), value].concat();
     bytes.resize(bytes.len().next_multiple_of(4), 0);
     bytes

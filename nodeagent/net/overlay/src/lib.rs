@@ -1,4 +1,4 @@
-//! Routes between the pod CIDRs of nodes, without NAT: directly, or through a VXLAN or IPIP tunnel. IPv4 only.
+//! Routes between the pod CIDRs of nodes, without NAT: directly, or through a VXLAN, IPIP or WireGuard tunnel. IPv4 only.
 //!
 //! Every backend has one route for each remote pod CIDR, whose gateway is that node's address. The routes stay in the kernel
 //! when the process exits, and the next one takes them over.
@@ -7,6 +7,7 @@ mod ipip;
 #[cfg(test)]
 mod overlay_test;
 mod vxlan;
+pub mod wireguard;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -15,7 +16,7 @@ use fairlead_cni::netlink::{Netlink, remove_link, route};
 use fairlead_cni::{During as _, Result};
 use ipnet::Ipv4Net;
 use rtnetlink::LinkUnspec;
-use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteFlags, RouteMessage};
+use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteFlags, RouteMessage, RouteType};
 
 pub use ipip::Relay;
 #[cfg(any(fuzzing, test))]
@@ -23,7 +24,10 @@ pub use ipip::Relay;
 pub use ipip::decapsulate;
 pub use vxlan::PORT as VXLAN_PORT;
 
-/// The names of the tunnel interfaces.
+/// Of the route that keeps pod traffic from leaving outside WireGuard. Any other route for that range wins.
+const PROHIBIT_METRIC: u32 = 8192;
+
+/// The names of the tunnel interfaces, apart from [`wireguard::NAME`].
 pub const INTERFACES: [&str; 2] = [vxlan::NAME, ipip::NAME];
 
 /// The address of the node that has each pod CIDR.
@@ -78,6 +82,8 @@ pub struct Overlay {
     config: Config,
     netlink: Netlink,
     is_in_user_space: bool,
+    /// With WireGuard, the range of all pods.
+    encrypted: Option<Ipv4Net>,
 }
 
 /// A route of ours through a gateway.
@@ -116,10 +122,44 @@ pub async fn kernel_routes() -> Result<Routes> {
 impl Overlay {
     /// Removes the tunnels of other backends.
     pub async fn open(config: Config) -> Result<Overlay> {
-        for name in INTERFACES.into_iter().filter(|name| Some(*name) != config.encapsulation.interface()) {
+        Overlay::open_with(config, None).await
+    }
+
+    /// Like [`Overlay::open`], with a WireGuard tunnel in place of the encapsulation. Traffic for `cluster` leaves the node in no other
+    /// way. Call [`wireguard::configure`] after each [`Overlay::apply`].
+    pub async fn open_wireguard(config: Config, cluster: Ipv4Net) -> Result<Overlay> {
+        Overlay::open_with(Config { encapsulation: Encapsulation::None, ..config }, Some(cluster)).await
+    }
+
+    async fn open_with(config: Config, encrypted: Option<Ipv4Net>) -> Result<Overlay> {
+        let overlay = Overlay { config, netlink: Netlink::connect()?, is_in_user_space: false, encrypted };
+        for name in INTERFACES.into_iter().chain([wireguard::NAME]).filter(|name| Some(*name) != overlay.tunnel()) {
             remove_link(name).await?;
         }
-        Ok(Overlay { config, netlink: Netlink::connect()?, is_in_user_space: false })
+        for route in overlay.netlink.own_routes().await? {
+            if encrypted.is_none() && route.header.kind == RouteType::Prohibit {
+                overlay.netlink.remove_route(route).await?;
+            }
+        }
+        Ok(overlay)
+    }
+
+    fn tunnel(&self) -> Option<&'static str> {
+        self.encrypted.map(|_| wireguard::NAME).or(self.config.encapsulation.interface())
+    }
+
+    /// Without the tunnel, packets would follow the default route, or the direct routes of an earlier backend.
+    async fn prohibit_cleartext(&self, cluster: Ipv4Net) -> Result<()> {
+        let mut route = route(cluster.into(), None, None);
+        route.header.kind = RouteType::Prohibit;
+        route.attributes.push(RouteAttribute::Priority(PROHIBIT_METRIC));
+        self.netlink.set_route(route).await.during("prohibit unencrypted pod traffic")?;
+        if self.netlink.link(wireguard::NAME).await?.is_none() {
+            for direct in installed(&self.netlink).await? {
+                self.netlink.remove_route(direct.message).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Whether the tunnel needs a [`Relay`], because the kernel has no IPIP.
@@ -130,8 +170,12 @@ impl Overlay {
     /// Creates or repairs the tunnel, and returns the index of the interface that the routes use.
     async fn ensure_interface(&mut self) -> Result<u32> {
         let Config { encapsulation, address, pods, mtu } = self.config;
+        if let Some(cluster) = self.encrypted {
+            self.prohibit_cleartext(cluster).await?;
+        }
         let (uplink, _) = self.netlink.interface_with(address.into()).await?;
         let index = match encapsulation {
+            _ if self.encrypted.is_some() => wireguard::ensure(&self.netlink).await?,
             Encapsulation::None => return Ok(uplink),
             Encapsulation::Vxlan => vxlan::ensure(&self.netlink, address).await?,
             Encapsulation::Ipip => {
@@ -172,7 +216,7 @@ impl Overlay {
         }
         for (destination, gateway) in missing {
             let mut route = route(destination.into(), Some(gateway.into()), Some(interface));
-            let is_direct = self.config.encapsulation == Encapsulation::None;
+            let is_direct = self.tunnel().is_none();
             route.header.flags.set(RouteFlags::Onlink, !is_direct);
             let advice = if is_direct { ", which must be on this node's link" } else { "" };
             let added = self.netlink.set_route(route).await;

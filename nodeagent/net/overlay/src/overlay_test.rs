@@ -108,3 +108,23 @@ fn ipip_packets_are_accepted_only_whole_and_from_nodes() {
     assert_eq!(decapsulate(&[header([198, 18, 0, 3]), inner].concat(), &known), None);
     assert!((0..packet.len()).all(|length| decapsulate(&packet[..length], &known).is_none()));
 }
+
+#[tokio::test]
+async fn with_wireguard_no_pod_traffic_leaves_in_clear_even_if_the_kernel_lacks_it() {
+    fairlead_nft::skip_without_root!();
+    let (node, others) = (Namespace::enter(), routes(&[("10.1.9.0/24", "198.18.0.9")]));
+    let _router = node.attach("uplink", &["198.18.0.9"]);
+    node.shell("ip addr add 198.18.0.1/24 dev uplink; ip route replace default via 198.18.0.9");
+    let (address, pods) = ([198, 18, 0, 1].into(), "10.1.1.0/24".parse().unwrap());
+    let config = Config { encapsulation: Encapsulation::None, address, pods, mtu: 1420 };
+    let is_in_clear = || node.shell("ip route get 10.1.9.2 2>&1 || true").contains("uplink");
+    Overlay::open(config).await.unwrap().apply(&others, true).await.unwrap();
+    assert!(is_in_clear());
+    let mut overlay = Overlay::open_wireguard(config, "10.1.0.0/16".parse().unwrap()).await.unwrap();
+    if let Err(error) = overlay.apply(&others, true).await {
+        assert!(error.0.contains("has no WireGuard"), "{error}");
+    }
+    assert!(!is_in_clear());
+    Overlay::open(config).await.unwrap();
+    assert!(is_in_clear());
+}

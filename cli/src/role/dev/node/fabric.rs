@@ -44,7 +44,7 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct NetworkArgs {
     /// How pod traffic reaches other nodes.
-    #[arg(long, value_name = "NAME", default_value = "vxlan", value_parser = ["vxlan", "host-gw", "ipip", "bgp"])]
+    #[arg(long, value_name = "NAME", default_value = "vxlan", value_parser = ["vxlan", "host-gw", "ipip", "bgp", "wireguard"])]
     network_backend: String,
     /// The port on 127.0.0.1 that leads to port 80 of the nodes. Default: a free one.
     #[arg(long, value_name = "PORT", default_value_t = 0, hide_default_value = true)]
