@@ -89,6 +89,18 @@ pub(crate) fn build(config: &Config) -> Result<Vec<Arc<Profile>>, String> {
     Ok(profiles)
 }
 
+/// The entries of [`plugins::ABSENT`] that a profile enables or configures, unless the user has registered such a plugin.
+pub(crate) fn absent_plugins(config: &Config) -> impl Iterator<Item = (&'static str, &'static str)> {
+    let names = |file: &ProfileFile, name: &str| {
+        file.plugins.values().flatten().flat_map(|set| &set.enabled).any(|each| each.name == name)
+            || file.plugin_config.iter().any(|each| each.name == name)
+    };
+    plugins::ABSENT.into_iter().filter(move |(name, _)| {
+        config.scheduling.profiles.iter().any(|file| names(file, name))
+            && config.plugins.iter().all(|own| own.name != *name)
+    })
+}
+
 fn one(config: &Config, file: &ProfileFile, reservations: &Reservations) -> Result<Profile, String> {
     let name = file.scheduler_name.clone().filter(|name| !name.is_empty()).ok_or("schedulerName: Required value")?;
     let unset = PluginSet::default();

@@ -70,6 +70,9 @@ impl Scheduler {
     ) -> Result<Scheduler, Error> {
         config.leader_election.check()?;
         profile::build(&config).map_err(Error::Profiles)?;
+        for (plugin, effect) in profile::absent_plugins(&config) {
+            tracing::warn!(plugin, "this plugin is not implemented: {effect}");
+        }
         let component_metrics = Arc::new(fairlead_component::Metrics::new()?);
         let client = |rate: f32| {
             let options = Options {

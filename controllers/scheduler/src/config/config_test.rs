@@ -89,3 +89,16 @@ fn what_cannot_be_honoured_is_rejected() {
         assert!(error.contains(expected), "{yaml}: {error}");
     }
 }
+
+#[test]
+fn an_absent_plugin_is_accepted_and_reported_only_when_it_is_asked_for() {
+    for (profile, expected) in [
+        ("plugins: {filter: {enabled: [{name: NodeDeclaredFeatures}]}}", &["NodeDeclaredFeatures"][..]),
+        ("pluginConfig: [{name: DynamicResources, args: {}}]", &["DynamicResources"]),
+        ("plugins: {multiPoint: {disabled: [{name: NodeDeclaredFeatures}]}}", &[]),
+    ] {
+        let config = configured(&format!("profiles: [{{{profile}}}]")).unwrap();
+        profile::build(&config).map(drop).unwrap();
+        assert_eq!(profile::absent_plugins(&config).map(|(name, _)| name).collect::<Vec<_>>(), expected);
+    }
+}

@@ -138,6 +138,23 @@ fn ports_collide(a: &ContainerPort, b: &ContainerPort) -> bool {
         && (is_wildcard(a) || is_wildcard(b) || a.host_ip() == b.host_ip())
 }
 
+/// Accepted so that upstream's default configuration loads. It rejects no node.
+pub(super) struct NodeDeclaredFeatures;
+
+impl Plugin for NodeDeclaredFeatures {
+    fn points(&self) -> &[Point] {
+        &[Point::Filter]
+    }
+
+    fn triggers(&self) -> &[Trigger] {
+        &[]
+    }
+
+    fn pre_filter<'a>(&'a self, _: &'a PendingPod, _: &'a Snapshot) -> PreFilter<'a> {
+        Ok(None)
+    }
+}
+
 /// Allocates no devices: it keeps pods that need them from running without.
 pub(super) struct DynamicResources;
 

@@ -42,6 +42,12 @@ pub(crate) const DEFAULTS: [(&str, i32); 19] = [
     ("DefaultBinder", 0),
 ];
 
+/// Upstream's plugins that are accepted by name and not implemented, with the consequence.
+pub(crate) const ABSENT: [(&str, &str); 2] = [
+    ("DynamicResources", "pods with resource claims stay pending"),
+    ("NodeDeclaredFeatures", "a pod can be bound to a node that lacks a feature that it needs"),
+];
+
 /// Whether a plugin reads nothing but the pod's shape and the one node that it is given.
 pub(crate) fn is_node_local(name: &str) -> bool {
     matches!(
@@ -64,6 +70,7 @@ pub(crate) fn create(name: &str, args: &Value, reservations: &Reservations) -> R
         "TaintToleration" => Arc::new(basic::TaintToleration),
         "NodePorts" => Arc::new(basic::NodePorts),
         "DynamicResources" => Arc::new(basic::DynamicResources),
+        "NodeDeclaredFeatures" => Arc::new(basic::NodeDeclaredFeatures),
         "NodeAffinity" => Arc::new(node_affinity::NodeAffinity::new(parse(name, args)?)?),
         "NodeResourcesFit" => Arc::new(node_resources::Fit::new(parse(name, args)?)?),
         "NodeResourcesBalancedAllocation" => Arc::new(node_resources::Balanced::new(parse(name, args)?)?),
