@@ -28,6 +28,7 @@ use fairlead_api::object::{Map, Object};
 use fairlead_api::status::Reason;
 use fairlead_kinds::check::{Cursor, conditions};
 use http::{Request, Response, StatusCode};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -142,6 +143,9 @@ struct Known {
 /// What came of looking at one.
 type Checked = (String, Arc<Backend>, Verdict, Option<Told>);
 
+/// New values of [`Config::identity`].
+type Identities = watch::Receiver<Option<(Vec<u8>, Vec<u8>)>>;
+
 /// Follows APIServices. A task: run it.
 #[derive(Debug)]
 pub struct Aggregator {
@@ -152,6 +156,7 @@ pub struct Aggregator {
     routes: Arc<Routes>,
     known: BTreeMap<String, Known>,
     checks: JoinSet<Checked>,
+    identities: Identities,
 }
 
 fn spec(service: &Object) -> Option<&Map> {
@@ -176,7 +181,24 @@ impl Aggregator {
             tunnels: Tunnels::default(),
             forwards_redirects: config.forwards_redirects,
         });
-        Aggregator { objects, world, config, others, routes, known: BTreeMap::new(), checks: JoinSet::new() }
+        let (checks, identities) = (JoinSet::new(), watch::channel(None).1);
+        Aggregator { objects, world, config, others, routes, known: BTreeMap::new(), checks, identities }
+    }
+
+    pub(crate) fn renewing(self, identities: Identities) -> Aggregator {
+        Aggregator { identities, ..self }
+    }
+
+    /// Connects to all servers with the new identity. What they serve stays in discovery.
+    fn renew(&mut self) {
+        self.config.identity = self.identities.borrow_and_update().clone();
+        for (name, old) in std::mem::take(&mut self.known) {
+            self.know(old.object);
+            if let Some(new) = self.known.get_mut(&name) {
+                (new.told, new.is_current, new.is_checked) = (old.told, old.is_current, old.is_checked);
+            }
+        }
+        self.publish();
     }
 
     /// Where requests go, from now on.
@@ -195,6 +217,7 @@ impl Aggregator {
                 biased;
                 () = shutdown.cancelled() => break,
                 change = services.next() => self.note(change),
+                Ok(()) = self.identities.changed() => self.renew(),
                 Some(checked) = self.checks.join_next() => match checked {
                     Ok(checked) => self.learn(checked),
                     Err(error) => tracing::error!(error = %error, "APIService availability check panicked"),

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use fairlead_client::etcd::Client;
+use tokio::sync::watch;
 
+use super::reload::{File, follow_together};
 use super::tasks::{Tasks, Until};
-use super::{Error, read};
+use super::{Error, content, read};
 use crate::aggregator::{self, Aggregator, Registration};
 use crate::config::Config;
 use crate::discovery;
@@ -14,6 +16,7 @@ use crate::metrics::Metrics;
 use crate::objects::Objects;
 use crate::registry::Stores;
 use crate::registry::world::Real;
+use crate::remote::Remote;
 
 /// Of whom `componentstatuses` tells: where upstream's components listen, and each server of the store.
 pub(super) fn components(config: &Config, client: &Client) -> Result<Vec<Arc<dyn Check>>, Error> {
@@ -37,12 +40,19 @@ pub(super) fn routes(
     metrics: &Metrics,
     tasks: &mut Tasks,
 ) -> Result<Arc<aggregator::Routes>, Error> {
-    let identity = match &config.proxy_client {
-        Some((certificate, key)) => {
-            Some((read("proxy-client-cert-file", certificate)?, read("proxy-client-key-file", key)?))
-        }
-        None => None,
-    };
+    let (mut identity, (sender, identities)) = (None, watch::channel(None));
+    if let Some((certificate, key)) = config.proxy_client.clone() {
+        const CERTIFICATE: &str = "proxy-client-cert-file";
+        const KEY: &str = "proxy-client-key-file";
+        let files = vec![File::read(CERTIFICATE, &certificate)?, File::read(KEY, &key)?];
+        identity = Some((files[0].text.clone(), files[1].text.clone()));
+        follow_together(files, tasks, move || {
+            let pair = (read(CERTIFICATE, &certificate)?, read(KEY, &key)?);
+            Remote::credulous(Some((&pair.0, &pair.1))).map_err(|error| content(CERTIFICATE, &certificate, error))?;
+            sender.send_replace(Some(pair));
+            Ok(())
+        });
+    }
     let objects = || Arc::clone(stores) as Arc<dyn Objects>;
     let settings = aggregator::Config {
         routing: config.routing,
@@ -50,7 +60,7 @@ pub(super) fn routes(
         forwards_redirects: config.forwards_redirects,
         metrics: metrics.aggregation.clone(),
     };
-    let aggregator = Aggregator::new(objects(), Arc::new(Real), settings, others.clone());
+    let aggregator = Aggregator::new(objects(), Arc::new(Real), settings, others.clone()).renewing(identities);
     let (routes, registration) = (aggregator.routes(), Registration::new(objects(), stores.resources()));
     tasks.add(Until::Drained, |end| aggregator.run(end));
     tasks.add(Until::Drained, |end| registration.run(end));

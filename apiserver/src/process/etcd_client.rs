@@ -8,18 +8,20 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use fairlead_client::etcd::{self, Client, Credentials, Identity};
 
+use super::reload::{File, follow_together};
+use super::tasks::Tasks;
 use super::{Error, content, read};
 use crate::config::Etcd;
 
 /// Returns a client that connects on first use. Without `login`, the store takes the certificate's common name for the user.
-pub(super) fn connect(config: &Etcd, login: Option<(String, PathBuf)>) -> Result<Client, Error> {
+pub(super) fn connect(config: &Etcd, login: Option<(String, PathBuf)>, tasks: &mut Tasks) -> Result<Client, Error> {
     for endpoint in unexpectedly_plaintext(config) {
         tracing::warn!(
             endpoint,
             "connecting to the store without TLS: --etcd-cafile, --etcd-certfile and --etcd-keyfile apply only to https:// URLs"
         );
     }
-    let tls = config.servers.iter().any(|server| is_https(server)).then(|| tls(config)).transpose()?;
+    let tls = config.servers.iter().any(|server| is_https(server)).then(|| reloaded_tls(config, tasks)).transpose()?;
     let client = Client::connect(config.servers.clone(), etcd::Options { tls, ..etcd::Options::default() })?;
     match login {
         Some((user, file)) => Ok(client.with_credentials(Credentials::new(user, password(&file)?))),
@@ -45,6 +47,16 @@ fn is_https(server: &str) -> bool {
 fn unexpectedly_plaintext(config: &Etcd) -> impl Iterator<Item = &str> {
     let has_tls_files = config.ca.is_some() || config.pair.is_some();
     config.servers.iter().map(String::as_str).filter(move |server| has_tls_files && !is_https(server))
+}
+
+fn reloaded_tls(config: &Etcd, tasks: &mut Tasks) -> Result<etcd::Tls, Error> {
+    let pair =
+        config.pair.iter().flat_map(|(certificate, key)| [("etcd-certfile", certificate), ("etcd-keyfile", key)]);
+    let files = pair.chain(config.ca.iter().map(|ca| ("etcd-cafile", ca))).map(|(flag, path)| File::read(flag, path));
+    let (files, settings) = (files.collect::<Result<_, _>>()?, tls(config)?);
+    let (replaced, config) = (settings.clone(), config.clone());
+    follow_together(files, tasks, move || tls(&config).map(|new| replaced.replace(&new)));
+    Ok(settings)
 }
 
 fn tls(config: &Etcd) -> Result<etcd::Tls, Error> {

@@ -149,7 +149,8 @@ impl Process {
         let (registry, lifecycle) = (Registry::new(), Lifecycle::default());
         registry.register(Box::new(ProcessCollector::for_self()))?;
         let metrics = Metrics::new(&registry)?;
-        let (client, mut tasks) = (etcd_client::connect(&config.etcd, etcd_login)?, Tasks::default());
+        let mut tasks = Tasks::default();
+        let client = etcd_client::connect(&config.etcd, etcd_login, &mut tasks)?;
         let encryption = encryption(&config.etcd, &metrics, &mut tasks)?;
         let stores = stores(&config, &client, &metrics, encryption.clone());
         registry.register(Box::new(Gauges::new(Arc::clone(&stores))))?;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::Error;
+use super::tasks::{Tasks, Until};
 use crate::metrics::Reloads;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -70,6 +71,18 @@ impl File {
                 }
             }
         }
+    }
+}
+
+/// Calls `load` whenever one of the files changes. While only one of a certificate and its key is new, it fails and changes nothing.
+pub(super) fn follow_together(
+    files: Vec<File>,
+    tasks: &mut Tasks,
+    load: impl Fn() -> Result<(), Error> + Clone + Send + Sync + 'static,
+) {
+    for file in files {
+        let load = load.clone();
+        tasks.add(Until::Drained, |end| file.follow(None, move |_| load(), end));
     }
 }
 

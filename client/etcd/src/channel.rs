@@ -5,6 +5,7 @@
 //! [`super::Error`]). Does not: choose between members ([`super::endpoints`]).
 
 use std::future::Future;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -69,7 +70,22 @@ impl Channel {
     /// Outside a tokio runtime.
     pub fn to(endpoint: &str, tls: Option<&Tls>, options: ConnectOptions) -> Result<Self, Error> {
         let target = Target::parse(endpoint, tls)?;
-        Ok(Self::connector(target.origin(), options, move || target.clone().connect(options.timeout)))
+        let tls = target.tls.clone();
+        let open = move || {
+            let target = target.clone();
+            Self::connector(target.origin(), options, move || target.clone().connect(options.timeout))
+        };
+        let Some(tls) = tls else { return Ok(open()) };
+        let current = Arc::new(Mutex::new((tls.config(), open())));
+        let service = tower::service_fn(move |request: Request<Body>| {
+            let mut current = current.lock().unwrap_or_else(PoisonError::into_inner);
+            let config = tls.config();
+            if !Arc::ptr_eq(&current.0, &config) {
+                *current = (config, open());
+            }
+            current.1.clone().oneshot(request)
+        });
+        Ok(Channel { service: BoxCloneSyncService::new(service), token: None })
     }
 
     /// Over whatever `connect` makes: one half of a [`tokio::io::duplex`], a Unix socket, a stream with faults.

@@ -3,7 +3,7 @@
 //! Promises: the member's certificate is checked against the given CA and the name asked for, HTTP/2 is negotiated by
 //! ALPN. [`Tls::trusting`] takes other CAs, or skips the check. Does not: reload files.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock};
 
 use fairlead_http::Stream;
 use rustls::ClientConfig;
@@ -17,7 +17,7 @@ use fairlead_tls::client::{Trust, client_config};
 /// Ready-made TLS settings; cheap to clone.
 #[derive(Clone)]
 pub struct Tls {
-    config: Arc<ClientConfig>,
+    config: Arc<RwLock<Arc<ClientConfig>>>,
     server_name: Option<String>,
 }
 
@@ -55,13 +55,23 @@ impl Tls {
     pub fn trusting(trust: Trust<'_>, identity: Option<&Identity>) -> Result<Self, Error> {
         let config = client_config(trust, identity, &[b"h2"])
             .map_err(|error| Error::Tls { what: error.what, source: error.source })?;
-        Ok(Tls { config: Arc::new(config), server_name: None })
+        Ok(Tls { config: Arc::new(RwLock::new(Arc::new(config))), server_name: None })
+    }
+
+    /// Gives these settings and their clones the certificates of `other`. New requests then get new connections, and those in flight go on.
+    pub fn replace(&self, other: &Tls) {
+        let config = other.config();
+        *self.config.write().unwrap_or_else(PoisonError::into_inner) = config;
+    }
+
+    pub(crate) fn config(&self) -> Arc<ClientConfig> {
+        Arc::clone(&self.config.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// The handshake, for the given host unless another name was set.
     pub(crate) async fn handshake(&self, host: &str, stream: TcpStream) -> std::io::Result<Stream> {
         let name = self.server_name.as_deref().unwrap_or(host);
         let name = ServerName::try_from(name.to_owned()).map_err(std::io::Error::other)?;
-        Ok(fairlead_http::tls::connect(Arc::clone(&self.config), name, Box::new(stream)).await?.0)
+        Ok(fairlead_http::tls::connect(self.config(), name, Box::new(stream)).await?.0)
     }
 }

@@ -130,7 +130,7 @@ impl Identity {
                     rejections.rejected.notified().await;
                 };
                 tokio::select! {
-                    () = super::wait_for_age(pair, fraction, self.clock) => {}
+                    () = super::wait_for_age(store, pair, fraction, self.clock) => {}
                     () = rejected, if self.settings.bootstrap_kubeconfig.is_some() => {
                         let (begins, expires) = (pair.leaf.not_before(), pair.leaf.not_after());
                         tracing::warn!(begins, expires, "the apiserver rejects the client certificate; requesting another");

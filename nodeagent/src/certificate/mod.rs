@@ -14,7 +14,7 @@ use fairlead_client::clock::Clock;
 use fairlead_client::rest;
 use tokio::sync::Notify;
 
-use store::Pair;
+use store::{Pair, Store};
 
 /// Timers follow neither a suspension nor a step of the clock, so the time of day is read again this often.
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -46,10 +46,11 @@ fn rotation_point(chance: &Chance) -> f64 {
     0.7 + 0.2 * chance.fraction()
 }
 
-async fn wait_for_age(pair: &Pair, fraction: f64, clock: Clock) {
+/// Also returns if a renewal has been requested.
+async fn wait_for_age(store: &Store, pair: &Pair, fraction: f64, clock: Clock) {
     // Signers backdate certificates, so a short-lived one can be due at once.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    loop {
+    while !store.take_renewal_request() {
         match pair.time_until(fraction, clock.now()) {
             Duration::ZERO => return,
             left => tokio::time::sleep(left.min(CLOCK_CHECK_INTERVAL)).await,

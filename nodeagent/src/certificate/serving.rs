@@ -117,7 +117,7 @@ impl Serving {
             let attempt = async {
                 if let Some(pair) = current.as_ref().filter(|pair| names_of(pair) == names) {
                     tokio::select! {
-                        () = super::wait_for_age(pair, super::rotation_point(client.chance()), self.clock) => {}
+                        () = super::wait_for_age(&store, pair, super::rotation_point(client.chance()), self.clock) => {}
                         () = super::wait_for_clock_before(pair.leaf.not_before().min(obtained_at), self.clock) => {}
                     }
                 }

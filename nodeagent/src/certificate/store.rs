@@ -69,6 +69,11 @@ impl Store {
         files::link(&self.current_path(), &dated)
     }
 
+    /// Whether the file `PREFIX.renew` existed. It requests one attempt at a renewal, as after a change of the CA.
+    pub(super) fn take_renewal_request(&self) -> bool {
+        std::fs::remove_file(self.directory.join(format!("{}.renew", self.prefix))).is_ok()
+    }
+
     fn pending_path(&self) -> PathBuf {
         self.directory.join(format!("{}.key.tmp", self.prefix))
     }
