@@ -24,9 +24,13 @@ struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Role {
     /// Run a server of a lasting cluster: the store, the control plane and a node. With --server, join an existing cluster.
-    Server(fairlead_launcher::ServerOptions),
+    Server(Box<fairlead_launcher::ServerOptions>),
     /// Run a node of a cluster that `fairlead server` has created.
     Agent(fairlead_launcher::AgentOptions),
+    #[command(flatten)]
+    Admin(fairlead_launcher::AdminCommand),
+    /// Stop this machine's server or agent, remove its pods, and delete its data and configuration.
+    Uninstall(fairlead_launcher::UninstallOptions),
     #[command(hide = true)]
     Supervised(fairlead_launcher::Supervised),
     /// Run one member of the store; takes etcd's flags (see `fairlead store --help`).
@@ -129,9 +133,18 @@ fn main() -> ExitCode {
         Some("kubelet") => return role::nodeagent::run(words),
         _ => {}
     }
-    match Arguments::parse().role {
+    let arguments = match fairlead_launcher::with_config_file(std::env::args_os().collect()) {
+        Ok(arguments) => arguments,
+        Err(error) => {
+            eprintln!("error: {error}");
+            return ExitCode::from(2);
+        }
+    };
+    match Arguments::parse_from(arguments).role {
         Role::Server(options) => role::launcher::server(&options),
         Role::Agent(options) => role::launcher::agent(&options),
+        Role::Admin(command) => role::launcher::admin(&command),
+        Role::Uninstall(options) => role::reset::run_uninstall(&options),
         Role::Supervised(arguments) => role::launcher::supervised(&arguments),
         Role::Store { args } => store::run(args),
         Role::Apiserver { args } => role::apiserver::run(args),

@@ -68,7 +68,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("proxy", &["api", "typed", "client", "component", "nft", "services", "harness"]),
     ("policy-rules", &["api", "typed", "client", "nft", "harness"]),
     ("net-bench", &["typed", "client", "nft", "dns", "ingress", "bench-common"]),
-    ("image", &[]),
+    ("image", &["api"]),
     ("tree", &[]),
     ("cni", &["nft"]),
     ("overlay", &["nft", "cni"]),
@@ -189,7 +189,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("assembly", &[]),
     ("bench-common", &["typed", "client", "assembly"]),
-    ("launcher", &["typed", "tls", "pki", "client", "net", "nodeagent", "assembly"]),
+    ("launcher", &["api", "typed", "tls", "pki", "client", "net", "nodeagent", "assembly"]),
     ("cluster-bench", &["api", "typed", "client", "assembly", "bench-common"]),
     (
         "testing",

@@ -6,18 +6,18 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use fairlead_assembly::Component;
-use fairlead_client::rest::{self, Client, Login, Source, chain};
+use fairlead_client::rest::{self, Client, Login, chain};
 use fairlead_client::typed::Api;
-use fairlead_nodeagent::{FOREIGN_NODE, NODE_OWNER};
+use fairlead_nodeagent::NODE_OWNER;
+use fairlead_pki::Credentials;
 use fairlead_pki::files::{self, PUBLIC};
-use fairlead_pki::{Credentials, kubeconfig};
 use fairlead_typed::{Kind as _, core_v1};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
 use crate::address;
 use crate::balancer::{Balancer, PROBE_INTERVAL};
-use crate::certificates::BOOTSTRAP_KUBECONFIG;
+use crate::certificates::write_bootstrap_kubeconfig;
 use crate::clock;
 use crate::error::{During as _, Error, Result, retry};
 use crate::flags::{self, NODE_IDENTITY, Node};
@@ -27,6 +27,7 @@ use crate::options::{AgentOptions, Common};
 use crate::state::{AgentState, DataDir};
 use crate::supervisor::{GiveUp, Supervisor};
 use crate::token::Role;
+use crate::trust::{self, Authorities};
 
 /// Runs an agent until `stop` is cancelled. `ready` is awaited once the node agent runs and has a certificate, and at
 /// the first start also its Node.
@@ -40,7 +41,7 @@ pub async fn run_agent(
 ) -> Result<()> {
     let (data, supervisor) = (DataDir::open(&options.data_dir, Role::Agent)?, Supervisor::new()?);
     let result = supervisor.run(stop, serve(&data, &options.common, &supervisor, ready)).await;
-    if result.as_ref().is_err_and(|error| error.to_string().contains(FOREIGN_NODE))
+    if result.as_ref().is_err_and(Error::is_foreign_node)
         && let Some(state) = data.load::<AgentState>()?.filter(|state| state.is_joining)
     {
         data.undo_join()?;
@@ -82,6 +83,7 @@ async fn load_or_join(data: &DataDir, options: &Common) -> Result<AgentState> {
             AgentState {
                 name,
                 ca: cluster.ca,
+                former_cas: String::new(),
                 bootstrap_token,
                 cluster_cidr: cluster.cluster_cidr,
                 servers,
@@ -91,7 +93,16 @@ async fn load_or_join(data: &DataDir, options: &Common) -> Result<AgentState> {
         (None, ..) => return Err(Error::permanent("the first start of an agent needs --server and --token")),
     };
     data.check_fixed("--node-name", options.node_name.as_ref(), &state.name)?;
-    data.check_cluster(token.as_ref(), &state.ca)?;
+    let check = |state: &AgentState| data.check_cluster(token.as_ref(), &format!("{}{}", state.ca, state.former_cas));
+    // The token may name a CA that the cluster got while this machine was away.
+    for server in server.iter().cloned().chain(state.servers.clone()) {
+        if check(&state).is_err()
+            && let Ok(authorities) = Authorities::read(&join::connect(join::config(&server, &state.ca))?).await
+        {
+            authorities.adopt(data, &mut state)?;
+        }
+    }
+    check(&state)?;
     if let Some(token) = token {
         state.bootstrap_token = token.bootstrap();
     }
@@ -115,7 +126,7 @@ async fn serve(
     let state = load_or_join(data, options).await?;
     files::replace(&data.file("pki/ca.crt"), &state.ca, PUBLIC)?;
     let (local, token) = (https(LOOPBACK, BALANCER_PORT), Credentials::Token(&state.bootstrap_token));
-    data.write(BOOTSTRAP_KUBECONFIG, &kubeconfig("fairlead", &local, state.ca.as_bytes(), token))?;
+    write_bootstrap_kubeconfig(data, &local, token)?;
 
     let (id, balancer) = (data.agent_id()?, Balancer::new(state.servers.clone()));
     let node_flags = |detected: Option<IpAddr>| {
@@ -149,14 +160,32 @@ async fn serve(
             supervisor.restart_with(Component::NodeAgent, |flags| *flags = node_flags(Some(address)));
         }
     };
+    let balanced = format!("{LOOPBACK}:{BALANCER_PORT}");
+    let client = trust::node_client(data, &balanced)?;
+    let authorities = async || {
+        let authorities = match Authorities::read(&client).await {
+            Ok(authorities) => authorities,
+            // The node's certificate may be missing, or of a CA that has been retired.
+            Err(_) => {
+                client.reconnect();
+                Authorities::read(&join::connect(join::config_of_files(&balanced, data, None))?).await?
+            }
+        };
+        authorities.adopt(data, &mut saved.borrow_mut()).map(|()| authorities)
+    };
     let maintain = async {
-        tokio::join!(
-            balancer.serve(listener),
-            watch_servers(&prober, &saved, &balancer),
-            address::watch(address, async || address::working(&balancer).await, on_new_address),
-            watch_clock(supervisor),
-        );
-        Ok(())
+        let watch = async {
+            tokio::join!(
+                balancer.serve(listener),
+                watch_servers(&prober, &saved, &balancer),
+                address::watch(address, async || address::working(&balancer).await, on_new_address),
+                watch_clock(supervisor),
+            )
+        };
+        tokio::select! {
+            _ = watch => Ok(()),
+            never = trust::follow(data, &client, &state.name, authorities) => match never {},
+        }
     };
     tokio::try_join!(announce, maintain).map(drop)
 }
@@ -223,11 +252,10 @@ impl Prober<'_> {
     }
 
     fn connect(&self, server: &str) -> Result<Client> {
-        let (config, identity) = (join::config(server, &self.state.ca), self.data.file(NODE_IDENTITY));
-        join::connect(if identity.exists() {
-            rest::Config { identity: Some((Source::File(identity.clone()), Source::File(identity))), ..config }
-        } else {
-            rest::Config { login: Login::Token(self.state.bootstrap_token.clone()), ..config }
-        })
+        if self.data.file(NODE_IDENTITY).exists() {
+            return trust::node_client(self.data, server);
+        }
+        let login = Login::Token(self.state.bootstrap_token.clone());
+        join::connect(rest::Config { login, ..join::config_of_files(server, self.data, None) })
     }
 }

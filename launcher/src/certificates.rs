@@ -1,7 +1,8 @@
 //! A server's files that follow from `cluster.json`: CAs, certificates, kubeconfigs and tokens.
 //!
 //! A certificate is issued again, for the same key, when a third of its lifetime is left or its names have changed. So one file changes,
-//! and a reader never sees a certificate beside another key.
+//! and a reader never sees a certificate beside another key. Only a new CA brings new keys; until both files are written, the
+//! components keep the previous pair.
 
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use fairlead_pki::{Credentials, MEMBER_NAME, Pair, Subject, generate_key, kubeco
 use fairlead_tls::{Certificate, IssuingKey};
 use ipnet::IpNet;
 
+use crate::encryption;
 use crate::error::{During as _, Result};
 use crate::host::{APISERVER_PORT, LOOPBACK, STORE_PORT, https};
 use crate::options::ServerOptions;
@@ -20,6 +22,7 @@ use crate::state::{CLUSTER, DataDir, ServerState};
 
 pub(crate) const ADMIN_KUBECONFIG: &str = "admin.kubeconfig";
 pub(crate) const BOOTSTRAP_KUBECONFIG: &str = "pki/bootstrap.kubeconfig";
+pub(crate) const NODE_KUBECONFIG: &str = "pki/node.kubeconfig";
 pub(crate) const FRONT_PROXY_USER: &str = "front-proxy-client";
 const MASTERS: Option<&str> = Some("system:masters");
 
@@ -28,6 +31,26 @@ pub(crate) struct Certificates<'a> {
     pub(crate) secrets: &'a Secrets,
     pub(crate) state: &'a ServerState,
     pub(crate) options: &'a ServerOptions,
+}
+
+/// The certificate of a CA alone, as the controllers need it for signing.
+pub(crate) fn signer_file(ca: Ca) -> String {
+    format!("pki/{}-signing.crt", ca.name())
+}
+
+/// It names `ca.crt` instead of holding a copy, so that the node follows a rotation without a restart.
+pub(crate) fn write_bootstrap_kubeconfig(data: &DataDir, server: &str, credentials: Credentials<'_>) -> Result<()> {
+    let config = kubeconfig("fairlead", server, &[], credentials);
+    let mut config: serde_json::Value = serde_json::from_str(&config).during("write a kubeconfig")?;
+    let ca = data.file("pki/ca.crt");
+    config["clusters"][0]["cluster"] =
+        serde_json::json!({"server": server, "certificate-authority": ca.to_string_lossy()});
+    data.write(BOOTSTRAP_KUBECONFIG, &format!("{config:#}\n"))?;
+    // An older release has left a copy. The node agent derives the file again, and keeps its certificate.
+    if std::fs::read_to_string(data.file(NODE_KUBECONFIG)).is_ok_and(|old| old.contains("certificate-authority-data")) {
+        data.remove(NODE_KUBECONFIG)?;
+    }
+    Ok(())
 }
 
 fn is_due(certificate: &Certificate, lifetime: Duration, now: i64) -> bool {
@@ -41,12 +64,18 @@ impl Certificates<'_> {
         self.check_copies()?;
         for ca in Ca::ALL {
             data.write(&format!("pki/{}.key", ca.name()), &secrets.pair(ca).key)?;
-            files::replace(&data.file(format!("pki/{}.crt", ca.name())), &secrets.pair(ca).certificate, PUBLIC)?;
+            files::replace(&data.file(format!("pki/{}.crt", ca.name())), &secrets.trusted(ca), PUBLIC)?;
+        }
+        for ca in [Ca::Kubernetes, Ca::Nodes] {
+            files::replace(&data.file(signer_file(ca)), &secrets.pair(ca).certificate, PUBLIC)?;
+        }
+        if encryption::is_configured(secrets, self.options) {
+            data.write(encryption::CONFIG, &secrets.encryption.config())?;
         }
         data.write("pki/sa.key", &secrets.service_account_key)?;
         files::replace(&data.file("pki/sa.pub"), &public_key(&secrets.service_account_key)?, PUBLIC)?;
         data.write("server-token", &format!("{}\n", secrets.token()))?;
-        data.write("agent-token", &format!("{}\n", secrets.token().for_agents()))?;
+        data.write("agent-token", &format!("{}\n", secrets.agent_token()))?;
         data.write("store.env", &self.store_environment())?;
 
         let mut ensure = |name, ca, subject| self.ensure(name, ca, &subject, &mut is_changed);
@@ -68,7 +97,13 @@ impl Certificates<'_> {
                 continue;
             }
             let credentials = Credentials::Certificate(pair.certificate.as_bytes(), pair.key.as_bytes());
-            data.write(file, &kubeconfig("fairlead", server, secrets.ca().as_bytes(), credentials))?;
+            match file {
+                BOOTSTRAP_KUBECONFIG => write_bootstrap_kubeconfig(data, server, credentials)?,
+                _ => data.write(
+                    file,
+                    &kubeconfig("fairlead", server, secrets.trusted(Ca::Kubernetes).as_bytes(), credentials),
+                )?,
+            }
         }
         Ok(is_changed)
     }
@@ -83,7 +118,7 @@ impl Certificates<'_> {
         // Without a checksum, either side of a difference may be the damaged one.
         if !data.has_checksum(CLUSTER)? {
             for ca in Ca::ALL {
-                data.check_copy(&format!("pki/{}.crt", ca.name()), &secrets.pair(ca).certificate)?;
+                data.check_copy(&format!("pki/{}.crt", ca.name()), &secrets.trusted(ca))?;
             }
             data.check_copy("server-token", &format!("{}\n", secrets.token()))?;
         }
@@ -95,8 +130,9 @@ impl Certificates<'_> {
     fn keeps_admin_kubeconfig(&self, server: &str, pair: &Pair) -> Result<bool> {
         let path = self.data.file(ADMIN_KUBECONFIG);
         let Some(old) = files::read(&path)? else { return Ok(false) };
-        let credentials = [pair.certificate.as_str(), &pair.key, self.secrets.ca()];
-        let has_credentials = credentials.iter().all(|pem| old.contains(&BASE64_STANDARD.encode(pem)));
+        let credentials = [pair.certificate.as_str(), &pair.key, &self.secrets.trusted(Ca::Kubernetes)];
+        let has = |value: String| old.split(['"', '\'', ' ', '\r', '\n']).any(|word| word == value);
+        let has_credentials = credentials.iter().all(|pem| has(BASE64_STANDARD.encode(pem)));
         if has_credentials && old.contains(server) && Kubeconfig::read([path]).is_ok() {
             return Ok(true);
         }
@@ -110,20 +146,31 @@ impl Certificates<'_> {
         let parsed_key = parsed_key
             .map_err(|error| self.data.error(format_args!("has a damaged {key_file}; delete it: {error}")))?;
         let (authority, lifetime) = (self.secrets.authority(ca)?, self.options.certificate_lifetime);
+        // Pods and kubeconfigs that know only an earlier CA verify the apiserver through these.
+        let chain = if name == "apiserver" { self.secrets.history.chain.concat() } else { String::new() };
         let is_current = |text: &String| {
-            Certificate::from_pem(text.as_bytes()).is_ok_and(|old| {
-                let expires_with_ca = Certificate::from_pem(authority.certificate().as_bytes())
-                    .is_ok_and(|ca| ca.not_after() == old.not_after());
-                let is_ours =
-                    authority.has_signed(&old) && parsed_key.belongs_to(&old) && Subject::of(&old) == *subject;
-                // It has not begun if the clock was set back.
-                is_ours && old.not_before() <= unix_time() && (expires_with_ca || !is_due(&old, lifetime, unix_time()))
-            })
+            text.ends_with(&chain)
+                && Certificate::from_pem(text.as_bytes()).is_ok_and(|old| {
+                    let expires_with_ca = Certificate::from_pem(authority.certificate().as_bytes())
+                        .is_ok_and(|ca| ca.not_after() == old.not_after());
+                    let is_ours =
+                        authority.has_signed(&old) && parsed_key.belongs_to(&old) && Subject::of(&old) == *subject;
+                    // It has not begun if the clock was set back.
+                    is_ours
+                        && old.not_before() <= unix_time()
+                        && (expires_with_ca || !is_due(&old, lifetime, unix_time()))
+                })
         };
-        if let Some(certificate) = files::read(&path)?.filter(is_current) {
+        let old = files::read(&path)?;
+        if let Some(certificate) = old.clone().filter(is_current) {
             return Ok(Pair { certificate, key });
         }
-        let certificate = authority.sign(subject, &key, lifetime).during(format_args!("issue {}", path.display()))?;
+        // The key may have leaked together with the CA that is being replaced.
+        let old = old.and_then(|text| Certificate::from_pem(text.as_bytes()).ok());
+        let has_new_ca = !self.secrets.history.cas.is_empty() && old.is_some_and(|old| !authority.has_signed(&old));
+        let key = if has_new_ca { generate_key()? } else { key };
+        let certificate =
+            authority.sign(subject, &key, lifetime).during(format_args!("issue {}", path.display()))? + &chain;
         self.data.write(&key_file, &key)?;
         files::replace(&path, &certificate, PUBLIC)?;
         tracing::info!(file = %path.display(), "issued a certificate");

@@ -1,5 +1,6 @@
 //! The crate's error, and retrying until an error goes away.
 
+use std::convert::Infallible;
 use std::fmt::Display;
 use std::time::Duration;
 
@@ -17,7 +18,15 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 #[error("{message}")]
 pub struct Error {
     message: String,
-    is_permanent: bool,
+    kind: Kind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Transient,
+    Permanent,
+    /// Permanent: the Node of this name belongs to another machine.
+    ForeignNode,
 }
 
 pub(crate) type Result<T> = std::result::Result<T, Error>;
@@ -25,12 +34,20 @@ pub(crate) type Result<T> = std::result::Result<T, Error>;
 impl Error {
     /// An error that only the operator can resolve.
     pub(crate) fn permanent(message: impl Display) -> Error {
-        Error { message: message.to_string(), is_permanent: true }
+        Error { message: message.to_string(), kind: Kind::Permanent }
     }
 
     /// An error that [`retry`] waits out.
     pub(crate) fn transient(message: impl Display) -> Error {
-        Error { message: message.to_string(), is_permanent: false }
+        Error { message: message.to_string(), kind: Kind::Transient }
+    }
+
+    pub(crate) fn foreign_node(message: impl Display) -> Error {
+        Error { message: message.to_string(), kind: Kind::ForeignNode }
+    }
+
+    pub(crate) fn is_foreign_node(&self) -> bool {
+        self.kind == Kind::ForeignNode
     }
 }
 
@@ -56,7 +73,7 @@ pub(crate) async fn retry<T>(goal: &str, limit: Duration, mut attempt: impl Asyn
     let (begun, mut pause, mut next_log) = (Instant::now(), PAUSE_MIN, LOG_AFTER);
     loop {
         let error = match attempt().await {
-            Err(error) if !error.is_permanent => error,
+            Err(error) if error.kind == Kind::Transient => error,
             result => return result,
         };
         if begun.elapsed() >= limit {
@@ -68,5 +85,26 @@ pub(crate) async fn retry<T>(goal: &str, limit: Duration, mut attempt: impl Asyn
         }
         sleep(pause).await;
         pause = (pause * 3 / 2).min(PAUSE_MAX);
+    }
+}
+
+/// Runs `step` at an interval. Failures in a row are logged from the second on. `operation` completes "cannot".
+pub(crate) async fn repeat(
+    operation: &str,
+    interval: Duration,
+    mut step: impl AsyncFnMut() -> Result<()>,
+) -> Infallible {
+    let mut next_log = None;
+    loop {
+        match (step().await, next_log) {
+            (Ok(()), _) => next_log = None,
+            (Err(_), None) => next_log = Some(Instant::now()),
+            (Err(error), Some(due)) if due <= Instant::now() => {
+                tracing::warn!(%error, "cannot {operation}; retrying");
+                next_log = Some(Instant::now() + LOG_INTERVAL);
+            }
+            (Err(_), Some(_)) => {}
+        }
+        sleep(interval).await;
     }
 }

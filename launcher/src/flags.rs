@@ -6,10 +6,12 @@ use std::net::{IpAddr, SocketAddr};
 use fairlead_assembly::{ApiserverFlags, ManagerFlags, NodeFlags, PairFiles, StoreFlags};
 use fairlead_pki::MEMBER_NAME;
 
-use crate::certificates::{BOOTSTRAP_KUBECONFIG, FRONT_PROXY_USER};
+use crate::certificates::{BOOTSTRAP_KUBECONFIG, FRONT_PROXY_USER, NODE_KUBECONFIG, signer_file};
+use crate::encryption;
 use crate::host::{LOOPBACK, PEER_PORT, STORE_METRICS_PORT, STORE_PORT, https, unspecified};
+use crate::objects::SERVER_LABEL;
 use crate::options::{Common, Part, ServerOptions};
-use crate::secrets::Secrets;
+use crate::secrets::{Ca, Secrets};
 use crate::state::{DataDir, STORE, ServerState, Stage};
 use crate::token::hex;
 
@@ -26,13 +28,16 @@ pub(crate) fn store(data: &DataDir, state: &ServerState, secrets: &Secrets, opti
         Stage::Joining(learner) => (learner.initial_cluster.clone(), "existing"),
         Stage::Founding | Stage::Member => (format!("{}={peers}", state.name), "new"),
     };
+    let metrics = [LOOPBACK].into_iter().chain(options.etcd_expose_metrics.then_some(state.address));
+    let metrics: Vec<_> =
+        metrics.map(|address| format!("http://{}", SocketAddr::new(address, STORE_METRICS_PORT))).collect();
     StoreFlags::default()
         .set("name", &state.name)
         .data_dir(&data.file(STORE))
         .file("backup-dir", &data.file("backups"))
         .client_url(&clients)
         .peer_url(&peers)
-        .set("listen-metrics-urls", &format!("http://{}", SocketAddr::new(LOOPBACK, STORE_METRICS_PORT)))
+        .set("listen-metrics-urls", &metrics.join(","))
         .initial_cluster(&members)
         .set("initial-cluster-state", cluster_state)
         .set("initial-cluster-token", &hex(&secrets.token().derive("store").as_ref()[..8]))
@@ -41,12 +46,19 @@ pub(crate) fn store(data: &DataDir, state: &ServerState, secrets: &Secrets, opti
         // Only servers have certificates of this CA, and one with several addresses may connect from any of them.
         .set("peer-skip-client-san-verification", "true")
         .set("log-format", "console")
+        .extend(&options.etcd_arg)
         .extend(&options.store_arg)
         .args()
 }
 
 pub(crate) fn apiserver(data: &DataDir, address: IpAddr, secrets: &Secrets, options: &ServerOptions) -> Vec<OsString> {
-    ApiserverFlags::default()
+    let mut flags = ApiserverFlags::default();
+    if encryption::is_configured(secrets, options) {
+        flags
+            .file(encryption::FLAG, &data.file(encryption::CONFIG))
+            .set("encryption-provider-config-automatic-reload", "true");
+    }
+    flags
         .bind(unspecified(address))
         .advertise(address)
         .service_cidr(&secrets.service_cidr)
@@ -60,6 +72,7 @@ pub(crate) fn apiserver(data: &DataDir, address: IpAddr, secrets: &Secrets, opti
         .node_connections("InternalIP", &data.file("pki/node-ca.crt"))
         .pair("kubelet-client-certificate", "kubelet-client-key", &pair(data, "node-client"))
         .front_proxy(FRONT_PROXY_USER, &pair(data, "front-proxy-client"), &data.file("pki/front-proxy-ca.crt"))
+        .extend(&options.kube_apiserver_arg)
         .extend(&options.apiserver_arg)
         .args()
 }
@@ -75,12 +88,11 @@ fn manager(data: &DataDir, name: &str) -> ManagerFlags {
 
 pub(crate) fn controllers(data: &DataDir, secrets: &Secrets, options: &ServerOptions) -> Vec<OsString> {
     let mut flags = manager(data, "controllers");
-    for (signer, ca) in [("kubelet-client", "ca"), ("kube-apiserver-client", "ca"), ("kubelet-serving", "node-ca")] {
-        flags.pair(
-            &format!("cluster-signing-{signer}-cert-file"),
-            &format!("cluster-signing-{signer}-key-file"),
-            &pair(data, ca),
-        );
+    for (signer, ca) in
+        [("kubelet-client", Ca::Kubernetes), ("kube-apiserver-client", Ca::Kubernetes), ("kubelet-serving", Ca::Nodes)]
+    {
+        flags.file(&format!("cluster-signing-{signer}-cert-file"), &data.file(signer_file(ca)));
+        flags.file(&format!("cluster-signing-{signer}-key-file"), &pair(data, ca.name()).key);
     }
     flags
         .set("cluster-signing-duration", &format!("{}s", options.certificate_lifetime.as_secs()))
@@ -89,17 +101,19 @@ pub(crate) fn controllers(data: &DataDir, secrets: &Secrets, options: &ServerOpt
         .joining_nodes()
         .cluster_cidr(&secrets.cluster_cidr)
         .service_cidr(&secrets.service_cidr)
+        .extend(&options.kube_controller_manager_arg)
         .extend(&options.controllers_arg)
         .args()
 }
 
 pub(crate) fn scheduler(data: &DataDir, options: &ServerOptions) -> Vec<OsString> {
-    manager(data, "scheduler").extend(&options.scheduler_arg).args()
+    manager(data, "scheduler").extend(&options.kube_scheduler_arg).extend(&options.scheduler_arg).args()
 }
 
-pub(crate) fn cloud(data: &DataDir, secrets: &Secrets, pool: &str) -> Vec<OsString> {
+pub(crate) fn cloud(data: &DataDir, secrets: &Secrets, pool: Option<&str>) -> Vec<OsString> {
+    let (flag, value) = pool.map_or(("load-balancer-node-addresses", "true"), |pool| ("load-balancer-pool", pool));
     manager(data, "cloud")
-        .set("load-balancer-pool", pool)
+        .set(flag, value)
         .cluster_cidr(&secrets.cluster_cidr)
         .service_cidr(&secrets.service_cidr)
         .args()
@@ -119,14 +133,27 @@ pub(crate) fn nodeagent(data: &DataDir, node: &Node<'_>, options: &Common) -> Ve
     if let Some(address) = node.address {
         flags.node_ip(address);
     }
-    if node.agent_id.is_none() {
-        flags.set("node-labels", "fairlead.io/server=true");
+    let role = node.agent_id.is_none().then(|| format!("{SERVER_LABEL}=true"));
+    let labels: Vec<_> = options.node_label.iter().cloned().chain(role).collect();
+    for (flag, values) in [("node-labels", &labels), ("register-with-taints", &options.node_taint)] {
+        if !values.is_empty() {
+            flags.set(flag, &values.join(","));
+        }
+    }
+    if options.disable_default_registry_endpoint {
+        flags.set("disable-default-registry-endpoint", "true");
+    }
+    if let Some(file) = &options.private_registry {
+        flags.file("private-registry", file);
     }
     for archive in &options.image_archive {
         flags.image_archive(archive);
     }
     if options.runs(Part::Network) {
         flags.set("network", "true").set("cluster-cidr", node.cluster_cidr);
+        if let Some(backend) = &options.flannel_backend {
+            flags.set("network-backend", backend.trim_end_matches("-native"));
+        }
         let parts = [(Part::Proxy, "proxy"), (Part::Policy, "policy"), (Part::Dns, "dns"), (Part::Ingress, "ingress")];
         for (_, name) in parts.into_iter().filter(|(part, _)| !options.runs(*part)) {
             flags.set("network-disable", name);
@@ -138,13 +165,14 @@ pub(crate) fn nodeagent(data: &DataDir, node: &Node<'_>, options: &Common) -> Ve
         .set("node-owner", node.agent_id.unwrap_or("server"))
         .token_authentication()
         .file("bootstrap-kubeconfig", &data.file(BOOTSTRAP_KUBECONFIG))
-        .kubeconfig(&data.file("pki/node.kubeconfig"))
+        .kubeconfig(&data.file(NODE_KUBECONFIG))
         .cert_dir(&data.file("pki/node"))
         .client_ca(&data.file("pki/ca.crt"))
         .set("rotate-certificates", "true")
         .set("rotate-server-certificates", "true")
         .allow_swap()
         .local_volumes(&data.file("volumes"))
+        .extend(&options.kubelet_arg)
         .extend(&options.nodeagent_arg)
         .args()
 }

@@ -8,9 +8,11 @@ use fairlead_client::typed::Api;
 use fairlead_typed::core_v1::{ConfigMap, Endpoints, Node, Secret};
 
 use crate::error::{During as _, Error, Result, retry};
-use crate::objects::{CA_KEY, CIDR_KEY, CLUSTER_INFO, KEYS, PUBLIC, SYSTEM};
+use crate::objects::{CIDR_KEY, CLUSTER_INFO, KEYS, PUBLIC, SYSTEM, proof_key};
 use crate::secrets::Secrets;
+use crate::state::DataDir;
 use crate::token::Token;
+use crate::trust::Authorities;
 
 const REQUEST_WITHIN: Duration = Duration::from_secs(5);
 /// An apiserver that has just started may not know the token yet.
@@ -25,6 +27,13 @@ pub(crate) fn config(server: &str, ca: &str) -> rest::Config {
         server_name: Some("kubernetes".to_owned()),
         ..rest::Config::of_server(format!("https://{server}"))
     }
+}
+
+/// Like [`config`], with the CAs and the identity in files of the data directory. Each new connection reads them.
+pub(crate) fn config_of_files(server: &str, data: &DataDir, identity: Option<(&str, &str)>) -> rest::Config {
+    let file = |name: &str| Source::File(data.file(name));
+    let identity = identity.map(|(certificate, key)| (file(certificate), file(key)));
+    rest::Config { ca: Some(file("pki/ca.crt")), identity, ..config(server, "") }
 }
 
 pub(crate) fn connect(config: rest::Config) -> Result<Client> {
@@ -48,20 +57,25 @@ pub(crate) struct Cluster {
     pub(crate) servers: Vec<IpAddr>,
 }
 
-/// The CA and the range of pod addresses.
-async fn cluster_info(config: rest::Config, token: &Token) -> Result<(String, String)> {
+/// The CA that the token vouches for, all trusted CAs, and the range of pod addresses.
+async fn cluster_info(config: rest::Config, token: &Token) -> Result<(String, String, String)> {
     let server = config.server.clone();
     let info = Api::<ConfigMap>::new(&connect(config)?).within(PUBLIC).get(CLUSTER_INFO).await;
     let info = info.during(format_args!("read {PUBLIC}/{CLUSTER_INFO}"))?;
-    let value = |key| info.as_ref().and_then(|info| Some(info.data().get(key)?.to_owned()));
-    let (Some(ca), Some(cidr)) = (value(CA_KEY), value(CIDR_KEY)) else {
+    let value = |key: &str| info.as_ref().and_then(|info| Some(info.data().get(key)?.to_owned()));
+    let (Some(Authorities { trusted, .. }), Some(cidr)) =
+        (info.as_ref().and_then(Authorities::of_info), value(CIDR_KEY))
+    else {
         return Err(Error::transient(format_args!("{server} is still starting, or is not a `fairlead server`")));
     };
-    if !token.pins(&ca) {
-        let advice = "check --server and the token; the token was not sent";
-        return Err(Error::permanent(format_args!("the CA of {server} is not the one in the token: {advice}")));
+    let advice = "check --server and the token; the token was not sent";
+    match token.find_ca(&trusted, &value(&proof_key(token)).unwrap_or_default()) {
+        Some(ca) => Ok((ca, trusted, cidr)),
+        None if token.is_chosen() => {
+            Err(Error::permanent(format_args!("{server} has another token for {}s: {advice}", token.role)))
+        }
+        None => Err(Error::permanent(format_args!("the CA of {server} is not the one in the token: {advice}"))),
     }
-    Ok((ca, cidr))
 }
 
 pub(crate) fn name_taken(name: &str) -> Error {
@@ -77,9 +91,9 @@ impl Cluster {
         let mut rejections = 0;
         retry("the server", limit, async || {
             let unverified = rest::Config { unverified: true, ..rest::Config::of_server(format!("https://{server}")) };
-            let (ca, _) = cluster_info(unverified, token).await?;
+            let (ca, ..) = cluster_info(unverified, token).await?;
             // Only the public key of that response is pinned. Everything else is taken from a verified connection.
-            let (ca, cluster_cidr) = cluster_info(config(server, &ca), token).await?;
+            let (_, ca, cluster_cidr) = cluster_info(config(server, &ca), token).await?;
             let client = connect(rest::Config { login: Login::Token(token.bootstrap()), ..config(server, &ca) })?;
             let servers = list_servers(&client).await;
             rejections += u32::from(servers.as_ref().is_err_and(|it| it.status().is_some_and(|it| it.code == 401)));

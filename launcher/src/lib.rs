@@ -12,36 +12,50 @@
 //! Run these functions on the main thread: a child process is killed when the thread that started it ends.
 
 mod address;
+mod admin;
 mod agent;
 mod approver;
 mod balancer;
 mod certificates;
 mod clock;
+mod config_file;
+mod encryption;
 mod error;
 mod flags;
 mod host;
 mod join;
+mod manifests;
 mod membership;
 mod objects;
 mod options;
 mod pool_notice;
 mod restore;
+mod rotation;
 mod secrets;
 mod server;
 mod state;
 mod supervisor;
 mod token;
+mod trust;
+mod uninstall;
 
+pub use admin::{AdminCommand, run_admin};
 pub use agent::run_agent;
+pub use config_file::with_config_file;
 pub use error::Error;
 pub use objects::grant_controller_rights;
 pub use options::{AgentOptions, ServerOptions};
 pub use server::run_server;
 pub use supervisor::{Supervised, run_supervised};
+pub use uninstall::{Installation, UninstallOptions};
 
-/// Parses any text as a token and as a server's URL. What is accepted must print as something that parses to the same value.
+/// Parses any text as a token, a server's URL, a configuration file and a manifest. A token or URL that
+/// is accepted must print as something that parses to the same value.
 #[cfg(fuzzing)]
 pub fn fuzz_join(text: &str) {
+    drop(config_file::Settings::default().read(std::path::Path::new("fuzz"), text));
+    drop(manifests::parse(text));
+    drop(token::Token::of_text(token::Role::Agent, &format!("fairlead1{text}")));
     if let Ok(token) = text.parse::<token::Token>() {
         assert!(token.to_string().parse::<token::Token>().is_ok_and(|again| again == token));
     }

@@ -1,7 +1,7 @@
 //! A server's way into the store: it is added as a learner, and promoted once it has caught up.
 //!
 //! Each step follows from the current list of members, so a call with an unknown outcome is settled by the next list.
-//! No member is ever removed here; `fairlead member replace` does that, and leaves a learner that a joining server takes over.
+//! No member is ever removed here; `fairlead member replace` leaves a learner that a joining server takes over.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -15,17 +15,17 @@ use crate::host::{PEER_PORT, STORE_PORT, https};
 use crate::secrets::{Ca, Secrets};
 use crate::state::Learner;
 
-fn connect(secrets: &Secrets, servers: &[IpAddr]) -> Result<Client> {
+pub(crate) fn connect(secrets: &Secrets, servers: &[IpAddr]) -> Result<Client> {
     let authority = secrets.authority(Ca::Store)?;
     let pair = authority.issue(&Subject::client("fairlead-server", None), DAY * 365)?;
     let identity = Identity { certificate: pair.certificate.into_bytes(), key: pair.key.into_bytes() };
-    let tls = Tls::trusting(Trust::Authorities(authority.certificate().as_bytes()), Some(&identity));
+    let tls = Tls::trusting(Trust::Authorities(secrets.trusted(Ca::Store).as_bytes()), Some(&identity));
     let options = etcd::Options { tls: Some(tls.during("prepare TLS for the store")?), ..etcd::Options::default() };
     let urls: Vec<_> = servers.iter().map(|server| https(*server, STORE_PORT)).collect();
     Client::connect(&urls, options).during("create a client of the store")
 }
 
-async fn list(client: &Client) -> Result<Vec<pb::Member>> {
+pub(crate) async fn list(client: &Client) -> Result<Vec<pb::Member>> {
     Ok(client.member_list(true).await.during("list the store's members")?.members)
 }
 

@@ -1,19 +1,21 @@
 //! The API objects through which machines join: `cluster-info`, the bootstrap tokens, the encrypted keys and their permissions.
 //!
-//! Each server creates the missing ones when it starts, and changes none. The tokens are created only once, so deleting one revokes it.
+//! Each server creates the missing ones when it starts, and updates them for a newer generation of the keys. A token is created only once,
+//! so deleting it revokes it.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use fairlead_client::rest::Client;
+use fairlead_client::rest::{Client, DeleteOptions};
 use fairlead_client::typed::Api;
 use fairlead_typed::authorization_v1::{ResourceAttributes, SubjectAccessReview};
-use fairlead_typed::core_v1::{ConfigMap, Secret};
+use fairlead_typed::core_v1::{ConfigMap, Node, Secret};
 use fairlead_typed::rbac_v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject};
-use fairlead_typed::{Bytes, ResourceKind};
+use fairlead_typed::{Bytes, Kind as _, ResourceKind};
 use serde_json::json;
 
 use crate::error::{During as _, Error, Result};
-use crate::secrets::Secrets;
+use crate::secrets::{Ca, Secrets};
 use crate::token::Token;
+use crate::trust::Authorities;
 
 pub(crate) const SYSTEM: &str = "kube-system";
 pub(crate) const PUBLIC: &str = "kube-public";
@@ -22,6 +24,9 @@ pub(crate) const CA_KEY: &str = "ca.crt";
 pub(crate) const CIDR_KEY: &str = "cluster-cidr";
 /// The name of the Secret with the encrypted keys, and of its only entry.
 pub(crate) const KEYS: &str = "fairlead-keys";
+const GENERATION_KEY: &str = "generation";
+/// The label by which a server marks its Node.
+pub(crate) const SERVER_LABEL: &str = "fairlead.io/server";
 const AGENTS: &str = "system:bootstrappers:fairlead:agent";
 const SERVERS: &str = "system:bootstrappers:fairlead:server";
 const RBAC: &str = "rbac.authorization.k8s.io";
@@ -126,30 +131,101 @@ pub(crate) async fn check_default_roles(client: &Client) -> Result<()> {
     if review.status().allowed() { Ok(()) } else { Err(Error::transient("the default roles are not in effect")) }
 }
 
-/// `server` is this server's URL.
+/// The entry of `cluster-info` with [`Token::proof`].
+pub(crate) fn proof_key(token: &Token) -> String {
+    format!("{}-proof", token.role)
+}
+
+pub(crate) async fn read_info(client: &Client) -> Result<Option<ConfigMap>> {
+    Api::<ConfigMap>::new(client).within(PUBLIC).get(CLUSTER_INFO).await.during("read cluster-info")
+}
+
+fn fill_info(info: &mut ConfigMap, secrets: &Secrets, server: &str) {
+    let trusted = BASE64_STANDARD.encode(secrets.trusted(Ca::Kubernetes));
+    let cluster = json!({"server": server, "certificate-authority-data": trusted});
+    let kubeconfig = json!({"apiVersion": "v1", "kind": "Config", "clusters": [{"name": "", "cluster": cluster}]});
+    info.data_mut().insert("kubeconfig", kubeconfig.to_string());
+    info.data_mut().insert(CA_KEY, secrets.ca());
+    info.data_mut().insert(CIDR_KEY, &*secrets.cluster_cidr);
+    info.data_mut().insert(GENERATION_KEY, secrets.generation.to_string());
+    for token in [secrets.token(), secrets.agent_token()] {
+        info.data_mut().insert(proof_key(&token), token.proof(secrets.ca()));
+    }
+    Authorities::of(secrets).write_to(info);
+}
+
+fn keys_secret(secrets: &Secrets) -> Result<Secret> {
+    let mut keys = Secret::named(SYSTEM, KEYS);
+    keys.data_mut().insert(KEYS, Bytes(secrets.encrypt(&secrets.token())?));
+    Ok(keys)
+}
+
+/// Creates the tokens that were introduced after the generation `published`.
+async fn ensure_tokens(client: &Client, secrets: &Secrets, published: Option<u64>) -> Result<()> {
+    for (token, group, since) in [
+        (secrets.token(), SERVERS, secrets.history.server_token_since),
+        (secrets.agent_token(), AGENTS, secrets.history.agent_token_since),
+    ] {
+        if published < Some(since) {
+            ensure(client, &token_secret(&token, group)).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Creates what is missing. `server` is this server's URL.
 pub(crate) async fn publish(client: &Client, secrets: &Secrets, server: &str) -> Result<()> {
-    let info = Api::<ConfigMap>::new(client).within(PUBLIC).get(CLUSTER_INFO).await.during("read cluster-info")?;
-    let token = secrets.token();
-    if info.as_ref().is_some_and(|info| !token.pins(info.data().get(CA_KEY).unwrap_or_default())) {
+    let info = read_info(client).await?;
+    let is_ours = |ca: &str| Token::of_server(ca, "").find_ca(&secrets.lineage(), "").is_some();
+    if info.as_ref().is_some_and(|info| !is_ours(info.data().get(CA_KEY).unwrap_or_default())) {
         let advice = "restore a backup together with the cluster.json of the same cluster";
         return Err(Error::permanent(format_args!(
             "{PUBLIC}/{CLUSTER_INFO} names another CA than cluster.json; {advice}"
         )));
     }
     ensure_permissions(client).await?;
-    let mut keys = Secret::named(SYSTEM, KEYS);
-    keys.data_mut().insert(KEYS, Bytes(secrets.encrypt()?));
-    ensure(client, &keys).await?;
+    ensure(client, &keys_secret(secrets)?).await?;
     if info.is_some() {
         return Ok(());
     }
-    ensure(client, &token_secret(&token, SERVERS)).await?;
-    ensure(client, &token_secret(&token.for_agents(), AGENTS)).await?;
-    let cluster = json!({"server": server, "certificate-authority-data": BASE64_STANDARD.encode(secrets.ca())});
-    let kubeconfig = json!({"apiVersion": "v1", "kind": "Config", "clusters": [{"name": "", "cluster": cluster}]});
+    ensure_tokens(client, secrets, None).await?;
     let mut info = ConfigMap::named(PUBLIC, CLUSTER_INFO);
-    info.data_mut().insert("kubeconfig", kubeconfig.to_string());
-    info.data_mut().insert(CA_KEY, secrets.ca());
-    info.data_mut().insert(CIDR_KEY, &*secrets.cluster_cidr);
+    fill_info(&mut info, secrets, server);
     ensure(client, &info).await
+}
+
+/// Brings the objects to the generation of `secrets`. `cluster-info` records that, and so is written last.
+pub(crate) async fn update(client: &Client, secrets: &Secrets, server: &str) -> Result<()> {
+    publish(client, secrets, server).await?;
+    let mut info = read_info(client).await?.ok_or_else(|| Error::transient("cluster-info has been deleted"))?;
+    let published = info.data().get(GENERATION_KEY).and_then(|text| text.parse().ok()).unwrap_or(0);
+    if published >= secrets.generation {
+        return Ok(());
+    }
+    let api = Api::<Secret>::new(client).within(SYSTEM);
+    ensure_tokens(client, secrets, Some(published)).await?;
+    for id in &secrets.history.token_ids {
+        match api.delete(&format!("bootstrap-token-{id}"), &DeleteOptions::default()).await {
+            Err(error) if error.is_not_found() => {}
+            deleted => deleted.during("revoke a former token")?,
+        }
+    }
+    api.update(&keys_secret(secrets)?).await.during(format_args!("update the Secret {KEYS}"))?;
+    fill_info(&mut info, secrets, server);
+    Api::new(client).update(&info).await.map(drop).during("update cluster-info")
+}
+
+/// Gives a server's Node the roles that it has under k3s, which a node may not give itself.
+pub(crate) async fn label_roles(client: &Client, name: &str) -> Result<()> {
+    const ROLES: [&str; 2] = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/etcd"];
+    let api = Api::<Node>::new(client);
+    let Some(mut node) = api.get(name).await.during("read the Node")? else { return Ok(()) };
+    let missing: Vec<_> = ROLES.into_iter().filter(|role| node.label(role).is_none()).collect();
+    if missing.is_empty() || node.label(SERVER_LABEL).is_none() {
+        return Ok(());
+    }
+    for role in missing {
+        node.meta_mut().labels_mut().insert(role, "true");
+    }
+    api.update(&node).await.map(drop).during("update the Node")
 }

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::io::Read as _;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ipnet::IpNet;
@@ -13,6 +13,8 @@ use crate::host::APISERVER_PORT;
 use crate::token::{Role, Token};
 
 pub(crate) const TOKEN_VARIABLE: &str = "FAIRLEAD_TOKEN";
+pub(crate) const SERVER_DIR: &str = "/var/lib/fairlead/server";
+pub(crate) const AGENT_DIR: &str = "/var/lib/fairlead/agent";
 /// No more of a token's file is read.
 const TOKEN_BYTES_MAX: u64 = 4096;
 
@@ -26,18 +28,25 @@ pub(crate) enum Part {
     /// The enforcement of NetworkPolicies.
     Policy,
     /// Cluster DNS.
+    #[value(alias = "coredns")]
     Dns,
     /// The proxy for Ingresses and Gateways.
+    #[value(alias = "traefik")]
     Ingress,
+    /// The nodes' addresses for LoadBalancer Services.
+    Servicelb,
 }
 
 /// The flags that servers and agents share.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Common {
+    /// YAML file whose keys are these flags [default: /etc/fairlead/config.yaml] [env: FAIRLEAD_CONFIG_FILE].
+    #[arg(long, short, value_name = "FILE")]
+    config: Option<PathBuf>,
     /// URL of a server of the cluster to join, such as https://10.0.0.1:6443 [env: FAIRLEAD_SERVER].
     #[arg(long, value_name = "URL", help_heading = "Joining")]
     server: Option<String>,
-    /// Join token: the content of server-token or agent-token on a server. Other users can see it in the process list [env: FAIRLEAD_TOKEN].
+    /// Join token: one that you choose for a new cluster, or the content of server-token or agent-token on a server. Other users can see it in the process list [env: FAIRLEAD_TOKEN].
     #[arg(long, help_heading = "Joining")]
     token: Option<String>,
     /// File that holds the token [env: FAIRLEAD_TOKEN_FILE].
@@ -52,6 +61,21 @@ pub(crate) struct Common {
     /// Address at which the other machines reach this one [default: that of the route to the server, or of the default route].
     #[arg(long, value_name = "IP", help_heading = "Node")]
     pub(crate) node_ip: Option<IpAddr>,
+    /// Label with which the Node is registered; repeatable.
+    #[arg(long, value_name = "KEY=VALUE", help_heading = "Node")]
+    pub(crate) node_label: Vec<String>,
+    /// Taint with which the Node is registered; repeatable.
+    #[arg(long, value_name = "KEY=VALUE:EFFECT", help_heading = "Node")]
+    pub(crate) node_taint: Vec<String>,
+    /// Mirrors, CAs and credentials of registries, in k3s's format [default: /etc/fairlead/registries.yaml, if it exists].
+    #[arg(long, value_name = "FILE", help_heading = "Node")]
+    pub(crate) private_registry: Option<PathBuf>,
+    /// Do not fall back to a registry itself when its mirrors fail.
+    #[arg(long, help_heading = "Node")]
+    pub(crate) disable_default_registry_endpoint: bool,
+    /// How pod traffic travels between nodes, by k3s's names. Give all machines the same [default: vxlan].
+    #[arg(long, value_name = "NAME", value_parser = ["vxlan", "host-gw", "wireguard-native"], help_heading = "Node")]
+    pub(crate) flannel_backend: Option<String>,
     /// Built-in parts to leave out, separated by commas. Give all machines the same.
     #[arg(long, value_name = "PARTS", value_delimiter = ',', help_heading = "Node")]
     pub(crate) disable: Vec<Part>,
@@ -61,13 +85,16 @@ pub(crate) struct Common {
     /// Extra flag for `fairlead nodeagent`, such as --max-pods=50; repeatable.
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true, help_heading = "Node")]
     pub(crate) nodeagent_arg: Vec<OsString>,
+    /// Like --nodeagent-arg in k3s's form, NAME=VALUE; repeatable.
+    #[arg(long, value_name = "FLAG", allow_hyphen_values = true, value_parser = dashed, help_heading = "Node")]
+    pub(crate) kubelet_arg: Vec<OsString>,
 }
 
 /// The flags of `fairlead agent`.
 #[derive(Debug, clap::Args)]
 pub struct AgentOptions {
     /// Directory of the node's identity and certificates.
-    #[arg(long, value_name = "DIR", default_value = "/var/lib/fairlead/agent")]
+    #[arg(long, value_name = "DIR", default_value = AGENT_DIR)]
     pub(crate) data_dir: PathBuf,
     #[command(flatten)]
     pub(crate) common: Common,
@@ -77,8 +104,26 @@ pub struct AgentOptions {
 #[derive(Debug, clap::Args)]
 pub struct ServerOptions {
     /// Directory of the store, its backups, the keys, the tokens and admin.kubeconfig.
-    #[arg(long, value_name = "DIR", default_value = "/var/lib/fairlead/server")]
+    #[arg(long, value_name = "DIR", default_value = SERVER_DIR)]
     pub(crate) data_dir: PathBuf,
+    /// Create the cluster at the first start, as a server without --server does anyway.
+    #[arg(long, conflicts_with = "server")]
+    cluster_init: bool,
+    /// A separate token for the agents of a new cluster, so that they need not hold the servers' token.
+    #[arg(long, value_name = "TOKEN")]
+    agent_token: Option<String>,
+    /// File that holds --agent-token.
+    #[arg(long, value_name = "FILE", conflicts_with = "agent_token")]
+    agent_token_file: Option<PathBuf>,
+    /// Encrypt Secrets in the store and in its backups. In an existing cluster this begins once all servers have the flag.
+    #[arg(long)]
+    pub(crate) secrets_encryption: bool,
+    /// Serve the store's metrics on port 2381 of this server's address, without authentication.
+    #[arg(long)]
+    pub(crate) etcd_expose_metrics: bool,
+    /// Give LoadBalancer Services the nodes' addresses in a cluster that an older release has created. New clusters do by default.
+    #[arg(long)]
+    pub(crate) servicelb: bool,
     /// Run the control plane only, without a node. This needs no root.
     #[arg(long)]
     pub(crate) disable_agent: bool,
@@ -112,11 +157,46 @@ pub struct ServerOptions {
     /// Extra flag for `fairlead scheduler`; repeatable.
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true)]
     pub(crate) scheduler_arg: Vec<OsString>,
+    /// Like --store-arg in k3s's form, NAME=VALUE; repeatable.
+    #[arg(long, value_name = "FLAG", allow_hyphen_values = true, value_parser = dashed)]
+    pub(crate) etcd_arg: Vec<OsString>,
+    /// Like --apiserver-arg in k3s's form, NAME=VALUE; repeatable.
+    #[arg(long, value_name = "FLAG", allow_hyphen_values = true, value_parser = dashed)]
+    pub(crate) kube_apiserver_arg: Vec<OsString>,
+    /// Like --controllers-arg in k3s's form, NAME=VALUE; repeatable.
+    #[arg(long, value_name = "FLAG", allow_hyphen_values = true, value_parser = dashed)]
+    pub(crate) kube_controller_manager_arg: Vec<OsString>,
+    /// Like --scheduler-arg in k3s's form, NAME=VALUE; repeatable.
+    #[arg(long, value_name = "FLAG", allow_hyphen_values = true, value_parser = dashed)]
+    pub(crate) kube_scheduler_arg: Vec<OsString>,
     #[command(flatten)]
     pub(crate) common: Common,
 }
 
-fn duration(text: &str) -> std::result::Result<Duration, String> {
+fn dashed(text: &str) -> std::result::Result<OsString, std::convert::Infallible> {
+    Ok(format!("--{}", text.trim_start_matches('-')).into())
+}
+
+pub(crate) fn read_token(path: impl AsRef<Path>) -> Result<String> {
+    let text = std::fs::File::open(&path).and_then(|file| std::io::read_to_string(file.take(TOKEN_BYTES_MAX)));
+    text.during(format_args!("read {}", path.as_ref().display()))
+}
+
+fn warn_if_visible(flag: &str) {
+    if std::env::args_os().any(|argument| argument.to_string_lossy().split('=').next() == Some(flag)) {
+        tracing::warn!("every user of this machine can read {flag}; use the configuration file or {flag}-file");
+    }
+}
+
+impl ServerOptions {
+    pub(crate) fn agent_token(&self) -> Result<Option<Token>> {
+        warn_if_visible("--agent-token");
+        let text = self.agent_token_file.as_ref().map(read_token).transpose()?.or_else(|| self.agent_token.clone());
+        text.map(|text| Token::chosen(Role::Agent, &text)).transpose()
+    }
+}
+
+pub(crate) fn duration(text: &str) -> std::result::Result<Duration, String> {
     let parsed = text.parse::<jiff::SignedDuration>().ok().and_then(|time| Duration::try_from(time).ok());
     let is_usable = |time: &Duration| (1..=876_000 * 3600).contains(&time.as_secs());
     parsed.filter(is_usable).ok_or_else(|| "expected a duration from 1s to 876000h, such as 90s or 24h".to_owned())
@@ -133,7 +213,7 @@ pub(crate) fn server_address(url: &str) -> std::result::Result<String, String> {
     address.ok_or_else(|| format!("--server {url:?} is not of the form https://HOST:{APISERVER_PORT}"))
 }
 
-fn variable(name: &str) -> Option<String> {
+pub(crate) fn variable(name: &str) -> Option<String> {
     std::env::var_os(name).filter(|value| !value.is_empty()).map(|value| value.to_string_lossy().into_owned())
 }
 
@@ -149,18 +229,14 @@ impl Common {
     }
 
     pub(crate) fn token(&self, role: Role) -> Result<Option<Token>> {
-        let read = |path: PathBuf| {
-            let text = std::fs::File::open(&path).and_then(|file| std::io::read_to_string(file.take(TOKEN_BYTES_MAX)));
-            text.during(format_args!("read {}", path.display()))
-        };
-        if self.token.is_some() {
-            tracing::warn!("every user of this machine can read --token; use {TOKEN_VARIABLE} or --token-file");
-        }
+        warn_if_visible("--token");
         let text = match (self.token.clone(), self.token_file.clone(), variable(TOKEN_VARIABLE)) {
             (Some(text), _, _) | (None, None, Some(text)) => Some(text),
-            (None, file, _) => file.or_else(|| Some(variable("FAIRLEAD_TOKEN_FILE")?.into())).map(read).transpose()?,
+            (None, file, _) => {
+                file.or_else(|| Some(variable("FAIRLEAD_TOKEN_FILE")?.into())).map(read_token).transpose()?
+            }
         };
-        match text.map(|text| text.parse::<Token>()).transpose()? {
+        match text.map(|text| Token::of_text(role, &text)).transpose()? {
             Some(token) if token.role != role => Err(Error::permanent(format_args!(
                 "this token is for {}s; `fairlead {role}` needs the one in {role}-token in a server's data directory",
                 token.role

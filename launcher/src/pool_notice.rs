@@ -1,4 +1,4 @@
-//! Records on each LoadBalancer Service without an address that the server has no pool.
+//! Watches LoadBalancer Services while no cloud controller manager runs: to start one, or to record why they get no address.
 
 use std::time::Duration;
 
@@ -6,13 +6,13 @@ use fairlead_client::cache::InformerOptions;
 use fairlead_client::events::{self, Severity};
 use fairlead_client::rest::Client;
 use fairlead_client::typed::{Api, Delta, Informer};
+use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::Service;
 use tokio_util::sync::CancellationToken;
 
 /// Events expire after an hour.
 const REPEAT: Duration = Duration::from_secs(30 * 60);
-const MESSAGE: &str =
-    "no address is assigned: start the servers with --load-balancer-pool, or run another load balancer controller";
+const MESSAGE: &str = "no address is assigned: start the servers with --load-balancer-pool or --servicelb, or run another load balancer controller";
 
 /// A Service with a class is another controller's.
 fn is_waiting(service: &Service) -> bool {
@@ -20,6 +20,20 @@ fn is_waiting(service: &Service) -> bool {
     spec.type_() == "LoadBalancer"
         && spec.load_balancer_class().is_none()
         && service.status().load_balancer().ingress().is_empty()
+}
+
+/// Returns once a Service needs the cloud controller manager. Until then a server saves that process's memory.
+pub(crate) async fn wait_for_load_balancer(client: &Client) {
+    let informer = Informer::new(&Api::<Service>::new(client), InformerOptions::default());
+    let mut changes = informer.changes(None);
+    let needs_it = |service: &Service| {
+        service.spec().type_() == "LoadBalancer"
+            || service.meta().finalizers().contains("service.kubernetes.io/load-balancer-cleanup")
+    };
+    tokio::select! {
+        () = informer.run(CancellationToken::new()) => {}
+        () = async { while changes.next().await.is_some_and(|delta| !needs_it(delta.object())) {} } => {}
+    }
 }
 
 /// Never returns.

@@ -5,7 +5,9 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use serde::{Deserialize, Serialize};
 
 use crate::clock::CLOCK_MIN;
+use crate::encryption::Encryption;
 use crate::error::{During as _, Error, Result};
+use crate::rotation::{CaRotation, History};
 use crate::token::{Token, hex};
 
 const CA_DAYS: u32 = 30 * 365;
@@ -46,14 +48,45 @@ pub(crate) struct KeyPair {
 /// The content of `cluster.json`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Secrets {
-    token_secret: String,
-    ca: KeyPair,
-    store_ca: KeyPair,
-    node_ca: KeyPair,
-    front_proxy_ca: KeyPair,
+    pub(crate) token_secret: String,
+    pub(crate) ca: KeyPair,
+    pub(crate) store_ca: KeyPair,
+    pub(crate) node_ca: KeyPair,
+    pub(crate) front_proxy_ca: KeyPair,
     pub(crate) service_account_key: String,
     pub(crate) cluster_cidr: String,
     pub(crate) service_cidr: String,
+    /// The agents' bootstrap token, unless it is derived from the servers' token.
+    #[serde(default)]
+    pub(crate) agent_secret: Option<String>,
+    /// Whether LoadBalancer Services get the nodes' addresses by default. They do not in clusters of older releases.
+    #[serde(default)]
+    pub(crate) has_servicelb: bool,
+    /// Counts the changes of the keys.
+    #[serde(default)]
+    pub(crate) generation: u64,
+    #[serde(default)]
+    pub(crate) encryption: Encryption,
+    #[serde(default)]
+    pub(crate) ca_rotation: Option<CaRotation>,
+    #[serde(default)]
+    pub(crate) history: History,
+}
+
+impl KeyPair {
+    /// CAs of different generations have different names, by which some clients choose between them.
+    pub(crate) fn generate(ca: Ca, generation: u64) -> Result<KeyPair> {
+        let start = std::time::UNIX_EPOCH + CLOCK_MIN.as_duration().unsigned_abs();
+        let suffix = if generation == 0 { String::new() } else { format!("@{generation}") };
+        let Pair { certificate, key } =
+            Pair::authority_since(&format!("fairlead-{}{suffix}", ca.name()), start, DAY * CA_DAYS)?;
+        Ok(KeyPair { certificate, key })
+    }
+
+    pub(crate) fn authority(&self) -> Result<Authority> {
+        let KeyPair { certificate, key } = self.clone();
+        Ok(Authority::from_pem(&Pair { certificate, key })?)
+    }
 }
 
 pub(crate) fn random<const N: usize>() -> Result<[u8; N]> {
@@ -70,12 +103,7 @@ fn cipher(token: &Token) -> Result<LessSafeKey> {
 
 impl Secrets {
     pub(crate) fn generate(cluster_cidr: String, service_cidr: String) -> Result<Secrets> {
-        let start = std::time::UNIX_EPOCH + CLOCK_MIN.as_duration().unsigned_abs();
-        let authority = |ca: Ca| {
-            let Pair { certificate, key } =
-                Pair::authority_since(&format!("fairlead-{}", ca.name()), start, DAY * CA_DAYS)?;
-            Ok::<_, Error>(KeyPair { certificate, key })
-        };
+        let authority = |ca| KeyPair::generate(ca, 0);
         Ok(Secrets {
             token_secret: hex(&random::<32>()?),
             ca: authority(Ca::Kubernetes)?,
@@ -85,6 +113,12 @@ impl Secrets {
             service_account_key: fairlead_pki::generate_key()?,
             cluster_cidr,
             service_cidr,
+            agent_secret: None,
+            has_servicelb: true,
+            generation: 0,
+            encryption: Encryption::default(),
+            ca_rotation: None,
+            history: History::default(),
         })
     }
 
@@ -98,8 +132,35 @@ impl Secrets {
     }
 
     pub(crate) fn authority(&self, ca: Ca) -> Result<Authority> {
-        let KeyPair { certificate, key } = self.pair(ca).clone();
-        Ok(Authority::from_pem(&Pair { certificate, key })?)
+        self.pair(ca).authority()
+    }
+
+    /// Makes these CAs, in the order of [`Ca::ALL`], the ones that sign, and returns the previous ones.
+    pub(crate) fn replace_cas(&mut self, mut pairs: [KeyPair; 4]) -> [KeyPair; 4] {
+        let own = [&mut self.ca, &mut self.store_ca, &mut self.node_ca, &mut self.front_proxy_ca];
+        own.into_iter().zip(&mut pairs).for_each(|(own, other)| std::mem::swap(own, other));
+        pairs
+    }
+
+    /// The certificates to trust: that of the CA that signs, and during a rotation the other one.
+    pub(crate) fn trusted(&self, ca: Ca) -> String {
+        let other = match &self.ca_rotation {
+            Some(CaRotation::Trusting { new, .. }) => new[ca as usize].certificate.as_str(),
+            Some(CaRotation::Signing { old }) => old[ca as usize].as_str(),
+            None => "",
+        };
+        format!("{}{other}", self.pair(ca).certificate)
+    }
+
+    /// All Kubernetes CAs that this cluster has or had. They identify it, and are not to be trusted.
+    pub(crate) fn lineage(&self) -> String {
+        self.trusted(Ca::Kubernetes) + &self.history.cas.concat()
+    }
+
+    pub(crate) fn agent_token(&self) -> Token {
+        let mut token = self.token().for_agents();
+        token.secret = self.agent_secret.clone().unwrap_or(token.secret);
+        token
     }
 
     /// The certificate of the Kubernetes CA.
@@ -113,9 +174,9 @@ impl Secrets {
     }
 
     /// A random nonce, followed by the JSON under AES-256-GCM.
-    pub(crate) fn encrypt(&self) -> Result<Vec<u8>> {
+    pub(crate) fn encrypt(&self, token: &Token) -> Result<Vec<u8>> {
         let (nonce, mut text) = (random::<NONCE_LEN>()?, serde_json::to_vec(self).during("encode the cluster's keys")?);
-        cipher(&self.token())?
+        cipher(token)?
             .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut text)
             .map_err(|_| Error::permanent("cannot encrypt the cluster's keys"))?;
         Ok([&nonce, &text[..]].concat())
@@ -137,7 +198,7 @@ mod tests {
     #[test]
     fn only_the_servers_token_decrypts_the_keys() {
         let secrets = Secrets::generate("10.42.0.0/16".into(), "10.43.0.0/16".into()).unwrap();
-        let (token, mut encrypted) = (secrets.token(), secrets.encrypt().unwrap());
+        let (token, mut encrypted) = (secrets.token(), secrets.encrypt(&secrets.token()).unwrap());
         assert!(Secrets::decrypt(&encrypted, &token).unwrap() == secrets);
         assert!(!String::from_utf8_lossy(&encrypted).contains("PRIVATE KEY"));
         // Both bootstrap tokens can be read from the API.

@@ -7,28 +7,31 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use fairlead_assembly::Component;
-use fairlead_client::rest::{self, Client, Source};
+use fairlead_client::rest::{self, Client};
 use ipnet::IpNet;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::agent::{check_node_ports, wait_for_node};
-use crate::certificates::{ADMIN_KUBECONFIG, Certificates};
-use crate::error::{During as _, Error, Result, retry};
+use crate::certificates::ADMIN_KUBECONFIG;
+use crate::error::{During as _, Error, Result, repeat, retry};
 use crate::flags::{self, NODE_IDENTITY, Node};
 use crate::host::{self, APISERVER_PORT, LOOPBACK, PEER_PORT, STORE_METRICS_PORT, STORE_PORT, https};
 use crate::join::{self, Cluster};
 use crate::options::{Part, ServerOptions};
+use crate::rotation::Keyring;
 use crate::secrets::Secrets;
 use crate::state::{CLUSTER, DataDir, STORE, STORE_IDENTITY, ServerState, Stage};
 use crate::supervisor::{GiveUp, Supervisor};
 use crate::token::{Role, Token};
-use crate::{approver, clock, membership, objects, pool_notice, restore};
+use crate::trust::{self, Authorities};
+use crate::{approver, clock, encryption, manifests, membership, objects, pool_notice, restore};
 
 const CLUSTER_CIDR: &str = "10.42.0.0/16";
 const SERVICE_CIDR: &str = "10.43.0.0/16";
 const RENEWAL_CHECK_MAX: Duration = Duration::from_secs(600);
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const ROLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Runs a server until `stop` is cancelled. `ready` is awaited once the API serves and the node agent, if any, has a certificate.
@@ -57,7 +60,9 @@ pub async fn run_server(
 fn check_node_flags(data: &DataDir, options: &ServerOptions) -> Result<()> {
     let node = Node { name: "server", address: None, cluster_cidr: CLUSTER_CIDR, agent_id: None };
     let request = fairlead_nodeagent::parse(flags::nodeagent(data, &node, &options.common));
-    if !matches!(request.during("use --nodeagent-arg")?, fairlead_nodeagent::Request::Run(..)) {
+    let has_extra_flags = !(options.common.nodeagent_arg.is_empty() && options.common.kubelet_arg.is_empty());
+    let operation = if has_extra_flags { "use --nodeagent-arg" } else { "configure the node" };
+    if !matches!(request.during(operation)?, fairlead_nodeagent::Request::Run(..)) {
         return Err(Error::permanent("--nodeagent-arg cannot be --help or --version; run `fairlead nodeagent --help`"));
     }
     if !data.file(NODE_IDENTITY).exists() {
@@ -121,21 +126,26 @@ fn check_fit(address: IpAddr, pods: IpNet, services: IpNet) -> Result<()> {
     Err(Error::permanent(format_args!("cannot use --cluster-cidr {pods} and --service-cidr {services}: {problem}")))
 }
 
-async fn found(options: &ServerOptions) -> Result<(ServerState, Secrets)> {
+async fn found(token: Option<Token>, options: &ServerOptions) -> Result<(ServerState, Secrets)> {
     let (name, address) =
         (host::name(options.common.node_name.as_deref())?, host::address(options.common.node_ip, None)?);
     let (pods, services) = new_ranges(address, options)?;
     check_ports(address, options).await?;
     tracing::info!(name, %address, "creating a new cluster");
-    Ok((
-        ServerState { name, address, stage: Stage::Founding },
-        Secrets::generate(pods.to_string(), services.to_string())?,
-    ))
+    let mut secrets = Secrets::generate(pods.to_string(), services.to_string())?;
+    secrets.token_secret = token.map_or(secrets.token_secret, |token| token.secret);
+    secrets.agent_secret = options.agent_token()?.map(|token| token.secret);
+    if options.secrets_encryption {
+        secrets.encryption.add_key()?;
+        secrets.encryption.activate();
+    }
+    Ok((ServerState { name, address, stage: Stage::Founding }, secrets))
 }
 
 /// The checks of a joining server's settings. They come before the join, because a new member that exits can cost the quorum.
 fn check_joining(secrets: &Secrets, address: IpAddr, options: &ServerOptions) -> Result<()> {
     check_ranges(secrets, options)?;
+    encryption::check_flags(secrets.encryption.is_enabled(), options)?;
     let range = |text: &str| text.parse::<IpNet>().during("read the cluster's address ranges");
     check_fit(address, range(&secrets.cluster_cidr)?, range(&secrets.service_cidr)?)
 }
@@ -179,7 +189,14 @@ async fn load_or_create(data: &DataDir, options: &ServerOptions) -> Result<(Serv
     let has_store = data.has(&format!("{STORE}/member"))?;
     let (state, secrets) = match (state, secrets) {
         (Some(mut state), Some(secrets)) => {
-            data.check_cluster(token.as_ref(), secrets.ca())?;
+            data.check_cluster(token.as_ref(), &secrets.lineage())?;
+            encryption::check_flags(secrets.encryption.is_enabled(), options)?;
+            for (given, own) in [(token, secrets.token()), (options.agent_token()?, secrets.agent_token())] {
+                if given.is_some_and(|given| given.secret != own.secret) {
+                    let advice = "only `fairlead token rotate` changes it";
+                    tracing::warn!("the cluster has another token for {}s than the configured one; {advice}", own.role);
+                }
+            }
             data.check_fixed("--node-name", options.common.node_name.as_ref(), &state.name)?;
             check_ranges(&secrets, options)?;
             if state.stage == Stage::Member && !data.has(STORE_IDENTITY)? {
@@ -203,13 +220,19 @@ async fn load_or_create(data: &DataDir, options: &ServerOptions) -> Result<(Serv
         }
         (state, None) => {
             data.check_unused()?;
+            data.make_private()?;
             clock::wait(None).await?;
             match (server, token) {
                 (Some(server), Some(token)) => join(&server, &token, options).await?,
-                (None, None) if state.is_none_or(|state| state.stage == Stage::Founding) => found(options).await?,
+                (None, token)
+                    if token.as_ref().is_none_or(Token::is_chosen)
+                        && state.is_none_or(|state| state.stage == Stage::Founding) =>
+                {
+                    found(token, options).await?
+                }
                 _ => {
                     return Err(Error::permanent(
-                        "joining a cluster needs both --server and --token; creating one needs neither",
+                        "joining a cluster needs both --server and --token; creating one takes no --server, and only a token that you choose",
                     ));
                 }
             }
@@ -246,9 +269,9 @@ async fn start_store(
     data.save(&ServerState { stage: Stage::Member, ..state })
 }
 
-fn admin_client(data: &DataDir, secrets: &Secrets) -> Result<Client> {
-    let identity = Some((Source::File(data.file("pki/admin.crt")), Source::File(data.file("pki/admin.key"))));
-    let config = rest::Config { identity, ..join::config(&format!("{LOOPBACK}:{APISERVER_PORT}"), secrets.ca()) };
+pub(crate) fn admin_client(data: &DataDir) -> Result<Client> {
+    let identity = Some(("pki/admin.crt", "pki/admin.key"));
+    let config = join::config_of_files(&format!("{LOOPBACK}:{APISERVER_PORT}"), data, identity);
     Client::new(config, rest::Options::default()).during("create a client")
 }
 
@@ -261,10 +284,12 @@ async fn serve(
     if !options.disable_agent {
         check_node_flags(data, options)?;
     }
+    encryption::check_flags(options.secrets_encryption, options)?;
+    options.agent_token()?;
     let (state, secrets) = &load_or_create(data, options).await?;
-    let certificates = Certificates { data, secrets, state, options };
-    certificates.refresh()?;
-    let admin = admin_client(data, secrets)?;
+    let admin = admin_client(data)?;
+    let keyring = Keyring { data, state, options, supervisor, admin: &admin, secrets: secrets.clone().into() };
+    keyring.refresh()?;
     // A server that joins is a voter before its other components first start. If it then exited, it could cost the quorum.
     let give_up = if matches!(state.stage, Stage::Joining(_)) { GiveUp::Never } else { GiveUp::BeforeFirstRun };
     let run = async {
@@ -272,6 +297,7 @@ async fn serve(
         if !data.has_checksum(CLUSTER)? {
             data.write_json(CLUSTER, secrets)?;
         }
+        let secrets = &keyring.catch_up().await?;
         supervisor.start(Component::Apiserver, flags::apiserver(data, state.address, secrets, options), give_up);
         let url = https(state.address, APISERVER_PORT);
         retry("the apiserver", Duration::MAX, async || objects::publish(&admin, secrets, &url).await).await?;
@@ -279,7 +305,7 @@ async fn serve(
         supervisor.start(Component::Controllers, flags::controllers(data, secrets, options), give_up);
         supervisor.start(Component::Scheduler, flags::scheduler(data, options), give_up);
         if let Some(pool) = &options.load_balancer_pool {
-            supervisor.start(Component::Cloud, flags::cloud(data, secrets, pool), give_up);
+            supervisor.start(Component::Cloud, flags::cloud(data, secrets, Some(pool)), give_up);
         }
         let network = async {
             if options.common.runs(Part::Network) {
@@ -289,7 +315,13 @@ async fn serve(
         };
         let pool_notice = async {
             if options.load_balancer_pool.is_none() {
-                pool_notice::run(&admin).await;
+                let parts = [Part::Servicelb, Part::Proxy, Part::Network];
+                if (secrets.has_servicelb || options.servicelb) && parts.iter().all(|part| options.common.runs(*part)) {
+                    pool_notice::wait_for_load_balancer(&admin).await;
+                    supervisor.start(Component::Cloud, flags::cloud(data, secrets, None), GiveUp::Never);
+                } else {
+                    pool_notice::run(&admin).await;
+                }
             }
             std::future::pending().await
         };
@@ -305,8 +337,15 @@ async fn serve(
             ready.await;
             std::future::pending().await
         };
+        let (manifests, authorities) =
+            (data.file("manifests"), async || Ok(Authorities::of(&keyring.secrets.borrow())));
+        let label = async || objects::label_roles(&admin, &state.name).await;
         tokio::select! {
             result = announce => result,
+            never = keyring.follow() => match never {},
+            never = manifests::keep_applied(&admin, &manifests) => match never {},
+            never = trust::follow(data, &admin, &state.name, authorities), if !options.disable_agent => match never {},
+            never = repeat("give the Node its roles", ROLE_CHECK_INTERVAL, label), if !options.disable_agent => match never {},
             result = network => result,
             result = pool_notice => result,
             () = approver::run(&admin) => Err(Error::permanent("the approver of serving certificates has ended")),
@@ -314,7 +353,7 @@ async fn serve(
     };
     tokio::select! {
         result = run => result,
-        never = renew(&certificates, supervisor, &admin) => match never {},
+        never = renew(&keyring) => match never {},
         never = watch_address(state.address) => match never {},
     }
 }
@@ -329,8 +368,9 @@ async fn watch_address(address: IpAddr) -> std::convert::Infallible {
     }
 }
 
-async fn renew(certificates: &Certificates<'_>, supervisor: &Supervisor, admin: &Client) -> std::convert::Infallible {
-    let interval = (certificates.options.certificate_lifetime / 20).min(RENEWAL_CHECK_MAX);
+async fn renew(keyring: &Keyring<'_>) -> std::convert::Infallible {
+    let Keyring { options, supervisor, .. } = keyring;
+    let interval = (options.certificate_lifetime / 20).min(RENEWAL_CHECK_MAX);
     let (mut has_failed, mut steps, mut checked) = (false, clock::Steps::new(), Instant::now());
     loop {
         sleep(interval.min(CLOCK_CHECK_INTERVAL)).await;
@@ -342,15 +382,11 @@ async fn renew(certificates: &Certificates<'_>, supervisor: &Supervisor, admin: 
             continue;
         }
         checked = Instant::now();
-        match certificates.refresh() {
-            // The store reloads its files. These read their client certificates only at startup.
+        match keyring.refresh() {
             // A failed attempt may have replaced some.
             Ok(is_changed) if std::mem::take(&mut has_failed) || is_changed => {
                 tracing::info!("renewed this server's certificates; restarting the components that use them");
-                [Component::Apiserver, Component::Controllers, Component::Scheduler, Component::Cloud]
-                    .into_iter()
-                    .for_each(|it| supervisor.restart(it));
-                admin.reconnect();
+                keyring.reconnect();
             }
             Ok(_) => {}
             Err(error) => {

@@ -2,6 +2,7 @@
 
 use std::fs::{File, TryLockError};
 use std::net::IpAddr;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use fairlead_pki::files::{self, PRIVATE};
@@ -13,7 +14,7 @@ use crate::error::{During as _, Error, Result};
 use crate::secrets::random;
 use crate::token::{Role, Token, hex};
 
-const STATE: &str = "state.json";
+pub(crate) const STATE: &str = "state.json";
 /// The file of a server's [`crate::secrets::Secrets`].
 pub(crate) const CLUSTER: &str = "cluster.json";
 pub(crate) const STORE: &str = "store";
@@ -58,7 +59,11 @@ pub(crate) struct Learner {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AgentState {
     pub(crate) name: String,
+    /// The trusted CAs: two during a rotation.
     pub(crate) ca: String,
+    /// The CAs that were trusted before. The token that the agent is started with may still name one.
+    #[serde(default)]
+    pub(crate) former_cas: String,
     pub(crate) bootstrap_token: String,
     pub(crate) cluster_cidr: String,
     /// `HOST:PORT` of the servers, the most recently listed first.
@@ -75,27 +80,37 @@ struct Stored<T> {
     state: T,
 }
 
-/// A data directory that this process has locked.
+/// A data directory. [`DataDir::open`] locks it.
 #[derive(Debug)]
 pub(crate) struct DataDir {
     path: PathBuf,
     role: Role,
-    _lock: File,
+    directory: File,
 }
 
 impl DataDir {
     pub(crate) fn open(path: &Path, role: Role) -> Result<DataDir> {
         let advice = |error| Error::permanent(format_args!("{error}; run as root, or set --data-dir"));
         files::create_directory(path).and_then(|()| files::create_directory(&path.join("pki"))).map_err(advice)?;
+        let data = DataDir::unlocked(path, role)?;
+        data.lock().map(|()| data)
+    }
+
+    /// For reading, beside the process that has the directory.
+    pub(crate) fn unlocked(path: &Path, role: Role) -> Result<DataDir> {
         let path = path.canonicalize().during(format_args!("resolve {}", path.display()))?;
-        let lock = File::open(&path).during(format_args!("open {}", path.display()))?;
-        match lock.try_lock() {
+        let directory = File::open(&path).during(format_args!("open {}", path.display()))?;
+        Ok(DataDir { path, role, directory })
+    }
+
+    pub(crate) fn lock(&self) -> Result<()> {
+        let path = &self.path;
+        match self.directory.try_lock() {
             Err(TryLockError::WouldBlock) => {
                 Err(Error::permanent(format_args!("{} is in use by another server or agent", path.display())))
             }
             locked => locked.during(format_args!("lock {}", path.display())),
-        }?;
-        Ok(DataDir { path, role, _lock: lock })
+        }
     }
 
     pub(crate) fn file(&self, name: impl AsRef<Path>) -> PathBuf {
@@ -109,6 +124,27 @@ impl DataDir {
 
     pub(crate) fn write(&self, name: &str, content: &str) -> Result<()> {
         Ok(files::replace(&self.file(name), content, PRIVATE)?)
+    }
+
+    pub(crate) fn remove(&self, name: &str) -> Result<()> {
+        match std::fs::remove_file(self.file(name)) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+            removed => removed.during(format_args!("remove {}", self.file(name).display())),
+        }
+    }
+
+    /// The operator may have created the directory, to put manifests into it before the first start.
+    pub(crate) fn make_private(&self) -> Result<()> {
+        if !self.has("manifests")? {
+            return Ok(());
+        }
+        let restricted = self.directory.set_permissions(std::fs::Permissions::from_mode(0o700));
+        restricted.during(format_args!("restrict access to {}", self.path.display()))
+    }
+
+    /// Makes removals in `pki` durable.
+    pub(crate) fn sync_pki(&self) -> Result<()> {
+        File::open(self.file("pki")).and_then(|pki| pki.sync_all()).during("sync the directory pki")
     }
 
     /// Fails if the file `name` differs from what `cluster.json` has for it. It may be the only good copy.
@@ -213,10 +249,10 @@ impl DataDir {
         }
     }
 
-    /// Fails if the token is another cluster's.
-    pub(crate) fn check_cluster(&self, token: Option<&Token>, ca: &str) -> Result<()> {
+    /// Fails if the token names none of the CAs that this cluster has or had.
+    pub(crate) fn check_cluster(&self, token: Option<&Token>, lineage: &str) -> Result<()> {
         match token {
-            Some(token) if !token.pins(ca) => {
+            Some(token) if !token.is_chosen() && token.find_ca(lineage, "").is_none() => {
                 Err(self
                     .error("belongs to another cluster than the token; to join that cluster, move the directory away"))
             }
@@ -240,7 +276,7 @@ mod tests {
         assert_eq!(data.load().unwrap(), Some(state));
         assert!(failure(Role::Server).contains("in use"));
         // A child process of another test may hold a copy of the descriptor for a moment.
-        data._lock.unlock().unwrap();
+        data.directory.unlock().unwrap();
         let agent = open(Role::Agent).unwrap();
         let failure = || agent.load::<ServerState>().unwrap_err().to_string();
         assert!(failure().contains("belongs to `fairlead server`"));

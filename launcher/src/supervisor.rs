@@ -181,7 +181,7 @@ impl Process {
                     continue;
                 }
                 Ended::Failed(cause) if may_give_up && cause.contains(FOREIGN_NODE) => {
-                    return Err(Error::permanent(cause.trim_start_matches("error: ")));
+                    return Err(Error::foreign_node(cause.trim_start_matches("error: ")));
                 }
                 Ended::Failed(cause) => cause,
             };

@@ -2,18 +2,24 @@
 //!
 //! The hash is the SHA-256 of the CA's public key. An agent's secret is a bootstrap token. A server's secret is the root from which
 //! both bootstrap tokens and the key that encrypts the cluster's keys are derived, one way; it is never sent to the API or stored there.
+//!
+//! A token that the operator has chosen is stretched into such a secret. It has no hash, so the cluster proves its CA with an HMAC.
 
 use std::fmt;
+use std::num::NonZeroU32;
 use std::str::FromStr;
 
 use fairlead_tls::Certificate;
-use ring::{digest, hmac};
+use ring::{digest, hmac, pbkdf2};
 use serde::{Deserialize, Serialize};
 
 use crate::Error;
 
 const PREFIX: &str = "fairlead1";
 const ALPHABET: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
+const CHOSEN_LENGTH: std::ops::RangeInclusive<usize> = 16..=512;
+/// The proof is public, so a chosen token can be guessed offline.
+const STRETCHING: NonZeroU32 = NonZeroU32::new(200_000).expect("it is not zero");
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -31,8 +37,9 @@ impl fmt::Display for Role {
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Token {
     pub(crate) role: Role,
+    /// Empty in a chosen token.
     ca_hash: String,
-    secret: String,
+    pub(crate) secret: String,
 }
 
 pub(crate) fn hex(bytes: &[u8]) -> String {
@@ -49,6 +56,46 @@ impl Token {
     /// `secret` is 64 hexadecimal digits.
     pub(crate) fn of_server(ca: &str, secret: &str) -> Token {
         Token { role: Role::Server, ca_hash: ca_hash(ca).unwrap_or_default(), secret: secret.to_owned() }
+    }
+
+    /// A generated token, of either role, or a chosen one for `role`.
+    pub(crate) fn of_text(role: Role, text: &str) -> Result<Token, Error> {
+        let text = text.trim();
+        if text.starts_with(PREFIX) {
+            return text.parse();
+        }
+        if !CHOSEN_LENGTH.contains(&text.len()) || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(Error::permanent(
+                "the token is malformed; use the whole content of server-token or agent-token in a server's data directory, \
+                 or choose 16 to 512 ASCII characters without spaces, as with `openssl rand -hex 16`",
+            ));
+        }
+        let mut secret = [0; 32];
+        pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, STRETCHING, PREFIX.as_bytes(), text.as_bytes(), &mut secret);
+        let token = Token::of_server("", &hex(&secret));
+        Ok(if role == Role::Server { token } else { token.for_agents() })
+    }
+
+    /// Like [`Token::of_text`], for a token that a cluster is to get.
+    pub(crate) fn chosen(role: Role, text: &str) -> Result<Token, Error> {
+        let generated = || Error::permanent(format_args!("a token that you choose cannot begin with {PREFIX}"));
+        Some(Token::of_text(role, text)?).filter(Token::is_chosen).ok_or_else(generated)
+    }
+
+    pub(crate) fn is_chosen(&self) -> bool {
+        self.ca_hash.is_empty()
+    }
+
+    /// Shows that a holder of this token vouches for the CA.
+    pub(crate) fn proof(&self, ca: &str) -> String {
+        hex(self.derive(&format!("ca {}", ca_hash(ca).unwrap_or_default())).as_ref())
+    }
+
+    /// The one CA of a bundle that this token names, or that `proof` is for if it is a chosen one.
+    pub(crate) fn find_ca(&self, bundle: &str, proof: &str) -> Option<String> {
+        let all = fairlead_tls::pem::certificates(bundle.as_bytes());
+        let mut all = all.iter().map(|der| fairlead_tls::pem::encode("CERTIFICATE", der));
+        all.find(|ca| if self.is_chosen() { self.proof(ca) == proof } else { self.pins(ca) })
     }
 
     /// Whether `pem` holds the CA that this token names, and no other certificate.
@@ -140,6 +187,23 @@ mod tests {
         let candidates =
             [ours.clone(), other.clone(), format!("{ours}{other}"), format!("{other}{ours}"), String::new()];
         assert_eq!(candidates.map(|pem| token.pins(&pem)), [true, false, false, false, false]);
+    }
+
+    #[test]
+    fn a_chosen_token_accepts_only_the_ca_that_its_holder_vouches_for() {
+        let (ours, other) = (ca(), ca());
+        let server = Token::chosen(Role::Server, "0123456789abcdef\n").unwrap();
+        // From Python's hashlib.
+        assert_eq!(server.secret, "c33412744cca43904206608cb1b85a3351d07b7b558eb54274cd4c4d2cd44b1f");
+        let bundle = format!("{other}{ours}");
+        let found = server.find_ca(&bundle, &server.proof(&ours)).unwrap();
+        assert!(Token::of_server(&ours, "").pins(&found));
+        assert_eq!(server.find_ca(&other, &server.proof(&ours)), None);
+        assert_eq!(server.find_ca(&bundle, &server.for_agents().proof(&ours)), None);
+        assert_eq!(server.find_ca(&bundle, ""), None);
+        for text in ["short", "two words, and long enough", &Token::of_server(&ours, &server.secret).to_string()] {
+            assert!(Token::chosen(Role::Server, text).is_err(), "{text}");
+        }
     }
 
     /// Existing clusters depend on the derivation. The values are from Python's hmac.

@@ -6,10 +6,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use fairlead_launcher::{AgentOptions, Error, ServerOptions, Supervised, run_agent, run_server, run_supervised};
+use fairlead_launcher::{
+    AdminCommand, AgentOptions, Error, ServerOptions, Supervised, run_admin, run_agent, run_server, run_supervised,
+};
 use tokio_util::sync::CancellationToken;
 
-use super::process::{exit_code, logging};
+use super::process::{exit_code, logging, runtime};
 use crate::shutdown::Shutdown;
 use crate::systemd::notify_ready;
 use crate::telemetry;
@@ -25,6 +27,10 @@ pub(crate) fn server(options: &ServerOptions) -> ExitCode {
 
 pub(crate) fn agent(options: &AgentOptions) -> ExitCode {
     exit_code(launch(async |stop| run_agent(options, stop, notify_ready()).await))
+}
+
+pub(crate) fn admin(command: &AdminCommand) -> ExitCode {
+    exit_code(runtime("admin").and_then(|runtime| Ok(runtime.block_on(run_admin(command))?)).map(|()| 0))
 }
 
 pub(crate) fn supervised(arguments: &Supervised) -> ExitCode {

@@ -1,5 +1,5 @@
 //! `fairlead reset`: removes what nodes have left in the kernel. Files stay, and so does everything of a node that still runs.
-//! `fairlead stop-pods` only stops their pods.
+//! `fairlead stop-pods` only stops their pods, and `fairlead uninstall` also deletes the files.
 
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use fairlead_launcher::{Installation, UninstallOptions};
 
 use super::dev::node::remove_dead_cgroups;
 use super::process::{exit_code, runtime};
@@ -63,6 +64,18 @@ async fn stop(args: &StopArgs) -> anyhow::Result<()> {
 
 pub(crate) fn run(args: &Args) -> ExitCode {
     exit_code(runtime("reset").and_then(|runtime| runtime.block_on(reset(args))).map(|()| 0))
+}
+
+pub(crate) fn run_uninstall(options: &UninstallOptions) -> ExitCode {
+    exit_code(runtime("uninstall").and_then(|runtime| runtime.block_on(uninstall(options))).map(|()| 0))
+}
+
+async fn uninstall(options: &UninstallOptions) -> anyhow::Result<()> {
+    ensure!(rustix::process::geteuid().is_root(), "uninstall needs root");
+    let installation = Installation::find(options)?;
+    installation.stop()?;
+    reset(&Args { root_dir: installation.root_dir().into_iter().map(PathBuf::from).collect() }).await?;
+    Ok(installation.delete()?)
 }
 
 async fn reset(args: &Args) -> anyhow::Result<()> {

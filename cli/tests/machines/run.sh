@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Follows the manual on three machines, which are namespaces on a network that leads nowhere. Needs root.
+# Follows the manual on up to five machines, which are namespaces on a network that leads nowhere. Needs root.
 #
 #     FAIRLEAD_BIN=PROGRAM run.sh [PART...]         FAIRLEAD_PACKAGE=FILE.deb run.sh [PART...]
 #
@@ -10,14 +10,14 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 readonly here namespaces=(--net --uts --mount --pid --fork --mount-proc --kill-child --propagation private)
 if [ $# = 0 ]; then
-    set -- store agents failures servers changes clock dev monitoring ${RELEASE_BIN:+upgrade}
+    set -- store agents failures servers changes clock dev monitoring production rotation ${RELEASE_BIN:+upgrade}
     [ -n "${RELEASE_BIN:-}" ] || echo 'skipped: upgrade, because RELEASE_BIN is not set'
 fi
 [ -n "${FAIRLEAD_BIN:-}${FAIRLEAD_PACKAGE:-}" ] || { echo 'set FAIRLEAD_BIN or FAIRLEAD_PACKAGE' >&2; exit 1; }
 PATH=${FAIRLEAD_KUBERNETES_BIN:+$FAIRLEAD_KUBERNETES_BIN:}$PATH:/usr/sbin
 
 cannot_run() { echo "$1" >&2; exit 77; }
-for program in busybox curl etcdctl ip kubectl nft nsenter python3 unshare; do
+for program in busybox curl etcdctl ip kubectl nft nsenter openssl python3 unshare; do
     command -v $program >/dev/null || cannot_run "there is no $program"
 done
 ! ldd "$(command -v busybox)" &>/dev/null || cannot_run 'busybox is not statically linked'

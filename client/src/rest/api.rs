@@ -87,7 +87,8 @@ impl Api {
     }
 
     /// The same, keeping fields that the built-in schema does not have.
-    pub(crate) fn keeping_unknown(&self) -> Api {
+    #[must_use]
+    pub fn keeping_unknown(&self) -> Api {
         Api { keeps_unknown: true, ..self.clone() }
     }
 

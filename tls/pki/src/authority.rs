@@ -68,12 +68,16 @@ pub(crate) fn self_signed(name: &str, key: &str, lifetime: Duration) -> Result<S
     sign_authority(parameters(&Subject::client(name, None), lifetime)?, key)
 }
 
-fn sign_authority(mut parameters: CertificateParams, key: &str) -> Result<String, Error> {
+fn of_authority(mut parameters: CertificateParams) -> CertificateParams {
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     parameters.extended_key_usages.clear();
     parameters.key_usages.extend([KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign]);
+    parameters
+}
+
+fn sign_authority(parameters: CertificateParams, key: &str) -> Result<String, Error> {
     let key = IssuingKey::from_pem(key.as_bytes()).during("read the CA's key")?;
-    Ok(parameters.self_signed(&key).during("sign the CA's certificate")?.pem())
+    Ok(of_authority(parameters).self_signed(&key).during("sign the CA's certificate")?.pem())
 }
 
 impl Pair {
@@ -148,6 +152,20 @@ impl Authority {
     /// If the key or a host is invalid, or the CA has expired.
     pub fn sign(&self, subject: &Subject, key: &str, lifetime: Duration) -> Result<String, Error> {
         self.certify(subject, PrivateKey::from_pem(key.as_bytes()).during("read the key")?.public_key_der(), lifetime)
+    }
+
+    /// A certificate for the name and key of another generated CA. With it, clients that trust this CA accept the other's certificates.
+    ///
+    /// # Errors
+    /// If signing fails.
+    pub fn cross_sign(&self, other: &Authority) -> Result<String, Error> {
+        let at = |seconds: i64| (UNIX_EPOCH + Duration::from_secs(seconds.unsigned_abs())).into();
+        let mut parameters = of_authority(Subject::client(other.parsed.common_name(), None).parameters()?);
+        parameters.not_before = at(other.parsed.not_before());
+        parameters.not_after = at(other.parsed.not_after());
+        parameters.use_authority_key_identifier_extension = true;
+        let key = SubjectPublicKeyInfo::from_der(other.parsed.public_key_der()).during("read the public key")?;
+        Ok(parameters.signed_by(&key, &self.issuer).during("cross-sign a CA")?.pem())
     }
 
     pub(crate) fn certify(&self, subject: &Subject, public_key: &[u8], lifetime: Duration) -> Result<String, Error> {

@@ -20,7 +20,7 @@ prints 1 "$(field 'node twin' '..addresses[0].address')" 10.0.0.$winner
 
 step 'uninstalling one, and the other under its own name'
 stop $winner
-on $winner "$(manual install.md 'fairlead reset')" >/dev/null
+on $winner "$(manual install.md 'fairlead uninstall')" >/dev/null
 prints $winner 'find /var/lib /var/log -mindepth 1 ! -name fairlead; nft list tables' ''
 add_agents
 # Its pod range becomes the lowest free one.
@@ -66,7 +66,10 @@ eventually pods_are_reached
 eventually prints 1 "$(field 'endpointslice kubernetes' '..addresses[0]')" 10.0.0.11
 prints 1 "$(field pods ..containerID)" "$containers"
 
-step 'a LoadBalancer Service without a pool'
+step 'a LoadBalancer Service without a pool and without servicelb'
+stop 1
+start_node 1 'fairlead server' --disable=servicelb
+logs 1 'the server is ready'
 on 1 'kubectl expose deployment web --port=80 --type=LoadBalancer' >/dev/null
 eventually on 1 'kubectl get events --field-selector involvedObject.name=web | grep -e --load-balancer-pool'
 

@@ -1,0 +1,120 @@
+//! `--secrets-encryption`: the keys, the apiserver's EncryptionConfiguration, and the rewriting of stored Secrets.
+//!
+//! Former keys and plaintext stay readable, so the newest `cluster.json` restores every backup of its cluster.
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use fairlead_client::etcd::{self, kv, pb};
+use fairlead_client::rest::{Client, Patch, chain};
+use fairlead_client::typed::Api;
+use fairlead_typed::core_v1::Secret;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::error::{During as _, Error, Result};
+use crate::options::ServerOptions;
+use crate::secrets::{Secrets, random};
+
+pub(crate) const CONFIG: &str = "pki/encryption-config.json";
+pub(crate) const FLAG: &str = "encryption-provider-config";
+const STORED: &str = "/registry/secrets/";
+const KEYS_MAX: usize = 4096;
+/// A Secret has up to 1 MiB.
+const PAGE_SECRETS_MAX: i64 = 16;
+
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Encryption {
+    /// In base64. They are numbered from 1.
+    keys: Vec<String>,
+    /// The number of the key that encrypts; 0 for none.
+    active: usize,
+}
+
+/// Whether the apiserver gets [`CONFIG`]. With the flag it does before there is a key, so that the first one needs no restart.
+pub(crate) fn is_configured(secrets: &Secrets, options: &ServerOptions) -> bool {
+    options.secrets_encryption || secrets.encryption.is_enabled()
+}
+
+/// Fails if the operator's flags for the apiserver would defeat the encryption.
+pub(crate) fn check_flags(is_encrypted: bool, options: &ServerOptions) -> Result<()> {
+    let mut extra = options.apiserver_arg.iter().chain(&options.kube_apiserver_arg).map(|flag| flag.to_string_lossy());
+    match extra.find(|flag| [FLAG, "etcd-prefix"].iter().any(|name| flag.trim_start_matches('-').starts_with(name))) {
+        Some(flag) if is_encrypted => {
+            Err(Error::permanent(format_args!("a cluster with --secrets-encryption cannot use {flag}")))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn name(number: usize) -> String {
+    format!("key-{number}")
+}
+
+impl Encryption {
+    pub(crate) fn is_enabled(&self) -> bool {
+        !self.keys.is_empty()
+    }
+
+    pub(crate) fn active_key(&self) -> Option<String> {
+        (self.active > 0).then(|| name(self.active))
+    }
+
+    /// Adds a key that only decrypts.
+    pub(crate) fn add_key(&mut self) -> Result<()> {
+        if self.keys.len() >= KEYS_MAX {
+            return Err(Error::permanent(format_args!(
+                "the cluster has reached its limit of {KEYS_MAX} encryption keys"
+            )));
+        }
+        self.keys.push(BASE64_STANDARD.encode(random::<32>()?));
+        Ok(())
+    }
+
+    /// Lets the newest key encrypt, and returns whether that is a change.
+    pub(crate) fn activate(&mut self) -> bool {
+        std::mem::replace(&mut self.active, self.keys.len()) != self.keys.len()
+    }
+
+    /// Secretbox is authenticated, unlike AES-CBC, and has no practical limit on the writes under one key, unlike AES-GCM.
+    pub(crate) fn config(&self) -> String {
+        let mut keys: Vec<_> = (1..).zip(&self.keys).collect();
+        keys.sort_by_key(|(number, _)| *number != self.active);
+        let keys: Vec<_> = keys.into_iter().map(|(number, key)| json!({"name": name(number), "secret": key})).collect();
+        let mut providers = vec![json!({"identity": {}})];
+        if self.is_enabled() {
+            providers.insert(usize::from(self.active == 0), json!({"secretbox": {"keys": keys}}));
+        }
+        let resources = json!([{"resources": ["secrets"], "providers": providers}]);
+        json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": resources})
+            .to_string()
+    }
+
+    /// Succeeds once the store's own bytes show every Secret under the active key.
+    pub(crate) async fn rewrite(&self, store: &etcd::Client, client: &Client) -> Result<()> {
+        let mut failure = None;
+        for path in self.outdated(store).await? {
+            let (namespace, name) = path.split_once('/').unwrap_or_default();
+            match Api::<Secret>::new(client).within(namespace).patch(name, &Patch::Merge(Default::default())).await {
+                Err(error) if !error.is_not_found() => failure = Some(format!("{path}: {}", chain(&error))),
+                _ => {}
+            }
+        }
+        let left = self.outdated(store).await?;
+        let Some(first) = left.first() else { return Ok(()) };
+        let example = failure.as_ref().unwrap_or(first);
+        Err(Error::transient(format_args!("{} Secrets are not under the active key, such as {example}", left.len())))
+    }
+
+    /// `NAMESPACE/NAME` of the Secrets that are not stored under the active key.
+    pub(crate) async fn outdated(&self, store: &etcd::Client) -> Result<Vec<String>> {
+        let Some(key) = self.active_key() else { return Ok(Vec::new()) };
+        let (prefix, mut found) = (format!("k8s:enc:secretbox:v1:{key}:"), Vec::new());
+        let mut request = pb::RangeRequest { limit: PAGE_SECRETS_MAX, ..kv::prefix(STORED) };
+        loop {
+            let page = store.range(request.clone()).await.during("read the stored Secrets")?.kvs;
+            let Some(last) = page.last() else { return Ok(found) };
+            request.key = [&last.key[..], &[0]].concat().into();
+            let outdated = page.iter().filter(|entry| !entry.value.starts_with(prefix.as_bytes()));
+            found.extend(outdated.map(|entry| String::from_utf8_lossy(&entry.key[STORED.len()..]).into_owned()));
+        }
+    }
+}

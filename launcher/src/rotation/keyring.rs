@@ -1,0 +1,206 @@
+//! A running server's part in rotations: it adopts and acknowledges each generation, and as the store's leader takes the next step.
+
+use std::cell::RefCell;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use fairlead_assembly::Component;
+use fairlead_client::etcd::pb;
+use fairlead_client::rest::Client;
+use fairlead_client::typed::Api;
+use fairlead_typed::core_v1::ConfigMap;
+use tokio::time::sleep;
+
+use super::record::{Acknowledgement, Record};
+use crate::certificates::Certificates;
+use crate::error::{During as _, Result, repeat, retry};
+use crate::host::{APISERVER_PORT, https};
+use crate::options::ServerOptions;
+use crate::secrets::{Ca, Secrets};
+use crate::state::{CLUSTER, DataDir, ServerState};
+use crate::supervisor::Supervisor;
+use crate::{flags, membership, objects, trust};
+
+const INTERVAL: Duration = Duration::from_secs(2);
+/// The apiserver reads its encryption configuration every second.
+const KEYS_LOADED_AFTER: Duration = Duration::from_secs(2);
+/// The history that a compaction leaves to paginated lists and lagging watches.
+const COMPACTION_DELAY: Duration = Duration::from_secs(5);
+
+/// A server's current keys, and what depends on them.
+pub(crate) struct Keyring<'a> {
+    pub(crate) data: &'a DataDir,
+    pub(crate) state: &'a ServerState,
+    pub(crate) options: &'a ServerOptions,
+    pub(crate) supervisor: &'a Supervisor,
+    pub(crate) admin: &'a Client,
+    /// The content of `cluster.json`.
+    pub(crate) secrets: RefCell<Secrets>,
+}
+
+/// Replaces `cluster.json`. The copies of outdated keys go first, because after a crash they would stop the next start.
+pub(super) fn save(data: &DataDir, old: &Secrets, new: &Secrets) -> Result<()> {
+    for ca in Ca::ALL.into_iter().filter(|ca| old.pair(*ca) != new.pair(*ca)) {
+        data.remove(&format!("pki/{}.key", ca.name()))?;
+    }
+    data.sync_pki()?;
+    data.write_json(CLUSTER, new)
+}
+
+async fn is_leader(record: &Record) -> Result<bool> {
+    Ok(record.client.status().await.during("find the store's leader")?.leader == record.own_id)
+}
+
+impl Keyring<'_> {
+    fn current(&self) -> Secrets {
+        self.secrets.borrow().clone()
+    }
+
+    /// See [`Certificates::refresh`].
+    pub(crate) fn refresh(&self) -> Result<bool> {
+        let Keyring { data, state, options, .. } = *self;
+        Certificates { data, secrets: &self.secrets.borrow(), state, options }.refresh()
+    }
+
+    /// Moves the clients of the API to new certificates. The store, the apiserver and the node agent reload theirs.
+    pub(crate) fn reconnect(&self) {
+        for component in [Component::Controllers, Component::Scheduler, Component::Cloud] {
+            self.supervisor.restart(component);
+        }
+        self.admin.reconnect();
+    }
+
+    fn adopt(&self, new: Secrets) -> Result<()> {
+        save(self.data, &self.current(), &new)?;
+        tracing::info!(generation = new.generation, "saved new keys in {CLUSTER}; back it up");
+        self.secrets.replace(new);
+        Ok(())
+    }
+
+    /// Adopts the store's keys if they are newer, before the apiserver starts.
+    pub(crate) async fn catch_up(&self) -> Result<Secrets> {
+        let own = self.current();
+        let client = membership::connect(&own, &[self.state.address])?;
+        let record = retry("a majority of the servers", Duration::MAX, async || Record::read(&client).await).await?;
+        if record.generation() > own.generation {
+            self.adopt(record.secrets(&own.token())?)?;
+            self.refresh()?;
+        }
+        Ok(self.current())
+    }
+
+    pub(crate) async fn follow(&self) -> Infallible {
+        let (mut applied, mut connection) = (self.current(), None);
+        repeat("keep the cluster's keys current", INTERVAL, async || {
+            let client =
+                connection.take().map_or_else(|| membership::connect(&self.current(), &[self.state.address]), Ok)?;
+            self.step(&Record::read(&client).await?, &applied).await?;
+            if applied.generation == self.secrets.borrow().generation {
+                connection = Some(client);
+            } else {
+                self.apply(&applied).await?;
+                applied = self.current();
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// `applied` is what the components use.
+    async fn step(&self, record: &Record, applied: &Secrets) -> Result<()> {
+        let own = self.current();
+        let acknowledgement =
+            Acknowledgement { generation: own.generation, wants_encryption: self.options.secrets_encryption };
+        if own.generation != applied.generation {
+            Ok(())
+        } else if record.generation() > own.generation {
+            let new = record.secrets(&own.token())?;
+            let retires_cas = own.ca_rotation.is_some() && new.ca_rotation.is_none();
+            if retires_cas && !hand_over_leadership(record).await? { Ok(()) } else { self.adopt(new) }
+        } else if record.generation() < own.generation {
+            // The store is an older backup.
+            record.propose(&own, &own.token()).await
+        } else if record.acknowledgement(record.own_id) != Some(acknowledgement) {
+            objects::update(self.admin, &own, &https(self.state.address, APISERVER_PORT)).await?;
+            record.acknowledge(acknowledgement).await
+        } else {
+            self.lead(record, &own).await
+        }
+    }
+
+    /// Writes the files, and returns when the components have loaded them.
+    async fn apply(&self, old: &Secrets) -> Result<()> {
+        let (is_issued, new) = (self.refresh()?, self.current());
+        let [before, after] = [old, &new].map(|it| flags::apiserver(self.data, self.state.address, it, self.options));
+        if before != after {
+            self.supervisor.restart_with(Component::Apiserver, |flags| *flags = after);
+        }
+        if is_issued || old.trusted(Ca::Kubernetes) != new.trusted(Ca::Kubernetes) {
+            self.reconnect();
+            sleep(trust::LOADED_AFTER).await;
+        } else {
+            sleep(KEYS_LOADED_AFTER).await;
+        }
+        Ok(())
+    }
+
+    /// Two servers may do this at once, because each write to the record is conditional.
+    async fn lead(&self, record: &Record, secrets: &Secrets) -> Result<()> {
+        let enables = !secrets.encryption.is_enabled() && record.servers_without_encryption().is_empty();
+        if (record.is_cleaned() && !enables)
+            || !record.servers_behind().is_empty()
+            || !is_leader(record).await?
+            || !trust::nodes_behind(self.admin, secrets).await?.ready.is_empty()
+        {
+            return Ok(());
+        }
+        let next = if enables { Some(secrets.with_new_encryption_key()?) } else { secrets.next_step() };
+        match next {
+            Some(next) => record.propose(&next, &secrets.token()).await,
+            None => self.clean(record, secrets).await,
+        }
+    }
+
+    /// Removes from the store, and so from later backups, what older keys protect or trust.
+    async fn clean(&self, record: &Record, secrets: &Secrets) -> Result<()> {
+        secrets.encryption.rewrite(&record.client, self.admin).await?;
+        if secrets.ca_rotation.is_none() && !secrets.history.cas.is_empty() {
+            self.distrust_in_aggregated_apis(secrets).await?;
+        }
+        let status = record.client.status().await.during("read the store's revision")?;
+        sleep(COMPACTION_DELAY).await;
+        let request = pb::CompactionRequest { revision: status.header.unwrap_or_default().revision, physical: true };
+        match record.client.compact(request).await {
+            Err(error) if error.message().ends_with("required revision has been compacted") => {}
+            compacted => drop(compacted.during("compact the store")?),
+        }
+        record.mark_cleaned().await
+    }
+
+    /// Apiservers only add CAs to the ConfigMap that aggregated API servers read.
+    async fn distrust_in_aggregated_apis(&self, secrets: &Secrets) -> Result<()> {
+        const NAME: &str = "extension-apiserver-authentication";
+        let api = Api::<ConfigMap>::new(self.admin).within(objects::SYSTEM);
+        let Some(mut map) = api.get(NAME).await.during(format_args!("read {NAME}"))? else { return Ok(()) };
+        map.data_mut().insert("client-ca-file", secrets.trusted(Ca::Kubernetes));
+        map.data_mut().insert("requestheader-client-ca-file", secrets.trusted(Ca::FrontProxy));
+        api.update(&map).await.map(drop).during(format_args!("update {NAME}"))
+    }
+}
+
+/// A member that retires a CA closes its peers' older connections. On the leader those carry forwarded writes, which would fail. So the
+/// leader goes last, as a follower. Returns whether this member can go on.
+async fn hand_over_leadership(record: &Record) -> Result<bool> {
+    let others: Vec<_> = record.members.iter().filter(|it| it.id != record.own_id && !it.is_learner).collect();
+    if others.is_empty() || !is_leader(record).await? {
+        return Ok(true);
+    }
+    let mut result = Ok(false);
+    for successor in others.iter().filter(|member| record.is_current(member.id)) {
+        result = record.client.move_leader(successor.id).await.map(|_| false).during("move the store's leader");
+        if result.is_ok() {
+            break;
+        }
+    }
+    result
+}

@@ -1,0 +1,20 @@
+//! Rotation of the CAs, the tokens and the key that encrypts Secrets.
+//!
+//! ```text
+//! a command, or the store's leader ─▶ next generation of the keys, in the store ─▶ each server's cluster.json and files
+//!                 ▲                                                                          │
+//!                 ╰──────────────────── all servers have acknowledged it ◀───────────────────╯
+//! ```
+//!
+//! Each generation works beside the one before, and follows only when every server has that one. So a rotation can stop anywhere, for
+//! any time, and goes on by itself. It does not cover the key of ServiceAccount tokens.
+
+mod keyring;
+mod plan;
+mod record;
+#[cfg(test)]
+mod rotation_test;
+
+pub(crate) use keyring::Keyring;
+pub(crate) use plan::{CaRotation, History};
+pub(crate) use record::Record;
