@@ -1,4 +1,4 @@
-//! A registry's `WWW-Authenticate` header. No bytes cause a panic.
+//! A registry's `WWW-Authenticate` header, and `registries.yaml`. No bytes cause a panic.
 
 #![no_main]
 

@@ -161,6 +161,17 @@ impl Store {
         self.settle(self.import_all(path)).map_err(|error| error.during(format!("failed to import {}", path.display())))
     }
 
+    /// Like [`Store::import`], for the content of a file named `file_name`. It is copied into the store first.
+    pub fn import_stream(&self, file_name: &str, content: &mut dyn Read) -> Result<Vec<Digest>> {
+        let operation = "failed to store the archive";
+        let directory = tempfile::tempdir_in(self.temporary()).context(operation)?;
+        let path = directory.path().join(Path::new(file_name).file_name().unwrap_or("-".as_ref()));
+        File::create(&path)
+            .and_then(|mut file| io::copy(&mut content.take(stream::MAX_UNPACKED), &mut file))
+            .context(operation)?;
+        self.settle(self.import_all(&path))
+    }
+
     fn import_all(&self, path: &Path) -> Result<Vec<Digest>> {
         let archive = Archive::open(path, &self.temporary()).context("failed to read the archive")?;
         let stem = path.file_name().and_then(|name| name.to_str()?.split('.').next()).unwrap_or_default();

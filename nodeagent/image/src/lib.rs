@@ -14,6 +14,7 @@ mod layer_test;
 mod manifest;
 mod pull;
 mod reference;
+mod registries;
 mod registry;
 #[cfg(test)]
 mod registry_test;
@@ -28,14 +29,16 @@ pub use digest::Digest;
 pub use error::Error;
 pub use manifest::{Config, Image};
 pub use reference::Reference;
+pub use registries::Registries;
 pub use registry::Credentials;
 pub use store::{Lease, Store};
 
-/// Parses any bytes as a registry's `WWW-Authenticate` header.
+/// Parses any bytes as a registry's `WWW-Authenticate` header, and as `registries.yaml`.
 #[cfg(fuzzing)]
 #[doc(hidden)]
 pub fn parse_challenge(bytes: &[u8]) {
     drop(registry::bearer_challenge(&String::from_utf8_lossy(bytes)));
+    drop(registries::Document::parse(bytes).and_then(|document| document.endpoints(&"app".parse()?, true)));
 }
 
 /// Reads any bytes as a tar stream, and as the PAX records and the data of a file, separated by the byte 0xff.

@@ -17,6 +17,7 @@ use crate::digest::Digest;
 use crate::error::{Context, Error, Result, failed};
 use crate::manifest::{self, Descriptor, Image, MAX_DOCUMENT, MAX_NESTING, Manifest};
 use crate::reference::{Reference, Version};
+use crate::registries::{Endpoint, Registries};
 use crate::registry::{Credentials, Repository};
 use crate::store::{LayerLock, Store};
 use crate::stream::MAX_UNPACKED;
@@ -81,16 +82,47 @@ impl Read for Download {
 impl Store {
     /// Pulls an image, and returns its ID.
     pub async fn pull(&self, name: &str, credentials: &Credentials) -> Result<Digest> {
+        self.pull_through(&Registries::default(), name, credentials).await
+    }
+
+    /// Pulls an image from the first of its mirrors that delivers it, or else from its registry, and returns its ID.
+    pub async fn pull_through(&self, registries: &Registries, name: &str, credentials: &Credentials) -> Result<Digest> {
         let reference: Reference = name.parse()?;
-        let result = self.pull_reference(&reference, credentials).await;
+        let result = self.pull_from_any(registries.clone(), &reference, credentials).await;
         let store = self.clone();
         let result = spawn_blocking(move || store.settle(result)).await.context("failed to finish the pull")?;
         result.map_err(|error| error.during(format!("failed to pull and unpack image \"{reference}\"")))
     }
 
-    async fn pull_reference(&self, reference: &Reference, credentials: &Credentials) -> Result<Digest> {
-        let allow_http = allows_http(&reference.registry, &self.0.insecure_registries);
-        let resolved = Repository::resolve(reference, credentials, allow_http).await;
+    async fn pull_from_any(
+        &self,
+        registries: Registries,
+        reference: &Reference,
+        credentials: &Credentials,
+    ) -> Result<Digest> {
+        let own = reference.clone();
+        let endpoints =
+            spawn_blocking(move || registries.endpoints(&own)).await.context("failed to find the mirrors")??;
+        let mut failures = Vec::new();
+        for endpoint in &endpoints {
+            match self.pull_from(endpoint, reference, credentials).await {
+                Err(error) if endpoints.len() > 1 || endpoint.mirror_of.is_some() => {
+                    tracing::warn!(image = %reference, endpoint = %endpoint.url, %error, "failed to pull from an endpoint");
+                    failures.push(format!("from {}: {error}", endpoint.url));
+                }
+                result => return result,
+            }
+        }
+        failed(failures.join("; "))
+    }
+
+    async fn pull_from(&self, endpoint: &Endpoint, reference: &Reference, of_pod: &Credentials) -> Result<Digest> {
+        // A pod's credentials are meant for the registry, so a mirror's own come first.
+        let prefers_own = endpoint.mirror_of.is_some() || matches!(of_pod, Credentials::Anonymous);
+        let credentials = endpoint.credentials.as_ref().filter(|_| prefers_own).unwrap_or(of_pod);
+        let host = if endpoint.mirror_of.is_some() { endpoint.url.authority() } else { &reference.registry };
+        let allow_http = allows_http(host, &self.0.insecure_registries) && !endpoint.tls.has_ca();
+        let resolved = Repository::resolve(endpoint, &reference.version, credentials, allow_http).await;
         let (repository, root) =
             resolved.map_err(|error| error.during(format!("failed to resolve reference \"{reference}\"")))?;
         let names = [reference.at(&Digest::of(&root)), reference.clone()];

@@ -16,7 +16,8 @@ use tokio::time::timeout;
 use crate::digest::Digest;
 use crate::error::{Context, Error, Result, failed};
 use crate::manifest::{self, MAX_DOCUMENT};
-use crate::reference::{Reference, Version};
+use crate::reference::Version;
+use crate::registries::{Endpoint, Tls};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a registry may send nothing, and how long a manifest, a token or an error may take.
@@ -90,13 +91,13 @@ async fn send(request: &(dyn Fn() -> RequestBuilder + Sync)) -> Result<Response>
     }
 }
 
-async fn new_client(accepts_any_certificate: bool) -> Result<Client> {
+async fn new_client(accepts_any_certificate: bool, tls: Tls) -> Result<Client> {
     // The HTTP client panics without a default provider. An error means that there is one already.
     drop(rustls::crypto::ring::default_provider().install_default());
     let builder = Client::builder().connect_timeout(CONNECT_TIMEOUT).read_timeout(STALL_TIMEOUT);
     let builder = builder.redirect(Policy::none()).tls_danger_accept_invalid_certs(accepts_any_certificate);
-    let client = spawn_blocking(move || builder.user_agent("fairlead").build());
-    client.await.context("failed to create the registry client")?.map_err(request_error)
+    let client = spawn_blocking(move || tls.configure(builder)?.user_agent("fairlead").build().map_err(request_error));
+    client.await.context("failed to create the registry client")?
 }
 
 fn redirect_target(response: &Response) -> Option<Url> {
@@ -161,34 +162,40 @@ pub(crate) struct Repository {
     /// The URL that `/manifests` and `/blobs` follow.
     base: String,
     name: String,
+    /// Tells a mirror which registry is meant.
+    query: String,
+    tls: Tls,
     credentials: Credentials,
     /// What requests carry once a server has asked for it, by origin.
     authorizations: Mutex<HashMap<String, Credentials>>,
 }
 
 impl Repository {
-    /// Fetches the manifest that `reference` names. An insecure registry may have any certificate, or else use plain HTTP.
+    /// Fetches the manifest of `version`. An insecure registry may have any certificate, or else use plain HTTP.
     pub(crate) async fn resolve(
-        reference: &Reference,
+        endpoint: &Endpoint,
+        version: &Version,
         credentials: &Credentials,
         is_insecure: bool,
     ) -> Result<(Self, Vec<u8>)> {
-        let client = new_client(is_insecure).await?;
-        let host = if reference.registry == "docker.io" { "registry-1.docker.io" } else { &reference.registry };
-        let root = Url::parse(&format!("https://{host}/v2/")).context("invalid registry address")?;
-        let probe = async || client.get(root.clone()).timeout(STALL_TIMEOUT).send().await;
-        let https_error = if is_insecure { probe().await.err().map(request_error) } else { None };
-        let scheme = if https_error.is_some() { "http" } else { "https" };
+        let accepts_any_certificate = is_insecure || endpoint.tls.insecure_skip_verify;
+        let (client, root) = (new_client(accepts_any_certificate, endpoint.tls.clone()).await?, &endpoint.url);
+        let probe = async || client.get(format!("{root}/")).timeout(STALL_TIMEOUT).send().await;
+        let https_error =
+            if is_insecure && root.scheme() == "https" { probe().await.err().map(request_error) } else { None };
+        let scheme = if https_error.is_some() { "http" } else { root.scheme() };
         let repository = Self {
             client,
-            insecure_host: root.host_str().filter(|_| is_insecure).map(str::to_owned),
+            insecure_host: root.host_str().filter(|_| accepts_any_certificate).map(str::to_owned),
             verifying_client: OnceCell::new(),
-            base: format!("{scheme}://{host}/v2/{}", reference.repository),
-            name: reference.repository.clone(),
+            base: format!("{scheme}://{}{}/{}", root.authority(), root.path(), endpoint.repository),
+            name: endpoint.repository.clone(),
+            query: endpoint.mirror_of.as_ref().map(|registry| format!("?ns={registry}")).unwrap_or_default(),
+            tls: endpoint.tls.clone(),
             credentials: credentials.clone(),
             authorizations: Mutex::default(),
         };
-        match (repository.manifest(&reference.version).await, https_error) {
+        match (repository.manifest(version).await, https_error) {
             // That is how a TLS port responds to plain HTTP.
             (Err(error), Some(cause)) if error.to_string().contains("400 Bad Request") => {
                 failed(format!("over HTTPS: {cause}; over HTTP: {error}"))
@@ -200,7 +207,7 @@ impl Repository {
     async fn client_for(&self, url: &Url) -> Result<&Client> {
         let is_other_host = self.insecure_host.is_some() && self.insecure_host.as_deref() != url.host_str();
         if is_other_host && url.scheme() == "https" {
-            return self.verifying_client.get_or_try_init(|| new_client(false)).await;
+            return self.verifying_client.get_or_try_init(|| new_client(false, self.tls.clone())).await;
         }
         Ok(&self.client)
     }
@@ -236,7 +243,8 @@ impl Repository {
 
     /// Answers each server's challenge once, so a token that has expired during a long pull is replaced.
     pub(crate) async fn get(&self, kind: &str, name: &str, offset: u64) -> Result<Response> {
-        let mut url = Url::parse(&format!("{}/{kind}/{name}", self.base)).context("invalid registry address")?;
+        let mut url =
+            Url::parse(&format!("{}/{kind}/{name}{}", self.base, self.query)).context("invalid registry address")?;
         let (registry, mut answered) = (origin(&url), Vec::new());
         let mut response = self.request(&url, offset).await?;
         for _ in 0..MAX_CHALLENGES {

@@ -13,7 +13,7 @@ use crate::reference::Version;
 use crate::registry::{Repository, bearer_challenge};
 use crate::store::UNFINISHED_LIFETIME;
 use crate::store_test::{layer, store, stored};
-use crate::{Credentials, Digest, Error};
+use crate::{Credentials, Digest, Error, Registries};
 
 /// A body that never ends.
 const ENDLESS: &str = "endless";
@@ -48,8 +48,17 @@ fn ok(body: &str) -> (String, String) {
 }
 
 async fn resolve(address: &str) -> Result<(Repository, Vec<u8>), Error> {
+    resolve_as(address, &Credentials::Basic("u".into(), "p".into()), true).await
+}
+
+async fn resolve_as(
+    address: &str,
+    credentials: &Credentials,
+    is_insecure: bool,
+) -> Result<(Repository, Vec<u8>), Error> {
     let reference = format!("{address}/app:1").parse().unwrap();
-    Repository::resolve(&reference, &Credentials::Basic("u".into(), "p".into()), true).await
+    Repository::resolve(&Registries::default().endpoints(&reference)?[0], &reference.version, credentials, is_insecure)
+        .await
 }
 
 async fn failure(address: &str) -> String {
@@ -228,8 +237,7 @@ async fn only_an_insecure_registry_may_have_an_untrusted_certificate() {
         }
     });
     assert_eq!(resolve(&address).await.unwrap().1, b"manifest");
-    let reference = format!("{address}/app:1").parse().unwrap();
-    let error = Repository::resolve(&reference, &Credentials::Anonymous, false).await.err().unwrap();
+    let error = resolve_as(&address, &Credentials::Anonymous, false).await.err().unwrap();
     assert!(error.to_string().contains("certificate"), "{error}");
 
     let other_host = address.replace("127.0.0.1", "https://localhost");
@@ -238,4 +246,27 @@ async fn only_an_insecure_registry_may_have_an_untrusted_certificate() {
         let error = failure(&serve(move |_, _| (head.clone(), String::new())).await).await;
         assert!(error.contains("certificate"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn a_failing_mirror_is_named_and_the_next_endpoint_is_tried() {
+    let ((directory, store), name) = (store(), serve_image(&["text"], |_, blob, _| ok(blob)).await);
+    let broken =
+        serve(|_, request| (if request.contains("?ns=127.") { "403 No" } else { "400 No" }.into(), String::new()))
+            .await;
+    let file = directory.path().join("registries.yaml");
+    let pull = async |mirror: &str, name: &str, mirrors_only| {
+        std::fs::write(&file, format!("mirrors: {{'*': {{endpoint: ['http://{mirror}']}}}}")).unwrap();
+        store.pull_through(&Registries { file: Some(file.clone()), mirrors_only }, name, &Credentials::Anonymous).await
+    };
+    let error = pull(&broken, &name, true).await.unwrap_err().to_string();
+    assert!(error.contains(&broken) && error.contains("403 Forbidden"), "{error}");
+    pull(&broken, &name, false).await.unwrap();
+    let mirrored = format!("{broken}/app:1");
+    pull(name.trim_end_matches("/app:1"), &mirrored, false).await.unwrap();
+
+    store.remove_name(&name).unwrap();
+    assert!(store.find(&name).is_none() && store.find(&mirrored).is_some());
+    store.remove_name(&mirrored).unwrap();
+    assert_eq!(stored(&store), 0);
 }

@@ -199,6 +199,15 @@ impl Store {
         self.collect_garbage()
     }
 
+    /// Like [`Store::remove`], but if `name` is one of an image's several tags, only that tag is removed.
+    pub fn remove_name(&self, name: &str) -> Result<()> {
+        let tag = name.parse::<Reference>()?.to_string();
+        if !self.find(name).is_some_and(|image| image.tags.len() > 1 && image.tags.contains(&tag)) {
+            return self.remove(name);
+        }
+        self.update(|images| images.iter_mut().for_each(|image| image.tags.retain(|other| *other != tag)))
+    }
+
     /// Removes the layers that no image or lease holds. After `open`, lease the layers of existing containers first.
     pub fn collect_garbage(&self) -> Result<()> {
         let operation = "failed to remove unused layers";

@@ -1,0 +1,272 @@
+//! k3s's `registries.yaml`: mirrors, and the credentials and certificates for each host.
+//!
+//! The file is read for each pull. While it is invalid, pulls fail: ignoring it would bypass its mirrors.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use reqwest::{Certificate, ClientBuilder, Identity, Url};
+use serde::{Deserialize, Deserializer};
+
+use crate::error::{Context, Result, failed};
+use crate::manifest::nullable;
+use crate::reference::Reference;
+use crate::registry::Credentials;
+
+/// For `registries.yaml` and the files that it names.
+const MAX_FILE: u64 = 1 << 20;
+const DOCKER_HUB_HOST: &str = "registry-1.docker.io";
+
+/// Where pulls get their mirrors, credentials and certificates.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Registries {
+    /// The path of `registries.yaml`, which need not exist.
+    pub file: Option<PathBuf>,
+    /// A registry that has mirrors is never contacted itself.
+    pub mirrors_only: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Document {
+    #[serde(deserialize_with = "nullable")]
+    mirrors: BTreeMap<String, Option<Mirror>>,
+    #[serde(deserialize_with = "nullable")]
+    configs: BTreeMap<String, Option<Host>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Mirror {
+    #[serde(deserialize_with = "nullable")]
+    endpoint: Vec<String>,
+    #[serde(deserialize_with = "nullable")]
+    rewrite: BTreeMap<String, String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Host {
+    auth: Option<Auth>,
+    tls: Option<Tls>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Auth {
+    #[serde(deserialize_with = "scalar")]
+    username: String,
+    #[serde(deserialize_with = "scalar")]
+    password: String,
+    #[serde(deserialize_with = "scalar")]
+    auth: String,
+}
+
+#[derive(Clone, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Tls {
+    #[serde(deserialize_with = "nullable")]
+    ca_file: String,
+    #[serde(deserialize_with = "nullable")]
+    cert_file: String,
+    #[serde(deserialize_with = "nullable")]
+    key_file: String,
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) insecure_skip_verify: bool,
+}
+
+/// A server that may have an image.
+pub(crate) struct Endpoint {
+    /// The root of its API, usually `/v2`.
+    pub(crate) url: Url,
+    /// The image's repository there.
+    pub(crate) repository: String,
+    /// For a mirror, the registry that it stands in for.
+    pub(crate) mirror_of: Option<String>,
+    pub(crate) credentials: Option<Credentials>,
+    pub(crate) tls: Tls,
+}
+
+/// A password of digits needs no quotes.
+fn scalar<'de, D: Deserializer<'de>>(input: D) -> std::result::Result<String, D::Error> {
+    match serde_json::Value::deserialize(input)? {
+        serde_json::Value::String(text) => Ok(text),
+        serde_json::Value::Number(number) => Ok(number.to_string()),
+        serde_json::Value::Null => Ok(String::new()),
+        _ => Err(serde::de::Error::custom("credentials must be strings")),
+    }
+}
+
+fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if std::fs::File::open(path)?.take(MAX_FILE + 1).read_to_end(&mut bytes)? as u64 > MAX_FILE {
+        return Err(io::Error::other(format!("it is larger than {MAX_FILE} bytes")));
+    }
+    Ok(bytes)
+}
+
+fn api_root(address: &str) -> Result<Url> {
+    let absolute = if address.contains("://") { address.to_owned() } else { format!("https://{address}") };
+    let mut url = Url::parse(&absolute).context("invalid endpoint")?;
+    if !["http", "https"].contains(&url.scheme()) || url.authority().contains('@') || url.query().is_some() {
+        return failed("an endpoint must be an HTTP or HTTPS URL without credentials or a query");
+    }
+    let path = url.path().trim_end_matches('/').to_owned();
+    url.set_path(if path.is_empty() { "/v2" } else { &path });
+    Ok(url)
+}
+
+impl Auth {
+    fn credentials(&self) -> Result<Option<Credentials>> {
+        if !self.username.is_empty() {
+            return Ok(Some(Credentials::Basic(self.username.clone(), self.password.clone())));
+        } else if self.auth.is_empty() {
+            return Ok(None);
+        }
+        match String::from_utf8_lossy(&BASE64_STANDARD.decode(self.auth.trim()).unwrap_or_default()).split_once(':') {
+            Some((user, password)) => Ok(Some(Credentials::Basic(user.into(), password.into()))),
+            None => failed("auth must be USER:PASSWORD in base64"),
+        }
+    }
+}
+
+impl Tls {
+    pub(crate) fn has_ca(&self) -> bool {
+        !self.ca_file.is_empty()
+    }
+
+    /// Adds the CA to those of the machine, and the client certificate. Blocks on the file system.
+    pub(crate) fn configure(&self, mut builder: ClientBuilder) -> Result<ClientBuilder> {
+        let load = |key: &str, path: &str| read(path.as_ref()).context(format!("failed to read {key} {path:?}"));
+        if self.has_ca() {
+            match Certificate::from_pem_bundle(&load("ca_file", &self.ca_file)?) {
+                Ok(roots) if !roots.is_empty() => builder = builder.tls_certs_merge(roots),
+                _ => return failed(format!("ca_file {:?} is not a file of PEM certificates", self.ca_file)),
+            }
+        }
+        if !self.cert_file.is_empty() || !self.key_file.is_empty() {
+            let pair = [load("cert_file", &self.cert_file)?, load("key_file", &self.key_file)?].join(&b'\n');
+            builder = builder.identity(Identity::from_pem(&pair).context("invalid cert_file or key_file")?);
+        }
+        Ok(builder)
+    }
+}
+
+impl Mirror {
+    fn rewritten(&self, repository: &str) -> Result<String> {
+        for (pattern, replacement) in &self.rewrite {
+            let regex = regex::Regex::new(pattern).context("invalid rewrite")?;
+            if regex.is_match(repository) {
+                return Ok(regex.replace_all(repository, replacement).into_owned());
+            }
+        }
+        Ok(repository.to_owned())
+    }
+}
+
+impl Document {
+    pub(crate) fn parse(text: &[u8]) -> Result<Self> {
+        let json = fairlead_api::yaml::to_json(text).context("invalid YAML")?.json;
+        let value = serde_json::from_slice(&json).context("invalid YAML")?;
+        serde_json::from_value::<Option<Self>>(value).map(Option::unwrap_or_default).or_else(|error| {
+            // The message reaches pods' events, and a misplaced value may be a password.
+            match error.to_string().strip_prefix("invalid type").and_then(|rest| rest.rsplit_once(", expected ")) {
+                Some((_, expected)) => failed(format!("a value has the wrong type: expected {expected}")),
+                None => failed(error.to_string()),
+            }
+        })
+    }
+
+    fn endpoint(&self, url: Url, repository: String, mirror_of: Option<String>) -> Result<Endpoint> {
+        let with_port = format!("{}:{}", url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or(0));
+        let alias = if url.authority() == DOCKER_HUB_HOST { "docker.io" } else { "*" };
+        let host = [url.authority(), &with_port, alias, "*"].into_iter().find_map(|name| self.configs.get(name));
+        let host = host.and_then(Option::as_ref);
+        let credentials = host.and_then(|host| host.auth.as_ref()).map(Auth::credentials).transpose()?.flatten();
+        let tls = host.and_then(|host| host.tls.clone()).unwrap_or_default();
+        Ok(Endpoint { url, repository, mirror_of, credentials, tls })
+    }
+
+    /// The servers to try, in order. There is at least one.
+    pub(crate) fn endpoints(&self, reference: &Reference, falls_back: bool) -> Result<Vec<Endpoint>> {
+        let Reference { registry, repository, .. } = reference;
+        let own = api_root(if registry == "docker.io" { DOCKER_HUB_HOST } else { registry })?;
+        let mut endpoints = Vec::new();
+        if let Some(Some(mirror)) = self.mirrors.get(registry).or(self.mirrors.get("*")) {
+            for address in &mirror.endpoint {
+                let url = api_root(address)?;
+                let mirror_of = (url.authority() != own.authority()).then(|| registry.clone());
+                let repository = if url == own { repository.clone() } else { mirror.rewritten(repository)? };
+                endpoints.push(self.endpoint(url, repository, mirror_of)?);
+            }
+        }
+        if endpoints.is_empty() || (falls_back && endpoints.iter().all(|endpoint| endpoint.url != own)) {
+            endpoints.push(self.endpoint(own, repository.clone(), None)?);
+        }
+        Ok(endpoints)
+    }
+}
+
+impl Registries {
+    /// Reads the file, and returns the error that a pull from Docker Hub would get from it.
+    pub fn check(&self) -> Result<()> {
+        self.endpoints(&"app".parse()?).map(drop)
+    }
+
+    /// Blocks on the file system.
+    pub(crate) fn endpoints(&self, reference: &Reference) -> Result<Vec<Endpoint>> {
+        let Some(path) = &self.file else { return Document::default().endpoints(reference, true) };
+        let document = match read(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Document::default()),
+            text => text.context("failed to read it").and_then(|text| Document::parse(&text)),
+        };
+        document.and_then(|document| document.endpoints(reference, !self.mirrors_only)).context(path.display())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mirrors_come_first_and_each_host_has_its_own_credentials() {
+        let text = "
+mirrors:
+  docker.io: {endpoint: [a.example, 'http://b.example:5000/v2/hub/'], rewrite: {'^library/(.*)': 'base/$1'}}
+  direct.example:
+  '*': {endpoint: ['https://all.example']}
+configs:
+  a.example:443: {auth: {username: a, password: 123}}
+  docker.io: {auth: {auth: dTpw}}";
+        let describe = |it: Endpoint| match it.credentials {
+            Some(Credentials::Basic(user, password)) => format!("{}/{} {user}:{password}", it.url, it.repository),
+            _ => format!("{}/{}", it.url, it.repository),
+        };
+        let tried = |text: &str, image: &str, falls_back| -> Vec<String> {
+            let endpoints = Document::parse(text.as_bytes()).unwrap().endpoints(&image.parse().unwrap(), falls_back);
+            endpoints.unwrap().into_iter().map(describe).collect()
+        };
+        assert_eq!(
+            tried(text, "app", true),
+            [
+                "https://a.example/v2/base/app a:123",
+                "http://b.example:5000/v2/hub/base/app",
+                "https://registry-1.docker.io/v2/library/app u:p"
+            ]
+        );
+        assert_eq!(tried(text, "other.example/app", false), ["https://all.example/v2/app"]);
+        for text in [text, "", "# nothing\n"] {
+            assert_eq!(tried(text, "direct.example/app", false), ["https://direct.example/v2/app"]);
+        }
+    }
+
+    #[test]
+    fn errors_name_a_misspelt_key_but_no_value() {
+        let error = |text: &str| Document::parse(text.as_bytes()).err().unwrap().to_string();
+        assert!(error("mirrors: {a: {endpoints: []}}").contains("`endpoints`, expected `endpoint`"));
+        assert!(!error("configs: {a: {auth: secret}}").contains("secret"));
+    }
+}
