@@ -21,3 +21,11 @@ pub mod label {
     /// The container's name.
     pub const CONTAINER_NAME: &str = "io.kubernetes.container.name";
 }
+
+/// Annotations for what this version of CRI has no field for.
+pub mod annotation {
+    /// On the image of a mount: the path in the image to mount. Only the embedded runtime reads it.
+    pub const SUB_PATH: &str = "fairlead.io/sub-path";
+    /// On a container: the IDs of the images that it mounts, separated by spaces.
+    pub const VOLUME_IMAGES: &str = "fairlead.io/volume-images";
+}

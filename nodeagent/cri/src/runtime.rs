@@ -118,6 +118,18 @@ pub trait Runtime: Debug + Send + Sync {
     /// Removes a container, killing it if it runs. Its log file stays.
     async fn remove_container(&self, id: &str) -> Result<(), Error>;
 
+    /// Changes the CPU and memory of a running container.
+    async fn update_container_resources(
+        &self,
+        _id: &str,
+        _resources: &v1::LinuxContainerResources,
+    ) -> Result<(), Error> {
+        Err(Error::Unsupported("the runtime cannot resize containers".into()))
+    }
+    /// Changes the CPU and memory of a pod's cgroup, if the runtime limits that.
+    async fn update_sandbox_resources(&self, _id: &str, _resources: &v1::LinuxContainerResources) -> Result<(), Error> {
+        Ok(())
+    }
     /// A container's state.
     async fn container_status(&self, id: &str) -> Result<v1::ContainerStatus, Error>;
 

@@ -199,6 +199,11 @@ impl Runtime for FakeRuntime {
         Ok(())
     }
 
+    async fn update_container_resources(&self, id: &str, resources: &v1::LinuxContainerResources) -> Result<(), Error> {
+        self.call().await?.running(id)?.config.linux.get_or_insert_default().resources = Some(resources.clone());
+        Ok(())
+    }
+
     async fn container_status(&self, id: &str) -> Result<v1::ContainerStatus, Error> {
         Ok(self.call().await?.container(id)?.status.clone())
     }

@@ -113,6 +113,15 @@ impl Runtime for Remote {
         idempotent(self.call(self.runtime().remove_container(request)).await)
     }
 
+    async fn update_container_resources(&self, id: &str, resources: &v1::LinuxContainerResources) -> Result<(), Error> {
+        let request = v1::UpdateContainerResourcesRequest {
+            container_id: id.to_owned(),
+            linux: Some(resources.clone()),
+            ..Default::default()
+        };
+        self.call(self.runtime().update_container_resources(request)).await.map(drop)
+    }
+
     async fn container_status(&self, id: &str) -> Result<v1::ContainerStatus, Error> {
         let request = v1::ContainerStatusRequest { container_id: id.to_owned(), verbose: false };
         self.call(self.runtime().container_status(request)).await?.status.ok_or_else(|| missing("container status"))

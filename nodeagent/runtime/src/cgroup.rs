@@ -191,6 +191,32 @@ impl Cgroup {
         Ok(())
     }
 
+    /// Changes the CPU and memory of a cgroup that is in use. A limit of zero is lifted.
+    pub(crate) fn resize(&self, resources: &v1::LinuxContainerResources) -> Result<()> {
+        if resources.cpu_quota <= 0 {
+            self.lift_cpu_limit()?;
+        }
+        // Version 1 rejects a memory limit above this one.
+        self.lift("memory", &["memory.memsw.limit_in_bytes"])?;
+        if resources.memory_limit_in_bytes <= 0 {
+            self.lift("memory", &["memory.limit_in_bytes", "memory.max"])?;
+        }
+        self.limit_memory(resources).and_then(|()| self.limit_cpu(resources))
+    }
+
+    pub(crate) fn lift_cpu_limit(&self) -> Result<()> {
+        self.lift("cpu", &["cpu.cfs_quota_us", "cpu.max"])
+    }
+
+    /// Lifts the limits in those of `files` that exist.
+    fn lift(&self, controller: &str, files: &[&str]) -> Result<()> {
+        let unlimited = if matches!(self, Self::V2(_)) { "max" } else { "-1" };
+        files
+            .iter()
+            .filter(|file| self.has(controller, file))
+            .try_for_each(|file| self.set(controller, file, unlimited))
+    }
+
     fn limit_cpu(&self, resources: &v1::LinuxContainerResources) -> Result<()> {
         let (shares, quota) = (resources.cpu_shares.clamp(2, 262_144), resources.cpu_quota);
         let period = if resources.cpu_period > 0 { resources.cpu_period } else { 100_000 };

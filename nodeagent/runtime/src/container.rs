@@ -13,6 +13,7 @@ use prost::Message;
 use tokio::sync::watch;
 
 use crate::cgroup::Cgroup;
+use crate::layers::{self, Layers};
 use crate::mount;
 use crate::node::{Node, RECORD};
 use crate::protocol::{LAUNCH_FILE, Launch, ROOTFS, Request, Response, Status};
@@ -47,6 +48,9 @@ pub(crate) struct Record {
     pub(crate) stdin: bool,
     #[prost(bool, tag = 7)]
     pub(crate) stdin_once: bool,
+    /// For each image volume, its layers separated by spaces.
+    #[prost(string, repeated, tag = 8)]
+    volume_layers: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -55,10 +59,10 @@ pub(crate) struct Container {
     pub(crate) sandbox: Arc<Sandbox>,
     pub(crate) bundle: PathBuf,
     directory: PathBuf,
-    cgroup: Cgroup,
+    pub(crate) cgroup: Cgroup,
     status: watch::Sender<Status>,
     user: Mutex<Option<v1::LinuxContainerUser>>,
-    lease: Mutex<Option<Lease>>,
+    leases: Mutex<Vec<Lease>>,
     usage: Mutex<Option<(Instant, v1::FilesystemUsage)>>,
     was_signalled: AtomicBool,
     /// Held while the container is started or removed.
@@ -70,13 +74,17 @@ impl Container {
     pub(crate) fn load(node: &Node, sandbox: Arc<Sandbox>, record: Record) -> Self {
         let id = &record.status.id;
         let directory = node.state_dir.join("containers").join(id);
-        let layers: Vec<Digest> = record.layers.iter().filter_map(|layer| layer.clone().try_into().ok()).collect();
+        let lease = |layers: &String| {
+            let layers: Vec<Digest> = layers.split(' ').filter_map(|layer| layer.to_owned().try_into().ok()).collect();
+            node.images.lease(&layers)
+        };
+        let leases = record.volume_layers.iter().chain([&record.layers.join(" ")]).map(lease).collect();
         Self {
             bundle: sandbox.run_dir.join(id),
             cgroup: node.cgroups.child(&sandbox.cgroup_parent).child(id),
             status: watch::Sender::new(Status::load(&directory.join(STATUS)).unwrap_or_default()),
             user: Mutex::new(fs::read(directory.join(USER)).ok().and_then(|bytes| Message::decode(&bytes[..]).ok())),
-            lease: Mutex::new(Some(node.images.lease(&layers))),
+            leases: Mutex::new(leases),
             usage: Mutex::default(),
             was_signalled: AtomicBool::new(false),
             changing: tokio::sync::Mutex::default(),
@@ -194,23 +202,28 @@ impl Container {
     fn prepare(
         &self,
         node: &Node,
-        config: &v1::ContainerConfig,
+        mut config: v1::ContainerConfig,
         image: &Image,
+        volumes: &[(Arc<Image>, Lease)],
         pid_namespace: PidNamespace,
     ) -> Result<()> {
         create_private_directory(&self.directory)?;
         replace_file(&self.directory.join(RECORD), &self.record.encode_to_vec())?;
-        create_private_directory(&self.bundle.join(ROOTFS))?;
-        mount::overlay(&node.images.lower_directories(image), &self.directory, &self.bundle.join(ROOTFS))?;
+        let pod = self.sandbox.pod()?;
+        let layers = Layers::new(&node.images, &self.bundle, pod.users.as_ref())?;
+        layers.mount(image, &self.directory, &self.bundle.join(ROOTFS))?;
+        let mounts = config.mounts.iter_mut().filter(|mount| layers::image_of(mount).is_some());
+        for (index, (mount, (image, _))) in mounts.zip(volumes).enumerate() {
+            layers.mount_volume(index, image, &self.directory, mount)?;
+        }
         let status = &self.record.status;
         let cgroup_path = format!("{}/{}", self.sandbox.cgroup_parent, status.id);
         let cgroup = node.cgroups.child(&self.sandbox.cgroup_parent).create(&status.id)?;
         if let Some(resources) = config.linux.as_ref().and_then(|linux| linux.resources.as_ref()) {
             cgroup.limit(resources)?;
         }
-        let pod = self.sandbox.pod();
         let input = spec::Input {
-            config,
+            config: &config,
             image: &image.config,
             pod,
             pid_namespace,
@@ -242,7 +255,13 @@ impl Container {
     }
 }
 
-fn new_record(sandbox: &Sandbox, config: &v1::ContainerConfig, image: &Image) -> Result<Record> {
+fn new_record(
+    sandbox: &Sandbox,
+    config: &v1::ContainerConfig,
+    image: &Image,
+    volumes: &[(Arc<Image>, Lease)],
+) -> Result<Record> {
+    let layers_of = |image: &Image| image.layers.iter().map(Digest::to_string).collect::<Vec<_>>();
     let log_directory = lock(&sandbox.record).config.log_directory.clone();
     let has_log = !log_directory.is_empty() && !config.log_path.is_empty();
     let log_path = has_log
@@ -270,7 +289,8 @@ fn new_record(sandbox: &Sandbox, config: &v1::ContainerConfig, image: &Image) ->
     Ok(Record {
         status,
         sandbox_id: sandbox.id.clone(),
-        layers: image.layers.iter().map(Digest::to_string).collect(),
+        layers: layers_of(image),
+        volume_layers: volumes.iter().map(|(image, _)| layers_of(image).join(" ")).collect(),
         stop_signal: spec::stop_signal(&image.config.stop_signal)?,
         tty: config.tty,
         stdin: config.stdin,
@@ -288,10 +308,18 @@ impl Node {
         sandbox.require_ready()?;
         let Some(metadata) = &config.metadata else { return failed("the container configuration has no metadata") };
         let name = config.image.as_ref().map_or("", |image| &image.image);
-        let (image, _lease) =
-            self.images.acquire(name).ok_or_else(|| Error::NotFound(format!("image {name:?} not found")))?;
+        let acquire =
+            |name: &str| self.images.acquire(name).ok_or_else(|| Error::NotFound(format!("image {name:?} not found")));
+        let (image, _lease) = acquire(name)?;
+        let volumes = config
+            .mounts
+            .iter()
+            .filter_map(layers::image_of)
+            .map(|spec| acquire(&spec.image))
+            .collect::<Result<Vec<_>>>()?;
         let pid_namespace = self.pid_namespace(&sandbox, &config)?;
-        let container = Arc::new(Container::load(self, sandbox.clone(), new_record(&sandbox, &config, &image)?));
+        let container =
+            Arc::new(Container::load(self, sandbox.clone(), new_record(&sandbox, &config, &image, &volumes)?));
         let id = container.record.status.id.clone();
         {
             let mut state = lock(&self.state);
@@ -307,7 +335,7 @@ impl Node {
             state.containers.insert(id.clone(), container.clone());
         }
         let (node, own) = (self.clone(), container.clone());
-        let result = blocking(move || own.prepare(&node, &config, &image, pid_namespace)).await;
+        let result = blocking(move || own.prepare(&node, config, &image, &volumes, pid_namespace)).await;
         if result.is_err()
             && let Err(error) = self.discard_container(&container).await
         {
@@ -375,8 +403,13 @@ impl Node {
 
     /// Kills what is left of a container, and removes its cgroup and mount.
     async fn release(&self, container: &Container) -> Result<()> {
-        let (cgroup, root) = (container.cgroup.clone(), container.bundle.join(ROOTFS));
-        blocking(move || mount::unmount(&root).and_then(|()| cgroup.destroy())).await
+        let (cgroup, bundle) = (container.cgroup.clone(), container.bundle.clone());
+        blocking(move || {
+            mount::unmount(&bundle.join(ROOTFS))?;
+            layers::unmount_staged(&bundle)?;
+            cgroup.destroy()
+        })
+        .await
     }
 
     /// Kills a container whose shim has gone, unless the shim had recorded its exit.
@@ -409,14 +442,14 @@ impl Node {
             drop(container.sandbox.call(Request::Forget { id: id.clone() }).await);
         }
         let (bundle, directory, images) = (container.bundle.clone(), container.directory.clone(), self.images.clone());
-        let lease = lock(&container.lease).take();
-        let is_last_user = images.find(&container.record.status.image_id).is_none();
+        let leases = std::mem::take(&mut *lock(&container.leases));
+        let may_be_last_user = leases.len() > 1 || images.find(&container.record.status.image_id).is_none();
         blocking(move || {
             // From here on, a crash leaves an incomplete container, which the next start removes.
             drop(fs::remove_file(directory.join(USER)));
             remove_directory(&bundle).and_then(|()| remove_directory(&directory))?;
-            drop(lease);
-            if is_last_user { images.collect_garbage().map_err(crate::images::error) } else { Ok(()) }
+            drop(leases);
+            if may_be_last_user { images.collect_garbage().map_err(crate::images::error) } else { Ok(()) }
         })
         .await?;
         lock(&self.state).containers.remove(id);

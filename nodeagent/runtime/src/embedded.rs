@@ -36,6 +36,28 @@ impl Embedded {
         self.node.attached_sandboxes()
     }
 
+    /// Imports the content of an archive named `file_name`, and returns its images. Blocks.
+    pub fn import_images(&self, file_name: &str, content: &mut dyn std::io::Read) -> Result<Vec<v1::Image>> {
+        let mut ids = self.node.images.import_stream(file_name, content).map_err(images::error)?;
+        ids.dedup();
+        Ok(ids
+            .iter()
+            .filter_map(|id| self.node.images.find(&id.to_string()))
+            .map(|image| images::describe(&image))
+            .collect())
+    }
+
+    /// The node's images.
+    pub fn images(&self) -> Vec<v1::Image> {
+        self.node.images.list().iter().map(|image| images::describe(image)).collect()
+    }
+
+    /// Removes a tag, and the image with its last tag or by its ID. Containers keep their layers. Blocks.
+    pub fn remove_image_name(&self, name: &str) -> Result<()> {
+        self.node.images.find(name).ok_or_else(|| fairlead_cri::Error::NotFound("there is no such image".into()))?;
+        self.node.images.remove_name(name).map_err(images::error)
+    }
+
     /// Removes every pod, the bridge, and the empty cgroups above the pods. Images stay.
     pub async fn remove_all(&self) -> Result<()> {
         self.complete(|node| async move { node.remove_all().await }).await
@@ -81,7 +103,10 @@ impl Runtime for Embedded {
             network.reason = "NetworkPluginNotReady".into();
             network.message = problem;
         }
-        let features = Some(v1::RuntimeHandlerFeatures { recursive_read_only_mounts: true, user_namespaces: false });
+        let features = Some(v1::RuntimeHandlerFeatures {
+            recursive_read_only_mounts: true,
+            user_namespaces: crate::user_namespace::is_supported(),
+        });
         Ok(v1::StatusResponse {
             status: Some(v1::RuntimeStatus { conditions: vec![ready("RuntimeReady"), network] }),
             runtime_handlers: vec![v1::RuntimeHandler { name: String::new(), features }],
@@ -155,6 +180,16 @@ impl Runtime for Embedded {
         self.complete(|node| async move { node.remove_container(&container).await }).await
     }
 
+    async fn update_container_resources(&self, id: &str, resources: &v1::LinuxContainerResources) -> Result<()> {
+        let (container, resources) = (self.node.container(id)?, resources.clone());
+        blocking(move || container.cgroup.resize(&resources)).await
+    }
+
+    async fn update_sandbox_resources(&self, id: &str, resources: &v1::LinuxContainerResources) -> Result<()> {
+        let (node, sandbox, resources) = (self.node.clone(), self.node.sandbox(id)?, resources.clone());
+        blocking(move || node.resize_sandbox(&sandbox, resources)).await
+    }
+
     async fn container_status(&self, id: &str) -> Result<v1::ContainerStatus> {
         Ok(self.node.container(id)?.describe())
     }
@@ -210,7 +245,8 @@ impl Runtime for Embedded {
     }
 
     async fn pull_image(&self, image: &str, auth: Option<&v1::AuthConfig>) -> Result<String> {
-        Ok(self.node.images.pull(image, &images::credentials(auth)?).await.map_err(images::error)?.to_string())
+        let pulled = self.node.images.pull_through(&self.node.registries, image, &images::credentials(auth)?).await;
+        Ok(pulled.map_err(images::error)?.to_string())
     }
 
     async fn list_images(&self) -> Result<Vec<v1::Image>> {
@@ -220,7 +256,7 @@ impl Runtime for Embedded {
         if let Err(error) = blocking(expire).await {
             tracing::warn!(%error, "failed to remove the layers of unfinished pulls");
         }
-        Ok(self.node.images.list().iter().map(|image| images::describe(image)).collect())
+        Ok(self.images())
     }
 
     async fn remove_image(&self, image: &str) -> Result<()> {

@@ -16,6 +16,7 @@ mod embedded;
 #[doc(hidden)]
 pub mod fuzzing;
 mod images;
+mod layers;
 mod mount;
 mod network;
 mod node;
@@ -28,12 +29,13 @@ mod streams;
 mod support;
 #[cfg(test)]
 mod unit_test;
+mod user_namespace;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
 
 pub use embedded::Embedded;
-pub use fairlead_image::{ArchiveFile, ArchiveImage, busybox_files, write_archive};
+pub use fairlead_image::{ArchiveFile, ArchiveImage, Registries, busybox_files, write_archive};
 pub use probe::probe;
 pub use shim::shim_main;
 
@@ -52,6 +54,8 @@ pub struct Settings {
     pub image_archives: Vec<PathBuf>,
     /// Registries, as `host` or `host:port`, that may use plain HTTP or any certificate. Loopback addresses always may.
     pub insecure_registries: Vec<String>,
+    /// Mirrors, credentials and certificates for pulls.
+    pub registries: Registries,
     /// How pods are attached to the network.
     pub network: fairlead_cni::Settings,
 }

@@ -72,11 +72,17 @@ pub(crate) fn overlay(layers: &[PathBuf], directory: &Path, target: &Path) -> Re
         .context(&operation)
 }
 
-pub(crate) fn shared_memory(target: &Path) -> Result<()> {
+pub(crate) fn shared_memory(target: &Path, owner: u32) -> Result<()> {
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     fs::create_dir(target).context("failed to create the pod's /dev/shm")?;
-    mount(Some("shm"), target, Some("tmpfs"), flags, Some("mode=1777,size=65536k"))
-        .context("failed to mount the pod's /dev/shm")
+    mount(
+        Some("shm"),
+        target,
+        Some("tmpfs"),
+        flags,
+        Some(format!("mode=1777,size=65536k,uid={owner},gid={owner}").as_str()),
+    )
+    .context("failed to mount the pod's /dev/shm")
 }
 
 /// Succeeds if nothing is mounted there.

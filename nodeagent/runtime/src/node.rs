@@ -34,6 +34,7 @@ pub(crate) struct Node {
     /// The shim's program, read-only: a container reaches that file through `/proc/self/exe`, and may be its owner.
     shim_program: fs::File,
     pub(crate) images: Store,
+    pub(crate) registries: fairlead_image::Registries,
     pub(crate) cgroups: Cgroup,
     pub(crate) events: broadcast::Sender<Event>,
     pub(crate) execs: Semaphore,
@@ -105,6 +106,7 @@ impl Node {
             run_dir: prepare_directory(&settings.run_dir)?,
             shim_program,
             shim_command: settings.shim_command.clone(),
+            registries: settings.registries.clone(),
             cgroups: Cgroup::root()?,
             events: broadcast::channel(QUEUED_EVENTS).0,
             execs: Semaphore::new(MAX_EXECS),

@@ -27,6 +27,14 @@ pub fn probe() -> std::result::Result<(), String> {
     check().map_err(|error| error.to_string())
 }
 
+fn kernel_release() -> String {
+    rustix::system::uname().release().to_string_lossy().into_owned()
+}
+
+pub(crate) fn is_kernel_before(version: [u32; 2]) -> bool {
+    kernel_release().split(|c: char| !c.is_ascii_digit()).map(|part| part.parse().unwrap_or(0)).lt(version)
+}
+
 fn check() -> Result<()> {
     if !rustix::process::geteuid().is_root() {
         return failed("containers need root");
@@ -40,8 +48,8 @@ fn check() -> Result<()> {
     if let Some(name) = NEEDED.iter().find(|name| !has_capability(available, name)) {
         return failed(format!("containers need the capability CAP_{name}"));
     }
-    let release = rustix::system::uname().release().to_string_lossy().into_owned();
-    if release.split(|c: char| !c.is_ascii_digit()).map(|part| part.parse().unwrap_or(0)).lt(OLDEST_KERNEL) {
+    if is_kernel_before(OLDEST_KERNEL) {
+        let release = kernel_release();
         return failed(format!(
             "containers need Linux {}.{} or later, and this is {release}",
             OLDEST_KERNEL[0], OLDEST_KERNEL[1]

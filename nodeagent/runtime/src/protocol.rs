@@ -14,6 +14,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::cgroup::Cgroup;
+use crate::user_namespace::UserNamespace;
 
 const MAX_MESSAGE: usize = 128 << 10;
 const MAX_DESCRIPTORS: usize = 3;
@@ -69,6 +70,7 @@ pub(crate) struct Setup {
     pub(crate) sysctls: BTreeMap<String, String>,
     /// The cgroup of the pause process, if the containers share a PID namespace.
     pub(crate) pause: Option<Cgroup>,
+    pub(crate) users: Option<UserNamespace>,
 }
 
 /// The message to an exec helper. Without a terminal it comes with stdin, stdout and stderr.
@@ -160,6 +162,7 @@ pub(crate) struct Process {
     pub(crate) readonly_root: bool,
     #[serde(default)]
     pub(crate) privileged: bool,
+    pub(crate) users: Option<UserNamespace>,
 }
 
 /// Where a staged volume belongs.
@@ -168,6 +171,9 @@ pub(crate) struct Volume {
     pub(crate) target: PathBuf,
     /// The `mount` flags that restrict its propagation.
     pub(crate) propagation: Option<u64>,
+    /// Whether it gets the ID mapping of the pod's user namespace.
+    #[serde(default)]
+    pub(crate) is_mapped: bool,
 }
 
 pub(crate) fn send(socket: impl AsFd, message: &impl Serialize, descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {

@@ -22,6 +22,7 @@ use crate::spec::{self, security};
 use crate::support::{
     Context, Result, blocking, create_private_directory, failed, lock, new_id, now, remove_directory, replace_file,
 };
+use crate::user_namespace::{self, UserNamespace};
 use crate::{cgroup, mount, network};
 
 const DEFAULT_CGROUP_PARENT: &str = "/fairlead";
@@ -176,16 +177,17 @@ impl Sandbox {
         }
     }
 
-    pub(crate) fn pod(&self) -> spec::Pod {
+    pub(crate) fn pod(&self) -> Result<spec::Pod> {
         let record = lock(&self.record);
         let own_ipc = namespaces(&record.config).ipc() != NamespaceMode::Node;
-        spec::Pod {
+        Ok(spec::Pod {
+            users: UserNamespace::requested(&namespaces(&record.config), &self.run_dir)?,
             shim_pid: record.shim_pid,
             hostname: hostname(&record.config),
             privileged: security_context(&record.config).privileged,
             files: self.directory.clone(),
             shared_memory: if own_ipc { self.run_dir.join("shm") } else { "/dev/shm".into() },
-        }
+        })
     }
 
     pub(crate) async fn call(&self, request: Request) -> Result<Response> {
@@ -242,7 +244,7 @@ impl Node {
         let Some(metadata) = &config.metadata else { return failed("the sandbox configuration has no metadata") };
         let (context, linux, modes) =
             (security_context(&config), config.linux.clone().unwrap_or_default(), namespaces(&config));
-        security::reject_unenforceable(Some(&modes), context.selinux_options.as_ref())?;
+        security::reject_selinux(context.selinux_options.as_ref())?;
         if context.apparmor.is_some_and(|it| it.profile_type() != v1::security_profile::ProfileType::Unconfined) {
             return crate::support::unsupported("an AppArmor profile for a sandbox");
         }
@@ -260,7 +262,8 @@ impl Node {
             Record { config: config.clone(), created_at: now(), ..Record::default() },
         ));
         let pause = (modes.pid() == NamespaceMode::Pod).then(|| self.cgroups.child(&sandbox.pause_cgroup()));
-        let setup = Setup { own_network, own_ipc, hostname: config.hostname.clone(), sysctls, pause };
+        let users = UserNamespace::requested(&modes, &sandbox.run_dir)?;
+        let setup = Setup { own_network, own_ipc, hostname: config.hostname.clone(), sysctls, pause, users };
 
         let guard = sandbox.changing.write().await;
         self.admit(&sandbox, metadata, own_network)?;
@@ -297,6 +300,7 @@ impl Node {
         setup: Setup,
     ) -> Result<()> {
         let (node, own, has_pause, own_ipc) = (self.clone(), sandbox.clone(), setup.pause.is_some(), setup.own_ipc);
+        let root = setup.users.as_ref().map_or(0, |users| users.root);
         let pid = blocking(move || {
             create_private_directory(&own.directory)?;
             own.update(|_| {})?;
@@ -309,7 +313,7 @@ impl Node {
             own.update(|record| record.shim_pid = pid)?;
             own.write_files(&config)?;
             if own_ipc {
-                mount::shared_memory(&own.run_dir.join("shm"))?;
+                mount::shared_memory(&own.run_dir.join("shm"), root)?;
             }
             let parent = node.cgroups.create(&own.cgroup_parent)?;
             // The root and the default parent are not this pod's alone.
@@ -329,6 +333,22 @@ impl Node {
         self.attach(sandbox, pid).await.context("failed to set up the pod's network")?;
         self.watch(sandbox, Channel::request(&sandbox.run_dir, &Request::Watch, &[]).await?.0);
         sandbox.update(|record| (record.pause_pid, record.complete) = (pause, true))
+    }
+
+    /// Blocks while the kernel reclaims memory.
+    pub(crate) fn resize_sandbox(&self, sandbox: &Sandbox, resources: v1::LinuxContainerResources) -> Result<()> {
+        let linux = lock(&sandbox.record).config.linux.clone().unwrap_or_default();
+        if linux.cgroup_parent.trim_matches('/').is_empty() {
+            return Ok(());
+        }
+        // With version 1, the limit of an exited container would keep the pod's from falling below it.
+        for container in self.containers() {
+            if container.sandbox.cgroup_parent == sandbox.cgroup_parent && container.status().has_exited() {
+                container.cgroup.lift_cpu_limit()?;
+            }
+        }
+        let linux = v1::LinuxPodSandboxConfig { resources: Some(resources), ..linux };
+        self.cgroups.child(&sandbox.cgroup_parent).resize(&pod_resources(&linux))
     }
 
     pub(crate) fn watch(self: &Arc<Self>, sandbox: &Arc<Sandbox>, channel: Channel) {
@@ -404,6 +424,7 @@ impl Node {
         }
         self.clean_up_shim(sandbox).await;
         mount::unmount(&sandbox.run_dir.join("shm"))?;
+        mount::unmount(&sandbox.run_dir.join(user_namespace::FILE))?;
         self.detach(sandbox, namespace).await
     }
 

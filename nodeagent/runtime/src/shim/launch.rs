@@ -21,6 +21,7 @@ use libcontainer::oci_spec::runtime::Spec;
 use libcontainer::syscall::syscall::{SyscallType, create_syscall};
 use libcontainer::workload::{Executor, ExecutorError, ExecutorSetEnvsError, ExecutorValidationError};
 use nix::mount::MsFlags;
+use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::{Gid, Uid, setfsgid, setfsuid};
 use rustix::fs::MemfdFlags;
 use rustix::net::SocketType;
@@ -67,7 +68,7 @@ pub(super) struct Started {
 /// Starts a container's first process, as a child of this one.
 pub(super) fn container(bundle: &Path, cgroup: &Cgroup, process: Process, streams: Streams) -> Result<Started> {
     let privileged = process.privileged;
-    start(bundle, process, streams, |builder| {
+    start(bundle, process, streams, true, |builder| {
         let mut container = builder
             .as_init(bundle)
             .with_systemd(false)
@@ -106,7 +107,11 @@ pub(super) fn exec(bundle: &Path, scratch: &Path, process: Process, streams: Str
     }
     let path = scratch.join("process.json");
     fs::write(&path, serde_json::to_vec(&identity).context(operation)?).context(operation)?;
-    start(scratch, process, streams, |builder| {
+    if process.users.is_some() {
+        // The process inherits it.
+        set_oom_score(&process)?;
+    }
+    start(scratch, process, streams, false, |builder| {
         Ok(builder
             .as_tenant()
             .with_sub_cgroup(child_cgroup(&spec, &scratch.join(NAME)))
@@ -122,6 +127,7 @@ fn start(
     directory: &Path,
     process: Process,
     streams: Streams,
+    is_first: bool,
     run: impl FnOnce(ContainerBuilder) -> Result<i32>,
 ) -> Result<Started> {
     let operation = "failed to prepare the process";
@@ -131,7 +137,8 @@ fn start(
     let (mut errors, report) = io::pipe().context(operation)?;
     let builder =
         ContainerBuilder::new(NAME.into(), SyscallType::default()).with_root_path(directory).context(operation)?;
-    let builder = builder.with_executor(LastSteps { process, report: Arc::new(report) });
+    let users = process.users.as_ref().map(|users| users.open().map(Arc::new)).transpose()?;
+    let builder = builder.with_executor(LastSteps { process, users, is_first, report: Arc::new(report) });
     let (builder, console) = match streams {
         Streams::Terminal => {
             let console = protocol::listen(directory, CONSOLE, SocketType::STREAM).context(operation)?;
@@ -172,12 +179,16 @@ fn with_details(error: Error) -> Error {
 #[derive(Clone)]
 struct LastSteps {
     process: Process,
+    /// The pod's user namespace.
+    users: Option<Arc<File>>,
+    /// Whether it is the container's first process.
+    is_first: bool,
     report: Arc<io::PipeWriter>,
 }
 
 impl Executor for LastSteps {
     fn exec(&self, _: &Spec) -> std::result::Result<(), ExecutorError> {
-        let Err(error) = run_program(&self.process);
+        let Err(error) = self.prepare().and_then(|()| run_program(&self.process));
         drop((&*self.report).write_all(error.to_string().as_bytes()));
         std::process::exit(128)
     }
@@ -191,23 +202,52 @@ impl Executor for LastSteps {
     }
 }
 
-fn run_program(process: &Process) -> Result<Infallible> {
-    let Some((program, arguments)) = process.command.split_first() else { return failed("no command specified") };
-    // What is created here belongs to root, as with other runtimes.
-    let (uid, gid) = (setfsuid(Uid::from_raw(0)), setfsgid(Gid::from_raw(0)));
+impl LastSteps {
+    fn prepare(&self) -> Result<()> {
+        let Some(users) = self.users.as_deref() else { return prepare_files(&self.process, None) };
+        let enter = || setns(users, CloneFlags::CLONE_NEWUSER).context("failed to enter the pod's user namespace");
+        if self.is_first {
+            prepare_files(&self.process, Some(users))?;
+            enter()?;
+            // The copy belongs to the pod's user namespace, and the kernel locks the mounts in it.
+            return unshare(CloneFlags::CLONE_NEWNS).context("failed to create the mount namespace");
+        }
+        // The container may have changed its mounts, so no path is used with the node's capabilities.
+        own_streams();
+        enter().and_then(|()| enter_working_directory(&self.process))
+    }
+}
+
+fn set_oom_score(process: &Process) -> Result<()> {
     match fs::write("/proc/self/oom_score_adj", process.oom_score_adj.to_string()) {
         // Lowering the score needs CAP_SYS_RESOURCE, which the node itself may lack.
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
-        result => result.context("failed to set the OOM score")?,
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+        result => result.context("failed to set the OOM score"),
     }
-    paths::place_volumes(&process.volumes)?;
-    paths::enter_directory(&process.working_dir).context(format!("chdir to cwd ({:?})", process.working_dir))?;
+}
+
+fn enter_working_directory(process: &Process) -> Result<()> {
+    paths::enter_directory(&process.working_dir).context(format!("chdir to cwd ({:?})", process.working_dir))
+}
+
+fn prepare_files(process: &Process, users: Option<&File>) -> Result<()> {
+    // What is created here belongs to the container's root, as with other runtimes.
+    let root = process.users.as_ref().map_or(0, |users| users.root);
+    let (uid, gid) = (setfsuid(Uid::from_raw(root)), setfsgid(Gid::from_raw(root)));
+    set_oom_score(process)?;
+    paths::place_volumes(&process.volumes, users)?;
+    enter_working_directory(process)?;
     if process.readonly_root {
         crate::mount::change(Path::new("/"), MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY)?;
     }
     own_streams();
     setfsgid(gid);
     setfsuid(uid);
+    Ok(())
+}
+
+fn run_program(process: &Process) -> Result<Infallible> {
+    let Some((program, arguments)) = process.command.split_first() else { return failed("no command specified") };
     reset_signals()?;
     let mut command = Command::new(program);
     command.args(arguments).env_clear().envs(&process.env);

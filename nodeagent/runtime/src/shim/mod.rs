@@ -10,6 +10,7 @@ mod paths;
 mod pod;
 mod seccomp;
 mod server;
+mod users;
 
 use std::ffi::{OsStr, OsString};
 use std::os::fd::{AsFd, OwnedFd};
@@ -30,6 +31,7 @@ pub fn shim_main(args: Vec<OsString>) -> ExitCode {
             detach().and_then(|listener| server::run(listener, std::env::args_os().take(leading).skip(1).collect()))
         }
         Some("exec") => detach().and_then(|socket| exec::run(&socket)),
+        Some("users") => users::hold(&args[1..]),
         Some("pause") => pod::pause(),
         _ => failed("this command is only for the node agent to run"),
     };

@@ -4,6 +4,7 @@
 //! link leads onto that root, or one at `/dev`, would decide where those writes go. So libcontainer only stages the volumes.
 
 use std::ffi::OsStr;
+use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
@@ -66,7 +67,7 @@ fn remove_staging_point(directory: &OwnedFd, name: &str, is_directory: bool) -> 
     }
 }
 
-fn place(staged: &OwnedFd, name: &str, target: &Path) -> io::Result<()> {
+fn place(staged: &OwnedFd, name: &str, target: &Path, users: Option<&File>) -> io::Result<()> {
     let source = fs::openat(staged, name, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
     let is_directory = FileType::from_raw_mode(fs::fstat(&source)?.st_mode).is_dir();
     let point = open_or_create(target, is_directory, &mut { MAX_LINKS })?;
@@ -79,12 +80,25 @@ fn place(staged: &OwnedFd, name: &str, target: &Path) -> io::Result<()> {
     if is_directory && is_proc(&point)? && !is_proc(&source)? {
         return Err(io::Error::other("it is inside /proc"));
     }
-    move_mount(staged, name, &point, "", MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH)?;
+    if let Some(users) = users {
+        let copy = crate::user_namespace::mapped_copy(staged, name.as_ref(), users)?;
+        move_mount(
+            copy,
+            "",
+            &point,
+            "",
+            MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH,
+        )?;
+        rustix::process::fchdir(staged)?;
+        rustix::mount::unmount(name, rustix::mount::UnmountFlags::DETACH)?;
+    } else {
+        move_mount(staged, name, &point, "", MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH)?;
+    }
     remove_staging_point(staged, name, is_directory)
 }
 
 /// Moves the staged volumes to their targets, in order.
-pub(super) fn place_volumes(volumes: &[Volume]) -> Result<()> {
+pub(super) fn place_volumes(volumes: &[Volume], users: Option<&File>) -> Result<()> {
     if volumes.is_empty() {
         return Ok(());
     }
@@ -97,8 +111,9 @@ pub(super) fn place_volumes(volumes: &[Volume]) -> Result<()> {
     }
     let staged = open(STAGED_VOLUMES.as_ref(), OFlags::DIRECTORY).context("failed to find the volumes")?;
     let devices = open("/dev".as_ref(), OFlags::DIRECTORY).context("failed to open /dev")?;
-    for (index, Volume { target, .. }) in volumes.iter().enumerate() {
-        place(&staged, &index.to_string(), target).context(format!("failed to mount a volume at {target:?}"))?;
+    for (index, Volume { target, is_mapped, .. }) in volumes.iter().enumerate() {
+        place(&staged, &index.to_string(), target, users.filter(|_| *is_mapped))
+            .context(format!("failed to mount a volume at {target:?}"))?;
     }
     remove_staging_point(&devices, STAGED_VOLUMES.trim_start_matches("/dev/"), true)
         .context(format!("failed to remove {STAGED_VOLUMES}"))

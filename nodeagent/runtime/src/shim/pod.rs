@@ -23,13 +23,22 @@ pub(super) fn set_up(setup: &Setup, leading_args: &[OsString]) -> Result<u32> {
     let mut flags = CloneFlags::empty();
     flags.set(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWUTS, setup.own_network);
     flags.set(CloneFlags::CLONE_NEWIPC, setup.own_ipc);
-    unshare(flags).context("failed to create the pod's namespaces")?;
+    match &setup.users {
+        Some(users) => {
+            super::users::create(users, flags, leading_args).context("failed to create the pod's user namespace")?
+        }
+        None => unshare(flags).context("failed to create the pod's namespaces")?,
+    }
     if setup.own_network && !setup.hostname.is_empty() {
         unistd::sethostname(&setup.hostname).context(format!("failed to set the hostname {:?}", setup.hostname))?;
     }
     for (name, value) in &setup.sysctls {
-        fs::write(Path::new("/proc/sys").join(name), value)
-            .context(format!("failed to set the sysctl {name} to {value:?}"))?;
+        let path = Path::new("/proc/sys").join(name);
+        let written = match &setup.users {
+            Some(users) => super::users::set_sysctl(users, &path, value),
+            None => fs::write(path, value),
+        };
+        written.context(format!("failed to set the sysctl {name} to {value:?}"))?;
     }
     let Some(cgroup) = &setup.pause else { return Ok(0) };
     let pid = start_pause(leading_args)?;

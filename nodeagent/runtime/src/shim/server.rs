@@ -236,6 +236,7 @@ impl Container {
         let started = launch::container(bundle, &launch.cgroup, launch.process, streams);
         // The container has its own copy of the mount. Every mount on the node makes later starts slower.
         drop(crate::mount::unmount(&bundle.join(ROOTFS)));
+        drop(crate::layers::unmount_staged(bundle));
         let started = started?;
         if let Some(terminal) = started.terminal {
             output.connect(vec![terminal.try_clone().context("failed to set up the terminal")?])?;

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use crate::cgroup::Cgroup;
 use crate::protocol::{Process, ROOTFS};
 use crate::support::{Result, failed, unsupported};
+use crate::user_namespace::UserNamespace;
 
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 const MASKED_PATHS: &str = "/proc/acpi /proc/asound /proc/interrupts /proc/kcore /proc/keys /proc/latency_stats /proc/sched_debug \
@@ -29,6 +30,14 @@ pub(crate) struct Pod {
     /// The directory with `hostname`, `hosts` and `resolv.conf`.
     pub(crate) files: PathBuf,
     pub(crate) shared_memory: PathBuf,
+    pub(crate) users: Option<UserNamespace>,
+}
+
+impl Pod {
+    /// The node's user or group ID for one of the pod's.
+    fn on_node(&self, id: u32) -> Result<u32> {
+        self.users.as_ref().map_or(Ok(id), |users| users.on_node(id))
+    }
 }
 
 pub(crate) enum PidNamespace {
@@ -83,7 +92,10 @@ pub(crate) fn build(input: &Input<'_>) -> Result<Bundle> {
         volumes: mounts.volumes,
         readonly_root: context.readonly_rootfs,
         privileged: context.privileged,
+        users: input.pod.users.clone(),
     };
+    let (uid, gid) = (input.pod.on_node(user.uid)?, input.pod.on_node(user.gid)?);
+    let groups = user.groups.iter().map(|group| input.pod.on_node(*group)).collect::<Result<Vec<_>>>()?;
     let restricted = |requested: &[String], default: &str| match requested {
         _ if context.privileged => Vec::new(),
         [] => default.split_whitespace().map(str::to_owned).collect(),
@@ -95,7 +107,7 @@ pub(crate) fn build(input: &Input<'_>) -> Result<Bundle> {
         "mounts": mounts.list,
         "process": {
             "terminal": input.config.tty,
-            "user": {"uid": user.uid, "gid": user.gid, "additionalGids": user.groups},
+            "user": {"uid": uid, "gid": gid, "additionalGids": groups},
             "args": process.command,
             // Without it, libcontainer would load the image's name service modules while it has all capabilities.
             "env": ["HOME=/"],
@@ -118,7 +130,14 @@ pub(crate) fn build(input: &Input<'_>) -> Result<Bundle> {
 
 #[allow(deprecated, reason = "a request in the old fields must not be dropped")]
 fn check(input: &Input<'_>, context: &v1::LinuxContainerSecurityContext) -> Result<()> {
-    security::reject_unenforceable(context.namespace_options.as_ref(), context.selinux_options.as_ref())?;
+    security::reject_selinux(context.selinux_options.as_ref())?;
+    let users = UserNamespace::requested(
+        &context.namespace_options.clone().unwrap_or_default(),
+        input.bundle.parent().unwrap_or(input.bundle),
+    )?;
+    if users.is_some() && users != input.pod.users {
+        return unsupported("a container in another user namespace than its pod");
+    }
     let only_by_name =
         |profile: &Option<v1::SecurityProfile>, name: &str| profile.is_none() && !matches!(name, "" | "unconfined");
     if only_by_name(&context.apparmor, &context.apparmor_profile)

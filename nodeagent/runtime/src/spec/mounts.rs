@@ -29,10 +29,15 @@ fn bind(source: &Path, target: &str, access: &[&str]) -> Value {
 
 fn standard(input: &Input<'_>, context: &v1::LinuxContainerSecurityContext) -> Vec<Value> {
     let kernel_access = if context.privileged { "rw" } else { "ro" };
+    let root = input.pod.users.as_ref().map_or(0, |users| users.root);
     let mut list = vec![
         filesystem("/proc", "proc", "nosuid,noexec,nodev"),
-        filesystem("/dev", "tmpfs", "nosuid,strictatime,mode=755,size=65536k"),
-        filesystem("/dev/pts", "devpts", "nosuid,noexec,newinstance,ptmxmode=0666,mode=0620,gid=5"),
+        filesystem("/dev", "tmpfs", &format!("nosuid,strictatime,mode=755,size=65536k,uid={root},gid={root}")),
+        filesystem(
+            "/dev/pts",
+            "devpts",
+            &format!("nosuid,noexec,newinstance,ptmxmode=0666,mode=0620,gid={}", root.saturating_add(5)),
+        ),
         filesystem("/dev/mqueue", "mqueue", "nosuid,noexec,nodev"),
         bind(&input.pod.shared_memory, "/dev/shm", &["rw"]),
         filesystem("/sys", "sysfs", &format!("nosuid,noexec,nodev,{kernel_access}")),
@@ -86,12 +91,12 @@ fn check_propagation(source: &Path, propagation: MountPropagation) -> Result<()>
     }
 }
 
-fn stage(index: usize, mount: &v1::Mount) -> Result<Value> {
-    if mount.image.as_ref().is_some_and(|image| !image.image.is_empty()) {
-        return unsupported("image volumes");
+fn stage(index: usize, mount: &v1::Mount, has_own_users: bool) -> Result<Value> {
+    if has_own_users && mount.propagation() == MountPropagation::PropagationBidirectional {
+        return unsupported("Bidirectional mounts in a user namespace");
     }
-    if !mount.uid_mappings.is_empty() || !mount.gid_mappings.is_empty() {
-        return unsupported("ID-mapped mounts");
+    if !has_own_users && (!mount.uid_mappings.is_empty() || !mount.gid_mappings.is_empty()) {
+        return unsupported("ID-mapped mounts without a user namespace");
     }
     let operation = format!("failed to prepare the mount of {:?}", mount.host_path);
     // A missing source is not created: an empty directory would pass for the volume's data.
@@ -115,7 +120,12 @@ fn volume(mount: &v1::Mount) -> Volume {
         MountPropagation::PropagationHostToContainer => Some(MsFlags::MS_SLAVE),
         MountPropagation::PropagationBidirectional => None,
     };
-    Volume { target: target(mount), propagation: propagation.map(|flag| (flag | MsFlags::MS_REC).bits()) }
+    Volume {
+        target: target(mount),
+        // The layers of an image volume are mapped already.
+        is_mapped: crate::layers::image_of(mount).is_none(),
+        propagation: propagation.map(|flag| (flag | MsFlags::MS_REC).bits()),
+    }
 }
 
 pub(super) fn build(input: &Input<'_>, context: &v1::LinuxContainerSecurityContext) -> Result<Mounts> {
@@ -133,7 +143,7 @@ pub(super) fn build(input: &Input<'_>, context: &v1::LinuxContainerSecurityConte
         mount["type"] != "bind" || !volumes.iter().any(|volume| target(volume) == destination)
     });
     for (index, mount) in volumes.iter().enumerate() {
-        list.push(stage(index, mount)?);
+        list.push(stage(index, mount, input.pod.users.is_some())?);
     }
     let is_shared = volumes.iter().any(|mount| mount.propagation() == MountPropagation::PropagationBidirectional);
     let root_propagation = if is_shared { "shared" } else { "slave" };

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
 
-use fairlead_cri::v1::{self, NamespaceMode};
+use fairlead_cri::v1;
 use serde_json::{Value, json};
 
 use crate::support::{Context, Result, failed, unsupported};
@@ -56,16 +56,7 @@ pub(crate) fn capabilities(context: &v1::LinuxContainerSecurityContext, availabl
         .collect())
 }
 
-pub(crate) fn reject_unenforceable(
-    namespaces: Option<&v1::NamespaceOption>,
-    selinux: Option<&v1::SeLinuxOption>,
-) -> Result<()> {
-    if namespaces
-        .and_then(|options| options.userns_options.as_ref())
-        .is_some_and(|user| user.mode() != NamespaceMode::Node)
-    {
-        return unsupported("user namespaces");
-    }
+pub(crate) fn reject_selinux(selinux: Option<&v1::SeLinuxOption>) -> Result<()> {
     if selinux.is_some_and(|options| *options != v1::SeLinuxOption::default()) {
         return unsupported("SELinux options");
     }

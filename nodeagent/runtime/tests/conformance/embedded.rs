@@ -30,7 +30,7 @@ fn memory_cgroup(path: &str) -> PathBuf {
 pub(crate) async fn unenforceable_settings_are_rejected(f: Fixture) {
     let pod_changes: [fn(&mut v1::PodSandboxConfig); 4] = [
         |config| {
-            let host_ip = "127.0.0.1".to_owned();
+            let host_ip = "::1".to_owned();
             config.port_mappings = vec![v1::PortMapping { host_port: 80, container_port: 80, host_ip, protocol: 0 }]
         },
         |config| {

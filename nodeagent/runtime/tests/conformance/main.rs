@@ -9,6 +9,7 @@ mod backend;
 mod cases;
 mod confinement;
 mod embedded;
+mod features;
 mod fixture;
 mod isolation;
 mod kernel;
@@ -55,13 +56,15 @@ fn all_cases() -> Vec<(Kind, String, Case)> {
     let seccomp = cases!(kernel: calls_newer_than_the_seccomp_profile_do_not_exist);
     let kernel = cases!(kernel: cgroup_v2_kills_the_whole_container cgroup_v2_gives_no_swap cgroup_v2_exec_joins_a_child_cgroup
         apparmor_confines_containers_and_execs apparmor_applies_a_profile_of_the_node);
+    let features = cases!(features: a_user_namespace_maps_the_image_volumes_and_execs image_volumes_are_read_only_and_outlive_their_image
+        a_pod_grows_and_shrinks_in_place);
     let layers = cases!(layers: generated_layers_unpack_alike unusual_layers_differ_as_documented);
     let named = |kind: Kind, list: Vec<(&'static str, Case)>| {
         list.into_iter().map(move |(name, case)| (kind, format!("{}::{name}", kind.name()), case))
     };
     let shared = [basic.clone(), real, mounts, seccomp].concat();
     named(Kind::Fake, basic)
-        .chain(named(Kind::Embedded, [shared.clone(), own, confined, kernel].concat()))
+        .chain(named(Kind::Embedded, [shared.clone(), features, own, confined, kernel].concat()))
         .chain(named(Kind::Containerd, [shared, layers].concat()))
         .collect()
 }
