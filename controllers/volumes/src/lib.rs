@@ -6,6 +6,7 @@ use fairlead_client::controller::{Context, Error};
 use futures::future::BoxFuture;
 
 mod attach;
+mod expand;
 mod local;
 
 /// Runs a controller until shutdown.
@@ -14,6 +15,7 @@ pub type Start = fn(Context, Arc<Settings>) -> BoxFuture<'static, Result<(), Err
 /// The controllers, by the names that `--controllers` takes.
 pub const CONTROLLERS: &[(&str, Start)] = &[
     ("persistentvolume-attach-detach-controller", |context, settings| Box::pin(attach::run(context, settings))),
+    ("persistentvolume-expander-controller", |context, _| Box::pin(expand::run(context))),
     ("local-volume-provisioner-controller", |context, _| Box::pin(local::run(context))),
 ];
 

@@ -324,3 +324,24 @@ async fn a_volume_with_a_corrupt_shared_record_stays_in_use_until_it_is_unstaged
     assert_eq!(f.driver.calls(), ["stage", "publish", "unpublish", "unstage"]);
     until(|| f.in_use().is_empty()).await;
 }
+
+#[tokio::test]
+async fn a_claim_grows_only_after_its_file_system() {
+    use fairlead_typed::core_v1::PersistentVolumeClaim as Claim;
+    let f = Fixture::new("attachRequired: false");
+    let ((csi, _running), (pod, directory)) = (f.agent().await, f.pod("p"));
+    let target = csi.publish(&pod, &directory, Source::Persistent(&f.cluster.get("v"), false)).await.unwrap().path;
+    let spec = "{volumeName: v, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}";
+    f.cluster.create::<Claim>(parse(&format!("metadata: {{name: c}}\nspec: {spec}")));
+    let expand = async || csi.expand(&pod, "c", &target, &mut None).await;
+    let size = || f.cluster.get::<Claim>("c").status().capacity().get("storage").map(|size| size.value());
+    assert_eq!(expand().await, Ok(None));
+    f.cluster.edit_status::<Claim>("c", |claim| {
+        claim.status_mut().set_allocated_resource_statuses([("storage", "NodeResizePending")])
+    });
+    f.driver.log.lock().unwrap().failing = "expand";
+    assert!(expand().await.unwrap_err().contains("busy") && size().is_none());
+    f.driver.log.lock().unwrap().failing = "";
+    assert_eq!((expand().await, size(), expand().await), (Ok(Some("v".into())), Some(1 << 30), Ok(None)));
+    assert_eq!(f.driver.calls(), ["stage", "publish", "expand"]);
+}

@@ -16,7 +16,7 @@ use tonic::{Code, Status};
 use crate::messages::{Empty, NodeCapabilities, NodeInfo, PluginInfo, Undo};
 
 pub(crate) const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(10);
-const CALL_TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 async fn connect(socket: &Path) -> Result<Grpc<Channel>, Status> {
     let path = socket.to_owned();
@@ -54,7 +54,7 @@ pub(crate) fn describe(method: &str, status: &Status) -> String {
 pub(crate) struct Driver {
     pub(crate) name: String,
     pub(crate) info: NodeInfo,
-    socket: PathBuf,
+    pub(crate) socket: PathBuf,
     capabilities: Vec<i32>,
 }
 

@@ -12,6 +12,7 @@ use fairlead_client::rest::Client;
 use fairlead_typed::core_v1::Node;
 use tokio::sync::{Mutex, Notify, watch};
 
+mod capacity;
 mod driver;
 mod messages;
 mod node;
@@ -25,6 +26,7 @@ mod csi_test;
 #[cfg(test)]
 mod test_driver;
 
+pub use capacity::VolumeStats;
 pub use publish::Published;
 pub use records::has_published_volumes;
 pub use request::Source;

@@ -6,6 +6,8 @@ pub(crate) type Strings = BTreeMap<String, String>;
 
 /// Node capabilities.
 pub(crate) const STAGE_UNSTAGE_VOLUME: i32 = 1;
+pub(crate) const GET_VOLUME_STATS: i32 = 2;
+pub(crate) const EXPAND_VOLUME: i32 = 3;
 pub(crate) const SINGLE_NODE_MULTI_WRITER: i32 = 5;
 pub(crate) const VOLUME_MOUNT_GROUP: i32 = 6;
 
@@ -141,4 +143,56 @@ pub(crate) struct Undo {
     pub(crate) volume_id: String,
     #[prost(string, tag = "2")]
     pub(crate) path: String,
+}
+
+/// NodeExpandVolumeRequest.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Expand {
+    #[prost(string, tag = "1")]
+    pub(crate) volume_id: String,
+    #[prost(string, tag = "2")]
+    pub(crate) volume_path: String,
+    #[prost(message, required, tag = "3")]
+    pub(crate) capacity_range: CapacityRange,
+    #[prost(string, tag = "4")]
+    pub(crate) staging_target_path: String,
+    #[prost(message, optional, tag = "5")]
+    pub(crate) volume_capability: Option<VolumeCapability>,
+    #[prost(btree_map = "string, string", tag = "6")]
+    pub(crate) secrets: Strings,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct CapacityRange {
+    #[prost(int64, tag = "1")]
+    pub(crate) required_bytes: i64,
+}
+
+/// NodeGetVolumeStatsRequest.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct GetStats {
+    #[prost(string, tag = "1")]
+    pub(crate) volume_id: String,
+    #[prost(string, tag = "2")]
+    pub(crate) volume_path: String,
+}
+
+/// NodeGetVolumeStatsResponse.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Stats {
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) usage: Vec<Usage>,
+}
+
+/// VolumeUsage. The unit is 1 for bytes, and 2 for inodes.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Usage {
+    #[prost(int64, tag = "1")]
+    pub(crate) available: i64,
+    #[prost(int64, tag = "2")]
+    pub(crate) total: i64,
+    #[prost(int64, tag = "3")]
+    pub(crate) used: i64,
+    #[prost(int32, tag = "4")]
+    pub(crate) unit: i32,
 }

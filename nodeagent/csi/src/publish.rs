@@ -37,10 +37,13 @@ pub struct Published {
     pub needs_ownership: bool,
 }
 
-type Turn = Arc<OwnedMutexGuard<()>>;
+pub(crate) type Turn = Arc<OwnedMutexGuard<()>>;
 
 /// Runs `work` to its end even if the caller is cancelled. Whoever locks the volume next waits for it.
-async fn finish(turn: &Turn, work: impl Future<Output = Result<(), String>> + Send + 'static) -> Result<(), String> {
+pub(crate) async fn finish(
+    turn: &Turn,
+    work: impl Future<Output = Result<(), String>> + Send + 'static,
+) -> Result<(), String> {
     let turn = turn.clone();
     let task = fairlead_task::spawn(async move {
         let _turn = turn;
@@ -49,7 +52,7 @@ async fn finish(turn: &Turn, work: impl Future<Output = Result<(), String>> + Se
     task.await.map_err(|error| error.to_string())?
 }
 
-fn text(path: &Path) -> String {
+pub(crate) fn text(path: &Path) -> String {
     path.to_string_lossy().into()
 }
 
@@ -162,7 +165,7 @@ impl Csi {
         blocking(move || records::remove(&directory)).await
     }
 
-    async fn lock(&self, record: &Record) -> Turn {
+    pub(crate) async fn lock(&self, record: &Record) -> Turn {
         let lock = {
             let mut volumes = self.0.volumes.lock().unwrap_or_else(PoisonError::into_inner);
             volumes.retain(|_, lock| lock.strong_count() > 0);
@@ -174,7 +177,7 @@ impl Csi {
         Arc::new(lock.lock_owned().await)
     }
 
-    async fn driver(&self, name: &str) -> Result<Arc<Driver>, String> {
+    pub(crate) async fn driver(&self, name: &str) -> Result<Arc<Driver>, String> {
         let mut drivers = self.0.drivers.subscribe();
         let registered =
             async { drivers.wait_for(|drivers| drivers.contains_key(name)).await.ok()?.get(name).cloned() };
@@ -182,7 +185,7 @@ impl Csi {
         found.ok_or_else(|| format!("driver name {name} not found in the list of registered CSI drivers"))
     }
 
-    async fn secret(&self, name: Option<&SecretName>) -> Result<Strings, String> {
+    pub(crate) async fn secret(&self, name: Option<&SecretName>) -> Result<Strings, String> {
         let Some((namespace, name)) = name else { return Ok(Strings::new()) };
         let fail = |cause: &str| format!("cannot use secret {namespace}/{name}: {cause}");
         let secret = Api::<Secret>::new(&self.0.client).within(namespace).get(name).await;

@@ -74,9 +74,11 @@ async fn respond(plugin: PluginInfo, log: Arc<Mutex<Log>>, request: http::Reques
             unary(request, |_: Empty| Ok(info.clone())).await
         }
         "/csi.v1.Node/NodeGetCapabilities" => {
-            let stage = NodeCapability { rpc: Some(Enumerated { value: STAGE_UNSTAGE_VOLUME }) };
-            unary(request, |_: Empty| Ok(NodeCapabilities { capabilities: vec![stage.clone()] })).await
+            let all =
+                [STAGE_UNSTAGE_VOLUME, EXPAND_VOLUME].map(|value| NodeCapability { rpc: Some(Enumerated { value }) });
+            unary(request, |_: Empty| Ok(NodeCapabilities { capabilities: all.to_vec() })).await
         }
+        "/csi.v1.Node/NodeExpandVolume" => unary(request, |_: Expand| perform("expand", &|_| {})).await,
         "/csi.v1.Node/NodeStageVolume" => {
             let stage = |stage: Stage| {
                 perform("stage", &|log| {

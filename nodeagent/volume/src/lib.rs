@@ -9,6 +9,7 @@ mod content;
 pub mod downward;
 mod host;
 mod local;
+mod metrics;
 mod mounts;
 mod nfs;
 mod ownership;
@@ -18,7 +19,9 @@ mod sources;
 mod subpath;
 mod usage;
 
+pub use fairlead_csi::VolumeStats;
 pub use local::serve_local_volumes;
+pub use metrics::plugin_name;
 pub use mounts::remove_tree;
 pub use plugins::Plugins;
 pub use pod::{Mounted, PodVolumes, tear_down};

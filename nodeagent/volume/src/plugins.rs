@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fairlead_client::rest::Client;
-use fairlead_csi::Csi;
-use fairlead_typed::core_v1::Node;
+use fairlead_csi::{Csi, VolumeStats};
+use fairlead_typed::Quantity;
+use fairlead_typed::core_v1::{Node, Pod};
 use tokio::sync::watch;
 
-use crate::{blocking, mounts};
+use crate::{Mounted, blocking, mounts};
 
 /// A node's root directory and CSI drivers; cheap to clone.
 #[derive(Clone, Debug)]
@@ -26,6 +27,41 @@ impl Plugins {
     /// Registers CSI drivers. Never returns.
     pub async fn run(&self) {
         self.csi.run().await;
+    }
+
+    /// The usage of a claim's volume: what its CSI driver reports, or else that of its whole file system.
+    pub async fn stats(&self, volume: &Mounted) -> Option<VolumeStats> {
+        let path = volume.path.clone();
+        let measure = move || {
+            let (found, mut stats) = (rustix::fs::statvfs(&path)?, VolumeStats::default());
+            stats.bytes = [found.f_blocks, found.f_bavail, found.f_blocks.saturating_sub(found.f_bfree)]
+                .map(|blocks| blocks.saturating_mul(found.f_frsize));
+            stats.inodes = [found.f_files, found.f_ffree, found.f_files.saturating_sub(found.f_ffree)];
+            Ok(Some(stats))
+        };
+        let stats = match volume.claim_plugin {
+            "csi" => self.csi.stats(&volume.path).await,
+            _ => blocking(measure).await.map_err(|error| error.to_string()),
+        };
+        stats.inspect_err(|error| tracing::warn!(claim = volume.claim, error, "cannot measure a volume")).ok()?
+    }
+
+    /// [`Csi::expand`], for a writable claim of a CSI driver. Other volumes need nothing from the node.
+    ///
+    /// # Errors
+    /// If the driver or a request fails.
+    pub async fn expand(
+        &self,
+        pod: &Pod,
+        volume: &Mounted,
+        known: &mut Option<Quantity>,
+    ) -> Result<Option<String>, String> {
+        match &volume.claim {
+            Some(claim) if volume.claim_plugin == "csi" && !volume.read_only => {
+                self.csi.expand(pod, claim, &volume.path, known).await
+            }
+            _ => Ok(None),
+        }
     }
 
     /// Has drivers unmount a pod's volumes, which must precede [`crate::tear_down`].

@@ -29,6 +29,9 @@ pub struct Mounted {
     pub read_only: bool,
     /// Whether the node agent created it, so that the runtime may change its SELinux label.
     pub is_managed: bool,
+    /// The name of its claim, if it has one.
+    pub claim: Option<String>,
+    pub(crate) claim_plugin: &'static str,
     /// Set for hostPath and local volumes.
     expected: Option<host::Expected>,
 }
@@ -135,7 +138,10 @@ impl PodVolumes {
             if !is_used(pod, name) || (self.mounted.contains_key(name) && content_plugin(volume).is_none()) {
                 continue;
             }
-            match self.set_up(volume, pod, node).await {
+            let began = Instant::now();
+            let result = self.set_up(volume, pod, node).await;
+            crate::metrics::record_mount(volume, result.as_ref().ok(), began.elapsed());
+            match result {
                 Ok(mounted) => drop(self.mounted.insert(name.into(), mounted)),
                 Err(cause) => failures.push(format!("MountVolume.SetUp failed for volume {name:?} : {cause}")),
             }
@@ -188,7 +194,7 @@ impl PodVolumes {
                 other => return Err(format!("storage medium {other:?} is not supported")),
             };
             let (path, group) = (self.path("empty-dir", volume.name()), fs_group(pod));
-            let mounted = Mounted { path: path.clone(), read_only: false, is_managed: true, expected: None };
+            let mounted = Mounted { path: path.clone(), read_only: false, is_managed: true, ..Mounted::default() };
             self.on_disk(move || prepare(&path, medium, group)).await.map(|()| mounted)
         } else if let Some(source) = volume.host_path() {
             self.host_path(source.path(), source.type_().unwrap_or_default()).await
@@ -202,6 +208,9 @@ impl PodVolumes {
             let read_only = all.all(|each| each.claim_name() != source.claim_name() || each.read_only());
             let mounted = self.claim(pod, node, volume.name(), source.claim_name(), read_only, false).await?;
             Ok(Mounted { read_only: mounted.read_only || source.read_only(), ..mounted })
+        } else if volume.image().is_some() {
+            // The runtime mounts it.
+            Ok(Mounted { read_only: true, ..Mounted::default() })
         } else if volume.ephemeral().is_some() {
             self.claim(pod, node, volume.name(), &format!("{}-{}", pod.name(), volume.name()), false, true).await
         } else {
@@ -218,7 +227,7 @@ impl PodVolumes {
         node: Option<&Node>,
     ) -> Result<Mounted, String> {
         let (path, group) = (self.path(plugin, volume.name()), fs_group(pod));
-        let mounted = Mounted { path: path.clone(), read_only: true, is_managed: true, expected: None };
+        let mounted = Mounted { path: path.clone(), read_only: true, is_managed: true, ..Mounted::default() };
         let has_token =
             volume.projected().is_some_and(|it| it.sources().iter().any(|each| each.service_account_token().is_some()));
         if has_token && self.directory.is_none() {
@@ -278,14 +287,16 @@ impl PodVolumes {
     ) -> Result<Mounted, String> {
         let volume = host::bound_volume(self.sources.client(), pod, node, claim, is_ephemeral).await?;
         let spec = volume.spec();
+        let claimed = |claim_plugin, mounted| Mounted { claim: Some(claim.to_owned()), claim_plugin, ..mounted };
         if let Some(source) = spec.host_path() {
             let mounted = self.host_path(source.path(), source.type_().unwrap_or_default()).await?;
-            return Ok(Mounted { read_only, ..mounted });
+            return Ok(claimed("host-path", Mounted { read_only, ..mounted }));
         } else if let Some(source) = spec.nfs() {
             let options = spec.mount_options().iter().chain(read_only.then_some("ro"));
-            return self.nfs(name_in_pod, Export::new(source, options)?, read_only || source.read_only()).await;
+            let mounted = self.nfs(name_in_pod, Export::new(source, options)?, read_only || source.read_only()).await?;
+            return Ok(claimed("nfs", mounted));
         } else if spec.csi().is_some() {
-            return self.csi(pod, Source::Persistent(&volume, read_only)).await;
+            return Ok(claimed("csi", self.csi(pod, Source::Persistent(&volume, read_only)).await?));
         }
         let unsupported =
             || format!("PersistentVolume {:?} is not a hostPath, local, NFS or CSI volume", volume.name());
@@ -304,7 +315,7 @@ impl PodVolumes {
         if !read_only {
             self.apply_fs_group(pod, &mounted.path, Some(in_pod)).await?;
         }
-        Ok(Mounted { read_only, ..mounted })
+        Ok(claimed("local-volume", Mounted { read_only, ..mounted }))
     }
 }
 

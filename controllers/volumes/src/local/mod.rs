@@ -20,6 +20,8 @@ use fairlead_typed::storage_v1::StorageClass;
 mod local_test;
 mod plan;
 
+pub(crate) use plan::node_of;
+
 /// Deletions that one Node's annotations hold at a time.
 const REQUESTS_MAX: usize = 64;
 

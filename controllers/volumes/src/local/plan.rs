@@ -38,7 +38,7 @@ pub(super) fn requests(node: &Node) -> impl Iterator<Item = (&str, &str)> {
 }
 
 /// The node of a volume that this provisioner made.
-pub(super) fn node_of(volume: &PersistentVolume) -> Option<&str> {
+pub(crate) fn node_of(volume: &PersistentVolume) -> Option<&str> {
     volume.annotation(SELECTED_NODE).filter(|_| volume.annotation(PROVISIONED_BY) == Some(PROVISIONER))
 }
 
@@ -79,6 +79,7 @@ pub(super) fn class(is_default: bool) -> StorageClass {
     let mut class = StorageClass::named("", CLASS)
         .with_provisioner(PROVISIONER)
         .with_reclaim_policy("Delete")
+        .with_allow_volume_expansion(true)
         .with_volume_binding_mode("WaitForFirstConsumer")
         .with_allowed_topologies([TopologySelectorTerm::default().with_match_label_expressions([offered])]);
     class.metadata_mut().annotations_mut().insert(DEFAULT_CLASS, is_default.to_string());
