@@ -87,6 +87,8 @@ enum Role {
     Bench(role::bench::Args),
     #[command(flatten)]
     Tool(Tool),
+    /// Import, list and remove the container images of the node on this machine.
+    Image(role::image::Args),
     /// Inspect the built-in network of a cluster.
     #[command(subcommand)]
     Net(role::net::Command),
@@ -162,6 +164,7 @@ fn main() -> ExitCode {
         Role::Chaos(chaos) => role::chaos::run(&chaos),
         Role::Bench(args) => role::bench::run(&args),
         Role::Tool(tool) => tool.run(),
+        Role::Image(args) => role::image::run(&args),
         Role::Net(command) => role::net::run(&command),
         Role::Reset(args) => role::reset::run(&args),
         Role::StopPods(args) => role::reset::run_stop(&args),

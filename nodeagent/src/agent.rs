@@ -34,7 +34,7 @@ use crate::machine::{self, Machine};
 use crate::node::plan::Profile;
 use crate::node::reporter::Reporter;
 use crate::node::{self, NodeEvents, NodeWatch, Subscribers, lease};
-use crate::{Config, Error, files, healthz};
+use crate::{Config, Error, files, healthz, image_socket, logind, metrics};
 
 /// How long pod workers get to notice a shutdown.
 const STOP_TIME_MAX: Duration = Duration::from_secs(5);
@@ -93,8 +93,17 @@ impl std::fmt::Debug for Agent {
 
 fn connect(config: rest::Config, Rate(rate, burst): Rate) -> Result<Client, String> {
     let user_agent = concat!("kubelet/fairlead-", env!("CARGO_PKG_VERSION")).to_owned();
-    Client::new(config, Options { user_agent, rate: rate as f32, burst, ..Options::default() })
-        .map_err(|error| chain(&error))
+    Client::new(
+        config,
+        Options {
+            user_agent,
+            rate: rate as f32,
+            burst,
+            observer: Some(Arc::new(metrics::Requests)),
+            ..Options::default()
+        },
+    )
+    .map_err(|error| chain(&error))
 }
 
 impl Agent {
@@ -288,12 +297,17 @@ impl Agent {
                 None => Ok((environment.fake_runtime)()),
             },
             RuntimeChoice::Cri { endpoint, timeout } => {
-                Ok(Arc::new(fairlead_remote::Remote::connect(endpoint).with_request_timeout(*timeout)))
+                let remote = fairlead_remote::Remote::connect(endpoint).with_request_timeout(*timeout);
+                Ok(Arc::new(metrics::Measured(Arc::new(remote))))
             }
             RuntimeChoice::Embedded { image_archives, insecure_registries } => {
                 let mut settings = embedded_settings(&config.root_dir, &config.shim_command);
                 settings.image_archives.clone_from(image_archives);
                 settings.insecure_registries.clone_from(insecure_registries);
+                settings.registries = config.registries.clone();
+                if let Err(error) = settings.registries.check() {
+                    tracing::error!(%error, "images cannot be pulled until --private-registry is corrected");
+                }
                 settings.network.attachment = config.attachment.clone();
                 if let Some(network) = &shared.network {
                     settings.network = network.pod_settings();
@@ -301,7 +315,9 @@ impl Agent {
                 let opened = Embedded::open(settings).await;
                 let embedded = Arc::new(opened.map_err(|error| format!("cannot open the embedded runtime: {error}"))?);
                 self.embedded = Some(Arc::clone(&embedded));
-                Ok(embedded)
+                let (root_dir, served) = (config.root_dir.clone(), Arc::clone(&embedded));
+                self.tasks.push(Box::pin(async move { image_socket::serve(&root_dir, &served).await }));
+                Ok(Arc::new(metrics::Measured(embedded)))
             }
         }
     }
@@ -346,6 +362,9 @@ impl Agent {
             self.tasks
                 .push(Housekeeping::new(host.clone(), cgroups.clone(), events.clone()).run(pressure_sender).boxed());
         }
+        if !config.shutdown_periods.is_empty() && config.runtime != RuntimeChoice::Fake {
+            self.tasks.push(logind::run(host.clone(), events.clone()).boxed());
+        }
         let (subscriber, watched) = watch::channel(None);
         subscribers.insert(name.to_owned(), subscriber);
         let is_local = |address: &IpAddr| config.runtime != RuntimeChoice::Fake && !machine::lacks(*address);
@@ -359,6 +378,7 @@ impl Agent {
             announces: config.node_names.len() <= events::QUEUE_MAX / 10,
             port: self.add_server(shared, index, &host).await?,
             pods: host.pods.clone(),
+            shutting_down: host.pods.shutting_down(),
             network: shared.network.clone(),
             joined: shared.joined.clone(),
             watched,

@@ -36,6 +36,7 @@ fn requests(host: &NodeHost) -> BTreeMap<String, u64> {
 }
 
 fn apply(host: &NodeHost, cgroups: &Cgroups) {
+    let _timer = crate::metrics::AGENT.cgroup_duration.with_label_values(&["update"]).start_timer();
     for (cgroup, millicores) in requests(host) {
         if let Err(error) = cgroups.weigh(&cgroup, millicores) {
             tracing::warn!(cgroup, %error, "cannot set a CPU weight");

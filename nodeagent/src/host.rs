@@ -77,17 +77,24 @@ impl Host for NodeHost {
     }
 
     async fn volume_usage(&self, pod: &Pod) -> Vec<VolumeUsage> {
-        let volumes = self.pods.disk_usage(pod.uid()).await.volumes;
-        if volumes.is_empty() {
+        let (volumes, claims) = (self.pods.disk_usage(pod.uid()).await.volumes, self.pods.claim_usage(pod.uid()));
+        if volumes.is_empty() && claims.is_empty() {
             return Vec::new();
         }
         let filesystem = self.filesystem().await.unwrap_or_default();
         let usage_of = |volume: &fairlead_typed::core_v1::Volume| {
+            if let Some((claim, stats)) = claims.get(volume.name()) {
+                let ([capacity_bytes, available_bytes, used_bytes], [inodes, inodes_free, inodes_used]) =
+                    (stats.bytes, stats.inodes);
+                let usage =
+                    FilesystemUsage { capacity_bytes, available_bytes, used_bytes, inodes, inodes_free, inodes_used };
+                return Some(VolumeUsage { name: volume.name().to_owned(), claim: Some(claim.clone()), usage });
+            }
             let used = volumes.get(volume.name())?;
             let base = if used.in_memory { FilesystemUsage::default() } else { filesystem.clone() };
             Some(VolumeUsage {
                 name: volume.name().to_owned(),
-                claim: volume.persistent_volume_claim().map(|claim| claim.claim_name().to_owned()),
+                claim: None,
                 usage: FilesystemUsage { used_bytes: used.bytes, inodes_used: used.inodes, ..base },
             })
         };
@@ -100,6 +107,18 @@ impl Host for NodeHost {
 
     async fn network(&self) -> Option<serde_json::Value> {
         serde_json::to_value(self.network.as_ref()?.status().await).ok()
+    }
+
+    fn metrics(&self) -> String {
+        crate::metrics::text(self)
+    }
+
+    async fn cadvisor_metrics(&self) -> Result<String, String> {
+        crate::metrics::cadvisor::text(self).await.map_err(|error| format!("cannot list containers: {error}"))
+    }
+
+    fn probe_metrics(&self) -> String {
+        self.pods.probe_metrics()
     }
 
     fn configz(&self) -> serde_json::Value {

@@ -112,8 +112,12 @@ impl ImageCollector {
     }
 }
 
-fn image_names(container: &v1::Container) -> [&str; 3] {
-    [&container.image_id, &container.image_ref, container.image.as_ref().map_or("", |spec| spec.image.as_str())]
+fn image_names(container: &v1::Container) -> impl Iterator<Item = &str> {
+    let volumes =
+        container.annotations.get(fairlead_cri::annotation::VOLUME_IMAGES).into_iter().flat_map(|ids| ids.split(' '));
+    [&*container.image_id, &container.image_ref, container.image.as_ref().map_or("", |spec| spec.image.as_str())]
+        .into_iter()
+        .chain(volumes)
 }
 
 #[cfg(test)]

@@ -19,14 +19,20 @@ mod files;
 mod healthz;
 mod host;
 mod housekeeping;
+pub mod image_socket;
 mod images;
+mod logind;
 mod machine;
+mod metrics;
 mod node;
 mod reset;
 
 pub use agent::Agent;
 pub use config::{Config, Request, parse, usage};
 pub use fairlead_runtime::{ArchiveFile, ArchiveImage, Embedded, busybox_files, probe, shim_main, write_archive};
+#[cfg(fuzzing)]
+#[doc(hidden)]
+pub use logind::bus::parse_message;
 pub use node::owner::{FOREIGN_NODE, NODE_OWNER};
 pub use reset::{remove_pods, stop_pods};
 

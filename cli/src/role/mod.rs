@@ -8,6 +8,7 @@ pub(crate) mod cloud;
 pub(crate) mod controllers;
 pub(crate) mod demo;
 pub(crate) mod dev;
+pub(crate) mod image;
 pub(crate) mod launcher;
 pub(crate) mod net;
 pub(crate) mod nodeagent;

@@ -93,6 +93,9 @@ fn check_pressure(pod: &Pod, pressure: &[&str]) -> Result<(), Rejection> {
 
 /// The checks that do not depend on the Node or on other pods.
 fn check_locally(shared: &Shared, pod: &Pod, is_static: bool) -> Result<(), Rejection> {
+    if *shared.is_shutting_down.borrow() {
+        return Err(("NodeShutdown", "Pod was rejected as the node is shutting down.".into()));
+    }
     if pod.spec().os().is_some_and(|os| os.name() != "linux") {
         return Err(("PodOSNotSupported", "Failed to admit pod as the OS field doesn't match node OS".into()));
     }
@@ -176,7 +179,7 @@ fn check_placement(pod: &Pod, others: &[Cached<Pod>], node: &Node) -> Result<(),
 }
 
 fn fits(pod: &Pod, others: &[Arc<Slot>], node: &Node) -> Result<(), Rejection> {
-    let others: Vec<_> = others.iter().map(|slot| slot.pod()).collect();
+    let others: Vec<_> = others.iter().map(|slot| slot.allocated()).collect();
     check_placement(pod, &others, node)?;
     shortage(pod, &others, node).map_or(Ok(()), |(_, rejection)| Err(rejection))
 }
@@ -185,7 +188,7 @@ fn fits(pod: &Pod, others: &[Arc<Slot>], node: &Node) -> Result<(), Rejection> {
 fn victims(pod: &Pod, mut others: Vec<Arc<Slot>>, node: &Node) -> Option<Vec<Arc<Slot>>> {
     let mut chosen = Vec::new();
     loop {
-        let pods: Vec<_> = others.iter().map(|slot| slot.pod()).collect();
+        let pods: Vec<_> = others.iter().map(|slot| slot.allocated()).collect();
         check_placement(pod, &pods, node).ok()?;
         let Some((resource, _)) = shortage(pod, &pods, node) else { return Some(chosen) };
         let candidates = pods.iter().enumerate().filter(|(at, other)| !is_critical(other, others[*at].is_static));
@@ -198,6 +201,30 @@ fn victims(pod: &Pod, mut others: Vec<Arc<Slot>>, node: &Node) -> Option<Vec<Arc
 
 fn holders(shared: &Shared) -> Vec<Arc<Slot>> {
     shared.slots().into_iter().filter(|other| other.stage() == Stage::Admitted && !other.is_removed()).collect()
+}
+
+/// Whether an admitted pod may have other resources. The caller holds `admitting`. Requests that do not grow always fit.
+pub(crate) fn check_resize(shared: &Shared, old: &Pod, new: &Pod) -> Result<(), Rejection> {
+    let node = shared.node().ok_or(("Deferred", "the node is not registered".to_owned()))?;
+    let others: Vec<_> =
+        holders(shared).iter().filter(|it| it.uid != new.uid()).map(|it| demand(&it.allocated())).collect();
+    let (before, mut result) = (demand(old), Ok(()));
+    for (name, requested) in demand(new).into_iter().filter(|(name, amount)| before.get(name) < Some(amount)) {
+        let Some(capacity) = node.status().allocatable().get(&name) else { continue };
+        let capacity = if name == "cpu" { capacity.milli_value() } else { capacity.value() };
+        let used =
+            others.iter().filter_map(|other| other.get(&name)).fold(0_i64, |sum, each| sum.saturating_add(*each));
+        let wanted = format!("{name}, requested: {requested}");
+        if requested > capacity {
+            return Err(("Infeasible", format!("Node didn't have enough capacity: {wanted}, capacity: {capacity}")));
+        } else if used.saturating_add(requested) > capacity {
+            result = Err((
+                "Deferred",
+                format!("Node didn't have enough resource: {wanted}, used: {used}, capacity: {capacity}"),
+            ));
+        }
+    }
+    result
 }
 
 /// Admits a pod, which from then on holds its share of the node, or says why not.

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::relist::Listing;
 use crate::shared::{Desired, Shared, Slot, Stage, View, lock};
-use crate::{files, manifest, mirror, report, worker};
+use crate::{claims, files, manifest, mirror, report, resize, worker};
 
 struct Dispatcher<'a> {
     shared: &'a Arc<Shared>,
@@ -178,6 +178,8 @@ impl Dispatcher<'_> {
         let slot = Arc::new(Slot {
             uid: pod.uid().into(),
             is_static,
+            allocated: resize::as_reported(&pod).into(),
+            claims: Default::default(),
             desired: watch::Sender::new(Desired { pod, mirror: None, is_removed, eviction: None }),
             view: watch::Sender::new(View {
                 stage: if has_started { Stage::Admitted } else { Stage::New },
@@ -193,6 +195,7 @@ impl Dispatcher<'_> {
                 tokio::select! {
                     () = Box::pin(worker::run(shared.clone(), slot.clone())) => {}
                     () = report::run(&shared, &slot) => {}
+                    () = claims::run(&shared, &slot) => {}
                 }
             };
             if AssertUnwindSafe(work).catch_unwind().await.is_err() {
@@ -207,6 +210,9 @@ impl Dispatcher<'_> {
     fn retire(&mut self, slot: &Slot) {
         lock(&self.shared.slots).remove(&slot.uid);
         slot.advance(Stage::Cleaned);
+        if let Some(probes) = self.shared.probes.get() {
+            probes.forget(&slot.pod());
+        }
         let is_same = |pod: &Cached<Pod>| pod.uid() == slot.uid && !pod.is_mirror();
         let from_file = self.static_pods.borrow().iter().flatten().find(|pod| is_same(pod)).cloned();
         if let Some(pod) = from_file {

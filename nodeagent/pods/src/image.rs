@@ -1,7 +1,7 @@
 //! Image names, pull policies and registry credentials.
 
 use fairlead_cri::{Error, v1};
-use fairlead_typed::core_v1::{Container, Pod, Secret};
+use fairlead_typed::core_v1::{Pod, Secret};
 use fairlead_volume::Sources;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -161,14 +161,14 @@ async fn usable(shared: &Shared, pod: &Pod, sources: &Sources, image: &str) -> R
     Ok(is_allowed.then_some(present))
 }
 
-/// Returns a container's image, pulling it if its policy says so. The error is a reason and a message for its status.
+/// Returns an image, pulling it if the policy says so. The error is a reason and a message for a container's status.
 pub(crate) async fn ensure(
     shared: &Shared,
     pod: &Pod,
-    container: &Container,
+    name: &str,
+    policy: &str,
     sources: &Sources,
 ) -> Result<v1::Image, (&'static str, String)> {
-    let name = container.image();
     let fail = |event, reason, message: String| {
         shared.warn(pod, event, message.clone());
         (reason, message)
@@ -178,7 +178,6 @@ pub(crate) async fn ensure(
             format!("Failed to apply default image tag {name:?}: couldn't parse image name {name:?}: {cause}");
         fail("InspectFailed", "InvalidImageName", message)
     })?;
-    let policy = container.image_pull_policy();
     if policy != "Always" && !(policy.is_empty() && image.ends_with(":latest")) {
         let present = usable(shared, pod, sources, &image).await;
         let present = present.map_err(|error| {

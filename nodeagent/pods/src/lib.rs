@@ -11,13 +11,16 @@
 
 mod admission;
 mod any_server;
+mod claims;
 mod config;
+mod devices;
 mod dispatch;
 mod files;
 mod handler;
 mod image;
 mod manager;
 mod manifest;
+mod metrics;
 mod mirror;
 mod observed;
 mod plan;
@@ -26,9 +29,11 @@ mod pull_records;
 mod range;
 mod relist;
 mod report;
+mod resize;
 mod settings;
 mod shared;
 mod shutdown;
+mod shutdown_manager;
 mod status;
 mod worker;
 
@@ -50,10 +55,13 @@ pub fn parse_everything(bytes: &[u8]) {
     drop(config::network::parse_resolv_conf(&text));
     drop(config::security::dotted(&text));
     drop(files::log_tail(&text));
+    devices::parse_registration(bytes);
 }
 
 #[cfg(test)]
 mod config_test;
+#[cfg(test)]
+mod features_test;
 #[cfg(test)]
 mod handler_test;
 #[cfg(test)]

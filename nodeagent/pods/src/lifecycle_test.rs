@@ -315,7 +315,7 @@ async fn a_program_that_needs_a_moment_is_ready_without_waiting_for_a_period() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_resize_is_reported_as_infeasible() {
+async fn a_resize_beyond_the_node_is_reported_as_infeasible() {
     let mut node = TestNode::fake();
     node.run("p", "containers: [{name: c, image: i, resources: {requests: {cpu: 100m}}}]").await;
     let pods = Api::<Pod>::new(&node.cluster.client()).within("default");
@@ -325,6 +325,10 @@ async fn a_resize_is_reported_as_infeasible() {
     for status in pod.status_mut().container_statuses_mut().iter_mut() {
         status.resources_mut().requests_mut().insert("cpu", fairlead_typed::Quantity::parse("50m").unwrap());
     }
+    let less = fairlead_typed::Quantity::parse("60m").unwrap();
+    node.node.send_modify(|node| {
+        std::sync::Arc::make_mut(node.as_mut().unwrap()).status_mut().allocatable_mut().insert("cpu", less)
+    });
     pods.subresource("status").update(&pod).await.unwrap();
     node.start();
     moment().await;

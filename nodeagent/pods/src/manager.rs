@@ -8,7 +8,7 @@ use std::time::Duration;
 use fairlead_cri::{Labels, label, v1};
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Pod, PodStatus};
-use fairlead_volume::{Usage, blocking, directory_usage, volume_usage};
+use fairlead_volume::{Usage, VolumeStats, blocking, directory_usage, plugin_name, volume_usage};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -30,10 +30,10 @@ pub struct DiskUsage {
 
 /// Runs the pods of one node; cheap to clone. Wherever it takes a UID, that of a mirror pod stands for its static pod.
 #[derive(Clone, Debug)]
-pub struct PodManager(Arc<Shared>);
+pub struct PodManager(pub(crate) Arc<Shared>);
 
 fn with_local_status(slot: &Slot) -> Option<Arc<Pod>> {
-    let mut pod = slot.pod().to_mut();
+    let mut pod = crate::resize::sized_as(&slot.pod(), &slot.allocated()).to_mut();
     if let Some(status) = slot.view.borrow().status.as_deref() {
         pod.set_status(PodStatus::clone(status));
     }
@@ -60,8 +60,8 @@ impl PodManager {
             }
         };
         let plugins = async {
-            if let Some(plugins) = &shared.plugins {
-                plugins.run().await;
+            if let Some((plugins, devices)) = shared.plugins.as_ref().zip(shared.devices.as_ref()) {
+                tokio::join!(plugins.run(), Box::pin(devices.run()));
             }
         };
         let all = async {
@@ -140,6 +140,39 @@ impl PodManager {
             Ok(DiskUsage { volumes: volume_usage(&directory), logs })
         };
         blocking(measure).await.unwrap_or_default()
+    }
+
+    /// A running pod's claims with their last measurements, by the names of its volumes.
+    pub fn claim_usage(&self, uid: &str) -> BTreeMap<String, (String, VolumeStats)> {
+        self.slot(uid)
+            .filter(|slot| slot.stage() < Stage::Stopped)
+            .map(|slot| lock(&slot.claims).clone())
+            .unwrap_or_default()
+    }
+
+    /// The numbers of desired and of mounted volumes, by plugin.
+    pub fn volume_counts(&self) -> BTreeMap<String, [u64; 2]> {
+        let mut counts = BTreeMap::<String, [u64; 2]>::new();
+        for slot in self.0.slots().iter().filter(|slot| slot.stage() == Stage::Admitted) {
+            let (pod, all) = (slot.pod(), slot.view.borrow().volumes.clone());
+            for volume in pod.spec().volumes() {
+                let mounted = all.as_ref().and_then(|all| all.get(volume.name()));
+                let [desired, actual] = counts.entry(plugin_name(volume, mounted)).or_default();
+                *desired += u64::from(all.is_none() || mounted.is_some());
+                *actual += u64::from(mounted.is_some());
+            }
+        }
+        counts
+    }
+
+    /// The numbers of all and of healthy devices, by the resources of device plugins.
+    pub fn device_counts(&self) -> BTreeMap<String, [u64; 2]> {
+        self.0.devices.as_ref().map(crate::devices::Devices::counts).unwrap_or_default()
+    }
+
+    /// The results of probes, in Prometheus' text format.
+    pub fn probe_metrics(&self) -> String {
+        self.0.probes.get().map(crate::metrics::Probes::text).unwrap_or_default()
     }
 
     /// The names and IDs of the images that the node's pods need or were started from.

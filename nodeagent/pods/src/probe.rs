@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::config::env::expand_all;
+use crate::metrics::Probes;
 use crate::shared::{Shared, lock, seconds};
 use crate::{handler, plan};
 
@@ -147,7 +148,15 @@ impl Target {
         loop {
             sleep_until(*next).await;
             *next = Instant::now() + period(probe);
-            let is_healthy = match self.check(probe, container).await {
+            let began = Instant::now();
+            let result = self.check(probe, container).await;
+            let label = match result {
+                Ok(()) => "successful",
+                Err(Failure::Unhealthy(_)) => "failed",
+                Err(_) => "unknown",
+            };
+            self.shared.probes.get_or_init(Probes::new).record(&self.pod, &self.name, kind, label, began.elapsed());
+            let is_healthy = match result {
                 Ok(()) => true,
                 Err(Failure::Unhealthy(cause)) => {
                     self.shared.warn(&self.pod, "Unhealthy", format!("{kind} probe failed: {cause}"));

@@ -8,6 +8,7 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use crate::metrics::WORKERS;
 use crate::shared::{SOURCE, Shared, lock};
 
 const WITHOUT_EVENTS: Duration = Duration::from_secs(1);
@@ -27,6 +28,7 @@ pub(crate) struct Found {
 pub(crate) type Listing = BTreeMap<String, Found>;
 
 async fn list(shared: &Shared) -> Result<Listing, Error> {
+    let _timer = WORKERS.relist_duration.start_timer();
     let mut listing = Listing::new();
     for sandbox in shared.runtime.list_sandboxes(&Labels::new()).await? {
         let Some(uid) = sandbox.labels.get(label::POD_UID) else { continue };
@@ -45,7 +47,9 @@ async fn list(shared: &Shared) -> Result<Listing, Error> {
 }
 
 fn publish(shared: &Shared, published: &watch::Sender<Option<Listing>>, listing: Listing) {
-    *lock(&shared.last_relist) = Some(Instant::now());
+    if let Some(last) = lock(&shared.last_relist).replace(Instant::now()) {
+        WORKERS.relist_interval.observe(last.elapsed().as_secs_f64());
+    }
     published.send_if_modified(|last| {
         let is_first = last.is_none();
         let old = last.take().unwrap_or_default();

@@ -12,12 +12,13 @@ use fairlead_typed::core_v1::{Pod, PodStatus};
 use fairlead_typed::{Kind as _, Struct as _};
 
 use crate::shared::{Shared, Slot, Stage, back_off};
-use crate::status::RESIZE_PENDING;
+use crate::status::TRANSIENT;
 
 /// How long a status waits for work in flight, so that a quick start is one write.
 const BATCH_DELAY: Duration = Duration::from_millis(500);
 
-const OWNED: [&str; 13] = [
+const OWNED: [&str; 15] = [
+    "allocatedResources",
     "containerStatuses",
     "ephemeralContainerStatuses",
     "hostIP",
@@ -30,12 +31,13 @@ const OWNED: [&str; 13] = [
     "podIPs",
     "qosClass",
     "reason",
+    "resources",
     "startTime",
 ];
 
 /// What `found` has of the fields and conditions that `ours` would write.
 fn owned_part<'a>(found: &'a PodStatus, ours: &PodStatus) -> (Vec<Option<&'a Value>>, Vec<Option<&'a Map>>) {
-    let types = ours.conditions().iter().map(|condition| condition.type_()).chain([RESIZE_PENDING]);
+    let types = ours.conditions().iter().map(|condition| condition.type_()).chain(TRANSIENT);
     let conditions = types.map(|type_| found.condition(type_).map(|condition| condition.as_map()));
     (OWNED.iter().map(|field| found.as_map().get(field)).collect(), conditions.collect())
 }
@@ -66,8 +68,10 @@ fn patch(uid: &str, ours: &PodStatus, found: &PodStatus) -> Patch {
         }
         conditions.push(Value::Map(fields));
     }
-    if found.condition(RESIZE_PENDING).is_some() && ours.condition(RESIZE_PENDING).is_none() {
-        conditions.push(directive(&[("$patch", "delete"), ("type", RESIZE_PENDING)]));
+    for type_ in TRANSIENT {
+        if found.condition(type_).is_some() && ours.condition(type_).is_none() {
+            conditions.push(directive(&[("$patch", "delete"), ("type", type_)]));
+        }
     }
     if !conditions.is_empty() {
         status.insert("conditions", Value::List(conditions));

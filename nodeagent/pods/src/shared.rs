@@ -12,10 +12,12 @@ use fairlead_client::rest::Client;
 use fairlead_client::typed::{Api, Cached, Informer};
 use fairlead_cri::Runtime;
 use fairlead_typed::core_v1::{Node, Pod, PodStatus, Service};
-use fairlead_volume::{Plugins, SourceCache};
+use fairlead_volume::{Mounted, Plugins, SourceCache, VolumeStats};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
 
+use crate::devices::Devices;
+use crate::metrics::Probes;
 use crate::pull_records::PullRecords;
 use crate::settings::{Dependencies, Settings};
 
@@ -97,6 +99,8 @@ pub(crate) struct View {
     pub(crate) is_busy: bool,
     pub(crate) sandbox_id: Option<String>,
     pub(crate) containers: BTreeMap<String, ContainerView>,
+    /// Set while all its volumes are mounted.
+    pub(crate) volumes: Option<Arc<BTreeMap<String, Mounted>>>,
 }
 
 /// One pod's channel to and from its worker.
@@ -108,11 +112,19 @@ pub(crate) struct Slot {
     pub(crate) view: watch::Sender<View>,
     /// The runtime's state or a probe's result may have changed.
     pub(crate) wake: Notify,
+    /// The pod with the resources that the node has granted it.
+    pub(crate) allocated: Mutex<Cached<Pod>>,
+    /// The claim's name and its last measurement, by volume.
+    pub(crate) claims: Mutex<BTreeMap<String, (String, VolumeStats)>>,
 }
 
 impl Slot {
     pub(crate) fn pod(&self) -> Cached<Pod> {
         self.desired.borrow().pod.clone()
+    }
+
+    pub(crate) fn allocated(&self) -> Cached<Pod> {
+        lock(&self.allocated).clone()
     }
 
     pub(crate) fn is_removed(&self) -> bool {
@@ -153,6 +165,10 @@ pub(crate) struct Shared {
     pub(crate) sources: SourceCache,
     /// `None` on a fake node.
     pub(crate) plugins: Option<Plugins>,
+    /// `None` on a fake node.
+    pub(crate) devices: Option<Devices>,
+    pub(crate) probes: OnceLock<Probes>,
+    pub(crate) is_shutting_down: watch::Sender<bool>,
     pub(crate) services: Option<Informer<Service>>,
     pub(crate) slots: Mutex<BTreeMap<String, Arc<Slot>>>,
     /// The static pods that the runtime had when the agent started, by namespace and name. Set once each has a worker.
@@ -180,6 +196,9 @@ impl Shared {
             services: watches_services.then(|| Informer::new(&Api::new(&client), InformerOptions::default())),
             sources: SourceCache::new(client.clone()),
             plugins: (!settings.fake).then(|| Plugins::new(settings.root_dir.clone(), client.clone(), node.clone())),
+            devices: (!settings.fake).then(|| Devices::load(&settings.root_dir)),
+            probes: OnceLock::new(),
+            is_shutting_down: watch::Sender::new(false),
             pull_records: PullRecords::new(&settings, runtime.clone()),
             settings,
             client,

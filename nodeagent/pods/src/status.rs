@@ -8,11 +8,15 @@ use fairlead_typed::core_v1::{
     ContainerUser, HostIP, LinuxContainerUser, Node, Pod, PodCondition, PodIP, PodStatus, VolumeMountStatus,
 };
 
+use crate::admission::Rejection;
 use crate::observed::{Instance, Observed, UNKNOWN, container_statuses};
 use crate::plan::{self, Role};
 use crate::shared::Verdict;
 
-pub(crate) const RESIZE_PENDING: &str = "PodResizePending";
+const RESIZE_PENDING: &str = "PodResizePending";
+const RESIZE_IN_PROGRESS: &str = "PodResizeInProgress";
+/// The conditions that are removed when they no longer hold.
+pub(crate) const TRANSIENT: [&str; 2] = [RESIZE_PENDING, RESIZE_IN_PROGRESS];
 
 pub(crate) struct Inputs<'a> {
     pub(crate) pod: &'a Pod,
@@ -29,7 +33,9 @@ pub(crate) struct Inputs<'a> {
     /// Set once the pod has stopped.
     pub(crate) final_phase: Option<&'a str>,
     pub(crate) verdict: Option<&'a Verdict>,
-    pub(crate) has_pending_resize: bool,
+    pub(crate) pending_resize: Option<&'a Rejection>,
+    /// While a resize is being applied: the pod as it was before, and the last error.
+    pub(crate) resizing: Option<(&'a Pod, Option<&'a str>)>,
     pub(crate) now: Instant,
 }
 
@@ -65,6 +71,11 @@ impl Inputs<'_> {
         instance.started_at.into_iter().for_each(|at| ended.set_started_at(at));
         exit.at.into_iter().for_each(|at| ended.set_finished_at(at));
         ContainerState::default().with_terminated(ended)
+    }
+
+    /// The pod with the resources that are in effect.
+    fn applied(&self) -> &Pod {
+        self.resizing.map_or(self.pod, |(before, _)| before)
     }
 
     fn has_succeeded(&self, container: &Container) -> bool {
@@ -135,7 +146,8 @@ impl Inputs<'_> {
                 latest.is_some_and(|it| it.is_ready)
             });
             status.set_allocated_resources(container.resources().requests().iter());
-            status.set_resources(container.resources().clone());
+            let applied = self.applied().spec().all_containers().find(|each| each.name() == container.name());
+            status.set_resources(applied.unwrap_or(container).resources().clone());
         }
         for mount in container.volume_mounts() {
             let mut found = VolumeMountStatus::default().with_name(mount.name()).with_mount_path(mount.mount_path());
@@ -216,11 +228,15 @@ impl Inputs<'_> {
             }
         };
         let disruption = self.verdict.filter(|verdict| verdict.is_disruption);
-        let resize = "this node cannot resize a pod in place";
         let disruption =
             disruption.map(|it| self.condition("DisruptionTarget", true, "TerminationByKubelet", &it.message));
-        let optional =
-            [disruption, self.has_pending_resize.then(|| self.condition(RESIZE_PENDING, true, "Infeasible", resize))];
+        let optional = [
+            disruption,
+            self.pending_resize.map(|(reason, message)| self.condition(RESIZE_PENDING, true, reason, message)),
+            self.resizing.map(|(_, error)| {
+                self.condition(RESIZE_IN_PROGRESS, true, error.map_or("", |_| "Error"), error.unwrap_or_default())
+            }),
+        ];
         let always = [
             self.condition("PodReadyToStartContainers", self.observed.sandbox().is_some(), "", ""),
             initialized,
@@ -265,6 +281,10 @@ impl Inputs<'_> {
     pub(crate) fn status(&self) -> PodStatus {
         let mut status = self.rejected();
         self.set_addresses(&mut status);
+        if let Some(resources) = self.applied().spec().resources() {
+            status.set_resources(resources.clone());
+            status.set_allocated_resources(self.pod.spec().requests());
+        }
         for (container, role) in plan::containers(self.pod.spec()) {
             let mut list = match role {
                 Role::Init | Role::Sidecar => status.init_container_statuses_mut(),

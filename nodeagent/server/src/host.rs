@@ -46,6 +46,17 @@ pub trait Host: Send + Sync + 'static {
     fn metrics(&self) -> String {
         String::new()
     }
+    /// `/metrics/cadvisor`.
+    ///
+    /// # Errors
+    /// If the runtime does not respond.
+    async fn cadvisor_metrics(&self) -> Result<String, String> {
+        Ok(String::new())
+    }
+    /// `/metrics/probes`.
+    fn probe_metrics(&self) -> String {
+        String::new()
+    }
 }
 
 /// The usage of a machine.

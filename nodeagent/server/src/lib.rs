@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `/healthz`, `/pods`, `/configz` | `healthz`, `pods`, `configz`; or `proxy` |
 //! | `/stats/summary` | `stats` |
-//! | `/metrics`, `/metrics/resource` | `metrics` |
+//! | `/metrics`, `/metrics/{resource,cadvisor,probes,slis}` | `metrics` |
 //! | `/containerLogs` | `proxy` |
 //! | `/exec`, `/attach`, `/portForward` | `proxy`, always with the verb `create` |
 //!
@@ -29,6 +29,7 @@ use tokio::net::TcpListener;
 
 pub use host::{FilesystemUsage, Host, NodeUsage, VolumeUsage};
 pub use logs::format::Decoder as LogDecoder;
+pub use stats::Exposition;
 pub use tls::ServingCertificate;
 
 /// A setting, certificate or key that cannot be used.

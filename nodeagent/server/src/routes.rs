@@ -65,6 +65,9 @@ async fn dispatch(
         }
         ["metrics"] => Ok(whole(PROMETHEUS, stats::agent_metrics(shared))),
         ["metrics", "resource"] => Ok(whole(PROMETHEUS, stats::resource_metrics(host).await)),
+        ["metrics", "cadvisor"] => Ok(whole(PROMETHEUS, host.cadvisor_metrics().await.map_err(Failure::internal)?)),
+        ["metrics", "probes"] => Ok(whole(PROMETHEUS, host.probe_metrics())),
+        ["metrics", "slis"] => Ok(whole(PROMETHEUS, stats::health_metrics(host))),
         ["stats", "summary"] => {
             Ok(whole(JSON, stats::summary(shared, query.is_set("only_cpu_and_memory")).await?.to_string()))
         }

@@ -151,6 +151,7 @@ impl Identity {
                 }
                 Err(error) => {
                     tracing::warn!(error, "cannot obtain a client certificate");
+                    crate::metrics::AGENT.client_renew_errors.inc();
                     tokio::time::sleep(backoff.failed()).await;
                     store.load(self.clock.now())
                 }

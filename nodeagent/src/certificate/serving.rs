@@ -134,7 +134,10 @@ impl Serving {
             };
             match result {
                 Ok(pair) => (current, obtained_at) = (Some(pair), self.clock.now().seconds),
-                Err(error) => tracing::warn!(error, "cannot obtain a serving certificate"),
+                Err(error) => {
+                    tracing::warn!(error, "cannot obtain a serving certificate");
+                    crate::metrics::AGENT.server_renew_errors.inc();
+                }
             }
             tokio::time::sleep(backoff.failed()).await;
         }

@@ -6,6 +6,7 @@ mod layers;
 mod network;
 mod node;
 mod resources;
+mod shutdown;
 mod table;
 mod values;
 
@@ -73,6 +74,9 @@ pub struct Config {
     pub(crate) cert_dir: PathBuf,
     pub(crate) local_volume_dir: Option<PathBuf>,
     pub(crate) runtime: RuntimeChoice,
+    pub(crate) registries: fairlead_runtime::Registries,
+    /// The grace periods at a shutdown, by the lowest priority that gets each. Empty if graceful shutdown is off.
+    pub(crate) shutdown_periods: std::collections::BTreeMap<i64, Duration>,
     pub(crate) fake_state_dir: Option<PathBuf>,
     /// `None` in standalone mode.
     pub(crate) identity: Option<IdentitySettings>,
@@ -176,6 +180,8 @@ impl Config {
             cert_dir: values.path("cert-dir").unwrap_or_else(|| root_dir.join("pki")),
             local_volume_dir: local_volume_dir(values)?,
             fake_state_dir: values.path("fake-state-dir"),
+            registries: registries(values, &runtime)?,
+            shutdown_periods: shutdown::periods(values)?,
             identity: identity(values)?,
             api_rate: rate("kubeAPIQPS", "kubeAPIBurst")?,
             event_rate: rate("eventRecordQPS", "eventBurst")?,
@@ -246,6 +252,20 @@ fn runtime(values: &Values) -> Result<RuntimeChoice, String> {
             }
             Ok(RuntimeChoice::Cri { endpoint: endpoint.to_owned(), timeout: values.period("runtimeRequestTimeout")? })
         }
+    }
+}
+
+fn registries(values: &Values, runtime: &RuntimeChoice) -> Result<fairlead_runtime::Registries, String> {
+    let mut registries = fairlead_runtime::Registries::default();
+    registries.file = values.path("private-registry");
+    registries.mirrors_only = values.is_on("disable-default-registry-endpoint");
+    let given = registries.file.as_ref().filter(|_| !values.is_default("private-registry"));
+    if matches!(runtime, RuntimeChoice::Cri { .. }) && (given.is_some() || registries.mirrors_only) {
+        return Err("--private-registry and --disable-default-registry-endpoint need --runtime=embedded".to_owned());
+    }
+    match given.filter(|path| !path.exists()) {
+        Some(path) => Err(invalid("private-registry", format!("{} does not exist", path.display()))),
+        None => Ok(registries),
     }
 }
 

@@ -67,6 +67,8 @@ const USED: &str = "
 - local-volume-dir string -
 - image-archive repeated -
 - insecure-registry list -
+- private-registry string /etc/fairlead/registries.yaml
+- disable-default-registry-endpoint bool false
 - fake-nodes int 0
 - fake-state-dir string -
 - node-external-ip list -
@@ -151,6 +153,9 @@ rotateCertificates rotate-certificates bool false
 runtimeRequestTimeout runtime-request-timeout duration 2m0s
 seccompDefault seccomp-default bool false
 serverTLSBootstrap rotate-server-certificates bool false
+shutdownGracePeriod shutdown-grace-period duration 0s
+shutdownGracePeriodByPodPriority - any -
+shutdownGracePeriodCriticalPods shutdown-grace-period-critical-pods duration 0s
 singleProcessOOMKill - bool false
 staticPodPath pod-manifest-path path -
 streamingConnectionIdleTimeout streaming-connection-idle-timeout duration 4h0m0s
@@ -215,9 +220,6 @@ registryPullQPS registry-qps int 5
 reservedMemory reserved-memory any -
 serializeImagePulls serialize-image-pulls bool true
 showHiddenMetricsForVersion - string -
-shutdownGracePeriod - duration 0s
-shutdownGracePeriodByPodPriority - any -
-shutdownGracePeriodCriticalPods - duration 0s
 staticPodURLHeader manifest-url-header any -
 syncFrequency sync-frequency duration 1m0s
 systemCgroups system-cgroups string -

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::layers::{self, Layer};
-use super::table::{Effect, SETTINGS, Setting};
+use super::table::{Effect, SETTINGS, Setting, Type};
 
 const DEFAULT_HARD_THRESHOLDS: [(&str, &str); 5] = [
     ("memory.available", "100Mi"),
@@ -123,8 +123,10 @@ impl Values {
     /// The settings in effect as a `KubeletConfiguration`.
     pub(super) fn document(&self) -> Value {
         let mut document = Value::Null;
-        for key in SETTINGS.iter().filter(|setting| setting.effect != Effect::Ignored).filter_map(|setting| setting.key)
-        {
+        // An unchecked setting has no default of its own type.
+        let is_shown =
+            |it: &&Setting| it.effect != Effect::Ignored && !(it.type_ == Type::Any && self.is_default(it.id()));
+        for key in SETTINGS.iter().filter(is_shown).filter_map(|setting| setting.key) {
             *key.split('.').fold(&mut document, |section, name| &mut section[name]) = self.get(key).clone();
         }
         document

@@ -76,6 +76,10 @@ impl Evictor<'_> {
     /// Never returns.
     pub(crate) async fn run(&self) {
         let mut history = History::default();
+        // A rate needs a sample from before the first eviction.
+        for threshold in &self.policy.thresholds {
+            crate::metrics::AGENT.evictions.with_label_values(&[threshold.signal.name()]).inc_by(0);
+        }
         loop {
             let observation = self.subject.observe().await;
             let (pressures, due) = history.record(self.policy, &observation.levels, Instant::now());
@@ -123,6 +127,7 @@ impl Evictor<'_> {
             Some(_) if self.policy.max_pod_grace < 0 => own,
             Some(_) => own.min(self.policy.max_pod_grace),
         };
+        crate::metrics::AGENT.evictions.with_label_values(&[signal.name()]).inc();
         let level = observation.levels.get(&signal).copied().unwrap_or_default();
         self.evict(&victim.pod, victim.pressure_message(threshold, level), grace, true).await;
         true

@@ -29,20 +29,28 @@ pub(crate) enum Pressure {
 
 pub(crate) type Pressures = BTreeSet<Pressure>;
 
+const SIGNALS: [(&str, Signal); 7] = [
+    ("memory.available", Signal::Memory),
+    ("allocatableMemory.available", Signal::PodsMemory),
+    ("nodefs.available", Signal::NodeFs),
+    ("nodefs.inodesFree", Signal::NodeInodes),
+    ("imagefs.available", Signal::ImageFs),
+    ("imagefs.inodesFree", Signal::ImageInodes),
+    ("pid.available", Signal::Pids),
+];
+
 impl Signal {
     /// `Ok(None)` for the `containerfs` signals, which always follow another file system's.
     pub(crate) fn parse(name: &str) -> Result<Option<Signal>, String> {
-        Ok(Some(match name {
-            "memory.available" => Signal::Memory,
-            "allocatableMemory.available" => Signal::PodsMemory,
-            "nodefs.available" => Signal::NodeFs,
-            "nodefs.inodesFree" => Signal::NodeInodes,
-            "imagefs.available" => Signal::ImageFs,
-            "imagefs.inodesFree" => Signal::ImageInodes,
-            "pid.available" => Signal::Pids,
-            "containerfs.available" | "containerfs.inodesFree" => return Ok(None),
-            _ => return Err(format!("unsupported eviction signal {name:?}")),
-        }))
+        match SIGNALS.iter().find(|(known, _)| *known == name) {
+            Some((_, signal)) => Ok(Some(*signal)),
+            None if ["containerfs.available", "containerfs.inodesFree"].contains(&name) => Ok(None),
+            None => Err(format!("unsupported eviction signal {name:?}")),
+        }
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        SIGNALS.iter().find(|(_, signal)| *signal == self).expect("every signal has a name").0
     }
 
     /// The resource's name in messages.

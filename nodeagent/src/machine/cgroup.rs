@@ -25,7 +25,7 @@ impl Cgroups {
         Cgroups { is_v2: mount.join("cgroup.controllers").exists(), mount }
     }
 
-    fn directory(&self, controller: &str, cgroup: &str) -> PathBuf {
+    pub(crate) fn directory(&self, controller: &str, cgroup: &str) -> PathBuf {
         self.mount.join(if self.is_v2 { "" } else { controller }).join(cgroup.trim_start_matches('/'))
     }
 

@@ -30,12 +30,12 @@ pub(crate) struct Machine {
 }
 
 /// A kernel file's content; empty if it cannot be read.
-fn read(path: impl AsRef<Path>) -> String {
+pub(crate) fn read(path: impl AsRef<Path>) -> String {
     std::fs::read_to_string(path).map(|text| text.trim().to_owned()).unwrap_or_default()
 }
 
 /// The number after `name` in a file of lines such as `MemTotal: 123 kB` or `inactive_file 123`.
-fn field(text: &str, name: &str) -> Option<u64> {
+pub(crate) fn field(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| {
         let mut words = line.split_whitespace();
         (words.next()?.trim_end_matches(':') == name).then(|| words.next()?.parse().ok())?

@@ -64,6 +64,8 @@ pub(super) struct Facts<'a> {
     pub(super) port: u16,
     pub(super) runtime: &'a RuntimeState,
     pub(super) pressures: &'a Pressures,
+    /// The numbers of all and of healthy devices, by resource.
+    pub(super) devices: BTreeMap<String, [u64; 2]>,
     /// Why pods cannot be managed.
     pub(super) pods_problem: Option<String>,
     pub(super) now: Instant,
@@ -189,6 +191,11 @@ impl Profile {
         };
         status.set_capacity(with_extended(&self.capacity));
         status.set_allocatable(with_extended(&self.allocatable));
+        for (name, counts) in &facts.devices {
+            let [all, healthy] = counts.map(|count| Quantity::from_i64(integer(count), Format::DecimalSi));
+            status.capacity_mut().insert(name, all);
+            status.allocatable_mut().insert(name, healthy);
+        }
         if !self.settings.has_cloud_provider || current.addresses().is_empty() {
             let address = |type_, address: String| NodeAddress::default().with_type(type_).with_address(address);
             let internal = self.addresses.iter().map(|ip| address("InternalIP", ip.to_string()));

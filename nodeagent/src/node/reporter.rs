@@ -38,6 +38,7 @@ pub(crate) struct Reporter {
     pub(crate) local_addresses: Vec<IpAddr>,
     pub(crate) rejections: Arc<Rejections>,
     pub(crate) pods: PodManager,
+    pub(crate) shutting_down: watch::Receiver<bool>,
     pub(crate) network: Option<Arc<fairlead_net::Network>>,
     /// Whether the client has credentials.
     pub(crate) joined: watch::Receiver<bool>,
@@ -109,6 +110,7 @@ impl Reporter {
                 () = tokio::time::sleep_until(until) => return,
                 Ok(()) = self.joined.changed() => return,
                 Ok(()) = self.pressures.changed() => return,
+                Ok(()) = self.shutting_down.changed() => return,
                 Ok(()) = self.watched.changed() => {}
             }
             let delta = self.watched.borrow_and_update().clone();
@@ -157,6 +159,7 @@ impl Reporter {
         Facts {
             name: &self.events.node,
             port: self.port,
+            devices: self.pods.device_counts(),
             runtime: &state.runtime.state,
             pressures,
             pods_problem: self
@@ -164,6 +167,7 @@ impl Reporter {
                 .health()
                 .err()
                 .filter(|_| state.started.elapsed() > PODS_START_TIME_MAX)
+                .or_else(|| self.shutting_down.borrow().then(|| "node is shutting down".to_owned()))
                 .or_else(|| self.address_problem())
                 .or_else(|| self.network.as_ref()?.health().err()),
             now: self.clock.now(),

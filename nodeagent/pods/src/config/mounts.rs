@@ -22,6 +22,8 @@ pub(crate) struct Mounts<'a> {
     pub(crate) container: &'a Container,
     pub(crate) attempt: u32,
     pub(crate) volumes: &'a BTreeMap<String, Mounted>,
+    /// The images of image volumes, by volume.
+    pub(crate) images: &'a BTreeMap<String, v1::ImageSpec>,
     pub(crate) variables: &'a Variables,
     pub(crate) has_recursive_read_only: bool,
 }
@@ -64,7 +66,12 @@ impl Mounts<'_> {
         volume.check().map_err(|error| format!("cannot mount volume {name:?}: {error}"))?;
         let mut path = volume.path.clone();
         let sub_path = self.sub_path(mount)?;
-        if !sub_path.is_empty() && !self.settings.fake {
+        let image = self.images.get(name).map(|image| {
+            let annotations =
+                (!sub_path.is_empty()).then(|| (fairlead_cri::annotation::SUB_PATH.to_owned(), sub_path.clone()));
+            v1::ImageSpec { annotations: annotations.into_iter().collect(), ..image.clone() }
+        });
+        if !sub_path.is_empty() && !self.settings.fake && image.is_none() {
             path =
                 self.settings.pod_directory(self.pod.uid()).join(format!("volume-subpaths/{name}/{container}/{index}"));
             // The cause stays in the log: it could tell a pod about the node's files.
@@ -88,6 +95,7 @@ impl Mounts<'_> {
             readonly: mount.read_only() || volume.read_only,
             selinux_relabel: volume.is_managed,
             propagation: propagation.into(),
+            image,
             recursive_read_only: self.has_recursive_read_only && matches!(recursive, Some("Enabled" | "IfPossible")),
             ..plain(&path, &format!("/{}", mount.mount_path().trim_start_matches('/')))
         })

@@ -24,7 +24,7 @@ pub(super) struct Ending {
     /// The phase may be reported: the pod has stopped, or the API has that phase already.
     pub(super) is_final: bool,
     pub(super) has_stopped: bool,
-    is_released: bool,
+    pub(super) is_released: bool,
     deadline: watch::Sender<Instant>,
 }
 

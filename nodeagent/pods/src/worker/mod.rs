@@ -3,6 +3,7 @@
 
 mod ending;
 mod observe;
+mod resize;
 mod running;
 mod start;
 mod stop;
@@ -11,10 +12,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairlead_api::object::{Map, equal_by_value};
 use fairlead_client::typed::Cached;
+use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Pod, PodStatus};
-use fairlead_typed::{Kind as _, Struct as _};
 use fairlead_volume::{Mounted, PodVolumes, Sources};
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
@@ -22,12 +22,15 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use self::ending::Ending;
+use self::resize::Resizing;
 use self::start::{SandboxFailure, Waiting};
+use crate::admission::Rejection;
 use crate::files;
-use crate::observed::{Observed, container_statuses};
+use crate::metrics::WORKERS;
+use crate::observed::Observed;
 use crate::plan::Start;
 use crate::probe::Prober;
-use crate::shared::{Desired, Shared, Slot, Stage, back_off};
+use crate::shared::{Desired, Shared, Slot, Stage, back_off, lock};
 
 const RUNTIME_RETRY_MAX: Duration = Duration::from_secs(5);
 
@@ -78,9 +81,13 @@ struct Volumes {
 struct Worker {
     shared: Arc<Shared>,
     slot: Arc<Slot>,
-    /// The desired pod, with the resources that it was started with.
+    /// The desired pod, with the resources that the node has granted it.
     pod: Cached<Pod>,
-    has_pending_resize: bool,
+    /// Why the desired resources are not granted.
+    pending_resize: Option<Rejection>,
+    resizing: Option<Resizing>,
+    /// When a pod that has yet to run was first seen.
+    seen: Option<Instant>,
     status: Arc<PodStatus>,
     /// The runtime's state as it was read.
     read: Observed,
@@ -129,7 +136,7 @@ pub(crate) async fn run(shared: Arc<Shared>, slot: Arc<Slot>) {
 
 impl Worker {
     fn new(shared: Arc<Shared>, slot: Arc<Slot>) -> Worker {
-        let (pod, directory) = (slot.pod(), shared.directory(&slot.uid));
+        let (pod, directory) = (slot.allocated(), shared.directory(&slot.uid));
         let sources = shared.sources.for_pod(pod.namespace());
         let saved = directory.as_deref().filter(|_| slot.is_static).and_then(files::load_status);
         if saved.is_some() {
@@ -138,13 +145,15 @@ impl Worker {
         let state =
             Arc::new(Mutex::new(PodVolumes::new(directory, sources.clone()).with_plugins(shared.plugins.clone())));
         Worker {
+            seen: (slot.stage() == Stage::New).then(Instant::now),
             status: Arc::new(saved.unwrap_or_else(|| pod.status().clone())),
             volumes: Volumes { state, mounted: None, is_syncing: false, is_stale: true, retry: Retry::default() },
             shared,
             slot,
             pod,
             sources,
-            has_pending_resize: false,
+            pending_resize: None,
+            resizing: None,
             read: Observed::default(),
             observed: Observed::default(),
             tasks: JoinSet::new(),
@@ -169,35 +178,22 @@ impl Worker {
         false
     }
 
-    /// Takes the latest pod. The runtime interface cannot resize, so containers keep the resources in their status.
+    /// Takes the latest pod. Once admitted, it keeps its resources until a resize is granted.
     fn accept(&mut self, pod: &Cached<Pod>) {
         let (old, new) = (self.pod.meta(), pod.meta());
         self.volumes.is_stale |= old.labels() != new.labels()
             || old.annotations() != new.annotations()
             || self.pod.generation() != pod.generation();
-        let granted = |name: &str| container_statuses(&self.status).find(|status| status.name() == name)?.resources();
-        let is_same = |one: &Map, other: &Map| equal_by_value("io.k8s.api.core.v1.ResourceRequirements", one, other);
-        let is_resized = pod
-            .spec()
-            .all_containers()
-            .any(|each| granted(each.name()).is_some_and(|it| !is_same(it.as_map(), each.resources().as_map())));
-        self.pod = pod.clone();
-        self.has_pending_resize = is_resized;
-        if is_resized {
-            let mut pod = pod.to_mut();
-            let restore = |container: &mut fairlead_typed::core_v1::Container| {
-                granted(container.name()).cloned().into_iter().for_each(|resources| container.set_resources(resources));
-            };
-            pod.spec_mut().containers_mut().iter_mut().for_each(restore);
-            pod.spec_mut().init_containers_mut().iter_mut().for_each(restore);
-            self.pod = pod.into();
-        }
+        self.pod = if self.slot.stage() == Stage::New { pod.clone() } else { crate::resize::sized_as(pod, &self.pod) };
+        *lock(&self.slot.allocated) = self.pod.clone();
     }
 
     async fn step(&mut self, desired: &Desired) -> Result<(), String> {
         if self.slot.stage() == Stage::Cleaned {
             return Ok(());
         }
+        let operation = if self.slot.stage() == Stage::New { "create" } else { "sync" };
+        let _timer = WORKERS.step_duration.with_label_values(&[operation]).start_timer();
         self.accept(&desired.pod);
         self.observe().await?;
         self.end_if_asked(desired);
@@ -205,6 +201,7 @@ impl Worker {
             return Ok(());
         }
         if self.ending.is_none() {
+            self.resize(&desired.pod).await;
             self.keep_running().await;
         }
         let result = if self.ending.is_some() { self.finish(desired).await } else { Ok(()) };

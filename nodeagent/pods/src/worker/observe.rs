@@ -158,7 +158,8 @@ impl Worker {
             is_ending: ending.is_some(),
             final_phase: ending.filter(|ending| ending.is_final).and_then(|ending| ending.phase),
             verdict: ending.and_then(|ending| ending.verdict.as_ref()),
-            has_pending_resize: self.has_pending_resize,
+            pending_resize: self.pending_resize.as_ref().filter(|_| ending.is_none()),
+            resizing: self.resizing.as_ref().filter(|_| ending.is_none()).map(|it| (&*it.from, it.error.as_deref())),
             now: self.shared.clock.now(),
         };
         if ending.is_some_and(|ending| ending.is_rejection) { inputs.rejected() } else { inputs.status() }
@@ -181,6 +182,9 @@ impl Worker {
     pub(super) fn publish(&mut self) {
         let status = self.current_status();
         if status != *self.status {
+            if let Some(seen) = self.seen.take_if(|_| status.phase() == "Running") {
+                crate::metrics::WORKERS.start_duration.observe(seen.elapsed().as_secs_f64());
+            }
             self.status = Arc::new(status);
             let is_saved = self.slot.is_static && self.ending.is_none();
             if let Some(directory) = self.shared.directory(&self.slot.uid).filter(|_| is_saved)
@@ -195,6 +199,11 @@ impl Worker {
             stage: self.slot.stage().max(if has_stopped { Stage::Stopped } else { Stage::New }),
             status: Some(self.status.clone()),
             is_busy: !self.tasks.is_empty(),
+            volumes: self
+                .volumes
+                .mounted
+                .clone()
+                .filter(|_| self.ending.as_ref().is_none_or(|ending| !ending.is_released)),
             sandbox_id: self.observed.sandbox().map(|sandbox| sandbox.id.clone()),
             containers: container_statuses(&self.status).filter_map(|status| self.container_view(status)).collect(),
         };

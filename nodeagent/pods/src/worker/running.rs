@@ -70,7 +70,8 @@ impl Worker {
         plan.stops.into_iter().for_each(|stop| self.stop(stop));
         self.waiting.clear();
         let due: Vec<Start> = plan.starts.into_iter().filter(|start| self.may_start(start)).collect();
-        if self.starting.is_none() {
+        // A container may not fit into the pod's cgroup before a resize is applied.
+        if self.starting.is_none() && self.resizing.as_ref().is_none_or(|resizing| resizing.error.is_some()) {
             if plan.needs_sandbox && self.is_due(self.sandbox_retry.at) {
                 self.launch(Starting::Sandbox);
             } else if let Some(start) =
@@ -107,7 +108,7 @@ impl Worker {
         });
     }
 
-    fn stop(&mut self, Stop { instance, message, must_restart }: Stop) {
+    pub(super) fn stop(&mut self, Stop { instance, message, must_restart }: Stop) {
         if !self.stopping.insert(instance.id.clone()) {
             return;
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use fairlead_client::rest::chain;
 use fairlead_client::typed::{Api, Cached};
-use fairlead_cri::{Labels, v1};
+use fairlead_cri::{Labels, annotation, v1};
 use fairlead_typed::core_v1::{Container, Pod};
 use fairlead_typed::node_v1::RuntimeClass;
 use fairlead_volume::{Mounted, Sources, blocking};
@@ -29,6 +29,13 @@ pub(super) const HOOK_ERROR: &str = "PostStartHookError";
 
 /// A reason and a message for a container's status.
 pub(super) type Waiting = (&'static str, String);
+
+/// What a container starts from.
+struct Images {
+    root: v1::Image,
+    /// By the names of its image volumes.
+    volumes: BTreeMap<String, v1::ImageSpec>,
+}
 
 pub(super) enum SandboxFailure {
     /// The node can never run this pod.
@@ -161,11 +168,40 @@ impl Launch {
             .ok_or_else(|| format!("unable to find target container {target}"))
     }
 
+    async fn pull(&self, container: &Container) -> Result<Images, Waiting> {
+        let ensure = |name, policy| image::ensure(&self.shared, &self.pod, name, policy, &self.sources);
+        let (root, mut volumes) = (ensure(container.image(), container.image_pull_policy()).await?, BTreeMap::new());
+        for volume in self.pod.spec().volumes() {
+            let is_mounted = container.volume_mounts().iter().any(|mount| mount.name() == volume.name());
+            let Some(source) = volume.image().filter(|_| is_mounted) else { continue };
+            let image = ensure(source.reference(), source.pull_policy()).await?.id;
+            volumes.insert(
+                volume.name().to_owned(),
+                v1::ImageSpec { image, user_specified_image: source.reference().into(), ..Default::default() },
+            );
+        }
+        Ok(Images { root, volumes })
+    }
+
+    /// Names a container's image volumes for the garbage collection of images.
+    fn note_image_volumes(&self, config: &mut v1::ContainerConfig) -> Result<(), String> {
+        let images: Vec<_> = config.mounts.iter().filter_map(|mount| mount.image.as_ref()).collect();
+        let knows_sub_paths =
+            self.shared.settings.fake || self.shared.runtime_name.get().is_some_and(|name| name == "fairlead");
+        if !knows_sub_paths && images.iter().any(|image| image.annotations.contains_key(annotation::SUB_PATH)) {
+            return Err("a subPath in an image volume needs the embedded runtime".into());
+        }
+        let ids: Vec<_> = images.iter().map(|image| image.image.as_str()).collect();
+        config.annotations.extend((!ids.is_empty()).then(|| (annotation::VOLUME_IMAGES.into(), ids.join(" "))));
+        Ok(())
+    }
+
     async fn mounts(
         &self,
         container: &Container,
         attempt: u32,
         variables: config::env::Variables,
+        images: BTreeMap<String, v1::ImageSpec>,
         handler: &str,
     ) -> Result<Vec<v1::Mount>, String> {
         let has_recursive_read_only =
@@ -177,7 +213,8 @@ impl Launch {
         let prepare = move || {
             let (settings, pod, container, volumes, variables) =
                 (&shared.settings, &*pod, &container, &*volumes, &variables);
-            Mounts { settings, pod, container, attempt, volumes, variables, has_recursive_read_only }.prepare()
+            Mounts { settings, pod, container, attempt, volumes, images: &images, variables, has_recursive_read_only }
+                .prepare()
         };
         if self.shared.settings.fake {
             prepare()
@@ -191,7 +228,7 @@ impl Launch {
         sandbox: &Sandbox,
         (container, role): (&Container, Role),
         start: &Start,
-        image: &v1::Image,
+        Images { root: image, volumes }: &Images,
     ) -> Result<(v1::ContainerConfig, v1::PodSandboxConfig), String> {
         let (shared, pod, is_static) = (&*self.shared, &*self.pod, self.is_static);
         let (settings, first_user) = (&shared.settings, first_user(&sandbox.annotations));
@@ -205,7 +242,11 @@ impl Launch {
             Environment { shared, pod, container, is_static, sources: &self.sources, volumes: &self.volumes };
         let variables = environment.variables().await?;
         let mut config = config::container(pod, (container, role), start, image, &variables)?;
-        config.mounts = self.mounts(container, start.attempt, variables, &sandbox.handler).await?;
+        config.mounts = self.mounts(container, start.attempt, variables, volumes.clone(), &sandbox.handler).await?;
+        self.note_image_volumes(&mut config)?;
+        if let Some(devices) = &shared.devices {
+            devices.provide(shared, pod.uid(), (container, role), &mut config).await?;
+        }
         for mount in &mut config.mounts {
             (mount.uid_mappings, mount.gid_mappings) =
                 (security::id_mappings(first_user), security::id_mappings(first_user));
@@ -225,10 +266,10 @@ impl Launch {
             shared.warn(pod, "Failed", format!("Error: {message}"));
             (reason, message)
         };
-        let pulled = self.ending.run_until_cancelled(image::ensure(shared, pod, container, &self.sources)).await;
+        let pulled = self.ending.run_until_cancelled(self.pull(container)).await;
         let Some(pulled) = pulled else { return Ok(()) };
-        let image = pulled.inspect_err(|(reason, _)| shared.warn(pod, "Failed", format!("Error: {reason}")))?;
-        let configured = self.configure(sandbox, (container, role), start, &image).await;
+        let images = pulled.inspect_err(|(reason, _)| shared.warn(pod, "Failed", format!("Error: {reason}")))?;
+        let configured = self.configure(sandbox, (container, role), start, &images).await;
         let (config, sandbox_config) = configured.map_err(|message| fail(CONFIG_ERROR, message))?;
         if self.ending.is_cancelled() {
             return Ok(());

@@ -15,7 +15,8 @@ use tokio::time::Instant;
 use crate::host::container_status;
 use crate::{Host, NodeUsage};
 
-pub(crate) use prometheus::{RequestCounts, agent_metrics, resource_metrics};
+pub use prometheus::Exposition;
+pub(crate) use prometheus::{RequestCounts, agent_metrics, health_metrics, resource_metrics};
 pub(crate) use summary::summary;
 
 /// The interval of a CPU rate, if an earlier request has left a sample that old.

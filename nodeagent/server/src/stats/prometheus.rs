@@ -32,6 +32,39 @@ fn family(name: &str, kind: &str, help: &str, series: impl IntoIterator<Item = S
     format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{}", lines.concat())
 }
 
+/// The values of one scrape. It displays in Prometheus' text format.
+#[derive(Debug, Default)]
+pub struct Exposition(BTreeMap<&'static str, (&'static str, BTreeMap<String, f64>)>);
+
+impl Exposition {
+    /// Sets a series of a gauge or, if the name ends in `_total`, of a counter.
+    pub fn set(&mut self, name: &'static str, help: &'static str, pairs: &[(&str, &str)], value: f64) {
+        let labels = if pairs.is_empty() { String::new() } else { labels(pairs) };
+        self.0.entry(name).or_insert((help, BTreeMap::new())).1.insert(labels, value);
+    }
+}
+
+impl std::fmt::Display for Exposition {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.iter().try_for_each(|(name, (help, series))| {
+            let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+            formatter.write_str(&family(
+                name,
+                kind,
+                help,
+                series.iter().map(|(labels, value)| format!("{labels} {value}")),
+            ))
+        })
+    }
+}
+
+pub(crate) fn health_metrics(host: &dyn Host) -> String {
+    let checks = [("ping", true), ("syncloop", host.health().is_ok())];
+    let series =
+        checks.map(|(name, passes)| format!("{} {}", labels(&[("name", name), ("type", "healthz")]), u8::from(passes)));
+    family("kubernetes_healthcheck", "gauge", "1 if the health check passes, else 0", series)
+}
+
 fn point(labels: &str, value: f64, time: Timestamp) -> String {
     format!("{labels} {value} {}", time.as_millisecond())
 }
