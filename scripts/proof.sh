@@ -86,6 +86,7 @@ say() {
     incidents) CHAOS_SEEDS=${CHAOS_SEEDS:-5} CHAOS_JOBS=${CHAOS_JOBS:-2} seeds incidents ;;
     incidents-control) known_bugs ;;
     bounds) bounds ;;
+    controller) scripts/operator-proof.sh "$FAIRLEAD_BIN" "$out/controller" ;;
     extremes) cargo test --workspace --features failpoints --locked --lib -- extremes_test --nocapture 2>/dev/null | grep -E '^extremes' ;;
     mutation) cargo test --workspace --features failpoints --locked --lib -- no_mutant_of --nocapture 2>&1 | grep -E '^mutation| \| line ' ;;
     # A skipped test prints no count of seeds.
@@ -118,7 +119,7 @@ say() {
 proofs=("$@")
 if [ ${#proofs[@]} = 0 ]; then
     proofs=(durability power damage failover bounds simulation planted capacity informers extremes checkers mutation fuzz performance apiserver chaos control soak plane
-        plane-simulation layers incidents)
+        plane-simulation controller layers incidents)
     [ -z "${RELEASE_BIN:-}" ] || proofs+=(incidents-control)
     [ -z "${FAIRLEAD_KUBERNETES_BIN:-}" ] || proofs+=(upstream differential)
 fi

@@ -1,14 +1,15 @@
 //! `fairlead chaos run controller` as a command: the example operator, and subjects and workloads that cannot be tested.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const EXAMPLE: &str = "../chaos-tests/plane/subject/example";
+const WEBSITE: &str = "../chaos-tests/plane/subject/website";
 const APPLY: &str = "{apply: {apiVersion: v1, kind: ConfigMap, metadata: {name: a}}}";
 
-/// Runs the command, and checks its exit status and output.
+/// Runs the command, and checks its exit status and output. Returns its `--out`.
 #[track_caller]
-fn assert_run(args: &[&str], status: i32, expected: &[&str]) {
+fn assert_run(args: &[&str], status: i32, expected: &[&str]) -> tempfile::TempDir {
     let out = tempfile::tempdir().expect("a directory");
     let mut command = Command::new(env!("CARGO_BIN_EXE_fairlead"));
     let output = command.args(["chaos", "run", "controller", "--out"]).arg(out.path()).args(args).output();
@@ -16,6 +17,7 @@ fn assert_run(args: &[&str], status: i32, expected: &[&str]) {
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert_eq!(output.status.code(), Some(status), "{args:?}: {text}");
     expected.iter().for_each(|words| assert!(text.contains(words), "{args:?} lacks {words:?}: {text}"));
+    out
 }
 
 #[track_caller]
@@ -33,6 +35,8 @@ fn a_wrong_command_line_or_workload_is_a_usage_error() {
     assert_subject("true", "steps: [{remove: {kind: Pod}}]", 2, &["step 1: unknown step `remove`"]);
     let rejected = format!("setup: [{{apiVersion: v1, kind: Pod, metadata: {{name: a}}}}]\nsteps: [{APPLY}]");
     assert_subject("true", &rejected, 2, &["setup (apply Pod a)", "spec.containers: Required value"]);
+    let account = format!("serviceAccount: {{name: a}}\nsteps: [{APPLY}]");
+    assert_subject("true", &account, 2, &["ServiceAccount default/a is not in `setup`"]);
 }
 
 #[test]
@@ -60,16 +64,55 @@ fn a_subject_that_stops_working_is_reported_with_the_step() {
     assert_subject(&subject, &workload, 3, &["step 2 (wait for ConfigMap a) timed out", "data.done of a is not set"]);
 }
 
+/// Builds a Go program; `None` if the test has to be skipped.
+fn build(source: &str, name: &str) -> Option<PathBuf> {
+    let operator = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+    // An old Go cannot even read `go.mod`.
+    let module = Command::new("go").args(["list", "-m"]).current_dir(source).output();
+    if !module.is_ok_and(|module| module.status.success()) {
+        println!("skipped: there is no Go here that is new enough");
+        return None;
+    }
+    let built = Command::new("../scripts/go-build.sh").arg(source).arg(&operator).status();
+    assert!(built.is_ok_and(|status| status.success()), "{source} does not build");
+    Some(operator)
+}
+
+#[test]
+fn a_kubebuilder_project_runs_as_it_is_and_its_first_failure_is_reported() {
+    if !Command::new("unshare").args(["--map-root-user", "--mount", "true"]).status().is_ok_and(|it| it.success()) {
+        return println!("skipped: there are no user namespaces here");
+    }
+    let Some(manager) = build(&format!("{WEBSITE}/cmd"), "website-operator") else { return };
+    let flags = "--leader-elect --health-probe-bind-address=127.0.0.1:$CHAOS_PORT --webhook-port=$CHAOS_WEBHOOK_PORT";
+    let subject = format!("--subject='{}' {flags} --mistake=stale-owner", manager.display());
+    let only = "--only=conflict:5,stale:1:create:services,relist:1";
+    let explanation = [
+        "Only the cache of websites.example.fairlead.io is stale",
+        "update changed deployments/default/shop: metadata.ownerReferences[0].uid",
+        "the garbage collector removed deployments/default/shop",
+        "asked for streaming lists",
+        "1 passed, 1 failed, 0 inconclusive, 1 not tried",
+    ];
+    let workload = format!("--workload={WEBSITE}/chaos.yaml");
+    let out = assert_run(&[&subject, &workload, only, "--jobs=2", "--fail-fast"], 1, &explanation);
+    for directory in [out.path(), &out.path().join("controller/stale-1-create-services-1")] {
+        let again = Command::new(env!("CARGO_BIN_EXE_fairlead")).args(["chaos", "report"]).arg(directory).output();
+        assert_eq!(again.expect("the binary runs").status.code(), Some(1));
+    }
+    for ending in ["html", "xml", "json"] {
+        let text =
+            std::fs::read_to_string(out.path().join(format!("controller/controller.{ending}"))).expect("a report");
+        for words in ["stale:1:create:services:1", "step 3 (patch Website shop)", "the subject starts", explanation[1]]
+        {
+            assert!(text.contains(words), "the {ending} lacks {words:?}");
+        }
+    }
+}
+
 #[test]
 fn the_example_operators_stale_read_is_caught_and_its_fix_passes() {
-    let operator = Path::new(env!("CARGO_TARGET_TMPDIR")).join("example-operator");
-    // An old Go cannot even read `go.mod`.
-    let module = Command::new("go").args(["list", "-m"]).current_dir(EXAMPLE).output();
-    if !module.is_ok_and(|module| module.status.success()) {
-        return println!("skipped: there is no Go here that is new enough");
-    }
-    let built = Command::new("../scripts/go-build.sh").arg(EXAMPLE).arg(&operator).status();
-    assert!(built.is_ok_and(|status| status.success()), "the example operator does not build");
+    let Some(operator) = build(EXAMPLE, "example-operator") else { return };
     // On a busy machine the operator may pause for longer than the default second.
     let copy = tempfile::tempdir().expect("a directory");
     std::fs::copy(format!("{EXAMPLE}/crd.yaml"), copy.path().join("crd.yaml")).expect("the CRD is copied");

@@ -1,4 +1,7 @@
 //! What two fault-free runs agree on, and how another run differs from that.
+//!
+//! What the cluster derives from compared objects depends on its own timing and choices, and counts only if the subject
+//! writes it. The exception is work that the subject causes in excess: more rollouts, or more pods.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,6 +11,17 @@ use fairlead_plane_history::Key;
 use crate::state::{Counts, Snapshot};
 
 const VALUE_CHARS_MAX: usize = 80;
+/// Resources that the cluster derives from Services.
+const ENDPOINTS: [&str; 2] = ["endpoints", "endpointslices"];
+/// Resources that the cluster derives from workloads.
+const DEPENDENTS: [&str; 3] = ["pods", "replicasets", "controllerrevisions"];
+/// Resources whose status the cluster derives.
+const WORKLOADS: [&str; 5] = ["deployments", "replicasets", "statefulsets", "daemonsets", "poddisruptionbudgets"];
+/// Fields that count the rollouts that the cluster has seen.
+const ROLLOUTS: [&str; 2] = [
+    "metadata.annotations.deployment.kubernetes.io/revision",
+    "metadata.annotations.deprecated.daemonset.template.generation",
+];
 
 /// The state after the subject's start (0) and after each step that changes something.
 pub(crate) type Checkpoints = BTreeMap<usize, Snapshot>;
@@ -32,6 +46,8 @@ pub(crate) struct Expected {
     varying_groups: BTreeSet<Key>,
     varying_counts: BTreeSet<Key>,
     varying_fields: BTreeSet<(Key, String)>,
+    /// See [`Snapshot::written`].
+    written: BTreeSet<String>,
     checkpoints: BTreeMap<usize, BTreeMap<Key, Group>>,
 }
 
@@ -39,6 +55,10 @@ pub(crate) struct Expected {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Difference {
     pub(crate) key: Key,
+    /// The field; `None` if objects or their numbers differ.
+    pub(crate) path: Option<String>,
+    /// Whether it only follows from what the subject did to other objects.
+    pub(crate) is_derived: bool,
     what: String,
 }
 
@@ -52,7 +72,7 @@ fn times(count: usize) -> String {
     if count == 1 { "once".to_owned() } else { format!("{count} times") }
 }
 
-fn shown(values: Option<&Vec<String>>) -> String {
+pub(crate) fn shown(values: Option<&[String]>) -> String {
     let text = values.map_or_else(|| "not set".to_owned(), |values| values.join(", "));
     match text.char_indices().nth(VALUE_CHARS_MAX) {
         Some((end, _)) => format!("{}...", &text[..end]),
@@ -64,6 +84,10 @@ fn union<'a, K: Ord, V>(one: &'a BTreeMap<K, V>, other: &'a BTreeMap<K, V>) -> B
     one.keys().chain(other.keys()).collect()
 }
 
+fn highest(values: Option<&[String]>) -> Option<u64> {
+    values?.iter().filter_map(|value| value.trim_matches('"').parse().ok()).max()
+}
+
 impl Expected {
     pub(crate) fn learn(first: &Checkpoints, second: &Checkpoints) -> Expected {
         let names = |run: &Checkpoints| run.values().flat_map(|state| state.counts.keys().cloned()).collect();
@@ -71,6 +95,7 @@ impl Expected {
         let mut expected = Expected {
             stable_names: one.intersection(&other).cloned().collect(),
             random_names: one.symmetric_difference(&other).map(|key| key.resource.clone()).collect(),
+            written: first.values().chain(second.values()).flat_map(|state| state.written.clone()).collect(),
             ..Expected::default()
         };
         let none = Group::default();
@@ -95,10 +120,21 @@ impl Expected {
 
     /// The objects whose number or counts differed between the fault-free runs.
     pub(crate) fn unreliable(&self) -> impl Iterator<Item = &Key> {
-        self.varying_groups.union(&self.varying_counts)
+        self.varying_groups.union(&self.varying_counts).filter(|key| !self.is_derived(key))
     }
 
-    fn name(&self, key: &Key) -> Key {
+    fn is_derived(&self, key: &Key) -> bool {
+        ENDPOINTS.iter().chain(&DEPENDENTS).any(|it| *it == key.resource) && !self.written.contains(&key.resource)
+    }
+
+    /// Whether more creations or deletions than without faults are a difference.
+    fn is_counted(&self, key: &Key, may_skip: bool) -> bool {
+        let is_chosen = self.is_derived(key) && (may_skip || ENDPOINTS.contains(&key.resource.as_str()));
+        !is_chosen && !self.varying_counts.contains(key)
+    }
+
+    /// The name of the group in which objects of this name are compared.
+    pub(crate) fn name(&self, key: &Key) -> Key {
         let is_random = self.random_names.contains(&key.resource) && !self.stable_names.contains(key);
         if is_random { Key::new(&key.resource, "", "*") } else { key.clone() }
     }
@@ -127,9 +163,9 @@ impl Expected {
     }
 
     /// Whether something was created or deleted too often, which no later change can undo.
-    pub(crate) fn is_exceeded(&self, step: usize, counts: &BTreeMap<Key, Counts>) -> bool {
+    pub(crate) fn is_exceeded(&self, step: usize, counts: &BTreeMap<Key, Counts>, may_skip: bool) -> bool {
         let Some(expected) = self.checkpoints.get(&step) else { return false };
-        self.group_counts(counts).iter().filter(|(key, _)| !self.varying_counts.contains(key)).any(|(key, group)| {
+        self.group_counts(counts).iter().filter(|(key, _)| self.is_counted(key, may_skip)).any(|(key, group)| {
             let allowed = expected.get(key).map(|group| group.counts).unwrap_or_default();
             group.counts.created > allowed.created || group.counts.deleted > allowed.deleted
         })
@@ -141,30 +177,42 @@ impl Expected {
         let (actual, none, mut differences) = (self.group(snapshot), Group::default(), Vec::new());
         for key in union(expected, &actual).into_iter().filter(|key| !self.varying_groups.contains(key)) {
             let (expected, actual) = (expected.get(key).unwrap_or(&none), actual.get(key).unwrap_or(&none));
-            let mut differ = |what| differences.push(Difference { key: key.clone(), what });
+            let is_derived = self.is_derived(key) && !snapshot.written.contains(&key.resource);
+            let mut differ = |path, what| differences.push(Difference { key: key.clone(), path, is_derived, what });
             for (verb, wanted, found) in [
                 ("created", expected.counts.created, actual.counts.created),
                 ("deleted", expected.counts.deleted, actual.counts.deleted),
             ] {
-                if !self.varying_counts.contains(key) && (found > wanted || found < wanted && !may_skip) {
-                    differ(format!("{verb} {}, but {} without faults", times(found), times(wanted)));
+                if self.is_counted(key, may_skip) && (found > wanted || found < wanted && !may_skip && !is_derived) {
+                    differ(None, format!("{verb} {}, but {} without faults", times(found), times(wanted)));
                 }
             }
             match (expected.live, actual.live) {
+                _ if is_derived => {}
                 (wanted, found) if wanted == found => {
                     for path in union(&expected.fields, &actual.fields) {
-                        let (wanted, found) = (expected.fields.get(path), actual.fields.get(path));
-                        if wanted != found && !self.varying_fields.contains(&(key.clone(), path.clone())) {
-                            differ(format!("{path} is {}, but {} without faults", shown(found), shown(wanted)));
+                        let [wanted, found] = [expected, actual].map(|group| group.fields.get(path).map(Vec::as_slice));
+                        if wanted != found && self.is_significant(key, path, highest(found) > highest(wanted)) {
+                            let what = format!("{path} is {}, but {} without faults", shown(found), shown(wanted));
+                            differ(Some(path.clone()), what);
                         }
                     }
                 }
-                (1, 0) => differ("is missing".to_owned()),
-                (0, 1) => differ("exists, but does not without faults".to_owned()),
-                (wanted, found) => differ(format!("there are {found}, but {wanted} without faults")),
+                (1, 0) => differ(None, "is missing".to_owned()),
+                (0, 1) => differ(None, "exists, but does not without faults".to_owned()),
+                (wanted, found) => differ(None, format!("there are {found}, but {wanted} without faults")),
             }
         }
+        differences.sort_by_key(|difference| difference.is_derived);
         differences
+    }
+
+    /// Whether another value of a field is the subject's doing.
+    fn is_significant(&self, key: &Key, path: &str, is_higher: bool) -> bool {
+        let is_derived = WORKLOADS.contains(&key.resource.as_str())
+            && !self.written.contains(&format!("{}/status", key.resource))
+            && (path.starts_with("status.") || ROLLOUTS.contains(&path) && !is_higher);
+        !is_derived && !self.varying_fields.contains(&(key.clone(), path.to_owned()))
     }
 }
 
@@ -216,8 +264,8 @@ mod tests {
         assert_eq!(differences("a=1 b=1 b", "a=1 b=1 b", "a=1", false).len(), 2);
         assert_eq!(differences("a=1 b=1 b", "a=1 b=1 b", "a=1", true), [""; 0]);
         let expected = Expected::learn(&run("a=1 a"), &run("a=1 a"));
-        assert!(!expected.is_exceeded(1, &run("a=1")[&1].counts));
-        assert!(expected.is_exceeded(1, &run("a=1 a a=1")[&1].counts));
+        assert!(!expected.is_exceeded(1, &run("a=1")[&1].counts, false));
+        assert!(expected.is_exceeded(1, &run("a=1 a a=1")[&1].counts, false));
     }
 
     #[test]
@@ -243,5 +291,35 @@ mod tests {
     fn a_reference_to_a_deleted_owner_is_a_difference() {
         let found = differences("a=1 b~a", "a=1 b~a", "a=1 b~gone", false);
         assert!(found[0].contains("is <uid of a deleted object>"), "{found:?}");
+    }
+
+    #[test]
+    fn what_the_cluster_derives_counts_only_in_excess_or_if_the_subject_writes_it() {
+        // The fault-free runs have two of everything.
+        let differs = |resource: &str, path: &str, value: usize, created, written: &str| {
+            let snapshot = |value: usize, created| Snapshot {
+                objects: vec![(Key::new(resource, "", "a"), [(path.to_owned(), format!("\"{value}\""))].into())],
+                counts: [(Key::new(resource, "", "a"), Counts { created, deleted: 0 })].into(),
+                written: [written.to_owned()].into(),
+            };
+            let reference = [(1, snapshot(2, 2))].into();
+            !Expected::learn(&reference, &reference).differences(1, &snapshot(value, created), false).is_empty()
+        };
+        assert!(!differs("deployments", ROLLOUTS[0], 1, 2, "deployments"));
+        assert!(differs("deployments", ROLLOUTS[0], 3, 2, "deployments"));
+        assert!(!differs("deployments", "status.replicas", 1, 2, "deployments"));
+        assert!(differs("deployments", "status.replicas", 1, 2, "deployments/status"));
+        assert!(!differs("endpointslices", "endpoints[0].addresses[0]", 3, 3, "services"));
+        assert!(differs("endpointslices", "ports[0].port", 3, 2, "endpointslices"));
+        assert!(!differs("pods", "spec", 2, 1, "deployments") && differs("pods", "spec", 2, 3, "deployments"));
+        assert_eq!(differences("a=10.88.0.2", "a=10.88.0.2", "a=10.88.0.3", false), [""; 0]);
+    }
+
+    #[test]
+    fn what_is_created_for_a_deleted_owner_only_has_to_disappear() {
+        let against = |actual| differences("a=1 a", "a=1 a", actual, false);
+        assert_eq!(against("a=1 a b~a c~b b c"), [""; 0]);
+        assert_eq!(against("a=1 a b~a"), ["things/b: exists, but does not without faults"]);
+        assert_eq!(against("a=1 a b~a b=1 b").len(), 2);
     }
 }

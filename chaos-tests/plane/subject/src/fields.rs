@@ -16,10 +16,11 @@ pub(crate) type Fields = BTreeMap<String, String>;
 const INCIDENTAL: [(&str, &str); 15] = [
     ("", "metadata.name"),
     ("", "metadata.uid"),
-    ("", "metadata.resourceVersion"),
     ("", "metadata.generation"),
     ("", "metadata.managedFields"),
     ("", "status.observedGeneration"),
+    // Large, and the same in every run.
+    ("CustomResourceDefinition", "spec.versions"),
     ("Node", "status"),
     ("Pod", "spec.nodeName"),
     ("Pod", "status.containerStatuses"),
@@ -31,18 +32,25 @@ const INCIDENTAL: [(&str, &str); 15] = [
     ("EndpointSlice", "metadata.annotations"),
 ];
 
+/// The ends of such paths, in any kind.
+const INCIDENTAL_SUFFIXES: [&str; 4] =
+    ["].observedGeneration", ".resourceVersion", ".clientConfig.url", ".clientConfig.caBundle"];
+
 static VOLATILE: LazyLock<Regex> = LazyLock::new(|| {
     let uid = "(?<uid>[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12})";
     let time = "(?<time>[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]{8,}(Z|[+-][0-9:]{5}))";
+    // The ranges of the cluster's pods and Services.
+    let address = r"(?<address>10\.(88|96)\.[0-9]{1,3}\.[0-9]{1,3})";
     // The Job of a CronJob is named by its time in minutes.
-    Regex::new(&format!("{uid}|{time}|-[0-9]{{8,}}")).expect("the pattern is valid")
+    Regex::new(&format!("{uid}|{time}|{address}|-[0-9]{{8,}}")).expect("the pattern is valid")
 });
 
-/// Replaces UIDs and times by placeholders.
+/// Replaces UIDs, times and allocated addresses by placeholders.
 pub(crate) fn scrub(text: &str) -> String {
     let placeholder = |found: &regex::Captures<'_>| match (found.name("uid"), found.name("time")) {
         (Some(_), _) => "<uid>",
         (_, Some(_)) => "<time>",
+        _ if found.name("address").is_some() => "<address>",
         _ => "-<time>",
     };
     VOLATILE.replace_all(text, placeholder).into_owned()
@@ -82,8 +90,10 @@ pub(crate) fn comparable(object: &Object, ignore: &[Ignore]) -> Fields {
     let of_kind =
         INCIDENTAL.into_iter().chain(ignored).filter(|(kind, _)| kind.is_empty() || *kind == object.kind.kind);
     let prefixes: Vec<&str> = of_kind.map(|(_, prefix)| prefix).collect();
-    let is_compared =
-        |path: &str| !path.ends_with("].observedGeneration") && !prefixes.iter().any(|prefix| path.starts_with(prefix));
+    let is_compared = |path: &str| {
+        !INCIDENTAL_SUFFIXES.iter().any(|suffix| path.ends_with(suffix))
+            && !prefixes.iter().any(|prefix| path.starts_with(prefix))
+    };
     let fields = flatten(object).into_iter().filter(|(path, _)| is_compared(path));
     fields.map(|(path, value)| (scrub(&path), scrub(&value))).collect()
 }

@@ -8,13 +8,18 @@
 
 mod builtin;
 mod compare;
+mod effect;
+mod environment;
 mod explain;
 mod fields;
 mod perturbation;
 mod process;
+mod project;
+mod report;
 mod session;
 mod state;
 mod steps;
+mod threads;
 mod traffic;
 mod trial;
 mod workload;
@@ -23,7 +28,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use builtin::{BUILTINS, Builtin};
 pub use perturbation::Perturbation;
-pub use session::{Outcome, Session, Settings, Summary};
+pub use report::Report;
+pub use session::{Outcome, RunOptions, Session, Settings, Summary};
 pub use workload::Workload;
 #[cfg(any(fuzzing, test))]
 pub use workload::fuzz;

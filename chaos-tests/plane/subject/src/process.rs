@@ -1,5 +1,6 @@
 //! The subject's process group, which never outlives this process.
 
+use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::os::unix::process::CommandExt as _;
@@ -18,13 +19,21 @@ pub(crate) struct Process(Child);
 
 impl Process {
     /// Starts a shell command, with its output appended to `log`.
-    pub(crate) fn start(command: &str, kubeconfig: &Path, log: &Path) -> io::Result<Process> {
+    pub(crate) fn start(command: &str, variables: &[(&str, OsString)], log: &Path) -> io::Result<Process> {
         let log = OpenOptions::new().create(true).append(true).open(log)?;
         let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", WRAPPER, "subject", command]).env("KUBECONFIG", kubeconfig);
+        shell.args(["-c", WRAPPER, "subject", command]);
         // Clients prefer the cluster that they run in, if there is one.
-        shell.env_remove("KUBERNETES_SERVICE_HOST").env_remove("KUBERNETES_SERVICE_PORT");
+        shell
+            .env_remove("KUBERNETES_SERVICE_HOST")
+            .env_remove("KUBERNETES_SERVICE_PORT")
+            .envs(variables.iter().cloned());
         shell.stdin(Stdio::piped()).stdout(log.try_clone()?).stderr(log).process_group(0).spawn().map(Process)
+    }
+
+    /// The subject's processes.
+    pub(crate) fn members(&self) -> Vec<u32> {
+        crate::threads::group(Pid::from_child(&self.0))
     }
 
     pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
@@ -62,7 +71,8 @@ mod tests {
         let pipe = directory.path().join("pipe");
         assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
         let command = r#"(echo started; sleep 120; echo survived) > "$KUBECONFIG" & wait"#;
-        let process = Process::start(command, &pipe, &directory.path().join("log")).unwrap();
+        let process =
+            Process::start(command, &[("KUBECONFIG", pipe.clone().into())], &directory.path().join("log")).unwrap();
         let (mut reader, mut rest) = (File::open(&pipe).unwrap(), String::new());
         reader.read_exact(&mut [0; 8]).unwrap();
         let _kept = end(process);

@@ -1,17 +1,23 @@
 //! The test of one subject: two fault-free runs, then one run for each perturbation.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use fairlead_plane_run::Target;
 use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 
 use crate::Error;
 use crate::compare::Expected;
-use crate::explain::Symptom;
-use crate::perturbation::{self, Perturbation};
+use crate::explain::{self, Evidence, Failure, Symptom};
+use crate::perturbation::{self, Fault, Perturbation};
+use crate::report::{Case, Report, Verdict, directory_name, timeline};
 use crate::trial::{self, Stop, Trace, log_path};
 use crate::workload::Workload;
 
+/// Roughly what a restart and a relist take in a round of stale caches.
+const ROUND_OVERHEAD: Duration = Duration::from_millis(2_500);
 /// How often a perturbation is tried until its moment comes.
 const ATTEMPTS: usize = 3;
 /// The shell's exit statuses for a command that cannot be run.
@@ -32,6 +38,16 @@ pub struct Settings {
     pub ledgers: PathBuf,
     /// How many clusters run at a time.
     pub jobs: usize,
+}
+
+/// How [`Session::run_with`] proceeds.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct RunOptions {
+    /// Whether to stop after the first perturbation, in their order, that fails.
+    pub fail_fast: bool,
+    /// For the reports: the command that tries one perturbation again, up to its name.
+    pub replay: String,
 }
 
 /// The result of one perturbation.
@@ -64,22 +80,39 @@ pub struct Session {
     settings: Settings,
     expected: Expected,
     plan: Vec<Perturbation>,
+    reference: Trace,
+    /// How long a fault-free run took.
+    duration: Duration,
 }
 
-async fn reference(settings: &Settings, name: &str) -> Result<Trace, Error> {
-    let directory = settings.out.join(name);
+fn fault_free_case(name: &str, verdict: Verdict, error: Option<&Error>) -> Case {
+    Case {
+        name: name.to_owned(),
+        description: "The workload runs without faults.".to_owned(),
+        verdict: error.map_or(verdict, |_| Verdict::Inconclusive),
+        explanation: error.map(ToString::to_string).unwrap_or_default(),
+        ..Case::default()
+    }
+}
+
+async fn reference(settings: &Settings, name: &str, job: usize) -> Result<(Trace, Duration), Error> {
+    let (directory, mut trace, start) = (settings.out.join(name), Trace::default(), Instant::now());
     let log = log_path(&directory);
-    match trial::run(settings, &directory, None).await {
-        Ok(trace) => Ok(trace),
+    let result = match trial::run(settings, &directory, job, None, &mut trace).await {
+        Ok(()) => Ok(()),
         Err(Stop::Error(error)) => Err(error),
-        Err(Stop::NotExercised) => Err(Error::Inconclusive("a fault-free run ended early".to_owned())),
+        Err(Stop::NotExercised(_)) => Err(Error::Inconclusive("a fault-free run ended early".to_owned())),
         Err(Stop::Failed(failure)) => {
-            let summary = failure.summary(&settings.workload, &log);
+            let summary = failure.summary(&settings.workload, &trace, &log);
             let message = format!("without any fault, {summary}\nlog: {}", log.display());
             let is_missing = matches!(failure.symptom, Symptom::Exited(status) if status.code().is_some_and(|code| NOT_RUNNABLE.contains(&code)));
             Err(if is_missing { Error::Precondition(message) } else { Error::Inconclusive(message) })
         }
-    }
+    };
+    let case = fault_free_case(name, Verdict::Passed, result.as_ref().err());
+    let case = Case { duration_ms: start.elapsed().as_millis() as u64, timeline: timeline(&trace), ..case };
+    result.and(Report::new(&settings.command, vec![case]).write(&directory))?;
+    Ok((trace, start.elapsed()))
 }
 
 impl Session {
@@ -88,8 +121,24 @@ impl Session {
     /// # Errors
     /// If the workload is rejected, or the subject exits, hangs, never connects or writes nothing.
     pub async fn learn(settings: Settings) -> Result<Session, Error> {
-        let (first, second) = (reference(&settings, "reference-1"), reference(&settings, "reference-2"));
-        let (first, second) = match settings.jobs {
+        if settings.jobs > 1 && settings.workload.webhook_port.is_some() {
+            return Err(Error::Usage("a workload with `webhookPort` can run only with one job".to_owned()));
+        }
+        let report = |error: Option<&Error>| {
+            Report::new(&settings.command, vec![fault_free_case("reference", Verdict::NotTried, error)])
+                .write(&settings.out)
+        };
+        // The report of an earlier run must not pass for this one's.
+        report(None)?;
+        let learned = Session::run_references(settings.clone()).await;
+        report(learned.as_ref().err())?;
+        learned
+    }
+
+    async fn run_references(settings: Settings) -> Result<Session, Error> {
+        let first = reference(&settings, "reference-1", 1);
+        let second = reference(&settings, "reference-2", settings.jobs.clamp(1, 2));
+        let ((first, _), (second, duration)) = match settings.jobs {
             0 | 1 => (first.await?, second.await?),
             _ => {
                 let (first, second) = tokio::join!(first, second);
@@ -99,11 +148,18 @@ impl Session {
         if first.writes.is_empty() {
             let message = "the subject wrote nothing during the workload, so there is nothing to test; if it is slow, add \
                            `wait` steps";
-            return Err(Error::Inconclusive(message.to_owned()));
+            let denied: String = explain::denied(&first).iter().map(|request| format!("\n  {request}")).collect();
+            return Err(Error::Inconclusive(format!("{message}{denied}")));
         }
         let mut plan = perturbation::plan(&settings.workload, &first, &second);
         plan.retain(|perturbation| !settings.workload.skip.iter().any(|pattern| perturbation.matches(pattern)));
-        Ok(Session { expected: Expected::learn(&first.checkpoints, &second.checkpoints), plan, settings })
+        let expected = Expected::learn(&first.checkpoints, &second.checkpoints);
+        Ok(Session { expected, plan, settings, reference: first, duration })
+    }
+
+    /// The subject's requests that were forbidden in a fault-free run.
+    pub fn denied(&self) -> Vec<String> {
+        explain::denied(&self.reference)
     }
 
     /// The objects that are not fully compared, because their number differed between the fault-free runs.
@@ -129,44 +185,129 @@ impl Session {
 
     /// The directory of a perturbation's history and log.
     pub fn directory(&self, perturbation: &Perturbation) -> PathBuf {
-        self.settings.out.join(perturbation.to_string().replace([':', '/'], "-"))
+        self.settings.out.join(directory_name(&perturbation.to_string()))
+    }
+
+    fn cost(&self, perturbation: &Perturbation) -> Duration {
+        let caches: BTreeSet<_> = self.reference.events.iter().filter(|it| it.0 > 0).map(|it| &it.1).collect();
+        let rounds = if matches!(perturbation.fault, Fault::Stale(..)) { (caches.len() * 2).max(2) - 1 } else { 0 };
+        self.duration + (ROUND_OVERHEAD + self.settings.workload.settle * 2) * rounds as u32
+    }
+
+    /// Roughly how long these perturbations will take, going by the fault-free runs.
+    pub fn estimate(&self, chosen: &[&Perturbation]) -> Duration {
+        let jobs = self.settings.jobs.min(chosen.len()).max(1);
+        chosen.iter().map(|perturbation| self.cost(perturbation)).sum::<Duration>() / jobs as u32
     }
 
     /// Tries each perturbation, and reports the outcomes in order.
     pub async fn run(&self, chosen: &[&Perturbation], mut report: impl FnMut(&Perturbation, &Outcome)) -> Summary {
-        let trials = futures::stream::iter(chosen).map(|chosen| async move { (chosen, self.try_one(chosen).await) });
-        let (mut outcomes, mut summary) = (trials.buffered(self.settings.jobs.max(1)), Summary::default());
-        while let Some((perturbation, outcome)) = outcomes.next().await {
-            report(perturbation, &outcome);
-            match outcome {
-                Outcome::Passed | Outcome::Immune => summary.passed += 1,
-                Outcome::Failed(_) => summary.failed += 1,
-                Outcome::Inconclusive(_) => summary.inconclusive += 1,
-            }
-        }
-        summary
+        self.run_with(chosen, &RunOptions::default(), |it, outcome, _| report(it, outcome)).await.summary()
     }
 
-    async fn try_one(&self, perturbation: &Perturbation) -> Outcome {
-        let (directory, workload) = (self.directory(perturbation), &self.settings.workload);
-        let (log, mut why) = (log_path(&directory), String::new());
-        for _ in 0..ATTEMPTS {
-            why = match trial::run(&self.settings, &directory, Some((&perturbation.fault, &self.expected))).await {
-                Ok(trace) => return if trace.is_immune { Outcome::Immune } else { Outcome::Passed },
-                Err(Stop::Failed(failure)) if failure.writes.is_some() => {
-                    return Outcome::Failed(failure.explain(perturbation, workload, &log));
+    /// Tries the perturbations, and passes each outcome to `progress`, in order, with an estimate of the time left.
+    ///
+    /// The report in [`Settings::out`] is kept current as far as it can be written; [`Report::write`] says if it cannot.
+    pub async fn run_with(
+        &self,
+        chosen: &[&Perturbation],
+        options: &RunOptions,
+        mut progress: impl FnMut(&Perturbation, &Outcome, Duration),
+    ) -> Report {
+        let mut report = Report::new(&self.settings.command, chosen.iter().map(|it| untried(it, options)).collect());
+        let start = |index: usize, job| async move { (index, job, self.try_one(chosen[index], job, options).await) };
+        let mut waiting = 0..chosen.len();
+        let mut running: FuturesUnordered<_> =
+            (1..=self.settings.jobs.max(1)).zip(&mut waiting).map(|(job, index)| start(index, job)).collect();
+        let (mut outcomes, mut reported, mut spent, mut estimated) = (BTreeMap::new(), 0, 0.0, 0.0);
+        while let Some((index, job, (outcome, mut case))) = running.next().await {
+            spent += case.duration_ms as f64 / 1e3;
+            estimated += self.cost(chosen[index]).as_secs_f64();
+            match case.verdict {
+                // Its own report has the timeline.
+                Verdict::Passed => case.timeline = Vec::new(),
+                Verdict::Failed if options.fail_fast => waiting = 0..0,
+                _ => {}
+            }
+            running.extend(waiting.next().map(|index| start(index, job)));
+            outcomes.insert(index, (outcome, case));
+            while let Some((outcome, case)) = outcomes.remove(&reported) {
+                report.cases[reported] = case;
+                report.write(&self.settings.out).ok();
+                let left = (reported + 1..chosen.len()).filter(|index| !outcomes.contains_key(index));
+                let left = self.estimate(&Vec::from_iter(left.map(|index| chosen[index])));
+                progress(chosen[reported], &outcome, left.mul_f64(spent / estimated));
+                if options.fail_fast && matches!(outcome, Outcome::Failed(_)) {
+                    return report;
                 }
-                Err(Stop::Failed(failure)) => {
-                    let differences = failure.differences.iter().take(3).map(|found| format!("\n    {found}"));
-                    let summary = failure.summary(workload, &log) + &differences.collect::<String>();
-                    return Outcome::Inconclusive(format!("before the perturbation, {summary}"));
-                }
-                Err(Stop::NotExercised) => {
-                    format!("the write, event or list to perturb did not occur in {ATTEMPTS} attempts")
-                }
-                Err(Stop::Error(error)) => return Outcome::Inconclusive(error.to_string()),
-            };
+                reported += 1;
+            }
         }
-        Outcome::Inconclusive(why)
+        report
+    }
+
+    async fn try_one(&self, perturbation: &Perturbation, job: usize, options: &RunOptions) -> (Outcome, Case) {
+        let (start, mut case) = (Instant::now(), untried(perturbation, options));
+        let (result, trace) = self.exercise(perturbation, job).await;
+        let mut outcome = match result {
+            Ok(()) if trace.is_immune => Outcome::Immune,
+            Ok(()) => Outcome::Passed,
+            Err(Stop::Failed(failure)) => {
+                case.differences = failure.differences.iter().map(ToString::to_string).collect();
+                self.blame(perturbation, &failure, &trace)
+            }
+            Err(Stop::NotExercised(_)) => {
+                Outcome::Inconclusive(format!("the request or event to perturb did not occur in {ATTEMPTS} attempts"))
+            }
+            Err(Stop::Error(error)) => Outcome::Inconclusive(error.to_string()),
+        };
+        (case.verdict, case.explanation) = verdict(&outcome);
+        (case.duration_ms, case.timeline) = (start.elapsed().as_millis() as u64, timeline(&trace));
+        let written = Report::new(&self.settings.command, vec![case.clone()]).write(&self.directory(perturbation));
+        if let (Err(error), Verdict::Passed) = (written, case.verdict) {
+            outcome = Outcome::Inconclusive(error.to_string());
+            (case.verdict, case.explanation) = verdict(&outcome);
+        }
+        (outcome, case)
+    }
+
+    /// Runs the workload until the perturbation has been applied in one run. A run with a verdict is never repeated.
+    async fn exercise(&self, perturbation: &Perturbation, job: usize) -> (Result<(), Stop>, Trace) {
+        let (directory, mut fault, mut attempts) = (self.directory(perturbation), perturbation.fault.clone(), 1);
+        loop {
+            let mut trace = Trace::default();
+            let result = trial::run(&self.settings, &directory, job, Some((&fault, &self.expected)), &mut trace).await;
+            match result {
+                Err(Stop::NotExercised(count)) if fault.limit_to(count) => {}
+                Err(Stop::NotExercised(_)) if attempts < ATTEMPTS => attempts += 1,
+                result => return (result, trace),
+            }
+        }
+    }
+
+    fn blame(&self, perturbation: &Perturbation, failure: &Failure, trace: &Trace) -> Outcome {
+        let (workload, log) = (&self.settings.workload, &log_path(&self.directory(perturbation)));
+        if trace.perturbed_since.is_some() {
+            let evidence = Evidence { workload, expected: &self.expected, reference: &self.reference, trace, log };
+            return Outcome::Failed(failure.explain(perturbation, &evidence));
+        }
+        let differences: String = failure.differences.iter().take(3).map(|found| format!("\n    {found}")).collect();
+        Outcome::Inconclusive(format!(
+            "before the perturbation, {}{differences}",
+            failure.summary(workload, trace, log)
+        ))
+    }
+}
+
+fn untried(perturbation: &Perturbation, options: &RunOptions) -> Case {
+    let (name, description) = (perturbation.to_string(), perturbation.description().to_owned());
+    Case { replay: format!("{} {name}", options.replay), name, description, ..Case::default() }
+}
+
+fn verdict(outcome: &Outcome) -> (Verdict, String) {
+    match outcome {
+        Outcome::Passed | Outcome::Immune => (Verdict::Passed, String::new()),
+        Outcome::Failed(explanation) => (Verdict::Failed, explanation.clone()),
+        Outcome::Inconclusive(why) => (Verdict::Inconclusive, why.clone()),
     }
 }

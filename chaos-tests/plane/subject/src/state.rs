@@ -1,4 +1,7 @@
 //! The cluster's objects, kept current from a watch of the store, with every creation and deletion counted.
+//!
+//! An object that is created for an owner that is already gone is not counted, nor are its dependents, unless it is adopted.
+//! No controller can rule that out, and the garbage collector is there to undo it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -7,13 +10,16 @@ use fairlead_api::object::Object;
 use fairlead_client::etcd::mvccpb::event::EventType;
 use fairlead_client::etcd::{Client, Update, kv};
 use fairlead_plane_history::Key;
+use fairlead_typed::metadata;
 use tokio::time::Instant;
 
+use crate::compare::shown;
 use crate::fields::{self, Fields};
 use crate::workload::Ignore;
 use crate::{is_noise, locked};
 
 const CHANGES_MAX: usize = 200_000;
+const EDITS_MAX: usize = 32;
 
 /// How often objects of one name were created and deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,6 +33,8 @@ pub(crate) struct Counts {
 pub(crate) struct Snapshot {
     pub(crate) objects: Vec<(Key, Fields)>,
     pub(crate) counts: BTreeMap<Key, Counts>,
+    /// The resources that the subject has written so far, and `RESOURCE/status` for statuses.
+    pub(crate) written: BTreeSet<String>,
 }
 
 /// One version of an object.
@@ -35,6 +43,37 @@ pub(crate) struct Version {
     pub(crate) uid: String,
     pub(crate) revision: u64,
     pub(crate) is_terminating: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ChangeKind {
+    Created,
+    Updated,
+    /// It got a deletion timestamp.
+    Terminated,
+    Deleted,
+}
+
+/// A field that an update changed.
+#[derive(Clone, Debug)]
+pub(crate) struct Edit {
+    pub(crate) path: String,
+    pub(crate) old: String,
+    pub(crate) new: String,
+}
+
+/// One revision of the store.
+#[derive(Clone, Debug)]
+pub(crate) struct Change {
+    pub(crate) at: Instant,
+    pub(crate) key: Key,
+    /// The name under which the object is compared; `None` if nothing that is compared has changed.
+    pub(crate) name: Option<Key>,
+    pub(crate) kind: ChangeKind,
+    pub(crate) version: Version,
+    pub(crate) edits: Vec<Edit>,
+    /// The kind and name of an owner that no longer existed.
+    pub(crate) lost_owner: Option<String>,
 }
 
 struct Entry {
@@ -47,9 +86,11 @@ pub(crate) struct State {
     ignore: Vec<Ignore>,
     entries: BTreeMap<Key, Entry>,
     counts: BTreeMap<Key, Counts>,
-    changes: Vec<(u64, Key, Option<Version>)>,
-    /// When something that is compared last changed, and in which object.
-    pub(crate) last_change: (Instant, Key),
+    pub(crate) changes: Vec<Change>,
+    deleted_uids: BTreeSet<String>,
+    uncounted_uids: BTreeSet<String>,
+    /// The revision at which something that is compared last changed, and the object.
+    pub(crate) last_change: (u64, Key),
     pub(crate) revision: u64,
     /// Why the state is no longer current.
     pub(crate) failure: Option<String>,
@@ -62,7 +103,9 @@ impl State {
             entries: BTreeMap::new(),
             counts: BTreeMap::new(),
             changes: Vec::new(),
-            last_change: (Instant::now(), Key::default()),
+            deleted_uids: BTreeSet::new(),
+            uncounted_uids: BTreeSet::new(),
+            last_change: (0, Key::default()),
             revision: 0,
             failure: None,
         }
@@ -82,24 +125,45 @@ impl State {
             self.failure = Some(format!("the run has changed objects more than {CHANGES_MAX} times"));
             return;
         }
-        let version = object.as_ref().map(|object| Version {
-            uid: object.uid().to_owned(),
-            revision,
-            is_terminating: object.deletion_timestamp().is_some(),
-        });
-        self.changes.push((revision, key.clone(), version));
-        let before = self.entries.remove(&key).and_then(|entry| entry.compared);
-        let entry = object.map(|object| Entry { compared: self.compared(&key, &object), object });
-        let after = entry.as_ref().and_then(|entry| entry.compared.as_ref());
-        match (&before, after) {
-            (None, Some((name, _))) => self.counts.entry(name.clone()).or_default().created += 1,
-            (Some((name, _)), None) => self.counts.entry(name.clone()).or_default().deleted += 1,
-            _ => {}
+        let before = self.entries.remove(&key);
+        let after = object.map(|object| Entry { compared: self.compared(&key, &object), object });
+        let (kind, Entry { object, compared }, edits) = match (&before, &after) {
+            (None, None) => return,
+            (None, Some(new)) => (ChangeKind::Created, new, Vec::new()),
+            (Some(old), None) => (ChangeKind::Deleted, old, Vec::new()),
+            (Some(old), Some(new)) if new.is_terminating() && !old.is_terminating() => {
+                (ChangeKind::Terminated, new, Vec::new())
+            }
+            (Some(old), Some(new)) => (ChangeKind::Updated, new, edits(old, new)),
+        };
+        let is_visible = kind != ChangeKind::Updated || !edits.is_empty();
+        let name = compared.as_ref().filter(|_| is_visible).map(|(name, _)| name.clone());
+        if let Some(name) = &name {
+            self.count(name, kind, object);
+            self.last_change = (revision, key.clone());
         }
-        if before.as_ref() != after {
-            self.last_change = (Instant::now(), key.clone());
-        }
-        self.entries.extend(entry.map(|entry| (key, entry)));
+        let (uid, is_terminating) = (object.uid().to_owned(), object.deletion_timestamp().is_some());
+        self.deleted_uids.extend((kind == ChangeKind::Deleted).then(|| uid.clone()));
+        let lost_owner = metadata(object).owner_references().iter().find(|it| self.deleted_uids.contains(it.uid()));
+        let lost_owner = lost_owner.map(|owner| format!("{} {}", owner.kind(), owner.name()));
+        let version = Version { uid, revision, is_terminating };
+        self.changes.push(Change { at: Instant::now(), key: key.clone(), name, kind, version, edits, lost_owner });
+        self.entries.extend(after.map(|entry| (key, entry)));
+    }
+
+    fn count(&mut self, name: &Key, kind: ChangeKind, object: &Object) {
+        let (uid, owners) = (object.uid(), metadata(object).owner_references());
+        let is_lost = |uid| self.deleted_uids.contains(uid) || self.uncounted_uids.contains(uid);
+        let is_garbage = !owners.is_empty() && owners.iter().all(|owner| is_lost(owner.uid()));
+        let (created, deleted) = match kind {
+            ChangeKind::Created if is_garbage => return _ = self.uncounted_uids.insert(uid.to_owned()),
+            ChangeKind::Created => (1, 0),
+            ChangeKind::Updated if !is_garbage && self.uncounted_uids.remove(uid) => (1, 0),
+            ChangeKind::Deleted if !self.uncounted_uids.contains(uid) => (0, 1),
+            _ => return,
+        };
+        let counts = self.counts.entry(name.clone()).or_default();
+        *counts = Counts { created: counts.created + created, deleted: counts.deleted + deleted };
     }
 
     fn compared(&self, key: &Key, object: &Object) -> Option<(Key, Fields)> {
@@ -119,24 +183,55 @@ impl State {
         let mut objects = Vec::new();
         for entry in self.entries.values() {
             let Some((name, mut fields)) = entry.compared.clone() else { continue };
-            for (index, owner) in fairlead_plane_proxy::digest(&entry.object).owners.iter().enumerate() {
+            for (index, owner) in metadata(&entry.object).owner_references().iter().enumerate() {
                 if let Some(uid) = fields.get_mut(&format!("metadata.ownerReferences[{index}].uid"))
-                    && !live.contains(owner.uid.as_str())
+                    && !live.contains(owner.uid())
                 {
                     *uid = "<uid of a deleted object>".to_owned();
                 }
             }
             objects.push((name, fields));
         }
-        Snapshot { objects, counts: self.counts.clone() }
+        Snapshot { objects, counts: self.counts.clone(), written: BTreeSet::new() }
     }
 
     /// The objects that existed at a revision.
     pub(crate) fn versions_at(&self, revision: u64) -> BTreeMap<Key, Version> {
-        let changes = self.changes.iter().take_while(|(at, ..)| *at <= revision);
-        let last: BTreeMap<&Key, &Option<Version>> = changes.map(|(_, key, version)| (key, version)).collect();
-        last.into_iter().filter_map(|(key, version)| Some((key.clone(), version.clone()?))).collect()
+        let changes = self.changes.iter().take_while(|change| change.version.revision <= revision);
+        let last: BTreeMap<&Key, &Change> = changes.map(|change| (&change.key, change)).collect();
+        let live = last.into_values().filter(|change| change.kind != ChangeKind::Deleted);
+        live.map(|change| (change.key.clone(), change.version.clone())).collect()
     }
+
+    /// The last revisions of the objects that waited for their deletion and are gone.
+    pub(crate) fn last_terminating_versions(&self) -> BTreeSet<u64> {
+        let versions = self.changes.iter().filter(|it| it.kind != ChangeKind::Deleted).map(|it| &it.version);
+        let gone = versions.filter(|it| it.is_terminating && self.deleted_uids.contains(&it.uid));
+        gone.map(|it| (&it.uid, it.revision)).collect::<BTreeMap<_, _>>().into_values().collect()
+    }
+}
+
+impl Entry {
+    fn is_terminating(&self) -> bool {
+        self.object.deletion_timestamp().is_some()
+    }
+}
+
+/// The compared fields that differ, and the UIDs of owners.
+fn edits(old: &Entry, new: &Entry) -> Vec<Edit> {
+    let (Some((_, before)), Some((_, after))) = (&old.compared, &new.compared) else { return Vec::new() };
+    let owners = metadata(&old.object).owner_references().iter().zip(metadata(&new.object).owner_references());
+    let owners = owners.enumerate().filter(|(_, (old, new))| old.uid() != new.uid()).map(|(index, (old, new))| Edit {
+        path: format!("metadata.ownerReferences[{index}].uid"),
+        old: old.uid().to_owned(),
+        new: new.uid().to_owned(),
+    });
+    let paths = before.keys().chain(after.keys().filter(|path| !before.contains_key(*path)));
+    let fields = paths.filter(|path| before.get(*path) != after.get(*path)).map(|path| {
+        let [old, new] = [before, after].map(|fields| shown(fields.get(path).map(std::slice::from_ref)));
+        Edit { path: path.clone(), old, new }
+    });
+    owners.chain(fields).take(EDITS_MAX).collect()
 }
 
 /// Applies the store's changes from its first revision on, until the task is aborted.

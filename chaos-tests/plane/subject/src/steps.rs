@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fairlead_api::json;
 use fairlead_client::rest::{self, Api, Client, DeleteOptions, Patch, Resource, chain};
-use fairlead_plane_history::resource_name;
+use fairlead_plane_history::{Key, resource_name};
 use tokio::time::{Instant, sleep};
 
 use crate::state::State;
@@ -59,6 +59,38 @@ impl Steps {
     pub(crate) async fn resource(&mut self, step: &Step) -> Result<String, Error> {
         let api = self.api(&step.selection()).await?;
         Ok(resource_name(&api.resource().group_version.group, &api.resource().name))
+    }
+
+    /// Gives an object a new version, if it exists. Only a field manager is added, which no controller acts on.
+    pub(crate) async fn touch(&self, key: &Key) -> Result<(), Error> {
+        let offers = self.client.discover().await.map_err(failed)?.offers;
+        let mut resources = offers.iter().map(|offer| &offer.resource);
+        let resource = resources.find(|it| resource_name(&it.group_version.group, &it.name) == key.resource);
+        let resource = resource.ok_or_else(|| Error::Inconclusive(format!("{} is not in discovery", key.resource)))?;
+        let api = self.client.api(resource);
+        let api = if resource.namespaced { api.within(&key.namespace) } else { api };
+        let manager = serde_json::json!({
+            "manager": FIELD_MANAGER,
+            "operation": "Update",
+            "apiVersion": resource.group_version.to_string(),
+            "fieldsType": "FieldsV1",
+            "fieldsV1": {"f:metadata": {"f:annotations": {"f:chaos.fairlead.io/conflict": {}}}},
+        });
+        let add = |path: &str, value| {
+            let operation = serde_json::json!({"op": "add", "path": path, "value": value}).to_string();
+            Patch::Json(vec![json::decode_value(operation.as_bytes()).expect("serde_json writes JSON")])
+        };
+        let touch = async {
+            let patch = match fairlead_typed::metadata(&api.get(&key.name).await?).managed_fields().is_empty() {
+                true => add("/metadata/managedFields", serde_json::json!([manager])),
+                false => add("/metadata/managedFields/-", manager),
+            };
+            api.patch(&key.name, &patch).await
+        };
+        match touch.await {
+            Err(error) if !error.is_not_found() => Err(failed(error)),
+            _ => Ok(()),
+        }
     }
 
     /// Carries out a step that changes something. Returns whether it began a deletion that is not yet complete.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::Read as _;
+use std::num::NonZeroU16;
 use std::path::Path;
 use std::time::Duration;
 
@@ -12,15 +13,15 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::Error;
+use crate::{Error, project};
 
 const FILE_BYTES_MAX: u64 = 8 << 20;
 const STEPS_MAX: usize = 100;
 const NODES_MAX: usize = 16;
 const SECONDS: std::ops::RangeInclusive<f64> = 0.1..=3_600.0;
 
-/// Returns the content of a manifest file.
-type Load<'a> = &'a dyn Fn(&str) -> Result<String, String>;
+/// Returns the name and the content of each manifest file that a path names.
+type Load<'a> = &'a dyn Fn(&str) -> Result<Vec<(String, String)>, String>;
 
 /// What is done to the cluster while the subject runs.
 #[derive(Clone, Debug)]
@@ -32,7 +33,21 @@ pub struct Workload {
     pub(crate) ignore: Vec<Ignore>,
     pub(crate) skip: Vec<String>,
     pub(crate) setup: Vec<Object>,
+    pub(crate) service_account: Option<Account>,
+    pub(crate) webhook_port: Option<NonZeroU16>,
     pub(crate) steps: Vec<Step>,
+}
+
+/// The ServiceAccount that the subject runs as.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Account {
+    #[serde(default = "default_namespace")]
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+    /// Whether the subject finds the account's files and variables as in a pod.
+    #[serde(default)]
+    pub(crate) mount: bool,
 }
 
 /// Objects or fields that are not compared.
@@ -102,6 +117,8 @@ struct File {
     skip: Vec<String>,
     #[serde(default)]
     setup: Vec<Value>,
+    service_account: Option<Account>,
+    webhook_port: Option<NonZeroU16>,
     steps: Vec<Value>,
 }
 
@@ -136,12 +153,8 @@ fn documents(text: &str) -> Result<Vec<Value>, String> {
     Ok(parsed?.into_iter().filter(|document| !document.is_null()).collect())
 }
 
-/// An inline manifest, or those in the file that a string names.
+/// An inline manifest, or those in the files that a string names.
 fn manifests(value: Value, load: Load<'_>) -> Result<Vec<Object>, String> {
-    let values = match value {
-        Value::String(file) => documents(&load(&file)?).map_err(|error| format!("{file}: {error}"))?,
-        inline => vec![inline],
-    };
     let decode = |value: &Value| {
         let body = fairlead_api::body::decode(
             value.to_string().as_bytes(),
@@ -156,7 +169,13 @@ fn manifests(value: Value, load: Load<'_>) -> Result<Vec<Object>, String> {
             None => Ok(body.object),
         }
     };
-    values.iter().map(decode).collect()
+    let Value::String(path) = &value else { return Ok(vec![decode(&value)?]) };
+    let mut objects = Vec::new();
+    for (file, text) in load(path)? {
+        let decoded = documents(&text).and_then(|values| values.iter().map(decode).collect::<Result<Vec<_>, _>>());
+        objects.extend(decoded.map_err(|error| format!("{file}: {error}"))?);
+    }
+    Ok(objects)
 }
 
 fn step(value: Value, load: Load<'_>) -> Result<Step, String> {
@@ -204,7 +223,7 @@ fn seconds(name: &str, value: Option<f64>, default: f64) -> Result<Duration, Str
 #[cfg(any(fuzzing, test))]
 pub fn fuzz(text: &str) -> Result<Vec<String>, String> {
     let (workload, file) = text.split_once('\0').unwrap_or((text, ""));
-    let workload = Workload::parse_with(workload, &|_| Ok(file.to_owned()))?;
+    let workload = Workload::parse_with(workload, &|name| Ok(vec![(name.to_owned(), file.to_owned())]))?;
     Ok(workload.numbered().map(|(number, _)| workload.describe(number)).collect())
 }
 
@@ -221,7 +240,8 @@ impl Workload {
 
     /// Parses a workload whose manifest files are relative to `directory`.
     pub(crate) fn parse(text: &str, directory: &Path) -> Result<Workload, String> {
-        Workload::parse_with(text, &|file| read(&directory.join(file)))
+        let named = |file: &Path| Ok((file.display().to_string(), read(file)?));
+        Workload::parse_with(text, &|path| project::files(&directory.join(path))?.iter().map(|it| named(it)).collect())
     }
 
     fn parse_with(text: &str, load: Load<'_>) -> Result<Workload, String> {
@@ -238,6 +258,8 @@ impl Workload {
             ignore: file.ignore,
             skip: file.skip,
             setup: Vec::new(),
+            service_account: file.service_account,
+            webhook_port: file.webhook_port,
             steps: Vec::new(),
         };
         for (number, value) in (1..).zip(file.setup) {

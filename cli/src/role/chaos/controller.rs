@@ -1,24 +1,29 @@
 //! `fairlead chaos run controller`: systematic perturbation of an operator, or of one of our controllers.
 
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use clap::builder::PossibleValuesParser;
 use fairlead_plane_run::Target;
-use fairlead_plane_subject::{BUILTINS, Error, Outcome, Perturbation, Session, Settings, Summary, Workload};
+use fairlead_plane_subject::{
+    BUILTINS, Error, Outcome, Perturbation, Report, RunOptions, Session, Settings, Summary, Workload,
+};
 
 use super::play::{Places, until_interrupted};
 use super::{INCONCLUSIVE, INTERRUPTED, PRECONDITION, USAGE, Usage, VIOLATED};
 
 /// The scenario name that selects this command.
 pub(super) const NAME: &str = "controller";
+const PROGRESS_EVERY: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
 #[group(id = "controller-options")]
 #[command(next_help_heading = "Options of `run controller`")]
 pub(super) struct Args {
-    /// Shell command that runs the controller under test; it gets a kubeconfig in $KUBECONFIG. With --builtin, a program
-    /// that takes kube-controller-manager's flags [default: fairlead controllers]
+    /// Shell command that runs the controller under test; it gets a kubeconfig in $KUBECONFIG, and free ports in
+    /// $CHAOS_PORT, $CHAOS_METRICS_PORT and $CHAOS_WEBHOOK_PORT. With --builtin, a program that takes
+    /// kube-controller-manager's flags [default: fairlead controllers]
     #[arg(long, value_name = "COMMAND")]
     subject: Option<String>,
     /// YAML file with the steps to apply to the cluster
@@ -33,6 +38,9 @@ pub(super) struct Args {
     /// Print the perturbations after the fault-free runs, without trying them
     #[arg(long)]
     list: bool,
+    /// Stop after the first perturbation that fails
+    #[arg(long)]
+    fail_fast: bool,
     /// Number of clusters that run at a time, each with its own process of the subject [default: 1]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..=32))]
     jobs: Option<u8>,
@@ -93,9 +101,20 @@ pub(super) fn run(args: &Args, target: Option<&str>, places: &Places) -> anyhow:
     }))
 }
 
+fn rounded(duration: Duration) -> String {
+    match duration.as_secs() {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds => format!("{} min", (seconds + 30) / 60),
+    }
+}
+
 async fn test(args: &Args, settings: Settings, replay: &str) -> Result<u8, Error> {
     eprintln!("running the workload twice without faults");
+    let (start, out) = (Instant::now(), settings.out.clone());
     let session = Session::learn(settings).await?;
+    for request in session.denied() {
+        eprintln!("warning: a request of the subject was forbidden: {request}");
+    }
     for objects in session.unreliable() {
         eprintln!("warning: the fault-free runs disagree on the number of {objects}, so it is not compared");
     }
@@ -104,8 +123,8 @@ async fn test(args: &Args, settings: Settings, replay: &str) -> Result<u8, Error
         chosen.iter().for_each(|perturbation| println!("{perturbation}\n  {}", perturbation.description()));
         return Ok(0);
     }
-    eprintln!("perturbations to try: {}", chosen.len());
-    let report = |perturbation: &Perturbation, outcome: &Outcome| {
+    eprintln!("perturbations to try: {}, in about {}", chosen.len(), rounded(session.estimate(&chosen)));
+    let print = |perturbation: &Perturbation, outcome: &Outcome| {
         let (word, details) = match outcome {
             Outcome::Passed => return println!("passed       {perturbation}"),
             Outcome::Immune => return println!("passed       {perturbation} (the subject's reads are consistent)"),
@@ -116,8 +135,22 @@ async fn test(args: &Args, settings: Settings, replay: &str) -> Result<u8, Error
         println!("  Log and history: {}", session.directory(perturbation).display());
         println!("  Replay: {replay} {}", quoted(&perturbation.to_string()));
     };
-    let Summary { passed, failed, inconclusive } = session.run(&chosen, report).await;
-    println!("{passed} passed, {failed} failed, {inconclusive} inconclusive");
+    let (mut options, mut done, mut shown) = (RunOptions::default(), 0, Instant::now());
+    (options.fail_fast, options.replay) = (args.fail_fast, replay.to_owned());
+    let progress = |perturbation: &Perturbation, outcome: &Outcome, left: Duration| {
+        print(perturbation, outcome);
+        done += 1;
+        if shown.elapsed() >= PROGRESS_EVERY && !left.is_zero() {
+            eprintln!("{done} of {} done, about {} left", chosen.len(), rounded(left));
+            shown = Instant::now();
+        }
+    };
+    let report = session.run_with(&chosen, &options, progress).await;
+    let Summary { passed, failed, inconclusive } = report.summary();
+    let untried = if done < chosen.len() { format!(", {} not tried", chosen.len() - done) } else { String::new() };
+    println!("{passed} passed, {failed} failed, {inconclusive} inconclusive{untried}");
+    report.write(&out)?;
+    eprintln!("took {}; report: {}", rounded(start.elapsed()), Report::page(&out).display());
     Ok(match (failed, inconclusive) {
         (0, 0) => 0,
         (0, _) => INCONCLUSIVE,

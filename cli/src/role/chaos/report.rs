@@ -8,6 +8,7 @@ use anyhow::Context;
 use fairlead_chaos_tests::report::{self, Files, Summary};
 use fairlead_chaos_tests::run::{self, Verdict};
 use fairlead_plane_run::{IndexRow, is_plane_history, write_report};
+use fairlead_plane_subject::Report;
 
 use super::{Usage, plane, say, status};
 
@@ -16,7 +17,7 @@ const INDEX: &str = "index.html";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// A history file, or a directory of histories.
+    /// A history file, a directory of histories, or the output of `run controller`.
     #[arg(value_name = "HISTORY|DIR")]
     path: PathBuf,
     /// Directory for the report; by default that of the history.
@@ -25,6 +26,35 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
+    let directory = if args.path.is_file() { args.path.parent().unwrap_or(&args.path) } else { &args.path };
+    if Report::is_in(directory) {
+        return subject(directory, args.out.as_deref().unwrap_or(directory)).map(status);
+    }
+    let mut worst = None;
+    for entry in fs::read_dir(&args.path).into_iter().flatten().flatten().filter(|it| Report::is_in(&it.path())) {
+        let out = args.out.as_ref().unwrap_or(&args.path).join(entry.file_name());
+        worst = worst.max(Some(subject(&entry.path(), &out)?));
+    }
+    if worst.is_none() || histories(&args.path).is_ok() {
+        worst = worst.max(Some(scenarios(args)?));
+    }
+    Ok(status(worst.unwrap_or(Verdict::Inconclusive)))
+}
+
+/// Writes the report of `run controller` again. Its verdicts come from comparing runs, so no history has them.
+fn subject(directory: &Path, out: &Path) -> anyhow::Result<Verdict> {
+    let report = Report::read(directory).map_err(|error| Usage(error.to_string()))?;
+    report.write(out)?;
+    let verdict = match report.summary().failed {
+        0 if report.has_passed() => Verdict::Pass,
+        0 => Verdict::Inconclusive,
+        _ => Verdict::Violated,
+    };
+    println!("{:8} {}", say::word(verdict), Report::page(out).display());
+    Ok(verdict)
+}
+
+fn scenarios(args: &Args) -> anyhow::Result<Verdict> {
     let is_folder = args.path.is_dir();
     let histories = if is_folder { histories(&args.path)? } else { vec![args.path.clone()] };
     if let Some(out) = &args.out {
@@ -60,7 +90,7 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
         let index = index(args.out.as_ref().unwrap_or(&args.path), &runs, &planes)?;
         println!("{:8} {}", say::word(worst), index.display());
     }
-    Ok(status(worst))
+    Ok(worst)
 }
 
 /// Writes the index of several runs into the folder of their pages; where it is.

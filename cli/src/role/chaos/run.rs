@@ -87,7 +87,8 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
     }
     if args.controller != controller::Args::default() {
         return Err(Usage(
-            "--subject, --workload, --builtin, --only, --list and --jobs are for `run controller`".to_owned(),
+            "--subject, --workload, --builtin, --only, --list, --fail-fast and --jobs are for `run controller`"
+                .to_owned(),
         )
         .into());
     }
