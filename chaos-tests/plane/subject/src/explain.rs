@@ -165,6 +165,10 @@ impl Failure {
         text += &section("Differences", self.differences.iter().map(ToString::to_string).collect());
         text += &section("Writes in this run", distinct(effects.iter().map(ToString::to_string)));
         text += &section("Writes after that step without faults", distinct(usual.map(ToString::to_string)));
+        if matches!(&perturbation.fault, Fault::Request(_, class, _) if class.step < self.step) {
+            text += "\n  Note: The state was right after the perturbed step. If a replay passes, the subject has a race of \
+                     its own, which `lag` may bring out.";
+        }
         text + "\n  Likely cause: " + cause(&perturbation.fault, &effects)
     }
 }

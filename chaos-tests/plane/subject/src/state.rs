@@ -153,10 +153,13 @@ impl State {
 
     fn count(&mut self, name: &Key, kind: ChangeKind, object: &Object) {
         let (uid, owners) = (object.uid(), metadata(object).owner_references());
-        let is_lost = |uid| self.deleted_uids.contains(uid) || self.uncounted_uids.contains(uid);
+        let is_lost = |uid: &str| self.deleted_uids.contains(uid) || self.uncounted_uids.contains(uid);
         let is_garbage = !owners.is_empty() && owners.iter().all(|owner| is_lost(owner.uid()));
         let (created, deleted) = match kind {
-            ChangeKind::Created if is_garbage => return _ = self.uncounted_uids.insert(uid.to_owned()),
+            ChangeKind::Created if is_garbage => {
+                self.uncounted_uids.insert(uid.to_owned());
+                return;
+            }
             ChangeKind::Created => (1, 0),
             ChangeKind::Updated if !is_garbage && self.uncounted_uids.remove(uid) => (1, 0),
             ChangeKind::Deleted if !self.uncounted_uids.contains(uid) => (0, 1),
