@@ -302,14 +302,17 @@ async fn without_a_pool_each_free_port_of_the_nodes_goes_to_one_service() {
     let set_port =
         |port| cluster.edit::<Service>("b", |it| it.spec_mut().ports_mut().iter_mut().for_each(|it| it.set_port(port)));
     create(&cluster, "a", "");
-    create(&cluster, "b", "externalTrafficPolicy: Local");
+    create(&cluster, "b", "externalTrafficPolicy: Local, healthCheckNodePort: 31000");
     assert_eq!(settled().await, "a=1,2 b=");
     cluster.delete::<Service>("a");
     assert_eq!(settled().await, "b=1,2");
-    let slice = "{metadata: {name: b, labels: {kubernetes.io/service-name: b}}, endpoints: [{nodeName: n2}]}";
+    let slice = "{metadata: {name: b, labels: {kubernetes.io/service-name: b}}, addressType: IPv4,
+        endpoints: [{nodeName: n2, addresses: [10.42.0.2]}]}";
     cluster.create(parse::<EndpointSlice>(slice));
     assert_eq!(settled().await, "b=2");
-    cluster.create(parse::<Ingress>("{metadata: {name: web}, status: {loadBalancer: {ingress: [{ip: 192.0.2.2}]}}}"));
+    cluster.create(parse::<Ingress>(
+        "{metadata: {name: web}, spec: {rules: [{host: a}]}, status: {loadBalancer: {ingress: [{ip: 192.0.2.2}]}}}",
+    ));
     for (port, expected) in [(6443, "b="), (443, "b="), (8080, "b=2")] {
         set_port(port);
         assert_eq!(settled().await, expected, "{port}");

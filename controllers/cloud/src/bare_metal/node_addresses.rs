@@ -95,6 +95,8 @@ impl NodeAddresses {
         // An empty status would give the ports up.
         if nodes.iter().any(serves) {
             nodes.retain(serves);
+        } else if nodes.iter().any(|node| node.is_ready()) {
+            nodes.retain(|node| node.is_ready());
         }
         let (requested, families) = (requested(service)?, service.spec().ip_families());
         let fits = |ip: &IpAddr| {
