@@ -128,3 +128,41 @@ async fn with_wireguard_no_pod_traffic_leaves_in_clear_even_if_the_kernel_lacks_
     Overlay::open(config).await.unwrap();
     assert!(is_in_clear());
 }
+
+#[test]
+fn wireguard_carries_pod_traffic_only_between_nodes_that_have_each_others_keys() {
+    fairlead_nft::skip_without_root!();
+    let one = Namespace::enter();
+    if !one.shell("ip link add probe type wireguard 2>&1 || true").is_empty() {
+        return eprintln!("skipped: the kernel has no WireGuard");
+    }
+    let (two, runtime) = (one.another(), tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap());
+    one.shell(&format!("ip link add eth1 type veth peer name eth1 netns {}", two.path()));
+    let (client, server) = (one.attach("pod", &["10.1.1.2"]), two.attach("pod", &["10.1.2.2"]));
+    runtime.block_on(async { server.serve("server", &[80]) });
+    let node = |n: u8| (Ipv4Addr::new(198, 18, 0, n), Ipv4Net::new_assert([10, 1, n, 0].into(), 24));
+    let start = |namespace: &Namespace, n: u8, key: Option<wireguard::Key>| {
+        let ((address, pods), other) = (node(n), node(3 - n));
+        namespace.shell(&format!("ip addr replace {address}/24 dev eth1; ip link set eth1 up"));
+        inside(&runtime, namespace, async {
+            let config = Config { encapsulation: Encapsulation::None, address, pods, mtu: 1420 };
+            let mut overlay = Overlay::open_wireguard(config, "10.1.0.0/16".parse().unwrap()).await.unwrap();
+            assert_eq!(overlay.apply(&[(other.1, other.0)].into(), true).await.unwrap(), [""; 0]);
+            wireguard::configure(&key.map(|key| (key, other)).into_iter().collect()).await.unwrap()
+        })
+    };
+    let reaches = |from: &Namespace| {
+        matches!(
+            runtime.block_on(from.request(Protocol::Tcp, 0, ([10, 1, 2, 2], 80).into(), PATIENCE)),
+            Outcome::Reply { .. }
+        )
+    };
+    let first = start(&one, 1, Some([9; 32]));
+    let second = start(&two, 2, Some(first));
+    for _ in 0..2 {
+        assert_eq!(start(&one, 1, Some(second)), first);
+        assert!(reaches(&client) && reaches(&one));
+    }
+    start(&one, 1, None);
+    assert!(!reaches(&client));
+}
