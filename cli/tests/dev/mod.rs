@@ -5,7 +5,7 @@
 #![allow(clippy::unwrap_used, reason = "the helpers below are part of tests")]
 
 mod command;
-mod containers;
+pub(crate) mod containers;
 mod harness;
 mod library;
 mod network;
