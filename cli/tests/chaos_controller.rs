@@ -113,12 +113,7 @@ fn a_kubebuilder_project_runs_as_it_is_and_its_first_failure_is_reported() {
 #[test]
 fn the_example_operators_stale_read_is_caught_and_its_fix_passes() {
     let Some(operator) = build(EXAMPLE, "example-operator") else { return };
-    // On a busy machine the operator may pause for longer than the default second.
-    let copy = tempfile::tempdir().expect("a directory");
-    std::fs::copy(format!("{EXAMPLE}/crd.yaml"), copy.path().join("crd.yaml")).expect("the CRD is copied");
-    let steps = std::fs::read_to_string(format!("{EXAMPLE}/workload.yaml")).expect("the example has a workload");
-    let workload = copy.path().join("workload.yaml").to_string_lossy().into_owned();
-    std::fs::write(&workload, format!("settleSeconds: 5\ntimeoutSeconds: 120\n{steps}")).expect("the copy is written");
+    let workload = format!("{EXAMPLE}/workload.yaml");
     let run = |flag: &str, only: &str, status, expected: &[&str]| {
         let subject = format!("'{}' {flag}", operator.display());
         assert_run(&["--subject", &subject, "--workload", &workload, "--only", only, "--jobs=3"], status, expected);

@@ -55,7 +55,7 @@ pub struct RunOptions {
 pub enum Outcome {
     /// The subject reached the fault-free states.
     Passed,
-    /// The subject passed because it never reads from a cache that can lag.
+    /// The subject passed because it reads consistently, or because nothing that it caches has changed since.
     Immune,
     /// The subject failed; an explanation in several indented lines.
     Failed(String),

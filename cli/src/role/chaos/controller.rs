@@ -127,7 +127,7 @@ async fn test(args: &Args, settings: Settings, replay: &str) -> Result<u8, Error
     let print = |perturbation: &Perturbation, outcome: &Outcome| {
         let (word, details) = match outcome {
             Outcome::Passed => return println!("passed       {perturbation}"),
-            Outcome::Immune => return println!("passed       {perturbation} (the subject's reads are consistent)"),
+            Outcome::Immune => return println!("passed       {perturbation} (none of its reads could get old data)"),
             Outcome::Failed(explanation) => ("FAILED", explanation.clone()),
             Outcome::Inconclusive(why) => ("inconclusive", format!("  {why}")),
         };
