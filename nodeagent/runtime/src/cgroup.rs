@@ -13,7 +13,7 @@ use crate::support::{Context, Result, failed, now, unsupported};
 use crate::{device_filter, mount};
 
 const ROOT: &str = "/sys/fs/cgroup";
-const CONTROLLERS: [&str; 12] = [
+const CONTROLLERS: [&str; 13] = [
     "cpu",
     "cpuacct",
     "cpuset",
@@ -21,6 +21,7 @@ const CONTROLLERS: [&str; 12] = [
     "devices",
     "freezer",
     "blkio",
+    "io",
     "pids",
     "hugetlb",
     "perf_event",
