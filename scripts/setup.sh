@@ -93,6 +93,7 @@ find_missing() {
         has ssh || need openssh-client
     fi
     [ "$what" != machines ] || has prometheus-node-exporter || need prometheus-node-exporter
+    [ "$what" != machines ] || has dbus-daemon || need dbus-daemon
     if [ "$what" = distcheck ]; then
         has systemd-analyze || need systemd
         has man || need man-db

@@ -53,6 +53,12 @@ data:
       authorization: &token {credentials_file: /var/run/secrets/kubernetes.io/serviceaccount/token}
       tls_config: {insecure_skip_verify: true}
       kubernetes_sd_configs: [{role: node}]
+    - job_name: cadvisor
+      scheme: https
+      metrics_path: /metrics/cadvisor
+      authorization: *token
+      tls_config: {insecure_skip_verify: true}
+      kubernetes_sd_configs: [{role: node}]
     - job_name: apiserver
       scheme: https
       authorization: *token

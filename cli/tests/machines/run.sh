@@ -3,14 +3,14 @@
 #
 #     FAIRLEAD_BIN=PROGRAM run.sh [PART...]         FAIRLEAD_PACKAGE=FILE.deb run.sh [PART...]
 #
-# The parts are the scripts in parts/; all run by default. FAIRLEAD_KEEP=1 keeps their files and logs.
+# The parts are the scripts in parts/; all but `kubelet` run by default. FAIRLEAD_KEEP=1 keeps their files and logs.
 # The part `upgrade` starts from the program in RELEASE_BIN, and `monitoring` installs MONITORING_MANIFEST if that is set.
 # Exit status: 0 if all passed, 77 if this machine cannot run them, otherwise 1.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 readonly here namespaces=(--net --uts --mount --pid --fork --mount-proc --kill-child --propagation private)
 if [ $# = 0 ]; then
-    set -- store agents failures servers changes clock dev monitoring production rotation ${RELEASE_BIN:+upgrade}
+    set -- store agents failures servers changes clock dev monitoring features production rotation ${RELEASE_BIN:+upgrade}
     [ -n "${RELEASE_BIN:-}" ] || echo 'skipped: upgrade, because RELEASE_BIN is not set'
 fi
 [ -n "${FAIRLEAD_BIN:-}${FAIRLEAD_PACKAGE:-}" ] || { echo 'set FAIRLEAD_BIN or FAIRLEAD_PACKAGE' >&2; exit 1; }
@@ -54,10 +54,13 @@ else
 fi
 [ -x "$bin/fairlead" ] || { echo "there is no program $bin/fairlead" >&2; exit 1; }
 
+[[ ! " $* " =~ \ (features|kubelet)\  ]] ||
+    CGO_ENABLED=0 PATH=$PATH:/usr/local/go/bin go -C "$here/../node/plugins" build -buildvcs=false -ldflags=-s -o "$top/plugins"
+
 for part; do
     mkdir "$top/$part"
     SECONDS=0
-    env -i -C "$top/$part" PATH="$bin:$PATH" HOME="$top/$part" TESTS="$here" CGROUP="$cgroup-$part" \
+    env -i -C "$top/$part" PATH="$bin:$PATH" HOME="$top/$part" TESTS="$here" CGROUP="$cgroup-$part" PLUGINS="$top/plugins" \
         RELEASE_BIN="${RELEASE_BIN:+$(realpath "$RELEASE_BIN")}" MANIFEST="$(realpath "${MONITORING_MANIFEST:-$here/monitoring.yaml}")" \
         unshare "${namespaces[@]}" bash -Eeuo pipefail -c '. "$TESTS/machines.sh"; . "$TESTS/parts/$0.sh"' "$part" </dev/null ||
         { echo "FAILED: $part"; exit 1; }

@@ -9,7 +9,7 @@
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 readonly here cache=${XDG_CACHE_HOME:-$HOME/.cache}/fairlead
-[ $# -gt 0 ] || set -- containers store manual resources nfs restart reboot power wireguard removal
+[ $# -gt 0 ] || set -- containers store manual resources nfs restart reboot power wireguard features removal
 PATH=${FAIRLEAD_KUBERNETES_BIN:-$cache/kubernetes/bin}:$PATH:/usr/sbin
 for part; do
     [ -e "$here/parts/$part.sh" ] || { echo "there is no part $part" >&2; exit 1; }
@@ -26,8 +26,11 @@ else
 fi
 [[ " $* " != *' containers '* ]] || strip -o "$top/container-tests" "${FAIRLEAD_CONTAINER_TESTS:?names no program}"
 
+[[ " $* " != *' features '* ]] ||
+    CGO_ENABLED=0 PATH=$PATH:/usr/local/go/bin go -C "$here/../node/plugins" build -buildvcs=false -ldflags=-s -o "$top/plugins"
+
 isolated=(unshare --mount --pid --fork --mount-proc --kill-child --propagation private)
 env -C "$top" "${isolated[@]}" bash "$here/disk.sh" "$cache/vm" </dev/null
-env -i -C "$top" PATH="$PATH" HOME="$top" TESTS="$here" "${isolated[@]}" --net bash -Eeuo pipefail -c '
+env -i -C "$top" PATH="$PATH" HOME="$top" TESTS="$here" PLUGINS="$top/plugins" "${isolated[@]}" --net bash -Eeuo pipefail -c '
     . "$TESTS/guests.sh"
     for part; do . "$TESTS/parts/$part.sh"; echo "passed: $part"; done' vm "$@" </dev/null
