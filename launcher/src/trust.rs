@@ -153,6 +153,7 @@ pub(crate) async fn follow(
         let in_use = authorities.renew(data)?.then(|| authorities.fingerprint());
         if in_use != seen {
             (seen, since) = (in_use, Instant::now());
+            client.reconnect();
         } else if let Some(fingerprint) = in_use.filter(|_| since.elapsed() >= LOADED_AFTER)
             && parse(&authorities.trusted).len() > 1
             && let Some(mut node) = api.get(name).await.during("read the Node")?
