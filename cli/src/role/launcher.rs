@@ -49,6 +49,10 @@ fn launch(run: impl AsyncFnOnce(&CancellationToken) -> Result<(), Error>) -> any
     if let Err(error) = lower_oom_score() {
         tracing::info!(%error, "cannot protect the components from the OOM killer");
     }
+    // With them each thread's first allocation makes 2 MiB resident. The components inherit this, and containers do not.
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+        tracing::warn!(%error, "cannot turn transparent huge pages off");
+    }
     // The launcher must start its children from the main thread.
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;

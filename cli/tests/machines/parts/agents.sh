@@ -14,6 +14,10 @@ while read -r node pod address; do
     eventually prints 1 "kubectl logs $pod" "$pod"
 done <<<"$pods"
 
+step 'huge pages are off for the components, and not for containers'
+prints 2 "grep THP_enabled /proc/$(component 2 nodeagent)/status" 'THP_enabled: 0'
+prints 1 'kubectl exec deployment/web -- busybox grep THP_enabled /proc/1/status' "$(grep THP_enabled /proc/self/status | xargs)"
+
 step 'a Service, by its name from a pod and by its address from the pool'
 on 1 'kubectl expose deployment web --port=80 --type=LoadBalancer' >/dev/null
 eventually prints 1 'kubectl exec deployment/web -- busybox timeout 5 wget -qO- http://web | cut -c-4' web-

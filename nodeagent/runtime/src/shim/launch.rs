@@ -249,6 +249,8 @@ fn prepare_files(process: &Process, users: Option<&File>) -> Result<()> {
 fn run_program(process: &Process) -> Result<Infallible> {
     let Some((program, arguments)) = process.command.split_first() else { return failed("no command specified") };
     reset_signals()?;
+    // `fairlead server`, `agent` and `dev` turn them off for their own processes. If this call fails, so has theirs.
+    rustix::thread::disable_transparent_huge_pages(false).ok();
     let mut command = Command::new(program);
     command.args(arguments).env_clear().envs(&process.env);
     confine(process)?;
