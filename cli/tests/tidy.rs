@@ -147,12 +147,13 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("plane-history", &[]),
     ("plane-check", &["plane-history"]),
     ("plane-proxy", &["api", "typed", "tls", "client", "plane-history"]),
-    ("plane-workload", &["api", "typed", "client", "plane-history", "harness"]),
+    ("plane-workload", &["api", "typed", "client", "plane-history", "plane-proxy", "harness"]),
     // Of the apiserver only the maker of certificates.
     ("bench", &["proto", "client", "store", "apiserver", "chaos-tests"]),
     (
         "plane-run",
         &[
+            "image",
             "pki",
             "typed",
             "client",

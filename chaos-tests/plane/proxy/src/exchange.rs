@@ -51,6 +51,7 @@ pub(crate) struct Exchange {
 }
 
 /// What the client gets.
+#[expect(clippy::large_enum_variant, reason = "the large variant is the usual one")]
 enum Outcome {
     /// A complete response, its record, and the side on which it is still to be recorded.
     Complete(Response<Bytes>, (history::Response, Content), Side),
