@@ -24,6 +24,10 @@ const CONFIGURATION: [&str; 6] = [
     DEFAULT_FILE,
 ];
 
+/// What a data directory holds. A name that ends with `*` is a prefix.
+const OWN: &str = "state.json cluster.json agent-id server-token agent-token admin.kubeconfig* store store.env store.old-* \
+                   store.new-* backups manifests pki volumes .tmp* lost+found";
+
 /// The flags of `fairlead uninstall`.
 #[derive(Debug, clap::Args)]
 pub struct UninstallOptions {
@@ -59,11 +63,26 @@ fn open(path: &Path) -> Result<Option<DataDir>> {
     }
 }
 
+/// A server also starts in a directory that it shares, such as the root of a disk.
+fn check_exclusive(data: &DataDir, root_dir: Option<&Path>) -> Result<()> {
+    let entries = data.file("").read_dir().and_then(|entries| entries.collect::<std::io::Result<Vec<_>>>());
+    for entry in entries.during(format_args!("read {}", data.file("").display()))? {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let matches = |own: &str| own.strip_suffix('*').map_or(name == own, |prefix| name.starts_with(prefix));
+        if !OWN.split(' ').any(matches) && root_dir != Some(entry.path().as_path()) {
+            return Err(data.error(format_args!(
+                "also holds {name}, so nothing was changed; move that away, or run `fairlead reset` and delete the files yourself"
+            )));
+        }
+    }
+    Ok(())
+}
+
 impl Installation {
     /// Changes nothing.
     ///
     /// # Errors
-    /// Without `--yes`, or if a given directory is not a server's or an agent's.
+    /// Without `--yes`, or if a given directory is not a server's or an agent's alone.
     pub fn find(options: &UninstallOptions) -> Result<Installation> {
         let candidates = Settings::data_dir(options.data_dir.clone())?
             .map_or_else(|| vec![SERVER_DIR.into(), AGENT_DIR.into()], |path| vec![path]);
@@ -75,6 +94,12 @@ impl Installation {
             )));
         }
         let root_dir = options.root_dir.canonicalize().ok().filter(|root| root.join(RUNTIME).is_dir());
+        for data in data.iter().filter(|data| ![SERVER_DIR, AGENT_DIR].map(PathBuf::from).contains(&data.file(""))) {
+            check_exclusive(data, root_dir.as_deref())?;
+        }
+        if data.is_empty() {
+            print("Found no data directory. One in another place stays, with its keys, unless --data-dir names it.");
+        }
         let mut paths = Vec::new();
         if let Some(root) = &root_dir {
             // Beside another root directory, the logs may be those of another kubelet.
@@ -177,6 +202,18 @@ fn remove(path: &Path) -> std::io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_data_directory_with_other_files_is_rejected() {
+        let temporary = tempfile::TempDir::new().unwrap();
+        let data = DataDir::open(temporary.path(), Role::Server).unwrap();
+        for name in [STATE, "store.new-1", "admin.kubeconfig.old", "storefront"] {
+            check_exclusive(&data, None).unwrap();
+            data.write(name, "").unwrap();
+        }
+        assert!(check_exclusive(&data, None).unwrap_err().to_string().contains("also holds storefront"));
+        check_exclusive(&data, Some(&data.file("storefront"))).unwrap();
+    }
 
     #[test]
     fn only_a_mount_inside_a_directory_prevents_its_deletion() {
