@@ -58,6 +58,10 @@ impl Encryption {
         (self.active > 0).then(|| name(self.active))
     }
 
+    pub(crate) fn has_keys_of(&self, earlier: &Encryption) -> bool {
+        self.keys.starts_with(&earlier.keys)
+    }
+
     /// Adds a key that only decrypts.
     pub(crate) fn add_key(&mut self) -> Result<()> {
         if self.keys.len() >= KEYS_MAX {

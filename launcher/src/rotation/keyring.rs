@@ -40,6 +40,12 @@ pub(crate) struct Keyring<'a> {
 
 /// Replaces `cluster.json`. The copies of outdated keys go first, because after a crash they would stop the next start.
 pub(super) fn save(data: &DataDir, old: &Secrets, new: &Secrets) -> Result<()> {
+    // Two clusters may have the same chosen token, so that it decrypts the keys in a backup of the other.
+    if new.service_account_key != old.service_account_key || !new.encryption.has_keys_of(&old.encryption) {
+        return Err(data.error(format_args!(
+            "has a store whose keys do not follow from those in {CLUSTER}; restore a backup together with the {CLUSTER} of the same cluster"
+        )));
+    }
     for ca in Ca::ALL.into_iter().filter(|ca| old.pair(*ca) != new.pair(*ca)) {
         data.remove(&format!("pki/{}.key", ca.name()))?;
     }

@@ -64,7 +64,9 @@ impl Secrets {
         };
         let mut next = self.successor();
         next.token_secret = server.map_or(hex(&random::<32>()?), |token| token.secret);
-        next.agent_secret = agent.map(|token| token.secret).or(next.agent_secret);
+        // With the same text chosen for both roles, the old servers' token would go on admitting agents.
+        let separate = self.agent_secret.clone().filter(|secret| *secret != self.token().for_agents().secret);
+        next.agent_secret = agent.map(|token| token.secret).or(separate);
         let changes = ids(self).into_iter().zip(ids(&next));
         let History { token_ids, server_token_since, agent_token_since, .. } = &mut next.history;
         for ((old, new), since) in changes.zip([server_token_since, agent_token_since]) {

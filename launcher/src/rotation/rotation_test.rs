@@ -98,3 +98,20 @@ fn a_token_rotation_revokes_derived_tokens_and_keeps_a_separate_one() {
         assert!(new.with_new_tokens(Some(Token::of_server("", &old.token_secret)), None).is_err());
     }
 }
+
+#[test]
+fn a_token_that_was_chosen_for_both_roles_is_revoked_for_both() {
+    let mut old = secrets();
+    old.agent_secret = Some(old.token().for_agents().secret);
+    assert_eq!(old.with_new_tokens(None, None).unwrap().history.token_ids.len(), 2);
+}
+
+#[test]
+fn keys_of_another_cluster_or_history_do_not_replace_ours() {
+    let temporary = tempfile::TempDir::new().unwrap();
+    let (data, first) = (&DataDir::open(temporary.path(), Role::Server).unwrap(), secrets());
+    let [ours, diverged] = [(); 2].map(|()| first.with_new_encryption_key().unwrap());
+    save(data, &first, &ours).unwrap();
+    assert!(save(data, &first, &secrets()).is_err() && save(data, &ours, &diverged).is_err());
+    assert!(data.read_json::<Secrets>(CLUSTER).unwrap() == Some(ours));
+}
