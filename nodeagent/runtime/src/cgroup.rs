@@ -194,6 +194,13 @@ impl Cgroup {
 
     /// Changes the CPU and memory of a cgroup that is in use. A limit of zero is lifted.
     pub(crate) fn resize(&self, resources: &v1::LinuxContainerResources) -> Result<()> {
+        // Version 1 rejects a limit that it cannot meet. Version 2 would kill processes to meet it.
+        if let (Self::V2(_), limit @ 1..) = (self, resources.memory_limit_in_bytes)
+            && let Some(used) = self.usage().and_then(|(_, memory)| Some(memory.working_set_bytes?.value))
+            && used > limit.unsigned_abs()
+        {
+            return failed(format!("attempting to set a memory limit ({limit}) below current usage ({used})"));
+        }
         if resources.cpu_quota <= 0 {
             self.lift_cpu_limit()?;
         }
@@ -348,4 +355,29 @@ fn subtree(directory: &Path) -> Vec<PathBuf> {
         .flatten()
         .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
     children.flat_map(|entry| subtree(&entry.path())).chain([directory.to_owned()]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_resize_on_version_2_sets_no_limit_below_the_working_set() {
+        let directory = tempfile::tempdir().unwrap();
+        for (file, content) in [
+            ("cpu.stat", "usage_usec 1"),
+            ("memory.current", "800"),
+            ("memory.stat", "inactive_file 300"),
+            ("memory.max", "900"),
+        ] {
+            fs::write(directory.path().join(file), content).unwrap();
+        }
+        let cgroup = Cgroup::V2(directory.path().to_owned());
+        for (memory_limit_in_bytes, is_applied, expected) in [(400, false, "900"), (600, true, "600"), (0, true, "max")]
+        {
+            let resources = v1::LinuxContainerResources { memory_limit_in_bytes, ..Default::default() };
+            assert_eq!(cgroup.resize(&resources).is_ok(), is_applied);
+            assert_eq!(cgroup.read("memory", "memory.max"), expected);
+        }
+    }
 }
