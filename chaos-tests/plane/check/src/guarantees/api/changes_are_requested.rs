@@ -99,10 +99,14 @@ fn use_one<'a>(open: &mut Vec<Open<'a>>, epoch: &Epoch<'_>, version: &Version<'a
     let is_over = |call: &Call<'_>| call.sent.is_some_and(|it| it.response.code < 500 && it.pos < version.not_before);
     open.retain(|it| !is_over(it.call));
     let ranked = open.iter().enumerate().filter_map(|(index, it)| Some((rank(it, epoch, version)?, index)));
+    let is_contested = ranked.clone().count() > 1;
     let Some((_, index)) = ranked.min() else { return false };
+    // The write that removes the last finalizer returns the version before the removal, which another may have made.
+    let is_finalized = !version.object.finalizers.is_empty() && epoch.next(version).is_some_and(|next| next.deleted);
     match open[index].call {
         call if call.request.verb == Verb::DeleteCollection => {}
         call if call.is_removal() && !version.deleted => open[index].removes = Some(&version.object.uid),
+        _ if is_contested && is_finalized => {}
         _ => drop(open.remove(index)),
     }
     true
@@ -183,6 +187,19 @@ mod tests {
             if bad {
                 h.remove(pod("a"));
             }
+        });
+    }
+
+    #[test]
+    fn patch_that_races_with_a_delete_explains_the_removal() {
+        allows(&GUARANTEE, |h| {
+            let held = || map("a").edit(|it| it.finalizers.push("example.com/hold".into()));
+            h.write("ctl", held());
+            let [delete, patch] = [Verb::Delete, Verb::Patch].map(|verb| h.request("ctl", verb, &held().key, |_| {}));
+            let marked = h.accept(delete, held().terminating());
+            h.write("ctl", map("b"));
+            h.remove(held());
+            h.respond(patch, 200, |it| it.object = Some(marked));
         });
     }
 }
