@@ -122,7 +122,11 @@ impl<'a> Annotated<'a> {
             Some("Prefix") => Matcher::of_path(text, false),
             _ if self.settings.has_string_prefixes && text.len() > 1 && !text.ends_with("/*") => {
                 let bytes = String::from_iter(decode(&normalize(text)).iter().map(|byte| format!("\\x{byte:02X}")));
-                Matcher::of_regex(&format!("^{bytes}"), text.len())?
+                match bytes.strip_suffix("\\x2F").filter(|_| self.settings.restricts) {
+                    // nginx redirects `/admin` to `/admin/`, so a wider rule must not serve it unprotected.
+                    Some(stem) => Matcher::of_regex(&format!("^{stem}(?:/|$)"), text.len())?,
+                    None => Matcher::of_regex(&format!("^{bytes}"), text.len())?,
+                }
             }
             _ => Matcher::of_path(text.strip_suffix("/*").unwrap_or(text), false),
         })
@@ -130,6 +134,9 @@ impl<'a> Annotated<'a> {
 
     fn rules(&self, compiler: &mut Compiler<'_>, path: &HTTPIngressPath, is_regex: bool, has_tls: bool) -> Vec<Rule> {
         let (text, kind) = (path.path(), path.path_type());
+        // Another Ingress must not widen what one exposes that is not written for ingress-nginx.
+        let is_plain = self.is_served && self.settings.policy.is_none() && matches!(kind, Some("Exact" | "Prefix"));
+        let is_regex = is_regex && !is_plain;
         let matcher = self.matcher(path, is_regex).map_err(|error| {
             let message = format!("requests that {text} might match get 503: {error}");
             compiler.plan.warn(self.ingress, "InvalidPath", message);

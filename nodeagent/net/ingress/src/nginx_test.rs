@@ -50,6 +50,8 @@ async fn annotations_rewrite_redirect_and_restrict() {
         ("~upstream-vhost: inner", "/", "@/", "host: inner\n"),
         ("~whitelist-source-range: '192.0.2.1, 127.0.0.0/8'", "/", "@/", "200 "),
         ("~allowlist-source-range: 192.0.2.1", "/a", "@/%61.php x-forwarded-for:192.0.2.1", "403 "),
+        ("~allowlist-source-range: 192.0.2.1", "/a/", "@/a", "403 "),
+        ("~allowlist-source-range: 192.0.2.1", "/a/", "@/ab", "404 "),
         ("~denylist-source-range: 127.0.0/8", "/", "@/", "503 "),
         ("~proxy-body-size: '4'", "/", "POST @/", "200 "),
         ("~proxy-body-size: '3'", "/", "POST @/", "413 "),
@@ -141,6 +143,18 @@ async fn the_class_nginx_redirects_hosts_with_tls_and_backends_can_have_tls() {
     cluster.annotated("tls", "~backend-protocol: HTTPS, ~use-regex: 'true'", "y", "/[0-9]", "b");
     let mut client = cluster.start("n", |_| ()).http().await;
     for (request, source) in [("x/", "308"), ("x/.well-known/acme-challenge/t", "a"), ("y/Yes", "a"), ("y/7", "b")] {
+        assert_eq!(client.source(request).await, source, "{request}");
+    }
+}
+
+#[tokio::test]
+async fn a_rewrite_does_not_widen_the_paths_of_a_plain_ingress() {
+    let cluster = Cluster::new();
+    let _backends = (cluster.service("a").await, cluster.service("b").await);
+    cluster.ingress("plain", &rules(&["x Exact / a", "x Prefix /api a"]));
+    cluster.annotated("app", "~rewrite-target: /", "x", "/app", "b");
+    let mut client = cluster.start("n", |_| ()).http().await;
+    for (request, source) in [("x/", "a"), ("x/api/1", "a"), ("x/app", "b"), ("x/admin", "404"), ("x/api-2", "404")] {
         assert_eq!(client.source(request).await, source, "{request}");
     }
 }

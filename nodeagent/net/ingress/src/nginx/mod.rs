@@ -80,6 +80,8 @@ pub(crate) struct Settings {
     pub(crate) uses_regex: bool,
     /// Whether an `ImplementationSpecific` path may end within a segment.
     pub(crate) has_string_prefixes: bool,
+    /// Whether it has source ranges or authentication.
+    pub(crate) restricts: bool,
     /// Whether hosts with TLS redirect to it.
     pub(crate) prefers_tls: bool,
     /// The annotations that cannot be enforced, each with the reason.
@@ -217,6 +219,7 @@ pub(crate) fn read(compiler: &mut Compiler<'_>, ingress: &Ingress) -> Settings {
     Settings {
         uses_regex: rewrites || strict.switch("use-regex") == Some(true),
         has_string_prefixes: has_class || restricts,
+        restricts,
         prefers_tls: strict.switch("ssl-redirect").unwrap_or(has_class),
         is_pending: strict.text("auth-type").is_some() && policy.basic.is_none(),
         lacking: strict.problems,
