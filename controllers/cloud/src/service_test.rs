@@ -318,4 +318,7 @@ async fn without_a_pool_each_free_port_of_the_nodes_goes_to_one_service() {
         assert_eq!(settled().await, expected, "{port}");
     }
     assert!(cluster.events().iter().any(|event| event.contains("port 443/TCP is used by Ingress")));
+    cluster.edit::<Ingress>("web", |it| it.meta_mut().set_annotations([("kubernetes.io/ingress.class", "other")]));
+    set_port(443);
+    assert_eq!(settled().await, "b=2");
 }

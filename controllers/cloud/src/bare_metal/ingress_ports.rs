@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use fairlead_api::object::{Object, Value};
 use fairlead_client::rest::{self, Client, ListOptions, Resource};
 use fairlead_client::typed::Api;
+use fairlead_typed::Kind as _;
 use fairlead_typed::networking_v1::{Ingress, IngressClass};
 
+const CLASS: &str = "fairlead";
 const CONTROLLER: &str = "fairlead.io/ingress";
 const GROUP: &str = "gateway.networking.k8s.io";
 
@@ -17,14 +19,24 @@ async fn list_if_installed(client: &Client, resource: Resource) -> Result<Vec<Ob
     }
 }
 
+/// The rule of `fairlead_ingress::is_ours`. Another controller's Ingresses show the addresses of that controller's own Service.
+fn is_built_in(ingress: &Ingress, classes: &[IngressClass]) -> bool {
+    let is_ours = |class: &IngressClass| class.spec().controller() == CONTROLLER;
+    let is_default =
+        |class: &&IngressClass| class.annotation("ingressclass.kubernetes.io/is-default-class") == Some("true");
+    match ingress.annotation("kubernetes.io/ingress.class").or(ingress.spec().ingress_class_name()) {
+        Some(name) => classes.iter().find(|class| class.name() == name).map_or(name == CLASS, is_ours),
+        None => classes.iter().filter(is_default).any(is_ours) || classes.iter().all(is_ours),
+    }
+}
+
 /// An object that uses each TCP port on one of `addresses`.
 pub(super) async fn read(client: &Client, addresses: &[String]) -> Result<BTreeMap<i64, String>, rest::Error> {
     let (mut users, all) = (BTreeMap::new(), ListOptions::default());
     let is_node = |address: &str| addresses.iter().any(|it| it == address);
-    let mut foreign = Api::<IngressClass>::new(client).list(&all).await?;
-    foreign.retain(|class| class.spec().controller() != CONTROLLER);
+    let classes = Api::<IngressClass>::new(client).list(&all).await?;
     for ingress in Api::<Ingress>::new(client).list(&all).await? {
-        if foreign.iter().all(|class| ingress.spec().ingress_class_name() != Some(class.name()))
+        if is_built_in(&ingress, &classes)
             && ingress.status().load_balancer().ingress().iter().any(|it| is_node(it.ip()))
         {
             users.extend([80, 443].map(|port| (port, format!("Ingress {}/{}", ingress.namespace(), ingress.name()))));
