@@ -158,7 +158,7 @@ pub fn undo_abandoned(folder: &Path) -> io::Result<Vec<Undo>> {
 }
 
 fn undo_if_abandoned(path: &Path) -> io::Result<Vec<Undo>> {
-    let file = OpenOptions::new().append(true).open(path)?;
+    let file = File::open(path)?;
     match file.try_lock() {
         Err(TryLockError::WouldBlock) => Ok(Vec::new()),
         Err(TryLockError::Error(error)) => Err(error),

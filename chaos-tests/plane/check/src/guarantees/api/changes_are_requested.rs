@@ -98,9 +98,11 @@ fn is_the_apiservers(epoch: &Epoch<'_>, version: &Version<'_>) -> bool {
 fn use_one<'a>(open: &mut Vec<Open<'a>>, epoch: &Epoch<'_>, version: &Version<'a>) -> bool {
     let is_over = |call: &Call<'_>| call.sent.is_some_and(|it| it.response.code < 500 && it.pos < version.not_before);
     open.retain(|it| !is_over(it.call));
-    let ranked = open.iter().enumerate().filter_map(|(index, it)| Some((rank(it, epoch, version)?, index)));
+    let deadline = |call: &Call<'_>| call.sent.map_or(usize::MAX, |reply| reply.pos);
+    let ranked =
+        open.iter().enumerate().filter_map(|(index, it)| Some((rank(it, epoch, version)?, deadline(it.call), index)));
     let is_contested = ranked.clone().count() > 1;
-    let Some((_, index)) = ranked.min() else { return false };
+    let Some((.., index)) = ranked.min() else { return false };
     // The write that removes the last finalizer returns the version before the removal, which another may have made.
     let is_finalized = !version.object.finalizers.is_empty() && epoch.next(version).is_some_and(|next| next.deleted);
     match open[index].call {
