@@ -114,10 +114,18 @@ impl<'a> Annotated<'a> {
         Arc::new(Action { targets: vec![target], timeout: None, needs_tls, policy })
     }
 
+    fn is_open(&self) -> bool {
+        self.is_served && !self.settings.restricts
+    }
+
     fn matcher(&self, path: &HTTPIngressPath, is_regex: bool) -> Result<Matcher, String> {
         let text = path.path();
         Ok(match path.path_type() {
-            _ if is_regex => Matcher::of_regex(&format!("(?i)^{text}"), text.len())?,
+            _ if is_regex => match text.strip_suffix('/').filter(|stem| !self.is_open() && !stem.ends_with('\\')) {
+                // A protected `/admin/` covers `/admin`, as below.
+                Some(stem) => Matcher::of_regex(&format!("(?i)^{stem}(?:/|$)"), text.len())?,
+                None => Matcher::of_regex(&format!("(?i)^{text}"), text.len())?,
+            },
             Some("Exact") => Matcher::of_path(text, true),
             Some("Prefix") => Matcher::of_path(text, false),
             _ if self.settings.has_string_prefixes && text.len() > 1 && !text.ends_with("/*") => {
@@ -136,7 +144,9 @@ impl<'a> Annotated<'a> {
         let (text, kind) = (path.path(), path.path_type());
         // Another Ingress must not widen what one exposes that is not written for ingress-nginx.
         let is_plain = self.is_served && self.settings.policy.is_none() && matches!(kind, Some("Exact" | "Prefix"));
-        let is_regex = is_regex && !is_plain;
+        // Nor an open exact path, which would then shadow the protected paths around it.
+        let stays_exact = kind == Some("Exact") && self.is_open() && !self.settings.uses_regex;
+        let is_regex = is_regex && !is_plain && !stays_exact;
         let matcher = self.matcher(path, is_regex).map_err(|error| {
             let message = format!("requests that {text} might match get 503: {error}");
             compiler.plan.warn(self.ingress, "InvalidPath", message);

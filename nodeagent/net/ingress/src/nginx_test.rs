@@ -160,6 +160,22 @@ async fn a_rewrite_does_not_widen_the_paths_of_a_plain_ingress() {
 }
 
 #[tokio::test]
+async fn a_rewrite_does_not_open_the_protected_paths_of_other_ingresses() {
+    let cluster = Cluster::new();
+    let _backends = (cluster.service("a").await, cluster.service("b").await);
+    let metadata = "annotations: {nginx.ingress.kubernetes.io/proxy-body-size: 1m}";
+    let spec = format!("spec: {{{}}}", rules(&["x Exact / a", "x Prefix /docs a"]));
+    cluster.put(&resource::<Ingress>(), "open", metadata, &spec);
+    cluster.annotated("private", "~allowlist-source-range: 192.0.2.1", "x", "/", "a");
+    cluster.annotated("private-docs", "~allowlist-source-range: 192.0.2.1", "x", "/docs/own/", "a");
+    cluster.annotated("rewrite", "~rewrite-target: /", "x", "/app", "b");
+    let mut client = cluster.start("n", |_| ()).http().await;
+    for (request, source) in [("x/", "a"), ("x/admin", "403"), ("x/docs/own", "403"), ("x/docs/owner", "a")] {
+        assert_eq!(client.source(request).await, source, "{request}");
+    }
+}
+
+#[tokio::test]
 async fn the_read_timeout_replaces_the_usual_ones() {
     let cluster = Cluster::new();
     let _backends = (cluster.service("a").await, cluster.service("half").await);
