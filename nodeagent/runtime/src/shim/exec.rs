@@ -38,6 +38,7 @@ fn serve(socket: &OwnedFd) -> Result<i32> {
     };
     let scratch = request.bundle.join(format!("exec-{}", std::process::id()));
     let started = launch::exec(&request.bundle, &scratch, process, streams);
+    super::lower_oom_score();
     drop(remove_directory(&scratch));
     let Started { pid, terminal } = started?;
     let Some(pid) = Pid::from_raw(pid) else { return failed("the command has no process") };

@@ -107,10 +107,8 @@ pub(super) fn exec(bundle: &Path, scratch: &Path, process: Process, streams: Str
     }
     let path = scratch.join("process.json");
     fs::write(&path, serde_json::to_vec(&identity).context(operation)?).context(operation)?;
-    if process.users.is_some() {
-        // The process inherits it.
-        set_oom_score(&process)?;
-    }
+    // The process inherits it. A running container may have replaced its `/proc`, so nothing is written there.
+    set_oom_score(&process)?;
     start(scratch, process, streams, false, |builder| {
         Ok(builder
             .as_tenant()
@@ -204,6 +202,9 @@ impl Executor for LastSteps {
 
 impl LastSteps {
     fn prepare(&self) -> Result<()> {
+        if self.is_first {
+            set_oom_score(&self.process)?;
+        }
         let Some(users) = self.users.as_deref() else { return prepare_files(&self.process, None) };
         let enter = || setns(users, CloneFlags::CLONE_NEWUSER).context("failed to enter the pod's user namespace");
         if self.is_first {
@@ -234,7 +235,6 @@ fn prepare_files(process: &Process, users: Option<&File>) -> Result<()> {
     // What is created here belongs to the container's root, as with other runtimes.
     let root = process.users.as_ref().map_or(0, |users| users.root);
     let (uid, gid) = (setfsuid(Uid::from_raw(root)), setfsgid(Gid::from_raw(root)));
-    set_oom_score(process)?;
     paths::place_volumes(&process.volumes, users)?;
     enter_working_directory(process)?;
     if process.readonly_root {

@@ -61,12 +61,16 @@ fn detach() -> Result<OwnedFd> {
     rustix::thread::set_name(c"fairlead-shim").context("failed to name the process")?;
     std::env::set_current_dir("/").context("failed to change directory")?;
     rustix::process::umask(rustix::fs::Mode::from(0o022));
-    // Where the kernel allows it, the processes that report an out-of-memory kill are not its victims.
-    drop(std::fs::write("/proc/self/oom_score_adj", "-998"));
+    lower_oom_score();
     let socket = std::io::stdin().as_fd().try_clone_to_owned().context("failed to inherit the shim's socket")?;
     let null = std::fs::File::open("/dev/null").context("failed to open /dev/null")?;
     rustix::stdio::dup2_stdin(null).context("failed to replace stdin")?;
     Ok(socket)
+}
+
+/// Where the kernel allows it, the processes that report an out-of-memory kill are not its victims.
+fn lower_oom_score() {
+    drop(std::fs::write("/proc/self/oom_score_adj", "-998"));
 }
 
 fn exit_code(status: WaitStatus) -> i32 {

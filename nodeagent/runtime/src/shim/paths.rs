@@ -75,7 +75,7 @@ fn place(staged: &OwnedFd, name: &str, target: &Path, users: Option<&File>) -> i
     if (found.st_dev, found.st_ino) == (root.st_dev, root.st_ino) {
         return Err(io::Error::other("it is the container's root"));
     }
-    // Each exec writes to `/proc/self` before it drops its capabilities.
+    // In each exec, libcontainer may use `/proc/self` before the capabilities are dropped.
     let is_proc = |file: &OwnedFd| fs::fstatfs(file).map(|found| found.f_type == fs::PROC_SUPER_MAGIC);
     if is_directory && is_proc(&point)? && !is_proc(&source)? {
         return Err(io::Error::other("it is inside /proc"));

@@ -10,7 +10,7 @@ use rustix::fs::{Mode, OFlags};
 
 use crate::backend::STATE;
 use crate::embedded::processes;
-use crate::fixture::{Fixture, IDLE, context};
+use crate::fixture::{Fixture, IDLE, context, pod_context};
 use crate::isolation::is_unified;
 
 /// A directory of the node with a file whose name libcontainer replaces in `/dev`.
@@ -100,4 +100,15 @@ pub(crate) async fn a_deep_writable_layer_is_measured_and_removed(f: Fixture) {
     assert!(stats[0].writable_layer.as_ref().unwrap().inodes_used.unwrap().value > 30_000);
     f.runtime().remove_container(&id).await.unwrap();
     assert!(!directory.exists());
+}
+
+pub(crate) async fn an_exec_gets_its_oom_score_without_the_containers_proc(f: Fixture) {
+    let pod = f.pod_with(|config| pod_context(config).privileged = true).await;
+    let id = f.start_with(&pod, IDLE, |config| {
+        context(config).privileged = true;
+        config.linux.get_or_insert_default().resources.get_or_insert_default().oom_score_adj = 900;
+    });
+    let id = id.await;
+    assert_eq!(f.exec(&id, "mount -t proc p /tmp && mount -t tmpfs t /proc && echo hidden").await, "hidden");
+    assert_eq!(f.exec(&id, "read score < /tmp/self/oom_score_adj; echo $score /proc/*").await, "900 /proc/*");
 }

@@ -50,7 +50,7 @@ fn all_cases() -> Vec<(Kind, String, Case)> {
         sigterm_stops_a_shim_with_its_containers nothing_is_left);
     let confined = cases!(confinement: dev_as_a_link_is_rejected volumes_cannot_replace_the_root_or_proc
         a_volume_at_dev_is_left_as_it_is mount_points_belong_to_root the_shims_program_is_read_only the_nodes_console_is_denied
-        a_deep_writable_layer_is_measured_and_removed);
+        a_deep_writable_layer_is_measured_and_removed an_exec_gets_its_oom_score_without_the_containers_proc);
     let mounts = cases!(mounts: a_volume_may_contain_the_runtimes_directories links_to_missing_mount_points_are_followed
         a_volume_at_etc_gets_the_pods_files);
     let seccomp = cases!(kernel: calls_newer_than_the_seccomp_profile_do_not_exist);
