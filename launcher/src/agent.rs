@@ -24,6 +24,7 @@ use crate::flags::{self, NODE_IDENTITY, Node};
 use crate::host::{self, APISERVER_PORT, BALANCER_PORT, LOOPBACK, NODE_HEALTH_PORT, NODE_PORT, https};
 use crate::join::{self, Cluster};
 use crate::options::{AgentOptions, Common};
+use crate::server::check_node_flags;
 use crate::state::{AgentState, DataDir};
 use crate::supervisor::{GiveUp, Supervisor};
 use crate::token::Role;
@@ -76,6 +77,9 @@ async fn load_or_join(data: &DataDir, options: &Common) -> Result<AgentState> {
         (Some(state), ..) => state,
         (None, Some(server), Some(token)) => {
             data.check_unused()?;
+            if !(options.node_label.is_empty() && options.node_taint.is_empty()) {
+                check_node_flags(data, options)?;
+            }
             clock::wait(None).await?;
             let name = host::name(options.node_name.as_deref())?;
             let cluster = Cluster::contact(server, token, &name, options.join_timeout).await?;

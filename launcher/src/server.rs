@@ -18,7 +18,7 @@ use crate::error::{During as _, Error, Result, repeat, retry};
 use crate::flags::{self, NODE_IDENTITY, Node};
 use crate::host::{self, APISERVER_PORT, LOOPBACK, PEER_PORT, STORE_METRICS_PORT, STORE_PORT, https};
 use crate::join::{self, Cluster};
-use crate::options::{Part, ServerOptions};
+use crate::options::{Common, Part, ServerOptions};
 use crate::rotation::Keyring;
 use crate::secrets::Secrets;
 use crate::state::{CLUSTER, DataDir, STORE, STORE_IDENTITY, ServerState, Stage};
@@ -57,16 +57,16 @@ pub async fn run_server(
 }
 
 /// Rejects wrong flags of the node agent before anything is created or joined, because its failures do not stop a server.
-fn check_node_flags(data: &DataDir, options: &ServerOptions) -> Result<()> {
+pub(crate) fn check_node_flags(data: &DataDir, options: &Common) -> Result<()> {
     let node = Node { name: "server", address: None, cluster_cidr: CLUSTER_CIDR, agent_id: None };
-    let request = fairlead_nodeagent::parse(flags::nodeagent(data, &node, &options.common));
-    let has_extra_flags = !(options.common.nodeagent_arg.is_empty() && options.common.kubelet_arg.is_empty());
+    let request = fairlead_nodeagent::parse(flags::nodeagent(data, &node, options));
+    let has_extra_flags = !(options.nodeagent_arg.is_empty() && options.kubelet_arg.is_empty());
     let operation = if has_extra_flags { "use --nodeagent-arg" } else { "configure the node" };
     if !matches!(request.during(operation)?, fairlead_nodeagent::Request::Run(..)) {
         return Err(Error::permanent("--nodeagent-arg cannot be --help or --version; run `fairlead nodeagent --help`"));
     }
     if !data.file(NODE_IDENTITY).exists() {
-        for archive in &options.common.image_archive {
+        for archive in &options.image_archive {
             archive.metadata().during(format_args!("read --image-archive {}", archive.display()))?;
         }
     }
@@ -282,7 +282,7 @@ async fn serve(
     ready: impl Future<Output = ()>,
 ) -> Result<()> {
     if !options.disable_agent {
-        check_node_flags(data, options)?;
+        check_node_flags(data, &options.common)?;
     }
     encryption::check_flags(options.secrets_encryption, options)?;
     options.agent_token()?;
@@ -411,12 +411,13 @@ mod tests {
     fn wrong_flags_of_the_node_agent_are_rejected_before_it_starts() {
         let temporary = tempfile::TempDir::new().unwrap();
         let data = DataDir::open(temporary.path(), Role::Server).unwrap();
-        let check = |flags: &str| check_node_flags(&data, &ServerOptions::of_line(&format!("server {flags}")));
+        let check = |flags: &str| check_node_flags(&data, &ServerOptions::of_line(&format!("server {flags}")).common);
         check("--nodeagent-arg=--max-pods=50 --nodeagent-arg=--network-backend=bgp --disable=proxy,dns").unwrap();
         check("--disable=network").unwrap();
         for (flags, expected) in [
             ("--nodeagent-arg=--no-such-flag", "cannot use --nodeagent-arg: unknown flag --no-such-flag"),
             ("--nodeagent-arg=--max-pods=many", "invalid --max-pods"),
+            ("--node-taint=a=b:Never", "not a valid taint"),
             ("--nodeagent-arg=--help", "cannot be --help"),
             ("--image-archive=/nonexistent.tar", "cannot read --image-archive /nonexistent.tar"),
         ] {

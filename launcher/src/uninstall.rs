@@ -15,9 +15,11 @@ use crate::token::Role;
 const RUNTIME: &str = "runtime";
 const ROOT_DIR: &str = "/var/lib/kubelet";
 const LOGS: [&str; 2] = ["/var/log/pods", "/var/log/containers"];
+const SERVER_ENV: &str = "/etc/fairlead/server.env";
+const AGENT_ENV: &str = "/etc/fairlead/agent.env";
 const CONFIGURATION: [&str; 6] = [
-    "/etc/fairlead/server.env",
-    "/etc/fairlead/agent.env",
+    SERVER_ENV,
+    AGENT_ENV,
     "/etc/fairlead/pods.env",
     "/etc/fairlead/registries.yaml",
     "/etc/fairlead/config.yaml.d",
@@ -63,6 +65,43 @@ fn open(path: &Path) -> Result<Option<DataDir>> {
     }
 }
 
+/// The last `--data-dir` in a unit's environment file. A path that is relative, or quoted on its own, is not recognized.
+fn unit_data_dir(text: &str) -> Option<PathBuf> {
+    let lines = text.lines().filter(|line| !line.trim_start().starts_with(['#', ';']));
+    let text = lines.collect::<Vec<_>>().join(" ");
+    let value = text.rsplit_once("--data-dir")?.1.strip_prefix(['=', ' '])?.split_whitespace().next()?;
+    value.starts_with('/').then(|| value.trim_end_matches(['"', '\'']).into())
+}
+
+/// The data directories that the units may use, each once.
+fn installed() -> Result<Vec<DataDir>> {
+    let mut paths =
+        Settings::data_dir(None)?.map_or_else(|| vec![SERVER_DIR.into(), AGENT_DIR.into()], |path| vec![path]);
+    for file in [SERVER_ENV, AGENT_ENV] {
+        match std::fs::read_to_string(file) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+            text => paths.extend(unit_data_dir(&text.during(format_args!("read {file}"))?)),
+        }
+    }
+    let mut all: Vec<_> = paths.iter().filter_map(|path| open(path).transpose()).collect::<Result<_>>()?;
+    all.sort_by_key(|data| data.file(""));
+    all.dedup_by_key(|data| data.file(""));
+    Ok(all)
+}
+
+/// The units, the pods and the configuration are the machine's, so `given` must be its only data directory.
+fn select(given: &Path, installed: &[DataDir]) -> Result<DataDir> {
+    let missing = || Error::permanent(format_args!("{} has no {STATE}, so it is no data directory", given.display()));
+    let data = open(given)?.ok_or_else(missing)?;
+    match installed.iter().find(|other| other.file("") != data.file("")) {
+        Some(other) => Err(other.error(format_args!(
+            "would lose its units and pods too, so nothing was changed; uninstall it first, or delete {} yourself",
+            given.display()
+        ))),
+        None => Ok(data),
+    }
+}
+
 /// A server also starts in a directory that it shares, such as the root of a disk.
 fn check_exclusive(data: &DataDir, root_dir: Option<&Path>) -> Result<()> {
     let entries = data.file("").read_dir().and_then(|entries| entries.collect::<std::io::Result<Vec<_>>>());
@@ -84,15 +123,10 @@ impl Installation {
     /// # Errors
     /// Without `--yes`, or if a given directory is not a server's or an agent's alone.
     pub fn find(options: &UninstallOptions) -> Result<Installation> {
-        let candidates = Settings::data_dir(options.data_dir.clone())?
-            .map_or_else(|| vec![SERVER_DIR.into(), AGENT_DIR.into()], |path| vec![path]);
-        let data: Vec<_> = candidates.iter().filter_map(|path| open(path).transpose()).collect::<Result<_>>()?;
-        if let Some(given) = options.data_dir.as_ref().filter(|_| data.is_empty()) {
-            return Err(Error::permanent(format_args!(
-                "{} has no {STATE}, so it is no data directory",
-                given.display()
-            )));
-        }
+        let data = match &options.data_dir {
+            Some(given) => vec![select(given, &installed()?)?],
+            None => installed()?,
+        };
         let root_dir = options.root_dir.canonicalize().ok().filter(|root| root.join(RUNTIME).is_dir());
         for data in data.iter().filter(|data| ![SERVER_DIR, AGENT_DIR].map(PathBuf::from).contains(&data.file(""))) {
             check_exclusive(data, root_dir.as_deref())?;
@@ -213,6 +247,27 @@ mod tests {
         }
         assert!(check_exclusive(&data, None).unwrap_err().to_string().contains("also holds storefront"));
         check_exclusive(&data, Some(&data.file("storefront"))).unwrap();
+    }
+
+    #[test]
+    fn a_units_data_directory_is_found() {
+        for (text, expected) in [
+            ("FAIRLEAD_ARGS=--data-dir=/a --disable-agent", Some("/a")),
+            ("FAIRLEAD_ARGS=\"--data-dir /a\"\n#FAIRLEAD_ARGS=--data-dir=/b", Some("/a")),
+            ("FAIRLEAD_ARGS=--data-dir '/a b'", None),
+            ("FAIRLEAD_ARGS=--disable-agent", None),
+        ] {
+            assert_eq!(unit_data_dir(text), expected.map(PathBuf::from), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_data_directory_beside_the_installed_one_is_rejected() {
+        let directories = [(); 2].map(|()| tempfile::TempDir::new().unwrap());
+        let all = directories.each_ref().map(|it| DataDir::open(it.path(), Role::Server).unwrap());
+        all[0].write_json(STATE, &serde_json::json!({"role": "server"})).unwrap();
+        select(directories[0].path(), &all[..1]).unwrap();
+        assert!(select(directories[0].path(), &all).unwrap_err().to_string().contains("nothing was changed"));
     }
 
     #[test]
