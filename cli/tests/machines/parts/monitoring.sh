@@ -78,4 +78,4 @@ eventually agrees_with_the_cgroup
 
 step 'a local claim grows'
 on 1 'kubectl patch pvc data -p "spec: {resources: {requests: {storage: 1Gi}}}"' >/dev/null
-eventually prints 1 'kubectl get pvc,pv -o jsonpath={..capacity.storage}' '1Gi 1Gi'
+eventually prints 1 'kubectl get pvc/data pv/$(kubectl get pvc data -o jsonpath={.spec.volumeName}) -o jsonpath={..capacity.storage}' '1Gi 1Gi'
