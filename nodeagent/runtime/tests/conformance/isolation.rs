@@ -107,8 +107,12 @@ pub(crate) fn init(args: &[String]) -> ExitCode {
         mount_new("cgroup", mount_point(&name), &name);
     }
     // containerd and CNI write to the first two whatever their configuration is.
-    for path in ["/run", "/var/lib", &args[0]] {
+    for path in ["/run", "/var/lib"] {
         mount_new("tmpfs", path, "mode=755");
+    }
+    // Before Linux 6.3, the case of user namespaces cannot have its images on tmpfs.
+    if std::env::var_os("FAIRLEAD_TESTS_ON_DISK").is_none() {
+        mount_new("tmpfs", &args[0], "mode=755");
     }
     propagate(MsFlags::MS_SHARED);
     assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
