@@ -9,6 +9,8 @@ use nix::sched::{CloneFlags, unshare};
 use rustix::process::{self, Signal, WaitOptions};
 
 const CGROUPS: &str = "/sys/fs/cgroup";
+/// Keeps the images off tmpfs, which a user namespace cannot map before Linux 6.3.
+const ON_DISK: &str = "FAIRLEAD_TESTS_ON_DISK";
 
 pub(crate) fn is_unified() -> bool {
     Path::new(CGROUPS).join("cgroup.controllers").exists()
@@ -58,6 +60,7 @@ fn next(stage: &str) -> Command {
     let mut command = Command::new("/bin/sh");
     command.args(["-c", r#"trap '' HUP QUIT; exec "$0" "$@""#]).arg(std::env::current_exe().unwrap());
     command.arg(stage).env_clear().env("PATH", crate::backend::search_path());
+    command.envs(std::env::var_os(ON_DISK).map(|value| (ON_DISK, value)));
     command.envs(std::env::vars_os().filter(|(name, _)| name == "LD_LIBRARY_PATH" || name == "FAIRLEAD_PROOF"));
     command
 }
@@ -110,8 +113,7 @@ pub(crate) fn init(args: &[String]) -> ExitCode {
     for path in ["/run", "/var/lib"] {
         mount_new("tmpfs", path, "mode=755");
     }
-    // Before Linux 6.3, the case of user namespaces cannot have its images on tmpfs.
-    if std::env::var_os("FAIRLEAD_TESTS_ON_DISK").is_none() {
+    if std::env::var_os(ON_DISK).is_none() {
         mount_new("tmpfs", &args[0], "mode=755");
     }
     propagate(MsFlags::MS_SHARED);
