@@ -155,6 +155,10 @@ impl<'a> Annotated<'a> {
             if matcher.is_ok() { self.action(compiler, path.backend(), Some(text), has_tls) } else { unavailable() };
         let is_uncertain = matcher.as_ref().map_or(true, |it| !self.is_served && !is_regex && !it.is_exact);
         let mut matchers = Vec::from_iter(matcher);
+        // As a regular expression alone, it would lose its precedence over open rules.
+        if is_regex && kind == Some("Exact") && !self.is_open() {
+            matchers.push(Matcher::of_path(text, true));
+        }
         if is_uncertain && (kind != Some("Prefix") || literal_prefix(text) != text) {
             matchers.extend([Matcher::covering(text), Matcher::of_path(literal_prefix(text), false)]);
         }
@@ -182,8 +186,9 @@ fn hosts_of(ingress: &Ingress) -> impl Iterator<Item = &str> {
 pub(crate) fn compile(compiler: &mut Compiler<'_>, ours: &[Cached<Ingress>]) {
     let (mut all, mut last_resorts) = (Ingresses::default(), Vec::new());
     let mut ordered: Vec<_> = ours.iter().map(|ingress| Annotated::read(compiler, ingress)).collect();
-    // A canary relies on the protections of the Ingress whose paths it repeats, so it must not replace that.
-    ordered.sort_by_key(|it| it.ingress.annotation("nginx.ingress.kubernetes.io/canary") == Some("true"));
+    // A canary relies on the protections of the Ingress that it belongs to, so it must not be served by itself.
+    let is_true = |value| matches!(value, "1" | "t" | "T" | "true" | "True" | "TRUE");
+    ordered.retain(|it| !it.ingress.annotation("nginx.ingress.kubernetes.io/canary").is_some_and(is_true));
     let closed: HashSet<_> = ordered.iter().flat_map(Annotated::closed_hosts).collect();
     // As in ingress-nginx, one Ingress turns the paths of all Ingresses of its hosts into regular expressions.
     let regex_hosts: HashSet<_> =

@@ -176,6 +176,22 @@ async fn a_rewrite_does_not_open_the_protected_paths_of_other_ingresses() {
 }
 
 #[tokio::test]
+async fn a_canary_or_an_open_prefix_does_not_open_a_protected_path() {
+    let cluster = Cluster::new();
+    let _backends = (cluster.service("a").await, cluster.service("b").await);
+    cluster.annotated("a-open", "~proxy-body-size: 1m", "x", "/admin", "b");
+    let metadata = "annotations: {nginx.ingress.kubernetes.io/allowlist-source-range: 192.0.2.1}";
+    let spec = format!("spec: {{{}}}", rules(&["x Exact /admin a", "x Prefix / a"]));
+    cluster.put(&resource::<Ingress>(), "private", metadata, &spec);
+    cluster.annotated("canary", "~canary: 'true'", "x", "/api", "b");
+    cluster.annotated("rewrite", "~rewrite-target: /", "x", "/app", "b");
+    let mut client = cluster.start("n", |_| ()).http().await;
+    for (request, source) in [("x/admin", "403"), ("x/api", "403"), ("x/admin/open", "b")] {
+        assert_eq!(client.source(request).await, source, "{request}");
+    }
+}
+
+#[tokio::test]
 async fn the_read_timeout_replaces_the_usual_ones() {
     let cluster = Cluster::new();
     let _backends = (cluster.service("a").await, cluster.service("half").await);
