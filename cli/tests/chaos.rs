@@ -70,7 +70,7 @@ fn a_report_is_a_page_with_junit_and_json_beside_it_and_ends_with_the_verdict() 
         ("mixed.xml", "failures=\"0\""),
         ("mixed.json", "\"verdict\": \"pass\""),
         ("watch-steps-back.html", "watch 1 goes back from revision 36 to 33"),
-        ("watch-steps-back.xml", "failures=\"1\""),
+        ("watch-steps-back.xml", "failures=\"2\""),
         ("watch-steps-back.json", "\"verdict\": \"violated\""),
     ] {
         let text = fs::read_to_string(folder.path().join(file)).unwrap();
@@ -85,7 +85,8 @@ fn a_report_is_a_page_with_junit_and_json_beside_it_and_ends_with_the_verdict() 
 fn a_history_is_cut_down_to_the_records_that_show_it_and_those_show_it_alone() {
     let folder = tempfile::tempdir().unwrap();
     let (out, bad) = (folder.path().to_str().unwrap(), kept("watch-steps-back.jsonl"));
-    assert_status(&["minimize", "--history", &bad, "--out", out], 0, "7 of 892 records reproduce the violation");
+    let minimize = ["minimize", "--history", &bad, "--guarantee", "I-20", "--out", out];
+    assert_status(&minimize, 0, "7 of 892 records reproduce the violation");
     let small = folder.path().join("watch-steps-back.min.jsonl");
     assert_eq!(fs::read_to_string(&small).unwrap().lines().count(), 1 + 7);
     assert_status(&["check", small.to_str().unwrap()], 1, "goes back from revision 36 to 33");

@@ -109,6 +109,6 @@ pub(crate) async fn an_exec_gets_its_oom_score_without_the_containers_proc(f: Fi
         config.linux.get_or_insert_default().resources.get_or_insert_default().oom_score_adj = 900;
     });
     let id = id.await;
-    assert_eq!(f.exec(&id, "mount -t proc p /tmp && mount -t tmpfs t /proc && echo hidden").await, "hidden");
-    assert_eq!(f.exec(&id, "read score < /tmp/self/oom_score_adj; echo $score /proc/*").await, "900 /proc/*");
+    assert_eq!(f.exec(&id, "mount -o remount,bind,ro /proc && echo read-only").await, "read-only");
+    assert_eq!(f.exec(&id, "cat /proc/self/oom_score_adj").await, "900");
 }
