@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use reqwest::{Certificate, ClientBuilder, Identity, Url};
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 
 use crate::error::{Context, Result, failed};
 use crate::manifest::nullable;
@@ -57,11 +57,11 @@ struct Host {
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Auth {
-    #[serde(deserialize_with = "scalar")]
+    #[serde(deserialize_with = "nullable")]
     username: String,
-    #[serde(deserialize_with = "scalar")]
+    #[serde(deserialize_with = "nullable")]
     password: String,
-    #[serde(deserialize_with = "scalar")]
+    #[serde(deserialize_with = "nullable")]
     auth: String,
 }
 
@@ -88,16 +88,6 @@ pub(crate) struct Endpoint {
     pub(crate) mirror_of: Option<String>,
     pub(crate) credentials: Option<Credentials>,
     pub(crate) tls: Tls,
-}
-
-/// A password of digits needs no quotes.
-fn scalar<'de, D: Deserializer<'de>>(input: D) -> std::result::Result<String, D::Error> {
-    match serde_json::Value::deserialize(input)? {
-        serde_json::Value::String(text) => Ok(text),
-        serde_json::Value::Number(number) => Ok(number.to_string()),
-        serde_json::Value::Null => Ok(String::new()),
-        _ => Err(serde::de::Error::custom("credentials must be strings")),
-    }
 }
 
 fn read(path: &Path) -> io::Result<Vec<u8>> {
@@ -170,7 +160,18 @@ impl Mirror {
 impl Document {
     pub(crate) fn parse(text: &[u8]) -> Result<Self> {
         let json = fairlead_api::yaml::to_json(text).context("invalid YAML")?.json;
-        let value = serde_json::from_slice(&json).context("invalid YAML")?;
+        let mut value: serde_json::Value = serde_json::from_slice(&json).context("invalid YAML")?;
+        // Credentials count as they are written: 0123 is not an octal number.
+        let written = fairlead_api::yaml::to_strings(text).context("invalid YAML")?;
+        for (host, config) in value.get_mut("configs").and_then(|it| it.as_object_mut()).into_iter().flatten() {
+            for (key, secret) in config.get_mut("auth").and_then(|it| it.as_object_mut()).into_iter().flatten() {
+                if let Some(text) =
+                    written.at(&["configs", host, "auth", key]).and_then(|it| it.as_str()).filter(|_| !secret.is_null())
+                {
+                    *secret = text.into();
+                }
+            }
+        }
         serde_json::from_value::<Option<Self>>(value).map(Option::unwrap_or_default).or_else(|error| {
             // The message reaches pods' events, and a misplaced value may be a password.
             match error.to_string().strip_prefix("invalid type").and_then(|rest| rest.rsplit_once(", expected ")) {
@@ -211,19 +212,34 @@ impl Document {
 }
 
 impl Registries {
-    /// Reads the file, and returns the error that a pull from Docker Hub would get from it.
+    /// Reads the file, and returns the first error that a pull would get from it.
     pub fn check(&self) -> Result<()> {
-        self.endpoints(&"app".parse()?).map(drop)
+        self.with_document(|document| {
+            for mirror in document.mirrors.values().flatten() {
+                mirror.endpoint.iter().try_for_each(|address| api_root(address).map(drop))?;
+                mirror.rewritten("")?;
+            }
+            document
+                .configs
+                .values()
+                .flatten()
+                .flat_map(|host| &host.auth)
+                .try_for_each(|auth| auth.credentials().map(drop))
+        })
     }
 
     /// Blocks on the file system.
     pub(crate) fn endpoints(&self, reference: &Reference) -> Result<Vec<Endpoint>> {
-        let Some(path) = &self.file else { return Document::default().endpoints(reference, true) };
+        self.with_document(|document| document.endpoints(reference, !self.mirrors_only))
+    }
+
+    fn with_document<T>(&self, using: impl FnOnce(Document) -> Result<T>) -> Result<T> {
+        let Some(path) = &self.file else { return using(Document::default()) };
         let document = match read(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Document::default()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !path.is_symlink() => Ok(Document::default()),
             text => text.context("failed to read it").and_then(|text| Document::parse(&text)),
         };
-        document.and_then(|document| document.endpoints(reference, !self.mirrors_only)).context(path.display())
+        document.and_then(using).context(path.display())
     }
 }
 
@@ -239,7 +255,7 @@ mirrors:
   direct.example:
   '*': {endpoint: ['https://all.example']}
 configs:
-  a.example:443: {auth: {username: a, password: 123}}
+  a.example:443: {auth: {username: a, password: 0123}}
   docker.io: {auth: {auth: dTpw}}";
         let describe = |it: Endpoint| match it.credentials {
             Some(Credentials::Basic(user, password)) => format!("{}/{} {user}:{password}", it.url, it.repository),
@@ -252,7 +268,7 @@ configs:
         assert_eq!(
             tried(text, "app", true),
             [
-                "https://a.example/v2/base/app a:123",
+                "https://a.example/v2/base/app a:0123",
                 "http://b.example:5000/v2/hub/base/app",
                 "https://registry-1.docker.io/v2/library/app u:p"
             ]
@@ -268,5 +284,18 @@ configs:
         let error = |text: &str| Document::parse(text.as_bytes()).err().unwrap().to_string();
         assert!(error("mirrors: {a: {endpoints: []}}").contains("`endpoints`, expected `endpoint`"));
         assert!(!error("configs: {a: {auth: secret}}").contains("secret"));
+    }
+
+    #[test]
+    fn check_covers_every_registry_and_a_dangling_link() {
+        let directory = tempfile::tempdir().unwrap();
+        let [link, file] = ["link", "file"].map(|name| directory.path().join(name));
+        std::os::unix::fs::symlink(&file, &link).unwrap();
+        let registries = Registries { file: Some(link), mirrors_only: false };
+        assert!(registries.check().is_err());
+        for (scheme, is_valid) in [("ftp", false), ("https", true)] {
+            std::fs::write(&file, format!("mirrors: {{a.example: {{endpoint: ['{scheme}://b.example']}}}}")).unwrap();
+            assert_eq!(registries.check().is_ok(), is_valid);
+        }
     }
 }

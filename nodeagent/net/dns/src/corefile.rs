@@ -14,7 +14,7 @@ const TUNING: &str = "cache debug errors loadbalance log loop prometheus ready r
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Snippet {
-    /// The resolvers of each domain. The root is the empty string.
+    /// The resolvers of each domain. The root is the empty string, and no resolvers are the node's.
     pub(crate) stubs: Vec<(String, Vec<SocketAddr>)>,
     pub(crate) records: Vec<(String, Record)>,
 }
@@ -81,8 +81,8 @@ impl Snippet {
             (Block::Tuning, _) => return Ok(Block::Tuning),
             (_, [first, ..]) if TUNING.split(' ').any(|it| it == *first) => return Ok(Block::Tuning),
             (Block::Server, ["hosts", ..]) => return Ok(Block::Hosts),
-            (Block::Server, ["forward", ".", "/etc/resolv.conf"]) => {}
             (Block::Server, ["forward", from, to @ ..]) if !to.is_empty() => {
+                let to = if to == ["/etc/resolv.conf"] { &[] } else { to };
                 let resolvers: Vec<_> = to.iter().copied().map(resolver).collect::<Result<_, _>>()?;
                 let domains = if *from == "." { zones.to_vec() } else { vec![name(from)?] };
                 if self.stubs.len() + domains.len() > STUBS_MAX || resolvers.len() > RESOLVERS_MAX {

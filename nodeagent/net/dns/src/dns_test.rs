@@ -429,10 +429,13 @@ async fn stub_domains_and_overrides_follow_the_config_map() {
     let hosts = "hosts {\n192.0.2.50 missing.corp.test # printer\nfallthrough\n}";
     put(&format!("Corp.test:53 {{\ncache 30\n{hosts}\nforward . {stub} {{\npolicy random\n}}\n}}"), "");
     dns.until("missing.corp.test", (RCODE::NoError, 1)).await;
-    put("corp.test {\nforwad . 192.0.2.1\n}", "rewrite name shop.test web.shop.svc.cluster.local");
+    put(
+        "corp.test {\nforwad . 192.0.2.1\n}",
+        "rewrite name shop.test web.shop.svc.cluster.local\nforward pub.corp.test /etc/resolv.conf",
+    );
     dns.until("shop.test", (RCODE::NoError, 2)).await;
     assert!(dns.dig("missing.corp.test").await.contains("A 192.0.2.50"));
-    for name in ["corp.test", "www.corp.test", "mycorp.test"] {
+    for name in ["corp.test", "www.corp.test", "pub.corp.test", "mycorp.test"] {
         assert_eq!(dns.ask(name).await, (RCODE::NoError, 1));
     }
     assert_eq!(*stub_asked.lock().unwrap(), ["corp.test", "www.corp.test"]);

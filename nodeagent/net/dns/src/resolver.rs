@@ -32,7 +32,12 @@ impl Resolver {
     }
 
     pub(crate) fn set_stubs(&self, stubs: impl Iterator<Item = (String, Vec<SocketAddr>)>) {
-        let stubs = stubs.map(|(domain, to)| (domain, Arc::new(Forwarder::new(to, self.forwarder.timeout))));
+        let stubs = stubs.filter(|(domain, to)| !(domain.is_empty() && to.is_empty())).map(|(domain, to)| {
+            match to.is_empty() {
+                true => (domain, self.forwarder.clone()),
+                false => (domain, Arc::new(Forwarder::new(to, self.forwarder.timeout))),
+            }
+        });
         *self.stubs.write().unwrap_or_else(PoisonError::into_inner) = stubs.collect();
     }
 

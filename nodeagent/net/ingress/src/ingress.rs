@@ -141,7 +141,7 @@ impl<'a> Annotated<'a> {
     }
 
     fn rules(&self, compiler: &mut Compiler<'_>, path: &HTTPIngressPath, is_regex: bool, has_tls: bool) -> Vec<Rule> {
-        let (text, kind) = (path.path(), path.path_type());
+        let (text, kind) = (text_of(path), path.path_type());
         // Another Ingress must not widen what one exposes that is not written for ingress-nginx.
         let is_plain = self.is_served && self.settings.policy.is_none() && matches!(kind, Some("Exact" | "Prefix"));
         // Nor an open exact path, which would then shadow the protected paths around it.
@@ -159,7 +159,7 @@ impl<'a> Annotated<'a> {
         if is_regex && kind == Some("Exact") && !self.is_open() {
             matchers.push(Matcher::of_path(text, true));
         }
-        if is_uncertain && (kind != Some("Prefix") || literal_prefix(text) != text) {
+        if is_uncertain && (matchers.is_empty() || kind != Some("Prefix") || literal_prefix(text) != text) {
             matchers.extend([Matcher::covering(text), Matcher::of_path(literal_prefix(text), false)]);
         }
         matchers.into_iter().map(|matcher| Rule { matcher, action: action.clone() }).collect()
@@ -176,6 +176,11 @@ impl<'a> Annotated<'a> {
 
 fn unavailable() -> Arc<Action> {
     Arc::new(Action { targets: vec![Target::new(Err(StatusCode::SERVICE_UNAVAILABLE))], ..Action::default() })
+}
+
+/// An omitted path is the root.
+pub(crate) fn text_of(path: &HTTPIngressPath) -> &str {
+    if path.path().is_empty() { "/" } else { path.path() }
 }
 
 fn hosts_of(ingress: &Ingress) -> impl Iterator<Item = &str> {

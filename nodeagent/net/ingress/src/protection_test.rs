@@ -177,3 +177,20 @@ async fn only_a_trusted_proxy_can_state_the_scheme_and_the_client() {
     assert_eq!(front.send("x/ x-forwarded-proto:http", "").await.headers["location"], "https://x/");
     assert_eq!(front.source("x/ x-forwarded-for:unknown").await, "400");
 }
+
+#[tokio::test]
+async fn an_omitted_path_is_not_rewritten_and_an_invalid_pattern_is_not_served() {
+    let cluster = Cluster::new();
+    let _backend = cluster.service("a").await;
+    let put = |name: &str, annotation: &str, rules: &str| {
+        let metadata = format!("annotations: {{nginx.ingress.kubernetes.io/{annotation}}}");
+        cluster.put(&resource::<Ingress>(), name, &metadata, &format!("spec: {{{rules}}}"));
+    };
+    let path = "{pathType: ImplementationSpecific, backend: {service: {name: a, port: {number: 80}}}}";
+    put("root", "rewrite-target: /", &format!("rules: [{{host: x, http: {{paths: [{path}]}}}}]"));
+    put("invalid", "use-regex: 'true'", &rules(&["x Prefix /a) a"]));
+    let proxy = cluster.start("n", |_| ());
+    let mut client = proxy.http().await;
+    assert!(client.send("x/page", "").await.body.contains("/page"));
+    assert_eq!(client.source("x/a)").await, "503");
+}

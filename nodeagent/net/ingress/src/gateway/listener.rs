@@ -159,11 +159,11 @@ fn compile_listener(
     Listener { local_port, is_valid, ..listener }
 }
 
-/// Keeps the hostnames of rejected TLS listeners from wider ones, which would serve them without asking for a client certificate.
+/// Keeps the hostnames of TLS listeners that are rejected or lack a certificate from wider ones, which may protect them less.
 /// Call it once all ports have their tables.
 pub(super) fn reserve_hostnames(compiler: &mut Compiler<'_>, gateway: &Gateway) {
     let has_service = matches!(gateway.placement, Placement::Service(_));
-    for Listener { spec, .. } in gateway.listeners.iter().filter(|listener| !listener.accepted.is_true) {
+    for Listener { spec, .. } in gateway.listeners.iter().filter(|listener| listener.local_port.is_none()) {
         if ["HTTPS", "TLS"].contains(&spec.protocol.as_str())
             && !spec.hostname.is_empty()
             && let Some(port) = gateway.placement.local_port(spec.port)

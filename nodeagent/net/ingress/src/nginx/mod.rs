@@ -215,7 +215,8 @@ pub(crate) fn read(compiler: &mut Compiler<'_>, ingress: &Ingress) -> Settings {
     let restricts =
         policy.allowed.is_some() || policy.denied.is_some() || policy.basic.is_some() || policy.external.is_some();
     let mut paths = ingress.spec().rules().iter().filter_map(|rule| rule.http()).flat_map(|http| http.paths());
-    let rewrites = policy.rewrite.as_ref().is_some_and(|target| paths.any(|it| it.path() != target.text()));
+    let rewrites =
+        policy.rewrite.as_ref().is_some_and(|target| paths.any(|it| crate::ingress::text_of(it) != target.text()));
     Settings {
         uses_regex: rewrites || strict.switch("use-regex") == Some(true),
         has_string_prefixes: has_class || restricts,
