@@ -66,6 +66,7 @@ stage() (
     fi
     mkdir -p "$prefix"/{lib/fairlead/bin,share/{bash-completion/completions,zsh/site-functions,fish/vendor_completions.d}}
     for other in "${other_names[@]}"; do ln -s ../../../bin/fairlead "$prefix/lib/fairlead/bin/$other"; done
+    for other in why trace history; do ln -s fairlead "$prefix/bin/kubectl-$other"; done
     install -Dm644 -t "$prefix/lib/systemd/system" packaging/systemd/*.service
     install -Dm644 packaging/systemd/sysusers.conf "$prefix/lib/sysusers.d/fairlead.conf"
     install -Dm644 packaging/systemd/tmpfiles.conf "$prefix/lib/tmpfiles.d/fairlead.conf"

@@ -1,0 +1,114 @@
+//! Finds the root cause of an object's trouble, by following owners and references down.
+//!
+//! The rules read from [`Facts`]. When they need something that it lacks they return a [`Query`]; the caller adds the result
+//! and runs them again, so only what a rule reaches is ever read. A failed read is never taken for absence.
+//!
+//! A rule returns `None` when it finds nothing wrong.
+
+mod admission;
+mod connection;
+mod containers;
+mod context;
+mod deletion;
+mod facts;
+mod fix;
+mod jobs;
+mod nodes;
+mod other;
+mod pods;
+mod references;
+mod report;
+mod scheduling;
+mod services;
+mod volumes;
+mod workloads;
+
+use fairlead_api::object::Object;
+use fairlead_typed::{Entries, Kind};
+
+pub use connection::Connection;
+use context::Context;
+pub use facts::{Fact, Facts, Query};
+pub use report::{Report, Verdict};
+
+/// Applies the rules for an object's kind.
+fn examine(cx: &Context, object: &Object) -> Option<Report> {
+    cx.visit(object, &|| {
+        if object.deletion_timestamp().is_some() {
+            return Some(deletion::terminating(cx, object));
+        }
+        match (&*object.kind.group, &*object.kind.kind) {
+            ("", "Pod") => pods::pod(cx, Kind::from_ref(object)),
+            ("", "Node") => nodes::node(cx, Kind::from_ref(object)),
+            ("", "Service") => services::service(cx, Kind::from_ref(object)),
+            ("", "PersistentVolumeClaim") => volumes::claim(cx, Kind::from_ref(object)),
+            ("", "PersistentVolume") => volumes::volume(cx, Kind::from_ref(object)),
+            ("", "ReplicationController") => workloads::replication_controller(cx, Kind::from_ref(object)),
+            ("", "Endpoints") | ("discovery.k8s.io", "EndpointSlice") => services::endpoints(cx, object),
+            ("", "Namespace" | "ResourceQuota") => None,
+            ("apps", "Deployment") => workloads::deployment(cx, Kind::from_ref(object)),
+            ("apps", "ReplicaSet") => workloads::replica_set(cx, Kind::from_ref(object)),
+            ("apps", "StatefulSet") => workloads::stateful_set(cx, Kind::from_ref(object)),
+            ("apps", "DaemonSet") => workloads::daemon_set(cx, Kind::from_ref(object)),
+            ("batch", "Job") => jobs::job(cx, Kind::from_ref(object)),
+            ("batch", "CronJob") => jobs::cron_job(cx, Kind::from_ref(object)),
+            ("networking.k8s.io", "Ingress") => services::ingress(cx, Kind::from_ref(object)),
+            ("policy", "PodDisruptionBudget") => nodes::budget(cx, Kind::from_ref(object)),
+            ("autoscaling", "HorizontalPodAutoscaler") => other::autoscaler(cx, object),
+            _ => other::by_conditions(cx, object),
+        }
+    })
+}
+
+fn problem(reason: &str, summary: String) -> Report {
+    Report::new(Verdict::Problem, reason, summary)
+}
+
+fn unknown(summary: String) -> Report {
+    Report::new(Verdict::Unknown, "Unknown", summary)
+}
+
+fn progressing(summary: String) -> Report {
+    Report::new(Verdict::Progressing, "Progressing", summary)
+}
+
+/// The first of the most informative reports. It stops at the first root cause.
+fn best(reports: impl IntoIterator<Item = Report>) -> Option<Report> {
+    let mut best: Option<Report> = None;
+    for report in reports {
+        if report.verdict == Verdict::Problem {
+            return Some(report);
+        }
+        best = best.filter(|best| best.verdict <= report.verdict).or(Some(report));
+    }
+    best
+}
+
+/// As in `deployment/web`.
+fn id(object: &Object) -> String {
+    format!("{}/{}", object.kind.kind.to_lowercase(), object.name())
+}
+
+/// The first five names and the number of the others.
+fn names<T: AsRef<str>>(names: impl IntoIterator<Item = T>) -> String {
+    let mut names = names.into_iter();
+    let first: Vec<String> = names.by_ref().take(5).map(|name| name.as_ref().to_owned()).collect();
+    match names.count() {
+        0 if first.is_empty() => "none".to_owned(),
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
+}
+
+/// As in `app=web,tier=front`.
+fn pairs(labels: Entries<'_, String>) -> String {
+    labels.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
+}
+
+/// The part of a message after `start`, up to `end` or its end.
+fn between<'a>(message: &'a str, start: &str, end: &str) -> Option<&'a str> {
+    message.split_once(start)?.1.split(end).next()
+}
+
+#[cfg(test)]
+mod why_test;

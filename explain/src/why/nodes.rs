@@ -1,0 +1,125 @@
+//! Nodes, the budgets that hold up their drain, and components of the control plane that have stopped.
+
+use fairlead_typed::Kind as _;
+use fairlead_typed::coordination_v1::Lease;
+use fairlead_typed::core_v1::{Node, Pod};
+use fairlead_typed::policy_v1::PodDisruptionBudget;
+
+use super::workloads::{of_pods, selector_text};
+use super::{Context, Report, Verdict, id, problem};
+
+pub(super) fn node(cx: &Context, node: &Node) -> Option<Report> {
+    not_ready(cx, node).or_else(|| pressure(cx, node)).or_else(|| {
+        let cordoned = || {
+            problem("NodeCordoned", format!("{} is cordoned, and takes no new pods", id(node))).fix(cx.on(
+                "uncordon",
+                node,
+                &[],
+            ))
+        };
+        node.spec().unschedulable().then(|| drain(cx, node).unwrap_or_else(cordoned))
+    })
+}
+
+pub(super) fn not_ready(cx: &Context, node: &Node) -> Option<Report> {
+    match node.status().condition("Ready") {
+        Some(ready) if ready.status() == "True" => None,
+        Some(ready) if ready.status() == "False" => Some(
+            problem("NodeNotReady", format!("{} is not Ready: {}", id(node), ready.message()))
+                .evidence([format!(
+                    "Ready has been False for {}, with {}",
+                    cx.age(ready.last_transition_time()),
+                    ready.reason()
+                )])
+                .fix(cx.on("describe", node, &[]) + "  # then repair that on the machine"),
+        ),
+        ready => {
+            let lease =
+                cx.get::<Lease>("kube-node-lease", node.name()).found().and_then(|lease| lease.spec().renew_time());
+            let last = lease.max(ready.and_then(|ready| ready.last_heartbeat_time())).or(node.creation_timestamp());
+            Some(
+                problem(
+                    "NodeUnreachable",
+                    format!("{} is not Ready: its kubelet has sent no heartbeat for {}", id(node), cx.age(last)),
+                )
+                .evidence(ready.map(|ready| format!("Ready is Unknown: {}", ready.message())))
+                .fix("systemctl status fairlead-agent fairlead-server kubelet  # on the machine".to_owned())
+                .fix(cx.on("delete", node, &[]) + "  # only if the machine is off for good"),
+            )
+        }
+    }
+}
+
+pub(super) fn pressure(cx: &Context, node: &Node) -> Option<Report> {
+    let kinds = ["DiskPressure", "MemoryPressure", "PIDPressure", "NetworkUnavailable"];
+    let condition =
+        node.status().conditions().iter().find(|each| each.status() == "True" && kinds.contains(&each.type_()))?;
+    Some(
+        problem(condition.type_(), format!("{} has {}: {}", id(node), condition.type_(), condition.message()))
+            .evidence(cx.warnings(node))
+            .fix(cx.on("describe", node, &[]) + "  # then repair that on the machine"),
+    )
+}
+
+fn drain(cx: &Context, node: &Node) -> Option<Report> {
+    let mut pods = cx.pods_on(node.name())?;
+    pods.retain(|pod| !pod.is_mirror() && pod.controller().is_none_or(|owner| owner.kind() != "DaemonSet"));
+    let budgets = cx.all::<PodDisruptionBudget>("")?;
+    pods.iter().find_map(|pod| {
+        let covers = |each: &&&PodDisruptionBudget| {
+            each.namespace() == pod.namespace()
+                && each.spec().selector().is_some_and(|selector| selector.matches(pod.meta().labels()))
+        };
+        let report = match budgets.iter().filter(covers).collect::<Vec<_>>()[..] {
+            _ if pod.is_terminating() => super::examine(cx, pod).filter(|report| report.verdict == Verdict::Problem)?,
+            [] => return None,
+            [only] => budget(cx, only)?,
+            [one, other, ..] => problem(
+                "BudgetsOverlap",
+                format!("both {} and {} select {}, which forbids its eviction", id(one), id(other), id(pod)),
+            )
+            .fix(cx.edit(other, "narrow the selector")),
+        };
+        Some(report.via(node, &format!("is cordoned, and cannot be drained of pod {}/{}", pod.namespace(), pod.name())))
+    })
+}
+
+pub(super) fn budget(cx: &Context, budget: &PodDisruptionBudget) -> Option<Report> {
+    let status = budget.status();
+    let blocks = format!("{} allows no eviction", id(budget));
+    if let Some(failure) = status.condition("DisruptionAllowed").filter(|each| each.reason() == "SyncFailed") {
+        return Some(
+            problem("BudgetBlocks", format!("{blocks}: {}", failure.message()))
+                .fix(cx.edit(budget, "use a number in minAvailable")),
+        );
+    }
+    if status.disruptions_allowed() > 0 || status.expected_pods() == 0 {
+        return None;
+    }
+    let blocks = format!(
+        "{blocks}: it requires {} healthy pods, and has {}",
+        status.desired_healthy(),
+        status.current_healthy()
+    );
+    let unwell = || {
+        let mut pods = cx.list::<Pod>(budget.namespace(), &selector_text(budget.spec().selector()), "")?;
+        pods.retain(|pod| pod.is_active());
+        of_pods(cx, &pods)
+    };
+    Some(match (status.desired_healthy() < status.expected_pods()).then(unwell).flatten() {
+        Some(report) => Report { summary: format!("{blocks}; {}", report.summary), ..report },
+        None => problem("BudgetBlocks", blocks).fix(cx.edit(budget, "allow one unavailable pod, or add a replica")),
+    })
+}
+
+/// A component whose leader's Lease ended over a minute ago, which allows for clocks that differ.
+pub(super) fn stopped_component(cx: &Context, name: &str) -> Option<Report> {
+    let lease = cx.get::<Lease>("kube-system", name).found()?.spec();
+    (cx.seconds_since(lease.renew_time()) > lease.lease_duration_seconds()?.unsigned_abs() + 60).then(|| {
+        problem(
+            "ComponentDown",
+            format!("{name} has no leader: its Lease was last renewed {} ago", cx.age(lease.renew_time())),
+        )
+        .evidence(lease.holder_identity().map(|holder| format!("last holder: {holder}")))
+    })
+}

@@ -1,0 +1,88 @@
+//! Autoscalers, and kinds without rules of their own, which are judged by their conventional conditions.
+
+use fairlead_api::object::{Map, Object, Value};
+use fairlead_typed::Struct as _;
+use fairlead_typed::admissionregistration_v1::ServiceReference;
+use fairlead_typed::autoscaling_v2::HorizontalPodAutoscaler;
+use fairlead_typed::meta_v1::Condition;
+
+use super::references::missing;
+use super::{Context, Report, id, problem, progressing, services, unknown};
+
+/// Conditions that are true when all is well.
+const POSITIVE: [&str; 8] =
+    ["Accepted", "ResolvedRefs", "Programmed", "NamesAccepted", "Established", "Synced", "Available", "Ready"];
+const NEGATIVE: [&str; 4] = ["Failed", "Denied", "Degraded", "Stalled"];
+
+pub(super) fn autoscaler(cx: &Context, object: &Object) -> Option<Report> {
+    let namespace = object.namespace();
+    let autoscaler = cx.get::<HorizontalPodAutoscaler>(namespace, object.name()).found()?;
+    let (target, status) = (autoscaler.spec().scale_target_ref(), autoscaler.status());
+    let failure = ["AbleToScale", "ScalingActive"]
+        .iter()
+        .find_map(|kind| status.condition(kind).filter(|each| each.status() == "False"));
+    let Some(failure) = failure else {
+        if status.conditions().is_empty() {
+            return Some(super::workloads::lagging(cx, object));
+        }
+        status
+            .condition("ScalingLimited")
+            .filter(|each| each.status() == "True" && each.reason() == "TooManyReplicas")?;
+        let summary = format!("the load asks for more than maxReplicas, {}", autoscaler.spec().max_replicas());
+        return Some(problem("AtMaxReplicas", summary).fix(cx.edit(object, "raise maxReplicas")));
+    };
+    let resource = format!("{}.{}", target.kind(), target.api_version().split_once('/').map_or("", |(group, _)| group));
+    let report = if cx.get_any(resource.clone(), namespace, target.name()).is_absent() {
+        missing(cx, &resource, namespace, target.name(), &id(object))
+    } else {
+        problem("CannotScale", format!("{} cannot scale: {}", id(object), failure.message()))
+    };
+    let advice = "correct the target or the metric; utilization needs requests in every container";
+    Some(
+        report
+            .evidence([format!("{} is False, with {}", failure.type_(), failure.reason())])
+            .fix(cx.edit(object, advice)),
+    )
+}
+
+fn conditions(status: &Map) -> impl Iterator<Item = &Condition> {
+    // The Gateway API has conditions for each parent and listener.
+    let nested = ["parents", "listeners"].into_iter().flat_map(|list| status.list(list)).filter_map(Value::as_map);
+    [status]
+        .into_iter()
+        .chain(nested)
+        .flat_map(|each| each.list("conditions"))
+        .filter_map(Value::as_map)
+        .map(Condition::from_map)
+}
+
+pub(super) fn by_conditions(cx: &Context, object: &Object) -> Option<Report> {
+    let no_rules = || unknown(format!("{} has no condition that shows its health", id(object)));
+    let group = &object.kind.group;
+    let Some(status) = object.fields.map("status") else {
+        let is_custom = group.contains('.') && (!group.ends_with(".k8s.io") || group.starts_with("gateway."));
+        return is_custom.then(no_rules);
+    };
+    let has = |each: &Condition, kinds: &[&str], value| kinds.contains(&each.type_()) && each.status() == value;
+    let Some(bad) = conditions(status).find(|each| has(each, &POSITIVE, "False") || has(each, &NEGATIVE, "True"))
+    else {
+        return (!conditions(status).any(|each| has(each, &POSITIVE, "True"))).then(no_rules);
+    };
+    let line = format!("{} is {} ({}): {}", bad.type_(), bad.status(), bad.reason(), bad.message());
+    if (1..object.generation()).contains(&bad.observed_generation()) {
+        return Some(
+            progressing(format!("the controller has not seen the last change of {}", id(object))).evidence([line]),
+        );
+    }
+    if group != "apiregistration.k8s.io" {
+        return Some(problem("Condition", format!("{} reports that {line}", id(object))).evidence(cx.warnings(object)));
+    }
+    // APIService has no generated type; its reference has the fields of a webhook's.
+    let service = object.fields.map("spec").and_then(|spec| spec.map("service")).map(ServiceReference::from_map);
+    let below =
+        service.and_then(|service| services::backend(cx, service.namespace(), service.name(), "the APIService"));
+    let report = below.unwrap_or_else(|| problem("", bad.message().to_owned()));
+    let summary = format!("{} is not available: {}", id(object), report.summary);
+    let report = Report { summary, reason: "APIServiceUnavailable".to_owned(), ..report };
+    Some(report.evidence([line]).fix(cx.on("delete", object, &[]) + "  # only if its server is no longer wanted"))
+}

@@ -1,0 +1,117 @@
+//! References to objects and keys that do not exist.
+
+use fairlead_typed::core_v1::{ConfigMap, Container, KeyToPath, Pod, Secret};
+use fairlead_typed::{Kind as _, List};
+
+use super::context::Lookup;
+use super::{Context, Report, names, problem};
+use crate::text::similar;
+
+/// `resource` is a kind, a dot and a group, and `user` what refers to the object.
+pub(super) fn missing(cx: &Context, resource: &str, namespace: &str, name: &str, user: &str) -> Report {
+    let kind = resource.split('.').next().unwrap_or_default();
+    let place = if namespace.is_empty() { String::new() } else { format!(" in namespace {namespace}") };
+    let others = cx.sample(resource.to_owned(), namespace).iter().map(|other| other.name());
+    let hint = match similar(name, others.clone()) {
+        Some(near) => Some(format!("a {kind} with a similar name exists: {near}")),
+        None => (namespace.is_empty() && others.len() > 0).then(|| format!("these exist: {}", names(others))),
+    };
+    problem(&format!("{kind}Missing"), format!("{kind} {name:?} does not exist{place}, but {user} names it"))
+        .evidence(hint)
+}
+
+/// A required reference to a ConfigMap or a Secret.
+struct Source<'a> {
+    kind: &'static str,
+    name: &'a str,
+    keys: Vec<&'a str>,
+}
+
+fn required<'a>(kind: &'static str, name: &'a str, keys: Vec<&'a str>, optional: Option<bool>) -> Option<Source<'a>> {
+    (optional != Some(true)).then_some(Source { kind, name, keys })
+}
+
+fn keys(items: List<'_, KeyToPath>) -> Vec<&str> {
+    items.iter().map(KeyToPath::key).collect()
+}
+
+pub(super) fn of_volumes(cx: &Context, pod: &Pod) -> Option<Report> {
+    // The kubelet sets up only the volumes that are mounted.
+    let is_mounted =
+        |name| pod.spec().all_containers().flat_map(Container::volume_mounts).any(|mount| mount.name() == name);
+    pod.spec().volumes().iter().filter(|volume| is_mounted(volume.name())).find_map(|volume| {
+        let mut sources = vec![
+            volume.config_map().and_then(|map| required("ConfigMap", map.name(), keys(map.items()), map.optional())),
+            volume
+                .secret()
+                .and_then(|secret| required("Secret", secret.secret_name(), keys(secret.items()), secret.optional())),
+        ];
+        for source in volume.projected().into_iter().flat_map(|projected| projected.sources()) {
+            sources.push(
+                source
+                    .config_map()
+                    .and_then(|map| required("ConfigMap", map.name(), keys(map.items()), map.optional())),
+            );
+            sources.push(
+                source
+                    .secret()
+                    .and_then(|secret| required("Secret", secret.name(), keys(secret.items()), secret.optional())),
+            );
+        }
+        sources.iter().flatten().find_map(|source| check(cx, pod, source, &format!("the volume {}", volume.name())))
+    })
+}
+
+pub(super) fn of_environment(cx: &Context, pod: &Pod, container: &Container) -> Option<Report> {
+    let mut sources = Vec::new();
+    for from in container.env_from() {
+        sources
+            .push(from.config_map_ref().and_then(|map| required("ConfigMap", map.name(), Vec::new(), map.optional())));
+        sources.push(
+            from.secret_ref().and_then(|secret| required("Secret", secret.name(), Vec::new(), secret.optional())),
+        );
+    }
+    for from in container.env().iter().filter_map(|variable| variable.value_from()) {
+        sources.push(
+            from.config_map_key_ref()
+                .and_then(|key| required("ConfigMap", key.name(), vec![key.key()], key.optional())),
+        );
+        sources.push(
+            from.secret_key_ref().and_then(|key| required("Secret", key.name(), vec![key.key()], key.optional())),
+        );
+    }
+    let user = format!("the environment of container {}", container.name());
+    sources.iter().flatten().find_map(|source| check(cx, pod, source, &user))
+}
+
+fn check(cx: &Context, pod: &Pod, Source { kind, name, keys }: &Source, user: &str) -> Option<Report> {
+    let (namespace, is_secret, resource) = (pod.namespace(), *kind == "Secret", format!("{kind}.v1."));
+    let object = match cx.get_any(resource.clone(), namespace, name) {
+        Lookup::Found(object) => object,
+        Lookup::Unreadable => return None,
+        Lookup::Absent => {
+            let create: &[&str] = if is_secret { &["create", "secret", "generic"] } else { &["create", "configmap"] };
+            let literal = format!("--from-literal={}=VALUE", keys.first().unwrap_or(&"KEY"));
+            let fix = cx.kubectl(namespace, &[create, &[name_or_placeholder(name), &literal]].concat());
+            return Some(missing(cx, &resource, namespace, name, user).fix(fix));
+        }
+    };
+    let present: Vec<&str> = if is_secret {
+        Secret::from_ref(object).data().iter().map(|(key, _)| key).collect()
+    } else {
+        let map = ConfigMap::from_ref(object);
+        map.data().iter().map(|(key, _)| key).chain(map.binary_data().iter().map(|(key, _)| key)).collect()
+    };
+    let key = *keys.iter().find(|key| !present.contains(key))?;
+    let field = if is_secret { "stringData" } else { "data" };
+    Some(
+        problem("KeyMissing", format!("{kind} {name:?} has no key {key:?}, but {user} names it"))
+            .evidence([format!("its keys: {}", names(present))])
+            .fix(cx.patch(object, &serde_json::json!({ field: { key: "VALUE" } }))),
+    )
+}
+
+/// References are not always validated, and kubectl would read a leading dash as a flag.
+pub(super) fn name_or_placeholder(name: &str) -> &str {
+    if name.starts_with('-') { "NAME" } else { name }
+}

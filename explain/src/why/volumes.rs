@@ -1,0 +1,318 @@
+//! Claims that do not bind, and volumes that no node can use.
+
+use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
+use fairlead_typed::storage_v1::{CSIDriver, StorageClass};
+
+use super::context::Lookup;
+use super::references::missing;
+use super::{Context, Report, Verdict, best, examine, id, names, pods, problem, progressing, scheduling, unknown};
+
+/// The reason of a claim that waits for its provisioner.
+pub(super) const PROVISIONING: &str = "Provisioning";
+
+pub(super) fn claim_names(pod: &Pod) -> impl Iterator<Item = String> {
+    pod.spec().volumes().iter().filter_map(|volume| match volume.persistent_volume_claim() {
+        Some(source) => Some(source.claim_name().to_owned()),
+        None => volume.ephemeral().map(|_| format!("{}-{}", pod.name(), volume.name())),
+    })
+}
+
+/// The pods that use a claim. No selector finds them, so this lists the namespace's pods that match `fields`.
+pub(super) fn users<'f>(cx: &Context<'f>, namespace: &str, claim: &str, fields: &str) -> Option<Vec<&'f Pod>> {
+    let mut pods = cx.list::<Pod>(namespace, "", fields)?;
+    pods.retain(|pod| claim_names(pod).any(|name| name == claim));
+    Some(pods)
+}
+
+pub(super) fn of_pod(cx: &Context, pod: &Pod) -> Option<Report> {
+    let namespace = pod.namespace();
+    best(claim_names(pod).filter_map(|name| {
+        match cx.get::<PersistentVolumeClaim>(namespace, &name) {
+            Lookup::Found(claim) if claim.is_terminating() => Some(
+                problem("ClaimTerminating", format!("{} is being deleted, so no new pod can use it", id(claim)))
+                    .fix(cx.apply(namespace, "create the claim again once it is gone")),
+            ),
+            Lookup::Found(claim) => unbound(cx, claim).map(|report| {
+                let is_bypassed = report.reason == "WaitForFirstConsumer" && !pod.spec().node_name().is_empty();
+                if is_bypassed { bypasses_scheduler(cx, pod, claim) } else { report }
+            }),
+            Lookup::Absent => Some(
+                missing(cx, "PersistentVolumeClaim.v1.", namespace, &name, "the pod")
+                    .fix(cx.apply(namespace, "create the claim")),
+            ),
+            Lookup::Unreadable => None,
+        }
+    }))
+}
+
+pub(super) fn claim(cx: &Context, claim: &PersistentVolumeClaim) -> Option<Report> {
+    let Some(report) = unbound(cx, claim) else { return resizing(cx, claim) };
+    if report.reason != "WaitForFirstConsumer" {
+        return Some(report);
+    }
+    match users(cx, claim.namespace(), claim.name(), "spec.nodeName=").as_deref() {
+        Some([pod, ..]) => Some(examine(cx, pod)?.via(claim, "waits for its pod to be scheduled")),
+        Some([]) => {
+            let placed = users(cx, claim.namespace(), claim.name(), "status.phase=Pending").unwrap_or_default();
+            Some(placed.first().map_or(report, |pod| bypasses_scheduler(cx, pod, claim)))
+        }
+        None => Some(report),
+    }
+}
+
+fn bypasses_scheduler(cx: &Context, pod: &Pod, claim: &PersistentVolumeClaim) -> Report {
+    let summary = format!(
+        "{} sets nodeName and so bypasses the scheduler, which {} waits for (WaitForFirstConsumer)",
+        id(pod),
+        id(claim)
+    );
+    problem("SchedulerBypassed", summary).fix(cx.edit_pod(pod, "use a nodeSelector instead of nodeName"))
+}
+
+fn resizing(cx: &Context, claim: &PersistentVolumeClaim) -> Option<Report> {
+    let (wanted, size) =
+        (claim.spec().resources().requests().get("storage")?, claim.status().capacity().get("storage")?);
+    (wanted > size).then(|| match cx.event(claim, &["VolumeResizeFailed"]) {
+        Some(event) => problem("ResizeFailed", format!("the volume cannot grow to {wanted}: {}", event.message())),
+        None => progressing(format!("the volume has not grown from {size} to {wanted} yet"))
+            .evidence(claim.status().conditions().iter().map(|each| format!("{}: {}", each.type_(), each.message()))),
+    })
+}
+
+fn unbound(cx: &Context, claim: &PersistentVolumeClaim) -> Option<Report> {
+    let (phase, name) = (claim.status().phase(), claim.spec().volume_name());
+    let report = match phase {
+        "Bound" => return None,
+        _ if name.is_empty() => pending(cx, claim),
+        _ => match cx.get::<PersistentVolume>("", name) {
+            Lookup::Absent => {
+                missing(cx, "PersistentVolume.v1.", "", name, &id(claim)).fix(cx.apply("", "create the volume"))
+            }
+            Lookup::Found(volume) => by_volume(cx, claim, volume),
+            Lookup::Unreadable => by_events(cx, claim),
+        },
+    };
+    Some(report.via(claim, &format!("is {phase}")))
+}
+
+fn class_of(claim: &PersistentVolumeClaim) -> Option<&str> {
+    claim.annotation("volume.beta.kubernetes.io/storage-class").or(claim.spec().storage_class_name())
+}
+
+fn by_events(cx: &Context, claim: &PersistentVolumeClaim) -> Report {
+    match cx.event(claim, &["ProvisioningFailed", "FailedBinding", "VolumeMismatch"]) {
+        Some(event) => problem(event.reason(), format!("{} gets no volume: {}", id(claim), event.message()))
+            .evidence([cx.cite(event)]),
+        None => pods::waiting(cx, claim.creation_timestamp(), format!("{} has no volume yet", id(claim))),
+    }
+}
+
+fn pending(cx: &Context, claim: &PersistentVolumeClaim) -> Report {
+    let name = class_of(claim).unwrap_or_default();
+    let class = cx.get::<StorageClass>("", name);
+    if let Lookup::Found(class) = class
+        && class.provisioner() != "kubernetes.io/no-provisioner"
+    {
+        return provisioned(cx, claim, class);
+    }
+    // Without a provisioner, the class is only a name that a volume must share.
+    let Some(volumes) = cx.all::<PersistentVolume>("").filter(|_| !matches!(class, Lookup::Unreadable)) else {
+        return by_events(cx, claim);
+    };
+    let rank = |volume: &&PersistentVolume| {
+        let is_selected = claim.spec().selector().is_none_or(|selector| selector.matches(volume.meta().labels()));
+        (!is_selected, mismatches(claim, volume).len(), volume.status().phase() == "Bound")
+    };
+    if let Some(nearest) =
+        volumes.iter().copied().filter(|volume| volume.spec().storage_class_name() == name).min_by_key(rank)
+    {
+        let waits = class.found().is_some_and(waits_for_consumer) && mismatches(claim, nearest).is_empty();
+        return if waits { consumer_needed(claim) } else { by_volume(cx, claim, nearest) };
+    }
+    let other_class = volumes.iter().find(|volume| mismatches(claim, volume).len() == 1);
+    let report = match (class_of(claim), class) {
+        (None, _) => problem(
+            "NoDefaultStorageClass",
+            format!("{} names no StorageClass, there is no default one, and no PersistentVolume matches", id(claim)),
+        )
+        .fix(cx.kubectl("", &["annotate", "storageclass", "NAME", "storageclass.kubernetes.io/is-default-class=true"])),
+        (Some(""), _) | (_, Lookup::Found(_)) => problem(
+            "NoVolume",
+            format!(
+                "no PersistentVolume has the storageClassName {name:?} of {}, and that class has no provisioner",
+                id(claim)
+            ),
+        )
+        .fix(cx.apply("", "create a PersistentVolume")),
+        _ => missing(cx, "StorageClass.v1.storage.k8s.io", "", name, &id(claim))
+            .fix(cx.apply("", "create the StorageClass")),
+    };
+    report
+        .evidence(other_class.map(|volume| {
+            format!("{} would fit, but its class is {:?}", id(volume), volume.spec().storage_class_name())
+        }))
+        .fix(cx.on("delete", claim, &[]) + "  # then create it with another storageClassName")
+}
+
+fn waits_for_consumer(class: &StorageClass) -> bool {
+    class.volume_binding_mode() == Some("WaitForFirstConsumer")
+}
+
+fn consumer_needed(claim: &PersistentVolumeClaim) -> Report {
+    let summary =
+        format!("{} binds only when a pod that uses it is scheduled: its class has WaitForFirstConsumer", id(claim));
+    Report::new(Verdict::Progressing, "WaitForFirstConsumer", summary)
+}
+
+fn provisioned(cx: &Context, claim: &PersistentVolumeClaim, class: &StorageClass) -> Report {
+    if waits_for_consumer(class) && claim.annotation("volume.kubernetes.io/selected-node").is_none() {
+        return consumer_needed(claim);
+    }
+    let provisioner = format!("the provisioner {} of {}", class.provisioner(), id(class));
+    let asked = cx.event(claim, &["ExternalProvisioning"]);
+    let since = asked.map_or(claim.creation_timestamp(), |event| event.creation_timestamp());
+    let failed = cx
+        .event(claim, &["ProvisioningFailed"])
+        .filter(|event| !event.message().starts_with("storageclass.storage.k8s.io"));
+    match failed {
+        Some(event) => problem("ProvisioningFailed", format!("{provisioner} fails: {}", event.message()))
+            .evidence([cx.cite(event)])
+            .fix(cx.on("delete", claim, &[]) + "  # then create it as the provisioner requires"),
+        None if asked.is_some() && cx.seconds_since(since) >= 15 && cx.event(claim, &["Provisioning"]).is_none() => {
+            let is_unregistered =
+                !class.provisioner().contains('/') && cx.get::<CSIDriver>("", class.provisioner()).is_absent();
+            problem("ProvisionerAbsent", format!("{provisioner} has not acted on the claim in {}", cx.age(since)))
+                .evidence(asked.map(|event| cx.cite(event)))
+                .evidence(is_unregistered.then(|| "no CSIDriver has that name".to_owned()))
+                .fix(cx.apply("", "install or repair the provisioner"))
+        }
+        None => Report {
+            reason: PROVISIONING.to_owned(),
+            ..pods::waiting(cx, since, format!("{} waits for {provisioner}", id(claim)))
+        },
+    }
+}
+
+fn mismatches(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Vec<String> {
+    let (wants, has, mut found) = (claim.spec(), volume.spec(), Vec::new());
+    if let Some(holder) = has.claim_ref()
+        && ((holder.namespace(), holder.name()) != (claim.namespace(), claim.name())
+            || ![claim.uid(), ""].contains(&holder.uid()))
+    {
+        found.push(format!(
+            "it is {}, with a claimRef to {}/{}",
+            volume.status().phase(),
+            holder.namespace(),
+            holder.name()
+        ));
+    }
+    let class = class_of(claim).unwrap_or_default();
+    if has.storage_class_name() != class {
+        found.push(format!("its storageClassName is {:?}, not {class:?}", has.storage_class_name()));
+    }
+    if let (Some(size), Some(wanted)) = (has.capacity().get("storage"), wants.resources().requests().get("storage"))
+        && size < wanted
+    {
+        found.push(format!("its capacity is {size}, less than {wanted}"));
+    }
+    let lacking = wants.access_modes().iter().filter(|mode| !has.access_modes().contains(mode));
+    found.extend(lacking.map(|mode| format!("it lacks the access mode {mode}")));
+    let [offered, wanted] = [has.volume_mode(), wants.volume_mode()].map(|mode| mode.unwrap_or("Filesystem"));
+    if offered != wanted {
+        found.push(format!("its volumeMode is {offered}, not {wanted}"));
+    }
+    if wants.volume_name().is_empty()
+        && wants.selector().is_some_and(|selector| !selector.matches(volume.meta().labels()))
+    {
+        found.push("its labels do not match the claim's selector".to_owned());
+    }
+    found
+}
+
+fn by_volume(cx: &Context, claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Report {
+    let mismatches = mismatches(claim, volume);
+    if mismatches.is_empty() {
+        return pods::waiting(
+            cx,
+            volume.creation_timestamp().max(claim.creation_timestamp()),
+            format!("{} fits, and is not bound yet", id(volume)),
+        );
+    }
+    let fix = if volume.status().phase() == "Released" {
+        release(cx, volume)
+    } else {
+        cx.apply("", "create a PersistentVolume that matches")
+    };
+    problem(
+        "VolumeMismatch",
+        format!("{} cannot bind the nearest volume, {}: {}", id(claim), volume.name(), mismatches.join("; ")),
+    )
+    .fix(fix)
+}
+
+fn release(cx: &Context, volume: &PersistentVolume) -> String {
+    cx.patch(volume, &serde_json::json!({"spec": {"claimRef": null}})) + "  # the next claim gets its data"
+}
+
+pub(super) fn volume(cx: &Context, volume: &PersistentVolume) -> Option<Report> {
+    match (volume.status().phase(), volume.spec().persistent_volume_reclaim_policy()) {
+        ("Failed", _) => {
+            Some(problem("ReclaimFailed", format!("the volume cannot be reclaimed: {}", volume.status().message())))
+        }
+        ("Released", "Retain") => {
+            let summary = "the volume is Released: its claim was deleted, and the policy Retain keeps the claimRef";
+            Some(problem("VolumeReleased", summary.to_owned()).fix(release(cx, volume)))
+        }
+        ("Released", _) => Some(unknown("the volume is Released, and its provisioner has not deleted it".to_owned())),
+        _ => None,
+    }
+}
+
+/// Explains the scheduler's message about volumes.
+pub(super) fn placement(cx: &Context, pod: &Pod, message: &str, eligible: &[&Node]) -> Option<Report> {
+    let mut claims =
+        claim_names(pod).filter_map(|name| cx.get::<PersistentVolumeClaim>(pod.namespace(), &name).found());
+    if message.contains("ReadWriteOncePod") {
+        let claim = claims.find(|claim| claim.spec().access_modes().contains("ReadWriteOncePod"))?;
+        let holder =
+            *users(cx, pod.namespace(), claim.name(), "spec.nodeName!=")?.iter().find(|pod| !pod.is_finished())?;
+        return Some(
+            problem("ClaimInUse", format!("{} is ReadWriteOncePod, and {} uses it", id(claim), id(holder))).fix(cx.on(
+                "delete",
+                holder,
+                &[],
+            )),
+        );
+    }
+    claims.find_map(|claim| {
+        let mut volumes = match claim.spec().volume_name() {
+            "" => cx.all::<PersistentVolume>("")?,
+            name => vec![cx.get::<PersistentVolume>("", name).found()?],
+        };
+        volumes.retain(|volume| volume.name() == claim.spec().volume_name() || mismatches(claim, volume).is_empty());
+        let selectors: Vec<_> =
+            volumes.iter().map(|volume| volume.spec().node_affinity()?.required()).collect::<Option<_>>()?;
+        if selectors.iter().any(|selector| eligible.iter().any(|node| selector.matches(node))) {
+            return None;
+        }
+        let (volume, selector) = (volumes.first()?, selectors.first()?);
+        let terms = scheduling::terms_text(selector.node_selector_terms());
+        let homes = cx.all::<Node>("")?.into_iter().filter(|node| selector.matches(node)).take(3);
+        let line = |node: &Node| {
+            format!(
+                "{} matches, but: {}",
+                id(node),
+                names(scheduling::obstacles(pod.spec(), node).iter().map(|each| each.describe()))
+            )
+        };
+        Some(
+            problem(
+                "VolumeNodeAffinity",
+                format!("the node affinity of {}, {terms}, matches no node that the pod can run on", id(volume)),
+            )
+            .evidence(homes.map(line))
+            .fix(cx.edit_pod(pod, "let the pod run where the volume is, or use another claim")),
+        )
+    })
+}
