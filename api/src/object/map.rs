@@ -4,6 +4,7 @@
 //! few names; names of the schema's fields are borrowed from the table and cost no allocation.
 
 use super::Value;
+use super::shared::Entries;
 use crate::gvk::Name;
 
 /// Maps of up to so many entries are walked, larger ones are searched.
@@ -11,18 +12,18 @@ const WALKED_MAX: usize = 16;
 
 /// A sorted map.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Map(Vec<(Name, Value)>);
+pub struct Map(pub(super) Entries);
 
 impl Map {
     /// An empty one.
     pub const fn new() -> Map {
-        Map(Vec::new())
+        Map(Entries::Owned(Vec::new()))
     }
 
     /// From entries that are sorted and have distinct names.
     pub(crate) fn from_sorted(entries: Vec<(Name, Value)>) -> Map {
         debug_assert!(entries.is_sorted_by(|a, b| a.0 < b.0), "names are sorted and distinct");
-        Map(entries)
+        Map(Entries::Owned(entries))
     }
 
     /// From entries in the order in which they were given; the last one of a name counts.
@@ -32,7 +33,7 @@ impl Map {
             entries.sort_by(|a, b| a.0.cmp(&b.0));
             entries.dedup_by(|next, kept| next.0 == kept.0);
         }
-        Map(entries)
+        Map(Entries::Owned(entries))
     }
 
     fn find(&self, name: &str) -> Result<usize, usize> {
@@ -145,7 +146,7 @@ impl Map {
             return Ok(());
         }
         let mut kept = Vec::with_capacity(self.len() + other.len());
-        let mut mine = std::mem::take(&mut self.0).into_iter().peekable();
+        let mut mine = std::mem::take(&mut *self.0).into_iter().peekable();
         for (name, value) in other {
             while let Some(entry) = mine.next_if(|(mine, _)| *mine < name) {
                 kept.push(entry);
@@ -156,7 +157,7 @@ impl Map {
             }
         }
         kept.extend(mine);
-        self.0 = kept;
+        *self.0 = kept;
         Ok(())
     }
 
@@ -178,13 +179,13 @@ impl Map {
                 made.push((name.clone(), value));
             }
         }
-        Ok(Map(made))
+        Ok(Map(Entries::Owned(made)))
     }
 
     /// A map made of this one; what becomes of nothing is left out.
     #[must_use]
     pub fn filter_map(&self, mut how: impl FnMut(&str, &Value) -> Option<Value>) -> Map {
-        Map(self.0.iter().filter_map(|(name, value)| Some((name.clone(), how(name, value)?))).collect())
+        Map(Entries::Owned(self.0.iter().filter_map(|(name, value)| Some((name.clone(), how(name, value)?))).collect()))
     }
 
     /// Names and values, sorted by name.
@@ -221,8 +222,8 @@ impl IntoIterator for Map {
     type Item = (Name, Value);
     type IntoIter = std::vec::IntoIter<(Name, Value)>;
 
-    fn into_iter(self) -> Self::IntoIter {
-        self.0.into_iter()
+    fn into_iter(mut self) -> Self::IntoIter {
+        std::mem::take(&mut *self.0).into_iter()
     }
 }
 

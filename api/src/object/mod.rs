@@ -14,6 +14,7 @@ mod map;
 pub mod meta;
 mod placeholder;
 mod quantities;
+mod shared;
 
 pub use empty::forget_empty;
 pub(crate) use extent::Extent;

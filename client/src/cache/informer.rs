@@ -227,6 +227,7 @@ impl Shared {
 
     fn trimmed(&self, mut object: Object) -> Arc<Object> {
         (self.trim)(&mut object);
+        object.fields.compact();
         Arc::new(object)
     }
 

@@ -14,7 +14,7 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 
 use crate::lifetime;
-use crate::state::{Container, Sandbox, State};
+use crate::state::{Container, Packed, Sandbox, State};
 
 /// The largest journal, enough for some 100,000 pods. Beyond it the runtime is unavailable.
 const BYTES_MAX: u64 = 1 << 30;
@@ -114,7 +114,7 @@ impl State {
         let unknown = || io::Error::other("the sandbox or container was never created");
         match event {
             Event::SandboxStarted => {
-                self.sandboxes.insert(id, Sandbox { config: decode(&config)?, status: decode(&status)? });
+                self.sandboxes.insert(id, Sandbox { config: Packed::new(&decode(&config)?), status: decode(&status)? });
             }
             Event::SandboxStopped => self.sandboxes.get_mut(&id).ok_or_else(unknown)?.status = decode(&status)?,
             Event::SandboxRemoved => {
@@ -123,9 +123,19 @@ impl State {
             }
             Event::ContainerCreated => {
                 let (config, status) = (decode(&config)?, decode(&status)?);
-                let annotations = &self.sandboxes.get(&sandbox_id).ok_or_else(unknown)?.config.annotations;
+                let annotations = &self.sandboxes.get(&sandbox_id).ok_or_else(unknown)?.status.annotations;
                 let exit = lifetime::exit_of(annotations, &config).map_err(io::Error::other)?;
-                self.containers.insert(id, Container { sandbox_id, config, status, exit, alive: None });
+                self.containers.insert(
+                    id,
+                    Container {
+                        sandbox_id,
+                        config: Packed::new(&config),
+                        image: config.image,
+                        status,
+                        exit,
+                        alive: None,
+                    },
+                );
             }
             Event::ContainerStarted | Event::ContainerExited => {
                 self.containers.get_mut(&id).ok_or_else(unknown)?.status = decode(&status)?;
@@ -144,21 +154,21 @@ impl State {
         let mut subject = Subject { id: id.into(), sandbox: sandbox_id.into(), ..Subject::default() };
         if let Some(sandbox) = self.sandboxes.get(sandbox_id) {
             let v1::PodSandboxMetadata { uid, namespace, name, attempt } =
-                sandbox.config.metadata.clone().unwrap_or_default();
+                sandbox.status.metadata.clone().unwrap_or_default();
             subject = Subject { pod_uid: uid, namespace, pod: name, attempt, ..subject };
             match event {
                 Event::SandboxStarted => {
-                    (subject.config, subject.status) = (encode(&sandbox.config), encode(&sandbox.status))
+                    (subject.config, subject.status) = (encode(&sandbox.config.get()), encode(&sandbox.status))
                 }
                 Event::SandboxStopped => subject.status = encode(&sandbox.status),
                 _ => {}
             }
         }
         if let Some(Container { config, status, .. }) = container {
-            let v1::ContainerMetadata { name, attempt } = config.metadata.clone().unwrap_or_default();
+            let v1::ContainerMetadata { name, attempt } = status.metadata.clone().unwrap_or_default();
             subject = Subject { container: name, attempt, exit_code: status.exit_code, ..subject };
             match event {
-                Event::ContainerCreated => (subject.config, subject.status) = (encode(config), encode(status)),
+                Event::ContainerCreated => (subject.config, subject.status) = (encode(&config.get()), encode(status)),
                 Event::ContainerStarted | Event::ContainerExited => subject.status = encode(status),
                 _ => {}
             }

@@ -118,7 +118,7 @@ impl FakeRuntime {
         let found = state.containers.values().find(|each| {
             each.is_running()
                 && each.name() == container
-                && each.config.labels.get(label::POD_NAME).is_some_and(|name| name == pod)
+                && each.status.labels.get(label::POD_NAME).is_some_and(|name| name == pod)
         });
         found.map(|each| each.status.id.clone())
     }
@@ -171,12 +171,12 @@ impl FakeRuntime {
 
     /// The configuration that a container was created with.
     pub fn container_config(&self, id: &str) -> Option<v1::ContainerConfig> {
-        self.state().containers.get(id).map(|container| container.config.clone())
+        self.state().containers.get(id).map(|container| container.config.get())
     }
 
     /// The configuration that a sandbox was created with.
     pub fn sandbox_config(&self, id: &str) -> Option<v1::PodSandboxConfig> {
-        self.state().sandboxes.get(id).map(|sandbox| sandbox.config.clone())
+        self.state().sandboxes.get(id).map(|sandbox| sandbox.config.get())
     }
 
     /// How many calls of the runtime interface there have been.

@@ -8,7 +8,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::{broadcast, watch};
 
 use crate::journal::Event as Change;
-use crate::state::{Container, Sandbox};
+use crate::state::{Container, Packed, Sandbox};
 use crate::{FakeRuntime, lifetime};
 
 fn has_all(labels: &Labels, wanted: &Labels) -> bool {
@@ -55,7 +55,7 @@ impl Runtime for FakeRuntime {
 
     async fn run_sandbox(&self, config: &v1::PodSandboxConfig, handler: &str) -> Result<String, Error> {
         let mut state = self.call().await?;
-        if state.sandboxes.values().any(|sandbox| sandbox.config.metadata == config.metadata) {
+        if state.sandboxes.values().any(|sandbox| sandbox.status.metadata == config.metadata) {
             return Err(Error::Failed("the sandbox's name and attempt are in use".into()));
         }
         let id = state.new_id();
@@ -70,7 +70,7 @@ impl Runtime for FakeRuntime {
             annotations: config.annotations.clone(),
             runtime_handler: handler.into(),
         };
-        state.sandboxes.insert(id.clone(), Sandbox { config: config.clone(), status });
+        state.sandboxes.insert(id.clone(), Sandbox { config: Packed::new(config), status });
         state.note(Change::SandboxStarted, &id);
         state.announce(&id);
         Ok(id)
@@ -132,7 +132,7 @@ impl Runtime for FakeRuntime {
         if state
             .containers
             .values()
-            .any(|each| each.sandbox_id == sandbox_id && each.config.metadata == config.metadata)
+            .any(|each| each.sandbox_id == sandbox_id && each.status.metadata == config.metadata)
         {
             return Err(Error::Failed("the container's name and attempt are in use".into()));
         }
@@ -153,7 +153,14 @@ impl Runtime for FakeRuntime {
             ..Default::default()
         };
         let exit = lifetime::exit_of(&sandbox.annotations, config)?;
-        let container = Container { sandbox_id: sandbox_id.into(), config: config.clone(), status, exit, alive: None };
+        let container = Container {
+            sandbox_id: sandbox_id.into(),
+            config: Packed::new(config),
+            image: config.image.clone(),
+            status,
+            exit,
+            alive: None,
+        };
         state.containers.insert(id.clone(), container);
         state.note(Change::ContainerCreated, &id);
         Ok(id)
@@ -200,7 +207,11 @@ impl Runtime for FakeRuntime {
     }
 
     async fn update_container_resources(&self, id: &str, resources: &v1::LinuxContainerResources) -> Result<(), Error> {
-        self.call().await?.running(id)?.config.linux.get_or_insert_default().resources = Some(resources.clone());
+        let mut state = self.call().await?;
+        let container = state.running(id)?;
+        let mut config = container.config.get();
+        config.linux.get_or_insert_default().resources = Some(resources.clone());
+        container.config = Packed::new(&config);
         Ok(())
     }
 
@@ -210,11 +221,11 @@ impl Runtime for FakeRuntime {
 
     async fn list_containers(&self, labels: &Labels) -> Result<Vec<v1::Container>, Error> {
         let state = self.call().await?;
-        let summary = |Container { sandbox_id, status, config, .. }: &Container| v1::Container {
+        let summary = |Container { sandbox_id, status, image, .. }: &Container| v1::Container {
             id: status.id.clone(),
             pod_sandbox_id: sandbox_id.clone(),
             metadata: status.metadata.clone(),
-            image: config.image.clone(),
+            image: image.clone(),
             image_ref: status.image_ref.clone(),
             state: status.state,
             created_at: status.created_at,

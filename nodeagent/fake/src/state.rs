@@ -14,16 +14,32 @@ use crate::journal::{self, Journal};
 /// Pod addresses on a node that has no pod CIDR.
 const DEFAULT_CIDR: &str = "10.88.0.0/16";
 
+/// A message that is rarely read, kept encoded to save memory.
+#[derive(Debug)]
+pub(crate) struct Packed<M>(Box<[u8]>, std::marker::PhantomData<M>);
+
+impl<M: prost::Message + Default> Packed<M> {
+    pub(crate) fn new(message: &M) -> Packed<M> {
+        Packed(message.encode_to_vec().into(), std::marker::PhantomData)
+    }
+
+    pub(crate) fn get(&self) -> M {
+        M::decode(&*self.0).expect("it was encoded from this type")
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Sandbox {
-    pub(crate) config: v1::PodSandboxConfig,
+    pub(crate) config: Packed<v1::PodSandboxConfig>,
     pub(crate) status: v1::PodSandboxStatus,
 }
 
 #[derive(Debug)]
 pub(crate) struct Container {
     pub(crate) sandbox_id: String,
-    pub(crate) config: v1::ContainerConfig,
+    pub(crate) config: Packed<v1::ContainerConfig>,
+    /// As the configuration names it.
+    pub(crate) image: Option<v1::ImageSpec>,
     pub(crate) status: v1::ContainerStatus,
     pub(crate) exit: Option<(Duration, i32)>,
     /// Dropped when the container exits.
@@ -36,7 +52,7 @@ impl Container {
     }
 
     pub(crate) fn name(&self) -> &str {
-        self.config.metadata.as_ref().map_or("", |metadata| &metadata.name)
+        self.status.metadata.as_ref().map_or("", |metadata| &metadata.name)
     }
 }
 
@@ -109,7 +125,7 @@ impl State {
     }
 
     pub(crate) fn announce(&self, sandbox_id: &str) {
-        let metadata = self.sandboxes.get(sandbox_id).and_then(|sandbox| sandbox.config.metadata.as_ref());
+        let metadata = self.sandboxes.get(sandbox_id).and_then(|sandbox| sandbox.status.metadata.as_ref());
         if let Some(metadata) = metadata.filter(|_| self.sends_events) {
             // It is no error that there is no subscriber.
             let _ = self.events.send(Event { pod_uid: metadata.uid.clone() });

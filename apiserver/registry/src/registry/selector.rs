@@ -34,6 +34,10 @@ impl Predicate for Selector {
         self.labels.matches(|key| label(attributes, key)) && self.fields.matches(|name| field(attributes, name))
     }
 
+    fn node_name(&self) -> Option<&str> {
+        self.fields.exact("spec.nodeName").filter(|name| !name.is_empty())
+    }
+
     fn is_everything(&self) -> bool {
         self.labels.is_everything() && self.fields.is_everything()
     }

@@ -19,6 +19,9 @@ use tokio::time::{Instant, timeout_at};
 use super::budget::Budget;
 use crate::storage::{Change, Error, Revision, Scope};
 
+/// Begins the scope of a node's watchers. No key begins so.
+const NODE: &str = "\0node/";
+
 /// Why a watcher's changes have ended.
 pub(crate) type End = Arc<OnceLock<Error>>;
 
@@ -35,7 +38,7 @@ impl Queued {
     }
 }
 
-/// All watchers of a resource, by what they watch: those of one object cost nothing when another one changes.
+/// All watchers of a resource, by what they watch: those of one object or node cost nothing when another one changes.
 #[derive(Debug)]
 pub(crate) struct Outlets {
     /// The resource's own prefix.
@@ -66,12 +69,40 @@ impl Outlets {
         Outlets { collection, by_scope: HashMap::new(), next_id: 0, closed: 0 }
     }
 
-    /// A new watcher; returns its id.
-    pub(crate) fn add(&mut self, scope: &Scope, changes: mpsc::Sender<Queued>, end: End) -> u64 {
+    /// Adds a watcher, and returns what it is filed under and its id. One that selects a node's objects is filed under that node.
+    pub(crate) fn add(
+        &mut self,
+        scope: &Scope,
+        node: Option<&str>,
+        changes: mpsc::Sender<Queued>,
+        end: End,
+    ) -> (Box<str>, u64) {
         self.next_id += 1;
         let outlet = Outlet { id: self.next_id, changes, end };
-        self.by_scope.entry(scope.as_str().into()).or_default().push(outlet);
-        self.next_id
+        let scope: Box<str> = node.map_or_else(|| scope.as_str().into(), |node| format!("{NODE}{node}").into());
+        self.by_scope.entry(scope.clone()).or_default().push(outlet);
+        (scope, self.next_id)
+    }
+
+    /// The scopes of the nodes that an object is on before and after a change. One that cannot be decoded may be on any.
+    fn nodes_of(&self, change: &Change) -> Vec<String> {
+        if let Some(Err(_)) = change.current {
+            return self
+                .by_scope
+                .keys()
+                .filter(|scope| scope.starts_with(NODE))
+                .map(|scope| scope.to_string())
+                .collect();
+        }
+        let fields = [&change.previous, &change.current]
+            .into_iter()
+            .flatten()
+            .flatten()
+            .flat_map(|object| &object.attributes.fields);
+        let nodes = fields.filter(|(label, node)| &**label == "spec.nodeName" && !node.is_empty());
+        let mut scopes: Vec<String> = nodes.map(|(_, node)| [NODE, node].concat()).collect();
+        scopes.dedup();
+        scopes
     }
 
     /// Forgets a watcher.
@@ -113,7 +144,8 @@ impl Outlets {
             let (all, parent, key) = (&*self.collection, change.key.parent(), change.key.as_str());
             // Without namespaces the parent is the collection itself.
             let scopes = [Some(all), (parent != all).then_some(parent), Some(key)];
-            for scope in scopes.into_iter().flatten() {
+            let nodes = self.nodes_of(change);
+            for scope in scopes.into_iter().flatten().chain(nodes.iter().map(String::as_str)) {
                 let Some(outlets) = self.by_scope.get_mut(scope) else { continue };
                 outlets.retain(|outlet| offer(scope, outlet, change, &mut blocked));
             }
@@ -176,7 +208,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::storage::{Collection, Key};
+    use crate::storage::{Attributes, Collection, Decoded, Key, Object};
 
     fn collection() -> Collection {
         Collection::new("/registry", "things")
@@ -195,7 +227,7 @@ mod tests {
         fn new(outlets: &Mutex<Outlets>, scope: &Scope, buffer: usize) -> Self {
             let (sender, changes) = mpsc::channel(buffer);
             let end = End::default();
-            outlets.lock().unwrap().add(scope, sender, Arc::clone(&end));
+            outlets.lock().unwrap().add(scope, None, sender, Arc::clone(&end));
             Watcher { changes, end }
         }
 
@@ -260,5 +292,29 @@ mod tests {
         };
         let ((), got) = tokio::join!(dispatch(&outlets, &changes, &mut budget), taking);
         assert_eq!((got, watcher.end.get().is_none()), (vec![1, 2, 3], true));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_nodes_watcher_is_offered_only_what_is_or_was_on_it() {
+        let outlets = Mutex::new(Outlets::new(Arc::clone(collection().prefix())));
+        let (sender, changes) = mpsc::channel(9);
+        let mut watcher = Watcher { changes, end: End::default() };
+        let (scope, id) = outlets.lock().unwrap().add(&collection().everything(), Some("a"), sender, End::default());
+        let key = || Key::new("/registry/things/n/x".to_owned());
+        let on = |node: &str| {
+            let fields = [("spec.nodeName".into(), node.into())].into();
+            let attributes = Attributes { namespace: None, name: "x".into(), uid: None, labels: [].into(), fields };
+            let (encoded, seal, memo) = Default::default();
+            Some(Ok(Arc::new(Object { key: key(), revision: Revision::ZERO, encoded, attributes, seal, memo })))
+        };
+        let states = [None, on(""), on("a"), on("a"), on("b"), on("b"), on("a"), None];
+        let change = |(revision, pair): (u64, &[Option<Decoded>])| {
+            Arc::new(Change::new(key(), Revision::new(revision), pair[1].clone(), pair[0].clone()))
+        };
+        let changes: Vec<_> = (1..).zip(states.windows(2)).map(change).collect();
+        dispatch(&outlets, &changes, &mut Budget::full(Instant::now())).await;
+        assert_eq!(watcher.got(), [2, 3, 4, 6, 7]);
+        outlets.lock().unwrap().remove(&scope, id);
+        assert_eq!(outlets.lock().unwrap().len(), 0);
     }
 }

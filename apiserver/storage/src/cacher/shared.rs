@@ -214,7 +214,7 @@ impl Shared {
     fn register(self: &Arc<Self>, options: &WatchOptions) -> Registration {
         let (sender, buffer) = mpsc::channel(self.config.watch_buffer_events_max);
         let end = End::default();
-        let id = self.outlets().add(&options.scope, sender, Arc::clone(&end));
-        Registration { shared: Arc::clone(self), scope: options.scope.as_str().into(), id, buffer, end }
+        let (scope, id) = self.outlets().add(&options.scope, options.predicate.node_name(), sender, Arc::clone(&end));
+        Registration { shared: Arc::clone(self), scope, id, buffer, end }
     }
 }

@@ -124,6 +124,11 @@ pub trait Predicate: fmt::Debug + Send + Sync {
     /// Whether it selects this one.
     fn matches(&self, attributes: &Attributes) -> bool;
 
+    /// The `spec.nodeName` that every selected object has, if it requires one.
+    fn node_name(&self) -> Option<&str> {
+        None
+    }
+
     /// Whether it selects all.
     fn is_everything(&self) -> bool {
         false

@@ -4,12 +4,13 @@
 //! [`TALLIES_MAX`] are kept; the least recently used one is dropped.
 
 use std::collections::BTreeMap;
+use std::hash::BuildHasher as _;
 use std::sync::Arc;
 
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Namespace, PodSpec};
 use fairlead_typed::meta_v1::{LabelSelector, ObjectMeta};
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxBuildHasher, FxHashMap};
 
 use super::node::NodeInfo;
 use super::pod::PodInfo;
@@ -156,7 +157,8 @@ impl Tally {
         self.domain(node).filter(|_| self.by_slot[node.slot].is_in_scope)
     }
 
-    fn enter(&mut self, node: &NodeInfo, ids: &mut DomainIds, namespaces: &Store<Namespace>) {
+    /// Finds the node's domain, without counting the node.
+    fn enter(&mut self, node: &NodeInfo, ids: &mut DomainIds) {
         let domain = node.node().label(&self.query.topology_key).map(|value| match ids.get(value) {
             Some(id) => *id,
             None => {
@@ -169,7 +171,6 @@ impl Tally {
         self.by_slot.resize(self.by_slot.len().max(node.slot + 1), Membership::default());
         let is_in_scope = self.query.scope.as_ref().is_none_or(|scope| scope.contains(node));
         self.by_slot[node.slot] = Membership { domain, is_in_scope };
-        self.count_node(node, 1, namespaces);
     }
 
     fn count_node(&mut self, node: &NodeInfo, sign: i32, namespaces: &Store<Namespace>) {
@@ -207,6 +208,8 @@ pub(super) struct Topology {
     /// The most recently used one is last.
     tallies: Vec<Arc<Tally>>,
     ids: FxHashMap<String, DomainIds>,
+    /// How many pods have each label, by its hash. It spares a new workload the scan of all pods.
+    labels: FxHashMap<u64, i32>,
 }
 
 impl Topology {
@@ -226,12 +229,28 @@ impl Topology {
     fn build(&mut self, query: Query, nodes: &[NodeInfo], namespaces: &Store<Namespace>) -> Tally {
         let ids = self.ids.entry(query.topology_key.clone()).or_default();
         let by_slot = vec![Membership::default(); nodes.len()];
+        let is_unused = |label| !self.labels.contains_key(&FxBuildHasher.hash_one(label));
+        let has_no_pods = matches!(&query.subject, Subject::Running(PodSelector { labels: Some(selector), .. })
+            if selector.match_labels().iter().any(is_unused));
         let mut tally = Tally { query, by_slot, domains: Vec::new(), histogram: BTreeMap::new(), total: 0 };
-        nodes.iter().filter(|node| node.exists).for_each(|node| tally.enter(node, ids, namespaces));
+        for node in nodes.iter().filter(|node| node.exists) {
+            tally.enter(node, ids);
+            match tally.counted_domain(node) {
+                Some(domain) if has_no_pods => tally.shift(domain, 1, 0),
+                _ => tally.count_node(node, 1, namespaces),
+            }
+        }
         tally
     }
 
     pub(super) fn count_pod(&mut self, node: &NodeInfo, pod: &PodInfo, sign: i32, namespaces: &Store<Namespace>) {
+        for hash in pod.labels().iter().map(|label| FxBuildHasher.hash_one(label)) {
+            let count = self.labels.entry(hash).or_default();
+            *count += sign;
+            if *count == 0 {
+                self.labels.remove(&hash);
+            }
+        }
         for tally in &mut self.tallies {
             let weight = tally.query.subject.weigh(pod, namespaces);
             if weight != 0
@@ -245,11 +264,14 @@ impl Topology {
     pub(super) fn add_node(&mut self, node: &NodeInfo, slots: usize, namespaces: &Store<Namespace>) {
         // The numbers of domains that are gone are reclaimed by starting over.
         if self.ids.values().any(|ids| ids.len() > 2 * slots + 64) {
-            *self = Topology::default();
+            self.tallies.clear();
+            self.ids.clear();
         }
         for tally in &mut self.tallies {
             if let Some(ids) = self.ids.get_mut(&tally.query.topology_key) {
-                Arc::make_mut(tally).enter(node, ids, namespaces);
+                let tally = Arc::make_mut(tally);
+                tally.enter(node, ids);
+                tally.count_node(node, 1, namespaces);
             }
         }
     }
