@@ -6,14 +6,16 @@
 //! Also here: the hook that logs a panic and ends the process, because a store that has lost a task must not go on.
 //! Does not: speak to the journal. Source: etcd `server/embed/config_logging.go`, `pkg/logutil/zap.go`.
 
+#[path = "telemetry/repeats.rs"]
+mod repeats;
 #[path = "telemetry/rotation.rs"]
 mod rotation;
 
 use std::fmt::Write as _;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::Context as _;
@@ -24,6 +26,7 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
 
+use self::repeats::{Decision, Repeats};
 use self::rotation::RotatingFile;
 pub use self::rotation::Rotation;
 use crate::etcd_flags::{LogFormat, LogLevel};
@@ -53,7 +56,7 @@ pub fn start(logging: &Logging) -> anyhow::Result<()> {
         }
     };
     let sinks = logging.outputs.iter().map(Sink::open).collect::<anyhow::Result<Vec<_>>>()?;
-    let lines = Lines { format: logging.format, sinks: Mutex::new(sinks), lost: AtomicU64::new(0) };
+    let lines = Lines::new(logging.format, Mutex::new(sinks));
     tracing_subscriber::registry()
         .with(lines.with_filter(targets))
         .try_init()
@@ -121,22 +124,56 @@ impl Sink {
 }
 
 /// The layer that writes lines.
+#[derive(Clone)]
 struct Lines {
     format: LogFormat,
-    sinks: Mutex<Vec<Sink>>,
+    sinks: Arc<Mutex<Vec<Sink>>>,
+    repeats: Arc<Mutex<Repeats>>,
     /// Lines that some sink did not take; told with the next one that it takes.
-    lost: AtomicU64,
+    lost: Arc<AtomicU64>,
 }
 
 impl<S: Subscriber> Layer<S> for Lines {
     fn on_event(&self, event: &Event<'_>, _context: Context<'_, S>) {
         let mut fields = Fields::default();
         event.record(&mut fields);
+        let decision = match *event.metadata().level() {
+            Level::WARN => self.repeats.lock().unwrap_or_else(PoisonError::into_inner).admit(event.metadata(), fields),
+            _ => Decision::Log(fields),
+        };
+        match decision {
+            Decision::Log(fields) => self.write(event.metadata(), fields),
+            Decision::Hold => {}
+            Decision::HoldFirst => {
+                let lines = self.clone();
+                let later = std::thread::Builder::new().spawn(move || {
+                    std::thread::sleep(repeats::INTERVAL);
+                    lines.release();
+                });
+                if later.is_err() {
+                    self.release();
+                }
+            }
+        }
+    }
+}
+
+impl Lines {
+    fn new(format: LogFormat, sinks: Mutex<Vec<Sink>>) -> Lines {
+        Lines { format, sinks: Arc::new(sinks), repeats: Arc::default(), lost: Arc::default() }
+    }
+
+    fn release(&self) {
+        let held = self.repeats.lock().unwrap_or_else(PoisonError::into_inner).release();
+        held.into_iter().for_each(|(metadata, fields)| self.write(metadata, fields));
+    }
+
+    fn write(&self, metadata: &tracing::Metadata<'_>, mut fields: Fields) {
         let lost = self.lost.swap(0, Ordering::Relaxed);
         if lost > 0 {
             fields.record("log-lines-lost", &lost);
         }
-        let line = line(self.format, event.metadata(), &fields, SystemTime::now());
+        let line = line(self.format, metadata, &fields, SystemTime::now());
         // A poisoned lock means that a writer panicked, and then the process is ending.
         let mut sinks = self.sinks.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         let failed = sinks.iter_mut().map(|sink| sink.write(line.as_bytes())).filter(Result::is_err).count();
@@ -264,7 +301,7 @@ mod tests {
     fn logged(format: LogFormat, emit: impl FnOnce()) -> String {
         let mut file = tempfile::tempfile().unwrap();
         let sinks = Mutex::new(vec![Sink::File(file.try_clone().unwrap())]);
-        let lines = Lines { format, sinks, lost: AtomicU64::new(0) };
+        let lines = Lines::new(format, sinks);
         tracing::subscriber::with_default(tracing_subscriber::registry().with(lines), emit);
         let mut text = String::new();
         io::Seek::rewind(&mut file).unwrap();
@@ -336,5 +373,23 @@ mod tests {
         ] {
             assert_eq!(timestamp(UNIX_EPOCH + Duration::from_secs(seconds) + Duration::from_micros(1)), date);
         }
+    }
+
+    #[test]
+    fn repeated_warnings_are_logged_once_with_their_count() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let lines = Lines::new(LogFormat::Json, Mutex::new(vec![Sink::File(file.reopen().unwrap())]));
+        tracing::subscriber::with_default(tracing_subscriber::registry().with(lines.clone()), || {
+            for index in 0..150 {
+                tracing::warn!("same");
+                tracing::warn!(index, "varied");
+                tracing::error!("grave");
+            }
+        });
+        lines.release();
+        let text = std::fs::read_to_string(file.path()).unwrap();
+        let counts =
+            ["same", "varied", "grave", r#""repeated":149"#, r#""repeated":50"#].map(|part| text.matches(part).count());
+        assert_eq!(counts, [2, 101, 150, 1, 1]);
     }
 }

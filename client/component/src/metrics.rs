@@ -126,7 +126,7 @@ impl Metrics {
             self.unfinished.with_label_values(&[name]).set(load.unfinished.as_secs_f64());
             self.longest.with_label_values(&[name]).set(load.longest.as_secs_f64());
         }
-        TextEncoder::new().encode_to_string(&self.registry.gather())
+        Ok(TextEncoder::new().encode_to_string(&self.registry.gather())? + &fairlead_client::events::dropped_metric())
     }
 }
 

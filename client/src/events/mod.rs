@@ -8,6 +8,7 @@
 mod correlator;
 
 use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use fairlead_api::object::Object;
 use tokio::sync::mpsc;
@@ -20,6 +21,23 @@ const EVENTS: Resource = Resource::namespaced("", "v1", "events", "Event");
 
 /// Events that wait to be sent.
 pub const QUEUE_MAX: usize = 1_000;
+
+/// The part of the queue that only warnings may use.
+const WARNINGS_RESERVE: usize = QUEUE_MAX / 5;
+
+static DROPPED: AtomicU64 = AtomicU64::new(0);
+
+/// Counts and logs an event that found its queue full.
+pub fn count_dropped(reason: &str) {
+    DROPPED.fetch_add(1, Ordering::Relaxed);
+    tracing::warn!(reason, "dropped an event, because the queue is full");
+}
+
+/// The number of events that this process has dropped, as a metric in Prometheus's text format.
+pub fn dropped_metric() -> String {
+    let (name, count) = ("fairlead_events_dropped_total", DROPPED.load(Ordering::Relaxed));
+    format!("# HELP {name} Events dropped because their queue was full.\n# TYPE {name} counter\n{name} {count}\n")
+}
 
 /// Whether somebody has to look.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -109,8 +127,9 @@ impl Recorder {
         message: impl Into<String>,
     ) {
         let note = Note { about: about.into(), severity, reason, message: message.into() };
-        if let Err(error) = self.notes.try_send(note) {
-            tracing::warn!(reason, %error, "dropped an event");
+        let gives_way = severity == Severity::Normal && self.notes.capacity() <= WARNINGS_RESERVE;
+        if gives_way || self.notes.try_send(note).is_err() {
+            count_dropped(reason);
         }
     }
 }
@@ -160,5 +179,21 @@ impl Reporter {
             Err(error @ Error::Refused(_)) => tracing::warn!(error = chain(&error), "the server rejected an event"),
             Err(error) => tracing::warn!(error = chain(&error), "failed to send an event"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn normal_events_give_way_to_warnings_and_are_counted() {
+        let (notes, queue) = mpsc::channel(QUEUE_MAX);
+        let (recorder, pod) = (Recorder { notes }, fairlead_typed::core_v1::Pod::named("a", "b"));
+        for (severity, queued) in [(Severity::Normal, QUEUE_MAX - WARNINGS_RESERVE), (Severity::Warning, QUEUE_MAX)] {
+            (0..QUEUE_MAX).for_each(|_| recorder.record(&*pod, severity, "Reason", ""));
+            assert_eq!(queue.len(), queued);
+        }
+        assert!(dropped_metric().split_whitespace().last().unwrap().parse::<usize>().unwrap() >= QUEUE_MAX);
     }
 }

@@ -76,7 +76,7 @@ impl Announcer {
             related,
         };
         if self.0.try_send(note).is_err() {
-            tracing::warn!(pod = %pod.key, reason, "the event queue is full; dropping an event");
+            fairlead_client::events::count_dropped(reason);
         }
     }
 }
