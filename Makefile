@@ -31,7 +31,7 @@ scripts/setup.sh $(1)
 . scripts/rocksdb.sh "$(CARGO_TARGET_DIR)"
 endef
 
-.PHONY: help setup demo test conformance machines vm network patroni lint compat store build dist distcheck verify fix proof fuzz
+.PHONY: help setup demo test conformance machines vm network opensearch patroni lint compat store build dist distcheck verify fix proof fuzz
 
 help: ## this list
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 20
@@ -64,6 +64,11 @@ vm: ## the package on two Debian machines with systemd and cgroup v2 under qemu,
 
 network: ## an application on three nodes with each network backend, as root; BACKENDS=names runs some
 	@FAIRLEAD_BACKENDS="$(or $(BACKENDS),vxlan host-gw ipip bgp vxlan+bridge host-gw+plugins)" $(MAKE) --no-print-directory test ARGS=--only=cli:integration TEST=an_application_works_across_nodes
+
+opensearch: ## a million log lines reach OpenSearch exactly once while it and the agents are killed, as root; LOG_LINES=N
+	@$(call prepare,opensearch,debug)
+	cargo build $(DEV_BINARY)
+	FAIRLEAD_BIN="$(BINARY)" OPENSEARCH="$(CACHE)/opensearch" LOG_LINES=$(or $(LOG_LINES),1000000) cli/tests/machines/run.sh logs
 
 patroni: ## Patroni and PostgreSQL elect a leader and fail over through the JSON gateway
 	@$(call prepare,build,debug)

@@ -152,13 +152,20 @@ def join():
     yield f"fairlead1.agent.{'a' * 64}.abcdef.{'c' * 16}"
 
 
+def log_blocks():
+    yield "2026-01-02T03:04:05.6Z stdout P a\n2026-01-02T04:04:05+01:00 stderr F b\n2026-01-02T03:04:06Z stdout F c\n"
+    yield "fairlead-logs 1 e3069283\n123456789"
+    # One empty line, in a zstd frame that stores it uncompressed. The target fills in the checksums.
+    yield b"FLLG\1" + bytes(27) + b"\1\0\0\0\x0c" + bytes(15) + b"\x28\xb5\x2f\xfd\x20\x0c\x61" + bytes(14)
+
+
 def proxy_config():
     head = "apiVersion: kubeproxy.config.k8s.io/v1alpha1\nkind: KubeProxyConfiguration\n"
     yield head + "mode: nftables\nnftables: {masqueradeBit: 3, syncPeriod: 1m}\nnodePortAddresses: [10.0.0.0/8]\n"
     yield head + "detectLocalMode: BridgeInterface\ndetectLocal: {bridgeInterface: br0}\nconntrack: {maxPerCore: 1, udpTimeout: 5s}\n"
 
 
-SEEDS = {each.__name__: each for each in (proxy_config, join, api_json, api_yaml, api_protobuf, api_words, patch, apply, kinds, certificate, cel, crd, request, watch_frames, plane_history, chaos_workload)}
+SEEDS = {each.__name__: each for each in (log_blocks, proxy_config, join, api_json, api_yaml, api_protobuf, api_words, patch, apply, kinds, certificate, cel, crd, request, watch_frames, plane_history, chaos_workload)}
 
 if __name__ == "__main__":
     target, folder = sys.argv[1:]

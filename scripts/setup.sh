@@ -3,7 +3,7 @@
 #
 # Each need is found by what is used (a program, a header), so that other ways of installing count too. Installs with apt
 # as root, or through a password-less sudo; otherwise says what is missing. Never installs a Rust toolchain: that choice
-# is yours. Usage: scripts/setup.sh [store|build|compat|dist|test|machines|proof|vm|distcheck|patroni]   (each after store includes build;
+# is yours. Usage: scripts/setup.sh [store|build|compat|dist|test|machines|opensearch|proof|vm|distcheck|patroni]   (each after store includes build;
 # proof, vm and distcheck include test, the default; patroni is what scripts/patroni.sh runs, and nothing else)
 set -euo pipefail
 
@@ -84,6 +84,10 @@ find_missing() {
     has curl || need curl
     has python3 || need python3
     python3 -c 'import ensurepip, venv' 2>/dev/null || need python3-venv
+    # The dashboard's tests drive a browser.
+    has chromium || need chromium
+    has chromedriver || need chromium-driver
+    /usr/bin/python3 -c 'import selenium' 2>/dev/null || need python3-selenium
     # Faults of the clock and of the disk: `fairlead chaos doctor` says what they need.
     compgen -G '/usr/lib*/*/faketime/libfaketimeMT.so.1' >/dev/null || need libfaketime
     if [ "$what" = vm ]; then
@@ -164,6 +168,14 @@ install_prometheus() {
         fail 'micromamba could not install Prometheus'
 }
 
+install_opensearch() {
+    local directory=${kubernetes_dir%/*}/opensearch
+    [ ! -x "$directory/libexec/opensearch/bin/opensearch" ] || return 0
+    has micromamba || fail 'OpenSearch comes from conda-forge: install micromamba'
+    micromamba create --yes --quiet --prefix "$directory" --override-channels --channel conda-forge opensearch=3.5.0 </dev/null >&2 ||
+        fail 'micromamba could not install OpenSearch'
+}
+
 if [ "$what" = patroni ]; then
     find_missing_for_patroni
     [ ${#missing[@]} -eq 0 ] || install_missing
@@ -174,3 +186,4 @@ find_missing
 [ ${#missing[@]} -eq 0 ] || install_missing
 [[ $what == store || $what == build || $what == compat || $what == dist* ]] || install_kubernetes
 [ "$what" != machines ] || install_prometheus
+[ "$what" != opensearch ] || install_opensearch

@@ -40,7 +40,8 @@ pub async fn run_agent(
     stop: &CancellationToken,
     ready: impl Future<Output = ()>,
 ) -> Result<()> {
-    let (data, supervisor) = (DataDir::open(&options.data_dir, Role::Agent)?, Supervisor::new()?);
+    let data = DataDir::open(&options.data_dir, Role::Agent)?;
+    let supervisor = Supervisor::new(data.file(crate::logs::COMPONENT_LOGS))?;
     let result = supervisor.run(stop, serve(&data, &options.common, &supervisor, ready)).await;
     if result.as_ref().is_err_and(Error::is_foreign_node)
         && let Some(state) = data.load::<AgentState>()?.filter(|state| state.is_joining)

@@ -24,6 +24,7 @@ mod error;
 mod flags;
 mod host;
 mod join;
+mod logs;
 mod manifests;
 mod membership;
 mod objects;

@@ -43,7 +43,8 @@ pub async fn run_server(
     stop: &CancellationToken,
     ready: impl Future<Output = ()>,
 ) -> Result<()> {
-    let (data, supervisor) = (DataDir::open(&options.data_dir, Role::Server)?, Supervisor::new()?);
+    let data = DataDir::open(&options.data_dir, Role::Server)?;
+    let supervisor = Supervisor::new(data.file(crate::logs::COMPONENT_LOGS))?;
     match &options.restore {
         Some(backup) => {
             restore::check_caller(std::env::var_os("NOTIFY_SOCKET").as_deref())?;
@@ -346,6 +347,7 @@ async fn serve(
             never = manifests::keep_applied(&admin, &manifests) => match never {},
             never = trust::follow(data, &admin, &state.name, authorities), if !options.disable_agent => match never {},
             never = repeat("give the Node its roles", ROLE_CHECK_INTERVAL, label), if !options.disable_agent => match never {},
+            never = crate::logs::run(data, &admin, &state.name, !options.disable_agent) => match never {},
             result = network => result,
             result = pool_notice => result,
             () = approver::run(&admin) => Err(Error::permanent("the approver of serving certificates has ended")),

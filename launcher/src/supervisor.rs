@@ -11,6 +11,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use fairlead_assembly::Component;
+use fairlead_logs::ComponentLog;
 use fairlead_nodeagent::FOREIGN_NODE;
 use rustix::process::{Pid, Signal, getppid, kill_process, set_parent_process_death_signal};
 use tokio::process::{Child, Command};
@@ -100,22 +101,24 @@ struct Running {
 pub(crate) struct Supervisor {
     /// Resolved once, because the path of a running program is lost when an upgrade replaces the file.
     pub(crate) executable: PathBuf,
+    /// Gets a copy of each component's log.
+    logs: PathBuf,
     running: RefCell<Vec<Running>>,
     failure: watch::Sender<Option<Error>>,
 }
 
 impl Supervisor {
-    pub(crate) fn new() -> Result<Supervisor> {
+    pub(crate) fn new(logs: PathBuf) -> Result<Supervisor> {
         let executable = std::env::current_exe().during("find the path of this program")?;
-        Ok(Supervisor { executable, running: RefCell::default(), failure: watch::Sender::new(None) })
+        Ok(Supervisor { executable, logs, running: RefCell::default(), failure: watch::Sender::new(None) })
     }
 
     /// Starts `fairlead COMMAND FLAGS`, and keeps it running.
     pub(crate) fn start(&self, component: Component, flags: Vec<OsString>, give_up: GiveUp) {
         let command = component.command();
         let (stop, flags) = (CancellationToken::new(), watch::Sender::new(flags));
-        let executable = self.executable.clone();
-        let process = Process { executable, command, flags: flags.subscribe(), stop: stop.clone() };
+        let (executable, logs) = (self.executable.clone(), self.logs.clone());
+        let process = Process { executable, logs, command, flags: flags.subscribe(), stop: stop.clone() };
         let failure = self.failure.clone();
         let task = fairlead_task::spawn(async move {
             if let Err(error) = process.keep_running(Starts { give_up, failed: 0 }).await {
@@ -154,6 +157,7 @@ impl Supervisor {
 
 struct Process {
     executable: PathBuf,
+    logs: PathBuf,
     command: &'static str,
     flags: watch::Receiver<Vec<OsString>>,
     stop: CancellationToken,
@@ -203,7 +207,7 @@ impl Process {
     async fn run(&mut self) -> Result<Ended> {
         let (component, flags) = (self.command, self.flags.borrow_and_update().clone());
         // This fails for a while if memory or processes run out, or an upgrade replaces the program.
-        let (mut child, mut last_line) = match spawn(&self.executable, component, &flags) {
+        let (mut child, mut last_line) = match spawn(&self.executable, &self.logs, component, &flags) {
             Ok(spawned) => spawned,
             Err(error) => return Ok(Ended::Failed(format!("cannot run {}: {error}", self.executable.display()))),
         };
@@ -236,11 +240,15 @@ impl Process {
 /// Also returns the component's last error, or else its last log line.
 fn spawn(
     executable: &Path,
+    logs: &Path,
     component: &'static str,
     flags: &[OsString],
 ) -> std::io::Result<(Child, watch::Receiver<String>)> {
     let ((reader, writer), (sender, last_line)) = (std::io::pipe()?, watch::channel(String::new()));
-    std::thread::Builder::new().name(component.to_owned()).spawn(move || copy_log(component, reader, &sender))?;
+    let file = ComponentLog::start(logs, component)?;
+    std::thread::Builder::new()
+        .name(component.to_owned())
+        .spawn(move || copy_log(component, reader, &file, &sender))?;
     let mut command = Command::new(executable);
     command.args(["supervised", &std::process::id().to_string(), "--", component]).args(flags);
     command.env_remove("NOTIFY_SOCKET").env_remove(TOKEN_VARIABLE).stdin(Stdio::null()).stderr(writer);
@@ -248,12 +256,13 @@ fn spawn(
     Ok((command.process_group(0).kill_on_drop(true).spawn()?, last_line))
 }
 
-fn copy_log(component: &str, reader: PipeReader, last_line: &watch::Sender<String>) {
+fn copy_log(component: &str, reader: PipeReader, file: &dyn Fn(&str), last_line: &watch::Sender<String>) {
     let (mut reader, mut bytes, mut has_error) = (BufReader::new(reader), Vec::new(), false);
     while reader.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut bytes).is_ok_and(|length| length > 0) {
         let line = String::from_utf8_lossy(&bytes).trim_end().to_owned();
         // A component must keep running when the log is gone.
         drop(std::io::stderr().write_all(format!("[{component}] {line}\n").as_bytes()));
+        file(&line);
         let is_error = line.starts_with("error: ");
         if is_error || !has_error {
             last_line.send_replace(line);
@@ -307,7 +316,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_program_that_cannot_be_run_stops_the_launcher_only_by_policy() {
         for (give_up, is_final) in [(GiveUp::Always, true), (GiveUp::Never, false)] {
-            let supervisor = Supervisor { executable: "/nonexistent/fairlead".into(), ..Supervisor::new().unwrap() };
+            let supervisor =
+                Supervisor { executable: "/nonexistent/fairlead".into(), ..Supervisor::new(PathBuf::new()).unwrap() };
             supervisor.start(Component::NodeAgent, Vec::new(), give_up);
             let ten_minutes = async {
                 sleep(Duration::from_secs(600)).await;

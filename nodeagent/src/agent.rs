@@ -354,8 +354,10 @@ impl Agent {
             pods: PodManager::new(settings, dependencies),
             cgroups: shared.cgroups.clone(),
             network: shared.network.clone(),
+            logs: crate::logs::open(config),
             started: SystemTime::now(),
         };
+        self.tasks.extend(crate::logs::start(&host, &clients.general, &shared.joined));
         let events = NodeEvents { recorder: recorder.clone(), node: name.to_owned() };
         let (pressure_sender, pressures) = watch::channel(Default::default());
         if let Some(cgroups) = &shared.cgroups {

@@ -8,6 +8,7 @@ use fairlead_cri::Runtime;
 use fairlead_pods::PodManager;
 use fairlead_server::{FilesystemUsage, Host, NodeUsage, VolumeUsage};
 use fairlead_typed::core_v1::Pod;
+use futures::stream::BoxStream;
 
 use crate::Config;
 use crate::machine::cgroup::Cgroups;
@@ -24,6 +25,7 @@ pub(crate) struct NodeHost {
     /// `None` for a fake node.
     pub(crate) cgroups: Option<Cgroups>,
     pub(crate) network: Option<Arc<fairlead_net::Network>>,
+    pub(crate) logs: Option<Arc<fairlead_logs::Archive>>,
     pub(crate) started: SystemTime,
 }
 
@@ -107,6 +109,21 @@ impl Host for NodeHost {
 
     async fn network(&self) -> Option<serde_json::Value> {
         serde_json::to_value(self.network.as_ref()?.status().await).ok()
+    }
+
+    fn retained_logs(
+        &self,
+        namespace: &str,
+        pod: &str,
+        query: &str,
+    ) -> Option<Result<BoxStream<'static, Vec<u8>>, String>> {
+        // Simulated containers print nothing, so an empty response is complete.
+        (self.logs.is_some() || self.config.pods.fake)
+            .then(|| fairlead_logs::search(self.logs.clone(), namespace, pod, query))
+    }
+
+    fn log_shipping(&self) -> Option<String> {
+        self.logs.as_ref().map(|archive| archive.report())
     }
 
     fn metrics(&self) -> String {

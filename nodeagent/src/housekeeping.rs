@@ -181,6 +181,10 @@ impl Subject for Housekeeping {
         candidates.into_values().collect()
     }
 
+    async fn reclaim_logs(&self) -> bool {
+        self.host.blocking(|host| host.logs.as_ref().is_some_and(|archive| archive.give_up_half())).await
+    }
+
     async fn reclaim_disk(&self, images: bool) {
         self.host.pods.remove_dead_containers().await;
         if images && let Err(error) = self.images.collect(u64::MAX).await {

@@ -22,6 +22,7 @@ mod housekeeping;
 pub mod image_socket;
 mod images;
 mod logind;
+mod logs;
 mod machine;
 mod metrics;
 mod node;

@@ -6,6 +6,7 @@ mod dial;
 mod logs;
 mod metrics;
 mod proxy;
+mod retained;
 mod rewrite;
 mod streams;
 mod usage;
@@ -35,6 +36,7 @@ use dial::Address;
 
 pub(crate) use dial::Dialer;
 pub(crate) use metrics::{ResourceMetrics, discovery};
+pub(crate) use retained::RetainedLogs;
 
 const NODES: GroupResource = GroupResource::of("", "nodes");
 const PODS: GroupResource = GroupResource::of("", "pods");

@@ -72,6 +72,11 @@ impl Process {
         self.read("stat").is_ok_and(|stat| stat_fields(&stat).next().is_some_and(|state| state != "Z"))
     }
 
+    /// The command line, with the program first.
+    pub fn arguments(&self) -> Result<Vec<String>> {
+        Ok(self.read("cmdline")?.split_terminator('\0').map(str::to_owned).collect())
+    }
+
     /// The CPU time so far.
     pub fn cpu(&self) -> Result<Cpu> {
         let (ticks, children_ticks) = parse_ticks(&self.read("stat")?).ok_or_else(|| self.malformed("stat"))?;
@@ -121,6 +126,11 @@ impl Process {
     /// Resident memory. Unlike the proportional size, it does not shrink when the store runs from the same executable.
     pub fn rss_mib(&self) -> Result<f64> {
         self.memory("Rss:")
+    }
+
+    /// The most resident memory that the process has had.
+    pub fn peak_rss_mib(&self) -> Result<f64> {
+        parse_mib(&self.read("status")?, "VmHWM:").ok_or_else(|| self.malformed("status"))
     }
 
     /// Proportional memory, which can be summed over processes.

@@ -110,11 +110,12 @@ async fn rotate(shared: &Shared, id: &str, log: &Path) -> io::Result<()> {
     if let Err(error) = shared.runtime.reopen_container_log(id).await {
         return fs::rename(&renamed, log).and(Err(io::Error::other(error)));
     }
-    rotated(log)
-        .iter()
-        .rev()
-        .skip(shared.settings.container_log_max_files.saturating_sub(1))
-        .try_for_each(fs::remove_file)
+    let all = rotated(log);
+    for surplus in &all[..(all.len() + 1).saturating_sub(shared.settings.container_log_max_files.max(1))] {
+        shared.drain_log(surplus).await;
+        fs::remove_file(surplus)?;
+    }
+    Ok(())
 }
 
 /// Rotates logs, and removes the links of those that are gone, for ever.
@@ -175,12 +176,15 @@ pub(crate) fn release(settings: &Settings, uid: &str) -> io::Result<()> {
     fairlead_volume::tear_down(&settings.pod_directory(uid))
 }
 
+/// Found by the UID alone, since an orphan's name may be unknown.
+pub(crate) fn log_directories(settings: &Settings, uid: &str) -> Vec<PathBuf> {
+    let suffix = format!("_{uid}");
+    let all = entries(&settings.pod_logs_dir).into_iter();
+    all.filter(|(name, _)| name.ends_with(&suffix)).map(|(_, path)| path).collect()
+}
+
 /// Removes a pod's logs and its directory. The directory goes last: it is how a later process finds what is left.
 pub(crate) fn remove_pod(settings: &Settings, uid: &str) -> io::Result<()> {
-    let suffix = format!("_{uid}");
-    entries(&settings.pod_logs_dir)
-        .iter()
-        .filter(|(name, _)| name.ends_with(&suffix))
-        .try_for_each(|(_, path)| remove_tree(path))?;
+    log_directories(settings, uid).iter().try_for_each(|path| remove_tree(path))?;
     remove_tree(&settings.pod_directory(uid))
 }

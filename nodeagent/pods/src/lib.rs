@@ -18,6 +18,7 @@ mod dispatch;
 mod files;
 mod handler;
 mod image;
+mod log_collector;
 mod manager;
 mod manifest;
 mod metrics;
@@ -38,6 +39,7 @@ mod status;
 mod worker;
 
 pub use fairlead_volume::Usage;
+pub use log_collector::LogCollector;
 pub use manager::{DiskUsage, PodManager};
 pub use settings::{Dependencies, Settings};
 pub use shutdown::stop_for_shutdown;

@@ -48,6 +48,11 @@ impl PodManager {
         PodManager(Arc::new(Shared::new(settings, dependencies)))
     }
 
+    /// Sets what collects containers' logs, before the manager runs. Later calls have no effect.
+    pub fn collect_logs_with(&self, collector: Box<dyn crate::LogCollector>) {
+        self.0.log_collector.get_or_init(|| collector);
+    }
+
     /// Runs pods until `shutdown`, and leaves their containers running. A manager runs once.
     #[fairlead_task::compiled_once]
     pub async fn run(&self, shutdown: CancellationToken) {
@@ -84,7 +89,7 @@ impl PodManager {
     }
 
     fn container(&self, uid: &str, name: &str) -> Option<ContainerView> {
-        self.slot(uid)?.view.borrow().containers.get(name).cloned()
+        self.slot(uid)?.view.borrow().containers.get(name).map(|view| ContainerView::clone(view))
     }
 
     /// The node's pods with their latest local statuses. Finished and static pods are included, mirror pods are not.
@@ -208,6 +213,7 @@ impl PodManager {
                 tracing::warn!(container = container.id, %error, "cannot remove an exited container");
             } else if let (Some(directory), Some(metadata)) = (self.0.directory(&slot.uid), &container.metadata) {
                 let log = self.0.settings.pod_log_directory(&slot.pod()).join(files::log_name(name, metadata.attempt));
+                self.0.drain_log(&log).await;
                 files::remove_instance(&log, &files::message_path(&directory, name, metadata.attempt));
             }
         }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use fairlead_client::cache::InformerOptions;
+use fairlead_client::cause::Cause;
 use fairlead_client::clock::Clock;
 use fairlead_client::events::{Recorder, Severity};
 use fairlead_client::rest::Client;
@@ -98,7 +99,7 @@ pub(crate) struct View {
     /// Work is in flight that will change the status again.
     pub(crate) is_busy: bool,
     pub(crate) sandbox_id: Option<String>,
-    pub(crate) containers: BTreeMap<String, ContainerView>,
+    pub(crate) containers: BTreeMap<String, Arc<ContainerView>>,
     /// Set while all its volumes are mounted.
     pub(crate) volumes: Option<Arc<BTreeMap<String, Mounted>>>,
 }
@@ -116,6 +117,8 @@ pub(crate) struct Slot {
     pub(crate) allocated: Mutex<Cached<Pod>>,
     /// The claim's name and its last measurement, by volume.
     pub(crate) claims: Mutex<BTreeMap<String, (String, VolumeStats)>>,
+    /// The change of the pod that is being carried out, and the steps so far.
+    pub(crate) cause: Cause,
 }
 
 impl Slot {
@@ -163,6 +166,7 @@ pub(crate) struct Shared {
     pub(crate) node: watch::Receiver<Option<Arc<Node>>>,
     recorder: Recorder,
     pub(crate) sources: SourceCache,
+    pub(crate) log_collector: OnceLock<Box<dyn crate::LogCollector>>,
     /// `None` on a fake node.
     pub(crate) plugins: Option<Plugins>,
     /// `None` on a fake node.
@@ -198,6 +202,7 @@ impl Shared {
             plugins: (!settings.fake).then(|| Plugins::new(settings.root_dir.clone(), client.clone(), node.clone())),
             devices: (!settings.fake).then(|| Devices::load(&settings.root_dir)),
             probes: OnceLock::new(),
+            log_collector: OnceLock::new(),
             is_shutting_down: watch::Sender::new(false),
             pull_records: PullRecords::new(&settings, runtime.clone()),
             settings,

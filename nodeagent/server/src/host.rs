@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use fairlead_cri::Runtime;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Container, ContainerStatus, Pod};
+use futures::stream::BoxStream;
 
 /// The node that a server presents.
 #[async_trait]
@@ -39,6 +40,21 @@ pub trait Host: Send + Sync + 'static {
 
     /// The state of the built-in network, if it runs.
     async fn network(&self) -> Option<serde_json::Value> {
+        None
+    }
+
+    /// The response to a query of the retained logs, or why the query is rejected. `None` if the node retains none.
+    fn retained_logs(
+        &self,
+        _namespace: &str,
+        _pod: &str,
+        _query: &str,
+    ) -> Option<Result<BoxStream<'static, Vec<u8>>, String>> {
+        None
+    }
+
+    /// The progress of log shipping, as JSON.
+    fn log_shipping(&self) -> Option<String> {
         None
     }
 

@@ -5,7 +5,7 @@
 //! | `/healthz`, `/pods`, `/configz` | `healthz`, `pods`, `configz`; or `proxy` |
 //! | `/stats/summary` | `stats` |
 //! | `/metrics`, `/metrics/{resource,cadvisor,probes,slis}` | `metrics` |
-//! | `/containerLogs` | `proxy` |
+//! | `/containerLogs`, `/retainedLogs`, `/logShipping` | `proxy` |
 //! | `/exec`, `/attach`, `/portForward` | `proxy`, always with the verb `create` |
 //!
 //! It speaks HTTP/1.1, and gets everything it serves from a [`Host`].

@@ -12,8 +12,20 @@ use crate::streaming::{self, Sessions};
 use crate::{Host, Shared, logs, stats};
 
 const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
-const ROOTS: [&str; 10] =
-    ["attach", "configz", "containerLogs", "exec", "healthz", "metrics", "network", "pods", "portForward", "stats"];
+const ROOTS: [&str; 12] = [
+    "attach",
+    "configz",
+    "containerLogs",
+    "exec",
+    "healthz",
+    "logShipping",
+    "metrics",
+    "network",
+    "pods",
+    "portForward",
+    "retainedLogs",
+    "stats",
+];
 
 pub(crate) async fn handle(
     shared: &Arc<Shared>,
@@ -43,7 +55,9 @@ async fn dispatch(
 ) -> Result<Response, Failure> {
     let (host, query) = (&*shared.host, Query::of(request.uri()));
     let is_streaming = matches!(segments[0], "exec" | "attach" | "portForward");
-    if !shared.settings.debugging_handlers && (is_streaming || matches!(segments[0], "containerLogs" | "configz")) {
+    if !shared.settings.debugging_handlers
+        && (is_streaming || matches!(segments[0], "containerLogs" | "retainedLogs" | "configz"))
+    {
         return Err(Failure(StatusCode::METHOD_NOT_ALLOWED, "Debug endpoints are disabled.\n".to_owned()));
     }
     if !(matches!(*request.method(), Method::GET | Method::HEAD) || is_streaming && request.method() == Method::POST) {
@@ -72,6 +86,10 @@ async fn dispatch(
             Ok(whole(JSON, stats::summary(shared, query.is_set("only_cpu_and_memory")).await?.to_string()))
         }
         ["containerLogs", namespace, pod, container] => logs::serve(host, namespace, pod, container, &query).await,
+        ["retainedLogs", namespace, pod] => {
+            logs::retained(host, namespace, pod, request.uri().query().unwrap_or_default())
+        }
+        ["logShipping"] => Ok(whole(JSON, host.log_shipping().ok_or_else(logs::not_retained)?)),
         [verb @ ("exec" | "attach"), namespace, pod, container] => {
             let pod = streaming::pod(host, namespace, pod, None)?;
             streaming::command(shared, verb == "exec", &pod, container, request, sessions).await

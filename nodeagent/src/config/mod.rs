@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod config_test;
 mod layers;
+mod logs;
 mod network;
 mod node;
 mod resources;
@@ -87,6 +88,8 @@ pub struct Config {
     pub(crate) serving: ServingSource,
     pub(crate) server: fairlead_server::Settings,
     pub(crate) pods: fairlead_pods::Settings,
+    /// `None` if no logs are retained.
+    pub(crate) logs: Option<fairlead_logs::Settings>,
     pub(crate) node: NodeSettings,
     pub(crate) attachment: fairlead_net::Attachment,
     /// `None` without `--network`.
@@ -170,13 +173,15 @@ impl Config {
         let node = NodeSettings::from_values(values)?;
         let mut pods = pods(values, &root_dir, &runtime, has_systemd_cgroups)?;
         let network = network::settings(values, &runtime, &mut pods)?;
+        let node_names = node_names(values)?;
         Ok(Config {
             shim_command: vec![program, "nodeagent".into(), "shim".into()],
             data_plane_command: ["/proc/self/exe", "nodeagent", "dataplane"].map(OsString::from).into(),
             verbosity: values.number("logging.verbosity", 0, i32::MAX.into())?,
             logs_json: values.choice("logging.format", &["text", "json"])? == "json",
             oom_score_adj: values.number("oomScoreAdj", -1000, 1000)?,
-            node_names: node_names(values)?,
+            logs: logs::settings(values, &node_names[0], &root_dir)?.filter(|_| runtime != RuntimeChoice::Fake),
+            node_names,
             cert_dir: values.path("cert-dir").unwrap_or_else(|| root_dir.join("pki")),
             local_volume_dir: local_volume_dir(values)?,
             fake_state_dir: values.path("fake-state-dir"),

@@ -65,6 +65,9 @@ const USED: &str = "
 - experimental-allocatable-ignore-eviction bool false
 - runtime string -
 - local-volume-dir string -
+- log-retention-size string 1Gi
+- log-retention-age duration 168h
+- component-log repeated -
 - image-archive repeated -
 - insecure-registry list -
 - private-registry string /etc/fairlead/registries.yaml

@@ -114,6 +114,7 @@ fn storage_limits_have_upstreams_messages() {
 struct Simulated {
     signal: Signal,
     garbage: Mutex<u64>,
+    logs: Mutex<u64>,
     pods: Mutex<Vec<Candidate>>,
     evicted: Mutex<Vec<(String, Eviction)>>,
 }
@@ -122,7 +123,10 @@ struct Simulated {
 impl Subject for Simulated {
     async fn observe(&self) -> Observation {
         let used: u64 = self.pods.lock().unwrap().iter().map(|pod| pod.containers["c"].memory).sum();
-        let level = Level { available: (1000 - *self.garbage.lock().unwrap()) * MI - used, capacity: 1000 * MI };
+        let level = Level {
+            available: (1000 - *self.garbage.lock().unwrap() - *self.logs.lock().unwrap()) * MI - used,
+            capacity: 1000 * MI,
+        };
         Observation { levels: [(self.signal, level)].into(), has_image_fs: false }
     }
 
@@ -132,6 +136,12 @@ impl Subject for Simulated {
 
     async fn measure(&self, pods: Vec<Arc<Pod>>, _: Pressure) -> Vec<Candidate> {
         self.pods.lock().unwrap().iter().filter(|candidate| pods.contains(&candidate.pod)).cloned().collect()
+    }
+
+    async fn reclaim_logs(&self) -> bool {
+        let mut logs = self.logs.lock().unwrap();
+        *logs /= 2;
+        *logs > 0
     }
 
     async fn reclaim_disk(&self, _: bool) {
@@ -150,12 +160,17 @@ async fn simulate(
     garbage: u64,
     pods: Vec<Candidate>,
 ) -> (Vec<(String, Eviction)>, Pressures) {
-    let node = Simulated { signal, garbage: garbage.into(), pods: pods.into(), evicted: Mutex::default() };
+    let node =
+        Simulated { signal, garbage: garbage.into(), logs: 0.into(), pods: pods.into(), evicted: Mutex::default() };
+    run_evictor(line, &node).await
+}
+
+async fn run_evictor(line: &str, node: &Simulated) -> (Vec<(String, Eviction)>, Pressures) {
     let (recorder, _reporter) = fairlead_client::events::recorder(&Cluster::new().client(), "kubelet");
     let (events, pressures) = (NodeEvents { recorder, node: "n".into() }, watch::Sender::default());
-    let evictor = Evictor { subject: &node, policy: &policy(line), events: &events, pressures: &pressures };
+    let evictor = Evictor { subject: node, policy: &policy(line), events: &events, pressures: &pressures };
     tokio::time::timeout(Duration::from_secs(100), evictor.run()).await.unwrap_err();
-    (node.evicted.into_inner().unwrap(), pressures.borrow().clone())
+    (node.evicted.lock().unwrap().clone(), pressures.borrow().clone())
 }
 
 #[tokio::test(start_paused = true)]
@@ -186,4 +201,13 @@ async fn a_storage_limit_evicts_without_pressure_but_spares_critical_pods() {
     let (evicted, pressures) = simulate("", Signal::NodeFs, 0, pods).await;
     assert_eq!((evicted.len(), evicted[0].0.as_str(), evicted[0].1.is_disruption), (1, "a", false));
     assert!(pressures.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn retained_logs_are_given_up_first_and_only_as_far_as_needed() {
+    let pods = vec![candidate("a", 0, "", 500)].into();
+    let node =
+        Simulated { signal: Signal::NodeFs, garbage: 350.into(), logs: 140.into(), pods, evicted: Mutex::default() };
+    assert_eq!(run_evictor("", &node).await.0, []);
+    assert_eq!((*node.garbage.lock().unwrap(), *node.logs.lock().unwrap()), (350, 35));
 }

@@ -26,6 +26,8 @@ const INTERVAL_AFTER_EVICTION: Duration = Duration::from_secs(1);
 
 /// How long past its grace period a pod may take to stop before the node is measured again.
 const STOP_TIME_MAX: Duration = Duration::from_secs(30);
+/// Each halves the retained logs. A flood would refill them for ever.
+const LOG_RECLAIMS_MAX: usize = 16;
 
 const IMMEDIATE_GRACE_SECONDS: i64 = 1;
 
@@ -57,6 +59,9 @@ pub(crate) trait Subject: Send + Sync {
 
     /// What pods use of a resource.
     async fn measure(&self, pods: Vec<Arc<Pod>>, of: Pressure) -> Vec<Candidate>;
+
+    /// Deletes a part of the retained logs, and returns whether there were any.
+    async fn reclaim_logs(&self) -> bool;
 
     /// Removes dead containers and, if `images`, unused images.
     async fn reclaim_disk(&self, images: bool);
@@ -112,6 +117,15 @@ impl Evictor<'_> {
         let signal = threshold.signal;
         self.events.warning("EvictionThresholdMet", format!("Attempting to reclaim {}", signal.resource()));
         if signal.pressure() == Pressure::Disk {
+            let holds_logs = !observation.has_image_fs || matches!(signal, Signal::NodeFs | Signal::NodeInodes);
+            for _ in 0..LOG_RECLAIMS_MAX {
+                if !holds_logs || !self.subject.reclaim_logs().await {
+                    break;
+                }
+                if !threshold.is_met(&self.subject.observe().await.levels, true) {
+                    return false;
+                }
+            }
             let holds_images = !observation.has_image_fs || matches!(signal, Signal::ImageFs | Signal::ImageInodes);
             self.subject.reclaim_disk(holds_images).await;
             observation = self.subject.observe().await;

@@ -130,5 +130,10 @@ pub(crate) fn text(host: &NodeHost) -> String {
     add_process(host, &mut out);
     add_certificates(host, &mut out);
     add_pods(host, &mut out);
-    TextEncoder::new().encode_to_string(&prometheus::gather()).unwrap_or_default() + &out.to_string()
+    if let Some(archive) = &host.logs {
+        archive.metrics(&mut |name, help, labels, value| out.set(name, help, labels, value));
+    }
+    TextEncoder::new().encode_to_string(&prometheus::gather()).unwrap_or_default()
+        + &out.to_string()
+        + &fairlead_client::events::dropped_metric()
 }

@@ -58,15 +58,24 @@ fn the_gateway_and_auth_examples_work() {
 }
 
 /// `make machines` runs the other parts.
-#[test]
-fn a_server_and_two_agents_run_a_deployment() {
+fn run_on_machines(part: &str) {
     let mut command = Command::new("tests/machines/run.sh");
-    let output = command.arg("agents").env("FAIRLEAD_BIN", env!("CARGO_BIN_EXE_fairlead")).output().unwrap();
+    let output = command.arg(part).env("FAIRLEAD_BIN", env!("CARGO_BIN_EXE_fairlead")).output().unwrap();
     let [stdout, stderr] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
     if output.status.code() == Some(77) {
         return println!("skipped: {stderr}");
     }
-    assert!(output.status.success() && stdout.contains("passed: agents"), "{stdout}{stderr}");
+    assert!(output.status.success() && stdout.contains(&format!("passed: {part}")), "{stdout}{stderr}");
+}
+
+#[test]
+fn a_server_and_two_agents_run_a_deployment() {
+    run_on_machines("agents");
+}
+
+#[test]
+fn logs_outlive_their_pods_and_are_shipped_exactly_once() {
+    run_on_machines("logs");
 }
 
 #[test]

@@ -104,10 +104,11 @@ impl Worker {
         }
         sidecars.sort_by_key(|target| order(&target.name));
         let deadline = ending.deadline.subscribe();
-        self.tasks.spawn_boxed(async move {
+        self.tasks.spawn_boxed(self.slot.cause.scope(async move {
+            let _step = fairlead_client::cause::timed("container stop", "");
             stop_all(others, sidecars, deadline).await;
             Done::Stop(Vec::new())
-        });
+        }));
         false
     }
 
@@ -156,6 +157,7 @@ impl Worker {
             for sandbox in &self.observed.sandboxes {
                 self.shared.runtime.remove_sandbox(&sandbox.id).await.map_err(|error| error.to_string())?;
             }
+            self.shared.drain_pod_logs(&self.slot.uid).await;
             self.on_disk(files::remove_pod).await?;
             self.slot.advance(Stage::Cleaned);
         }

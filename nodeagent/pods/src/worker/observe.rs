@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use fairlead_typed::InstantExt as _;
 use fairlead_typed::core_v1::{ContainerStatus, PodStatus};
+use fairlead_typed::{InstantExt as _, Struct as _};
 
 use super::{Starting, Worker};
 use crate::files;
@@ -33,6 +33,7 @@ impl Worker {
             None => {}
         }
         for instance in &mut read.instances {
+            self.shared.track_log(&self.pod, &instance.name, instance.attempt, &instance.id, !instance.is_running());
             if !self.read.instances.iter().any(|known| known.id == instance.id && !known.is_running()) {
                 self.add_termination_message(instance);
             }
@@ -50,6 +51,8 @@ impl Worker {
         let is_known = |id: &String| observed.instances.iter().any(|instance| instance.id == *id);
         self.replaced.retain(is_known);
         self.in_back_off.retain(is_known);
+        read.instances.shrink_to_fit();
+        read.sandboxes.shrink_to_fit();
         (self.read, self.observed) = (read, observed);
         Ok(())
     }
@@ -130,6 +133,7 @@ impl Worker {
             if let Err(error) = runtime.remove_container(&instance.id).await {
                 tracing::warn!(container = instance.id, %error, "cannot remove an exited container");
             } else if let Some(directory) = self.shared.directory(&self.slot.uid) {
+                self.shared.drain_log(&self.log_path(instance)).await;
                 files::remove_instance(
                     &self.log_path(instance),
                     &files::message_path(&directory, &instance.name, instance.attempt),
@@ -165,7 +169,7 @@ impl Worker {
         if ending.is_some_and(|ending| ending.is_rejection) { inputs.rejected() } else { inputs.status() }
     }
 
-    fn container_view(&self, status: &ContainerStatus) -> Option<(String, ContainerView)> {
+    fn container_view(&self, status: &ContainerStatus) -> Option<(String, Arc<ContainerView>)> {
         let mut instances = self.observed.of(status.name());
         let latest = instances.next()?;
         let previous = if status.state().waiting().is_some() { Some(latest) } else { instances.next() };
@@ -176,7 +180,7 @@ impl Worker {
             previous_log: previous.map(|previous| self.log_path(previous)),
             images: [latest.image.clone(), latest.image_ref.clone()],
         };
-        Some((status.name().into(), view))
+        Some((status.name().into(), Arc::new(view)))
     }
 
     pub(super) fn publish(&mut self) {
@@ -185,7 +189,9 @@ impl Worker {
             if let Some(seen) = self.seen.take_if(|_| status.phase() == "Running") {
                 crate::metrics::WORKERS.start_duration.observe(seen.elapsed().as_secs_f64());
             }
-            self.status = Arc::new(status);
+            let mut fields = status.as_map().clone();
+            fields.compact();
+            self.status = Arc::new(std::mem::take(PodStatus::from_map_mut(&mut fields)));
             let is_saved = self.slot.is_static && self.ending.is_none();
             if let Some(directory) = self.shared.directory(&self.slot.uid).filter(|_| is_saved)
                 && let Err(error) = files::save_status(&directory, &self.status)

@@ -5,6 +5,7 @@ use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::sync::Arc;
 
+use fairlead_client::cause;
 use fairlead_client::rest::chain;
 use fairlead_client::typed::{Api, Cached};
 use fairlead_cri::{Labels, annotation, v1};
@@ -124,6 +125,7 @@ impl Launch {
         let (shared, pod) = (&self.shared, &self.pod);
         let Some(handler) = self.ending.run_until_cancelled(self.handler()).await.transpose()? else { return Ok(()) };
         self.check_runtime(&handler).await?;
+        let _step = cause::timed("sandbox", "");
         for old in &self.observed.sandboxes {
             shared.runtime.stop_sandbox(&old.id).await?;
         }
@@ -169,6 +171,7 @@ impl Launch {
     }
 
     async fn pull(&self, container: &Container) -> Result<Images, Waiting> {
+        let _step = cause::timed("image pull", container.image());
         let ensure = |name, policy| image::ensure(&self.shared, &self.pod, name, policy, &self.sources);
         let (root, mut volumes) = (ensure(container.image(), container.image_pull_policy()).await?, BTreeMap::new());
         for volume in self.pod.spec().volumes() {
@@ -269,6 +272,7 @@ impl Launch {
         let pulled = self.ending.run_until_cancelled(self.pull(container)).await;
         let Some(pulled) = pulled else { return Ok(()) };
         let images = pulled.inspect_err(|(reason, _)| shared.warn(pod, "Failed", format!("Error: {reason}")))?;
+        let _step = cause::timed("container start", name);
         let configured = self.configure(sandbox, (container, role), start, &images).await;
         let (config, sandbox_config) = configured.map_err(|message| fail(CONFIG_ERROR, message))?;
         if self.ending.is_cancelled() {
@@ -282,12 +286,14 @@ impl Launch {
             shared.runtime.create_container(&sandbox.id, &config, &sandbox_config).await
         };
         let id = created.await.map_err(|error| fail("CreateContainerError", error.to_string()))?;
+        shared.track_log(pod, name, start.attempt, &id, false);
         shared.note(pod, "Created", format!("Created container: {name}"));
         shared.runtime.start_container(&id).await.map_err(|error| fail("RunContainerError", error.to_string()))?;
         shared.note(pod, "Started", format!("Started container {name}"));
         files::link_log(&shared.settings, pod, name, &id, start.attempt);
 
         let Some(hook) = container.lifecycle().and_then(|lifecycle| lifecycle.post_start()) else { return Ok(()) };
+        let _hook = cause::timed("postStart hook", name);
         let target = Target {
             shared: shared.clone(),
             pod: pod.clone(),

@@ -1,4 +1,4 @@
-//! `/containerLogs`: the options, and which instance of a container they mean.
+//! `/containerLogs`: the options, and which instance of a container they mean. Also `/retainedLogs`.
 
 pub(crate) mod format;
 mod reader;
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::Host;
 use crate::host::{container_status, find_container, find_pod};
-use crate::response::{Failure, Query, Response, TEXT, streamed, whole};
+use crate::response::{Failure, JSON, Query, Response, TEXT, streamed, whole};
 use format::Decoder;
 use reader::{Following, Reader};
 
@@ -94,4 +94,14 @@ pub(crate) async fn serve(
         Ok(reader.next().await?.map(|output| (Frame::data(Bytes::from(output)), reader)))
     });
     Ok(streamed(TEXT, StreamBody::new(frames).boxed_unsync()))
+}
+
+pub(crate) fn not_retained() -> Failure {
+    Failure::not_found("the node does not retain logs\n")
+}
+
+pub(crate) fn retained(host: &dyn Host, namespace: &str, pod: &str, query: &str) -> Result<Response, Failure> {
+    let chunks = host.retained_logs(namespace, pod, query).ok_or_else(not_retained)?.map_err(Failure::bad_request)?;
+    let frames = futures::StreamExt::map(chunks, |chunk| Ok(Frame::data(Bytes::from(chunk))));
+    Ok(streamed(JSON, StreamBody::new(frames).boxed_unsync()))
 }

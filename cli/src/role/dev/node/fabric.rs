@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::{AsRawFd as _, OwnedFd};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -68,7 +68,9 @@ pub(crate) struct Fabric {
     args: NetworkArgs,
     nodes: Arc<AtomicU32>,
     ingress: [SocketAddr; 2],
-    _tasks: [AbortOnDropHandle<()>; 2],
+    /// The control plane's logs and the Events, which the first node ships.
+    logs: PathBuf,
+    _tasks: [AbortOnDropHandle<()>; 3],
 }
 
 fn node_address(index: u32) -> Ipv4Addr {
@@ -77,7 +79,12 @@ fn node_address(index: u32) -> Ipv4Addr {
 
 impl Fabric {
     /// Creates the network, and the objects that the nodes' networks need. `kubeconfig` has all rights too.
-    pub(crate) async fn start(args: &NetworkArgs, admin: &Client, kubeconfig: &Path) -> anyhow::Result<Fabric> {
+    pub(crate) async fn start(
+        args: &NetworkArgs,
+        admin: &Client,
+        kubeconfig: &Path,
+        logs: &Path,
+    ) -> anyhow::Result<Fabric> {
         let namespace = create().await.context("cannot create the nodes' network")?;
         let (nodes, mut ingress) = (Arc::new(AtomicU32::new(0)), [SocketAddr::from((Ipv4Addr::LOCALHOST, 0)); 2]);
         for (address, (outer, inner)) in
@@ -99,8 +106,10 @@ impl Fabric {
         let (services, patch) = (Api::<Service>::new(admin).within("default"), Patch::Merge(labelled.fields.clone()));
         services.patch("kubernetes", &patch).await.context("cannot label the Service kubernetes")?;
         let rights = fairlead_task::spawn(fairlead_net::prepare_cluster(admin.clone()));
-        let _tasks = [rights, start_load_balancers(kubeconfig)?].map(AbortOnDropHandle::new);
-        Ok(Fabric { namespace, args: args.clone(), nodes, ingress, _tasks })
+        let shipping =
+            fairlead_task::spawn(fairlead_logs::control(admin.clone(), "dev".to_owned(), logs.to_owned(), None));
+        let _tasks = [rights, shipping, start_load_balancers(kubeconfig)?].map(AbortOnDropHandle::new);
+        Ok(Fabric { namespace, args: args.clone(), nodes, ingress, logs: logs.to_owned(), _tasks })
     }
 
     /// Assigns the next node's address.
@@ -121,9 +130,10 @@ impl Fabric {
         ];
         // A node whose Service proxy cannot work is not ready.
         let without_nft = Self::limitation().map(|_| "--network-disable=proxy".to_owned());
+        let logs = (address == FIRST_NODE).then(|| format!("--component-log={}", self.logs.display()));
         Uplink {
             init_flags: [format!("--fabric={path}"), format!("--address={address}")],
-            agent_flags: [&own, without_nft.as_slice(), &self.args.agent_flag[..]].concat(),
+            agent_flags: [&own, without_nft.as_slice(), logs.as_slice(), &self.args.agent_flag[..]].concat(),
         }
     }
 

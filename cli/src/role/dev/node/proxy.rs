@@ -41,7 +41,7 @@ impl Proxy {
     async fn respond(self: Arc<Proxy>, request: Request<Incoming>) -> io::Result<Response<Body>> {
         Ok(self.forward(request).await.unwrap_or_else(|error| {
             // A client discards the body of a failed CONNECT.
-            complain(format_args!("image pull: {error:#}"));
+            complain(format_args!("image pull or log shipping: {error:#}"));
             let mut response = Response::new(Body::from(format!("{error:#}")));
             *response.status_mut() = StatusCode::BAD_GATEWAY;
             response

@@ -1,0 +1,83 @@
+//! `pods/NAME/log?retained=true`: the logs that node agents keep, also of pods that no longer exist.
+//!
+//! The request is authorized as any other for `pods/log`. The name `*` stands for all pods of the namespace. With `node=NAME` the
+//! response is that node's; without, it lists the nodes. The client merges. A node takes the namespace and the pod from the path
+//! alone, so no parameter can widen what was authorized.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use axum::body::{Body, to_bytes};
+use fairlead_api::status::Status;
+use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::Node;
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Request, Response, StatusCode};
+
+use super::dial::{self, Target};
+use super::{NODES, Nodes};
+use crate::endpoints::parameters::Parameters;
+use crate::endpoints::respond;
+use crate::handler::Handler;
+use crate::request::{Info, parameter};
+
+const ERROR_BODY_MAX: usize = 4096;
+
+/// Serves retained logs, and passes all other requests on.
+#[derive(Debug)]
+pub(crate) struct RetainedLogs {
+    pub(crate) nodes: Arc<Nodes>,
+    pub(crate) next: Arc<dyn Handler>,
+}
+
+fn is_for_retained_logs(info: &Info) -> bool {
+    info.subresource == "log"
+        && (info.group.as_str(), info.version.as_str(), info.resource.as_str()) == ("", "v1", "pods")
+        && info.verb == "get"
+        && parameter(&info.query, "retained").is_some_and(|value| value == "true")
+}
+
+impl RetainedLogs {
+    async fn body(&self, info: &Info, parameters: &Parameters) -> Result<Body, Status> {
+        if [&info.namespace, &info.name].iter().any(|part| part.is_empty() || part.contains('/')) {
+            return Err(Status::bad_request("retained logs need a namespace, and a pod's name or *"));
+        }
+        let Some(name) = parameters.text("node") else {
+            let nodes = self.nodes.objects.list(&NODES, "").await?;
+            let names: Vec<&str> = nodes.iter().map(|node| node.name()).collect();
+            return Ok(Body::from(serde_json::json!({"nodes": names}).to_string()));
+        };
+        let node = self.nodes.objects.get(&NODES, "", name).await?.ok_or_else(|| Status::not_found(&NODES, name))?;
+        let target = Target::kubelet(self.nodes.dialer.kubelet(Node::from_ref(&node))?);
+        let request = dial::request(&format!("/retainedLogs/{}/{}", info.namespace, info.name), &info.query)?;
+        let response = self.nodes.dialer.send(&target, request).await;
+        let (head, body) = response.map_err(|error| Status::unknown(error.to_string()))?.into_parts();
+        match head.status {
+            StatusCode::OK => Ok(body),
+            StatusCode::NOT_FOUND => Err(Status::unknown("the node does not retain logs".to_owned())),
+            status => {
+                let text = to_bytes(body, ERROR_BODY_MAX).await.unwrap_or_default();
+                Err(Status::unknown(format!("{status}: {}", String::from_utf8_lossy(&text).trim_end())))
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl Handler for RetainedLogs {
+    async fn serve(&self, request: Request<Body>) -> Response<Body> {
+        let Some(info) = request.extensions().get::<Arc<Info>>().filter(|info| is_for_retained_logs(info)).cloned()
+        else {
+            return self.next.serve(request).await;
+        };
+        let parameters = Parameters::read(&info.query);
+        match self.body(&info, &parameters).await {
+            Ok(body) => {
+                let mut response = Response::new(body);
+                response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+                response
+            }
+            Err(status) => respond::status(request.headers(), &parameters, &status),
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! Tests of collection, limits and queries, on real files.
+
+use std::fs;
+
+use fairlead_typed::Kind as _;
+use fairlead_typed::meta_v1::OwnerReference;
+use futures::StreamExt as _;
+
+use super::*;
+use crate::search;
+use crate::testing::{FIRST_SEGMENT, Node, damage, numbered, texts};
+
+/// Adds a destination that takes nothing.
+fn add_ledger(node: &Node) {
+    node.archive.ledger("uid").begin("d", serde_json::from_str(r#"{"sources": ["Pods"]}"#).unwrap());
+}
+
+fn dropped(node: &Node) -> Vec<(Reason, u64)> {
+    node.archive.progress()["d"].dropped_lines.clone().into_iter().collect()
+}
+
+#[tokio::test]
+async fn every_line_is_retained_once_with_a_crash_after_any_step() {
+    let steps: [fn(&Node); 10] = [
+        |node| node.print("a", &numbered("a", 0..1500)),
+        |node| node.print("a", &numbered("a", 1500..3000)),
+        |node| node.append("a", b"2026-01-01T00:00:00Z stderr P joined \n2026-01-01T00:00:00Z stde"),
+        |node| node.append("a", b"rr P across \n"),
+        |node| drop(node.rotate("a", 1)),
+        |node| node.print("a", &numbered("a", 3000..3010)),
+        |node| drop(node.rotate("a", 2)),
+        |node| node.delete("a/main/0.log.00000001"),
+        |node| node.append("a", b"2026-01-01T00:00:01Z stderr P files\n"),
+        |node| node.delete("a"),
+    ];
+    let expected = [numbered("a", 0..3010), vec!["joined across files".to_owned()]].concat();
+    for (crash, collects) in (0..steps.len()).map(|crash| (crash, true)).chain([(7, false)]) {
+        let mut node = Node::new(|_| {});
+        node.start("a");
+        for (index, step) in steps.iter().enumerate() {
+            step(&node);
+            if collects {
+                node.collect();
+            }
+            if index == crash {
+                node.crash();
+            }
+        }
+        assert!(node.query("a", "").await == expected, "crash after step {crash}");
+        assert_eq!(node.archive.counters.missed_files.load(SeqCst), 0);
+    }
+}
+
+#[tokio::test]
+async fn a_truncated_file_is_read_from_its_start_and_reported() {
+    let node = Node::new(|_| {});
+    node.start("a");
+    node.print("a", &["one"]);
+    node.collect();
+    fs::write(node.log("a"), "").unwrap();
+    node.print("a", &["two", "three"]);
+    assert_eq!(node.query("a", "").await, ["one", "two", "three"]);
+    assert_eq!(node.archive.counters.missed_files.load(SeqCst), 1);
+}
+
+#[tokio::test]
+async fn damage_to_each_file_costs_at_most_one_block() {
+    for file in [FIRST_SEGMENT, "checkpoint", "metadata"] {
+        let mut node = Node::new(|_| {});
+        node.start("a");
+        for numbers in [0..1500, 1500..3000, 3000..3005] {
+            node.print("a", &numbered("a", numbers));
+            node.collect();
+        }
+        damage(node.stored("a").join(file));
+        let mut expected = numbered("a", 0..3005);
+        if file == FIRST_SEGMENT {
+            expected.splice(..1500, ["1500 lines of a/main are in a damaged block".to_owned()]);
+        }
+        for _ in 0..3 {
+            node.crash();
+            node.archive.upkeep();
+            node.start("a");
+            assert!(node.query("a", "").await == expected, "{file}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn lines_wait_in_the_runtimes_file_while_blocks_cannot_be_written() {
+    let node = Node::new(|_| {});
+    node.start("a");
+    fs::create_dir_all(node.stored("a").join(FIRST_SEGMENT)).unwrap();
+    node.print("a", &numbered("a", 0..9000));
+    (0..3).for_each(|_| node.collect());
+    assert!(node.archive.streams()[0].end() < 4000 && node.archive.counters.errors.load(SeqCst) == 3);
+    fs::remove_dir(node.stored("a").join(FIRST_SEGMENT)).unwrap();
+    assert!(node.query("a", "").await == numbered("a", 0..9000));
+}
+
+#[tokio::test]
+async fn a_flood_displaces_only_its_own_lines_and_each_is_counted() {
+    let node = Node::new(|settings| settings.bytes_max = 500_000);
+    add_ledger(&node);
+    for (pod, lines) in [("quiet", 10), ("flood", 40_000)] {
+        node.start(pod);
+        node.print(pod, &numbered(pod, 0..lines));
+        node.delete(pod);
+    }
+    node.collect();
+    assert!(node.archive.counters.bytes.load(SeqCst) <= 500_000);
+    assert_eq!(node.query("quiet", "").await, numbered("quiet", 0..10));
+    let [(Reason::BufferFull, lost @ 1..40_000)] = dropped(&node)[..] else { panic!("{:?}", dropped(&node)) };
+    assert!(node.query("flood", "").await == numbered("flood", lost..40_000));
+
+    while node.archive.give_up_half() {}
+    assert_eq!(dropped(&node), [(Reason::BufferFull, lost), (Reason::DiskPressure, 40_010 - lost)]);
+}
+
+#[test]
+fn expired_and_uncollected_lines_are_counted_also_before_a_shipper_starts() {
+    let mut node = Node::new(|settings| settings.age_max = Duration::ZERO);
+    add_ledger(&node);
+    node.start("a");
+    node.print("a", &["one"]);
+    node.collect();
+    node.print("a", &["two", "three"]);
+    node.archive.drain_until(&node.log("a"), Instant::now());
+    node.archive.save_ledgers();
+    let stored = node.stored("a");
+    node.crash();
+    node.archive.upkeep();
+    assert_eq!(dropped(&node), [(Reason::Expired, 1), (Reason::NotCollected, 2)]);
+    assert!(!stored.exists() && node.archive.streams().is_empty());
+}
+
+#[tokio::test]
+async fn queries_select_and_merge_within_one_namespace() {
+    let node = Node::new(|_| {});
+    let pods = [
+        ("shop", "a", "ReplicaSet", "web-x1"),
+        ("shop", "b", "Job", "daily-29000000"),
+        ("bank", "c", "ReplicaSet", "web-x1"),
+    ];
+    for (offset, (namespace, name, kind, owner)) in pods.into_iter().enumerate() {
+        let mut pod = Pod::named(namespace, name);
+        pod.meta_mut().set_labels([("app", name), ("pod-template-hash", "x1")]);
+        pod.meta_mut()
+            .owner_references_mut()
+            .push(OwnerReference::default().with_kind(kind).with_name(owner).with_controller(true));
+        node.track(&pod);
+        for second in [1, 3, 5].map(|second| second + offset) {
+            node.append(name, format!("1970-01-01T00:00:0{second}Z stdout F {name}{second}\n").as_bytes());
+            node.collect();
+            drop(FlushOnDrop(&node.archive));
+        }
+    }
+    for (pod, parameters, expected) in [
+        ("%2A", "", "a1 b2 a3 b4 a5 b6"),
+        ("b", "", "b2 b4 b6"),
+        ("c", "", ""),
+        ("*", "owner=Deployment/web", "a1 a3 a5"),
+        ("*", "owner=CronJob/daily&container=main", "b2 b4 b6"),
+        ("*", "container=other", ""),
+        ("*", "labelSelector=app!=b", "a1 a3 a5"),
+        ("*", "since=2000000000&until=4000000000", "b2 a3 b4"),
+        ("*", "grep=[16]$", "a1 b6"),
+        ("*", "tailLines=3", "b4 a5 b6"),
+        ("*", "tailLines=2&grep=[1-3]", "b2 a3"),
+        ("*", "tailLines=1&until=3000000000", "a3"),
+        ("*", "tailLines=0", ""),
+    ] {
+        assert_eq!(node.query(pod, parameters).await.join(" "), expected, "{pod} {parameters}");
+    }
+}
+
+#[tokio::test]
+async fn following_includes_new_pods() {
+    let node = Node::new(|_| {});
+    node.start("a");
+    node.print("a", &["old"]);
+    let mut response = search(Some(node.archive.clone()), "shop", "*", "follow=true&tailLines=0").unwrap();
+    assert_eq!(texts(&response.next().await.unwrap()), [""; 0]);
+    node.print("a", &["new"]);
+    node.start("b");
+    node.print("b", &["newer"]);
+    let lines = response.flat_map(|chunk| futures::stream::iter(texts(&chunk)));
+    assert_eq!(lines.take(2).collect::<Vec<_>>().await, ["new", "newer"]);
+}
+
+#[test]
+fn one_namespace_cannot_take_all_queries() {
+    let node = Node::new(|_| {});
+    let start = |namespace| search(Some(node.archive.clone()), namespace, "*", "");
+    let running: Vec<_> = (0..200).map_while(|_| start("shop").ok()).collect();
+    assert!(running.len() == 32 && start("bank").is_ok());
+    drop(running);
+    assert!(start("shop").is_ok());
+}

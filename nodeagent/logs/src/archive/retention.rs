@@ -1,0 +1,96 @@
+//! Chooses what is deleted. Space is taken from the pod that has the most, so a flood displaces only its own lines.
+
+use std::collections::{BinaryHeap, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+
+use super::{Archive, Stream};
+use crate::report::Reason;
+use crate::{files, lock, now};
+
+/// Beyond it, the namespace with the most closed streams loses its oldest.
+const STREAMS_MAX: usize = 5000;
+
+fn oldest(stream: &Stream) -> Option<i64> {
+    lock(&stream.state).segments.oldest()
+}
+
+impl Archive {
+    fn delete_oldest(&self, stream: &Stream, reason: Reason) -> u64 {
+        stream.delete_oldest(&|start| {
+            self.counters.add_dropped(reason, start.saturating_sub(stream.start()));
+            self.ledgers().iter().for_each(|ledger| ledger.skip(stream, start, reason));
+        })
+    }
+
+    /// Returns whether anything was deleted.
+    pub(super) fn shrink_to(&self, limit: &dyn Fn(u64) -> u64, reason: Reason) -> bool {
+        let (_deleting, streams) = (lock(&self.deleting), self.streams());
+        let mut pods = HashMap::<&str, (u64, Vec<&Stream>)>::new();
+        for stream in &streams {
+            let (bytes, streams) = pods.entry(&stream.metadata.uid).or_default();
+            *bytes += lock(&stream.state).segments.bytes();
+            streams.push(stream);
+        }
+        let before: u64 = pods.values().map(|(bytes, _)| bytes).sum();
+        let (mut total, limit) = (before, limit(before));
+        let mut largest: BinaryHeap<_> = pods.iter().map(|(uid, (bytes, _))| (*bytes, *uid)).collect();
+        while total > limit
+            && let Some((bytes, uid)) = largest.pop()
+        {
+            let stored = pods[uid].1.iter().filter_map(|stream| Some((oldest(stream)?, stream)));
+            if let Some((_, stream)) = stored.min_by_key(|(time, _)| *time) {
+                let freed = self.delete_oldest(stream, reason);
+                total = total.saturating_sub(freed);
+                largest.push((bytes.saturating_sub(freed), uid));
+            }
+        }
+        self.counters.bytes.store(total, SeqCst);
+        total < before
+    }
+
+    /// Applies the limits on age and on streams, and removes closed streams that have no lines left.
+    pub(super) fn expire(&self) {
+        let _deleting = lock(&self.deleting);
+        let expired = now().saturating_sub(self.settings.age_max.as_nanos().try_into().unwrap_or(i64::MAX));
+        let mut closed = HashMap::<String, Vec<Arc<Stream>>>::new();
+        for stream in self.streams() {
+            while oldest(&stream).is_some_and(|time| time < expired) {
+                self.delete_oldest(&stream, Reason::Expired);
+            }
+            if stream.is_closed() {
+                stream.flush(&self.counters);
+                match oldest(&stream) {
+                    Some(_) => closed.entry(stream.metadata.namespace.clone()).or_default().push(stream),
+                    None => self.remove(&stream, Reason::DiskPressure),
+                }
+            }
+        }
+        let count = lock(&self.index).by_id.len();
+        if count > STREAMS_MAX {
+            closed.values_mut().for_each(|streams| streams.sort_by_cached_key(|it| std::cmp::Reverse(oldest(it))));
+        }
+        for _ in STREAMS_MAX..count {
+            if let Some(stream) = closed.values_mut().max_by_key(|streams| streams.len()).and_then(Vec::pop) {
+                self.remove(&stream, Reason::BufferFull);
+            }
+        }
+    }
+
+    fn remove(&self, stream: &Arc<Stream>, reason: Reason) {
+        while self.delete_oldest(stream, reason) > 0 {}
+        {
+            let mut index = lock(&self.index);
+            // It may have been repaired meanwhile.
+            if !index.by_id.get(&stream.id).is_some_and(|current| Arc::ptr_eq(current, stream)) {
+                return;
+            }
+            index.by_id.remove(&stream.id);
+        }
+        self.ledgers().iter().for_each(|ledger| ledger.forget(stream));
+        let directory = self.stream_directory(&stream.id);
+        if let Err(error) = files::if_present(std::fs::remove_dir_all(&directory)) {
+            tracing::warn!(path = %directory.display(), %error, "cannot delete retained logs");
+        }
+    }
+}

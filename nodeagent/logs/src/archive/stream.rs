@@ -1,0 +1,249 @@
+//! The lines of one run of a container: blocks on disk, followed by a head in memory.
+//!
+//! The runtime's file is the head's durable copy. A checkpoint is written after blocks, and only while the head is empty.
+
+use std::io;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::{Duration, Instant};
+
+use fairlead_log_format::lines::{Line, Lines};
+use serde::{Deserialize, Serialize};
+
+use super::metadata::Metadata;
+use super::segments::{Content, Piece, Segments};
+use super::tail::{Step, Tail};
+use crate::report::Counters;
+use crate::{files, lock};
+
+/// The head becomes a block at this size or age.
+const HEAD_BYTES: usize = 64 << 10;
+const HEAD_AGE: Duration = Duration::from_secs(60);
+const CHECKPOINT_PERIOD: Duration = Duration::from_secs(5);
+const METADATA: &str = "metadata";
+const CHECKPOINT: &str = "checkpoint";
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Checkpoint {
+    tail: Tail,
+    /// The number of the next line that `tail` yields.
+    number: u64,
+    /// The runtime's files are deleted.
+    is_closed: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct State {
+    pub(super) segments: Segments,
+    position: Checkpoint,
+    head: Lines,
+    head_since: Option<Instant>,
+    saved_at: Option<Instant>,
+    /// Without a checkpoint, the time of the last stored line.
+    skip_until: Option<i64>,
+    has_metadata: bool,
+    /// The container has exited, and all its lines are stored.
+    is_complete: bool,
+    is_failing: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Stream {
+    pub(crate) id: String,
+    pub(crate) metadata: Metadata,
+    pub(super) has_exited: AtomicBool,
+    /// Copies for async code, which must not wait for `state`.
+    is_closed: AtomicBool,
+    start: AtomicU64,
+    end: AtomicU64,
+    pub(super) state: Mutex<State>,
+}
+
+impl Stream {
+    fn with_state(id: String, metadata: Metadata, state: State) -> Stream {
+        Stream {
+            id,
+            metadata,
+            has_exited: false.into(),
+            is_closed: state.position.is_closed.into(),
+            start: state.segments.start().into(),
+            end: state.segments.end.into(),
+            state: Mutex::new(state),
+        }
+    }
+
+    pub(super) fn new(id: String, directory: PathBuf, metadata: Metadata) -> Stream {
+        Stream::with_state(id, metadata, State { segments: Segments::new(directory), ..State::default() })
+    }
+
+    pub(super) fn open(id: String, directory: &Path) -> io::Result<Stream> {
+        let metadata: Option<Metadata> = files::load(&directory.join(METADATA))?;
+        let checkpoint: Option<Checkpoint> = files::load(&directory.join(CHECKPOINT))?;
+        let mut segments = Segments::open(directory)?;
+        let last = if checkpoint.as_ref().is_some_and(|it| it.is_closed) { None } else { segments.last_block()? };
+        segments.end = segments.end.max(last.map_or(0, |(end, _)| end));
+        let skip_until = last.filter(|_| checkpoint.is_none()).map(|(_, time)| time);
+        let position = checkpoint.unwrap_or_else(|| Checkpoint { number: segments.end, ..Checkpoint::default() });
+        segments.end = segments.end.max(position.number);
+        let state = State { segments, position, skip_until, has_metadata: metadata.is_some(), ..State::default() };
+        Ok(Stream::with_state(id, metadata.unwrap_or_default(), state))
+    }
+
+    /// Moves the lines into a stream with intact metadata.
+    pub(super) fn repaired(&self, metadata: Metadata) -> Stream {
+        Stream::with_state(self.id.clone(), metadata, std::mem::take(&mut *lock(&self.state)))
+    }
+
+    pub(crate) fn start(&self) -> u64 {
+        self.start.load(SeqCst)
+    }
+
+    pub(crate) fn end(&self) -> u64 {
+        self.end.load(SeqCst)
+    }
+
+    /// Whether it gets no more lines.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed.load(SeqCst) || self.metadata.source.is_none()
+    }
+
+    /// Reads one piece of the runtime's file, and returns whether there may be more. Failures are logged and tried again.
+    pub(crate) fn collect(&self, counters: &Counters) -> bool {
+        if self.is_closed() {
+            return false;
+        }
+        let mut state = lock(&self.state);
+        let result = self.step(&mut state, counters);
+        self.check(&mut state, result, counters).unwrap_or(false)
+    }
+
+    fn check<T>(&self, state: &mut State, result: io::Result<T>, counters: &Counters) -> Option<T> {
+        if let (was_failing, Err(error)) = (std::mem::replace(&mut state.is_failing, result.is_err()), &result) {
+            counters.errors.fetch_add(1, SeqCst);
+            if !was_failing {
+                tracing::warn!(path = %self.metadata.path.display(), %error, "cannot retain a log");
+            }
+        }
+        result.ok()
+    }
+
+    fn step(&self, state: &mut State, counters: &Counters) -> io::Result<bool> {
+        let has_exited = self.has_exited.load(SeqCst);
+        if state.position.is_closed || has_exited && state.is_complete {
+            return Ok(false);
+        }
+        // While the disk is full, further lines wait in the runtime's file.
+        if !state.has_metadata || state.head.size() >= HEAD_BYTES {
+            self.store(state, false)?;
+        }
+        let State { segments, position: Checkpoint { tail, number, .. }, head, skip_until, .. } = state;
+        let mut emit = |line: Line<'_>| {
+            if skip_until.is_some_and(|time| line.time <= time) {
+                return;
+            }
+            (*skip_until, *number) = (None, *number + 1);
+            if *number > segments.end {
+                counters.count(&line);
+                head.push(line);
+            }
+        };
+        let step = tail.step(&self.metadata.path, has_exited, &mut emit)?;
+        let is_complete = has_exited && step == Step::AtEnd;
+        if is_complete {
+            tail.joiner.finish(&mut emit);
+        }
+        if step == Step::Skipped {
+            *number = segments.end + head.count();
+            counters.missed_files.fetch_add(1, SeqCst);
+            tracing::warn!(path = %self.metadata.path.display(), "a log file was deleted or truncated while it was being collected");
+        }
+        self.end.store(segments.end + head.count(), SeqCst);
+        let is_old = state.head.count() > 0 && state.head_since.get_or_insert_with(Instant::now).elapsed() >= HEAD_AGE;
+        state.is_complete = false;
+        if is_complete || is_old || state.head.size() >= HEAD_BYTES {
+            self.store(state, is_complete)?;
+        }
+        state.is_complete = is_complete;
+        Ok(step != Step::AtEnd)
+    }
+
+    /// Turns the head into a block, and writes a checkpoint if one is due.
+    fn store(&self, state: &mut State, needs_checkpoint: bool) -> io::Result<()> {
+        let directory = state.segments.directory.clone();
+        if !state.has_metadata || !directory.exists() {
+            files::save(&directory.join(METADATA), &self.metadata)?;
+            state.has_metadata = true;
+        }
+        if state.head.count() > 0 {
+            state.segments.append(&state.head)?;
+            (state.head, state.head_since) = Default::default();
+        }
+        let is_due = needs_checkpoint || state.saved_at.is_none_or(|at| at.elapsed() >= CHECKPOINT_PERIOD);
+        if is_due && (state.skip_until.is_none() || state.position.is_closed) {
+            files::save(&directory.join(CHECKPOINT), &state.position)?;
+            state.saved_at = Some(Instant::now());
+        }
+        Ok(())
+    }
+
+    pub(super) fn flush(&self, counters: &Counters) {
+        let mut state = lock(&self.state);
+        if state.head.count() > 0 {
+            let result = self.store(&mut state, true);
+            self.check(&mut state, result, counters);
+        }
+    }
+
+    /// Stores the rest of a rotated file, or else of the whole log. Returns how many lines it had to leave.
+    pub(super) fn drain(&self, rotated: Option<&Path>, deadline: Instant, counters: &Counters) -> u64 {
+        let path = &self.metadata.path;
+        let is_unread = |tail: &Tail| rotated.is_none_or(|rotated| tail.needs(path, rotated).unwrap_or(true));
+        if rotated.is_none() {
+            self.has_exited.store(true, SeqCst);
+            lock(&self.state).is_complete = false;
+        }
+        while is_unread(&lock(&self.state).position.tail) && Instant::now() < deadline && self.collect(counters) {}
+        let (mut guard, mut left) = (lock(&self.state), 0);
+        let state = &mut *guard;
+        if state.position.is_closed {
+            return 0;
+        }
+        let tail = &mut state.position.tail;
+        while is_unread(tail) && tail.step(path, true, &mut |_| left += 1).is_ok_and(|step| step != Step::AtEnd) {}
+        if rotated.is_none() {
+            state.position = Checkpoint { number: self.end(), is_closed: true, ..Checkpoint::default() };
+            self.is_closed.store(true, SeqCst);
+        }
+        let result = self.store(state, true);
+        self.check(state, result, counters);
+        left
+    }
+
+    /// The piece that has line `number`, which is below [`Stream::end`]. Blocks outside `times` are not decompressed.
+    pub(crate) fn read(&self, number: u64, times: &RangeInclusive<i64>) -> io::Result<Piece> {
+        let state = lock(&self.state);
+        let stored = state.segments.end;
+        if number < stored {
+            return state.segments.read(number, times);
+        }
+        Ok(Piece { numbers: stored..self.end(), content: Content::Lines(state.head.clone()) })
+    }
+
+    /// Deletes the oldest segment, or else a head that could not be stored, and returns the bytes freed. `before` gets the
+    /// new start before any reader can see the change.
+    pub(super) fn delete_oldest(&self, before: &dyn Fn(u64)) -> u64 {
+        let mut state = lock(&self.state);
+        let bytes = state.segments.bytes();
+        if bytes == 0 {
+            state.segments.end += std::mem::take(&mut state.head).count();
+        } else if let Err(error) = state.segments.delete_oldest() {
+            tracing::warn!(path = %state.segments.directory.display(), %error, "cannot delete retained logs");
+        }
+        before(state.segments.start());
+        self.start.store(state.segments.start(), SeqCst);
+        bytes - state.segments.bytes()
+    }
+}

@@ -1,0 +1,121 @@
+//! Reads a log file and its rotated files in order. No file stays open between reads.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use fairlead_log_format::lines::Line;
+use fairlead_log_format::records::{FEED_BYTES, Joiner, time_of};
+use serde::{Deserialize, Serialize};
+
+use crate::files::{entries, if_present};
+
+/// A runtime may still write to a rotated file after its first write to the new one.
+const ROTATION_OVERLAP: Duration = Duration::from_secs(1);
+
+/// Where reading goes on.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Tail {
+    /// The time of the file's first record. Names and inode numbers are reused.
+    file: Option<i64>,
+    offset: u64,
+    pub(super) joiner: Joiner,
+    /// The inode and the size of the current file when all of it had been read.
+    #[serde(skip)]
+    idle_at: Option<(u64, u64)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    Advanced,
+    /// The file that was being read is gone, with any lines that it still had.
+    Skipped,
+    AtEnd,
+}
+
+struct LogFile {
+    path: PathBuf,
+    file: File,
+    first_time: i64,
+    metadata: fs::Metadata,
+}
+
+/// `None` until the file has a record.
+fn open(path: &Path) -> io::Result<Option<LogFile>> {
+    let Some(file) = if_present(File::open(path))? else { return Ok(None) };
+    let mut start = [0; 64];
+    let length = file.read_at(&mut start, 0)?;
+    let Some(end) = start.iter().position(|byte| *byte == b'\n').or((length == start.len()).then_some(length)) else {
+        return Ok(None);
+    };
+    let metadata = file.metadata()?;
+    // Above every time, so that such a file is never taken for an old one.
+    let first_time = time_of(&start[..end]).unwrap_or(i64::MAX - i64::from(metadata.ino() as u32));
+    Ok(Some(LogFile { path: path.to_owned(), file, first_time, metadata }))
+}
+
+/// `0.log.TIME` for `0.log`, or `NAME-TIME.log` for `NAME.log`. Compressed files are left out.
+fn is_rotation(name: &str, stem: &str) -> bool {
+    let stamp = name.strip_prefix(stem).and_then(|rest| rest.strip_prefix(".log.").or(rest.strip_prefix('-')));
+    stamp.is_some_and(|stamp| stamp.trim_end_matches(".log").bytes().all(|byte| b"0123456789-.T".contains(&byte)))
+}
+
+/// Oldest first.
+fn open_all(path: &Path) -> io::Result<Vec<LogFile>> {
+    // In this order, a rotation in between shows a file twice instead of hiding it.
+    let mut current = open(path)?;
+    let (stem, mut all) = (path.file_stem().unwrap_or_default().to_string_lossy(), Vec::new());
+    for (name, rotated) in entries(path.parent().unwrap_or(path))? {
+        if is_rotation(&name, &stem) {
+            all.extend(open(&rotated)?);
+        }
+    }
+    current.take_if(|current| all.iter().any(|each| each.metadata.ino() == current.metadata.ino()));
+    all.extend(current);
+    Ok(all)
+}
+
+impl Tail {
+    /// Reads one piece. `is_finished` means that nothing more is written.
+    pub(super) fn step(&mut self, path: &Path, is_finished: bool, emit: &mut dyn FnMut(Line<'_>)) -> io::Result<Step> {
+        if !is_finished && fs::metadata(path).is_ok_and(|now| Some((now.ino(), now.len())) == self.idle_at) {
+            return Ok(Step::AtEnd);
+        }
+        self.idle_at = None;
+        let all = open_all(path)?;
+        let Some(index) = all.iter().rposition(|each| Some(each.first_time) == self.file) else {
+            let later = all.iter().find(|each| Some(each.first_time) > self.file || each.path == path);
+            let Some(later) = later else { return Ok(Step::AtEnd) };
+            self.offset = 0;
+            return Ok(self.file.replace(later.first_time).map_or(Step::Advanced, |_| Step::Skipped));
+        };
+        let (LogFile { file, metadata, .. }, next) = (&all[index], all.get(index + 1));
+        // A power failure can shorten a file.
+        self.offset = self.offset.min(metadata.len());
+        let mut piece = vec![0; (metadata.len() - self.offset).min(FEED_BYTES as u64) as usize];
+        file.read_exact_at(&mut piece, self.offset)?;
+        let is_recent = metadata.modified()?.elapsed().is_ok_and(|age| age < ROTATION_OVERLAP);
+        let is_last = piece.len() < FEED_BYTES && (is_finished || next.is_some() && !is_recent);
+        let used = self.joiner.feed(&piece, is_last, emit);
+        self.offset += used as u64;
+        match next {
+            Some(next) if is_last => (self.file, self.offset) = (Some(next.first_time), 0),
+            _ if piece.len() < FEED_BYTES => {
+                self.idle_at = Some((metadata.ino(), metadata.len()));
+                return Ok(Step::AtEnd);
+            }
+            _ => {}
+        }
+        Ok(Step::Advanced)
+    }
+
+    /// Whether the rotated file `rotated` of the log at `path` has unread bytes.
+    pub(super) fn needs(&self, path: &Path, rotated: &Path) -> io::Result<bool> {
+        let all = open_all(path)?;
+        let reading = all.iter().rposition(|each| Some(each.first_time) == self.file).unwrap_or(0);
+        let is_read = |each: &LogFile| reading + 1 == all.len() && self.offset >= each.metadata.len();
+        Ok(all[reading..].iter().any(|each| each.path == rotated && !is_read(each)))
+    }
+}

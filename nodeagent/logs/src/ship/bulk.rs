@@ -1,0 +1,186 @@
+//! The bulk API of Elasticsearch and OpenSearch, without I/O. Field names are Fluent Bit's.
+//!
+//! A document's ID and index follow from the line alone, and the action is `create`, so the server rejects a repetition.
+
+use std::io::Write as _;
+
+use jiff::Timestamp;
+use jiff::fmt::temporal::DateTimePrinter;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::batch::{Item, Outcome, push_string};
+use crate::SECOND;
+use crate::archive::{Metadata, Source};
+use crate::destination::{Protocol, Spec};
+use crate::report::{Reason, brief};
+
+pub(super) const PATH: &str = "/_bulk?filter_path=errors,items.*.status,items.*.error.type,items.*.error.reason";
+const DAY: i64 = 24 * 3600 * SECOND;
+/// Errors with status 400 that concern the index or the cluster, not the document.
+const INDEX_ERRORS: [&str; 3] = ["index_closed_exception", "invalid_index_name_exception", "validation_exception"];
+
+/// Labels are one flat field, so that `app` and `app.kubernetes.io/name` do not conflict, and no pod adds to the mapping.
+pub(super) fn template(spec: &Spec) -> Vec<u8> {
+    let keywords = |names: &str| {
+        names.split(' ').map(|name| (name, json!({"type": "keyword", "ignore_above": 1024}))).collect::<Value>()
+    };
+    let mut kubernetes =
+        keywords("namespace_name pod_name pod_id container_name container_image docker_id host label_list");
+    kubernetes["labels"] =
+        json!({"type": if spec.protocol == Protocol::OpenSearch { "flat_object" } else { "flattened" }});
+    kubernetes["restart_count"] = json!({"type": "long"});
+    let mut event = keywords("type reason kind name source");
+    event["count"] = json!({"type": "long"});
+    let mut fields = keywords("stream component");
+    for (name, kind) in
+        [("@timestamp", "date_nanos"), ("log", "text"), ("truncated", "boolean"), ("simplified", "boolean")]
+    {
+        fields[name] = json!({"type": kind});
+    }
+    (fields["kubernetes"], fields["event"]) = (json!({"properties": kubernetes}), json!({"properties": event}));
+    let prefix = spec.index_prefix();
+    let template = json!({
+        "index_patterns": [format!("{prefix}-2*")],
+        // Templates whose patterns overlap need different priorities. Elasticsearch's own have up to 200.
+        "priority": 200 + prefix.len(),
+        "template": {"mappings": {"date_detection": false, "properties": fields}},
+    });
+    template.to_string().into_bytes()
+}
+
+/// The end of each document of a stream, from after a comma.
+pub(super) fn fields(stream: &Metadata, node: &str, has_label_list: bool) -> String {
+    if stream.source != Some(Source::Pods) {
+        return json!({"component": stream.name, "kubernetes": {"host": node}}).to_string().split_off(1);
+    }
+    let mut kubernetes = json!({
+        "namespace_name": stream.namespace, "pod_name": stream.pod, "pod_id": stream.uid, "host": node, "container_name": stream.name,
+        "container_image": stream.image, "docker_id": stream.container_id, "restart_count": stream.attempt,
+    });
+    match has_label_list {
+        true => kubernetes["label_list"] = stream.labels.iter().map(|(key, value)| format!("{key}={value}")).collect(),
+        false => kubernetes["labels"] = json!(stream.labels),
+    }
+    json!({"kubernetes": kubernetes}).to_string().split_off(1)
+}
+
+fn is_parsed(item: &Item, spec: &Spec) -> bool {
+    spec.parses_json
+        && item.text.trim_start().starts_with('{')
+        && serde_json::from_str::<serde::de::IgnoredAny>(&item.text).is_ok()
+}
+
+/// A rejected document first loses its parsed fields, and then has its labels as a list.
+fn has_label_list(item: &Item, spec: &Spec) -> bool {
+    item.rejections > 0 && item.rejections > u8::from(is_parsed(item, spec))
+}
+
+fn push_document(body: &mut Vec<u8>, item: &Item, spec: &Spec, node: &str) -> std::io::Result<()> {
+    if let Some(event) = &item.event {
+        push_string(body, &event.message);
+        return writeln!(
+            body,
+            r#","event":{},"kubernetes":{}}}"#,
+            json!(event.details),
+            json!({"namespace_name": event.namespace})
+        );
+    }
+    push_string(body, &item.text);
+    write!(body, r#","stream":"{}","#, item.output())?;
+    if item.is_truncated {
+        body.extend_from_slice(br#""truncated":true,"#);
+    }
+    if item.rejections > 0 {
+        body.extend_from_slice(br#""simplified":true,"#);
+    } else if is_parsed(item, spec) {
+        write!(body, r#""log_processed":{},"#, item.text.trim())?;
+    }
+    match has_label_list(item, spec) {
+        true => writeln!(body, "{}", fields(&item.origin.stream.metadata, node, true)),
+        false => writeln!(body, "{}", item.origin.fields),
+    }
+}
+
+pub(super) fn encode(items: &[Item], spec: &Spec, node: &str, body: &mut Vec<u8>) -> std::io::Result<()> {
+    let (mut day, mut action, printer) = (None, String::new(), DateTimePrinter::new().precision(Some(9)));
+    for item in items {
+        let time = Timestamp::from_nanosecond(item.time.max(0).into()).unwrap_or_default();
+        if day.replace(item.time / DAY) != day {
+            action = format!(r#"{{"create":{{"_index":"{}-{}","_id":"#, spec.index_prefix(), time.strftime("%Y.%m.%d"));
+        }
+        body.extend_from_slice(action.as_bytes());
+        match &item.event {
+            Some(event) => push_string(body, &event.id),
+            // The time keeps two lines apart if a number is reused after a power failure.
+            None => write!(body, r#""{}.{:x}.{:x}""#, item.origin.stream.id, item.number, item.time as u32)?,
+        }
+        body.extend_from_slice(b"}}\n{\"@timestamp\":\"");
+        printer.print_timestamp(&time, &mut *body).map_err(std::io::Error::other)?;
+        body.extend_from_slice(br#"","log":"#);
+        push_document(body, item, spec, node)?;
+    }
+    Ok(())
+}
+
+#[derive(Deserialize)]
+struct Response {
+    items: Vec<Action>,
+}
+
+#[derive(Deserialize)]
+struct Action {
+    #[serde(alias = "index")]
+    create: ItemResponse,
+}
+
+#[derive(Deserialize)]
+struct ItemResponse {
+    status: u16,
+    error: Option<Box<Cause>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Cause {
+    r#type: String,
+    reason: Option<String>,
+}
+
+fn outcome(item: &Item, response: ItemResponse, spec: &Spec, now: i64) -> Outcome {
+    if matches!(response.status, 200..300 | 409) {
+        return Outcome::Sent;
+    }
+    let cause = response.error.unwrap_or_default();
+    let (kind, reason) = (cause.r#type.as_str(), cause.reason.as_deref().unwrap_or_default());
+    // The preview is part of the line, which the status must not show.
+    let message =
+        brief(&format!("{} {kind}: {}", response.status, reason.split(" Preview of").next().unwrap_or_default()));
+    let is_retired = kind == "index_closed_exception" || reason.contains("FORBIDDEN/8/");
+    match response.status {
+        // An index of a past day that was closed or made read-only stays so.
+        _ if is_retired && item.time / DAY < now / DAY => Outcome::Dropped(Reason::Rejected, message),
+        400 if INDEX_ERRORS.contains(&kind)
+            || reason.contains("shards open")
+            || reason.contains("pipeline with id") =>
+        {
+            Outcome::Retry(message)
+        }
+        400 if has_label_list(item, spec) || item.event.is_some() => Outcome::Dropped(Reason::Rejected, message),
+        400 => Outcome::Simplify(message),
+        413 => Outcome::Dropped(Reason::TooLarge, message),
+        // Some malformed fields make the server fail instead of rejecting them.
+        500 if item.rejections == 0 && is_parsed(item, spec) => Outcome::Simplify(message),
+        _ => Outcome::Retry(message),
+    }
+}
+
+/// The outcome of each item, from the body of a successful response.
+pub(super) fn outcomes(items: &[Item], body: &[u8], spec: &Spec, now: i64) -> Result<Vec<Outcome>, String> {
+    let response: Response =
+        serde_json::from_slice(body).map_err(|error| format!("the response is not the bulk API's: {error}"))?;
+    if response.items.len() != items.len() {
+        return Err(format!("the response has {} items for {} lines", response.items.len(), items.len()));
+    }
+    Ok(items.iter().zip(response.items).map(|(item, action)| outcome(item, action.create, spec, now)).collect())
+}
