@@ -32,7 +32,7 @@ REPORTED_JOBS = 15
 # Binaries whose tests each start their own servers. Each of these tests gets a process.
 SPLIT = r"^(cli:(integration|process)|chaos-tests:integration)$"
 # Whole Kubernetes clusters. Their load comes in bursts that BUSY_MAX does not foresee, so at most one runs per core.
-CLUSTERS = r"^cli:integration (swap|upstream|differential|kubectl|dev::network)::"
+CLUSTERS = r"^cli:integration (swap|upstream|differential|kubectl|dashboard|dev::network)::"
 # Long jobs start first, in this order, so that none is left to run alone at the end.
 LONG = [
     r" swap::the_script",

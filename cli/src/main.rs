@@ -75,12 +75,25 @@ enum Role {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<OsString>,
     },
+    /// Run one manifest across clusters: a hub, its members, and their status.
+    #[command(subcommand)]
+    Federation(role::federation::Command),
+    #[command(hide = true)]
+    FederationControllers(role::federation::Controllers),
     /// Run a whole cluster on this machine, for development and tests.
     Dev(role::dev::Args),
     #[command(hide = true)]
     DevNode(role::dev::node::Args),
     /// Run a store, a control plane and nodes on this machine, with a prompt for injecting faults.
     Demo(role::demo::Args),
+    /// Find the root cause of a stuck object or a blocked connection.
+    Why(role::why::Args),
+    /// Show what followed from a command or from an object's change, with the time of every hop.
+    Trace(role::trace::Args),
+    /// List who changed which fields of an object and when, with diffs.
+    History(role::history::Args),
+    /// Show a cluster or a store live in the browser, with your own credentials.
+    Dashboard(Box<role::dashboard::Args>),
     /// Inject faults into a cluster under load and check its guarantees.
     Chaos(role::chaos::Chaos),
     /// Benchmark Fairlead against etcd or Kubernetes.
@@ -89,6 +102,8 @@ enum Role {
     Tool(Tool),
     /// Import, list and remove the container images of the node on this machine.
     Image(role::image::Args),
+    /// Print the logs of many pods, also deleted ones, from all nodes in the order of time.
+    Logs(role::logs::Args),
     /// Inspect the built-in network of a cluster.
     #[command(subcommand)]
     Net(role::net::Command),
@@ -133,6 +148,9 @@ fn main() -> ExitCode {
         Some("kube-scheduler") => return role::scheduler::run(words),
         Some("kube-proxy") => return role::proxy::run(words),
         Some("kubelet") => return role::nodeagent::run(words),
+        Some(plugin @ ("kubectl-why" | "kubectl-trace" | "kubectl-history")) => {
+            return run(Arguments::parse_from(plugin.split('-').map(OsString::from).chain(words)).role);
+        }
         _ => {}
     }
     let arguments = match fairlead_launcher::with_config_file(std::env::args_os().collect()) {
@@ -142,7 +160,11 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    match Arguments::parse_from(arguments).role {
+    run(Arguments::parse_from(arguments).role)
+}
+
+fn run(role: Role) -> ExitCode {
+    match role {
         Role::Server(options) => role::launcher::server(&options),
         Role::Agent(options) => role::launcher::agent(&options),
         Role::Admin(command) => role::launcher::admin(&command),
@@ -155,16 +177,23 @@ fn main() -> ExitCode {
         Role::Scheduler { args } => role::scheduler::run(args),
         Role::Proxy { args } => role::proxy::run(args),
         Role::Nodeagent { args } => role::nodeagent::run(args),
+        Role::Federation(command) => role::federation::run(&command),
+        Role::FederationControllers(args) => role::federation::controllers(&args),
         Role::Dev(args) => role::dev::run(&args),
         Role::DevNode(args) => role::dev::node::run(&args),
         Role::Demo(args) => role::demo::run(&args).unwrap_or_else(|error| {
             eprintln!("fairlead demo: {error:#}");
             ExitCode::FAILURE
         }),
+        Role::Why(args) => role::why::run(&args),
+        Role::Trace(args) => role::trace::run(&args),
+        Role::History(args) => role::history::run(&args),
+        Role::Dashboard(args) => role::dashboard::run(&args),
         Role::Chaos(chaos) => role::chaos::run(&chaos),
         Role::Bench(args) => role::bench::run(&args),
         Role::Tool(tool) => tool.run(),
         Role::Image(args) => role::image::run(&args),
+        Role::Logs(args) => role::logs::run(&args),
         Role::Net(command) => role::net::run(&command),
         Role::Reset(args) => role::reset::run(&args),
         Role::StopPods(args) => role::reset::run_stop(&args),

@@ -2,6 +2,7 @@
 
 mod chaos;
 mod chaos_controller;
+mod dashboard;
 mod demo;
 mod dev;
 mod differential;

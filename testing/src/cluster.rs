@@ -30,6 +30,10 @@ pub struct Builder {
     pub(crate) is_durable: bool,
     pub(crate) waits: bool,
     pub(crate) is_like_server: bool,
+    pub(crate) is_hub: bool,
+    pub(crate) port: u16,
+    /// Of pods and of Services.
+    pub(crate) ranges: [String; 2],
 }
 
 impl Builder {
@@ -56,6 +60,24 @@ impl Builder {
     #[must_use]
     pub fn like_server(self) -> Builder {
         Builder { is_like_server: true, ..self }
+    }
+
+    /// Runs no nodes, no scheduler and no controller that creates pods, as a federation's hub needs.
+    #[must_use]
+    pub fn without_workloads(self) -> Builder {
+        Builder { is_hub: true, nodes: 0, ..self }
+    }
+
+    /// The apiserver's port on 127.0.0.1. Default: a free one.
+    #[must_use]
+    pub fn port(self, port: u16) -> Builder {
+        Builder { port, ..self }
+    }
+
+    /// The ranges of pods and Services. Default: [`CLUSTER_CIDR`](crate::CLUSTER_CIDR) and [`SERVICE_CIDR`](crate::SERVICE_CIDR).
+    #[must_use]
+    pub fn ranges(self, pods: &str, services: &str) -> Builder {
+        Builder { ranges: [pods.into(), services.into()], ..self }
     }
 
     /// Makes [`Builder::start`] return once the apiserver is ready, for a caller that adds nodes and then uses a
@@ -92,8 +114,8 @@ impl Builder {
             drop(temporary);
         });
         let threads = Threads { stop, thread: Some(thread.during("start a thread")?), failed };
-        let Ok(Started { pki, port, kubeconfig }) = starting.await else { return Err(threads.failure().await) };
-        Ok(TestCluster { client: connect(&kubeconfig)?, kubeconfig, pki, port, threads })
+        let Ok(Started { pki, port, kubeconfig, store }) = starting.await else { return Err(threads.failure().await) };
+        Ok(TestCluster { client: connect(&kubeconfig)?, kubeconfig, pki, port, store, threads })
     }
 }
 
@@ -158,6 +180,7 @@ pub struct TestCluster {
     kubeconfig: PathBuf,
     pki: Arc<Pki>,
     port: u16,
+    store: crate::components::StoreAccess,
     threads: Threads,
 }
 
@@ -172,7 +195,16 @@ impl TestCluster {
 
     /// For other settings.
     pub fn builder() -> Builder {
-        Builder { nodes: 1, data_dir: None, is_durable: false, waits: true, is_like_server: false }
+        Builder {
+            nodes: 1,
+            data_dir: None,
+            is_durable: false,
+            waits: true,
+            is_like_server: false,
+            is_hub: false,
+            port: 0,
+            ranges: [crate::CLUSTER_CIDR, crate::SERVICE_CIDR].map(Into::into),
+        }
     }
 
     /// A client with all rights and no rate limit.
@@ -188,6 +220,11 @@ impl TestCluster {
     /// The apiserver's port on 127.0.0.1.
     pub fn port(&self) -> u16 {
         self.port
+    }
+
+    /// The store's URL, and the files of its CA, of a client certificate and of that certificate's key.
+    pub fn store(&self) -> &(String, [PathBuf; 3]) {
+        &self.store
     }
 
     /// The CA, for adding nodes.

@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::pki::{LIFETIME, MASTERS, local_server, write_pair, write_private};
-use crate::{Builder, During as _, Error, NodeWaiter, Pki, SERVICE_CIDR, node_name};
+use crate::{Builder, During as _, Error, NodeWaiter, Pki, node_name};
 
 /// Above this, one agent with one identity is all the nodes.
 const SEPARATE_AGENTS_MAX: usize = 10;
@@ -38,7 +38,11 @@ pub(crate) struct Started {
     pub(crate) pki: Arc<Pki>,
     pub(crate) port: u16,
     pub(crate) kubeconfig: PathBuf,
+    pub(crate) store: StoreAccess,
 }
+
+/// The URL, and the files of the CA, a client certificate and its key.
+pub(crate) type StoreAccess = (String, [PathBuf; 3]);
 
 pub(crate) struct Components {
     running: Vec<(CancellationToken, AbortOnDropHandle<()>)>,
@@ -121,7 +125,11 @@ impl Components {
 
     /// Returns the apiserver's flags for reaching the store. It requires client certificates from a CA of its own, because
     /// other users of the machine can connect to its ports.
-    async fn start_store(&mut self, directory: &Path, is_durable: bool) -> Result<ApiserverFlags, Error> {
+    async fn start_store(
+        &mut self,
+        directory: &Path,
+        is_durable: bool,
+    ) -> Result<(ApiserverFlags, StoreAccess), Error> {
         // A directory for each run, so that a second cluster on the same data disturbs nothing before it meets the lock.
         std::fs::create_dir_all(directory).during(format_args!("create {}", directory.display()))?;
         let keys = tempfile::TempDir::with_prefix_in("store-pki-", directory).during("create a directory")?;
@@ -152,18 +160,20 @@ impl Components {
             store.run(stop).await
         });
         ready.await;
-        Ok(ApiserverFlags::default().store(&[url]).store_tls(&client, &ca).clone())
+        let flags = ApiserverFlags::default().store(std::slice::from_ref(&url)).store_tls(&client, &ca).clone();
+        Ok((flags, (url, [ca, client.certificate, client.key])))
     }
 
     async fn start_kubernetes(
         &mut self,
         builder: &Builder,
         directory: &Path,
-        store: ApiserverFlags,
+        (mut store, access): (ApiserverFlags, StoreAccess),
     ) -> Result<Started, Error> {
         let mut pki = Pki::open(&directory.join("pki"))?;
         pki.is_like_server = builder.is_like_server && builder.nodes <= SEPARATE_AGENTS_MAX;
-        let port = self.start_apiserver(&pki, store)?;
+        store.journal_dir(&directory.join("journal"));
+        let port = self.start_apiserver(builder, &pki, store)?;
         let kubeconfig = |user, group, file| {
             write_private(&directory.join("pki"), file, &pki.kubeconfig(&pki.client(user, group)?, port))
         };
@@ -176,17 +186,22 @@ impl Components {
             fairlead_launcher::grant_controller_rights(&client).await.during("grant the controllers their rights")?;
         }
         let waiter = NodeWaiter::new(&client).await?;
-        self.start_controllers(&pki, &controllers)?;
-        self.start_scheduler(&pki, port)?;
+        self.start_controllers(builder, &pki, &controllers)?;
+        if !builder.is_hub {
+            self.start_scheduler(&pki, port)?;
+        }
         self.start_nodes(&pki, port, builder.nodes, &directory.join("nodes")).await?;
         if builder.waits {
             waiter.wait((0..builder.nodes).map(node_name)).await?;
         }
-        Ok(Started { pki: Arc::new(pki), port, kubeconfig: admin })
+        Ok(Started { pki: Arc::new(pki), port, kubeconfig: admin, store: access })
     }
 
-    fn start_apiserver(&mut self, pki: &Pki, mut flags: ApiserverFlags) -> Result<u16, Error> {
-        flags.extend(&pki.apiserver_flags()).listen((Ipv4Addr::LOCALHOST, 0).into()).service_cidr(SERVICE_CIDR);
+    fn start_apiserver(&mut self, builder: &Builder, pki: &Pki, mut flags: ApiserverFlags) -> Result<u16, Error> {
+        flags
+            .extend(&pki.apiserver_flags())
+            .listen((Ipv4Addr::LOCALHOST, builder.port).into())
+            .service_cidr(&builder.ranges[1]);
         pki.add_front_proxy(&mut flags)?;
         let Command::Serve(settings) = Settings::parse(flags.args()).during("configure the apiserver")? else {
             return Err(not_settings("apiserver"));
@@ -207,13 +222,18 @@ impl Components {
         Ok(port)
     }
 
-    fn start_controllers(&mut self, pki: &Pki, kubeconfig: &Path) -> Result<(), Error> {
+    fn start_controllers(&mut self, builder: &Builder, pki: &Pki, kubeconfig: &Path) -> Result<(), Error> {
         use fairlead_controllers::config::{Request, parse_all};
         let mut flags = single_replica(pki);
         if pki.is_like_server {
             flags.separate_identities();
         }
-        let flags = flags.extend(&pki.controllers_flags()).kubeconfig(kubeconfig).without_port().args();
+        if builder.is_hub {
+            flags.federation_hub();
+        } else {
+            flags.joining_nodes().cluster_cidr(&builder.ranges[0]);
+        }
+        let flags = flags.extend(&pki.signing_flags().args()).kubeconfig(kubeconfig).without_port().args();
         let (Request::Serve(config, _), extended) = parse_all(flags).during("configure the controllers")? else {
             return Err(not_settings("controller manager"));
         };

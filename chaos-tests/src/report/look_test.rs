@@ -1,7 +1,7 @@
 //! How the page looks in a browser: wide and narrow, and that there is something to see.
 //!
-//! Needs Chromium, which `make test` does not install: 300 MB of browser for one test, on machines whose every run starts
-//! bare. Where there is none the test says that it was skipped, and what is needed.
+//! Needs Chromium, which `make test` installs.
+//! Where there is none the test says that it was skipped, and what is needed.
 
 use std::fs;
 use std::path::{Path, PathBuf};

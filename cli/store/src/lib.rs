@@ -3,6 +3,7 @@
 //! It depends on no Kubernetes crate. The commands' entry points are neither generic nor async, so their code is generated here,
 //! and not again in each binary.
 
+pub mod access;
 mod etcd_flags;
 mod program;
 mod role;

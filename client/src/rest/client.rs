@@ -30,6 +30,7 @@ use super::lanes::{Lanes, Place};
 use super::login::Credentials;
 use super::response::{self, BodyError, ERROR_MIB_MAX, SUCCESS_MIB_MAX};
 use super::retry;
+use crate::cause::{self, Cause};
 use crate::chance::Chance;
 use crate::planted::{self, Bug};
 use crate::rate::Bucket;
@@ -252,6 +253,16 @@ impl Client {
         .await
     }
 
+    /// Sends a request once, on a new HTTP/1.1 connection. A switch of protocols counts as success.
+    pub(super) async fn send_http1(&self, call: &Call, headers: HeaderMap) -> Result<Response<Incoming>, Error> {
+        let (mut request, started) = (self.request(call).await?, Instant::now());
+        request.headers_mut().extend(headers);
+        match self.shared.lanes.send_http1(request).await {
+            Ok(response) if response.status() == StatusCode::SWITCHING_PROTOCOLS => Ok(response),
+            response => self.accepted(call, started, response).await,
+        }
+    }
+
     /// Tries until it goes well, may not be repeated, or the time is over.
     async fn in_time<T, Sent>(&self, call: &Call, attempt: impl Fn() -> Sent) -> Result<T, Error>
     where
@@ -313,6 +324,13 @@ impl Client {
         }
         if let Some(authorization) = self.shared.credentials.authorization().await? {
             headers.insert(AUTHORIZATION, authorization);
+        }
+        if let Some(cause) = Cause::current().filter(|_| call.method != Method::GET)
+            && let Ok(mut value) = HeaderValue::try_from(cause.header())
+        {
+            // It never repeats, so it must not displace other headers from HTTP/2's compression table.
+            value.set_sensitive(true);
+            headers.insert(cause::HEADER, value);
         }
         if let Some(permit) = self.permit.as_ref().filter(|_| call.method != Method::GET) {
             // The last thing before the request leaves.
@@ -385,7 +403,7 @@ fn refusal(code: StatusCode, headers: &HeaderMap, body: &[u8]) -> Status {
     status
 }
 
-fn unanswered(call: &Call, source: impl Into<BoxError>) -> Error {
+pub(super) fn unanswered(call: &Call, source: impl Into<BoxError>) -> Error {
     Error::Unanswered { method: call.method.clone(), path: call.path.clone(), source: source.into() }
 }
 

@@ -38,6 +38,8 @@ pub type Pipe = Arc<dyn Fn() -> io::Result<DuplexStream> + Send + Sync>;
 pub(super) enum Connector {
     /// Over the network.
     Network(Arc<Network>),
+    /// Over the network, without offering HTTP/2.
+    Http1(Arc<Network>),
     /// Within the process.
     Pipe(Pipe),
 }
@@ -50,10 +52,11 @@ pub(super) struct Network {
 impl Connector {
     /// Returns a new connection, and whether it uses HTTP/2.
     pub(super) async fn open(self, uri: Uri) -> io::Result<(Stream, bool)> {
+        let offers_http2 = !matches!(self, Connector::Http1(_));
         match self {
             Connector::Pipe(pipe) => Ok((Box::new(pipe()?), true)),
-            Connector::Network(network) => {
-                let opened = tokio::time::timeout(CONNECT_TIME_MAX, network.open(&uri)).await;
+            Connector::Network(network) | Connector::Http1(network) => {
+                let opened = tokio::time::timeout(CONNECT_TIME_MAX, network.open(&uri, offers_http2)).await;
                 opened.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
             }
         }
@@ -61,7 +64,7 @@ impl Connector {
 }
 
 impl Network {
-    async fn open(&self, uri: &Uri) -> io::Result<(Stream, bool)> {
+    async fn open(&self, uri: &Uri, offers_http2: bool) -> io::Result<(Stream, bool)> {
         let host = uri.host().unwrap_or_default();
         let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
         let secure = uri.scheme_str() == Some("https");
@@ -73,11 +76,12 @@ impl Network {
         }
         let name = self.config.server_name.as_deref().unwrap_or(host).to_owned();
         let name = ServerName::try_from(name).map_err(io::Error::other)?;
-        let (stream, session) = fairlead_http::tls::connect(self.tls().await?, name, Box::new(stream)).await?;
+        let tls = self.tls(offers_http2).await?;
+        let (stream, session) = fairlead_http::tls::connect(tls, name, Box::new(stream)).await?;
         Ok((stream, session.is_http2))
     }
 
-    async fn tls(&self) -> io::Result<Arc<ClientConfig>> {
+    async fn tls(&self, offers_http2: bool) -> io::Result<Arc<ClientConfig>> {
         let identity = match &self.config.identity {
             Some((certificate, key)) => {
                 Some(Identity { certificate: certificate.read().await?, key: key.read().await? })
@@ -92,7 +96,8 @@ impl Network {
         // As in client-go, a certificate of the bundle that does not parse is skipped.
         let roots = fairlead_tls::pem::certificates(&ca);
         let trust = if self.config.unverified { Trust::Everybody } else { Trust::Certificates(roots) };
-        let config = client_config(trust, identity.as_ref(), &[b"h2", b"http/1.1"]).map_err(io::Error::other)?;
+        let protocols: &[&[u8]] = if offers_http2 { &[b"h2", b"http/1.1"] } else { &[b"http/1.1"] };
+        let config = client_config(trust, identity.as_ref(), protocols).map_err(io::Error::other)?;
         Ok(Arc::new(config))
     }
 }

@@ -84,6 +84,16 @@ impl Lanes {
         (lane.client.request(request.map(Body::new)).await, place)
     }
 
+    /// Sends a request on a new HTTP/1.1 connection, which can be upgraded.
+    pub(super) async fn send_http1(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>, legacy::Error> {
+        let connector = match &self.connector {
+            Connector::Network(network) => Connector::Http1(Arc::clone(network)),
+            other => other.clone(),
+        };
+        let lane = lane(connector);
+        lane.client.request(request.map(Body::new)).await
+    }
+
     fn roomy(&self) -> Lane {
         let mut lanes = self.lanes.lock().unwrap_or_else(PoisonError::into_inner);
         let roomy = lanes.iter().skip(1).find(|lane| Arc::strong_count(&lane.streams) <= WATCHES_MAX).cloned();

@@ -23,7 +23,7 @@
 //! # }
 //! ```
 //!
-//! Does not: cache ([`crate::cache`] does), go through proxies, or open terminals and tunnels.
+//! Does not: cache ([`crate::cache`] does), or go through proxies.
 
 mod api;
 mod client;
@@ -34,6 +34,7 @@ mod error;
 mod lanes;
 mod login;
 mod options;
+mod raw;
 mod resource;
 mod response;
 mod retry;
@@ -46,6 +47,7 @@ pub use config::{Config, ConfigError, Impersonation, Kubeconfig, Login, Plugin, 
 pub use connect::Pipe;
 pub use error::{BoxError, Error, chain};
 pub use options::{AsOf, DeleteOptions, ListOptions, Patch, Propagation, Selection, WatchOptions};
+pub use raw::Chunks;
 pub use resource::Resource;
 pub use watch::{Event, Events, Gap, Watch};
 

@@ -16,7 +16,11 @@ use super::summary::Summary;
 use crate::run::Verdict;
 use crate::scenario;
 
-const STYLE: &str = concat!(include_str!("../../../report.css"), include_str!("style.css"));
+const STYLE: &str = concat!(
+    include_str!("../../../../dashboard/assets/base.css"),
+    include_str!("../../../report.css"),
+    include_str!("style.css")
+);
 
 /// A verdict's class and word.
 pub(super) fn word(verdict: Verdict) -> (&'static str, &'static str) {

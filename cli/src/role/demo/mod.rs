@@ -17,6 +17,7 @@ mod screen;
 mod session;
 mod start;
 mod status;
+mod web;
 mod workload;
 
 use std::path::PathBuf;
@@ -32,6 +33,7 @@ use super::dev::node::{NetworkArgs, Runtime};
 use plane::Plane;
 use screen::Screen;
 use session::Session;
+use web::Web;
 
 /// What a shell reports for a process that Ctrl-C has ended.
 const INTERRUPTED: i32 = 130;
@@ -104,7 +106,7 @@ async fn play(
     screen: &mut Screen,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<()> {
-    let played = Session::new(&cluster, plane.as_ref(), screen)?.run(shutdown).await;
+    let played = serve(args, &cluster, plane.as_ref(), screen, shutdown).await;
     let (begun, folder) = (Instant::now(), cluster.dir().to_owned());
     // Its processes keep nothing, so they need no good order.
     drop(plane);
@@ -123,6 +125,24 @@ async fn play(
     };
     screen.ok("stop", &format!("n1 n2 n3 gone; {rest}"), Some(begun.elapsed()))?;
     Ok(())
+}
+
+/// Runs the prompt and the dashboard.
+async fn serve(
+    args: &Args,
+    cluster: &Cluster,
+    plane: Option<&Plane>,
+    screen: &mut Screen,
+    shutdown: &CancellationToken,
+) -> anyhow::Result<()> {
+    let (web, clicks) = Web::bind(cluster, plane).await?;
+    screen.ok("dashboard", &web.dashboard.url().replace("/#", "/demo#"), None)?;
+    start::introduce(args, cluster, plane, screen)?;
+    screen.mirror_to(web.demo.clone());
+    tokio::select! {
+        played = Session::new(cluster, plane, screen, &web, clicks)?.run(shutdown) => played,
+        never = web.run(cluster, plane) => match never {},
+    }
 }
 
 fn kill_all(cluster: &Cluster) {

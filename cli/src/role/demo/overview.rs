@@ -68,6 +68,14 @@ pub(crate) async fn overview(plane: &Plane, has_quorum: bool) -> (Vec<Table>, Re
     }
 }
 
+/// The processes that hold a Lease; `None` if the API does not respond.
+pub(crate) async fn leaders(plane: &Plane) -> Option<Vec<&str>> {
+    let leases = tokio::time::timeout(ANSWER_WITHIN, list::<Lease>(plane.client(), "kube-system")).await.ok()?.ok()?;
+    Some(
+        plane.parts().iter().filter(|part| role(part, &leases) == "leader").map(|part| part.process().name()).collect(),
+    )
+}
+
 async fn list<K: ResourceKind>(client: &Client, namespace: &str) -> Result<Vec<K>, String> {
     Api::<K>::new(client).within(namespace).list(&ListOptions::default()).await.map_err(|error| chain(&error))
 }

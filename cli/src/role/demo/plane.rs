@@ -93,6 +93,7 @@ pub(crate) struct Plane {
     apiservers: Vec<Server>,
     pki: Pki,
     kubeconfig: PathBuf,
+    config: rest::Config,
     client: Client,
 }
 
@@ -142,7 +143,8 @@ impl Plane {
         try_join_all(parts[1..].iter().map(|part| part.process.ready())).await?;
         keep_kubeconfig(&folder, "a2")?;
         let url = format!("https://{}", relays.add("demo", apiservers.clone()).await?);
-        let client = Client::new(rest::Config::of_component(Some(&kubeconfig), Some(&url))?, Options::default())?;
+        let config = rest::Config::of_component(Some(&kubeconfig), Some(&url))?;
+        let client = Client::new(config.clone(), Options::default())?;
         Ok(Plane {
             parts,
             nodes: Nodes::default(),
@@ -152,6 +154,7 @@ impl Plane {
             apiservers,
             pki,
             kubeconfig,
+            config,
             client,
         })
     }
@@ -187,7 +190,10 @@ impl Plane {
         }
         let archive = if runtime == Runtime::Containers { busybox::build(&directory)? } else { None };
         if runtime == Runtime::Containers {
-            self.fabric = Some(Fabric::start(&args.network, &self.client, &self.kubeconfig).await?);
+            self.fabric = Some(
+                Fabric::start(&args.network, &Default::default(), &self.client, &self.kubeconfig, cluster.dir())
+                    .await?,
+            );
         }
         let waiter = NodeWaiter::new(&self.client).await?;
         for index in 0..usize::from(args.nodes) {
@@ -230,6 +236,11 @@ impl Plane {
     /// A client with all rights, which fails over between the apiservers.
     pub(crate) fn client(&self) -> &Client {
         &self.client
+    }
+
+    /// The configuration of [`Plane::client`].
+    pub(crate) fn config(&self) -> &rest::Config {
+        &self.config
     }
 
     /// The kubeconfig of somebody who may do everything, by way of the first apiserver.

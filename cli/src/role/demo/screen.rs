@@ -8,8 +8,11 @@
 //! On a terminal the live line stays above the prompt, and what is being typed is not disturbed by it.
 
 use std::io::{self, IsTerminal, Write};
+use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 use std::time::Duration;
+
+use fairlead_dashboard::Demo;
 
 use super::command;
 use super::editor::Request;
@@ -27,6 +30,8 @@ pub(crate) struct Screen<W = io::Stdout> {
     live: Option<String>,
     /// While the prompt is shown, output goes through it.
     editor: Option<SyncSender<Request>>,
+    /// Receives a copy of each result.
+    dashboard: Option<Arc<Demo>>,
 }
 
 impl Screen {
@@ -40,11 +45,15 @@ impl Screen {
 
 impl<W: Write> Screen<W> {
     fn new(out: W, interactive: bool, colour: bool) -> Self {
-        Screen { out, interactive, colour, prompt_shown: false, live: None, editor: None }
+        Screen { out, interactive, colour, prompt_shown: false, live: None, editor: None, dashboard: None }
     }
 
     pub(crate) fn use_editor(&mut self, editor: SyncSender<Request>) {
         self.editor = Some(editor);
+    }
+
+    pub(crate) fn mirror_to(&mut self, dashboard: Arc<Demo>) {
+        self.dashboard = Some(dashboard);
     }
 
     pub(crate) fn is_interactive(&self) -> bool {
@@ -62,6 +71,10 @@ impl<W: Write> Screen<W> {
     }
 
     fn say(&mut self, ok: bool, what: &str, details: &str, took: Option<Duration>) -> io::Result<()> {
+        // The page has its own timeline in place of the live line.
+        if let Some(dashboard) = self.dashboard.as_ref().filter(|_| what != "workload") {
+            dashboard.report(ok, what, details);
+        }
         let line = if self.interactive {
             let mark = match (ok, self.colour) {
                 (true, true) => "\x1b[32m✓\x1b[0m",

@@ -22,6 +22,7 @@ use super::plane::Plane;
 use super::relay::Faults;
 use super::screen::Screen;
 use super::status::{Clients, Report};
+use super::web::Web;
 use super::workload::Workload;
 use super::{editor, partition, prompt};
 
@@ -46,6 +47,9 @@ pub(crate) struct Session<'a> {
     actors: Vec<Actor<'a>>,
     clients: Clients,
     screen: &'a mut Screen,
+    web: &'a Web,
+    /// Commands from the dashboard.
+    clicks: mpsc::Receiver<String>,
     workload: Option<Workload>,
     /// One a running process.
     exits: FuturesUnordered<BoxFuture<'a, Ended<'a>>>,
@@ -64,13 +68,19 @@ enum Next {
 impl<'a> Session<'a> {
     /// # Errors
     /// When a member's URL cannot be used.
-    pub(crate) fn new(cluster: &'a Cluster, plane: Option<&'a Plane>, screen: &'a mut Screen) -> anyhow::Result<Self> {
+    pub(crate) fn new(
+        cluster: &'a Cluster,
+        plane: Option<&'a Plane>,
+        screen: &'a mut Screen,
+        web: &'a Web,
+        clicks: mpsc::Receiver<String>,
+    ) -> anyhow::Result<Self> {
         let clients = Clients::of(cluster)?;
         let parts = plane.into_iter().flat_map(Plane::parts).map(Actor::Part);
         let nodes = plane.into_iter().flat_map(Plane::nodes).map(Actor::Node);
         let actors: Vec<Actor<'a>> = cluster.members().iter().map(Actor::Member).chain(parts).chain(nodes).collect();
         let exits = actors.iter().copied().map(until_ended).collect();
-        Ok(Session { cluster, plane, actors, clients, screen, workload: None, exits, killed: Vec::new() })
+        Ok(Session { cluster, plane, actors, clients, screen, web, clicks, workload: None, exits, killed: Vec::new() })
     }
 
     fn actor(&self, name: &str) -> anyhow::Result<Actor<'a>> {
@@ -116,6 +126,10 @@ impl<'a> Session<'a> {
                         }
                     }
                 }
+                Some(line) = self.clicks.recv() => {
+                    shutdown.run_until_cancelled(self.obey(&line)).await.transpose()?;
+                    live.reset();
+                }
                 _ = live.tick(), if self.workload.is_some() => self.show_live().await?,
             }
         }
@@ -152,6 +166,7 @@ impl<'a> Session<'a> {
             }
             Command::Workload(on) => {
                 self.switch_workload(on).await?;
+                self.web.writes.replace(self.workload.as_ref().map(Workload::stats));
                 return Ok(Next::ShowLive);
             }
             Command::Help => self.screen.help()?,

@@ -63,7 +63,6 @@ pub(crate) async fn start(args: &Args, screen: &mut Screen) -> anyhow::Result<(C
     if let (Some(plane), Some(runtime)) = (&mut plane, runtime) {
         nodes(args, &cluster, plane, runtime, screen).await?;
     }
-    introduce(args, &cluster, plane.as_ref(), screen)?;
     Ok((cluster, plane))
 }
 
@@ -155,7 +154,12 @@ fn ports(args: &Args, cluster: &Cluster, places: &[Place], screen: &mut Screen) 
     Ok(())
 }
 
-fn introduce(args: &Args, cluster: &Cluster, plane: Option<&Plane>, screen: &mut Screen) -> anyhow::Result<()> {
+pub(crate) fn introduce(
+    args: &Args,
+    cluster: &Cluster,
+    plane: Option<&Plane>,
+    screen: &mut Screen,
+) -> anyhow::Result<()> {
     let (folder, urls) = (cluster.dir().display(), cluster.client_urls().join(",").replace("http://", ""));
     let life = match &args.keep {
         None => "until quit, Ctrl-C or SIGTERM; nothing is left behind",

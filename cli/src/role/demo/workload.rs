@@ -36,7 +36,7 @@ struct Shown {
     succeeded: u64,
 }
 
-struct Stats {
+pub(crate) struct Stats {
     begun: Instant,
     succeeded: AtomicU64,
     failed: AtomicU64,
@@ -68,6 +68,10 @@ impl Workload {
         }
         let shown = Shown { at: Instant::now(), succeeded: 0 };
         Workload { stats, stop, writers, shown }
+    }
+
+    pub(crate) fn stats(&self) -> Arc<Stats> {
+        Arc::clone(&self.stats)
     }
 
     /// The line for the time since it was last asked for.
@@ -122,6 +126,12 @@ impl Stats {
             unknown: AtomicU64::new(0),
             gap: Mutex::new(Gap { last: begun, longest: Duration::ZERO }),
         }
+    }
+
+    /// Successful writes, and those that failed or have an unknown outcome.
+    pub(crate) fn totals(&self) -> (u64, u64) {
+        let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        (load(&self.succeeded), load(&self.failed) + load(&self.unknown))
     }
 
     fn count(&self, outcome: Outcome, now: Instant) {

@@ -4,6 +4,7 @@
 //! namespaces of its own ([`node`]). Ctrl-C, SIGTERM or SIGHUP stops everything and removes every temporary file. If this process
 //! is killed, the nodes and the temporary directory go too, and only the kubeconfig stays.
 
+mod federation;
 pub(crate) mod guard;
 mod kubeconfig;
 pub(crate) mod node;
@@ -18,7 +19,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail, ensure};
 use fairlead_client::rest::DeleteOptions;
 use fairlead_client::typed::Api;
-use fairlead_testing::{NodeWaiter, TestCluster, node_name};
+use fairlead_testing::{Builder, NodeWaiter, TestCluster, node_name};
 use futures::future::try_join_all;
 use tokio_util::sync::CancellationToken;
 
@@ -27,7 +28,7 @@ use super::process::{complain, logging, raise_open_files_limit};
 use crate::telemetry::{self, LogOutput};
 use guard::Guard;
 use kubeconfig::Installed;
-use node::{Dialer, Fabric, NetworkArgs, Node, Nodes, Runtime};
+use node::{Dialer, Fabric, MEMBER_NODES_MAX, MEMBERS_MAX, NetworkArgs, Node, Nodes, Runtime, Site};
 
 /// Each is three processes and a copy of its images.
 const CONTAINER_NODES_MAX: usize = 100;
@@ -39,6 +40,10 @@ pub(crate) struct Args {
     /// The number of nodes: at most 100 with containers, 10000 fake ones.
     #[arg(long, value_name = "N", default_value_t = 1)]
     nodes: usize,
+    /// Run a federation: a hub and this many members, at most 16, each with up to 15 --nodes.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(MEMBERS_MAX)))]
+    #[arg(conflicts_with_all = ["ingress_http_port", "ingress_https_port"])]
+    clusters: Option<u8>,
     /// What runs pods. Default: containers where they can work, otherwise fake.
     #[arg(long, value_enum)]
     runtime: Option<Runtime>,
@@ -54,6 +59,8 @@ pub(crate) struct Args {
     /// Keep objects, images and logs in this directory for the next run. Default: a temporary directory.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
+    #[command(flatten)]
+    site: Site,
     #[command(flatten)]
     network: NetworkArgs,
 }
@@ -86,6 +93,10 @@ fn prepare_and_serve(args: &Args) -> anyhow::Result<()> {
         runtime == Runtime::Fake || args.nodes <= CONTAINER_NODES_MAX,
         "--nodes: at most {CONTAINER_NODES_MAX} can run containers; use --runtime fake for more"
     );
+    ensure!(
+        args.clusters.is_none() || args.nodes <= MEMBER_NODES_MAX as usize,
+        "--nodes: at most {MEMBER_NODES_MAX} with --clusters"
+    );
     let image_flags = image_flags(args)?;
     args.kubeconfig.as_deref().map(kubeconfig::check).transpose()?;
 
@@ -97,7 +108,16 @@ fn prepare_and_serve(args: &Args) -> anyhow::Result<()> {
     let (directory, guard) = directory(args)?;
     prepare_process(&directory)?;
     let run = Run { args, runtime, image_flags, directory, guard, begun };
-    tasks.block_on(shutdown.run_until_cancelled(run.serve())).unwrap_or(Ok(()))
+    if args.site.member_dir.is_some() {
+        federation::follow_parent(shutdown.clone());
+    }
+    let serve = async {
+        match args.clusters.filter(|_| args.site.member_dir.is_none()) {
+            Some(count) => Box::pin(federation::serve(&run, count)).await,
+            None => run.serve().await,
+        }
+    };
+    tasks.block_on(shutdown.run_until_cancelled(serve)).unwrap_or(Ok(()))
 }
 
 /// The agent's flags for images.
@@ -116,7 +136,7 @@ fn image_flags(args: &Args) -> anyhow::Result<Vec<OsString>> {
 
 /// The directory for the run, with a guard if it is temporary.
 fn directory(args: &Args) -> anyhow::Result<(PathBuf, Option<Guard>)> {
-    if let Some(directory) = &args.data_dir {
+    if let Some(directory) = args.site.member_dir.as_ref().or(args.data_dir.as_ref()) {
         let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory);
         let directory = created
             .and_then(|()| directory.canonicalize())
@@ -156,6 +176,10 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
+    fn stored(&self, builder: Builder, directory: &Path) -> Builder {
+        if self.args.data_dir.is_some() { builder.data_dir(directory) } else { builder.scratch_dir(directory) }
+    }
+
     /// Returns only with a failure. Dropping the future undoes every step, in the reverse order.
     async fn serve(&self) -> anyhow::Result<()> {
         let count = self.args.nodes;
@@ -163,18 +187,18 @@ impl Run<'_> {
             Runtime::Fake => TestCluster::builder().nodes(count),
             Runtime::Containers => TestCluster::builder().nodes(0).without_waiting(),
         };
-        let builder = match self.guard {
-            Some(_) => builder.scratch_dir(&self.directory),
-            None => builder.data_dir(&self.directory),
-        };
-        let dialer = Dialer::install()?;
+        let site = &self.args.site;
+        let [pods, services] = site.ranges().map(|range| range.to_string());
+        let builder = self.stored(builder, &self.directory).ranges(&pods, &services).port(site.member_port);
+        let dialer = Dialer::install(site)?;
         let cluster = builder.like_server().start().await?;
         let waiter = NodeWaiter::new(&cluster.client()).await?;
         delete_surplus_nodes(&cluster, &waiter, count).await?;
         let mut fabric = match self.runtime {
-            Runtime::Containers => {
-                Some(Fabric::start(&self.args.network, &cluster.client(), cluster.kubeconfig()).await?)
-            }
+            Runtime::Containers => Some(
+                Fabric::start(&self.args.network, site, &cluster.client(), cluster.kubeconfig(), &self.directory)
+                    .await?,
+            ),
             Runtime::Fake => None,
         };
         let mut nodes = Nodes::default();
@@ -190,10 +214,20 @@ impl Run<'_> {
                 dialer.connect_from(first)?;
             }
         }
-        let install = |path| Installed::new(path, cluster.kubeconfig());
-        let _installed = self.args.kubeconfig.as_deref().map(install).transpose()?;
-        self.announce(&cluster, fabric.as_ref())?;
+        let announce = async {
+            if site.member_dir.is_some() {
+                let ingress = fabric.as_ref().map(|fabric| format!("Ingresses are at {}.", fabric.ingress_urls()));
+                federation::report_ready(cluster.port(), &ingress.unwrap_or_default())?;
+                return std::future::pending().await;
+            }
+            let install = |path| Installed::new(path, cluster.kubeconfig());
+            let _installed = self.args.kubeconfig.as_deref().map(install).transpose()?;
+            let dashboard = dashboard(&cluster).await?;
+            self.announce(&cluster, fabric.as_ref(), dashboard.url())?;
+            match dashboard.serve().await {}
+        };
         tokio::select! {
+            result = announce => result,
             error = cluster.failure() => bail!(error),
             Err(error) = try_join_all(nodes.iter().map(keep_agent_running)) => Err(error),
         }
@@ -205,12 +239,13 @@ impl Run<'_> {
         flags.extend([OsString::from("--local-volume-dir"), directory.join("volumes").into()]);
         flags.extend_from_slice(&self.image_flags);
         let log = directory.join("agent.log");
+        flags.extend([OsString::from("--component-log"), log.clone().into()]);
         let uplink = Some(fabric.connect());
         let settings = node::Settings { name, runtime: self.runtime, apiserver: cluster.port(), flags, uplink, log };
         Node::start(settings, self.guard.as_ref())
     }
 
-    fn announce(&self, cluster: &TestCluster, fabric: Option<&Fabric>) -> anyhow::Result<()> {
+    fn announce(&self, cluster: &TestCluster, fabric: Option<&Fabric>, dashboard: &str) -> anyhow::Result<()> {
         let (count, took) = (self.args.nodes, self.begun.elapsed().as_millis());
         let nodes = if count == 1 { "node" } else { "nodes" };
         let nodes = match self.runtime {
@@ -224,13 +259,21 @@ impl Run<'_> {
         }
         let ingress = fabric.map(|fabric| format!("Ingresses are at {}.\n", fabric.ingress_urls())).unwrap_or_default();
         say(format_args!(
-            "Ready in {took} ms: https://127.0.0.1:{} and {nodes}.\n{ingress}Data and logs are in {} {life}.\nexport KUBECONFIG={}",
+            "Ready in {took} ms: https://127.0.0.1:{} and {nodes}.\n{ingress}The dashboard is at {dashboard}\nData and logs are in {} {life}.\nexport KUBECONFIG={}",
             cluster.port(),
             self.directory.display(),
             shell_word(&kubeconfig.to_string_lossy()),
         ));
         Ok(())
     }
+}
+
+async fn dashboard(cluster: &TestCluster) -> anyhow::Result<fairlead_dashboard::Dashboard> {
+    let config = fairlead_client::rest::Config::of_component(Some(cluster.kubeconfig()), None)?;
+    let (url, tls) = cluster.store().clone();
+    let store = fairlead_store_cli::access::Access::new(vec![url], Some(tls));
+    let settings = super::dashboard::settings(Some(fairlead_dashboard::Cluster::new(config, None)?), Some(store))?;
+    super::dashboard::bind(settings, 0).await
 }
 
 fn shell_word(text: &str) -> String {

@@ -12,6 +12,8 @@ pub mod version;
 
 use std::process::ExitCode;
 
+pub(crate) use member::etcdctl::Flags as EtcdctlFlags;
+
 /// The commands for a store's operator.
 #[derive(Debug, clap::Subcommand)]
 #[non_exhaustive]

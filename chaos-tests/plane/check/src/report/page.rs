@@ -6,7 +6,11 @@ use super::{Escaped, count, duration, lanes};
 use crate::run::{Run, seconds};
 use crate::{Checked, Report, Status, Verdict, Violation};
 
-const STYLE: &str = concat!(include_str!("../../../../report.css"), include_str!("style.css"));
+const STYLE: &str = concat!(
+    include_str!("../../../../../dashboard/assets/base.css"),
+    include_str!("../../../../report.css"),
+    include_str!("style.css")
+);
 
 /// The report as a self-contained HTML page.
 pub fn html(history: &History, report: &Report) -> String {

@@ -12,6 +12,7 @@ use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use crate::etcd_flags::Connection;
 
 #[derive(clap::Args)]
+#[group(id = "etcdctl")]
 #[command(next_help_heading = "Connection (also as ETCDCTL_* variables)")]
 pub(crate) struct Flags {
     /// Client URLs of the cluster, separated by commas.

@@ -1,0 +1,89 @@
+//! `fairlead dashboard`, and the dashboard that `dev` and `demo` serve.
+
+use std::io::Write as _;
+use std::process::ExitCode;
+
+use anyhow::Context as _;
+use fairlead_dashboard::{Cluster, Dashboard, Settings, Store};
+use fairlead_explain::text::printable;
+use fairlead_inspect::Flags;
+use fairlead_store_cli::access::{Access, AccessFlags};
+use tokio_util::sync::CancellationToken;
+
+use super::demo::{Signals, obey_signals};
+use super::process::runtime;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "With --endpoints, and without --kubeconfig, --context or -n, only the store is shown.")]
+pub(crate) struct Args {
+    /// The port on 127.0.0.1. Default: a free one.
+    #[arg(long)]
+    port: Option<u16>,
+    /// Reject every action, terminals included.
+    #[arg(long)]
+    read_only: bool,
+    #[command(flatten)]
+    cluster: Flags,
+    #[command(flatten)]
+    store: AccessFlags,
+}
+
+pub(crate) fn run(args: &Args) -> ExitCode {
+    match runtime("dashboard").and_then(|runtime| runtime.block_on(serve(args))) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("error: {}", printable(&format!("{error:#}")));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+async fn serve(args: &Args) -> anyhow::Result<()> {
+    let store = args.store.access()?;
+    let mut settings = settings(cluster(args, store.is_some())?, store)?;
+    settings.read_only = args.read_only;
+    let (dashboard, signals, shutdown) =
+        (bind(settings, args.port.unwrap_or(0)).await?, Signals::listen()?, CancellationToken::new());
+    writeln!(std::io::stdout(), "The dashboard is at {}", dashboard.url())?;
+    shutdown
+        .run_until_cancelled(futures::future::join(dashboard.serve(), obey_signals(signals, shutdown.clone())))
+        .await;
+    Ok(())
+}
+
+fn cluster(args: &Args, has_store: bool) -> anyhow::Result<Option<Cluster>> {
+    let flags = &args.cluster;
+    let is_requested = flags.kubeconfig.is_some() || flags.context.is_some() || flags.namespace.is_some();
+    // The default kubeconfig may be another cluster's.
+    if args.store.has_endpoints() && !is_requested {
+        return Ok(None);
+    }
+    match flags.config().map_err(anyhow::Error::from) {
+        Ok(config) => Ok(Some(Cluster::new(config, flags.namespace.clone())?)),
+        Err(error) if has_store && !is_requested => {
+            eprintln!("Showing only the store: {}", printable(&format!("{error:#}")));
+            Ok(None)
+        }
+        Err(error) => Err(error.context("the dashboard needs a kubeconfig, or --endpoints for a store alone")),
+    }
+}
+
+pub(super) fn settings(cluster: Option<Cluster>, store: Option<Access>) -> anyhow::Result<Settings> {
+    let mut settings = Settings::default();
+    settings.cluster = cluster;
+    if let Some(access) = store {
+        // Reports an invalid URL now.
+        access.client(&access.urls())?;
+        let (urls, https) = (access.urls(), access.https()?);
+        settings.store = Some(Store::new(urls, https, move |url| {
+            access.client(&[url.to_owned()]).map_err(|error| format!("{error:#}"))
+        }));
+    }
+    Ok(settings)
+}
+
+pub(super) async fn bind(settings: Settings, port: u16) -> anyhow::Result<Dashboard> {
+    Dashboard::bind(settings, port)
+        .await
+        .with_context(|| format!("cannot listen on 127.0.0.1:{port} for the dashboard"))
+}

@@ -1,0 +1,429 @@
+"""The dashboard's pages in a browser, on real clusters. Links and buttons are used by keyboard, and a console error fails a case."""
+
+import base64
+import json
+import os
+import tempfile
+import unittest
+
+from harness import Browser, Process, manifest, pod_spec, run, until, workload
+from selenium.webdriver import Keys
+
+# It has no slash, so it is also a valid name of a Role.
+MARKUP = "\"><img id=injected src=x><a href=javascript:0>&amp;"
+PATIENT_STORE = f"--store-binary={os.path.dirname(os.path.abspath(__file__))}/../patient-store.sh"
+RBAC = "rbac.authorization.k8s.io"
+NAMES = "#list tbody a:not([href^='/r/nodes'])"
+
+
+class Case(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.directory = cls.enterClassContext(tempfile.TemporaryDirectory())
+        cls.page = cls.enterClassContext(Browser())
+
+    def tearDown(self):
+        errors = self.page.errors()
+        self.page.driver.get("about:blank")
+        self.assertEqual(errors, [])
+
+    def dashboard(self, *arguments):
+        return self.enterContext(Process("dashboard", *arguments))
+
+
+def definition():
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    columns = [{"name": MARKUP, "type": "string", "jsonPath": ".note"}]
+    version = {"name": "v1", "served": True, "storage": True, "schema": schema, "additionalPrinterColumns": columns}
+    spec = {"group": "example.com", "scope": "Namespaced", "names": {"kind": "Widget", "plural": "widgets"}, "versions": [version]}
+    return manifest("CustomResourceDefinition", "widgets.example.com", "apiextensions.k8s.io/v1", spec=spec)
+
+
+def fixtures():
+    annotated = {"annotations": {"note": MARKUP}}
+    line = json.dumps({"level": "error", "msg": MARKUP, MARKUP: 7})
+    condition = {"type": MARKUP, "status": MARKUP, "reason": MARKUP, "message": MARKUP}
+    about = {"kind": MARKUP, "name": MARKUP, "namespace": "team", "apiVersion": "javascript:0/v1"}
+    stuck = pod_spec(nodeSelector={"disk": "none"})
+    stuck["containers"][0]["image"] = MARKUP
+    return [
+        manifest("Role", MARKUP, f"{RBAC}/v1", rules=[{"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}]),
+        manifest("RoleBinding", "user", f"{RBAC}/v1", roleRef={"kind": "Role", "name": MARKUP}, subjects=[{"kind": "User", "name": MARKUP}]),
+        workload("web", 2, pod_spec(f"echo '{line}'; echo plain $HOSTNAME")),
+        workload("stuck", 1, stuck),
+        manifest("Widget", "gadget", "example.com/v1", annotated, note=MARKUP, status={"conditions": [condition]}),
+        manifest("ConfigMap", "settings", metadata=annotated, data={"note": MARKUP}),
+        manifest("Secret", "password", stringData={"password": "hunter2"}),
+        manifest("Event", "warning", type="Warning", reason=MARKUP, message=MARKUP, involvedObject=about),
+        manifest("Lease", "election", "coordination.k8s.io/v1", spec={"holderIdentity": MARKUP}),
+    ]
+
+
+class Cluster(Case):
+    @classmethod
+    def setUpClass(cls):
+        cls.demo = cls.enterClassContext(Process("demo", "--nodes=2", PATIENT_STORE))
+        super().setUpClass()
+        cls.demo.apply(manifest("Namespace", "team"), definition())
+        cls.demo.kubectl("wait", "--for=condition=Established", "crd/widgets.example.com")
+        cls.demo.apply(*fixtures(), namespace="team")
+        config = json.loads(cls.demo.kubectl("config", "view", "--flatten", "-ojson"))
+        config["users"][0]["user"]["as"] = MARKUP
+        config["contexts"][0]["context"]["namespace"] = "team"
+        with open(f"{cls.directory}/kubeconfig", "w") as file:
+            json.dump(config, file)
+        cls.user = cls.enterClassContext(Process("dashboard", "--kubeconfig", file.name))
+        cls.kubectl("rollout", "status", "deployment/web")
+
+    @classmethod
+    def kubectl(cls, *arguments):
+        return cls.demo.kubectl("-n", "team", *arguments)
+
+    def field(self, name, path):
+        return self.kubectl("get", name, f"-ojsonpath={{{path}}}")
+
+    def both(self, path):
+        for name, process in ("admin", self.demo), ("user", self.user):
+            self.page.enter(process, path)
+            yield name
+
+    def act(self, label, done, prepare=lambda: None):
+        self.page.press(label, "#state a")
+        prepare()
+        self.page.press(label, "dialog[open] button")
+        self.page.find("#toast", done)
+
+    def test_overview(self):
+        page = self.page
+        for name in self.both("/"):
+            page.find("#problems li", "stuck", "no node fits")
+            page.find("#warnings", MARKUP)
+            page.find("#changes li")
+            page.find("#usage path.line")
+            page.find("#nodes", "w2" if name == "admin" else "Not permitted")
+            page.go("/r/deployments.apps/team/stuck?tab=why")
+            page.find("#content", "Root cause", "no node fits")
+            page.go("/plane")
+            page.find("#leases", MARKUP, *["kube-scheduler"] * (name == "admin"))
+            page.shows("#caches .pill", ["Current"] * (6 if name == "admin" else 3))
+            for path, text in ("/store", "3 responding"), ("/demo", "writes succeed"):
+                page.go(path)
+                page.find("#main", text if name == "admin" else "Not connected")
+
+    def test_lists_filter_sort_and_search(self):
+        page = self.page
+        for name in self.both("/r/deployments.apps"):
+            page.keys("n", "kube-system\n")
+            page.find("#list", "No Deployments" if name == "admin" else "Not permitted")
+            page.keys("n", "team\n")
+            page.find("#list", "web")
+            self.assertEqual([each.upper() for each in page.texts("#list th")], self.kubectl("get", "deploy").split("\n")[0].split())
+            page.press("Available", "th a")
+            page.press("Available", "th[aria-sort=ascending] a")
+            page.shows(NAMES, ["web", "stuck"])
+            page.keys("f", "STU\n")
+            page.shows(NAMES, ["stuck"])
+            page.driver.refresh()
+            page.shows(NAMES, ["stuck"])
+            page.keys("j\n")
+            page.find("#details", MARKUP)
+            page.keys("/", "dget\n")
+            page.find("#found", "gadget")
+            page.press("Widgets")
+            page.find("#list th", MARKUP)
+            page.find("#list td", MARKUP)
+            page.press("gadget")
+            page.find("#details section", "Conditions", MARKUP)
+            page.go(f"/r/roles.{RBAC}?ns=team")
+            page.press(MARKUP)
+            page.find("#details", "Created")
+            page.find("h1", MARKUP)
+
+    def test_an_objects_tabs(self):
+        page = self.page
+        for _ in self.both("/r/deployments.apps/team/web"):
+            page.find("#tree li li li", "Pod", "Running")
+            page.find("#events", "ScalingReplicaSet")
+            for tab, selector, text in [
+                ("Pods", "#list", "1–2 of 2"),
+                ("YAML", ".code", "id=injected"),
+                ("History", "#content summary", "created"),
+                ("Trace", ".waterfall tr:has(rect)", "web-"),
+            ]:
+                page.press(tab, ".tabs a")
+                page.find(selector, text)
+
+    def test_logs_and_terminal(self):
+        if "with containers" not in self.demo.output():
+            self.skipTest("logs and terminals need containers, and so root")
+        page, pods = self.page, self.kubectl("get", "pods", "-lapp=web", "-ojsonpath={.items[*].metadata.name}").split()
+        for name in self.both("/r/deployments.apps/team/web?tab=logs"):
+            for source in "", "&current=1":
+                page.go(f"?tab=logs{source}")
+                page.find("#lines", f"ERROR {MARKUP} {MARKUP}=7", *pods)
+                word = f"{name}{len(source)}["
+                page.fill("[name=grep]", word)
+                page.shows("#lines p", [])
+                self.kubectl("exec", pods[0], "--", "sh", "-c", f"echo 'later {word}' >/proc/1/fd/1")
+                page.shows("#lines mark", [word])
+            page.go(f"/r/pods/team/{pods[0]}?tab=terminal")
+            page.press("Connect")
+            page.find("#screen", "#")
+            page.keys("echo $((6*8", Keys.BACKSPACE, "7)) '<i id=injected>'; stty size\n")
+            page.find("#screen", "42 <i id=injected>", f"{len(page.texts('#screen p'))} 1")
+            page.driver.refresh()
+            page.find("#screen", "42 <i")
+            page.keys("exit 3\n")
+            page.find("#end", "code 3")
+        self.kubectl("delete", "pod", pods[0])
+        page.go("?tab=logs")
+        page.find("#main", "Does not exist", f"plain {pods[0]}")
+        self.kubectl("rollout", "status", "deployment/web")
+
+    def test_workload_actions(self):
+        page = self.page
+        for name in self.both("/create?ns=team"):
+            kind = {"admin": "Deployment", "user": "StatefulSet"}[name]
+            page.fill("textarea", json.dumps(workload(name, 1, pod_spec(), kind)))
+            page.press("Preview")
+            page.find("#result ins", "revisionHistoryLimit")
+            self.assertEqual(self.kubectl("get", kind, name, "--ignore-not-found"), "")
+            page.press("Create", "#result button")
+            page.find("#state", "1/1 ready")
+            self.act("Scale", "Scaled", lambda: page.fill("[name=replicas]", "0"))
+            page.find("#state", "0/0 ready")
+            self.act("Restart", "Restarting")
+            self.assertIn("restartedAt", self.field(f"{kind}/{name}", ".spec.template"))
+            until("the second revision", lambda: "\n2 " in self.kubectl("rollout", "history", kind, name))
+            self.act("Roll back", "Rolling back")
+            self.assertNotIn("restartedAt", self.field(f"{kind}/{name}", ".spec.template"))
+            page.press("Delete", "#state a")
+            page.find("dialog[open]")
+            page.keys(Keys.ESCAPE)
+            page.shows("dialog", [])
+            self.act("Delete", "Delet")
+            page.find("#list :is(table, .empty)")
+            self.assertEqual(self.kubectl("get", kind, name, "--ignore-not-found"), "")
+
+    def test_cordon_and_drain(self):
+        page = self.page
+        guarded = manifest("Pod", "guarded", metadata={"labels": {"app": "guarded"}}, spec=pod_spec(nodeName="w2"))
+        budget = manifest("PodDisruptionBudget", "guarded", "policy/v1", spec={"minAvailable": 1, "selector": {"matchLabels": {"app": "guarded"}}})
+        self.demo.apply(guarded, budget, namespace="team")
+        self.kubectl("wait", "--for=condition=Ready", "pod/guarded")
+        page.enter(self.user, "/r/nodes/w2?action=drain")
+        page.find("dialog", "Not permitted")
+        page.enter(self.demo, "/r/nodes/w2")
+        self.act("Cordon", "Cordoned")
+        page.find("#state", "Cordoned")
+        page.press("Drain", "#state a")
+        page.press("Drain", "dialog button")
+        page.find("#outcome", "team/guarded has no controller")
+        page.find("[name=unmanaged]").send_keys(" ")
+        page.press("Drain", "dialog button")
+        page.find("#outcome", "disruption budget")
+        self.kubectl("delete", "pdb/guarded")
+        page.find("#toast", "Drained")
+        self.assertNotIn("w2", self.field("pods", "..nodeName"))
+        self.act("Uncordon", "Uncordoned")
+        self.assertEqual(self.field("node/w2", ".spec.unschedulable"), "")
+        self.kubectl("rollout", "status", "deployment/web")
+
+    def test_editing_shows_errors_and_conflicts(self):
+        page = self.page
+        for name in self.both("/r/configmaps/team/settings?tab=edit"):
+            text = page.find("textarea").get_property("value").replace("\ndata:\n", f"\ndata:\n  {name}: mine\n")
+            page.fill("textarea", text + "dta: 1\n")
+            page.press("Preview")
+            page.find("#result", "unknown field")
+            page.fill("textarea", text)
+            page.press("Preview")
+            page.shows("#result ins", [f"  {name}: mine"])
+            self.kubectl("label", "configmap/settings", f"{name}=theirs")
+            page.press("Save")
+            page.find("#result", "Conflict", "theirs")
+            self.assertEqual(self.field("configmap/settings", f".data.{name}"), "")
+            page.press("against the new version")
+            page.find("#result del", "theirs")
+            page.press("Save")
+            page.find("#content", f"{name}: mine", MARKUP)
+        page.press("History")
+        page.find("#content summary", MARKUP)
+        page.find("#content ins", "user: mine")
+
+    def test_secrets_are_masked_until_revealed(self):
+        page, path = self.page, "/r/secrets/team/password"
+        self.demo.apply(manifest("Secret", "password", metadata={"annotations": {"copy": "hunter3"}}, stringData={"password": "hunter3"}), namespace="team")
+        page.enter(self.demo, path)
+        for url, selector in [
+            (path, "#details pre"),
+            (f"{path}?tab=yaml", ".code"),
+            (f"{path}?tab=edit", ".notice"),
+            (f"{path}?tab=history", "#content details"),
+            ("/keys?key=/registry/secrets/team/password", "#keys del"),
+        ]:
+            page.go(url)
+            page.find(selector)
+            self.assertNotRegex(page.driver.page_source, f"hunter|{base64.b64encode(b'hunter').decode()}")
+            if "history" not in url:
+                page.press("Reveal")
+                page.find("#main", "hunter3")
+
+    def test_read_only(self):
+        dashboard, path = self.dashboard("--read-only", "--kubeconfig", self.demo.kubeconfig), "/r/deployments.apps/team/web"
+        self.page.enter(dashboard, path)
+        self.page.find("#state", "ready")
+        self.assertEqual(self.page.texts("#state a, #bar a"), [])
+        with dashboard.request(path, "POST", f"do=delete&uid={self.field('deploy/web', '.metadata.uid')}") as response:
+            self.assertEqual(response.status, 403)
+        with self.demo.request(path, "POST", "do=delete&uid=earlier") as response:
+            self.assertIn(b"Conflict", response.read())
+
+
+class Faults(Case):
+    @classmethod
+    def setUpClass(cls):
+        cls.demo = cls.enterClassContext(Process("demo", "--nodes=0", PATIENT_STORE))
+        super().setUpClass()
+        cls.endpoints = cls.demo.printed(r"ETCDCTL_ENDPOINTS=(\S+)\n")
+
+    def command(self, line):
+        start = len(self.demo.output())
+        self.demo.request("/demo", "POST", f"command={line}").read()
+        until(self.demo.output, lambda: f"ok {line}" in self.demo.output()[start:])
+
+    def test_an_open_list_equals_kubectl_after_a_restart_and_a_compaction(self):
+        page, demo = self.page, self.demo
+        listed = lambda: [line.split()[:2] for line in demo.kubectl("get", "configmaps", "--no-headers").splitlines()]
+        shown = lambda: page.script("return [...document.querySelectorAll('tbody tr')].map(row => [0, 1].map(at => row.cells[at].textContent))")
+        demo.apply(*(manifest("ConfigMap", f"m{index:03}") for index in range(105)), verb="create")
+        page.enter(self.dashboard("-n", "default", "--kubeconfig", demo.kubeconfig.replace("a1.", "a2.")), "/r/configmaps")
+        for gone, changed, rows in ("m001", "m002", slice(100)), ("m103", "m104", slice(100, None)):
+            if rows.start:
+                page.press("Next")
+            page.find("#list", gone)
+            self.command("kill a2")
+            page.find("#list[data-stale]", gone)
+            page.find("#stale", "not current")
+            demo.kubectl("delete", "configmap", gone)
+            demo.apply(manifest("ConfigMap", changed, data={"a": "b"}), manifest("ConfigMap", f"{changed}-new"))
+            revision = json.loads(run("etcdctl", "--endpoints", self.endpoints, "put", "a", "b", "-wjson"))["header"]["revision"]
+            run("etcdctl", "--endpoints", self.endpoints, "compact", str(revision))
+            self.command("restart a2")
+            page.find("#connection", "Live")
+            self.assertEqual(shown(), listed()[rows])
+
+    def test_an_apiserver_without_the_store_falls_behind(self):
+        self.page.enter(self.demo, "/plane")
+        self.page.shows("#caches .pill", ["Current"] * 6)
+        self.command("partition a2 | n1 n2 n3")
+        self.page.find("#caches tr", "a2", "revisions behind")
+        self.command("heal")
+        self.page.shows("#caches .pill", ["Current"] * 6)
+
+    def test_buttons_timeline_and_the_store_without_quorum(self):
+        page = self.page
+        click = lambda command: page.press("", f"button[value='{command}']")
+        page.enter(self.demo, "/demo")
+        page.find(".topology g.lead", "store")
+        leader = page.texts(".topology g.lead .name")[0]
+        click(f"partition {leader}")
+        page.shows(".topology .cut title", [f"{a} – {b}" for a, b in [("n2", "n1"), ("n3", "n1"), ("n3", "n2")] if leader in (a, b)])
+        page.wait("another leader", lambda: len(set(page.texts(".timeline > svg:first-of-type text"))) > 1)
+        click("heal")
+        page.shows(".topology .cut", [])
+        for command, state in ("pause c2", "paused"), ("kill c2", "stopped"), ("pause a2", "paused"), ("resume a2", "running"):
+            click(command)
+            page.find(".topology g", command.split()[1], state)
+        self.command("kill n1")
+        click("kill n2")
+        page.find("#demo", "No quorum")
+        click("workload on")
+        page.find(".bars.bad path[d^=M]")
+        click("workload off")
+        page.press("Store", "#navigation a")
+        page.find("#store", "No quorum", "1 responding")
+        page.find("#store tr", "n3", "of 2.0 GiB")
+        page.go("/keys?key=/registry/namespaces/default")
+        page.find("#keys", "kind: Namespace")
+        page.go("/demo")
+        click("restart n1")
+        page.find("#demo .notice", "writes succeed")
+
+
+class StoreAlone(Case):
+    @classmethod
+    def setUpClass(cls):
+        cls.demo = cls.enterClassContext(Process("demo", "--store-only", "--store-binary=etcd"))
+        super().setUpClass()
+        cls.endpoint = cls.demo.printed(r"ETCDCTL_ENDPOINTS=([^,]+),")
+
+    def test_members_and_keys_of_etcd(self):
+        page = self.page
+        for key, value in (f"a/{MARKUP}", "first"), (f"a/{MARKUP}", MARKUP), ("a/b/c", "1"), (b"a/\xff", b"\xfe"):
+            run("etcdctl", "--endpoints", self.endpoint, "put", key, value)
+        page.enter(self.dashboard("--endpoints", self.endpoint), "/")
+        page.find("#store", "3 responding", "Follower", "of 2.0 GiB", " ms")
+        page.press("Keys", "#navigation a")
+        page.press("a/")
+        page.shows("#keys tbody a", [MARKUP, "b/", "\\xff"])
+        page.press(MARKUP)
+        page.shows("#keys :is(del, ins)", ["first", MARKUP])
+        page.driver.back()
+        page.press("\\xff")
+        page.find(".code", "\\xfe")
+
+    def test_an_alarm_is_shown(self):
+        with open(f"{self.directory}/small", "w") as script:
+            script.write('#!/bin/sh\nexec "$STORE_PROGRAM" store "$@" --unsafe-no-fsync --quota-backend-bytes=100000')
+        os.chmod(script.name, 0o700)
+        demo = self.enterContext(Process("demo", "--store-only", "--store-binary", script.name))
+        with self.assertRaisesRegex(AssertionError, "space exceeded"):
+            run("etcdctl", "--endpoints", demo.printed(r"ETCDCTL_ENDPOINTS=(\S+)\n"), "put", "a", input="x" * 200000)
+        self.page.enter(demo, "/store")
+        self.page.find("#store .notice", "Alarm", "NOSPACE")
+
+    def test_dev_shows_its_store_through_tls(self):
+        self.page.enter(self.enterContext(Process("dev", "--runtime=fake", "--nodes=0")), "/store")
+        self.page.find("#store tr", "https://", "Leader", "GiB")
+
+    def test_a_page_is_stale_without_its_dashboard_and_needs_the_next_ones_token(self):
+        with Process("dashboard", "--endpoints", self.endpoint) as first:
+            self.page.enter(first, "/")
+            self.page.find("#store", "Leader")
+        self.page.find("#main.lost", "Leader")
+        second = self.dashboard("--endpoints", self.endpoint, "--port", self.page.script("return location.port"))
+        self.page.find("#stale", "access token")
+        self.page.enter(second, "/")
+        self.page.find("#connection", "Live")
+        for error in self.page.errors():
+            self.assertRegex(error, "Failed to load resource|Failed to fetch|network error")
+
+    def test_more_tabs_than_a_browser_has_connections(self):
+        driver = self.page.driver
+        for _ in range(7):
+            driver.switch_to.new_window()
+            self.page.enter(self.demo, "/keys")
+        for handle in driver.window_handles[1:]:
+            driver.switch_to.window(handle)
+            driver.close()
+        driver.switch_to.window(driver.window_handles[0])
+
+    def test_requests_need_the_token_and_the_own_origin(self):
+        for headers, status in [
+            ({}, 200),
+            ({"Host": "localhost:1", "Origin": "http://localhost:1"}, 200),
+            ({"Authorization": ""}, 401),
+            ({"Authorization": "Bearer " + "0" * 32}, 401),
+            ({"Host": "localhost.example"}, 403),
+            ({"Origin": "http://127.0.0.1:1"}, 403),
+            ({"Origin": "null"}, 403),
+        ]:
+            for method in "GET", "POST":
+                with self.demo.request("/demo", method, **headers) as response:
+                    self.assertEqual(response.status, status, (method, headers))
+                    self.assertIn("default-src 'none'", response.headers["Content-Security-Policy"])
+
+
+if __name__ == "__main__":
+    unittest.main()

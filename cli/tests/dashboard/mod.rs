@@ -1,0 +1,37 @@
+//! The dashboard in headless Chromium. The cases are in `cases.py`, a class for each test here.
+
+use std::process::Command;
+
+/// Debian's Selenium is installed for Debian's Python.
+const PYTHON: &str = "/usr/bin/python3";
+
+fn run(class: &str) {
+    let succeeds =
+        |program: &str, args: &[&str]| Command::new(program).args(args).output().is_ok_and(|out| out.status.success());
+    if !succeeds(PYTHON, &["-c", "import selenium"]) || !succeeds("chromedriver", &["--version"]) {
+        return println!("skipped: needs Debian's chromium, chromium-driver and python3-selenium");
+    }
+    let mut command = Command::new(PYTHON);
+    command.args(["-B", "tests/dashboard/cases.py", "-v", class]).env("FAIRLEAD_BIN", env!("CARGO_BIN_EXE_fairlead"));
+    let output = command.output().expect("Python runs");
+    let report = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{report}");
+    if let Some((_, reason)) = report.lines().find_map(|line| line.split_once("skipped '")) {
+        println!("skipped: {}", reason.trim_end_matches('\''));
+    }
+}
+
+#[test]
+fn pages_and_actions_work_for_an_administrator_and_a_user_of_one_namespace() {
+    run("Cluster");
+}
+
+#[test]
+fn the_demos_buttons_inject_faults_and_pages_recover() {
+    run("Faults");
+}
+
+#[test]
+fn a_store_alone_works_on_etcd_and_requests_are_checked() {
+    run("StoreAlone");
+}

@@ -1,0 +1,74 @@
+//! Cordons a node and evicts its pods within their disruption budgets, as `kubectl drain --ignore-daemonsets` does.
+
+use std::collections::BTreeSet;
+
+use fairlead_api::object::Object;
+use fairlead_client::rest::{self, ListOptions};
+use fairlead_client::typed::Api;
+use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::Pod;
+use fairlead_typed::policy_v1::Eviction;
+use maud::{Markup, html};
+
+use crate::cluster::pods_of;
+use crate::problem::{Cause, Result};
+use crate::ui::{self, Tone};
+use crate::view::{REFRESH, View};
+
+pub(super) fn options() -> Markup {
+    html! {
+        p {
+            "The node is cordoned, and its pods are evicted within their disruption budgets. DaemonSets' pods and static pods stay. Cancel stops the drain."
+        }
+        label { input type="checkbox" name="unmanaged"; "Evict pods that no controller will replace" }
+        label { input type="checkbox" name="emptydir"; "Evict pods with emptyDir volumes, and lose that data" }
+    }
+}
+
+fn obstacle(view: &View, pod: &Pod) -> Option<String> {
+    let reason = if pod.is_finished() {
+        return None;
+    } else if pod.controller().is_none() && !view.has("unmanaged") {
+        "has no controller"
+    } else if pod.spec().volumes().iter().any(|volume| volume.empty_dir().is_some()) && !view.has("emptydir") {
+        "has an emptyDir volume"
+    } else {
+        return None;
+    };
+    Some(format!("{}/{} {reason}", pod.namespace(), pod.name()))
+}
+
+pub(super) async fn run(view: &View, nodes: &rest::Api, node: &Object) -> Result<()> {
+    let api = Api::<Pod>::new(nodes.client());
+    let options = ListOptions { selection: pods_of(node).unwrap_or_default(), ..ListOptions::default() };
+    nodes.patch(node.name(), &super::cordon(node.uid(), true)).await?;
+    let mut pods = api.list(&options).await?;
+    pods.retain(|pod| !pod.is_mirror() && pod.controller().is_none_or(|owner| owner.kind() != "DaemonSet"));
+    let obstacles: Vec<_> = pods.iter().filter_map(|pod| obstacle(view, pod)).collect();
+    if !obstacles.is_empty() {
+        return Err(
+            Cause::Invalid.with(format!("The node is cordoned, but no pod was evicted: {}.", obstacles.join("; ")))
+        );
+    }
+    let uids: BTreeSet<_> = pods.iter().map(|pod| pod.uid().to_owned()).collect();
+    while !pods.is_empty() {
+        let mut progress =
+            ui::notice(Tone::Lead, "Draining", &format!("{} of {} pods remain.", pods.len(), uids.len()));
+        pods.retain(|pod| !pod.is_terminating());
+        for pod in &pods {
+            let mut eviction = Eviction::named(pod.namespace(), pod.name());
+            eviction.delete_options_mut().preconditions_mut().set_uid(pod.uid());
+            match api.within(pod.namespace()).submit(pod.name(), "eviction", &eviction).await {
+                Err(error) if !error.is_not_found() && !error.is_conflict() => {
+                    progress.0 += &ui::notice(Tone::Warn, pod.name(), &rest::chain(&error)).0
+                }
+                _ => {}
+            }
+        }
+        view.set("result", Ok(progress)).await;
+        tokio::time::sleep(REFRESH).await;
+        pods = api.list(&options).await?;
+        pods.retain(|pod| uids.contains(pod.uid()));
+    }
+    Ok(())
+}

@@ -1,0 +1,170 @@
+//! The connection to the Kubernetes API, and the reads that several pages share.
+
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use fairlead_api::object::Object;
+use fairlead_client::rest::{self, Api, Client, Config, List, ListOptions, Options, Resource, Selection};
+use fairlead_client::typed::resource;
+use fairlead_inspect::{Session, Target};
+use fairlead_typed::Kind as _;
+use fairlead_typed::apps_v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
+use fairlead_typed::batch_v1::Job;
+use fairlead_typed::core_v1::{Pod, PodSpec, Service};
+use fairlead_typed::meta_v1::LabelSelector;
+
+use crate::monitor::Monitors;
+use crate::problem::{Cause, Result, within};
+use crate::terminal::Terminals;
+
+/// A page is marked as stale after this. Writes get the client's longer limit, because of admission webhooks.
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(8);
+pub(crate) const APISERVER: &str = "the apiserver";
+
+/// A cluster, as one user sees it.
+pub struct Cluster {
+    pub(crate) session: Session,
+    pub(crate) config: Config,
+    pub(crate) apiservers: Vec<(String, String)>,
+    pub(crate) monitors: Monitors,
+    pub(crate) terminals: Terminals,
+    scope: OnceLock<String>,
+}
+
+pub(crate) fn connect(config: Config) -> Result<Client, rest::Error> {
+    let user_agent = concat!("fairlead-dashboard/", env!("CARGO_PKG_VERSION")).to_owned();
+    Client::new(
+        config,
+        Options { user_agent, rate: 0.0, request_time_max: Duration::from_secs(35), ..Options::default() },
+    )
+}
+
+impl Cluster {
+    /// Pages first show `namespace`. Without one they show all namespaces, or the configuration's if the user may not list all pods.
+    ///
+    /// # Errors
+    /// If the server's URL cannot be used.
+    pub fn new(config: Config, namespace: Option<String>) -> Result<Cluster, rest::Error> {
+        let own = if config.namespace.is_empty() { "default" } else { &config.namespace };
+        let session = Session::new(connect(config.clone())?, own);
+        let (apiservers, monitors, terminals) = Default::default();
+        Ok(Cluster {
+            session,
+            config,
+            apiservers,
+            monitors,
+            terminals,
+            scope: namespace.map(OnceLock::from).unwrap_or_default(),
+        })
+    }
+
+    /// Sets the name and URL of each apiserver. The default is the endpoints of the Service `kubernetes`.
+    #[must_use]
+    pub fn with_apiservers(self, apiservers: Vec<(String, String)>) -> Cluster {
+        Cluster { apiservers, ..self }
+    }
+
+    pub(crate) async fn default_scope(&self) -> Result<&str> {
+        if let Some(scope) = self.scope.get() {
+            return Ok(scope);
+        }
+        let scope = match self.first(&resource::<Pod>(), "", Selection::default(), 1).await {
+            Ok(_) => String::new(),
+            Err(problem) if problem.cause == Cause::Forbidden => self.session.namespace.clone(),
+            Err(problem) => return Err(problem),
+        };
+        Ok(self.scope.get_or_init(|| scope))
+    }
+
+    pub(crate) fn api(&self, resource: &Resource, namespace: &str) -> Api {
+        self.session.client.api(resource).within(namespace)
+    }
+
+    pub(crate) async fn get(&self, target: &Target) -> Result<Object> {
+        within(
+            READ_TIMEOUT,
+            APISERVER,
+            self.api(&target.resource, &target.namespace).keeping_unknown().get(&target.name),
+        )
+        .await
+    }
+
+    /// The first page of a list.
+    pub(crate) async fn first(
+        &self,
+        resource: &Resource,
+        namespace: &str,
+        selection: Selection,
+        limit: u32,
+    ) -> Result<List> {
+        page(&self.api(resource, namespace), &ListOptions { selection, limit, ..ListOptions::default() }).await
+    }
+
+    pub(crate) async fn resource(&self, word: &str) -> Result<Resource> {
+        within(READ_TIMEOUT, APISERVER, self.session.resource(word)).await
+    }
+
+    /// The resource of exactly this version and kind.
+    pub(crate) async fn resource_of(&self, api_version: &str, kind: &str) -> Result<Resource> {
+        let is_meant = |each: &&Resource| each.kind == kind && each.group_version.to_string() == api_version;
+        for is_cached in [true, false] {
+            let kinds = if is_cached { self.session.kinds().await? } else { self.session.rediscover().await? };
+            if let Some(found) = kinds.iter().map(|each| &each.resource).find(is_meant) {
+                return Ok(found.clone());
+            }
+        }
+        Err(Cause::NotFound.with(format!("the server has no kind {kind:?} in version {api_version:?}")))
+    }
+}
+
+pub(crate) async fn page(api: &Api, options: &ListOptions) -> Result<List> {
+    within(READ_TIMEOUT, APISERVER, api.list(options)).await
+}
+
+pub(crate) fn by_labels(labels: String) -> Selection {
+    Selection { labels, fields: String::new() }
+}
+
+pub(crate) fn by_fields(fields: String) -> Selection {
+    Selection { labels: String::new(), fields }
+}
+
+/// The group and kind, to match on.
+pub(crate) fn kind(object: &Object) -> (&str, &str) {
+    (&object.kind.group, &object.kind.kind)
+}
+
+pub(crate) fn resource_kind(resource: &Resource) -> (&str, &str) {
+    (&resource.group_version.group, &resource.kind)
+}
+
+/// The selector and the pod template of a workload.
+pub(crate) fn workload(object: &Object) -> Option<(&LabelSelector, &PodSpec)> {
+    macro_rules! of {
+        ($kind:ty) => {{
+            let spec = <$kind>::from_ref(object).spec();
+            Some((spec.selector()?, spec.template().spec()))
+        }};
+    }
+    match kind(object) {
+        ("apps", "Deployment") => of!(Deployment),
+        ("apps", "StatefulSet") => of!(StatefulSet),
+        ("apps", "DaemonSet") => of!(DaemonSet),
+        ("apps", "ReplicaSet") => of!(ReplicaSet),
+        ("batch", "Job") => of!(Job),
+        _ => None,
+    }
+}
+
+/// Selects the pods of a workload, a Service or a node.
+pub(crate) fn pods_of(object: &Object) -> Option<Selection> {
+    match kind(object) {
+        ("", "Node") => Some(by_fields(format!("spec.nodeName={}", object.name()))),
+        ("", "Service") => {
+            let selector = Service::from_ref(object).spec().selector();
+            let pairs: Vec<_> = selector.iter().map(|(key, value)| format!("{key}={value}")).collect();
+            (!pairs.is_empty()).then(|| by_labels(pairs.join(",")))
+        }
+        _ => Some(by_labels(workload(object)?.0.parse().ok()?.to_string())),
+    }
+}

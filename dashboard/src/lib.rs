@@ -1,0 +1,47 @@
+//! A live web view of a cluster and its store, on loopback, with the user's own credentials. See `docs/dashboard.md`.
+//!
+//! Every URL returns the same frame, which holds no data. Its script requests that URL again with the token, and receives one
+//! stream of server-sent events: HTML for the regions of the page. An action is a POST that responds with such a stream.
+//! All HTML comes from `maud`, which escapes every value.
+
+mod actions;
+mod chart;
+mod cluster;
+mod demo;
+mod frame;
+mod health;
+mod manifest;
+mod monitor;
+mod pages;
+mod problem;
+mod server;
+mod store;
+mod table;
+mod terminal;
+mod ui;
+mod view;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+pub use cluster::Cluster;
+pub use demo::{Demo, Snapshot, Tier};
+pub use server::Dashboard;
+pub use store::Store;
+
+/// What a dashboard shows. Pages whose source is missing explain how to add it.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Settings {
+    /// The Kubernetes API.
+    pub cluster: Option<Cluster>,
+    /// The store.
+    pub store: Option<Store>,
+    /// The processes of `fairlead demo`.
+    pub demo: Option<Arc<Demo>>,
+    /// Whether to reject every action, terminals included.
+    pub read_only: bool,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,237 @@
+//! Watches a namespace, or all of them, for the overview. All tabs share it, so the overview's cost does not depend on their number.
+//!
+//! It keeps counts, the names of unhealthy objects, the latest changes and samples of usage, but no copy of the objects.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use fairlead_api::object::{Map, Object, Value};
+use fairlead_client::clock::now;
+use fairlead_client::rest::{Api, Client, Event, ListOptions, Resource, Selection, WatchOptions};
+use fairlead_client::typed::resource;
+use fairlead_inspect::Target;
+use fairlead_typed::{Kind as _, Quantity, apps_v1, batch_v1, core_v1, metadata};
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::cluster::{by_fields, page};
+use crate::health::{self, Health};
+use crate::lock;
+use crate::pages::events::last_seen;
+use crate::problem::{Cause, Result};
+use crate::ui::{self, Tone};
+use crate::view::{REFRESH, rest};
+
+/// Scopes that stay watched while no tab shows them; the least recently opened is dropped.
+const SCOPES_MAX: usize = 3;
+const RECENT_MAX: usize = 8;
+const CHUNK_OBJECTS: u32 = 250;
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
+const SAMPLES_KEPT: Duration = Duration::from_secs(590);
+const FORBIDDEN_RETRY: Duration = Duration::from_secs(30);
+
+/// In the order in which their problems are shown.
+pub(crate) static KINDS: [Resource; 9] = [
+    resource::<core_v1::Node>(),
+    resource::<apps_v1::Deployment>(),
+    resource::<apps_v1::StatefulSet>(),
+    resource::<apps_v1::DaemonSet>(),
+    resource::<batch_v1::Job>(),
+    resource::<core_v1::Pod>(),
+    resource::<core_v1::PersistentVolumeClaim>(),
+    resource::<core_v1::Namespace>(),
+    resource::<core_v1::Event>(),
+];
+
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Usage {
+    pub(crate) cores: f64,
+    pub(crate) bytes: f64,
+}
+
+pub(crate) struct Unhealthy {
+    pub(crate) health: Health,
+    /// The name of a pod's workload.
+    pub(crate) workload: Option<String>,
+}
+
+pub(crate) struct Change {
+    pub(crate) at: Option<fairlead_typed::Instant>,
+    pub(crate) target: Target,
+    pub(crate) what: Health,
+}
+
+/// What is kept of one kind.
+#[derive(Default)]
+pub(crate) struct Summary {
+    pub(crate) count: usize,
+    /// By namespace and name.
+    pub(crate) unhealthy: BTreeMap<(String, String), Unhealthy>,
+    /// The newest first.
+    pub(crate) changes: Vec<Change>,
+    pub(crate) warnings: Vec<Object>,
+}
+
+#[derive(Default)]
+pub(crate) struct State {
+    /// For each of [`KINDS`]; `None` until its first list has ended.
+    pub(crate) kinds: [Option<Result<Summary>>; 9],
+    pub(crate) samples: VecDeque<(Instant, Usage)>,
+    pub(crate) sample_problem: Option<String>,
+}
+
+pub(crate) struct Monitor {
+    namespace: String,
+    pub(crate) state: Arc<Mutex<State>>,
+    _task: AbortOnDropHandle<()>,
+}
+
+#[derive(Default)]
+pub(crate) struct Monitors(Mutex<VecDeque<Arc<Monitor>>>);
+
+impl Monitors {
+    pub(crate) fn of(&self, client: &Client, namespace: &str) -> Arc<Monitor> {
+        let mut monitors = lock(&self.0);
+        let found = monitors.iter().position(|each| each.namespace == namespace).and_then(|at| monitors.remove(at));
+        let monitor = found.unwrap_or_else(|| {
+            let state = Arc::<Mutex<State>>::default();
+            let task = fairlead_task::spawn(run(client.clone(), namespace.to_owned(), Arc::clone(&state)));
+            Arc::new(Monitor { namespace: namespace.to_owned(), state, _task: AbortOnDropHandle::new(task) })
+        });
+        monitors.push_front(Arc::clone(&monitor));
+        monitors.truncate(SCOPES_MAX);
+        monitor
+    }
+}
+
+impl Summary {
+    fn record(&mut self, resource: &Resource, event: Event) {
+        let (object, verb, at) = match event {
+            Event::Added(object) => {
+                self.count += 1;
+                let created = object.creation_timestamp();
+                (object, Some("Created"), created)
+            }
+            Event::Modified(object) => (object, None, Some(now())),
+            Event::Deleted(object) => {
+                self.count = self.count.saturating_sub(1);
+                (object, Some("Deleted"), Some(now()))
+            }
+            Event::Bookmark { .. } => return,
+        };
+        let exists = verb != Some("Deleted");
+        if resource.kind == "Event" {
+            self.warnings.retain(|each| each.uid() != object.uid());
+            let place = self.warnings.partition_point(|each| last_seen(each) > last_seen(&object));
+            self.warnings.splice(place..place, exists.then_some(object));
+            return self.warnings.truncate(RECENT_MAX);
+        }
+        let (key, health) = ((object.namespace().to_owned(), object.name().to_owned()), health::of(&object));
+        let pod = (resource.kind == "Pod").then(|| core_v1::Pod::from_ref(&object));
+        let workload = pod.and_then(workload_name);
+        // A workload replaces its failed pods, or fails itself.
+        let is_replaced = workload.is_some() && pod.is_some_and(core_v1::Pod::is_finished);
+        let problem = health.clone().filter(|health| exists && health.tone <= Tone::Warn && !is_replaced);
+        let before = match problem.clone() {
+            Some(health) => self.unhealthy.insert(key, Unhealthy { health, workload }),
+            None => self.unhealthy.remove(&key),
+        };
+        let changed = health.filter(|_| before.map(|before| before.health) != problem);
+        if let Some(what) = verb.map(|verb| Health { tone: Tone::Soft, text: verb.to_owned() }).or(changed) {
+            let target = ui::target(resource, &object);
+            self.changes.retain(|each| each.target != target);
+            self.changes.insert(self.changes.partition_point(|each| each.at > at), Change { at, target, what });
+            self.changes.truncate(RECENT_MAX);
+        }
+    }
+}
+
+fn workload_name(pod: &core_v1::Pod) -> Option<String> {
+    let owner = metadata(pod).controller().filter(|owner| owner.kind() != "Node")?.name();
+    let deployment = pod.label("pod-template-hash").and_then(|hash| owner.strip_suffix(hash)?.strip_suffix('-'));
+    Some(deployment.unwrap_or(owner).to_owned())
+}
+
+async fn run(client: Client, namespace: String, state: Arc<Mutex<State>>) {
+    let watches = (0..KINDS.len()).map(|index| keep_watching(&client, &namespace, index, &state));
+    tokio::join!(futures::future::join_all(watches), keep_sampling(&client, &namespace, &state));
+}
+
+async fn keep_watching(client: &Client, namespace: &str, index: usize, state: &Mutex<State>) {
+    let api = client.api(&KINDS[index]).within(namespace);
+    let selection = match &*KINDS[index].kind {
+        "Event" => by_fields("type=Warning".to_owned()),
+        "Namespace" if !namespace.is_empty() => by_fields(format!("metadata.name={namespace}")),
+        _ => Selection::default(),
+    };
+    loop {
+        let mut pause = REFRESH;
+        if let Err(problem) = list_and_watch(&api, &selection, index, state).await {
+            if problem.cause != Cause::Unavailable {
+                pause = FORBIDDEN_RETRY;
+            }
+            lock(state).kinds[index] = Some(Err(problem));
+        }
+        sleep(pause).await;
+    }
+}
+
+/// Returns `Ok` when a new list is needed.
+async fn list_and_watch(api: &Api, selection: &Selection, index: usize, state: &Mutex<State>) -> Result<()> {
+    let mut summary = Summary::default();
+    let mut options = ListOptions { selection: selection.clone(), limit: CHUNK_OBJECTS, ..ListOptions::default() };
+    let after = loop {
+        let list = page(api, &options).await?;
+        list.items.into_iter().for_each(|object| summary.record(api.resource(), Event::Added(object)));
+        options.continued = list.continued;
+        if options.continued.is_empty() {
+            break list.resource_version;
+        }
+    };
+    lock(state).kinds[index] = Some(Ok(summary));
+    let watch = WatchOptions { selection: options.selection, after, ..WatchOptions::default() };
+    let Ok(mut events) = api.watch(&watch).await else {
+        // The user may be allowed to list, but not to watch.
+        sleep(SAMPLE_INTERVAL).await;
+        return Ok(());
+    };
+    while let Some(Ok(event)) = events.next().await {
+        if let Some(Ok(summary)) = &mut lock(state).kinds[index] {
+            summary.record(api.resource(), event);
+        }
+    }
+    Ok(())
+}
+
+pub(crate) const NODE_METRICS: Resource = Resource::cluster("metrics.k8s.io", "v1beta1", "nodes", "NodeMetrics");
+const POD_METRICS: Resource = Resource::namespaced("metrics.k8s.io", "v1beta1", "pods", "PodMetrics");
+
+/// The sum over NodeMetrics or PodMetrics.
+pub(crate) fn usage(metrics: &[Object]) -> Usage {
+    let containers = metrics.iter().flat_map(|each| each.fields.list("containers")).filter_map(Value::as_map);
+    let parts: Vec<&Map> = metrics.iter().map(|each| &each.fields).chain(containers).collect();
+    let sum = |name| {
+        let amounts = parts.iter().filter_map(|part| Quantity::parse(part.map("usage")?.text(name)?).ok());
+        amounts.fold(0.0, |sum, amount| sum + amount.milli_value() as f64 / 1000.0)
+    };
+    Usage { cores: sum("cpu"), bytes: sum("memory") }
+}
+
+async fn keep_sampling(client: &Client, namespace: &str, state: &Mutex<State>) {
+    let api = client.api(&if namespace.is_empty() { NODE_METRICS } else { POD_METRICS }).within(namespace);
+    loop {
+        let started = tokio::time::Instant::now();
+        let sample = page(&api, &ListOptions::default()).await.map(|list| (Instant::now(), usage(&list.items)));
+        {
+            let mut state = lock(state);
+            state.sample_problem = sample.as_ref().err().map(|problem| match problem.cause {
+                Cause::NotFound => "The cluster does not serve metrics.k8s.io.".to_owned(),
+                _ => problem.message.clone(),
+            });
+            state.samples.extend(sample);
+            state.samples.retain(|(at, _)| at.elapsed() < SAMPLES_KEPT);
+        }
+        sleep(rest(started, SAMPLE_INTERVAL)).await;
+    }
+}

@@ -1,0 +1,205 @@
+//! The first page: what is wrong and why, usage, nodes, and recent changes and warnings.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use fairlead_client::rest::Selection;
+use fairlead_client::typed::resource;
+use fairlead_inspect::Target;
+use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::Node;
+use futures::future::join_all;
+use maud::{Markup, html};
+
+use crate::cluster::{APISERVER, READ_TIMEOUT};
+use crate::health::{self, Health};
+use crate::monitor::{self, KINDS, Monitor, NODE_METRICS, State, Summary, Usage};
+use crate::problem::{Cause, Result, within};
+use crate::ui::{self, Tone};
+use crate::view::{REFRESH, View};
+use crate::{Cluster, chart, lock};
+
+const PROBLEMS_SHOWN_MAX: usize = 8;
+const NODES_SHOWN_MAX: u32 = 8;
+const CHANGES_SHOWN_MAX: usize = 10;
+const LOADING_REFRESH: Duration = Duration::from_millis(50);
+
+pub(super) async fn show(view: &View) -> Result<()> {
+    let (cluster, namespace) = (view.cluster()?, view.namespace().await?);
+    let monitor = cluster.monitors.of(&cluster.session.client, namespace);
+    let layout = html! {
+        (ui::heading("Overview", &format!("{} · {}", super::scope_name(namespace), cluster.config.server), html! {}))
+        (ui::region("tiles"))
+        (ui::card("Needs attention", ui::region("problems")))
+        (ui::region("usage"))
+        (ui::card("Nodes", ui::region("nodes")))
+        div.columns { (ui::card("Recent changes", ui::region("changes"))) (ui::card("Warnings", ui::region("warnings"))) }
+    };
+    view.layout(layout).await;
+    let watched = async {
+        while lock(&monitor.state).kinds.iter().any(Option::is_none) {
+            tokio::time::sleep(LOADING_REFRESH).await;
+        }
+        let monitor = &*monitor;
+        let region = |id, render: fn(&State) -> Result<Markup>| {
+            view.live(id, REFRESH / 2, move || std::future::ready(render(&lock(&monitor.state))))
+        };
+        let problems = view.live("problems", REFRESH, || problems(cluster, monitor));
+        join_all([
+            region("tiles", tiles),
+            region("usage", usage),
+            region("changes", changes),
+            region("warnings", warnings),
+            problems,
+        ])
+        .await
+    };
+    tokio::join!(watched, view.live("nodes", REFRESH, || nodes(cluster)));
+    Ok(())
+}
+
+/// The kinds that can be listed, by their index in [`KINDS`].
+fn summaries(state: &State) -> Result<Vec<(usize, &Summary)>> {
+    let (mut readable, mut problems) = (Vec::new(), Vec::new());
+    for (index, kind) in state.kinds.iter().enumerate() {
+        match kind {
+            Some(Ok(summary)) => readable.push((index, summary)),
+            Some(Err(problem)) => problems.push(problem),
+            None => {}
+        }
+    }
+    // A single kind may fail because of one unreadable object.
+    let outage = problems.iter().filter(|problem| problem.cause == Cause::Unavailable).nth(1);
+    outage.or(problems.first().filter(|_| readable.is_empty())).map_or(Ok(readable), |problem| Err((*problem).clone()))
+}
+
+fn tiles(state: &State) -> Result<Markup> {
+    Ok(html! {
+        div.tiles { @for (index, summary) in summaries(state)? {
+            @if !matches!(&*KINDS[index].kind, "Namespace" | "Event" | "PersistentVolumeClaim") {
+                @let (tone, note) = match (summary.count, summary.unhealthy.len()) {
+                    (0, _) => (Tone::Soft, "none".to_owned()),
+                    (_, 0) => (Tone::Ok, "all healthy".to_owned()),
+                    (_, count) => (Tone::Bad, format!("{count} unhealthy")),
+                };
+                a href=(ui::list_url(&KINDS[index])) {
+                    (ui::tile(&ui::plural(&KINDS[index]), &summary.count.to_string(), tone, &note))
+                }
+            }
+        } }
+    })
+}
+
+/// Unhealthy objects, the worst first, and how many are left out. A workload stands for its pods.
+fn worst(state: &State) -> Result<(Vec<(Target, Health)>, usize)> {
+    let (mut found, mut workloads) = (Vec::new(), BTreeSet::new());
+    for (index, summary) in summaries(state)? {
+        for ((namespace, name), unhealthy) in &summary.unhealthy {
+            if workloads.insert((namespace, unhealthy.workload.as_ref().unwrap_or(name)))
+                || unhealthy.workload.is_none()
+            {
+                found.push((&KINDS[index], namespace, name, &unhealthy.health));
+            }
+        }
+    }
+    found.sort_by_key(|each| each.3.tone);
+    let more = found.len().saturating_sub(PROBLEMS_SHOWN_MAX);
+    let shown = found.into_iter().take(PROBLEMS_SHOWN_MAX);
+    Ok((
+        shown
+            .map(|(kind, namespace, name, health)| (Target::new(kind.clone(), namespace, name), health.clone()))
+            .collect(),
+        more,
+    ))
+}
+
+async fn problems(cluster: &Cluster, monitor: &Monitor) -> Result<Markup> {
+    let (worst, more) = worst(&lock(&monitor.state))?;
+    let mut causes = Vec::new();
+    for (target, _) in &worst {
+        causes.push(within(READ_TIMEOUT, APISERVER, fairlead_inspect::why::object(&cluster.session, target)));
+    }
+    let causes = join_all(causes).await;
+    let state = lock(&monitor.state);
+    let unchecked: Vec<_> = KINDS
+        .iter()
+        .zip(&state.kinds)
+        .filter(|(_, kind)| !matches!(kind, Some(Ok(_))))
+        .map(|(kind, _)| ui::plural(kind))
+        .collect();
+    Ok(html! {
+        @if worst.is_empty() { (ui::notice(Tone::Ok, "All clear", "Nothing that was checked is failing, pending or stuck.")) }
+        ul.feed { @for ((target, health), cause) in worst.iter().zip(causes) {
+            li {
+                div { (ui::link(target)) " " (health) " " span.soft { (target.namespace) } }
+                a href={ (ui::target_url(target)) "?tab=why" } { "Why?" }
+                p { (cause.map_or_else(|problem| problem.message, |report| report.summary)) }
+            }
+        } }
+        @if more > 0 { footer { (more) " more are not shown. Choose a namespace to narrow them down." } }
+        @if !unchecked.is_empty() { footer { "Not checked, because listing them is forbidden or fails: " (unchecked.join(", ")) "." } }
+    })
+}
+
+fn usage(state: &State) -> Result<Markup> {
+    let chart = |tone, value: fn(&Usage) -> f64, format: fn(f64) -> String| {
+        let samples: Vec<_> = state.samples.iter().map(|(at, usage)| (*at, value(usage))).collect();
+        match &state.sample_problem {
+            Some(problem) => ui::notice(Tone::Soft, "No metrics", problem),
+            None => chart::area(tone, &samples, format, "in use"),
+        }
+    };
+    Ok(html! {
+        div.columns {
+            (ui::card("CPU", chart(Tone::Lead, |usage| usage.cores, ui::cores)))
+            (ui::card("Memory", chart(Tone::Ok, |usage| usage.bytes, ui::bytes)))
+        }
+    })
+}
+
+fn changes(state: &State) -> Result<Markup> {
+    let mut changes: Vec<_> = summaries(state)?.into_iter().flat_map(|(_, summary)| &summary.changes).collect();
+    changes.sort_by_key(|change| std::cmp::Reverse(change.at));
+    Ok(html! {
+        @if changes.is_empty() { (ui::empty("Nothing has changed.")) }
+        ul.feed { @for change in changes.iter().take(CHANGES_SHOWN_MAX) {
+            li { div { (ui::link(&change.target)) " " (change.what) } time { (ui::ago(change.at)) } }
+        } }
+    })
+}
+
+fn warnings(state: &State) -> Result<Markup> {
+    let [.., Some(events)] = &state.kinds else { return Ok(html! {}) };
+    Ok(super::events::feed(&events.as_ref().map_err(Clone::clone)?.warnings, true, "No recent warnings."))
+}
+
+async fn nodes(cluster: &Cluster) -> Result<Markup> {
+    let list = cluster.first(&resource::<Node>(), "", Selection::default(), NODES_SHOWN_MAX).await?;
+    let (api, mut metrics) = (cluster.api(&NODE_METRICS, ""), Vec::new());
+    for node in &list.items {
+        metrics.push(within(REFRESH, APISERVER, api.get(node.name())));
+    }
+    let metrics = join_all(metrics).await;
+    let rows = html! {
+        @for (node, metrics) in list.items.iter().map(Node::from_ref).zip(metrics) {
+            @let total = |name| node.status().allocatable().get(name).map_or(0.0, |amount| amount.milli_value() as f64 / 1000.0);
+            tr {
+                td { a href=(ui::url("nodes", "", "", node.name())) { (node.name()) } }
+                td { @if let Some(health) = health::of(node) { (health) } }
+                @if let Ok(used) = metrics.map(|metrics| monitor::usage(&[metrics])) {
+                    td { (ui::meter(used.cores, total("cpu"), &format!("{} of {}", ui::cores(used.cores), ui::cores(total("cpu"))))) }
+                    td {
+                        (ui::meter(used.bytes, total("memory"), &format!("{} of {}", ui::bytes(used.bytes), ui::bytes(total("memory")))))
+                    }
+                } @else {
+                    td.soft colspan="2" { "no metrics" }
+                }
+                td.soft { (node.status().node_info().kubelet_version()) }
+            }
+        }
+    };
+    Ok(html! {
+        (ui::table(&["Name", "Status", "CPU", "Memory", "Version"], rows, "The cluster has no nodes."))
+        @if !list.continued.is_empty() { footer { a href="/r/nodes" { "All nodes" } } }
+    })
+}

@@ -1,0 +1,243 @@
+//! Reads one page of a list as the Table that `kubectl get` prints.
+//!
+//! In the API's order a page is one request of [`PAGE_ROWS`]. The API can neither sort nor match text, so for those the whole list is
+//! read in chunks, and only the rows up to the wanted page are kept.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use fairlead_client::rest::{Resource, Selection};
+use fairlead_typed::Quantity;
+use maud::{Markup, html};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::cluster::{APISERVER, READ_TIMEOUT};
+use crate::health::status_tone;
+use crate::problem::{Result, within};
+use crate::view::query;
+use crate::{Cluster, ui};
+
+pub(crate) const PAGE_ROWS: usize = 100;
+/// How far one can page into a sorted or filtered list.
+pub(crate) const SKIP_MAX: usize = 10_000;
+const CHUNK_ROWS: usize = 500;
+const CELL_CHARACTERS_MAX: usize = 300;
+const ACCEPT: &str = "application/json;as=Table;g=meta.k8s.io;v=v1";
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Table {
+    pub(crate) metadata: Position,
+    column_definitions: Option<Vec<Column>>,
+    rows: Option<Vec<Row>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Position {
+    pub(crate) resource_version: String,
+    #[serde(rename = "continue")]
+    pub(crate) next: String,
+    pub(crate) remaining_item_count: Option<usize>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Column {
+    pub(crate) name: String,
+    #[serde(rename = "type")]
+    kind: String,
+    pub(crate) priority: i64,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Row {
+    cells: Vec<Value>,
+    object: Partial,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Partial {
+    metadata: Identity,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Identity {
+    name: String,
+    namespace: String,
+    creation_timestamp: Option<String>,
+}
+
+impl Table {
+    pub(crate) fn columns(&self) -> &[Column] {
+        self.column_definitions.as_deref().unwrap_or_default()
+    }
+
+    pub(crate) fn rows(&self) -> &[Row] {
+        self.rows.as_deref().unwrap_or_default()
+    }
+}
+
+impl Row {
+    pub(crate) fn name(&self) -> &str {
+        &self.object.metadata.name
+    }
+
+    pub(crate) fn namespace(&self) -> &str {
+        &self.object.metadata.namespace
+    }
+
+    pub(crate) fn text(&self, column: usize) -> String {
+        match self.cells.get(column) {
+            Some(Value::String(text)) => text.clone(),
+            None | Some(Value::Null) => String::new(),
+            Some(other) => other.to_string(),
+        }
+    }
+
+    pub(crate) fn cell(&self, index: usize, column: &Column) -> Markup {
+        let text = self.text(index);
+        match (column.name.as_str(), text.as_str()) {
+            (_, "" | "<none>" | "<unset>" | "<unknown>") => html! { span.soft { "–" } },
+            ("Status" | "Phase", _) | ("Type", "Warning" | "Normal") => ui::pill(status_tone(&text), &text),
+            ("Node", _) => {
+                html! { a href=(ui::url("nodes", "", "", &text)) { (ui::clip(&text, CELL_CHARACTERS_MAX)) } }
+            }
+            _ => html! { (ui::clip(&text, CELL_CHARACTERS_MAX)) },
+        }
+    }
+
+    fn contains(&self, words: &[&str]) -> bool {
+        let text: String = (0..self.cells.len()).map(|index| self.text(index).to_lowercase() + " ").collect();
+        words.iter().all(|word| text.contains(word) || self.namespace().contains(word))
+    }
+
+    fn sort_key(&self, columns: &[Column], sort: &str) -> (i64, String) {
+        let Some(index) = columns.iter().position(|column| column.name == sort) else { return (0, String::new()) };
+        let text = self.text(index);
+        let created = self.object.metadata.creation_timestamp.as_deref().unwrap_or_default();
+        match sort {
+            // The digits of a time in UTC order as the time does, and are more precise than the printed age.
+            "Age" => (
+                -created.replace(|letter: char| !letter.is_ascii_digit(), "").parse::<i64>().unwrap_or(0),
+                String::new(),
+            ),
+            "Last Seen" | "First Seen" | "Duration" | "Last Schedule" => (age_seconds(&text), text),
+            _ if columns[index].kind == "date" => (age_seconds(&text), text),
+            _ => value_key(&text),
+        }
+    }
+}
+
+/// Reads an age such as `3m20s`.
+fn age_seconds(text: &str) -> i64 {
+    let units = [('s', 1), ('m', 60), ('h', 3600), ('d', 86_400), ('y', 31_536_000)];
+    let seconds = |part: &str| {
+        units.iter().find_map(|(unit, factor)| part.strip_suffix(*unit)?.parse::<i64>().ok()?.checked_mul(*factor))
+    };
+    text.split_inclusive(char::is_alphabetic).filter_map(seconds).fold(0, i64::saturating_add)
+}
+
+/// Orders quantities by value, and other text with its runs of digits as numbers.
+fn value_key(text: &str) -> (i64, String) {
+    let number =
+        text.split(' ').next().filter(|word| word.starts_with(|letter: char| letter.is_ascii_digit() || letter == '-'));
+    let amount = number.and_then(|word| Quantity::parse(word).ok()).map_or(i64::MAX, |amount| amount.milli_value());
+    let runs = text.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
+    let padded =
+        |run: &[u8]| format!("{:0>1$}", String::from_utf8_lossy(run), if run[0].is_ascii_digit() { 12 } else { 0 });
+    (amount, runs.map(padded).collect())
+}
+
+/// Makes a continue token read the current state instead of its list's, so that later pages are live and never expire. The
+/// apiserver issues tokens of this form after a compaction. Another server's token is left as it is.
+fn current(token: &str) -> String {
+    match URL_SAFE_NO_PAD.decode(token).ok().and_then(|json| serde_json::from_slice::<Value>(&json).ok()) {
+        Some(mut fields) if fields["v"] == "meta.k8s.io/v1" => {
+            fields["rv"] = (-1).into();
+            URL_SAFE_NO_PAD.encode(fields.to_string())
+        }
+        _ => token.to_owned(),
+    }
+}
+
+pub(crate) async fn read(cluster: &Cluster, path: String, query: String) -> Result<Table> {
+    Ok(serde_json::from_slice(
+        &within(READ_TIMEOUT, APISERVER, cluster.session.client.get_raw(path, query, ACCEPT)).await?,
+    )?)
+}
+
+/// The objects of a list.
+pub(crate) struct Source<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) resource: &'a Resource,
+    pub(crate) namespace: &'a str,
+    pub(crate) selection: Selection,
+}
+
+impl Source<'_> {
+    async fn chunk(&self, limit: usize, token: &str) -> Result<Table> {
+        let (Selection { labels, fields }, limit) = (&self.selection, limit.to_string());
+        let query =
+            query(&[("labelSelector", labels), ("fieldSelector", fields), ("limit", &limit), ("continue", token)]);
+        let namespace = if self.resource.namespaced { self.namespace } else { "" };
+        read(self.cluster, self.resource.path(namespace, "", ""), query).await
+    }
+
+    /// The page at a continue token, in the API's order.
+    pub(crate) async fn page(&self, token: &str, skip: usize) -> Result<Table> {
+        let mut table = self.chunk(PAGE_ROWS, &current(token)).await?;
+        // An aggregated server may ignore the limit.
+        if let Some(rows) = table.rows.take_if(|rows| rows.len() > PAGE_ROWS) {
+            table.metadata.remaining_item_count = Some(rows.len().saturating_sub(skip + PAGE_ROWS));
+            table.rows = Some(rows.into_iter().skip(skip).take(PAGE_ROWS).collect());
+        }
+        Ok(table)
+    }
+
+    /// A page of the rows that contain every word of `filter`, ordered by the column `sort`, or in reverse by `-sort`.
+    pub(crate) async fn scan(&self, filter: &str, sort: &str, skip: usize) -> Result<Table> {
+        let filter = filter.to_lowercase();
+        let words: Vec<_> = filter.split_whitespace().collect();
+        let (mut kept, mut matches, mut token) = (Vec::new(), 0_usize, String::new());
+        loop {
+            let mut table = self.chunk(CHUNK_ROWS, &token).await?;
+            for row in table.rows.take().into_iter().flatten().filter(|row| words.is_empty() || row.contains(&words)) {
+                kept.push(((row.sort_key(table.columns(), sort.trim_start_matches('-')), matches), row));
+                matches += 1;
+            }
+            kept.sort_by(|a, b| if sort.starts_with('-') { b.0.cmp(&a.0) } else { a.0.cmp(&b.0) });
+            kept.truncate(skip.min(SKIP_MAX) + PAGE_ROWS);
+            token = std::mem::take(&mut table.metadata.next);
+            if token.is_empty() {
+                table.metadata.remaining_item_count = Some(matches - kept.len());
+                table.rows = Some(kept.into_iter().skip(skip).map(|(_, row)| row).collect());
+                return Ok(table);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cells_sort_by_value() {
+        for cells in [
+            ["2 (5s ago)", "3", "10"],
+            ["512Mi", "1Gi", "10G"],
+            ["web-2", "web-10", "é"],
+            ["10.0.0.9", "10.0.0.10", "10.0.1.1"],
+        ] {
+            assert!(cells.is_sorted_by_key(|cell| value_key(cell)), "{cells:?}");
+        }
+        assert_eq!(
+            ["59s", "3m20s", "2d1h", "<unknown>", "9999999999999999y"].map(age_seconds),
+            [59, 200, 176_400, 0, 0]
+        );
+    }
+}
