@@ -107,6 +107,15 @@ say() {
             "${CARGO_TARGET_DIR:-target}/release/fairlead-plane-sim" --jobs "$(nproc)" --out "$out/$1" \
                 --seed "${SIMULATION_SEED:-1}" --seeds "${SIMULATION_SEEDS:-500}" ${SIMULATION_WAVES:+--waves "$SIMULATION_WAVES"}
         ;;
+    federation)
+        local simulate=("${CARGO_TARGET_DIR:-target}/debug/fairlead-plane-sim" federation --jobs "$(nproc)" --out "$out/$1") pair
+        cargo build --locked --workspace --features failpoints --bin fairlead-plane-sim --test tidy || return
+        for pair in drift-ignored:members-converge absence-deletes:deletions-are-ordered \
+            restore-ignored:restored-hub-deletes-nothing permit-outlives-lease:at-most-one; do
+            grep "  ${pair#*:}: " <(FAIRLEAD_PLANTED_FEDERATION=${pair%:*} "${simulate[@]}") || return
+        done
+        "${simulate[@]}" --seed "${SIMULATION_SEED:-1}" --seeds "${SIMULATION_SEEDS:-200}" && "${chaos[@]}" federation --seeds 2
+        ;;
     simulation) simulated every_seed ;;
     planted) simulated planted ;;
     soak) "${chaos[@]}" soak --for "${CHAOS_SOAK:-1h}" ;;
@@ -119,7 +128,7 @@ say() {
 proofs=("$@")
 if [ ${#proofs[@]} = 0 ]; then
     proofs=(durability power damage failover bounds simulation planted capacity informers extremes checkers mutation fuzz performance apiserver chaos control soak plane
-        plane-simulation controller layers incidents)
+        plane-simulation federation controller layers incidents)
     [ -z "${RELEASE_BIN:-}" ] || proofs+=(incidents-control)
     [ -z "${FAIRLEAD_KUBERNETES_BIN:-}" ] || proofs+=(upstream differential)
 fi

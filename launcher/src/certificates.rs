@@ -70,7 +70,7 @@ impl Certificates<'_> {
             files::replace(&data.file(signer_file(ca)), &secrets.pair(ca).certificate, PUBLIC)?;
         }
         if encryption::is_configured(secrets, self.options) {
-            data.write(encryption::CONFIG, &secrets.encryption.config())?;
+            data.write(encryption::CONFIG, &secrets.encryption.config(secrets.is_hub))?;
         }
         data.write("pki/sa.key", &secrets.service_account_key)?;
         files::replace(&data.file("pki/sa.pub"), &public_key(&secrets.service_account_key)?, PUBLIC)?;
@@ -90,8 +90,12 @@ impl Certificates<'_> {
             ("controllers", "system:kube-controller-manager", None, &local, "pki/controllers.kubeconfig"),
             ("scheduler", "system:kube-scheduler", None, &local, "pki/scheduler.kubeconfig"),
             ("cloud", "cloud-controller-manager", MASTERS, &local, "pki/cloud.kubeconfig"),
+            ("federation", "fairlead-federation", MASTERS, &local, "pki/federation.kubeconfig"),
             ("bootstrap", &node, Some("system:nodes"), &local, BOOTSTRAP_KUBECONFIG),
         ] {
+            if name == "federation" && !secrets.is_hub {
+                continue;
+            }
             let pair = ensure(name, Ca::Kubernetes, Subject::client(user, group))?;
             if file == ADMIN_KUBECONFIG && self.keeps_admin_kubeconfig(server, &pair)? {
                 continue;

@@ -128,6 +128,10 @@ fn flags(command: &Command, key: &str, values: &[String]) -> std::result::Result
 /// # Errors
 /// If a file cannot be read, or has an unknown key or an invalid value.
 pub fn with_config_file(mut arguments: Vec<OsString>) -> Result<Vec<OsString>> {
+    // `federation hub` is `server` with one more flag, and reads the same file.
+    if arguments.get(1..3).is_some_and(|words| words == ["federation", "hub"]) {
+        arguments.splice(1..3, ["server".into(), "--federation-hub".into()]);
+    }
     let command = match arguments.get(1).and_then(|role| role.to_str()) {
         Some("server") => ServerOptions::augment_args(Command::new("server").no_binary_name(true)),
         Some("agent") => AgentOptions::augment_args(Command::new("agent").no_binary_name(true)),

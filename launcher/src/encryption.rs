@@ -4,8 +4,8 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fairlead_client::etcd::{self, kv, pb};
-use fairlead_client::rest::{Client, Patch, chain};
-use fairlead_client::typed::Api;
+use fairlead_client::rest::{Client, Patch, Resource, chain};
+use fairlead_client::typed::resource;
 use fairlead_typed::core_v1::Secret;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -16,7 +16,14 @@ use crate::secrets::{Secrets, random};
 
 pub(crate) const CONFIG: &str = "pki/encryption-config.json";
 pub(crate) const FLAG: &str = "encryption-provider-config";
-const STORED: &str = "/registry/secrets/";
+/// What is encrypted, and where it is stored. The Works of a federation's hub hold copies of Secrets.
+const STORED: [(Resource, &str); 2] = [
+    (resource::<Secret>(), "/registry/secrets/"),
+    (
+        Resource::namespaced("federation.fairlead.io", "v1alpha1", "works", "Work"),
+        "/registry/federation.fairlead.io/works/",
+    ),
+];
 const KEYS_MAX: usize = 4096;
 /// A Secret has up to 1 MiB.
 const PAGE_SECRETS_MAX: i64 = 16;
@@ -79,7 +86,7 @@ impl Encryption {
     }
 
     /// Secretbox is authenticated, unlike AES-CBC, and has no practical limit on the writes under one key, unlike AES-GCM.
-    pub(crate) fn config(&self) -> String {
+    pub(crate) fn config(&self, is_hub: bool) -> String {
         let mut keys: Vec<_> = (1..).zip(&self.keys).collect();
         keys.sort_by_key(|(number, _)| *number != self.active);
         let keys: Vec<_> = keys.into_iter().map(|(number, key)| json!({"name": name(number), "secret": key})).collect();
@@ -87,7 +94,8 @@ impl Encryption {
         if self.is_enabled() {
             providers.insert(usize::from(self.active == 0), json!({"secretbox": {"keys": keys}}));
         }
-        let resources = json!([{"resources": ["secrets"], "providers": providers}]);
+        let names = if is_hub { &["secrets", "works.federation.fairlead.io"][..] } else { &["secrets"] };
+        let resources = json!([{"resources": names, "providers": providers}]);
         json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": resources})
             .to_string()
     }
@@ -95,11 +103,13 @@ impl Encryption {
     /// Succeeds once the store's own bytes show every Secret under the active key.
     pub(crate) async fn rewrite(&self, store: &etcd::Client, client: &Client) -> Result<()> {
         let mut failure = None;
-        for path in self.outdated(store).await? {
-            let (namespace, name) = path.split_once('/').unwrap_or_default();
-            match Api::<Secret>::new(client).within(namespace).patch(name, &Patch::Merge(Default::default())).await {
-                Err(error) if !error.is_not_found() => failure = Some(format!("{path}: {}", chain(&error))),
-                _ => {}
+        for (resource, stored) in STORED {
+            for path in self.outdated_in(store, stored).await? {
+                let (namespace, name) = path.split_once('/').unwrap_or_default();
+                match client.api(&resource).within(namespace).patch(name, &Patch::Merge(Default::default())).await {
+                    Err(error) if !error.is_not_found() => failure = Some(format!("{path}: {}", chain(&error))),
+                    _ => {}
+                }
             }
         }
         let left = self.outdated(store).await?;
@@ -110,15 +120,23 @@ impl Encryption {
 
     /// `NAMESPACE/NAME` of the Secrets that are not stored under the active key.
     pub(crate) async fn outdated(&self, store: &etcd::Client) -> Result<Vec<String>> {
+        let mut found = Vec::new();
+        for (_, stored) in STORED {
+            found.extend(self.outdated_in(store, stored).await?);
+        }
+        Ok(found)
+    }
+
+    async fn outdated_in(&self, store: &etcd::Client, stored: &'static str) -> Result<Vec<String>> {
         let Some(key) = self.active_key() else { return Ok(Vec::new()) };
         let (prefix, mut found) = (format!("k8s:enc:secretbox:v1:{key}:"), Vec::new());
-        let mut request = pb::RangeRequest { limit: PAGE_SECRETS_MAX, ..kv::prefix(STORED) };
+        let mut request = pb::RangeRequest { limit: PAGE_SECRETS_MAX, ..kv::prefix(stored) };
         loop {
             let page = store.range(request.clone()).await.during("read the stored Secrets")?.kvs;
             let Some(last) = page.last() else { return Ok(found) };
             request.key = [&last.key[..], &[0]].concat().into();
             let outdated = page.iter().filter(|entry| !entry.value.starts_with(prefix.as_bytes()));
-            found.extend(outdated.map(|entry| String::from_utf8_lossy(&entry.key[STORED.len()..]).into_owned()));
+            found.extend(outdated.map(|entry| String::from_utf8_lossy(&entry.key[stored.len()..]).into_owned()));
         }
     }
 }

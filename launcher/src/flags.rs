@@ -95,11 +95,15 @@ pub(crate) fn controllers(data: &DataDir, secrets: &Secrets, options: &ServerOpt
         flags.file(&format!("cluster-signing-{signer}-cert-file"), &data.file(signer_file(ca)));
         flags.file(&format!("cluster-signing-{signer}-key-file"), &pair(data, ca.name()).key);
     }
+    if secrets.is_hub {
+        flags.federation_hub();
+    } else {
+        flags.joining_nodes();
+    }
     flags
         .set("cluster-signing-duration", &format!("{}s", options.certificate_lifetime.as_secs()))
         .separate_identities()
         .service_accounts(&data.file("pki"))
-        .joining_nodes()
         .cluster_cidr(&secrets.cluster_cidr)
         .service_cidr(&secrets.service_cidr)
         .extend(&options.kube_controller_manager_arg)
@@ -109,6 +113,10 @@ pub(crate) fn controllers(data: &DataDir, secrets: &Secrets, options: &ServerOpt
 
 pub(crate) fn scheduler(data: &DataDir, options: &ServerOptions) -> Vec<OsString> {
     manager(data, "scheduler").extend(&options.kube_scheduler_arg).extend(&options.scheduler_arg).args()
+}
+
+pub(crate) fn federation(data: &DataDir) -> Vec<OsString> {
+    ManagerFlags::default().kubeconfig(&data.file("pki/federation.kubeconfig")).args()
 }
 
 pub(crate) fn cloud(data: &DataDir, secrets: &Secrets, pool: Option<&str>) -> Vec<OsString> {

@@ -125,8 +125,11 @@ pub struct ServerOptions {
     #[arg(long)]
     pub(crate) servicelb: bool,
     /// Run the control plane only, without a node. This needs no root.
-    #[arg(long)]
+    #[arg(long, default_value_if("federation_hub", "true", "true"))]
     pub(crate) disable_agent: bool,
+    /// Be a federation's hub, which runs no pods, as with `fairlead federation hub`. Fixed when the cluster is created.
+    #[arg(long, conflicts_with_all = ["load_balancer_pool", "servicelb", "scheduler_arg", "kube_scheduler_arg"])]
+    pub(crate) federation_hub: bool,
     /// Further DNS names and addresses in the apiserver's certificate, separated by commas.
     #[arg(long, value_name = "HOSTS", value_delimiter = ',')]
     pub(crate) tls_san: Vec<String>,

@@ -62,6 +62,9 @@ pub(crate) struct Secrets {
     /// Whether LoadBalancer Services get the nodes' addresses by default. They do not in clusters of older releases.
     #[serde(default)]
     pub(crate) has_servicelb: bool,
+    /// Whether the cluster is a federation's hub.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_hub: bool,
     /// Counts the changes of the keys.
     #[serde(default)]
     pub(crate) generation: u64,
@@ -115,6 +118,7 @@ impl Secrets {
             service_cidr,
             agent_secret: None,
             has_servicelb: true,
+            is_hub: false,
             generation: 0,
             encryption: Encryption::default(),
             ca_rotation: None,

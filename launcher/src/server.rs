@@ -90,6 +90,12 @@ async fn check_ports(address: IpAddr, options: &ServerOptions) -> Result<()> {
 }
 
 fn check_ranges(secrets: &Secrets, options: &ServerOptions) -> Result<()> {
+    if secrets.is_hub != options.federation_hub {
+        return Err(Error::permanent(match secrets.is_hub {
+            true => "the cluster is a federation hub; start it with `fairlead federation hub`",
+            false => "the cluster was not created as a federation hub, and cannot become one; use another --data-dir",
+        }));
+    }
     for (flag, given, fixed) in [
         ("--cluster-cidr", options.cluster_cidr, &secrets.cluster_cidr),
         ("--service-cidr", options.service_cidr, &secrets.service_cidr),
@@ -136,6 +142,7 @@ async fn found(token: Option<Token>, options: &ServerOptions) -> Result<(ServerS
     let mut secrets = Secrets::generate(pods.to_string(), services.to_string())?;
     secrets.token_secret = token.map_or(secrets.token_secret, |token| token.secret);
     secrets.agent_secret = options.agent_token()?.map(|token| token.secret);
+    secrets.is_hub = options.federation_hub;
     if options.secrets_encryption {
         secrets.encryption.add_key()?;
         secrets.encryption.activate();
@@ -304,18 +311,21 @@ async fn serve(
         retry("the apiserver", Duration::MAX, async || objects::publish(&admin, secrets, &url).await).await?;
         retry("the apiserver", Duration::MAX, async || objects::check_default_roles(&admin).await).await?;
         supervisor.start(Component::Controllers, flags::controllers(data, secrets, options), give_up);
-        supervisor.start(Component::Scheduler, flags::scheduler(data, options), give_up);
+        match secrets.is_hub {
+            true => supervisor.start(Component::Federation, flags::federation(data), give_up),
+            false => supervisor.start(Component::Scheduler, flags::scheduler(data, options), give_up),
+        }
         if let Some(pool) = &options.load_balancer_pool {
             supervisor.start(Component::Cloud, flags::cloud(data, secrets, Some(pool)), give_up);
         }
         let network = async {
-            if options.common.runs(Part::Network) {
+            if options.common.runs(Part::Network) && !secrets.is_hub {
                 fairlead_net::prepare_cluster(admin.clone()).await;
             }
             std::future::pending().await
         };
         let pool_notice = async {
-            if options.load_balancer_pool.is_none() {
+            if options.load_balancer_pool.is_none() && !secrets.is_hub {
                 let parts = [Part::Servicelb, Part::Proxy, Part::Network];
                 if (secrets.has_servicelb || options.servicelb) && parts.iter().all(|part| options.common.runs(*part)) {
                     pool_notice::wait_for_load_balancer(&admin).await;
@@ -435,6 +445,17 @@ mod tests {
             |address: &str| check_joining(&secrets, address.parse().unwrap(), &ServerOptions::of_line("server"));
         let addresses = ["10.0.0.2", "10.42.7.1", "10.43.0.9", "fd00::2"];
         assert_eq!(addresses.map(|address| may_join(address).is_ok()), [true, false, false, false]);
+    }
+
+    #[test]
+    fn a_hub_has_no_node_and_never_becomes_an_ordinary_cluster() {
+        let [hub, server] = ["server --federation-hub", "server"].map(ServerOptions::of_line);
+        assert!(hub.disable_agent && !server.disable_agent);
+        let mut secrets = Secrets::generate(CLUSTER_CIDR.into(), SERVICE_CIDR.into()).unwrap();
+        for is_hub in [false, true] {
+            secrets.is_hub = is_hub;
+            assert_eq!([&hub, &server].map(|options| check_ranges(&secrets, options).is_ok()), [is_hub, !is_hub]);
+        }
     }
 
     #[tokio::test]

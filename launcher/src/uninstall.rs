@@ -28,7 +28,7 @@ const CONFIGURATION: [&str; 6] = [
 
 /// What a data directory holds. A name that ends with `*` is a prefix.
 const OWN: &str = "state.json cluster.json agent-id server-token agent-token admin.kubeconfig* store store.env store.old-* \
-                   store.new-* backups logs manifests pki volumes .tmp* lost+found";
+                   store.new-* backups journal logs manifests pki volumes .tmp* lost+found";
 
 /// The flags of `fairlead uninstall`.
 #[derive(Debug, clap::Args)]

@@ -111,12 +111,14 @@ impl Pki {
 
     /// The controller manager's flags for signing tokens and certificates, and for allocating pod CIDRs.
     pub fn controllers_flags(&self) -> Vec<OsString> {
+        self.signing_flags().joining_nodes().cluster_cidr(CLUSTER_CIDR).args()
+    }
+
+    pub(crate) fn signing_flags(&self) -> ManagerFlags {
         ManagerFlags::default()
             .service_accounts(&self.directory)
             .pair("cluster-signing-cert-file", "cluster-signing-key-file", &PairFiles::new(&self.directory, "ca"))
-            .joining_nodes()
-            .cluster_cidr(CLUSTER_CIDR)
-            .args()
+            .clone()
     }
 
     /// Writes credentials for the scheduler `name`, and returns its flags.

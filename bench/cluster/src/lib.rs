@@ -11,6 +11,8 @@
 mod command;
 mod control_plane;
 mod deployment;
+pub mod envelope;
+pub mod federation;
 mod image;
 mod node;
 mod objects;

@@ -70,6 +70,11 @@ impl ControlPlane<'_> {
         Ok(plane)
     }
 
+    /// The store's client URL.
+    pub fn store_url(&self) -> String {
+        format!("http://{}", self.store)
+    }
+
     /// Starts a single member with `more` as further flags, and returns when it listens.
     pub async fn start_store(&self, program: &Program, more: &[&str]) -> Result<()> {
         self.sandbox.step("starting the store");

@@ -155,6 +155,11 @@ impl Sandbox {
         Ok(Process::at(self.proc.join(self.read_pid()?.to_string())))
     }
 
+    /// The programs of [`Sandbox::start`], in order.
+    pub fn started(&self) -> Vec<Process> {
+        self.started.borrow().iter().map(|(_, process)| process.clone()).collect()
+    }
+
     /// Every process of an isolated sandbox except its supervisor.
     pub fn processes(&self) -> Result<Vec<Process>> {
         let entries = fs::read_dir(&self.proc).during("list the sandbox's processes")?.flatten();

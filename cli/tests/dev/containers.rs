@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use super::harness::{Background, Dev, processes, send, until};
 
 /// On loopback, so that a wrong pull never leaves this machine.
-const IMAGE: &str = "localhost:1/busybox:1";
+pub(crate) const IMAGE: &str = "localhost:1/busybox:1";
 
 pub(crate) fn find(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -22,7 +22,7 @@ pub(crate) fn find(program: &str) -> Option<PathBuf> {
     directories.chain(std::env::split_paths(&path)).map(|directory| directory.join(program)).find(|path| path.is_file())
 }
 
-fn write_image(archive: &Path, name: &str, page: &str) {
+pub(crate) fn write_image(archive: &Path, name: &str, page: &str) {
     let mut files = busybox_files(&find("busybox").unwrap()).unwrap();
     files.push(ArchiveFile::file("var/index.html", 0o644, page));
     let mut image = ArchiveImage::new(name, files);

@@ -6,6 +6,9 @@
 
 mod command;
 pub(crate) mod containers;
+mod federation;
 mod harness;
 mod library;
 mod network;
+mod trace;
+mod why;

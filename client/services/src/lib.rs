@@ -1,14 +1,35 @@
-//! The labels that tie EndpointSlices and load balancers' addresses to a Service, for the crates that must agree on them.
+//! The labels and annotations on which controllers and nodes must agree: those that tie EndpointSlices and load balancers'
+//! addresses to a Service, and those of a federation.
 
+use fairlead_api::time::{Instant, Precision};
 use fairlead_client::cache::Key;
 use fairlead_client::typed::{Cached, Index, Lister};
 use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::Pod;
 use fairlead_typed::discovery_v1::EndpointSlice;
 
 /// The label that names the controller of an IPAddress object.
 pub const ADDRESS_MANAGER_LABEL: &str = "ipaddress.kubernetes.io/managed-by";
 /// Its value for the addresses that the bare-metal provider assigns. Nodes announce only those.
 pub const BARE_METAL_MANAGER: &str = "load-balancer.fairlead.io";
+
+/// Labels what is derived from a multi-cluster Service. The value is its name under `clusterset.local`.
+pub const IMPORT_LABEL: &str = "federation.fairlead.io/import";
+/// Labels an imported EndpointSlice with the cluster of its endpoints.
+pub const SOURCE_CLUSTER_LABEL: &str = "multicluster.kubernetes.io/source-cluster";
+/// The ConfigMap in `kube-system` with the nodes of other clusters: by cluster, lines of `POD-CIDR ADDRESS [WIREGUARD-KEY]`.
+pub const ROUTES_CONFIG_MAP: &str = "fairlead-clusterset";
+/// Annotates a Node with its WireGuard public key.
+pub const WIREGUARD_KEY: &str = "fairlead.io/wireguard-public-key";
+/// Annotates a pod with the time at which its node stops it for good.
+pub const RUN_UNTIL: &str = "federation.fairlead.io/run-until";
+/// The reason in the status of a pod that was stopped then.
+pub const PERMIT_EXPIRED: &str = "PermitExpired";
+
+/// The time in [`RUN_UNTIL`]. One that cannot be read has passed.
+pub fn run_until(pod: &Pod) -> Option<Instant> {
+    pod.annotation(RUN_UNTIL).map(|time| Instant::parse(time, Precision::Micros).unwrap_or(Instant::MIN))
+}
 
 const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
 const BY_SERVICE: Index<EndpointSlice> =

@@ -37,6 +37,11 @@ impl ApiserverFlags {
         self.file("cert-dir", directory)
     }
 
+    /// Stores the change journal in `directory`. Upstream's apiserver rejects this flag.
+    pub fn journal_dir(&mut self, directory: &Path) -> &mut Self {
+        self.file("journal-dir", directory)
+    }
+
     /// Serves with a given certificate, and authenticates client certificates of `client_ca`.
     pub fn tls(&mut self, serving: &PairFiles, client_ca: &Path) -> &mut Self {
         self.pair("tls-cert-file", "tls-private-key-file", serving).file("client-ca-file", client_ca)

@@ -16,6 +16,8 @@ pub enum Component {
     Cloud,
     /// The node agent.
     NodeAgent,
+    /// The controllers of a federation's hub.
+    Federation,
 }
 
 impl Component {
@@ -28,6 +30,7 @@ impl Component {
             Component::Scheduler => "scheduler",
             Component::Cloud => "cloud-controller-manager",
             Component::NodeAgent => "nodeagent",
+            Component::Federation => "federation-controllers",
         }
     }
 
@@ -40,6 +43,7 @@ impl Component {
             Component::Scheduler => "kube-scheduler",
             Component::Cloud => "cloud-controller-manager",
             Component::NodeAgent => "kubelet",
+            Component::Federation => "fairlead-federation-hub",
         }
     }
 }

@@ -57,6 +57,15 @@ impl ManagerFlags {
         self.set("controllers", "*,bootstrapsigner,tokencleaner").set("allocate-node-cidrs", "true")
     }
 
+    /// Runs only the controllers that a federation's hub needs: none that creates pods. Use it in place of [`Self::joining_nodes`].
+    pub fn federation_hub(&mut self) -> &mut Self {
+        let names = "namespace garbage-collector serviceaccount serviceaccount-token root-ca-certificate-publisher \
+            clusterrole-aggregation validatingadmissionpolicy-status persistentvolume-protection persistentvolumeclaim-protection \
+            volumeattributesclass-protection service-cidr resourcequota ttl-after-finished bootstrap-signer token-cleaner \
+            certificatesigningrequest-signing certificatesigningrequest-cleaner";
+        self.set("controllers", &Vec::from_iter(names.split(' ').map(|name| format!("{name}-controller"))).join(","))
+    }
+
     /// The range of all pods' addresses. Not for a scheduler.
     pub fn cluster_cidr(&mut self, cidr: &str) -> &mut Self {
         self.set("cluster-cidr", cidr)

@@ -70,7 +70,7 @@ impl Keyring<'_> {
 
     /// Moves the clients of the API to new certificates. The store, the apiserver and the node agent reload theirs.
     pub(crate) fn reconnect(&self) {
-        for component in [Component::Controllers, Component::Scheduler, Component::Cloud] {
+        for component in [Component::Controllers, Component::Scheduler, Component::Cloud, Component::Federation] {
             self.supervisor.restart(component);
         }
         self.admin.reconnect();

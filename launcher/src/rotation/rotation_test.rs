@@ -81,7 +81,7 @@ fn an_encryption_key_is_readable_before_it_writes_and_stays_readable() {
     let (mut current, mut orders) = (secrets(), Vec::new());
     for _ in 0..4 {
         current = current.next_step().unwrap_or_else(|| current.with_new_encryption_key().unwrap());
-        let config = current.encryption.config();
+        let config = current.encryption.config(false);
         let names = config.split('"').filter(|word| *word == "identity" || word.starts_with("key-"));
         orders.push(names.collect::<Vec<_>>().join(" "));
     }

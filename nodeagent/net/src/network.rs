@@ -182,7 +182,7 @@ impl Network {
         let parts = async {
             tokio::join!(
                 self.keep_sysctls(&problems),
-                routing.run(context.informer()),
+                routing.run(&context),
                 crate::wireguard::publish(key.as_ref(), &context, &problems),
                 self.run_nftables(&context, &problems, sandboxes),
                 self.run_data_plane(&problems),

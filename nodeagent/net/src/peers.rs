@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 
 use fairlead_bgp::Neighbor;
 use fairlead_typed::Kind as _;
-use fairlead_typed::core_v1::Node;
+use fairlead_typed::core_v1::{ConfigMap, Node};
 use ipnet::Ipv4Net;
 
 use crate::Settings;
@@ -66,6 +66,29 @@ pub(crate) fn usable(own: &Member, mut all: Vec<Member>, cluster: Ipv4Net) -> (V
     (accepted.into_values().collect(), problems)
 }
 
+/// The nodes of the other clusters of a ClusterSet. No route may capture this cluster's pods or nodes.
+pub(crate) fn remote(routes: &ConfigMap, local: &[Member], cluster: Ipv4Net) -> Vec<Member> {
+    let addresses: std::collections::BTreeSet<_> = local.iter().map(|member| member.address).collect();
+    let parse = |name: &str, line: &str| {
+        let mut words = line.split_whitespace();
+        let (pods, address): (Ipv4Net, Ipv4Addr) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+        let key = words.next().and_then(crate::wireguard::parse_key);
+        let is_foreign = !(cluster.contains(&pods) || pods.contains(&cluster) || cluster.contains(&address))
+            && addresses.range(pods.network()..=pods.broadcast()).next().is_none()
+            && !(addresses.contains(&address) || address.is_loopback());
+        // As the oldest, it cannot take a local node's WireGuard key.
+        is_foreign.then(|| Member {
+            name: name.into(),
+            address,
+            pods: pods.trunc(),
+            is_reflector: false,
+            created: i64::MIN,
+            key,
+        })
+    };
+    routes.data().iter().flat_map(|(name, lines)| lines.lines().filter_map(move |line| parse(name, line))).collect()
+}
+
 /// A full mesh, unless a node is a reflector or `--bgp-peer` names one in the nodes' AS.
 pub(crate) fn neighbors(own: &Member, others: &[Member], settings: &Settings) -> BTreeMap<Ipv4Addr, Neighbor> {
     let (asn, routers) = (settings.bgp_as, &settings.bgp_peers);
@@ -110,6 +133,15 @@ mod tests {
                 "node n8 gets no route: its address 10.1.0.8 is inside --cluster-cidr 10.1.0.0/16",
             ]
         );
+    }
+
+    #[test]
+    fn another_cluster_gets_no_route_to_this_ones_pods_or_nodes() {
+        let lines =
+            "10.2.0.0/24 198.18.1.1 \n10.1.9.0/24 198.18.1.2\n198.18.0.0/24 198.18.1.3\n10.2.1.0/24 198.18.0.5\nx";
+        let routes = ConfigMap::default().with_data([("east", lines)]);
+        let found = remote(&routes, &[member(5, "10.1.5.0/24")], "10.1.0.0/16".parse().unwrap());
+        assert_eq!(found.iter().map(|it| it.pods.to_string()).collect::<Vec<_>>(), ["10.2.0.0/24"]);
     }
 
     #[test]

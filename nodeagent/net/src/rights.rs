@@ -68,7 +68,9 @@ fn added_roles() -> Vec<(String, Vec<PolicyRule>)> {
         (format!("{NETWORK_ROLE}:{plural}"), vec![rule(GATEWAY_API, &[plural], READ), status])
     };
     let dns = rule("", &["configmaps"], READ).with_resource_names([fairlead_dns::CONFIG_MAP]);
+    let routes = rule("", &["configmaps"], READ).with_resource_names([fairlead_services::ROUTES_CONFIG_MAP]);
     vec![
+        (format!("{NETWORK_ROLE}:clusterset"), vec![routes]),
         of_kind("backendtlspolicies"),
         of_kind("grpcroutes"),
         of_kind("tlsroutes"),

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use fairlead_bgp::{Prefix, Table};
-use fairlead_client::typed::{Delta, Informer};
+use fairlead_client::controller::Context;
+use fairlead_client::rest::Selection;
+use fairlead_client::typed::Delta;
 use fairlead_cni::During as _;
 use fairlead_overlay::{Overlay, Routes, wireguard};
-use fairlead_typed::core_v1::Node;
+use fairlead_typed::core_v1::{ConfigMap, Node};
 use futures::FutureExt as _;
 use ipnet::Ipv4Net;
 use tokio::sync::watch;
@@ -17,11 +19,15 @@ use crate::problems::{CHECK_INTERVAL, Problems};
 use crate::{Backend, PeerStatus, Settings};
 
 pub(crate) const BGP_PORT: u16 = 179;
+/// The routes to other clusters are waited for no longer, since an older server gives nodes no right to read them.
+const REMOTE_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Topology {
     own: Member,
     others: Vec<Member>,
+    /// The nodes of other clusters.
+    remote: Vec<Member>,
 }
 
 pub(crate) struct Routing<'a> {
@@ -40,7 +46,7 @@ fn prefix(range: Ipv4Net) -> Prefix {
 
 impl Routing<'_> {
     /// Never returns. The kernel's routes are left alone until all Nodes are known.
-    pub(crate) async fn run(&self, nodes: Informer<Node>) {
+    pub(crate) async fn run(&self, context: &Context) {
         let (sender, mut topology) = watch::channel(None::<Topology>);
         let route = async {
             loop {
@@ -63,28 +69,38 @@ impl Routing<'_> {
             }
         };
         tokio::select! {
-            () = self.follow_nodes(nodes, &sender) => {}
+            () = self.follow_nodes(context, &sender) => {}
             () = route => {}
         }
     }
 
-    async fn follow_nodes(&self, nodes: Informer<Node>, topology: &watch::Sender<Option<Topology>>) {
-        let (mut changes, mut members) = (nodes.changes(None), Vec::new());
+    async fn follow_nodes(&self, context: &Context, topology: &watch::Sender<Option<Topology>>) {
+        let fields = format!("metadata.name={}", fairlead_services::ROUTES_CONFIG_MAP);
+        let routes = context.partial_informer::<ConfigMap>("kube-system", Selection { fields, ..Selection::default() });
+        let (nodes, cluster) = (context.informer::<Node>(), self.settings.cluster_cidr);
+        let (mut changes, mut route_changes, mut members) = (nodes.changes(None), routes.changes(None), Vec::new());
         nodes.synced().await;
+        drop(tokio::time::timeout(REMOTE_WITHIN, routes.synced()).await);
         loop {
             let current: Vec<Member> = nodes.lister().list().iter().filter_map(|node| Member::of(node)).collect();
             // A node whose own Node is gone keeps its last routes.
             if current != members
                 && let Some(own) = current.iter().find(|member| member.name == self.problems.node)
             {
-                let (others, problems) = peers::usable(own, current.clone(), self.settings.cluster_cidr);
+                let (others, problems) = peers::usable(own, current.clone(), cluster);
+                let remote =
+                    routes.lister().list().iter().flat_map(|it| peers::remote(it, &current, cluster)).collect();
                 self.problems.set("nodes", problems);
-                topology.send_replace(Some(Topology { own: own.clone(), others }));
+                topology.send_replace(Some(Topology { own: own.clone(), others, remote }));
             }
             members = current;
             // Most changes are heartbeats. One pass covers all that are waiting.
             loop {
-                match changes.next().await {
+                let change = tokio::select! {
+                    change = changes.next() => change,
+                    Some(_) = route_changes.next() => break members.clear(),
+                };
+                match change {
                     None => return,
                     Some(Delta::Updated { old, new }) if Member::of(&old) == Member::of(&new) => {}
                     Some(_) => break,
@@ -119,10 +135,14 @@ impl Routing<'_> {
         };
         let apply = async {
             loop {
-                let Some(Topology { own, others }) = topology.borrow_and_update().clone() else { return };
+                let Some(Topology { own, mut others, remote }) = topology.borrow_and_update().clone() else { return };
                 let wanted = peers::neighbors(&own, &others, settings);
                 neighbors.send_if_modified(|old| std::mem::replace(old, wanted.clone()) != wanted);
-                let (routes, is_complete, peers) = self.plan(&others, &table.borrow_and_update());
+                let (mut routes, is_complete, peers) = self.plan(&others, &table.borrow_and_update());
+                if settings.backend != Backend::None {
+                    routes.extend(remote.iter().map(|node| (node.pods, node.address)));
+                }
+                others.extend(remote);
                 let mut applied = overlay.apply(&routes, is_complete).await;
                 if let Some(published) = self.key.filter(|_| applied.is_ok()) {
                     match wireguard::configure(&crate::wireguard::peers(&others)).await {

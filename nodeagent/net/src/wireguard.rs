@@ -13,10 +13,14 @@ use tokio::sync::watch;
 use crate::peers::Member;
 use crate::problems::{CHECK_INTERVAL, Problems};
 
-const ANNOTATION: &str = "fairlead.io/wireguard-public-key";
+const ANNOTATION: &str = fairlead_services::WIREGUARD_KEY;
 
 pub(crate) fn key_of(node: &Node) -> Option<Key> {
-    BASE64_STANDARD.decode(node.annotation(ANNOTATION)?).ok()?.try_into().ok()
+    parse_key(node.annotation(ANNOTATION)?)
+}
+
+pub(crate) fn parse_key(text: &str) -> Option<Key> {
+    BASE64_STANDARD.decode(text).ok()?.try_into().ok()
 }
 
 /// Of two Nodes with one key, as after a machine was renamed, the newer counts.

@@ -234,6 +234,25 @@ async fn a_missing_object_holds_a_pod_until_it_appears() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_pod_runs_only_while_its_permit_is_extended() {
+    use fairlead_services::RUN_UNTIL;
+    let node = TestNode::fake();
+    let after = |seconds| {
+        fairlead_typed::InstantExt::plus_seconds(node.cluster.now(), seconds)
+            .format(fairlead_api::time::Precision::Micros)
+    };
+    node.run_annotated("late", &format!("{RUN_UNTIL}: '{}'", after(-1)), APP).await;
+    assert_eq!((&*node.outcome("late"), node.runtime.running("late", "c")), ("Failed PermitExpired", None));
+    node.run_annotated("p", &format!("{RUN_UNTIL}: '{}'", after(10)), APP).await;
+    let later = after(20);
+    node.cluster.edit("p", |pod: &mut Pod| pod.metadata_mut().annotations_mut().insert(RUN_UNTIL, later));
+    node.cluster.advance(19).await;
+    assert_eq!(node.outcome("p"), "Running");
+    node.cluster.advance(2).await;
+    assert_eq!(node.outcome("p"), "Failed PermitExpired");
+}
+
+#[tokio::test(start_paused = true)]
 async fn deadlines_and_evictions_fail_pods_for_good() {
     let mut node = TestNode::fake();
     node.run("late", &format!("activeDeadlineSeconds: 10, {APP}")).await;

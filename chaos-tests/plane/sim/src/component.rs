@@ -39,7 +39,7 @@ pub(crate) struct Component {
 }
 
 /// What the commands of `fairlead` do once they have a runtime.
-async fn serve(role: Role, flags: Vec<OsString>, stop: CancellationToken) -> anyhow::Result<()> {
+pub(crate) async fn serve(role: Role, flags: Vec<OsString>, stop: CancellationToken) -> anyhow::Result<()> {
     const HELP: &str = "the flags ask for help";
     match role {
         Role::Apiserver => {

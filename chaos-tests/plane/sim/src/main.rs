@@ -7,6 +7,7 @@ mod batch;
 mod cluster;
 mod component;
 mod fault;
+mod federation;
 mod log;
 mod member;
 mod plan;
@@ -27,7 +28,7 @@ const INCONCLUSIVE: u8 = 3;
 #[derive(Parser)]
 #[command(name = "fairlead-plane-sim")]
 struct Arguments {
-    /// A scenario of `fairlead chaos list`. Without it the seed picks the workloads and faults
+    /// A scenario of `fairlead chaos list`, or `federation`. Without it the seed picks the workloads and faults
     scenario: Option<String>,
     /// The first seed
     #[arg(long, default_value_t = 1)]
@@ -73,10 +74,16 @@ fn main() -> ExitCode {
         fairlead_client::planted::from_environment()?;
         arguments.log.as_deref().map(log::start).transpose()?;
         anyhow::ensure!(arguments.seed.checked_add(arguments.seeds.get() - 1).is_some(), "the last seed is too large");
-        plan::of(&arguments)
+        (arguments.scenario.as_deref() != Some(fairlead_federation_chaos::NAME))
+            .then(|| plan::of(&arguments))
+            .transpose()
     };
     let status = prepare().map_or_else(failed(USAGE), |plan| {
-        let status = if arguments.seeds.get() == 1 { run::run(plan, &arguments) } else { batch::run(&arguments) };
+        let status = match plan {
+            _ if arguments.seeds.get() > 1 => batch::run(&arguments),
+            Some(plan) => run::run(plan, &arguments),
+            None => federation::run(&arguments),
+        };
         status.unwrap_or_else(failed(INCONCLUSIVE))
     });
     ExitCode::from(status)

@@ -54,6 +54,12 @@ fn a_planted_bug_is_found_and_its_history_is_kept() {
 }
 
 #[test]
+fn a_federation_survives_a_fail_over_and_a_restored_hub() {
+    let (status, printed) = simulate(tempdir().unwrap().path(), "federation", None);
+    assert!(status == Some(0) && printed.contains("Restore"), "{printed}");
+}
+
+#[test]
 fn bad_arguments_are_rejected() {
     let out = tempdir().unwrap();
     let cases = [

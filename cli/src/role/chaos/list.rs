@@ -37,6 +37,11 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
         }
         writeln!(out, "  {:10} repeats mixed-long for the duration given with --for", "soak")?;
         writeln!(out, "  {:10} perturbs one controller, for --subject or --builtin", super::controller::NAME)?;
+        writeln!(
+            out,
+            "  {:10} a hub and three members, with a fail-over and a restore",
+            fairlead_federation_chaos::NAME
+        )?;
     }
     if wanted(What::Scenarios) {
         writeln!(out, "Scenarios")?;
@@ -58,6 +63,10 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
         writeln!(out, "Guarantees of the control plane")?;
         for guarantee in fairlead_plane_check::guarantees() {
             writeln!(out, "  {:10} {}: {}", guarantee.id, guarantee.name, guarantee.statement)?;
+        }
+        writeln!(out, "Guarantees of a federation")?;
+        for (name, statement, _) in fairlead_federation_chaos::GUARANTEES {
+            writeln!(out, "  {:10} {name}: {statement}", "")?;
         }
     }
     if wanted(What::Faults) {

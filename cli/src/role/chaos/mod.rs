@@ -7,6 +7,7 @@ mod check;
 mod control;
 mod controller;
 mod doctor;
+mod federation;
 mod list;
 mod minimize;
 mod minimize_plane;

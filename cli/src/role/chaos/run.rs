@@ -92,6 +92,14 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
         )
         .into());
     }
+    if args.names == [fairlead_federation_chaos::NAME] {
+        if args.target.is_some() || args.upgrade_from.is_some() || args.length.is_some() {
+            return Err(Usage("`run federation` takes no --target, --for or --upgrade-from".to_owned()).into());
+        }
+        let end = args.seed.checked_add(args.seeds).filter(|end| *end > args.seed);
+        let end = end.ok_or_else(|| Usage("--seeds has to be at least 1, and the last seed below 2^64".to_owned()))?;
+        return super::federation::run(args.seed..end, &places.out, args.keep.as_deref());
+    }
     let (is_soak, find) = (args.names == ["soak"], |name: &str| Candidate::find(name, &places.cache));
     if is_soak {
         return soak(args, &find(args.target.as_deref().unwrap_or(OURS))?, &places);
@@ -255,7 +263,7 @@ fn soak(args: &Args, candidate: &Candidate, places: &Places) -> anyhow::Result<u
 }
 
 /// A violation is worse than not knowing, which is worse than nothing.
-fn worse(a: u8, b: u8) -> u8 {
+pub(super) fn worse(a: u8, b: u8) -> u8 {
     let rank = |status: u8| match status {
         0 => 0,
         VIOLATED => 2,

@@ -68,7 +68,9 @@ fn entries<'a>(config: &'a Value, list: &str) -> &'a [Value] {
 fn without(config: &Value, ours: &Value) -> Value {
     let mut rest = config.clone();
     for list in LISTS {
-        let others = entries(config, list).iter().filter(|entry| entry["name"] != ours[list][0]["name"]);
+        let others = entries(config, list)
+            .iter()
+            .filter(|entry| entries(ours, list).iter().all(|own| own["name"] != entry["name"]));
         rest[list] = others.cloned().collect();
     }
     rest
@@ -85,6 +87,21 @@ fn cannot_use(path: &Path) -> String {
 /// Fails if [`Installed::new`] would.
 pub(super) fn check(path: &Path) -> anyhow::Result<()> {
     File::read(path).and_then(|file| file.temporary()).map(drop).with_context(|| cannot_use(path))
+}
+
+/// Writes the kubeconfigs of several clusters into one, each as `fairlead-NAME`. The first is current.
+pub(super) fn combine(sources: &[(String, PathBuf)], path: &Path) -> anyhow::Result<()> {
+    let mut all = json!({"apiVersion": "v1", "kind": "Config"});
+    for (name, source) in sources.iter().rev() {
+        let (name, mut config) = (format!("fairlead-{name}"), File::read(source)?.config);
+        config["contexts"][0]["context"] = json!({"cluster": name, "user": name});
+        for list in LISTS {
+            config[list][0]["name"] = name.as_str().into();
+            all[list] = [entries(&config, list), entries(&all, list)].concat().into();
+        }
+        all[CURRENT] = name.into();
+    }
+    File::read(path)?.replace(Some(&yaml(&all)))
 }
 
 /// Dropping it takes the cluster out of the file.
@@ -123,7 +140,7 @@ impl Installed {
             return now.replace(self.before.bytes.as_deref());
         }
         let mut rest = without(&now.config, &self.ours);
-        if rest[CURRENT] == self.ours[CURRENT] {
+        if entries(&self.ours, "contexts").iter().any(|own| own["name"] == rest[CURRENT]) {
             rest[CURRENT] = before[CURRENT].as_str().filter(|name| self.ours[CURRENT] != *name).unwrap_or("").into();
         }
         let has_others = LISTS.iter().any(|list| !entries(&rest, list).is_empty());

@@ -283,6 +283,23 @@ async fn kube_dns_is_this_server_unless_that_service_exists() {
 }
 
 #[tokio::test]
+async fn imported_services_have_names_in_the_clusterset() {
+    let dns = start(&[], PATIENCE);
+    dns.until("db.shop.svc.clusterset.local", (RCODE::Refused, 0)).await;
+    dns.service("derived-1, labels: {federation.fairlead.io/import: web}", "{clusterIP: 10.0.0.7}");
+    dns.service("derived-2, labels: {federation.fairlead.io/import: db}", "{clusterIP: None}");
+    dns.slice(
+        "s",
+        "derived-2, multicluster.kubernetes.io/source-cluster: east",
+        "{addresses: [10.1.0.1], hostname: db-0}",
+    );
+    for name in ["web", "db", "db-0.east.db"] {
+        dns.until(&format!("{name}.shop.svc.clusterset.local"), (RCODE::NoError, 1)).await;
+    }
+    assert_eq!(dns.ask("other.shop.svc.clusterset.local").await, (RCODE::NameError, 0));
+}
+
+#[tokio::test]
 async fn a_slice_that_changes_its_service_leaves_the_old_one() {
     let dns = start(&[], PATIENCE);
     dns.service("a", "{clusterIP: None}");

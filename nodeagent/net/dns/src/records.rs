@@ -4,10 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use fairlead_client::typed::Cached;
+use fairlead_services::{IMPORT_LABEL, SOURCE_CLUSTER_LABEL};
+use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::Service;
 use fairlead_typed::discovery_v1::EndpointSlice;
 
 use crate::wire;
+
+/// The domain of multi-cluster Services (KEP-1645).
+pub(crate) const CLUSTERSET: &str = "clusterset.local";
 
 /// A record's data. Names are lowercase and have no final dot.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -81,7 +86,11 @@ pub(crate) fn reverse_name(address: IpAddr) -> String {
 
 pub(crate) fn of_service(domain: &str, service: &Service, slices: &[Cached<EndpointSlice>]) -> Records {
     let (mut records, spec) = (Records::default(), service.spec());
-    let name = format!("{}.{}.svc.{domain}", service.name(), service.namespace());
+    let import = service.label(IMPORT_LABEL);
+    let name = match import {
+        Some(import) => format!("{import}.{}.svc.{CLUSTERSET}", service.namespace()),
+        None => format!("{}.{}.svc.{domain}", service.name(), service.namespace()),
+    };
     if spec.type_() == "ExternalName" {
         records.add(&name, Record::Alias(spec.external_name().trim_end_matches('.').to_ascii_lowercase()));
         return records;
@@ -94,19 +103,22 @@ pub(crate) fn of_service(domain: &str, service: &Service, slices: &[Cached<Endpo
             records.add_port(&name, port.name(), port.protocol(), port.port(), &name);
         }
     }
-    for slice in slices {
+    for slice in slices.iter().filter(|_| is_headless || import.is_none()) {
+        // Host names repeat from cluster to cluster.
+        let cluster = import.and(slice.label(SOURCE_CLUSTER_LABEL));
+        let parent = cluster.map_or_else(|| name.clone(), |cluster| format!("{cluster}.{name}"));
         let ready = slice
             .endpoints()
             .iter()
             .filter(|endpoint| endpoint.conditions().ready() != Some(false) || spec.publish_not_ready_addresses());
         for endpoint in ready {
             for address in endpoint.addresses().iter().filter_map(|ip| ip.parse::<IpAddr>().ok()) {
-                let dashed = format!("{}.{name}", address.to_string().replace(['.', ':'], "-"));
-                let named = endpoint.hostname().filter(|host| !host.is_empty()).map(|host| format!("{host}.{name}"));
+                let dashed = format!("{}.{parent}", address.to_string().replace(['.', ':'], "-"));
+                let named = endpoint.hostname().filter(|host| !host.is_empty()).map(|host| format!("{host}.{parent}"));
                 let host = named.as_ref().unwrap_or(&dashed);
                 records.add(&dashed, Record::Address(address));
                 records.add(host, Record::Address(address));
-                if is_headless || named.is_some() {
+                if import.is_none() && (is_headless || named.is_some()) {
                     records.add(&reverse_name(address), Record::Pointer(host.clone()));
                 }
                 if is_headless {

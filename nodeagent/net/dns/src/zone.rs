@@ -10,7 +10,7 @@ use fairlead_client::cache::Key;
 use simple_dns::rdata::{self, RData};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, QCLASS, QTYPE, RCODE, ResourceRecord, TYPE};
 
-use crate::records::{Record, Records};
+use crate::records::{CLUSTERSET, Record, Records};
 use crate::wire::{self, Response};
 
 /// The TTL of cluster records and of negative responses, in seconds.
@@ -116,9 +116,13 @@ impl Zone {
         name.strip_suffix(&self.domain).filter(|rest| rest.is_empty() || rest.ends_with('.'))
     }
 
-    /// Whether a name is in the cluster domain, or has records here all the same.
+    /// Whether a name is in the cluster domain, or has records here all the same. `clusterset.local` is forwarded until a
+    /// Service is imported, since another implementation may serve it.
     fn has(&self, name: &str) -> bool {
-        self.relative(name).is_some() || self.nodes.get(name).is_some_and(|node| !node.records.is_empty())
+        self.relative(name).is_some()
+            || self.nodes.get(name).is_some_and(|node| !node.records.is_empty())
+            || (name.strip_suffix(CLUSTERSET).is_some_and(|rest| rest.ends_with('.'))
+                && self.nodes.contains_key(CLUSTERSET))
     }
 
     /// `None` if the name does not exist. Pod names, `<dashed address>.<namespace>.pod`, are computed.

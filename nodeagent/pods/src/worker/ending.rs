@@ -61,6 +61,14 @@ impl Worker {
         left.is_zero() || self.is_due(Some(Instant::now() + left))
     }
 
+    /// The federation's agent keeps extending the permit of an at-most-one pod, for as long as its cluster holds its Lease.
+    fn is_past_permit(&mut self) -> bool {
+        let Some(until) = fairlead_services::run_until(&self.pod) else { return false };
+        // The timer does not count a suspension of the machine, so it is kept short.
+        let left = until.since(self.shared.clock.now()).min(Duration::from_secs(5));
+        left.is_zero() || self.is_due(Some(Instant::now() + left))
+    }
+
     /// Begins the end if anything outside of the pod's containers calls for it.
     pub(super) fn end_if_asked(&mut self, desired: &Desired) {
         if self.ending.is_some() {
@@ -76,6 +84,10 @@ impl Worker {
             self.begin_ending(Some("Failed"), Some(eviction.clone()));
         } else if desired.is_removed || desired.pod.is_terminating() {
             self.begin_ending(None, None);
+        } else if self.is_past_permit() {
+            const MESSAGE: &str = "The pod may run in one cluster at most, and this cluster's permit has ended";
+            self.shared.warn(&self.pod, fairlead_services::PERMIT_EXPIRED, MESSAGE);
+            self.begin_ending(Some("Failed"), Some(Verdict::new(fairlead_services::PERMIT_EXPIRED, MESSAGE)));
         } else if self.is_past_active_deadline() {
             const MESSAGE: &str = "Pod was active on the node longer than the specified deadline";
             self.shared.note(&self.pod, "DeadlineExceeded", MESSAGE);
@@ -124,9 +136,13 @@ impl Worker {
 
     /// Stops the sandboxes, which fixes the final status, and then removes volumes and cgroups.
     async fn release(&mut self) -> Result<(), String> {
+        let began = Instant::now();
         for sandbox in &self.observed.sandboxes {
             self.shared.runtime.stop_sandbox(&sandbox.id).await.map_err(|error| error.to_string())?;
         }
+        let stopped = Instant::now();
+        self.slot.cause.step("sandbox stop", "", began, Some(stopped));
+        self.slot.cause.step("cleanup", "", stopped, None);
         self.observed.sandboxes.iter_mut().for_each(|sandbox| sandbox.is_ready = false);
         let exit_code = |name: &str| Some(self.observed.latest(name)?.exit.as_ref()?.code);
         let has_succeeded = self.pod.spec().containers().iter().all(|container| exit_code(container.name()) == Some(0));

@@ -9,12 +9,11 @@ use std::sync::{Arc, OnceLock};
 use anyhow::Context as _;
 use fairlead_apiserver::cluster_network;
 use fairlead_net::netlink::in_namespace;
-use fairlead_testing::{CLUSTER_CIDR, SERVICE_CIDR};
 use futures::FutureExt as _;
 use ipnet::IpNet;
 use tokio::net::{TcpSocket, TcpStream};
 
-use super::{Node, fabric};
+use super::{Node, Site, fabric};
 
 #[derive(Clone, Default)]
 pub(crate) struct Dialer {
@@ -23,8 +22,9 @@ pub(crate) struct Dialer {
 
 impl Dialer {
     /// From now on the cluster's addresses are not dialled on the host, where they may be those of other machines.
-    pub(crate) fn install() -> anyhow::Result<Dialer> {
-        let ranges: [IpNet; 3] = [CLUSTER_CIDR.parse()?, SERVICE_CIDR.parse()?, fabric::SUBNET.into()];
+    pub(crate) fn install(site: &Site) -> anyhow::Result<Dialer> {
+        let [pods, services] = site.ranges();
+        let ranges = [pods, services, fabric::SUBNET].map(IpNet::from);
         let dialer = Dialer::default();
         let installed = dialer.clone();
         cluster_network::set_dialer(Box::new(move |address| {

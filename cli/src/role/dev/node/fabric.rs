@@ -16,7 +16,6 @@ use anyhow::Context as _;
 use fairlead_client::rest::{Client, Patch};
 use fairlead_client::typed::Api;
 use fairlead_net::netlink::{Netlink, in_namespace, route, sysctl};
-use fairlead_testing::CLUSTER_CIDR;
 use fairlead_typed::core_v1::Service;
 use ipnet::Ipv4Net;
 use nix::sched::{CloneFlags, unshare};
@@ -27,6 +26,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::Site;
 use super::network::{listen, serve, splice};
 
 const BRIDGE: &str = "fabric";
@@ -36,8 +36,6 @@ const GATEWAY: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
 const PREFIX_LENGTH: u8 = 24;
 pub(super) const SUBNET: Ipv4Net = Ipv4Net::new_assert(GATEWAY, PREFIX_LENGTH);
 const FIRST_NODE: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 11);
-/// Only pods and nodes reach these addresses.
-const LOAD_BALANCER_POOL: &str = "198.18.1.0/24";
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 
 /// The network of nodes with containers.
@@ -59,13 +57,14 @@ pub(crate) struct NetworkArgs {
 
 /// A node's place on the fabric.
 pub(crate) struct Uplink {
-    pub(super) init_flags: [String; 2],
+    pub(super) init_flags: [String; 3],
     pub(super) agent_flags: Vec<String>,
 }
 
 pub(crate) struct Fabric {
     namespace: Arc<OwnedFd>,
     args: NetworkArgs,
+    site: Site,
     nodes: Arc<AtomicU32>,
     ingress: [SocketAddr; 2],
     /// The control plane's logs and the Events, which the first node ships.
@@ -77,15 +76,30 @@ fn node_address(index: u32) -> Ipv4Addr {
     Ipv4Addr::from_bits(FIRST_NODE.to_bits() + index)
 }
 
+fn path_of(namespace: &OwnedFd) -> String {
+    format!("/proc/{}/fd/{}", std::process::id(), namespace.as_raw_fd())
+}
+
 impl Fabric {
+    /// Creates a network for several clusters. Its path is valid while the descriptor is open.
+    pub(crate) async fn shared() -> anyhow::Result<(Arc<OwnedFd>, PathBuf)> {
+        let namespace = create().await.context("cannot create the nodes' network")?;
+        Ok((Arc::clone(&namespace), path_of(&namespace).into()))
+    }
+
     /// Creates the network, and the objects that the nodes' networks need. `kubeconfig` has all rights too.
     pub(crate) async fn start(
         args: &NetworkArgs,
+        site: &Site,
         admin: &Client,
         kubeconfig: &Path,
         logs: &Path,
     ) -> anyhow::Result<Fabric> {
-        let namespace = create().await.context("cannot create the nodes' network")?;
+        let namespace = match &site.member_fabric {
+            Some(path) => Arc::new(File::open(path).context("cannot open the nodes' network")?.into()),
+            None => Fabric::shared().await?.0,
+        };
+        let offset = site.first_node();
         let (nodes, mut ingress) = (Arc::new(AtomicU32::new(0)), [SocketAddr::from((Ipv4Addr::LOCALHOST, 0)); 2]);
         for (address, (outer, inner)) in
             ingress.iter_mut().zip([(args.ingress_http_port, 80), (args.ingress_https_port, 443)])
@@ -95,7 +109,7 @@ impl Fabric {
             let (namespace, nodes, turn) = (Arc::clone(&namespace), Arc::clone(&nodes), AtomicU32::new(0));
             serve(listener, move |client| {
                 let (count, first) = (nodes.load(Ordering::Relaxed), turn.fetch_add(1, Ordering::Relaxed));
-                let server = connect_to_any(Arc::clone(&namespace), count, first, inner);
+                let server = connect_to_any(Arc::clone(&namespace), offset, count, first, inner);
                 async move { splice(client, server.await?).await }
             });
         }
@@ -108,18 +122,19 @@ impl Fabric {
         let rights = fairlead_task::spawn(fairlead_net::prepare_cluster(admin.clone()));
         let shipping =
             fairlead_task::spawn(fairlead_logs::control(admin.clone(), "dev".to_owned(), logs.to_owned(), None));
-        let _tasks = [rights, shipping, start_load_balancers(kubeconfig)?].map(AbortOnDropHandle::new);
-        Ok(Fabric { namespace, args: args.clone(), nodes, ingress, logs: logs.to_owned(), _tasks })
+        let _tasks = [rights, shipping, start_load_balancers(kubeconfig, site)?].map(AbortOnDropHandle::new);
+        Ok(Fabric { namespace, args: args.clone(), site: site.clone(), nodes, ingress, logs: logs.to_owned(), _tasks })
     }
 
     /// Assigns the next node's address.
     pub(crate) fn connect(&mut self) -> Uplink {
-        let address = node_address(self.nodes.fetch_add(1, Ordering::Relaxed));
-        let path = format!("/proc/{}/fd/{}", std::process::id(), self.namespace.as_raw_fd());
+        let (index, [pods, services]) = (self.nodes.fetch_add(1, Ordering::Relaxed), self.site.ranges());
+        let service = Ipv4Addr::from_bits(services.network().to_bits() + 1);
+        let (address, path) = (node_address(self.site.first_node() + index), path_of(&self.namespace));
         let own = [
             "--network".to_owned(),
             format!("--network-backend={}", self.args.network_backend),
-            format!("--cluster-cidr={CLUSTER_CIDR}"),
+            format!("--cluster-cidr={pods}"),
             format!("--node-ip={address}"),
             // The init listens on port 443 of the Service kubernetes.
             format!("--ingress-address={address}"),
@@ -130,9 +145,9 @@ impl Fabric {
         ];
         // A node whose Service proxy cannot work is not ready.
         let without_nft = Self::limitation().map(|_| "--network-disable=proxy".to_owned());
-        let logs = (address == FIRST_NODE).then(|| format!("--component-log={}", self.logs.display()));
+        let logs = (index == 0).then(|| format!("--component-log={}", self.logs.display()));
         Uplink {
-            init_flags: [format!("--fabric={path}"), format!("--address={address}")],
+            init_flags: [format!("--fabric={path}"), format!("--address={address}"), format!("--service={service}")],
             agent_flags: [&own, without_nft.as_slice(), logs.as_slice(), &self.args.agent_flag[..]].concat(),
         }
     }
@@ -148,11 +163,11 @@ impl Fabric {
     }
 }
 
-fn start_load_balancers(kubeconfig: &Path) -> anyhow::Result<tokio::task::JoinHandle<()>> {
+fn start_load_balancers(kubeconfig: &Path, site: &Site) -> anyhow::Result<tokio::task::JoinHandle<()>> {
     let mut config = fairlead_cloud::Config::default();
     config.common.kubeconfig = Some(kubeconfig.to_owned());
     (config.common.serving.port, config.common.leader_election.enabled) = (0, false);
-    config.pool = LOAD_BALANCER_POOL.parse().map_err(anyhow::Error::msg)?;
+    config.pool = site.load_balancer_pool().parse().map_err(anyhow::Error::msg)?;
     let manager = fairlead_cloud::Manager::build(config).context("cannot start the cloud controllers")?;
     Ok(fairlead_task::spawn(async move {
         let stop = CancellationToken::new();
@@ -179,8 +194,14 @@ async fn create() -> anyhow::Result<Arc<OwnedFd>> {
 }
 
 /// Tries the nodes in turn, as a load balancer would.
-async fn connect_to_any(namespace: Arc<OwnedFd>, count: u32, first: u32, port: u16) -> io::Result<TcpStream> {
-    for index in (0..count).map(|step| first.wrapping_add(step) % count) {
+async fn connect_to_any(
+    namespace: Arc<OwnedFd>,
+    offset: u32,
+    count: u32,
+    first: u32,
+    port: u16,
+) -> io::Result<TcpStream> {
+    for index in (0..count).map(|step| offset + first.wrapping_add(step) % count) {
         let socket =
             in_namespace(Arc::clone(&namespace), || Ok(TcpSocket::new_v4())).await.map_err(io::Error::other)??;
         if let Ok(Ok(stream)) =

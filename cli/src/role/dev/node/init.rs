@@ -48,6 +48,9 @@ pub(crate) struct Args {
     fabric: Option<PathBuf>,
     #[arg(long)]
     address: Option<Ipv4Addr>,
+    /// The address of the Service `kubernetes`.
+    #[arg(long, default_value = "10.0.0.1")]
+    service: Ipv4Addr,
     #[arg(last = true)]
     flags: Vec<OsString>,
 }
@@ -112,7 +115,7 @@ fn init(args: &Args, cgroup: &str) -> anyhow::Result<()> {
         if let Some((fabric, address)) = fabric.zip(args.address) {
             fabric::plug_in(fabric, address).await.context("cannot connect the node to the others")?;
         }
-        network::set_up(&host, args.apiserver, &mut agent).await?;
+        network::set_up(&host, args.apiserver, args.service, &mut agent).await?;
         supervise(agent).await
     });
     runtime.shutdown_background();

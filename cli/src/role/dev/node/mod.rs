@@ -15,6 +15,7 @@ mod init;
 mod mounts;
 mod network;
 mod proxy;
+mod site;
 
 use std::ffi::OsString;
 use std::io::{BufRead as _, BufReader, Read as _, Seek as _, SeekFrom, Write as _};
@@ -38,6 +39,7 @@ pub(crate) use dialer::Dialer;
 pub(crate) use fabric::{Fabric, NetworkArgs};
 pub(crate) use init::{Args, run};
 pub(crate) use network::splice;
+pub(crate) use site::{MEMBER_NODES_MAX, MEMBERS_MAX, Site};
 
 /// How much of a log an error message shows.
 const LOG_TAIL_BYTES: u64 = 2048;

@@ -27,8 +27,6 @@ use super::proxy;
 const CONNECTIONS_MAX: usize = 2048;
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 const LOOPBACK_INDEX: u32 = 1;
-/// The first address of the Service range.
-const KUBERNETES_SERVICE: (Ipv4Addr, u16) = (Ipv4Addr::new(10, 0, 0, 1), 443);
 
 /// Runs tasks in the host's network namespace.
 #[derive(Clone)]
@@ -52,9 +50,9 @@ impl Host {
 }
 
 /// Starts the relays, and points the agent at them.
-pub(super) async fn set_up(host: &Host, apiserver: u16, agent: &mut Command) -> anyhow::Result<()> {
-    configure_loopback().await.context("cannot configure the node's loopback interface")?;
-    for address in [(Ipv4Addr::LOCALHOST, apiserver), KUBERNETES_SERVICE] {
+pub(super) async fn set_up(host: &Host, apiserver: u16, service: Ipv4Addr, agent: &mut Command) -> anyhow::Result<()> {
+    configure_loopback(service).await.context("cannot configure the node's loopback interface")?;
+    for address in [(Ipv4Addr::LOCALHOST, apiserver), (service, 443)] {
         let host = host.clone();
         serve(listen(address).await?, move |client| {
             let host = host.clone();
@@ -79,11 +77,11 @@ pub(super) async fn set_up(host: &Host, apiserver: u16, agent: &mut Command) -> 
     Ok(())
 }
 
-async fn configure_loopback() -> anyhow::Result<()> {
+async fn configure_loopback(service: Ipv4Addr) -> anyhow::Result<()> {
     let (connection, netlink, _) = rtnetlink::new_connection()?;
     let _connection = tokio_util::task::AbortOnDropHandle::new(fairlead_task::spawn(connection));
     netlink.link().set(rtnetlink::LinkUnspec::new_with_index(LOOPBACK_INDEX).up().build()).execute().await?;
-    netlink.address().add(LOOPBACK_INDEX, KUBERNETES_SERVICE.0.into(), 32).execute().await?;
+    netlink.address().add(LOOPBACK_INDEX, service.into(), 32).execute().await?;
     Ok(())
 }
 

@@ -1,0 +1,44 @@
+//! `fairlead dev --clusters` under kubectl, by the scripts of `tests/federation`.
+
+use std::process::Command;
+
+use fairlead_chaos_tests::cluster::process::Port;
+
+use super::containers::{IMAGE, find, obstacle, write_image};
+use super::harness::Dev;
+
+fn play(script: &str, args: &[&str]) {
+    let Some(kubectl) = find("kubectl") else { return println!("skipped: there is no kubectl") };
+    let (scratch, ports) = (tempfile::TempDir::new().unwrap(), [(); 3].map(|()| Port::reserve().unwrap()));
+    let mut dev = Dev::spawn(args);
+    let mut command = Command::new(format!("{}/tests/federation/{script}.sh", env!("CARGO_MANIFEST_DIR")));
+    command.env("KUBECONFIG", dev.ready()).env("FAIRLEAD_BIN", env!("CARGO_BIN_EXE_fairlead"));
+    command.env("PATH", format!("{}:{}", kubectl.parent().unwrap().display(), std::env::var("PATH").unwrap()));
+    command.args(ports.iter().map(|port| port.address().port().to_string()));
+    let output = command.env("HOME", scratch.path()).current_dir(scratch.path()).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+    dev.stop();
+}
+
+#[test]
+fn nine_replicas_and_their_service_survive_the_loss_of_a_cluster() {
+    if let Some(obstacle) = obstacle() {
+        return println!("skipped: {obstacle}");
+    }
+    let scratch = tempfile::TempDir::new().unwrap();
+    let archive = scratch.path().join("busybox.tar");
+    write_image(&archive, IMAGE, "page");
+    play("failover", &["--clusters=3", "--runtime=containers", "--image-archive", archive.to_str().unwrap()]);
+}
+
+#[test]
+fn policies_place_any_kind_and_bad_input_is_reported() {
+    play("policies", &["--clusters=2", "--runtime=fake"]);
+}
+
+#[test]
+fn upstreams_control_plane_joins_gets_objects_and_leaves_with_them() {
+    if crate::upstream::programs::folder().is_some() {
+        play("upstream", &["--clusters=1", "--runtime=fake"]);
+    }
+}

@@ -1,0 +1,34 @@
+//! `fairlead trace` and `fairlead history`, by the suites of `tests/trace`.
+
+use std::path::Path;
+use std::process::Command;
+
+use super::containers::{IMAGE, find, obstacle, write_image};
+
+fn run(suite: &str, archive: &Path) {
+    let Some(kubectl) = find("kubectl") else { return println!("skipped: there is no kubectl") };
+    let path = format!("{}:{}", kubectl.parent().unwrap().display(), std::env::var("PATH").unwrap());
+    let mut script = Command::new("python3");
+    script.args(["-B", "tests/trace/suites.py", suite]).env("PATH", path).env("IMAGE_ARCHIVE", archive);
+    let output = script.env("FAIRLEAD_BIN", env!("CARGO_BIN_EXE_fairlead")).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+}
+
+#[test]
+fn trace_follows_a_deployment_to_real_containers() {
+    if let Some(obstacle) = obstacle() {
+        return println!("skipped: {obstacle}");
+    }
+    let scratch = tempfile::TempDir::new().unwrap();
+    let archive = scratch.path().join("busybox.tar");
+    write_image(&archive, IMAGE, "page");
+    run("Containers", &archive);
+}
+
+#[test]
+fn trace_charges_delays_and_history_names_users() {
+    if !cfg!(feature = "failpoints") {
+        return println!("skipped: a slow disk needs the feature failpoints");
+    }
+    run("Processes", Path::new(""));
+}

@@ -1,0 +1,138 @@
+//! Keeps the parsed policies, finds the objects that a change of one concerns, and writes their status.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairlead_api::object::Object;
+use fairlead_client::cache::Key;
+use fairlead_client::controller::{Next, Writer};
+use fairlead_client::events::Severity;
+use fairlead_client::rest::Resource;
+use fairlead_client::typed::{Delta, Index, resource};
+use fairlead_federation_api::{Condition, ObjectId, Placed, encode};
+use fairlead_typed::ResourceKind;
+
+use super::{Hub, Outcome, Task};
+use crate::kinds::{Conditions, Placement, status};
+use crate::lock;
+use crate::policy::Policy;
+
+/// Lets the problems of many objects cost one write of a policy's status.
+const STATUS_DELAY: Duration = Duration::from_millis(200);
+const BY_BLAMED: Index<Placement> = Index::new("blamed", |placement| {
+    let placed: Placed = status(placement);
+    placed.problems.iter().flat_map(|it| &it.policies).map(|it| format!("{}/{it}", placed.object.namespace)).collect()
+});
+
+/// By namespace, which is empty for cluster-scoped ones, and by `KIND/NAME`.
+pub(super) type Policies = BTreeMap<String, BTreeMap<String, (Resource, Arc<Policy>)>>;
+
+impl Hub {
+    pub(super) fn policies_of(&self, object: &Object) -> Vec<Arc<Policy>> {
+        let policies = lock(&self.policies);
+        let all = policies.get(object.namespace()).into_iter().flatten().map(|(_, (_, policy))| policy);
+        all.filter(|policy| policy.selects(object)).cloned().collect()
+    }
+
+    pub(super) fn policy_changed<K: ResourceKind>(&self, delta: &Delta<K>) {
+        if !matches!(delta, Delta::Updated { old, new } if old.generation() == new.generation()) {
+            self.replace_policy(resource::<K>(), delta.object(), !matches!(delta, Delta::Deleted(_)));
+        }
+        self.queue
+            .add(Task::Policy(delta.object().namespace().into(), format!("{}/{}", K::KIND, delta.object().name())));
+    }
+
+    fn replace_policy(&self, resource: Resource, object: &Object, exists: bool) {
+        let (new, namespace) = (Arc::new(Policy::of(object)), object.namespace());
+        let old = {
+            let mut policies = lock(&self.policies);
+            let within = policies.entry(namespace.into()).or_default();
+            let old = within.remove(&new.title);
+            within.extend(exists.then(|| (new.title.clone(), (resource, Arc::clone(&new)))));
+            if within.is_empty() {
+                policies.remove(namespace);
+            }
+            old
+        };
+        for resources in old.iter().flat_map(|(_, old)| &old.resources).chain(&new.resources) {
+            let Some(source) = self.source(resources.group(), &resources.kind) else { continue };
+            let objects = match &resources.name {
+                Some(name) => Vec::from_iter(source.informer.lister().get(&Key::new(namespace, name))),
+                None if namespace.is_empty() => source.informer.lister().list(),
+                None => source.informer.lister().within(namespace),
+            };
+            objects
+                .iter()
+                .filter(|it| resources.selects(it))
+                .for_each(|it| self.queue.add(Task::Object(ObjectId::of(it))));
+        }
+    }
+
+    /// Checks the policies that name a kind again, or all. That also starts the informers of their kinds.
+    pub(super) fn enqueue_policies(&self, kind: Option<&str>) {
+        for (namespace, policies) in lock(&self.policies).iter() {
+            for (title, (_, policy)) in policies {
+                if kind.is_none_or(|kind| policy.resources.iter().any(|it| it.kind == kind)) {
+                    self.queue.add(Task::Policy(namespace.clone(), title.clone()));
+                }
+            }
+        }
+    }
+
+    pub(super) fn placement_changed(&self, delta: &Delta<Placement>) {
+        for placed in delta.states().map(|placement| status::<Placed>(placement)) {
+            for title in placed.problems.iter().flat_map(|problem| &problem.policies) {
+                self.queue.add_after(Task::Policy(placed.object.namespace.clone(), title.clone()), STATUS_DELAY);
+            }
+            if !matches!(delta, Delta::Updated { .. }) {
+                self.queue.add(Task::Object(placed.object));
+            }
+        }
+    }
+
+    fn own_problem(&self, namespace: &str, policy: &Policy) -> Option<(&'static str, String)> {
+        let mut problem = policy.invalid_selector().map(|error| ("InvalidSelector", error.clone()));
+        for resources in &policy.resources {
+            let (group, kind) = (resources.group(), &resources.kind);
+            problem = problem.or(match self.source(group, kind) {
+                None => Some(("UnknownKind", format!("the hub has no kind {kind} in the API group {group:?}"))),
+                Some(source) if source.served.namespaced == namespace.is_empty() => {
+                    let scope = if namespace.is_empty() { "namespaced" } else { "cluster-scoped" };
+                    Some(("WrongScope", format!("{kind} is {scope}, and needs a {scope} policy")))
+                }
+                Some(_) => None,
+            });
+        }
+        let has_cluster = self.fleet().joined().any(|(name, member)| policy.clusters.selects(name, &member.labels));
+        problem.or_else(|| (!has_cluster && !policy.is_override).then(|| ("NoCluster", "it matches no cluster".into())))
+    }
+
+    pub(super) async fn sync_policy(&self, namespace: &str, title: &str, writer: &Writer) -> Outcome {
+        let known = lock(&self.policies).get(namespace).and_then(|within| within.get(title).cloned());
+        let Some((resource, policy)) = known else { return Ok(Next::Done) };
+        let object = self.context.untyped_informer(&resource).lister().get(&Key::new(namespace, &policy.name));
+        let Some(object) = object else { return Ok(Next::Done) };
+        let own = self.own_problem(namespace, &policy);
+        let of_object = || {
+            let placed: Placed = status(self.placements.indexed(&BY_BLAMED, &format!("{namespace}/{title}")).first()?);
+            let problem = placed.problems.iter().find(|it| it.policies.iter().any(|blamed| blamed == title))?;
+            Some((problem.reason.clone(), format!("{}: {}", placed.object, problem.message)))
+        };
+        let problem = own.clone().map(|(reason, message)| (reason.to_owned(), message)).or_else(of_object);
+        let (reason, message) = problem.as_ref().map_or(("Valid", ""), |(reason, message)| (reason, message));
+        let old: Conditions = status(&object);
+        let new = Conditions {
+            conditions: vec![Condition::new(&old.conditions, "Ready", problem.is_none(), reason, message)],
+        };
+        if new != old {
+            let mut object = Object::clone(&object);
+            object.fields.insert("status", encode(&new));
+            writer.client().api(&resource).subresource("status").update(&object).await?;
+            if let Some((reason, message)) = own {
+                self.recorder.record(&object, Severity::Warning, reason, message);
+            }
+        }
+        Ok(Next::Done)
+    }
+}

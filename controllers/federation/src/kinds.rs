@@ -1,0 +1,247 @@
+//! The custom resources that hub and agents exchange, and the marks that they put on other objects.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+use fairlead_api::gvk::{GroupVersion, GroupVersionKind};
+use fairlead_api::object::{Map, Object};
+use fairlead_client::rest::Resource;
+use fairlead_federation_api::{GROUP, MEMBER_PREFIX, MULTICLUSTER, ObjectId, decode, encode};
+use fairlead_typed::{Kind, ResourceKind};
+use ref_cast::RefCast;
+use serde::{Deserialize, Serialize};
+
+use crate::clusterset::Network;
+
+/// Labels each object that the federation has created or adopted in a member. The value is its Work's name.
+pub(crate) const WORK_LABEL: &str = "federation.fairlead.io/work";
+/// Annotates such an object with the UID of the hub's object. An order to delete is valid for that UID alone.
+pub(crate) const SOURCE_UID: &str = "federation.fairlead.io/source-uid";
+/// The label, with the Work's name, and the scheduling gate of an at-most-one pod.
+pub(crate) const AT_MOST_ONE: &str = "federation.fairlead.io/at-most-one";
+/// Annotates a member's Lease with the number of its heartbeats.
+pub(crate) const SEQUENCE: &str = "federation.fairlead.io/sequence";
+/// Annotates the Lease of a member that has found the hub restored, and takes no orders.
+pub(crate) const HELD: &str = "federation.fairlead.io/held";
+/// Labels the ReplicaSets that the hub keeps for Helm.
+pub(crate) const SHADOW: &str = "federation.fairlead.io/shadow";
+/// The durations that a member's Lease may have.
+pub(crate) const LEASE_SECONDS: RangeInclusive<u64> = 8..=600;
+
+macro_rules! kinds {
+    ($($name:ident: $group:expr, $version:literal, $plural:literal, $namespaced:literal;)*) => {$(
+        #[derive(Clone, Debug, PartialEq, RefCast)]
+        #[repr(transparent)]
+        pub(crate) struct $name(Object);
+
+        impl Default for $name {
+            fn default() -> Self {
+                $name(Object { kind: GroupVersionKind::of($group, $version, stringify!($name)), fields: Map::new() })
+            }
+        }
+
+        impl std::ops::Deref for $name {
+            type Target = Object;
+
+            fn deref(&self) -> &Object {
+                &self.0
+            }
+        }
+
+        impl std::ops::DerefMut for $name {
+            fn deref_mut(&mut self) -> &mut Object {
+                &mut self.0
+            }
+        }
+
+        impl Kind for $name {
+            const GROUP: &'static str = $group;
+            const VERSION: &'static str = $version;
+            const KIND: &'static str = stringify!($name);
+
+            fn from_object(object: Object) -> Self {
+                $name(object)
+            }
+
+            fn from_ref(object: &Object) -> &Self {
+                Self::ref_cast(object)
+            }
+
+            fn into_object(self) -> Object {
+                self.0
+            }
+        }
+
+        impl ResourceKind for $name {
+            const PLURAL: &'static str = $plural;
+            const NAMESPACED: bool = $namespaced;
+        }
+    )*};
+}
+
+kinds! {
+    PlacementPolicy: GROUP, "v1alpha1", "placementpolicies", true;
+    ClusterPlacementPolicy: GROUP, "v1alpha1", "clusterplacementpolicies", false;
+    OverridePolicy: GROUP, "v1alpha1", "overridepolicies", true;
+    ClusterOverridePolicy: GROUP, "v1alpha1", "clusteroverridepolicies", false;
+    Placement: GROUP, "v1alpha1", "placements", true;
+    Work: GROUP, "v1alpha1", "works", true;
+    MemberReport: GROUP, "v1alpha1", "memberreports", true;
+    SharedService: GROUP, "v1alpha1", "sharedservices", true;
+    SharedNetwork: GROUP, "v1alpha1", "sharednetworks", true;
+    ClusterProfile: MULTICLUSTER, "v1alpha1", "clusterprofiles", true;
+    ServiceExport: MULTICLUSTER, "v1beta1", "serviceexports", true;
+    ServiceImport: MULTICLUSTER, "v1beta1", "serviceimports", true;
+    CustomResourceDefinition: "apiextensions.k8s.io", "v1", "customresourcedefinitions", false;
+}
+
+pub(crate) fn named<K: Kind>(namespace: &str, name: &str) -> K {
+    let mut object = K::default();
+    object.set_namespace(namespace);
+    object.set_name(name);
+    object
+}
+
+pub(crate) fn with<K: Kind>(mut object: K, field: &'static str, value: &impl Serialize) -> K {
+    object.fields.insert(field, encode(value));
+    object
+}
+
+pub(crate) fn spec<T: serde::de::DeserializeOwned + Default>(object: &Object) -> T {
+    decode(object.fields.get("spec"))
+}
+
+pub(crate) fn status<T: serde::de::DeserializeOwned + Default>(object: &Object) -> T {
+    decode(object.fields.get("status"))
+}
+
+/// The object as a built-in kind, if it is of that kind.
+pub(crate) fn as_kind<K: Kind>(object: &Object) -> Option<&K> {
+    (object.kind.kind == K::KIND && object.kind.group == K::GROUP).then(|| K::from_ref(object))
+}
+
+/// Changes the object if it is of that kind.
+pub(crate) fn edit_as<K: Kind>(object: &mut Object, edit: impl FnOnce(&mut K)) {
+    if as_kind::<K>(object).is_some() {
+        let mut typed = K::from_object(std::mem::replace(object, K::default().into_object()));
+        edit(&mut typed);
+        *object = typed.into_object();
+    }
+}
+
+pub(crate) fn member_namespace(member: &str) -> String {
+    format!("{MEMBER_PREFIX}{member}")
+}
+
+/// The member in whose namespace on the hub an object is.
+pub(crate) fn member_of(object: &Object) -> Option<&str> {
+    object.namespace().strip_prefix(MEMBER_PREFIX)
+}
+
+/// A status that has only conditions.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Conditions {
+    pub(crate) conditions: Vec<fairlead_federation_api::Condition>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Order {
+    #[default]
+    Apply,
+    Delete,
+}
+
+/// How a kind is served.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Served {
+    pub(crate) version: String,
+    pub(crate) plural: String,
+    pub(crate) namespaced: bool,
+    pub(crate) custom: bool,
+    /// Such as `.spec.replicas`; empty for a kind without replicas.
+    pub(crate) replicas_path: String,
+}
+
+impl Served {
+    pub(crate) fn resource(&self, group: &str, kind: &str) -> Resource {
+        Resource {
+            group_version: GroupVersion { group: group.to_owned().into(), version: self.version.clone().into() },
+            name: self.plural.clone().into(),
+            kind: kind.to_owned().into(),
+            namespaced: self.namespaced,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Fence {
+    /// The longest Lease of any member plus the pods' grace period. After this silence a member runs none of the pods.
+    pub(crate) seconds: u64,
+    /// False while the member may still run pods from before the policy asked for at most one.
+    pub(crate) enforced: bool,
+}
+
+/// The hub's order for one object in one member. Works are the only state that the hub's decisions rest on.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct WorkSpec {
+    pub(crate) object: ObjectId,
+    pub(crate) source_uid: String,
+    pub(crate) served: Served,
+    pub(crate) order: Order,
+    /// The object's fields as JSON, without its replicas.
+    pub(crate) manifest: String,
+    /// Empty for an object that only follows a workload.
+    pub(crate) policy: String,
+    /// The cluster's part of divided replicas. Otherwise 1, or 0 if the object is to leave the cluster.
+    pub(crate) share: i64,
+    /// The sum of the shares of divided replicas.
+    pub(crate) total: i64,
+    /// What to run now: more than the share while replacements are not ready.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) replicas: Option<i64>,
+    pub(crate) autoscaled: bool,
+    pub(crate) adopt: bool,
+    pub(crate) keep: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) at_most_one: Option<Fence>,
+    /// The objects that follow this one, each as `KIND/NAME`.
+    pub(crate) needs: BTreeSet<String>,
+}
+
+/// A member's response to an order.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct WorkStatus {
+    pub(crate) observed_generation: i64,
+    /// Why the order has failed or waits; empty if it was carried out.
+    pub(crate) reason: String,
+    pub(crate) message: String,
+    pub(crate) deleted: bool,
+    /// The member's controller has seen the object's latest generation.
+    pub(crate) observed: bool,
+    pub(crate) ready: bool,
+    /// The replicas that the member's object asks for.
+    pub(crate) replicas: i64,
+    pub(crate) ready_replicas: i64,
+    /// The object's status as JSON.
+    pub(crate) status: String,
+}
+
+/// CPU in millicores, memory in bytes, and pods.
+pub(crate) type Amounts = [i64; 3];
+
+/// What a member reports about itself. Labels are not among it, since they decide which Secrets it gets.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Report {
+    pub(crate) version: String,
+    pub(crate) nodes: i64,
+    pub(crate) ready_nodes: i64,
+    pub(crate) allocatable: Amounts,
+    pub(crate) free: Amounts,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) network: Option<Network>,
+}

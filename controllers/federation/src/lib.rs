@@ -1,0 +1,104 @@
+//! One manifest across clusters: the controllers of a federation's hub, and the agent of a member.
+//!
+//! ```text
+//! object + policies ─▶ hub ─▶ a Work per member ◀─ agent ─▶ object in the member
+//!    summed status  ◀─     ◀─ the Work's status ◀─       ◀─ its status
+//! ```
+//!
+//! `plan` holds the decisions, without I/O. `docs/design/federation.md` argues why they are safe.
+
+pub mod agent;
+mod clusterset;
+mod crds;
+pub mod hub;
+mod kinds;
+pub mod membership;
+mod plan;
+#[doc(hidden)]
+pub mod planted;
+mod policy;
+#[doc(hidden)]
+pub mod simulated;
+mod token;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use fairlead_client::rest::{self, Client, Config, Options};
+use fairlead_component::{Candidate, LeaderElection, Metrics};
+use fairlead_task::BoxFuture;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+pub use token::Token;
+
+/// The field manager, the user agent and the source of Events.
+const MANAGER: &str = "fairlead-federation";
+
+/// Why a hub, an agent or a command has failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// A request failed.
+    #[error(transparent)]
+    Request(#[from] rest::Error),
+    /// A controller failed.
+    #[error(transparent)]
+    Controller(#[from] fairlead_client::controller::Error),
+    /// A setting or a state does not allow the operation.
+    #[error("{0}")]
+    Invalid(String),
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A client with its own connections and rate limit.
+fn connect(config: Config) -> Result<Client, rest::Error> {
+    let user_agent = format!("{MANAGER}/{}", env!("CARGO_PKG_VERSION"));
+    Client::new(config, Options { user_agent, rate: 300.0, burst: 600, ..Options::default() })
+}
+
+/// Turns a 404 into `None`.
+fn found<T>(result: Result<T, rest::Error>) -> Result<Option<T>, rest::Error> {
+    match result {
+        Err(error) if error.is_not_found() => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+type Lead<'a> = &'a (dyn Fn(Client, CancellationToken) -> BoxFuture<'a, Result<(), Error>> + Sync);
+
+/// Calls `lead` for each term, with a client that can write only during that term.
+async fn run_elected(
+    config: &Config,
+    settings: &LeaderElection,
+    stop: &CancellationToken,
+    lead: Lead<'_>,
+) -> Result<(), Error> {
+    let metrics = Metrics::new().expect("the families have distinct names");
+    let candidate = Candidate { component: MANAGER, settings, client: &connect(config.clone())?, metrics: &metrics };
+    let term = |permit: Option<_>, stop: CancellationToken| async move {
+        let writes = TaskTracker::new();
+        let client = connect(config.clone())?.tracking_writes(writes.clone());
+        let client = permit.map_or_else(|| client.clone(), |permit| client.permitted(permit));
+        let term = stop.child_token();
+        let guard = term.clone().drop_guard();
+        let result = stop.run_until_cancelled(lead(client, term)).await;
+        drop(guard);
+        writes.close();
+        writes.wait().await;
+        result.unwrap_or(Ok(()))
+    };
+    candidate.run(stop, term).await
+}
+
+/// An election whose other times follow from its Lease's.
+fn election(name: &str, lease: std::time::Duration) -> LeaderElection {
+    LeaderElection {
+        lease_duration: lease,
+        renew_deadline: lease * 2 / 3,
+        retry_period: lease / 5,
+        ..LeaderElection::named(name)
+    }
+}

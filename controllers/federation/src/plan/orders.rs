@@ -1,0 +1,314 @@
+//! Decides the Works of one object.
+//!
+//! Guarantees: a cluster loses replicas or the object only once the replacements are ready. With at most one it is the other way
+//! round. Where the input is in doubt (no policy, no cluster, a patch that fails), the Works stay as they are.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use fairlead_api::object::Object;
+use fairlead_federation_api::{ObjectId, Problem};
+
+use super::fleet::{Fleet, State};
+use super::{manifest, select};
+use crate::kinds::{Fence, Order, Served, WorkSpec, WorkStatus};
+use crate::policy::{Mode, Policy};
+
+/// How often to look whether a silent member's fence has passed.
+const FENCE_POLL: Duration = Duration::from_secs(1);
+
+/// A Work as it is stored.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Existing {
+    pub(crate) spec: WorkSpec,
+    pub(crate) status: WorkStatus,
+    /// The status is for this spec.
+    pub(crate) is_current: bool,
+}
+
+impl Existing {
+    pub(super) fn is_ready(&self) -> bool {
+        self.spec.order == Order::Apply && self.is_current && self.status.ready
+    }
+}
+
+/// The workloads in one cluster that an object follows.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Followed {
+    pub(crate) first: String,
+    pub(crate) adopt: bool,
+    pub(crate) keep: bool,
+}
+
+pub(crate) struct Input<'a> {
+    pub(crate) id: &'a ObjectId,
+    /// `None` only if the hub's apiserver has confirmed that it is gone.
+    pub(crate) source: Option<(&'a Object, &'a Served)>,
+    /// The policies that select it, by kind and name.
+    pub(crate) policies: Vec<&'a Policy>,
+    pub(crate) followed: &'a BTreeMap<String, Followed>,
+    pub(crate) works: &'a BTreeMap<String, Existing>,
+    /// The clusters that have an order to delete it, and have been silent for their whole fence.
+    pub(crate) fenced: &'a BTreeSet<String>,
+    pub(crate) fleet: &'a Fleet,
+    pub(crate) now: Duration,
+}
+
+#[derive(Default)]
+pub(crate) struct Decision<'a> {
+    /// By cluster. Any other Work is removed, which leaves its object in the member.
+    pub(crate) works: BTreeMap<String, WorkSpec>,
+    pub(crate) policy: Option<&'a Policy>,
+    pub(crate) is_divided: bool,
+    /// The clusters that the policy has given up.
+    pub(crate) failed: BTreeSet<String>,
+    /// Some cluster has not got the order that the policy wants.
+    pub(crate) is_incomplete: bool,
+    pub(crate) problems: Vec<Problem>,
+    pub(crate) again_in: Option<Duration>,
+}
+
+pub(crate) fn problem<'a>(reason: &str, message: String, policies: impl IntoIterator<Item = &'a Policy>) -> Problem {
+    let mut problem = Problem::default();
+    (problem.reason, problem.message) = (reason.into(), message);
+    problem.policies = policies.into_iter().map(|policy| policy.title.clone()).collect();
+    problem
+}
+
+pub(crate) fn decide<'a>(input: &Input<'a>) -> Decision<'a> {
+    let mut decision = Decision::default();
+    let source = input.source.filter(|(object, _)| object.deletion_timestamp().is_none());
+    for (cluster, work) in input.works {
+        let (spec, is_leaving) = (&work.spec, input.fleet.state(cluster) == State::Leaving);
+        let is_deleted = spec.order == Order::Delete && work.is_current && work.status.deleted;
+        let has_fence = spec.at_most_one.is_some_and(|fence| fence.enforced);
+        if is_deleted || (is_leaving && (!has_fence || input.fenced.contains(cluster))) {
+            continue;
+        }
+        decision.works.insert(cluster.clone(), spec.clone());
+        if is_leaving {
+            decision.withdraw(cluster, false);
+            decision.wake_in(FENCE_POLL);
+        } else if source.is_none_or(|(object, _)| object.uid() != spec.source_uid) {
+            decision.withdraw(cluster, spec.keep);
+        }
+    }
+    if let Some((object, served)) = source {
+        decision.choose_policy(input);
+        decision.place(input, object, served);
+    }
+    decision
+}
+
+impl<'a> Decision<'a> {
+    fn wake_in(&mut self, time: Duration) {
+        self.again_in = Some(self.again_in.map_or(time, |sooner| sooner.min(time)));
+    }
+
+    fn blocked(&mut self, problem: Problem) {
+        self.is_incomplete = true;
+        self.problems.push(problem);
+    }
+
+    /// Orders a deletion, or with `keep` only drops the Work.
+    fn withdraw(&mut self, cluster: &str, keep: bool) {
+        let Some(work) = self.works.get_mut(cluster).filter(|work| work.order == Order::Apply) else { return };
+        // Deleting one of these would also delete objects that are the member's own.
+        let is_container =
+            !work.served.custom && ["Namespace", "CustomResourceDefinition"].contains(&&*work.object.kind);
+        if is_container || (keep && work.at_most_one.is_none()) {
+            self.works.remove(cluster);
+        } else {
+            (work.order, work.share, work.replicas, work.manifest) = (Order::Delete, 0, None, String::new());
+        }
+    }
+
+    /// Of several, the one that has placed the object stays; otherwise the oldest counts.
+    fn choose_policy(&mut self, input: &Input<'a>) {
+        let rivals: Vec<_> = input.policies.iter().copied().filter(|policy| !policy.is_override).collect();
+        let is_new = |policy: &Policy| !self.works.values().any(|work| work.share > 0 && work.policy == policy.name);
+        self.policy = rivals.iter().copied().min_by_key(|policy| (is_new(policy), policy.created));
+        if let Some(chosen) = self.policy.filter(|_| rivals.len() > 1) {
+            let names = Vec::from_iter(rivals.iter().map(|policy| &*policy.name)).join(", ");
+            let message = format!("several policies select it ({names}); only {} applies", chosen.name);
+            self.problems.push(problem("PolicyConflict", message, rivals));
+        }
+    }
+
+    fn place(&mut self, input: &Input<'a>, source: &Object, served: &Served) {
+        let divides = self.policy.is_some_and(|it| it.replicas.mode != Mode::Duplicated && !it.at_most_one);
+        let total = manifest::replicas(source, &served.replicas_path).filter(|_| divides);
+        self.is_divided = total.is_some();
+        let shares = self.shares(input, source, total);
+        let base = WorkSpec {
+            object: input.id.clone(),
+            source_uid: source.uid().into(),
+            served: served.clone(),
+            total: total.unwrap_or(0),
+            ..WorkSpec::default()
+        };
+        let portable = manifest::portable(source);
+        let followers = input.followed.keys().filter(|cluster| input.fleet.state(cluster) != State::Leaving);
+        let wanted: BTreeSet<&str> = shares.keys().copied().chain(followers.map(String::as_str)).collect();
+        let mut rendered = BTreeMap::new();
+        for cluster in wanted.iter().copied() {
+            match self.render(input, cluster, shares.get(cluster).copied(), portable.clone(), &base) {
+                Ok(work) => drop(rendered.insert(cluster.to_owned(), work)),
+                Err(problem) => self.blocked(problem),
+            }
+        }
+        // Without a usable policy, what a policy has placed stays.
+        let is_settled = |work: &WorkSpec| work.policy.is_empty() || !shares.is_empty() || total == Some(0);
+        let unwanted = self.works.iter().filter(|(cluster, work)| {
+            !wanted.contains(cluster.as_str()) && work.order == Order::Apply && is_settled(work)
+        });
+        let unwanted: Vec<String> = unwanted.map(|(cluster, _)| cluster.clone()).collect();
+        let is_exclusive = rendered.values().any(|work| work.at_most_one.is_some());
+        for (cluster, work) in rendered {
+            self.order(input, cluster, work);
+        }
+        if is_exclusive {
+            unwanted.iter().for_each(|cluster| self.withdraw(cluster, false));
+        } else {
+            self.retire(input, &unwanted);
+        }
+    }
+
+    fn shares(&mut self, input: &Input<'a>, source: &Object, total: Option<i64>) -> BTreeMap<&'a str, i64> {
+        let Some(policy) = self.policy else {
+            if self.works.values().any(|work| work.order == Order::Apply && !work.policy.is_empty()) {
+                let message = "no policy selects it any more; the members keep it as it was until it is deleted";
+                self.blocked(problem("NoPolicy", message.into(), None));
+            }
+            return BTreeMap::new();
+        };
+        let requests = manifest::pod_spec(source).map_or([0, 0, 1], manifest::requests);
+        let mut shares = select::shares(input, policy, total, requests);
+        if shares.is_empty() {
+            self.blocked(problem("NoCluster", format!("{} matches no ready cluster", policy.title), [policy]));
+            return shares;
+        }
+        shares.retain(|_, share| *share > 0);
+        for (cluster, work) in input.works {
+            let Some(member) = input.fleet.members.get(cluster).filter(|it| it.state != State::Leaving) else {
+                continue;
+            };
+            match select::fails_in(policy, member, input.now) {
+                Some(Duration::ZERO) => drop(self.failed.insert(cluster.clone())),
+                Some(time) => self.wake_in(time),
+                None => {}
+            }
+            // A cluster that is still selected is scaled to zero, so that a fail-over deletes nothing.
+            if total.is_some() && work.spec.order == Order::Apply && policy.clusters.selects(cluster, &member.labels) {
+                shares.entry(cluster).or_insert(0);
+            }
+        }
+        shares
+    }
+
+    /// The Work that a cluster is to have in the end. `share` is `None` where the object only follows a workload.
+    fn render(
+        &self,
+        input: &Input<'a>,
+        cluster: &str,
+        share: Option<i64>,
+        mut object: Object,
+        base: &WorkSpec,
+    ) -> Result<WorkSpec, Problem> {
+        let labels = &input.fleet.members[cluster].labels;
+        for policy in input.policies.iter().copied().filter(|policy| policy.is_override) {
+            let failed = |error: &str| {
+                problem("PatchFailed", format!("{} does not apply for {cluster}: {error}", policy.title), [policy])
+            };
+            if let Some(error) = policy.invalid_selector() {
+                return Err(failed(error));
+            }
+            for rule in policy.rules.iter().filter(|rule| rule.clusters.selects(cluster, labels)) {
+                object = manifest::patched(object, rule, base.served.custom).map_err(|error| failed(&error))?;
+            }
+        }
+        let (policy, followed) = (self.policy.filter(|_| share.is_some()), input.followed.get(cluster));
+        let mut work = WorkSpec {
+            policy: policy.map(|policy| policy.name.clone()).unwrap_or_default(),
+            share: share.unwrap_or(1),
+            replicas: if self.is_divided { share } else { manifest::replicas(&object, &base.served.replicas_path) },
+            autoscaled: policy.is_some_and(|it| it.replicas.autoscaled),
+            adopt: policy.is_some_and(|it| it.adopt) || followed.is_some_and(|it| it.adopt),
+            keep: policy.is_some_and(|it| it.keep_on_delete) || followed.is_some_and(|it| it.keep),
+            needs: manifest::needs(&object),
+            ..base.clone()
+        };
+        if policy.is_some_and(|policy| policy.at_most_one) {
+            let Some(grace) = manifest::gate(&mut object) else {
+                let message = "atMostOne needs a built-in kind with a pod template; use another policy for this object";
+                return Err(problem("NotFenceable", message.into(), policy));
+            };
+            work.at_most_one = Some(Fence { seconds: input.fleet.lease_max.as_secs() + grace, enforced: false });
+        }
+        manifest::set_replicas(&mut object, &base.served.replicas_path, None);
+        work.manifest = manifest::to_json(&object.fields.into());
+        if work.manifest.len() > manifest::BYTES_MAX {
+            return Err(problem("TooLarge", format!("it has more than {} bytes", manifest::BYTES_MAX), policy));
+        }
+        Ok(work)
+    }
+
+    /// Gives a cluster its new Work, as far as that takes nothing away.
+    fn order(&mut self, input: &Input<'a>, cluster: String, mut new: WorkSpec) {
+        let old = self.works.get(&cluster);
+        if old.is_some_and(|old| old.source_uid != new.source_uid) {
+            // An earlier object of this name is deleted first.
+            self.is_incomplete = true;
+            return;
+        }
+        let stored = input.works.get(&cluster).filter(|work| work.is_current && work.spec.manifest == new.manifest);
+        if let Some(fence) = &mut new.at_most_one {
+            let rival = self.works.keys().find(|other| **other != cluster && !input.fenced.contains(*other));
+            if let Some(rival) = rival.filter(|_| old.is_none_or(|old| old.order == Order::Delete)) {
+                let message = format!("it starts in {cluster} once {rival} has stopped it, or its fence has passed");
+                self.blocked(problem("WaitingForFence", message, None));
+                return self.wake_in(FENCE_POLL);
+            }
+            let earlier = old.map(|old| old.at_most_one.unwrap_or_default());
+            fence.seconds = fence.seconds.max(earlier.map_or(0, |earlier| earlier.seconds));
+            fence.enforced = earlier.map_or(!new.adopt, |it| it.enforced) || stored.is_some_and(Existing::is_ready);
+        }
+        if let Some(old) = old {
+            // The pods of the previous version still need their ConfigMaps.
+            if !stored.is_some_and(Existing::is_ready) {
+                new.needs.extend(old.needs.iter().cloned());
+            }
+            if let Some(running) = old.replicas.filter(|_| self.is_divided) {
+                // A user's scale-down does not wait.
+                let kept = if new.total < old.total { running.saturating_mul(new.total) / old.total } else { running };
+                new.replicas = Some(kept.max(new.share));
+            }
+        }
+        self.works.insert(cluster, new);
+    }
+
+    /// Removes surplus replicas and unwanted copies, if what replaces them is ready.
+    fn retire(&mut self, input: &Input<'a>, unwanted: &[String]) {
+        for cluster in unwanted {
+            let Some(work) = self.works.get_mut(cluster) else { continue };
+            work.share = 0;
+            if work.policy.is_empty() {
+                let keep = work.keep;
+                self.withdraw(cluster, keep);
+            }
+        }
+        let is_divided = self.is_divided;
+        let has_surplus = |work: &WorkSpec| is_divided && work.replicas > Some(work.share);
+        let mut replacements = self.works.iter().filter(|(_, work)| work.share > 0 && !has_surplus(work));
+        let are_ready = replacements.all(|(cluster, work)| {
+            input.fleet.state(cluster) == State::Ready
+                && input.works.get(cluster).is_some_and(|stored| stored.is_ready() && stored.spec == *work)
+        });
+        if are_ready && !self.is_incomplete && !input.fleet.is_disrupted {
+            self.works.values_mut().filter(|work| has_surplus(work)).for_each(|work| work.replicas = Some(work.share));
+            // Data does not move with its claim.
+            let keep = input.id.group.is_empty() && input.id.kind.starts_with("PersistentVolume");
+            unwanted.iter().for_each(|cluster| self.withdraw(cluster, keep));
+        }
+    }
+}

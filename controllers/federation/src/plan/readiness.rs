@@ -1,0 +1,61 @@
+//! Whether an object in a member is ready, by the rules of `kubectl rollout status` for workloads and by convention otherwise.
+
+use fairlead_api::object::{Object, Value};
+use fairlead_typed::apps_v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
+use fairlead_typed::batch_v1::Job;
+use fairlead_typed::core_v1::{Pod, ReplicationController};
+
+use super::manifest;
+use crate::kinds::{WorkStatus, as_kind};
+
+/// A larger status is not sent to the hub.
+const STATUS_BYTES_MAX: usize = 64 << 10;
+
+fn of_workload(object: &Object, wanted: i64) -> Option<bool> {
+    let all = |counts: &[i64]| counts.iter().all(|count| *count == wanted);
+    Some(if let Some(status) = as_kind(object).map(Deployment::status) {
+        all(&[status.replicas(), status.updated_replicas(), status.available_replicas()])
+    } else if let Some(set) = as_kind::<StatefulSet>(object) {
+        let (strategy, status) = (set.spec().update_strategy(), set.status());
+        let partition = strategy.rolling_update().and_then(|update| update.partition()).unwrap_or(0);
+        all(&[status.replicas(), status.available_replicas()])
+            && (strategy.type_() == "OnDelete" || status.updated_replicas() >= wanted - partition)
+    } else if let Some(status) = as_kind(object).map(DaemonSet::status) {
+        status.number_available().min(status.updated_number_scheduled()) >= status.desired_number_scheduled()
+    } else if let Some(status) = as_kind(object).map(ReplicaSet::status) {
+        all(&[status.replicas(), status.available_replicas()])
+    } else {
+        let status = as_kind::<ReplicationController>(object)?.status();
+        all(&[status.replicas(), status.available_replicas()])
+    })
+}
+
+fn of_other(object: &Object, wanted: i64, running: Option<i64>) -> bool {
+    if let Some(status) = as_kind(object).map(Job::status) {
+        return status.ready() > Some(0) || status.completion_time().is_some();
+    }
+    if let Some(pod) = as_kind::<Pod>(object) {
+        return pod.is_ready() || pod.status().phase() == "Succeeded";
+    }
+    let conditions = object.fields.map("status").into_iter().flat_map(|status| status.list("conditions"));
+    let verdict =
+        conditions.filter_map(Value::as_map).find(|it| matches!(it.text("type"), Some("Ready" | "Available")));
+    verdict.map_or(running.unwrap_or(0) >= wanted, |condition| condition.text("status") == Some("True"))
+}
+
+/// What the agent reports about an object that it has applied.
+pub(crate) fn assess(object: &Object, replicas_path: &str) -> WorkStatus {
+    let status = object.fields.get("status");
+    let count = |field| status.and_then(|status| status.at(&[field])?.as_int());
+    let replicas = manifest::replicas(object, replicas_path).unwrap_or(0);
+    let workload = of_workload(object, replicas);
+    let observed = count("observedGeneration").map_or(workload.is_none(), |seen| seen >= object.generation());
+    WorkStatus {
+        observed,
+        ready: observed && workload.unwrap_or_else(|| of_other(object, replicas, count("readyReplicas"))),
+        replicas,
+        ready_replicas: count("readyReplicas").unwrap_or(0),
+        status: status.map(manifest::to_json).filter(|json| json.len() <= STATUS_BYTES_MAX).unwrap_or_default(),
+        ..WorkStatus::default()
+    }
+}
