@@ -27,5 +27,6 @@ pub mod rest;
 pub mod typed;
 pub mod workqueue;
 
+pub use fairlead_cause as cause;
 pub use fairlead_etcd_client as etcd;
 pub use fairlead_tls::client as tls;

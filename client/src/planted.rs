@@ -61,6 +61,8 @@ bugs! {
     AgentKillsBeforeList = "agent-kills-before-list",
     /// A CronJob's Jobs get random names.
     JobNameByChance = "job-name-by-chance",
+    /// After a crash the change journal reports no gap for the entries that it lost.
+    JournalHidesCrash = "journal-hides-crash",
 }
 
 /// The environment variable that names the bug of a process.

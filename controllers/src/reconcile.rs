@@ -68,7 +68,8 @@ pub async fn work<R: Reconciler>(
 
 async fn worker<R: Reconciler>(name: &'static str, queue: Queue<R::Key>, reconciler: Arc<R>) {
     while let Some(key) = queue.get().await {
-        match reconciler.reconcile(&key).await {
+        let cause = key.cause(name);
+        match cause.scope(reconciler.reconcile(&key)).await {
             Ok(Next::Done) => queue.forget(&key),
             Ok(Next::After(wait)) => {
                 queue.forget(&key);

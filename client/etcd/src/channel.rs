@@ -165,6 +165,7 @@ impl Service<Request<Body>> for Channel {
         if let Some(token) = &self.token {
             request.headers_mut().insert("token", token.clone());
         }
+        crate::trace_context::inject(request.headers_mut());
         self.service.call(request)
     }
 }

@@ -44,6 +44,7 @@ mod maintenance;
 mod members;
 mod probe;
 mod tls;
+mod trace_context;
 mod watch;
 
 use std::future::Future;
@@ -61,6 +62,7 @@ pub use lease::{KeepAlive, Lost};
 pub use login::Credentials;
 pub use maintenance::SnapshotStream;
 pub use tls::{Identity, Tls, TlsOptions};
+pub use trace_context::with_traceparent;
 pub use watch::{Update, Watch, WatchOptions};
 
 use endpoints::Endpoints;

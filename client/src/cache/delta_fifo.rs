@@ -12,6 +12,7 @@ use std::sync::Arc;
 use fairlead_api::object::Object;
 
 use super::key::Key;
+use crate::cause::Trigger;
 use crate::planted::{self, Bug};
 
 /// A difference.
@@ -36,6 +37,15 @@ pub enum Delta {
 }
 
 impl Delta {
+    /// The change as a cause of later writes. `None` for a resync, and for a deletion whose revision is unknown.
+    pub fn trigger(&self) -> Option<Trigger> {
+        match self {
+            Delta::Updated { old, new } if old.resource_version() == new.resource_version() => None,
+            Delta::Deleted { is_final: false, .. } => None,
+            _ => Trigger::new(self.object().resource_version()),
+        }
+    }
+
     /// The object as it is now, or was at last.
     pub fn object(&self) -> &Arc<Object> {
         match self {

@@ -8,6 +8,7 @@ use tokio::task::JoinSet;
 
 use super::delta_fifo::Delta;
 use super::informer::Changes;
+use crate::cause::Trigger;
 
 /// Runs handlers until their informers end.
 #[derive(Debug, Default)]
@@ -25,7 +26,7 @@ impl Processor {
     pub fn add(&mut self, mut changes: Changes, mut handler: impl FnMut(Delta) + Send + 'static) {
         self.tasks.spawn_boxed(async move {
             while let Some(delta) = changes.next().await {
-                handler(delta);
+                Trigger::scope(delta.trigger(), || handler(delta));
             }
         });
     }

@@ -192,7 +192,7 @@ async fn work<Key: Clone + Hash + Ord + Display + Send + Sync + 'static>(
         let placeholder = caches.iter().find_map(|cache| cache.informer.placeholder(&*key));
         let result = match placeholder {
             Some(object) => Err(Error::undecodable(&object)),
-            None => reconciler.reconcile_boxed(&key, &writer).await,
+            None => key.cause(name).scope(reconciler.reconcile_boxed(&key, &writer)).await,
         };
         match result {
             Ok(Next::Done) => queue.forget(&key),

@@ -18,8 +18,10 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::causes::Causes;
 use super::delaying::Delays;
 use super::rate_limit::{Limiter, RateLimit};
+use crate::cause::{Cause, Triggers};
 
 /// Is told how the queue gets on.
 pub trait Meter: Send + Sync {
@@ -68,6 +70,7 @@ struct State<K> {
     processing: HashMap<K, Instant>,
     delays: Delays<K>,
     limiter: Limiter<K>,
+    causes: Causes<K>,
     closed: bool,
 }
 
@@ -75,6 +78,8 @@ struct State<K> {
 pub struct Work<K: Clone + Hash + Ord> {
     key: K,
     queue: Queue<K>,
+    triggers: Triggers,
+    queued: Instant,
 }
 
 impl<K: Clone + Hash + Ord> Clone for Queue<K> {
@@ -98,6 +103,7 @@ impl<K: Clone + Hash + Ord> Queue<K> {
             processing: HashMap::new(),
             delays: Delays::default(),
             limiter: Limiter::new(limit),
+            causes: Causes::new(),
             closed: false,
         };
         Queue { shared: Arc::new(Shared { state: Mutex::new(state), changed: Notify::new(), meter }) }
@@ -130,6 +136,7 @@ impl<K: Clone + Hash + Ord> Queue<K> {
         }
         let mut state = self.lock();
         if !state.closed {
+            state.causes.delayed(&key);
             state.delays.add(key, Instant::now() + wait.min(WAIT_MAX));
             drop(state);
             self.shared.changed.notify_one();
@@ -138,6 +145,7 @@ impl<K: Clone + Hash + Ord> Queue<K> {
 
     /// The key has failed: it is to be looked at again, later each time.
     pub fn retry(&self, key: K) {
+        self.lock().causes.failed(&key);
         let wait = self.lock().limiter.failed(key.clone());
         self.tell(|meter| meter.retried());
         self.add_after(key, wait);
@@ -163,6 +171,7 @@ impl<K: Clone + Hash + Ord> Queue<K> {
                 let mut state = self.lock();
                 let now = Instant::now();
                 while let Some(key) = state.delays.pop_due(now) {
+                    state.causes.due(&key);
                     if state.add(key) {
                         self.tell(|meter| meter.added());
                     }
@@ -173,7 +182,8 @@ impl<K: Clone + Hash + Ord> Queue<K> {
                         self.shared.changed.notify_one();
                     }
                     self.tell(|meter| meter.taken(now - since));
-                    return Some(Work { key, queue: self.clone() });
+                    let triggers = state.causes.taken(&key);
+                    return Some(Work { key, queue: self.clone(), triggers, queued: since });
                 }
                 if state.closed {
                     self.shared.changed.notify_one();
@@ -209,6 +219,9 @@ impl<K: Clone + Hash + Ord> Queue<K> {
 impl<K: Clone + Hash + Ord> State<K> {
     /// Says whether the key was not waiting already.
     fn add(&mut self, key: K) -> bool {
+        if !self.closed {
+            self.causes.added(&key);
+        }
         if self.closed || self.dirty.contains_key(&key) {
             return false;
         }
@@ -227,6 +240,16 @@ impl<K: Clone + Hash + Ord> State<K> {
     }
 }
 
+impl<K: Clone + Hash + Ord> Work<K> {
+    /// The cause of a pass over this key that `controller` begins now. Run the pass in its [`Cause::scope`].
+    pub fn cause(&self, controller: &str) -> Cause {
+        let (cause, now) = (Cause::new([controller, " controller"].concat(), self.triggers.clone()), Instant::now());
+        cause.step("queue", "", self.queued, Some(now));
+        cause.step("pass", "", now, None);
+        cause
+    }
+}
+
 impl<K: Clone + Hash + Ord> Deref for Work<K> {
     type Target = K;
 
@@ -238,6 +261,7 @@ impl<K: Clone + Hash + Ord> Deref for Work<K> {
 impl<K: Clone + Hash + Ord> Drop for Work<K> {
     fn drop(&mut self) {
         let mut state = self.queue.lock();
+        state.causes.done(&self.key);
         let since = state.processing.remove(&self.key);
         if state.dirty.contains_key(&self.key) {
             state.order.push_back(self.key.clone());

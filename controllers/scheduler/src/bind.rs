@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use fairlead_client::cause;
 use fairlead_client::chance::Backoff;
 use fairlead_client::planted::{self, Bug};
 use fairlead_client::rest::{self, Client, chain};
@@ -76,12 +77,14 @@ pub(crate) async fn run(profile: &Profile, placement: &Placement, abort: &Abort)
 
 async fn prepare(profile: &Profile, placement: &Placement) -> Result<(), Failure> {
     if !profile.at(Point::Permit).is_empty() {
+        let _step = cause::timed("permit", "");
         let permits: Vec<_> = profile.at(Point::Permit).iter().map(|member| member.plugin.permit(placement)).collect();
         let permitted = tokio::time::timeout(PERMIT_TIME_MAX, futures::future::try_join_all(permits)).await;
         let permitted =
             permitted.unwrap_or_else(|_| Err("rejected due to timeout after waiting 15m0s for a permit".to_owned()));
         permitted.map_err(|message| Failure { message, is_error: false })?;
     }
+    let _step = (!placement.pod.info.claims.is_empty()).then(|| cause::timed("volume binding", ""));
     for member in profile.at(Point::PreBind) {
         member.plugin.pre_bind(placement).await.map_err(|error| Failure::of(Point::PreBind, member, &error))?;
     }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_client::cache::Key;
+use fairlead_client::cause::{self, Cause, Triggers};
 use rustc_hash::FxHashMap;
 use tokio::time::Instant;
 
@@ -65,6 +66,19 @@ pub(crate) struct Entry {
     pub(crate) is_reporting: bool,
     backoff_until: Instant,
     had_error: bool,
+    added: Instant,
+    /// The revisions that added and woke the pod.
+    causes: Triggers,
+}
+
+impl Entry {
+    /// The cause of the writes after an attempt that began at `started` and has just come to its `decision`.
+    pub(crate) fn cause(&self, started: Instant, decision: &str) -> Cause {
+        let cause = Cause::new("scheduler", self.causes.clone());
+        cause.step("queue", if self.attempts > 1 { "after a failed attempt" } else { "" }, self.added, Some(started));
+        cause.step("decision", decision, started, Some(Instant::now()));
+        cause
+    }
 }
 
 pub(crate) struct Queue {
@@ -126,6 +140,8 @@ impl Queue {
     pub(crate) fn add(&mut self, pod: PendingPod, profile: Arc<Profile>, rank: i64) {
         let key = pod.info.key.clone();
         let entry = Entry {
+            added: Instant::now(),
+            causes: cause::Trigger::new(pod.object.resource_version()).into(),
             pod,
             profile,
             rank,
@@ -195,6 +211,9 @@ impl Queue {
     pub(crate) fn wake(&mut self, key: &Key) -> bool {
         let is_waiting = self.get(key).is_some_and(|entry| matches!(entry.place, Place::Waiting { .. }));
         if is_waiting {
+            if let Some((entry, trigger)) = self.entries.get_mut(key).zip(cause::Trigger::current()) {
+                entry.causes.add(trigger);
+            }
             self.enqueue(key);
         }
         is_waiting

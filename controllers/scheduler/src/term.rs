@@ -178,7 +178,7 @@ impl Term {
             Decision::Unschedulable(diagnosis) => {
                 self.metrics.attempt(&profile.name, "unschedulable", started.elapsed());
                 self.metrics.preemptions.inc_by(u64::from(!profile.at(Point::PostFilter).is_empty()));
-                self.reject(&pod, diagnosis);
+                self.reject(&pod, diagnosis, started);
             }
         }
     }
@@ -194,6 +194,7 @@ impl Term {
         let (snapshot, info) = (&self.state.snapshot, Arc::clone(&pod.info));
         let chosen = &snapshot.slots()[slot];
         let node = chosen.name().to_owned();
+        let Some(cause) = self.state.queue.get(&info.key).map(|entry| entry.cause(started, &node)) else { return };
         let reserved = profile.at(Point::Reserve).iter().try_for_each(|member| {
             member.plugin.reserve(&pod, chosen, snapshot).map_err(|error| Failure::of(Point::Reserve, member, &error))
         });
@@ -210,7 +211,7 @@ impl Term {
         let (announcer, metrics) = (self.announcer.clone(), Arc::clone(&self.metrics));
         let tasks = if may_wait { &mut self.slow_bindings } else { &mut self.writes };
         tasks.spawn_boxed(async move {
-            if let Err(failure) = bind::run(&profile, &placement, &abort).await {
+            if let Err(failure) = cause.scope(bind::run(&profile, &placement, &abort)).await {
                 return Outcome::NotBound { pod: info, failure, started };
             }
             announcer.scheduled(&info, &profile.name, &placement.node);
@@ -225,7 +226,7 @@ impl Term {
         });
     }
 
-    fn reject(&mut self, pod: &PendingPod, Diagnosis { message, rejected_by, remedy }: Diagnosis) {
+    fn reject(&mut self, pod: &PendingPod, Diagnosis { message, rejected_by, remedy }: Diagnosis, started: Instant) {
         let mut to_delete = Vec::new();
         match remedy {
             Remedy::None(_) => {}
@@ -237,7 +238,7 @@ impl Term {
             }
         }
         self.state.queue.park(&pod.info.key, rejected_by, false);
-        self.report(&pod.info.key, "Unschedulable", message, to_delete);
+        self.report(&pod.info.key, "Unschedulable", message, to_delete, started);
     }
 
     /// Nominates a pod. Pods of lower priority lose their nomination there, and look for another node.
@@ -275,10 +276,10 @@ impl Term {
         }
         tracing::info!(pod = %key, cause = failure.message, "a pod was not bound; retrying");
         self.state.queue.fail(key);
-        self.report(key, reason, failure.message, Vec::new());
+        self.report(key, reason, failure.message, Vec::new(), started);
     }
 
-    fn report(&mut self, key: &Key, reason: &str, message: String, victims: Vec<Arc<PodInfo>>) {
+    fn report(&mut self, key: &Key, reason: &str, message: String, victims: Vec<Arc<PodInfo>>, started: Instant) {
         let nominated = self.state.snapshot.nomination(key).map_or("", |node| node.name()).to_owned();
         let Some(entry) = self.state.queue.get_mut(key) else { return };
         let PendingPod { object: pod, info } = entry.pod.clone();
@@ -297,10 +298,11 @@ impl Term {
             return self.state.queue.reported(key);
         }
         entry.is_reporting = true;
+        let cause = entry.cause(started, reason);
         let (client, announcer) = (self.context.client().clone(), self.announcer.clone());
         let report = Report { client, announcer, pod, status, victims, now: self.context.now() };
         self.writes.spawn_boxed(async move {
-            let (is_complete, spared) = report.write().await;
+            let (is_complete, spared) = cause.scope(report.write()).await;
             Outcome::Reported { pod: info, is_complete, spared }
         });
     }

@@ -3,7 +3,8 @@
 //! There are no informers: bound pods and nodes are kept only in their compact form.
 
 use fairlead_client::cache::{Change, Reflector};
-use fairlead_client::rest::{Client, Selection};
+use fairlead_client::cause::Trigger;
+use fairlead_client::rest::{Client, Event, Selection};
 use fairlead_client::typed::resource;
 use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::ResourceKind;
@@ -34,7 +35,13 @@ pub(crate) struct Update {
 
 impl Update {
     pub(crate) fn apply(self, state: &mut State) {
-        (self.apply)(state, self.change);
+        let trigger = match &self.change {
+            Change::Event(Event::Added(object) | Event::Modified(object) | Event::Deleted(object)) => {
+                Trigger::new(object.resource_version())
+            }
+            _ => None,
+        };
+        Trigger::scope(trigger, || (self.apply)(state, self.change));
     }
 }
 

@@ -8,10 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_client::cache::InformerOptions;
+use fairlead_client::cause::{Cause, Trigger};
 use fairlead_client::planted::{self, Bug};
 use fairlead_client::rest::Selection;
 use fairlead_client::typed::{Api, Cached, Delta, Informer, Lister};
 use fairlead_task::SpawnBoxed as _;
+use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::Pod;
 use futures::FutureExt as _;
 use tokio::sync::{Notify, watch};
@@ -129,6 +131,10 @@ impl Dispatcher<'_> {
         slot.desired.send_if_modified(|desired| {
             let is_new = !desired.is_removed && desired.pod.resource_version() != pod.resource_version();
             if is_new {
+                if (desired.pod.generation(), desired.pod.is_terminating()) != (pod.generation(), pod.is_terminating())
+                {
+                    slot.cause.restart(Trigger::new(pod.resource_version()).into());
+                }
                 desired.pod = pod;
             }
             is_new
@@ -175,7 +181,9 @@ impl Dispatcher<'_> {
 
     fn spawn(&mut self, pod: Cached<Pod>, is_static: bool, is_removed: bool) {
         let has_started = pod.status().start_time().is_some() && !pod.is_finished();
+        let trigger = Trigger::new(pod.resource_version()).filter(|_| !has_started || pod.is_terminating());
         let slot = Arc::new(Slot {
+            cause: Cause::new("node agent", trigger.into()),
             uid: pod.uid().into(),
             is_static,
             allocated: resize::as_reported(&pod).into(),

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_api::object::{Map, Value};
+use fairlead_client::cause::Triggers;
 use fairlead_client::rest::{self, DeleteOptions, Patch, chain};
 use fairlead_client::typed::{Api, Cached};
 use fairlead_typed::core_v1::{Pod, PodStatus};
+use fairlead_typed::meta_v1::ObjectMeta;
 use fairlead_typed::{Kind as _, Struct as _};
 
 use crate::shared::{Shared, Slot, Stage, back_off};
@@ -106,19 +108,29 @@ impl Reporter {
         self.is_unsure = true;
         let mut response = api.subresource("status").patch(cached.name(), &patch).await?;
         response.clear_spec();
-        response.meta_mut().clear_managed_fields();
+        let (uid, version) = (response.uid().to_owned(), response.resource_version().to_owned());
+        *response.meta_mut() = ObjectMeta::default().with_uid(uid).with_resource_version(version);
+        response.fields.compact();
         (self.written, self.is_unsure) = (Some((status, response)), false);
         Ok(())
     }
 
     async fn sync(&mut self, shared: &Shared, slot: &Slot, target: &Cached<Pod>) -> Result<(), rest::Error> {
         let api = Api::<Pod>::new(&shared.client).within(target.namespace());
-        let (status, stage) = {
+        let (status, stage, is_busy) = {
             let view = slot.view.borrow();
-            (view.status.clone(), view.stage)
+            (view.status.clone(), view.stage, view.is_busy)
         };
         if let Some(status) = status {
+            let is_ready = status.condition("Ready").is_some_and(|ready| ready.status() == "True");
+            let generation = status.observed_generation();
             self.write(&api, target, status).await?;
+            // Once a pod that is meant to keep running is ready, what happens to it has other causes.
+            let pod = slot.pod();
+            let is_done = is_ready && !is_busy && generation == pod.generation() && !pod.is_terminating();
+            if is_done && pod.spec().restart_policy() == "Always" {
+                slot.cause.restart(Triggers::default());
+            }
         }
         if stage == Stage::Cleaned && !slot.is_static && target.is_terminating() && !self.is_deleted {
             let options =
@@ -143,7 +155,7 @@ pub(crate) async fn run(shared: &Shared, slot: &Slot) {
                 .filter(|_| !desired.is_removed)
         };
         if let Some(target) = target
-            && let Err(error) = reporter.sync(shared, slot, &target).await
+            && let Err(error) = slot.cause.scope(Box::pin(reporter.sync(shared, slot, &target))).await
         {
             if !error.is_not_found() {
                 tracing::warn!(

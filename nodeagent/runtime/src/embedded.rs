@@ -127,8 +127,8 @@ impl Runtime for Embedded {
         if !handler.is_empty() {
             return unsupported(format!("the runtime handler {handler:?}"));
         }
-        let config = config.clone();
-        self.complete(|node| async move { node.run_sandbox(config).await }).await
+        let (config, cause) = (config.clone(), fairlead_cause::Cause::current().unwrap_or_default());
+        self.complete(|node| cause.scope(async move { node.run_sandbox(config).await })).await
     }
 
     async fn stop_sandbox(&self, id: &str) -> Result<()> {

@@ -330,7 +330,9 @@ impl Node {
         let Response::Ready { pause } = sandbox.call(Request::Setup(setup)).await? else {
             return failed("unexpected response from the shim to the pod's setup request");
         };
+        let network = fairlead_cause::timed("network", "");
         self.attach(sandbox, pid).await.context("failed to set up the pod's network")?;
+        drop(network);
         self.watch(sandbox, Channel::request(&sandbox.run_dir, &Request::Watch, &[]).await?.0);
         sandbox.update(|record| (record.pause_pid, record.complete) = (pause, true))
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use fairlead_api::object::Object;
 use fairlead_client::cache::{Delta, Informer, InformerOptions, Key};
+use fairlead_client::cause::Trigger;
 use fairlead_client::controller::Context;
 use fairlead_client::rest::discovery::Discovery;
 use fairlead_client::rest::{self, Resource, chain};
@@ -108,7 +109,8 @@ impl Monitors {
                 };
                 for quota in quotas.within(delta.object().namespace()) {
                     if plan::resources(&quota).contains(name.as_str()) {
-                        queue.add_after(Task { quota: Key::of(&quota), may_lower }, delay);
+                        let task = Task { quota: Key::of(&quota), may_lower };
+                        Trigger::scope(delta.trigger(), || queue.add_after(task, delay));
                     }
                 }
             }

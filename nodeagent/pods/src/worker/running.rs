@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_client::cause;
 use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::InstantExt as _;
 use tokio::time::Instant;
@@ -96,7 +97,9 @@ impl Worker {
         self.volumes.is_syncing = true;
         let (state, pod, node) = (self.volumes.state.clone(), self.pod.clone(), self.shared.node());
         let ending = self.ending_began.clone();
-        self.tasks.spawn_boxed(async move {
+        let is_first = self.volumes.mounted.is_none();
+        self.tasks.spawn_boxed(self.slot.cause.scope(async move {
+            let _step = is_first.then(|| cause::timed("volumes", ""));
             let mut volumes = state.lock().await;
             let failures = ending.run_until_cancelled(volumes.sync(&pod, node.as_deref())).await.unwrap_or_default();
             volumes.settled().await;
@@ -105,7 +108,7 @@ impl Worker {
                 failures,
                 refresh_at: volumes.refresh_at(),
             }
-        });
+        }));
     }
 
     pub(super) fn stop(&mut self, Stop { instance, message, must_restart }: Stop) {
@@ -185,13 +188,15 @@ impl Worker {
             ending: self.ending_began.clone(),
         };
         match &starting {
-            Starting::Sandbox => self.tasks.spawn_boxed(async move { Done::Sandbox(launch.sandbox().await) }),
+            Starting::Sandbox => {
+                self.tasks.spawn_boxed(self.slot.cause.scope(async move { Done::Sandbox(launch.sandbox().await) }))
+            }
             Starting::Container(start) => {
                 let start = start.clone();
-                self.tasks.spawn_boxed(async move {
+                self.tasks.spawn_boxed(self.slot.cause.scope(async move {
                     let result = launch.container(&start).await;
                     Done::Start(start, result)
-                })
+                }))
             }
         };
         self.starting = Some(starting);
