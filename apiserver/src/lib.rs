@@ -36,7 +36,7 @@ mod websocket;
 
 pub use fairlead_apiserver_auth::{audit, authn};
 pub use fairlead_apiserver_base::{answer, call, cluster_network, file, objects, remote, request, service, webhook};
-use fairlead_apiserver_base::{recover, refusal};
+use fairlead_apiserver_base::{recover, refusal, timeline};
 pub use fairlead_apiserver_registry::{allocation, crd, registry};
 pub use fairlead_apiserver_storage::{cacher, storage};
 

@@ -59,7 +59,7 @@ use fairlead_api::object::{Map, Object};
 use fairlead_api::status::Status;
 use fairlead_api::user::User;
 use fairlead_apiserver_auth::authz;
-use fairlead_apiserver_base::{expiring, file, metrics, objects, remote, service, webhook, world};
+use fairlead_apiserver_base::{expiring, file, metrics, objects, remote, service, timeline, webhook, world};
 use tokio_util::sync::CancellationToken;
 
 pub use admin_access::AdminAccess;

@@ -79,6 +79,15 @@ pub struct Watch<'t> {
 }
 
 impl Watch<'_> {
+    /// Like `lap`, and adds the plugin's time to the request's timeline.
+    #[doc(hidden)]
+    pub fn step(&mut self, at: usize, plugin: &'static str, is_refused: bool) {
+        let start = self.lap;
+        self.lap(at, plugin, is_refused);
+        let name = if self.what.0 == Step::Admit { "mutating admission" } else { "validating admission" };
+        crate::timeline::detailed_step(name, plugin.into(), start, self.lap);
+    }
+
     /// The reviewer at this place of the chain has had its say.
     #[doc(hidden)]
     pub fn lap(&mut self, at: usize, name: &str, is_refused: bool) {

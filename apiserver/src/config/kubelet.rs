@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::build::{pair, port};
 use super::flags::{Asked, Given, Invalid};
 use super::table::{self, Effect};
-use super::{Config, Request};
+use super::{Config, Journal, Request};
 
 const ADDRESS_TYPES: [&str; 5] = ["Hostname", "InternalDNS", "InternalIP", "ExternalDNS", "ExternalIP"];
 
@@ -61,7 +61,10 @@ fn etcd_login(given: &Given) -> Result<Option<(String, PathBuf)>, Invalid> {
 /// Whether a flag sets a field that [`Settings`] has and [`Config`] lacks.
 pub(super) fn has_flag(name: &str) -> bool {
     let is_working = table::find(name).is_some_and(|flag| flag.effect == Effect::Full);
-    is_working && (name.starts_with("kubelet-") || matches!(name, "etcd-username" | "etcd-password-file"))
+    let prefixes = ["kubelet-", "journal-", "peer-advertise-", "tracing-"];
+    is_working
+        && (prefixes.iter().any(|prefix| name.starts_with(prefix))
+            || matches!(name, "etcd-username" | "etcd-password-file"))
 }
 
 /// Everything that the flags of an apiserver set.
@@ -74,11 +77,15 @@ pub struct Settings {
     pub kubelet: Kubelet,
     /// The user that logs in to the store, and the file with its password.
     pub etcd_login: Option<(String, PathBuf)>,
+    /// The change journal.
+    pub journal: Journal,
+    /// The TracingConfiguration file.
+    pub tracing: Option<PathBuf>,
 }
 
 impl From<Config> for Settings {
     fn from(config: Config) -> Settings {
-        Settings { config, kubelet: Kubelet::default(), etcd_login: None }
+        Settings { config, kubelet: Kubelet::default(), etcd_login: None, journal: Journal::default(), tracing: None }
     }
 }
 
@@ -106,6 +113,8 @@ impl Settings {
         if let Asked::Settings(given) = Given::parse(args)? {
             settings.kubelet = kubelet(&given)?;
             settings.etcd_login = etcd_login(&given)?;
+            settings.journal = super::journal::journal(&given)?;
+            settings.tracing = given.path("tracing-config-file");
             settings.config.without_effect.retain(|name| !has_flag(name));
         }
         Ok(Command::Serve(Box::new(settings)))

@@ -36,7 +36,9 @@ impl Filter for Authenticate {
         conceal(&mut head.headers);
         // A client that has proved nothing keeps no HTTP/2 connection: it could make and cancel requests at will.
         let must_leave = head.version == Version::HTTP_2 && (user.name == ANONYMOUS || user.is_in(UNAUTHENTICATED));
-        head.extensions.insert(Arc::new(user));
+        let user = Arc::new(user);
+        crate::timeline::with(|timeline| timeline.authenticated = Some(Arc::clone(&user)));
+        head.extensions.insert(user);
         let mut response = next.serve(Request::from_parts(head, body)).await;
         if must_leave {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -51,6 +53,7 @@ impl Authenticate {
         let peer = Arc::clone(&call.peer);
         let begun = Instant::now();
         let found = self.authenticator.authenticate(&head, &peer).await;
+        crate::timeline::step("authentication", begun);
         let (result, user) = match found {
             Ok(None) => ("failure", None),
             Ok(Some(found)) if !self.accepts(&found.audiences) => {

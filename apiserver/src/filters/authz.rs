@@ -27,6 +27,7 @@ impl Filter for Authorize {
         let (call, begun) = (call(&request), Instant::now());
         let attributes = info(&request).attributes(user(&request));
         let decision = self.authorizer.authorize(&attributes).await;
+        crate::timeline::step("authorization", begun);
         let result = match &decision {
             Decision::Allow(_) => "allowed",
             Decision::Deny(_) => "denied",

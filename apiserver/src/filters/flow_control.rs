@@ -51,6 +51,7 @@ impl Filter for Wait {
                 let deadline = call.started + self.longest.min(WAIT_MAX);
                 let (class, seat) = control.enter(&info, &user, deadline).await;
                 drop(leave);
+                crate::timeline::step("flow control", begun);
                 let waited = begun.elapsed();
                 call.add_waited(waited);
                 self.metrics.requests.filter_seconds.of("priorityandfairness").observe(waited.as_secs_f64());

@@ -13,6 +13,7 @@ mod aggregation;
 mod audit;
 mod etcd_client;
 mod files;
+mod journal;
 mod may;
 mod reload;
 mod runtime_config;
@@ -26,6 +27,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_apiserver_journal::Journal;
 use fairlead_client::etcd::Client;
 use http::HeaderValue;
 use prometheus::Registry;
@@ -40,14 +42,14 @@ use crate::authz::Authorizer;
 use crate::authz::escalation::Escalation;
 use crate::bootstrap::{self, Bootstrap, Hooks};
 use crate::config::{self, Config, Etcd, Serving, Settings};
-use crate::filters::{BadOrigin, Chain, Cors, Headers, Parts};
+use crate::filters::{BadOrigin, Cors, Headers, Parts};
 use crate::flow_control::{Admission, Feed, FlowControl, InFlight};
 use crate::handler::Handler;
 use crate::health::{self, Check, Done, Fine, Health, Hook, Keys, Scope, Stopping};
 use crate::inside::Inside;
 use crate::lifecycle::Lifecycle;
 use crate::metrics::{self, Metrics, Scrape};
-use crate::nodes::{self, Dialer, Nodes, ResourceMetrics};
+use crate::nodes::{self, Dialer, Nodes, ResourceMetrics, RetainedLogs};
 use crate::objects::Objects;
 use crate::registry::Stores;
 use crate::registry::gauges::Gauges;
@@ -60,6 +62,7 @@ use crate::storage::encryption::Encryption;
 use crate::storage::etcd;
 use crate::{admission, certificates, crd, discovery, registry};
 use files::Files;
+use journal::Observers;
 use reload::File;
 use synced::Synced;
 use tasks::{Tasks, Until};
@@ -124,6 +127,7 @@ pub struct Process {
     lifecycle: Lifecycle,
     stores: Arc<Stores>,
     tasks: Tasks,
+    journal: Option<Arc<Journal>>,
     admin: Option<PathBuf>,
 }
 
@@ -141,7 +145,7 @@ impl Process {
     /// # Errors
     /// [`Error`] names the setting that cannot be honoured.
     pub fn with_settings(settings: Settings) -> Result<Process, Error> {
-        let Settings { mut config, kubelet, etcd_login } = settings;
+        let Settings { mut config, kubelet, etcd_login, journal, tracing } = settings;
         config::warn_of_ineffective(&config.without_effect);
         let (listener, address, advertised) = listen(&config.serving)?;
         let files = Files::ensure(&mut config, advertised)?;
@@ -215,14 +219,20 @@ impl Process {
             watch_life_min: config.limits.watch_timeout_min,
             metrics: metrics.requests.clone(),
         });
+        let api = RetainedLogs { nodes: Arc::clone(&nodes), next: Arc::new(api) };
         let api = Arc::new(Aggregated { routes, own: Arc::new(ResourceMetrics::new(nodes, Arc::new(api))) });
-        let scrape = Scrape { registry, stores: Arc::clone(&stores), client: Some(told) };
+        let scrape = Scrape { registry, stores: Arc::clone(&stores), client: Some(told.clone()) };
         let routes = Routes { health, scrape, metrics: metrics.clone(), inside, issuer: who.documents, api };
+        let tls = Tls::new(files.tls(&config))?;
+        let mut observers = Observers::new(&journal, &config, &files, advertised, &told, &stores, &mut tasks);
+        if let Some(file) = tracing {
+            observers.trace(&file, advertised, &mut tasks)?;
+        }
         Ok(Process {
             listener,
             address,
-            tls: Tls::new(files.tls(&config))?,
-            handler: Arc::new(Chain::new(parts, Arc::new(routes))),
+            tls,
+            handler: observers.chain(parts, Arc::new(routes)),
             options: server::Options {
                 streams_max: config.serving.streams_max,
                 drain: config.limits.request_timeout,
@@ -233,6 +243,7 @@ impl Process {
             lifecycle,
             stores,
             tasks,
+            journal: observers.journal,
             admin: files.admin,
         })
     }
@@ -258,6 +269,9 @@ impl Process {
         tokio::join!(self.lifecycle.follow(shutdown, self.shutdown_delay), serving);
         running.end().await;
         self.stores.close().await;
+        if let Some(journal) = self.journal {
+            journal.close().await;
+        }
         tracing::info!("the apiserver has stopped");
     }
 }

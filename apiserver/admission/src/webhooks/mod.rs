@@ -191,6 +191,7 @@ impl Webhooks {
         let begun = Instant::now();
         let answered = self.call(review, hook, found).await;
         notes.took = begun.elapsed();
+        crate::timeline::detailed_step("webhook", hook.name().to_owned().into(), begun, begun + notes.took);
         self.metrics.webhook(self.asker(review, hook), asked(&answered, hook), notes.took);
         match answered {
             Ok(mut answer) => {

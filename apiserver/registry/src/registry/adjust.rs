@@ -9,6 +9,7 @@ use fairlead_api::object::Object;
 use fairlead_api::status::Status;
 
 use super::errors::Fault;
+use super::recording::Recording;
 use super::store::Store;
 use super::terms::{Place, Terms};
 use crate::storage;
@@ -21,16 +22,19 @@ struct Adjusting<'a> {
     store: &'a Store,
     place: &'a Place,
     how: Adjustment<'a>,
+    recording: &'a Recording<'a>,
 }
 
 #[async_trait]
 impl Change<Fault> for Adjusting<'_> {
     async fn change(&mut self, current: Option<&Arc<storage::Object>>) -> Result<Intent, Fault> {
-        let Adjusting { store, place, how } = *self;
+        let Adjusting { store, place, how, recording } = *self;
         let Some(current) = current else { return Err(Status::not_found(&place.resource, &place.name).into()) };
-        let mut object = Object::clone(&*store.decoded(current)?);
+        let old = store.decoded(current)?;
+        let mut object = Object::clone(&old);
         super::codec::check_decoded(&object)?;
         how(&mut object)?;
+        recording.change(Some(&old), &object);
         Ok(Intent::Put { value: store.0.codec.encode_checked(&mut object)?, ttl: store.0.ttl })
     }
 }
@@ -47,8 +51,9 @@ impl Store {
         terms: &Terms,
         how: Adjustment<'_>,
     ) -> Result<Arc<storage::Object>, Status> {
-        let mut adjusting = Adjusting { store: self, place, how };
-        let done = transact(&self.writing(terms), &self.key(place)?, &Preconditions::default(), &mut adjusting).await;
+        let writing = self.writing(place, terms);
+        let mut adjusting = Adjusting { store: self, place, how, recording: &writing.recording };
+        let done = transact(&writing, &self.key(place)?, &Preconditions::default(), &mut adjusting).await;
         done.map(|done| done.object).map_err(|fault| self.about(place, "update").explain(fault))
     }
 }

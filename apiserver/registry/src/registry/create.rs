@@ -68,7 +68,8 @@ impl Store {
                 None => Ok(Output::Made(object)),
             };
         }
-        let writing = self.writing(terms);
+        let writing = self.writing(place, terms);
+        writing.recording.change(None, &object);
         let _telling = self.foretell(&writing, &key, &value, object);
         let write = Write::Put { value: value.clone(), ttl: self.0.ttl };
         match writing.swap(&key, None, write).await? {

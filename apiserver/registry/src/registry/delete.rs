@@ -16,6 +16,7 @@ use super::deletion::{Ending, Options, end};
 use super::errors::Fault;
 use super::store::{Listing, Store};
 use super::terms::{Place, Terms};
+use super::writing::Writing;
 use super::{Output, namespace};
 use crate::storage::update::{Change, Intent, Preconditions, Updated, transact};
 use crate::storage::{self, List};
@@ -29,8 +30,9 @@ impl Store {
     /// # Errors
     /// The status that the client gets.
     pub async fn delete(&self, place: &Place, terms: &Terms, options: &Options) -> Result<Output, Status> {
-        let mut deleting = Deleting { store: self, place, terms, options, ending: Ending::Gone };
-        let done = self.run(place, terms, &Preconditions::default(), &mut deleting).await?;
+        let writing = self.writing(place, terms);
+        let mut deleting = Deleting { store: self, writing: &writing, place, terms, options, ending: Ending::Gone };
+        let done = self.run(place, &writing, &Preconditions::default(), &mut deleting).await?;
         match deleting.ending {
             Ending::Marked => Ok(Output::Stored(done.object)),
             Ending::Begun => Ok(self.farewell(place, done.object)),
@@ -41,7 +43,7 @@ impl Store {
             Ending::MarkedAndGone => {
                 let uid = done.object.attributes.uid.as_deref().map(str::to_owned);
                 let revision = options.resource_version.is_some().then_some(done.object.revision);
-                let gone = match self.run(place, terms, &Preconditions { uid, revision }, &mut Finishing).await {
+                let gone = match self.run(place, &writing, &Preconditions { uid, revision }, &mut Finishing).await {
                     // Another client has seen the mark, and has finished the deletion.
                     Err(status) if status.reason == Some(Reason::NotFound) => {
                         return Ok(self.farewell(place, done.object));
@@ -57,11 +59,11 @@ impl Store {
     async fn run(
         &self,
         place: &Place,
-        terms: &Terms,
+        writing: &Writing<'_>,
         preconditions: &Preconditions,
         change: &mut dyn Change<Fault>,
     ) -> Result<Updated, Status> {
-        let done = transact(&self.writing(terms), &self.key(place)?, preconditions, change).await;
+        let done = transact(writing, &self.key(place)?, preconditions, change).await;
         done.map_err(|fault| self.about(place, "delete").explain(fault))
     }
 
@@ -121,6 +123,7 @@ impl Store {
 /// A deletion under way.
 struct Deleting<'d> {
     store: &'d Store,
+    writing: &'d Writing<'d>,
     place: &'d Place,
     terms: &'d Terms,
     options: &'d Options,
@@ -143,6 +146,7 @@ impl Change<Fault> for Deleting<'_> {
             true => namespace::end(store.strategy(), &mut object, options, now),
             false => end(store.strategy(), &mut object, options, now),
         };
+        self.writing.recording.change(Some(&*old).filter(|_| !matches!(self.ending, Ending::Gone)), &object);
         Ok(match self.ending {
             // An undecodable object is stored without its invalid values, so that its finalizers and its node can finish it.
             Ending::Begun if old.decode_error().is_none() => Intent::Keep,

@@ -28,6 +28,7 @@ pub mod metadata;
 pub mod model;
 mod namespace;
 mod objects;
+mod recording;
 mod reserve;
 pub mod selector;
 pub mod store;
@@ -47,12 +48,14 @@ use fairlead_api::object::Object;
 use fairlead_api::schema::resources::{Resource, Storage as Stored};
 use fairlead_api::schema::{Registry, Schema};
 use fairlead_api::status::Status;
+use fairlead_apiserver_base::recorder::Recorder;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use codec::Codec;
 use model::{Builtin, Model};
+use recording::SharedRecorder;
 use reserve::Allocating;
 use store::{Parts, Store};
 use views::Budget;
@@ -132,6 +135,7 @@ pub struct Stores {
     open: RwLock<HashMap<GroupResource, Open>>,
     /// What gives Services their addresses and ports.
     allocation: Allocating,
+    recorder: SharedRecorder,
     /// Those of kinds that are defined at run time.
     models: RwLock<HashMap<GroupResource, Arc<dyn Model>>>,
     /// Tells that there is another one.
@@ -157,6 +161,7 @@ impl Stores {
             backlogs: Arc::default(),
             open: RwLock::default(),
             allocation: Allocating::default(),
+            recorder: SharedRecorder::default(),
             models: RwLock::default(),
             defined: watch::Sender::default(),
             shutdown: CancellationToken::new(),
@@ -178,6 +183,12 @@ impl Stores {
     /// Gives Services addresses and ports from now on. It works on these stores itself; only the first one counts.
     pub fn allocate_with(&self, allocation: Arc<Allocation>) {
         let _ = self.allocation.set(allocation);
+    }
+
+    /// Reports all later writes to the change journal. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn record_with(&self, recorder: Arc<dyn Recorder>) {
+        let _ = self.recorder.set(recorder);
     }
 
     /// Time and chance.
@@ -331,6 +342,7 @@ impl Stores {
             views: Arc::clone(&self.views),
             world: Arc::clone(&self.world),
             allocation: is_service.then(|| Arc::clone(&self.allocation)),
+            recorder: Arc::clone(&self.recorder),
         }));
         Open { store, collection, cacher, end }
     }

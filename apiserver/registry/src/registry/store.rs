@@ -17,6 +17,7 @@ use super::codec::Codec;
 use super::conversions;
 use super::errors::About;
 use super::model::Model;
+use super::recording::{Recording, SharedRecorder};
 use super::reserve::Allocating;
 use super::terms::{Place, Terms};
 use super::views::{Budget, Form, View};
@@ -49,6 +50,8 @@ pub(crate) struct Parts {
     pub(crate) world: Arc<dyn World>,
     /// What gives them addresses and ports, if they are Services.
     pub(crate) allocation: Option<Allocating>,
+    /// The change journal.
+    pub(crate) recorder: SharedRecorder,
 }
 
 /// One resource's objects.
@@ -128,8 +131,8 @@ impl Store {
     }
 
     /// Where a write on these terms happens.
-    pub(crate) fn writing<'w>(&'w self, terms: &'w Terms) -> Writing<'w> {
-        Writing { storage: &*self.0.storage, terms }
+    pub(crate) fn writing<'w>(&'w self, place: &'w Place, terms: &'w Terms) -> Writing<'w> {
+        Writing { storage: &*self.0.storage, terms, recording: Recording::new(self, place, terms) }
     }
 
     pub(crate) fn about<'p>(&self, place: &'p Place, verb: &'static str) -> About<'p> {

@@ -143,7 +143,7 @@ impl Terms {
             };
             self.keep_notes(review);
             if let Some(watch) = watch.as_mut().filter(|_| !review.was_idle) {
-                watch.lap(at, plugin.name(), all.is_err());
+                watch.step(at, plugin.name(), all.is_err());
             }
             if all.is_err() {
                 break;

@@ -59,7 +59,7 @@ impl Store {
         let key = self.key(place)?;
         let creates = terms.part == Part::Main && (conditions.creates || self.strategy().writes().create_on_update);
         let preconditions = Preconditions { uid: conditions.uid, revision: None };
-        let writing = self.writing(terms);
+        let writing = self.writing(place, terms);
         let mut updating = Updating {
             store: self,
             writing: &writing,
@@ -131,6 +131,7 @@ impl Updating<'_> {
         self.held = store.reserve(terms, &mut object, None).await?;
         let (value, object) = store.prepare_new(place, terms, object).await?;
         terms.may_create(place).await?;
+        self.writing.recording.change(None, &object);
         self.telling = store.foretell(self.writing, self.key, &value, object);
         Ok(Intent::Put { value, ttl: store.0.ttl })
     }
@@ -156,6 +157,7 @@ impl Updating<'_> {
             self.ended = Some(object.clone());
         }
         let object = terms.judge(place, Operation::Update, object, Some(&old)).await?;
+        self.writing.recording.change(Some(&old), &object);
         if is_ended {
             return Ok(Intent::Delete);
         }

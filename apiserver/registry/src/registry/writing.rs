@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 
+use super::recording::Recording;
 use super::terms::Terms;
 use crate::storage::{
     self, At, Codec, Decoded, Error, Key, Known, List, ListOptions, Object, Read, Revision, Scope, Storage, Swapped,
@@ -17,6 +18,7 @@ use crate::storage::{
 pub(crate) struct Writing<'w> {
     pub(crate) storage: &'w dyn Storage,
     pub(crate) terms: &'w Terms,
+    pub(crate) recording: Recording<'w>,
 }
 
 impl Writing<'_> {
@@ -45,11 +47,16 @@ impl Storage for Writing<'_> {
     }
 
     async fn swap(&self, key: &Key, expected: Option<Revision>, write: Write) -> Result<Swapped<Decoded>, Error> {
-        match &self.terms.fence {
-            _ if self.terms.dry_run => self.pretend(key, expected).await,
+        if self.terms.dry_run {
+            return self.pretend(key, expected).await;
+        }
+        let commit = self.recording.begin(expected, &write);
+        let outcome = match &self.terms.fence {
             Some(fence) => fence.swap(self.storage, key, expected, write).await,
             None => self.storage.swap(key, expected, write).await,
-        }
+        };
+        commit.finish(&outcome);
+        outcome
     }
 
     async fn swap_while(

@@ -11,6 +11,7 @@ mod cluster;
 #[path = "../../../tests/etcd/mod.rs"]
 mod etcd;
 mod harness;
+mod journal;
 mod kubelet;
 mod serving;
 mod storage;
@@ -66,6 +67,8 @@ scenarios! {
         kubernetes-service-node-port endpoint-reconciler-type runtime-config",
     cluster::aggregation_flags: "proxy-client-cert-file proxy-client-key-file enable-aggregator-routing
         aggregator-reject-forwarding-redirect",
+    journal::journal_flags: "journal-dir journal-max-size journal-max-age peer-advertise-ip peer-advertise-port",
+    journal::tracing_flags: "tracing-config-file",
     kubelet::kubelet_flags: "kubelet-certificate-authority kubelet-client-certificate kubelet-client-key
         kubelet-preferred-address-types kubelet-port kubelet-timeout",
     audit::audit_file_flags: "audit-policy-file audit-log-path audit-log-maxsize audit-log-maxbackup audit-log-maxage

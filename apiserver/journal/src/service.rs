@@ -1,0 +1,120 @@
+//! Serves the journal: merged and authorized to users, and this apiserver's part to its peers.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use fairlead_api::gvk::GroupResource;
+use fairlead_api::status::Status;
+use fairlead_api::user::User;
+use fairlead_apiserver_auth::authz::{Attributes, Authorizer, Decision};
+use fairlead_journal::{Entry, Gap, GapReason, Page, Query};
+use http::HeaderMap;
+use tokio::sync::Semaphore;
+
+use crate::peers::TOKEN_HEADER;
+use crate::{Peers, now};
+
+/// Scans at once. Other queries wait, until their request times out.
+const SCANS_MAX: usize = 2;
+
+/// The journal's endpoint.
+#[derive(Debug)]
+pub struct Service {
+    peers: Arc<Peers>,
+    authorizer: Arc<dyn Authorizer>,
+    scans: Arc<Semaphore>,
+}
+
+fn json(page: &Page) -> Vec<u8> {
+    serde_json::to_vec(page).expect("a page holds only strings and numbers")
+}
+
+/// A `get` of one object, or a `list` if the name is empty.
+fn reading(user: &Arc<User>, resource: &str, namespace: &str, name: &str) -> Attributes {
+    // A request for a Namespace is authorized within that namespace.
+    let namespace = if resource == "namespaces" { name } else { namespace };
+    let (plural, group) = resource.split_once('.').unwrap_or((resource, ""));
+    let resource = GroupResource { group: group.to_owned().into(), resource: plural.to_owned().into() };
+    Attributes::of_object(user, if name.is_empty() { "list" } else { "get" }, &resource, "").named(namespace, name)
+}
+
+impl Service {
+    /// Serves the journals of `peers`.
+    pub fn new(peers: Arc<Peers>, authorizer: Arc<dyn Authorizer>) -> Service {
+        Service { peers, authorizer, scans: Arc::new(Semaphore::new(SCANS_MAX)) }
+    }
+
+    async fn scan(&self, query: Query) -> Result<Page, Status> {
+        let (journal, permit) = (Arc::clone(&self.peers.journal), Arc::clone(&self.scans).acquire_owned().await);
+        let scan = fairlead_task::spawn_blocking(move || {
+            let _permit = permit;
+            journal.read(&query)
+        });
+        scan.await.map_err(|error| Status::internal(&format!("cannot read the change journal: {error}")))
+    }
+
+    /// The JSON response for another apiserver, or `None` if the request is not a valid one from a peer.
+    #[fairlead_task::compiled_once]
+    pub async fn for_peer(&self, headers: &HeaderMap, query: &str) -> Option<Vec<u8>> {
+        if !self.peers.is_peer(headers).await {
+            return None;
+        }
+        let query = Query::parse(query).ok()?;
+        Some(json(&self.scan(query).await.ok()?))
+    }
+
+    /// The JSON response for a user.
+    ///
+    /// # Errors
+    /// If the query is invalid, or names a resource or an object that the user may not read.
+    #[fairlead_task::compiled_once]
+    pub async fn for_user(&self, user: &Arc<User>, headers: &HeaderMap, query: &str) -> Result<Vec<u8>, Status> {
+        // Where anonymous users are let in, a rejected peer's request would be sent on to the peers without end.
+        if headers.contains_key(TOKEN_HEADER) {
+            return Err(Status::unauthorized());
+        }
+        let query = Query::parse(query).map_err(Status::bad_request)?;
+        if !query.resource.is_empty() && !self.allows(reading(user, &query.resource, &query.namespace, "")).await? {
+            let attributes = reading(user, &query.resource, &query.namespace, &query.name);
+            self.authorizer.authorize(&attributes).await.or_refusal_of(&attributes)?;
+        }
+        let (now, revision) = (now(), self.peers.refresh().await.unwrap_or_default());
+        let (own, mut page) = tokio::join!(self.scan(query.clone()), self.peers.read(&query));
+        page.merge(own?);
+        if revision == 0 {
+            page.gaps.push(Gap::new("(any that only the store knows)", GapReason::Unreachable, 0, now));
+        }
+        page.entries = self.readable(user, page.entries).await?;
+        // Only now, so that the end of a short page does not reveal an entry that the user may not read.
+        page.truncate(usize::try_from(query.limit).unwrap_or(0));
+        (page.now, page.revision, page.user) = (now, revision, user.name.clone());
+        Ok(json(&page))
+    }
+
+    async fn allows(&self, attributes: Attributes) -> Result<bool, Status> {
+        match self.authorizer.authorize(&attributes).await {
+            Decision::Failed { why, .. } => Err(Status::internal(&why)),
+            decision => Ok(matches!(decision, Decision::Allow(_))),
+        }
+    }
+
+    /// The entries of objects that the user may list or get.
+    async fn readable(&self, user: &Arc<User>, entries: Vec<Entry>) -> Result<Vec<Entry>, Status> {
+        let (mut decisions, mut readable) = (HashMap::new(), Vec::new());
+        for entry in entries {
+            for name in [String::new(), entry.name.clone()] {
+                let key = (entry.resource.clone(), entry.namespace.clone(), name);
+                let is_allowed = match decisions.get(&key) {
+                    Some(is_allowed) => *is_allowed,
+                    None => self.allows(reading(user, &key.0, &key.1, &key.2)).await?,
+                };
+                decisions.insert(key, is_allowed);
+                if is_allowed {
+                    readable.push(entry);
+                    break;
+                }
+            }
+        }
+        Ok(readable)
+    }
+}
