@@ -41,11 +41,29 @@ pub struct Content {
     /// A checksum of each key and value that a stored ConfigMap has, or that a request sets.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub entries: Vec<u32>,
+    /// The apiservers' change journal, with the record that begins the final phase.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub journal: Option<Box<ChangeJournal>>,
+}
+
+/// What one apiserver served as the change journal of all. Times are those of the history's records.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ChangeJournal {
+    /// When the reading began.
+    pub at: u64,
+    /// Each entry's revision, object name and time.
+    pub entries: Vec<(u64, String, u64)>,
+    /// Each gap's apiserver, start and end, for all resources but Leases and Events.
+    pub gaps: Vec<(String, u64, u64)>,
+    /// Each gap's apiserver, start and end, for Leases and Events.
+    pub routine_gaps: Vec<(String, u64, u64)>,
 }
 
 impl FromIterator<Digest> for Content {
     fn from_iter<I: IntoIterator<Item = Digest>>(objects: I) -> Content {
-        Content { objects: objects.into_iter().collect(), entries: Vec::new() }
+        Content { objects: objects.into_iter().collect(), ..Content::default() }
     }
 }
 

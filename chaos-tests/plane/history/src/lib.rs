@@ -14,7 +14,7 @@ mod header;
 mod object;
 
 pub use api::{EventType, List, Request, Response, Scope, Side, Verb, Version, Watch, WatchStep};
-pub use content::{Content, Contents, Digest, Recording};
+pub use content::{ChangeJournal, Content, Contents, Digest, Recording};
 pub use event::{
     Change, Container, ContainerStep, Election, Elector, ElectorStep, Event, Fault, FaultStep, IRREVERSIBLE, Impact,
     Informer, InformerStep, Memory, Phase, Process, ProcessInfo, ProcessStep, Record, Restore, Role, SANDBOX,

@@ -42,7 +42,7 @@ impl Key {
     pub fn from_store_path(path: &str) -> Option<Key> {
         let parts: Vec<&str> = path.strip_prefix("/registry/")?.split('/').collect();
         let (resource, rest) = match parts.as_slice() {
-            ["masterleases" | "peerserverleases" | "ranges", ..] | [] => return None,
+            ["journalpeers" | "masterleases" | "peerserverleases" | "ranges", ..] | [] => return None,
             ["minions", rest @ ..] => ("nodes".to_owned(), rest),
             ["controllers", rest @ ..] => ("replicationcontrollers".to_owned(), rest),
             ["ingress", rest @ ..] => ("ingresses".to_owned(), rest),

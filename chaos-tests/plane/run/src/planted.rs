@@ -51,6 +51,7 @@ pub const PLANTED: &[Planted] = &[
     row(Bug::AssumedPodExpires, "bind-outcome-unknown", "nodes-not-overcommitted"),
     row(Bug::AgentKillsBeforeList, "node-restart-without-api", "live-pods-keep-running"),
     row(Bug::JobNameByChance, "cronjob-lost-write", "cron-job-runs-once"),
+    row(Bug::JournalHidesCrash, "apiserver-crashes", "writes-are-journaled"),
 ];
 
 /// A run that is asked to clean up and exit when this is dropped.

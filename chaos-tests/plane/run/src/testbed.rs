@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fairlead_client::rest;
 use fairlead_plane_check::unconverged;
-use fairlead_plane_history::{Container, Event, Phase, Recorder};
+use fairlead_plane_history::{ChangeJournal, Container, Content, Event, Phase, Recorder};
 use fairlead_plane_proxy::Proxy;
 use fairlead_plane_workload::{Context, Running, client_names};
 use futures::future::{LocalBoxFuture, join_all};
@@ -32,6 +32,11 @@ pub trait Testbed {
     /// The containers that run on nodes without a journal.
     fn real_containers(&self) -> Vec<Container> {
         Vec::new()
+    }
+
+    /// The apiservers' change journal, if it is checked.
+    fn change_journal(&self) -> LocalBoxFuture<'_, Result<Option<ChangeJournal>, Error>> {
+        Box::pin(async { Ok(None) })
     }
 
     /// The configuration of an administrator that has a listener of the proxy under this name.
@@ -74,8 +79,10 @@ pub async fn converge(testbed: &dyn Testbed, plan: &Plan, workloads: Running) ->
     for unmet in workloads.converge(Duration::from_millis(plan.limits.converge_ms), || is_converged(testbed)).await {
         testbed.recorder().record(Event::Failure(unmet));
     }
+    let mut content = Content::default();
+    content.journal = testbed.change_journal().await?.map(Box::new);
     testbed.observer().sync().await?;
-    testbed.recorder().record(Phase::Final);
+    testbed.recorder().record_with(&Phase::Final.into(), &content);
     workloads.finish().await;
     Ok(())
 }

@@ -48,6 +48,7 @@ static CATALOGUE: &[&Guarantee] = &[
     &api::reads_match_store::GUARANTEE,
     &api::bookmarks::GUARANTEE,
     &api::writes_are_stored::GUARANTEE,
+    &api::writes_are_journaled::GUARANTEE,
     &api::changes_are_requested::GUARANTEE,
     &api::preconditions::GUARANTEE,
     &api::writes_apply_once::GUARANTEE,

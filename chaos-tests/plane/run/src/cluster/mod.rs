@@ -4,6 +4,7 @@
 //! prefers the apiserver of that number, counted round. Dropping the cluster kills every process, and a guard process does so
 //! if this one dies.
 
+mod change_journal;
 mod component;
 pub mod flags;
 mod journal;

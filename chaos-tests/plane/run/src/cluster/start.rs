@@ -69,8 +69,11 @@ impl Cluster {
                 machines.push(machine.during("create a node")?);
                 continue;
             }
-            let ProcessSpec { name, info, flags, address, kind } = spec;
+            let ProcessSpec { name, info, mut flags, address, kind } = spec;
             let (program, mut env) = (target.program(kind), options.env.clone());
+            if kind == Kind::Apiserver && program.is_ours() && program.output("--help")?.contains("--journal-dir") {
+                flags.push(format!("--journal-dir={}", store.dir().join(format!("{name}.changes")).display()));
+            }
             if kind == Kind::Scheduler && layout.scheduler_clocks {
                 env.extend(clock::environment(store.dir(), &name)?);
             }

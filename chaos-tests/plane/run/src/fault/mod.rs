@@ -14,7 +14,7 @@ use std::ops::Deref;
 use std::sync::{Arc, MutexGuard};
 
 use fairlead_client::rest;
-use fairlead_plane_history::{Container, Recorder};
+use fairlead_plane_history::{ChangeJournal, Container, Recorder};
 use fairlead_plane_proxy::Proxy;
 use fairlead_plane_workload::Backlog;
 use futures::future::LocalBoxFuture;
@@ -66,6 +66,10 @@ impl Testbed for Nemesis<'_> {
 
     fn real_containers(&self) -> Vec<Container> {
         self.cluster.machines().iter().flat_map(Machine::running).collect()
+    }
+
+    fn change_journal(&self) -> LocalBoxFuture<'_, Result<Option<ChangeJournal>, Error>> {
+        Box::pin(self.cluster.change_journal())
     }
 
     fn client<'a>(&'a self, name: &'a str) -> LocalBoxFuture<'a, Result<rest::Config, Error>> {

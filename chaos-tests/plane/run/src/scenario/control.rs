@@ -176,3 +176,10 @@ pub(super) fn short() -> Plan {
     (plan.limits.catch_up_ms, plan.limits.slack_ms) = (20_000, 15_000);
     plan
 }
+
+pub(super) fn apiserver_crashes() -> Plan {
+    let steps =
+        ["apiserver-1", "apiserver-2", "apiserver-1", "apiserver-2"].map(|name| Step::new(Fault::Kill, name, 500));
+    let layout = Layout { apiservers: 2, ..cluster(1, 1, 1) };
+    plan(layout, vec![busy_replica_set(), Workload::new(Kind::Writer)], steps, &["writes-are-stored"])
+}

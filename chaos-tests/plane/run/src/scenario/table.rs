@@ -94,6 +94,8 @@ pub static ALL: &[Scenario] = scenarios! {
         "an admission webhook for pods times out";
     "flipped-owner", "S-54", Fixed(control::flipped_owner),
         "a pod's owner reference is damaged in the store (Mutiny)";
+    "apiserver-crashes", "", Fixed(control::apiserver_crashes),
+        "apiservers are killed under writes, and the change journal has to report what it lost";
     "starved-apiserver", "S-55", Fixed(control::starved_apiserver),
         "the apiserver runs for a tenth of the time, and the cluster has to recover";
     "rolling-restart", "", Fixed(control::rolling_restart),
@@ -176,6 +178,7 @@ pub static PROFILES: &[Profile] = &[
             "silent-webhook",
             "flipped-owner",
             "starved-apiserver",
+            "apiserver-crashes",
             "paused-member",
             "restore-with-bump",
             "rolling-restart",

@@ -15,4 +15,5 @@ pub(super) mod watch_complete;
 pub(super) mod watch_ends_after_restore;
 pub(super) mod watch_keeps_up;
 pub(super) mod writes_apply_once;
+pub(super) mod writes_are_journaled;
 pub(super) mod writes_are_stored;
