@@ -1,0 +1,86 @@
+//! Reads the change journal. Each function returns entries newest first, or `None` if the apiserver has no journal.
+
+use fairlead_journal::{PATH, Page, Query};
+
+use crate::{Error, Session, Target};
+
+/// The most requests for one query. A user who may read little gets pages with few entries.
+const PAGES_MAX: usize = 40;
+
+pub(crate) const ABSENT: &str =
+    "the apiserver has no change journal: it is upstream's, an older Fairlead, or runs with --journal-max-size=0";
+
+/// Reads pages until they hold `query.limit` entries, or all if that is 0. [`Page::next`] tells whether there are more.
+///
+/// # Errors
+/// If a request fails.
+#[fairlead_task::compiled_once]
+pub async fn read(session: &Session, query: &Query) -> Result<Option<Page>, Error> {
+    let Some(mut all) = page(session, query).await? else { return Ok(None) };
+    let mut rest = query.clone();
+    for _ in 1..PAGES_MAX {
+        (rest.before, rest.limit) = (all.next, query.limit.saturating_sub(all.entries.len() as u64));
+        if all.next == 0 || rest.limit == 0 && query.limit != 0 {
+            break;
+        }
+        let Some(older) = page(session, &rest).await? else { break };
+        all.next = older.next;
+        append(&mut all, older);
+    }
+    Ok(Some(all))
+}
+
+/// Adds the entries and gaps of another span of time.
+fn append(all: &mut Page, mut more: Page) {
+    more.gaps.retain(|new| {
+        !all.gaps.iter().any(|old| (&old.apiserver, old.reason, old.since) == (&new.apiserver, new.reason, new.since))
+    });
+    all.entries.extend(more.entries);
+    all.gaps.extend(more.gaps);
+}
+
+async fn page(session: &Session, query: &Query) -> Result<Option<Page>, Error> {
+    match session.client.get_raw(PATH.to_owned(), query.encode(), "application/json").await {
+        Err(error) if error.is_not_found() => Ok(None),
+        body => serde_json::from_slice(&body?)
+            .map_err(|error| Error::Invalid(format!("cannot decode the journal: {error}"))),
+    }
+}
+
+/// The latest changes in a namespace, or in the cluster if it is empty, without those of Leases and Events.
+///
+/// # Errors
+/// If a request fails.
+#[fairlead_task::compiled_once]
+pub async fn recent(session: &Session, namespace: &str, limit: usize) -> Result<Option<Page>, Error> {
+    let mut query = Query::default();
+    (query.namespace, query.limit) = (namespace.to_owned(), limit as u64);
+    read(session, &query).await
+}
+
+pub(crate) fn query_for(target: &Target) -> Query {
+    let mut query = Query::default();
+    query.resource = target.resource.group_resource().to_string();
+    (query.namespace, query.name) = (target.namespace.clone(), target.name.clone());
+    query
+}
+
+/// The latest changes of an object, which may be gone.
+///
+/// # Errors
+/// If a request fails, or the user may not read the object.
+#[fairlead_task::compiled_once]
+pub async fn of_object(session: &Session, target: &Target, limit: usize) -> Result<Option<Page>, Error> {
+    let mut query = query_for(target);
+    query.limit = limit as u64;
+    read(session, &query).await
+}
+
+/// The error for an object without entries.
+pub(crate) fn unrecorded(target: &Target, page: &Page) -> Error {
+    let place = if target.namespace.is_empty() { String::new() } else { format!(" in namespace {}", target.namespace) };
+    let mut parts =
+        vec![format!("no change of {}/{}{place} is recorded", target.resource.kind.to_lowercase(), target.name)];
+    parts.extend(page.gaps.iter().map(fairlead_explain::entry::gap));
+    Error::Invalid(parts.join("; "))
+}

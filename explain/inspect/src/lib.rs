@@ -1,0 +1,11 @@
+//! Reads what `fairlead-explain` analyses from a cluster, with the user's own kubeconfig and rights.
+
+pub mod history;
+pub mod journal;
+mod kinds;
+mod session;
+pub mod trace;
+pub mod why;
+
+pub use kinds::KindInfo;
+pub use session::{Error, Flags, Session, Target};

@@ -1,0 +1,7 @@
+//! The analyses behind `fairlead why`, `trace` and `history`, without I/O. `fairlead-inspect` reads their input from a cluster.
+
+pub mod entry;
+pub mod history;
+pub mod text;
+pub mod trace;
+pub mod why;
