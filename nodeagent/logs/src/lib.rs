@@ -17,6 +17,7 @@ mod files;
 mod report;
 mod search;
 mod ship;
+mod worker;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -65,7 +65,11 @@ rejects 1 "$as_node get secrets" Forbidden
 
 step 'pods'
 fairlead logs -l app=counter --grep '00$' --follow >followed 2>follow.log &
-# pod NAME NODE SCRIPT
+# written NODE FILES TEXT: a command that waits until containerd has written a line. A busy containerd 1.6 discards what is still in
+# the pipes of a container that exits. The embedded runtime gets no such help.
+written() { [ "$1" != n3 ] || echo "until grep -qs '$3' /pods/default_$2; do sleep 0.2; done;"; }
+readonly PODS='{name: pods, hostPath: {path: /var/log/pods}}' MOUNT='{name: pods, mountPath: /pods, readOnly: true}'
+# pod NAME NODE SCRIPT LAST_ATTEMPT
 pod() {
     cat <<END
 ---
@@ -77,17 +81,17 @@ spec:
   hostNetwork: true
   restartPolicy: OnFailure
   terminationGracePeriodSeconds: 1
-  volumes: [{name: gates, hostPath: {path: $PWD/gates}}]
+  volumes: [{name: gates, hostPath: {path: $PWD/gates}}, $PODS]
   containers:
   - name: counter
     image: $IMAGE
-    volumeMounts: [{name: gates, mountPath: /gates}]
+    volumeMounts: [{name: gates, mountPath: /gates}, $MOUNT]
     command: [busybox, sh, -c]
     args:
     - |
       print() { for i in 0 1 2 3; do until [ -e /gates/\$i ]; do sleep 0.2; done; seq \$((i * $QUARTER + 1)) \$((i * $QUARTER + $QUARTER)); done; }
       $3
-      print; touch /gates/done-$1-$2; sleep 9999
+      print; $(written "$2" "$1*/counter/$4.log*" " $((4 * QUARTER))\$") touch /gates/done-$1-$2; sleep 9999
 END
 }
 job() {
@@ -102,20 +106,24 @@ spec:
       nodeName: $2
       hostNetwork: true
       restartPolicy: Never
+      volumes: [$PODS]
       containers:
       - name: odd
+        volumeMounts: [$MOUNT]
         image: $IMAGE
         command: [busybox, sh, -c]
         args:
         - |
           printf 'bad \377\n'; for n in 40000 3000000; do head -c \$n /dev/zero | tr '\0' x; echo; done
           printf '{"a":1}\n{"a":{"b":1}}\nthe end'
+          $(written "$2" "$1*/odd/*" '"b"')
 END
 }
 {
     for node in n1 n2 n3; do
-        pod steady $node ''
-        pod crashing $node "if mkdir /gates/crashed-$node 2>/dev/null; then seq $((4 * QUARTER)); exit 1; fi"
+        pod steady $node '' 0
+        crash="seq $((4 * QUARTER)); $(written $node 'crashing*/counter/*' " $((4 * QUARTER))\$") exit 1"
+        pod crashing $node "if mkdir /gates/crashed-$node 2>/dev/null; then $crash; fi" 1
     done
     job backup n2
     job other n3

@@ -26,6 +26,7 @@ pub(crate) use segments::{Content, Piece};
 pub(crate) use stream::Stream;
 
 use crate::report::{Counters, Reason};
+use crate::worker::Worker;
 use crate::{blocking, files, lock};
 
 const POLL_PERIOD: Duration = Duration::from_secs(1);
@@ -77,6 +78,8 @@ pub struct Archive {
     /// Changes after lines were collected.
     pub(crate) collected: watch::Sender<u64>,
     pub(crate) searches: crate::search::Limits,
+    /// Reads and encodes the batches of all destinations. It never waits for one.
+    pub(crate) encoder: Worker,
     index: Mutex<Index>,
     /// By the destination's UID.
     ledgers: Mutex<BTreeMap<String, Arc<Ledger>>>,
@@ -122,6 +125,7 @@ impl Archive {
             counters: Counters::default(),
             collected: watch::Sender::new(0),
             searches: Default::default(),
+            encoder: Worker::default(),
             deleting: Mutex::default(),
             wake: Notify::new(),
         }))
@@ -184,7 +188,7 @@ impl Archive {
     /// Collects logs and applies the limits. It never returns.
     #[fairlead_task::compiled_once]
     pub async fn run(self: Arc<Self>) {
-        let _flush = FlushOnDrop(&self);
+        let (_flush, collector) = (FlushOnDrop(&self), Worker::default());
         let (mut next_upkeep, mut next_save) = (Instant::now(), Instant::now());
         loop {
             let (now, count) = (Instant::now(), lock(&self.index).by_id.len());
@@ -207,7 +211,7 @@ impl Archive {
             };
             if count == 0 && !has_ledgers {
                 self.wake.notified().await;
-            } else if !blocking(pass).await {
+            } else if !collector.run(pass).await {
                 let is_idle = !has_ledgers && lock(&self.index).open.is_empty();
                 drop(
                     tokio::time::timeout(if is_idle { UPKEEP_PERIOD } else { POLL_PERIOD }, self.wake.notified()).await,

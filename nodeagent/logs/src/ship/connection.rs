@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use fairlead_api::status::Reason;
 use fairlead_client::rest::{Client, chain};
 use fairlead_client::typed::Api;
 use fairlead_tls::client::{Identity, Trust, client_config};
@@ -35,8 +37,13 @@ impl Access {
         let (mut access, name, url) = (Access::default(), &spec.secret_name, spec.base_url()?);
         if !name.is_empty() {
             let secret = Api::<Secret>::new(client).within(SECRET_NAMESPACE).get(name).await;
-            let secret = secret
-                .map_err(|error| format!("cannot read the Secret {SECRET_NAMESPACE}/{name}: {}", chain(&error)))?;
+            let secret = secret.map_err(|error| match error.reason() {
+                // The Role that allows it can be created only once the namespace exists.
+                Some(Reason::Forbidden) => {
+                    format!("no access yet to the Secret {name}; check that it is in the namespace {SECRET_NAMESPACE}")
+                }
+                _ => format!("cannot read the Secret {SECRET_NAMESPACE}/{name}: {}", chain(&error)),
+            })?;
             let secret = secret.ok_or_else(|| format!("the Secret {SECRET_NAMESPACE}/{name} does not exist"))?;
             let known = secret.data().iter().filter(|(key, _)| SECRET_KEYS.contains(key));
             access.secret = known.map(|(key, value)| (key.to_owned(), value)).collect();
@@ -137,7 +144,7 @@ impl Connection {
         Ok(Connection { access, http: builder.build().map_err(|error| chain(&error))?, base })
     }
 
-    pub(super) async fn send(&self, method: Method, path: &str, body: Vec<u8>) -> Result<Response, String> {
+    pub(super) async fn send(&self, method: Method, path: &str, body: Bytes) -> Result<Response, String> {
         let failed = |error: reqwest::Error| brief(&format!("{}: {}", self.base, chain(&error.without_url())));
         let media_type = if path == super::bulk::PATH { "application/x-ndjson" } else { "application/json" };
         let request = self.http.request(method, format!("{}{path}", self.base)).header(CONTENT_TYPE, media_type);

@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use fairlead_client::rest::Client;
 use reqwest::{Method, StatusCode};
 use tokio::time::{Instant, sleep, timeout};
@@ -31,6 +32,8 @@ pub(super) struct Shipper {
     generation: i64,
     client: Option<Client>,
     batch: Batch,
+    /// The next request. Its buffer is reused while there is a backlog.
+    body: Bytes,
     connection: Option<Connection>,
     refresh_at: Instant,
     /// Lowered when the server rejects a request, and raised again with each success.
@@ -41,9 +44,9 @@ pub(super) struct Shipper {
 /// Returns a warning if shipping has to go on without the template. An existing one is left as it is.
 async fn ensure_template(connection: &Connection, spec: &Spec) -> Result<Option<String>, String> {
     let path = format!("/_index_template/{}", spec.index_prefix());
-    let mut response = connection.send(Method::GET, &path, Vec::new()).await?;
+    let mut response = connection.send(Method::GET, &path, Bytes::new()).await?;
     if response.status == StatusCode::NOT_FOUND {
-        response = connection.send(Method::PUT, &path, bulk::template(spec)).await?;
+        response = connection.send(Method::PUT, &path, bulk::template(spec).into()).await?;
     }
     match response.status.as_u16() {
         200..300 => Ok(None),
@@ -67,6 +70,7 @@ impl Shipper {
             generation,
             client,
             batch: Batch { archive: archive.clone(), ledger, epoch, spec, items: Vec::new(), turn: String::new() },
+            body: Bytes::new(),
             connection: None,
             refresh_at: Instant::now(),
             request_bytes: BATCH_BYTES_MAX,
@@ -75,13 +79,14 @@ impl Shipper {
     }
 
     pub(super) async fn run(mut self) -> Infallible {
-        let mut collected = self.batch.archive.collected.subscribe();
+        let archive = self.batch.archive.clone();
+        let mut collected = archive.collected.subscribe();
         loop {
             collected.mark_unchanged();
-            let ((count, body), returned) = blocking(move || (self.prepare(), self)).await;
+            let (count, returned) = archive.encoder.run(move || (self.prepare(), self)).await;
             self = returned;
             let is_full = self.batch.items.iter().map(Item::size).sum::<usize>() >= BATCH_BYTES_MAX;
-            let result = self.attempt(count, body).await;
+            let result = self.attempt(count).await;
             self.report(result.as_ref().err());
             if result.is_err() {
                 sleep(self.delay).await;
@@ -90,7 +95,7 @@ impl Shipper {
             }
             self.delay = RETRY_DELAY_MIN;
             if !is_full && self.batch.items.is_empty() {
-                self.batch.items = Vec::new();
+                (self.batch.items, self.body) = Default::default();
                 drop(timeout(REFRESH_PERIOD, collected.changed()).await);
             }
         }
@@ -107,8 +112,8 @@ impl Shipper {
         (notes.error, notes.observed_generation) = (error.cloned().unwrap_or_default(), self.generation);
     }
 
-    /// Returns how many of the batch's lines the next request has, and its body.
-    fn prepare(&mut self) -> (usize, Vec<u8>) {
+    /// Encodes the next request, and returns how many of the batch's lines it has.
+    fn prepare(&mut self) -> usize {
         self.batch.fill(BATCH_BYTES_MAX);
         let mut bytes = 0;
         let fits = |item: &&Item| {
@@ -116,17 +121,21 @@ impl Shipper {
             bytes - item.size() < self.request_bytes
         };
         let count = self.batch.items.iter().take_while(fits).count();
-        (count, self.encode(count, bytes))
+        let mut buffer = Vec::from(std::mem::take(&mut self.body));
+        buffer.clear();
+        buffer.reserve(bytes.next_power_of_two());
+        self.body = self.encode(count, buffer);
+        count
     }
 
-    fn encode(&self, count: usize, capacity: usize) -> Vec<u8> {
-        let (Batch { items, spec, archive, .. }, mut body) = (&self.batch, Vec::with_capacity(capacity));
+    fn encode(&self, count: usize, mut body: Vec<u8>) -> Bytes {
+        let Batch { items, spec, archive, .. } = &self.batch;
         let encoded = match spec.protocol.is_bulk() {
             true => bulk::encode(&items[..count], spec, &archive.settings.node, &mut body),
             false => push::encode(&items[..count], spec.protocol, &mut body),
         };
         encoded.expect("a vector takes all writes");
-        body
+        body.into()
     }
 
     async fn refresh(&mut self) -> Result<(), String> {
@@ -154,7 +163,7 @@ impl Shipper {
     }
 
     /// An error means that nothing was achieved.
-    async fn attempt(&mut self, count: usize, body: Vec<u8>) -> Result<(), String> {
+    async fn attempt(&mut self, count: usize) -> Result<(), String> {
         if Instant::now() >= self.refresh_at {
             self.refresh().await?;
         }
@@ -164,13 +173,14 @@ impl Shipper {
         let path = if is_bulk { bulk::PATH } else { push::path(spec.protocol) };
         let half = items[..count / 2].iter().map(Item::size).sum::<usize>().max(1);
         // A server may close the connection on a large body, and a slow link may time out on it.
-        let response = connection.send(Method::POST, path, body).await.inspect_err(|_| self.request_bytes = half)?;
+        let response =
+            connection.send(Method::POST, path, self.body.clone()).await.inspect_err(|_| self.request_bytes = half)?;
         let outcomes = match response.status.as_u16() {
             200..300 if is_bulk => bulk::outcomes(items, &response.body, spec, now())?,
             200..300 => push::outcomes(count, &response.body)?,
             status @ (400 | 413) if status == 413 || !is_bulk => {
                 // If a request without lines fares the same, no line is to blame.
-                if connection.send(Method::POST, path, self.encode(0, 0)).await?.status == response.status {
+                if connection.send(Method::POST, path, self.encode(0, Vec::new())).await?.status == response.status {
                     return Err(response.summary());
                 }
                 if count > 1 {
