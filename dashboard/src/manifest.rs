@@ -48,6 +48,11 @@ pub(crate) fn mask(value: &mut Value) -> bool {
             }
         }
     }
+    // A federation's Work has the kind beside its manifest.
+    if value["kind"] == "Work" && value["spec"]["object"]["kind"] == "Secret" {
+        let manifest = &mut value["spec"]["manifest"];
+        (*manifest, found) = (masked(&manifest.to_string()).into(), true);
+    }
     match value {
         Value::String(text) if embeds_secret(text) => (*text, found) = (masked(text), true),
         Value::Array(items) => items.iter_mut().for_each(|item| found |= mask(item)),

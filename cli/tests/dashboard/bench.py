@@ -1,6 +1,7 @@
 #!/usr/bin/python3 -B
 """Measures the dashboard at two numbers of pods, and fails if a target is missed: bench.py [SMALL LARGE], by default 1000 and 10000."""
 
+import contextlib
 import json
 import os
 import re
@@ -9,14 +10,15 @@ import sys
 import time
 from urllib.parse import urlsplit
 
-from harness import Browser, Process, manifest, pod_spec, run
+from harness import Browser, Process, manifest, pod_spec, run, until
 
 PAGE_BYTES_MAX = 100_000
 # A figure has not grown if it stays within this factor while the pods grow tenfold.
 FLAT = 1.5
 TABS = 20
 STALLED_TAB_KB_MAX = 2048
-STALL_SECONDS = 20
+# Long enough to fill the kernel's socket buffers, which take the first megabytes.
+STALL_SECONDS = 45
 
 
 def open_page(dashboard, path, region):
@@ -25,13 +27,21 @@ def open_page(dashboard, path, region):
     for line in response:
         size += len(line)
         if line.startswith(b"data: ") and (event := json.loads(line[6:]))["id"] == region:
-            assert event["do"] == "set" and "<a " in event["html"], event
+            assert event["do"] == "set" and "notice" not in event["html"], event
             return response, time.monotonic() - started, size
     raise AssertionError(f"{path} ended early")
 
 
-def milliseconds(dashboard, path="/r/pods", region="list", rounds=41):
-    return 1000 * statistics.median(open_page(dashboard, path, region)[1] for _ in range(rounds))
+def compare(dashboards, path="/r/pods", region="list", rounds=61, last=None):
+    """The median milliseconds of each dashboard until `region`. They take turns, so that other load affects them alike."""
+
+    def visit(dashboard):
+        response, seconds, _ = open_page(dashboard, path, region)
+        # The requests for the page's last region must not slow the next visit.
+        assert not last or any(f'"id":"{last}"'.encode() in line for line in response)
+        return 1000 * seconds
+
+    return [statistics.median(times) for times in zip(*([visit(each) for each in dashboards] for _ in range(rounds)))]
 
 
 def memory_kb(process):
@@ -39,17 +49,30 @@ def memory_kb(process):
         return int(re.search(r"RssAnon:\s+(\d+)", status.read())[1])
 
 
-def measure(cluster):
-    with Process("dashboard", "--kubeconfig", cluster.kubeconfig) as dashboard:
-        frame = sum(len(dashboard.request(path, Accept="*/*").read()) for path in ["/", "/dashboard.css", "/dashboard.js", "/icon.svg"])
-        figures = {"first page with its assets, bytes": frame + open_page(dashboard, "/r/pods", "list")[2], "list, ms": milliseconds(dashboard)}
-        tabs = [open_page(dashboard, "/r/pods", "list") for _ in range(TABS)]
-        figures[f"memory with {len(tabs)} lists, kB"] = memory_kb(dashboard)
-        tabs.clear()
-        figures["object, ms"] = milliseconds(dashboard, "/r/pods/default/storefront-7d9c6b5f4-00001", "details")
-        scans = {"sorted list, ms": milliseconds(dashboard, "/r/pods?sort=Age", rounds=3), "first overview, ms": milliseconds(dashboard, "/", "tiles", 1)}
-        figures["later overview, ms"] = milliseconds(dashboard, "/", "tiles")
-        return figures, scans
+def dashboard_of(cluster):
+    return Process("dashboard", "--kubeconfig", cluster.kubeconfig)
+
+
+def page_bytes(dashboard):
+    assets = ["/", "/dashboard.css", "/dashboard.js", "/icon.svg"]
+    return sum(len(dashboard.request(path, Accept="*/*").read()) for path in assets) + open_page(dashboard, "/r/pods", "list")[2]
+
+
+def measure(*dashboards):
+    """The figures that must not grow, and those that need a whole list."""
+    pod = "/r/pods/default/storefront-7d9c6b5f4-00001"
+    flat = {"first page with its assets, bytes": [page_bytes(each) for each in dashboards], "list, ms": compare(dashboards)}
+    tabs = [open_page(each, "/r/pods", "list") for each in dashboards * TABS]
+    flat[f"memory with {TABS} lists, kB"] = [memory_kb(each) for each in dashboards]
+    tabs.clear()
+    flat["object, ms"] = compare(dashboards, pod, "details", 31, last="events")
+    scans = {
+        "object's Events, ms": compare(dashboards, pod, "events", 3),
+        "sorted list, ms": compare(dashboards, "/r/pods?sort=Age", rounds=3),
+        "first overview, ms": compare(dashboards, "/", "tiles", 1),
+    }
+    flat["later overview, ms"] = compare(dashboards, "/", "tiles")
+    return flat, scans
 
 
 def stall(cluster):
@@ -63,10 +86,9 @@ def stall(cluster):
         return memory_kb(dashboard)
 
     cluster.apply(manifest("ConfigMap", "large"))
-    with Process("dashboard", "--kubeconfig", cluster.kubeconfig) as dashboard:
-        alone = milliseconds(dashboard)
+    with dashboard_of(cluster) as dashboard, dashboard_of(cluster) as idle:
         tabs = [dashboard.request("/r/configmaps/default/large?tab=yaml") for _ in range(4)]
-        filled, beside, later = churn(), milliseconds(dashboard), churn()
+        filled, (beside, alone), later = churn(), compare([dashboard, idle]), churn()
     print(f"{len(tabs)} stalled tabs: {filled} kB, and {later} kB after as many changes again; a list takes {beside:.1f} ms, and {alone:.1f} ms alone")
     return ["memory of stalled tabs"] * (later - filled > len(tabs) * STALLED_TAB_KB_MAX) + ["delay by stalled tabs"] * (beside > FLAT * alone)
 
@@ -84,20 +106,28 @@ def streams_of_one_tab(cluster):
         return len(sent() - before)
 
 
-def main(small=1000, large=10_000):
-    with Process("dev", "--runtime=fake", f"--nodes={max(large // 100, 11)}") as cluster:
-        results, labels = [], {"labels": {"app": "storefront"}}
-        for indexes in range(small), range(small, large):
-            cluster.apply(*(manifest("Pod", f"storefront-7d9c6b5f4-{index:05}", metadata=labels, spec=pod_spec()) for index in indexes), verb="create")
-            while cluster.kubectl("get", "pods", "--field-selector=status.phase!=Running", "--no-headers"):
-                time.sleep(2)
-            results.append(measure(cluster))
-        (few, few_scans), (many, many_scans) = results
-        print(f"| | {small} pods | {large} pods |\n|---|--:|--:|")
-        for name, value in (few | few_scans).items():
-            print(f"| {name} | {value:.1f} | {(many | many_scans)[name]:.1f} |")
-        missed = [name for name in few if many[name] > FLAT * few[name] or ("bytes" in name and many[name] > PAGE_BYTES_MAX)] + stall(cluster)
-        print(f"streams of one tab: {(streams := streams_of_one_tab(cluster))}")
+@contextlib.contextmanager
+def cluster_with(pods):
+    with Process("dev", "--runtime=fake", f"--nodes={max(pods // 100, 11)}") as cluster:
+        names, labels = (f"storefront-7d9c6b5f4-{index:05}" for index in range(pods)), {"labels": {"app": "storefront"}}
+        cluster.apply(*(manifest("Pod", name, metadata=labels, spec=pod_spec()) for name in names), verb="create")
+        waiting = lambda: cluster.kubectl("get", "pods", "--field-selector=status.phase!=Running", "--no-headers").count("\n")
+        while count := waiting():
+            until("more pods to run", lambda: waiting() < count)
+            time.sleep(2)
+        yield cluster
+
+
+def main(few=1000, many=10_000):
+    with cluster_with(few) as small, cluster_with(many) as large:
+        with dashboard_of(small) as first, dashboard_of(large) as second:
+            flat, scans = measure(first, second)
+        print(f"| | {few} pods | {many} pods |\n|---|--:|--:|")
+        for name, (before, after) in (flat | scans).items():
+            print(f"| {name} | {round(before, 1)} | {round(after, 1)} |")
+        missed = [name for name, (before, after) in flat.items() if after > (PAGE_BYTES_MAX if "bytes" in name else FLAT * before)]
+        missed += stall(large)
+        print(f"streams of one tab: {(streams := streams_of_one_tab(large))}")
         missed += ["one stream"] * (streams != 1)
     sys.exit(f"missed: {missed}" if missed else 0)
 

@@ -12,6 +12,7 @@ from selenium.webdriver import Keys
 # It has no slash, so it is also a valid name of a Role.
 MARKUP = "\"><img id=injected src=x><a href=javascript:0>&amp;"
 PATIENT_STORE = f"--store-binary={os.path.dirname(os.path.abspath(__file__))}/../patient-store.sh"
+SECRET = f"hunter|{base64.b64encode(b'hunter').decode()}"
 RBAC = "rbac.authorization.k8s.io"
 NAMES = "#list tbody a:not([href^='/r/nodes'])"
 
@@ -192,6 +193,7 @@ class Cluster(Case):
             page.find("#state", "1/1 ready")
             self.act("Scale", "Scaled", lambda: page.fill("[name=replicas]", "0"))
             page.find("#state", "0/0 ready")
+            page.find("#events", {"admin": "Scaled down", "user": "SuccessfulDelete"}[name])
             self.act("Restart", "Restarting")
             self.assertIn("restartedAt", self.field(f"{kind}/{name}", ".spec.template"))
             until("the second revision", lambda: "\n2 " in self.kubectl("rollout", "history", kind, name))
@@ -264,7 +266,7 @@ class Cluster(Case):
         ]:
             page.go(url)
             page.find(selector)
-            self.assertNotRegex(page.driver.page_source, f"hunter|{base64.b64encode(b'hunter').decode()}")
+            self.assertNotRegex(page.driver.page_source, SECRET)
             if "history" not in url:
                 page.press("Reveal")
                 page.find("#main", "hunter3")
@@ -349,6 +351,28 @@ class Faults(Case):
         page.go("/demo")
         click("restart n1")
         page.find("#demo .notice", "writes succeed")
+
+
+class Federation(Case):
+    def test_a_hub_shows_what_runs_where_and_masks_the_secrets_in_its_work(self):
+        page, hub = self.page, self.enterContext(Process("dev", "--clusters=2", "--runtime=fake"))
+        resources = [{"apiVersion": "apps/v1", "kind": "Deployment"}, {"apiVersion": "v1", "kind": "Secret"}]
+        policy = manifest("PlacementPolicy", "all", "federation.fairlead.io/v1alpha1", spec={"resources": resources, "replicas": {"mode": "Weighted"}})
+        hub.apply(workload("web", 4, pod_spec()), manifest("Secret", "password", stringData={"password": "hunter2"}), policy)
+        page.enter(hub, "/federation")
+        for member in "member-1", "member-2":
+            page.find("#content tr", member, "Ready", "1 of 1")
+            page.find(".placement tr", member, "Ready", "2/2")
+        page.press("web")
+        page.find("#details .placement", "policy all", "member-2")
+        page.go("/r/works?q=password")
+        page.press("password", "#list a")
+        for tab in "History", "YAML":
+            page.press(tab, ".tabs a")
+            page.find("#content", "Reveal")
+            self.assertNotRegex(page.driver.page_source, SECRET)
+        page.press("Reveal")
+        page.find(".code", base64.b64encode(b"hunter2").decode())
 
 
 class StoreAlone(Case):

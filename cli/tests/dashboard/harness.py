@@ -65,6 +65,7 @@ class Process:
         return run(KUBECTL, "--kubeconfig", self.kubeconfig, "--cache-dir", cache, *arguments, input=input)
 
     def apply(self, *objects, namespace="default", verb="apply"):
+        assert "no busybox:1" not in self.output(), "install busybox-static: the tests pull no image"
         self.kubectl(verb, "-n", namespace, "--validate=false", "-f-", input="".join(map(json.dumps, objects)))
 
     def request(self, path, method="GET", body=None, **headers):
@@ -81,7 +82,7 @@ def manifest(kind, name, version="v1", metadata={}, **fields):
 
 
 def pod_spec(script="", **fields):
-    container = {"name": "main", "image": "busybox:1", "imagePullPolicy": "Never", "command": ["sh", "-c", f"{script}\nexec sleep 9999"]}
+    container = {"name": "main", "image": "busybox:1", "command": ["sh", "-c", f"{script}\nexec sleep 9999"]}
     return {"containers": [container], "terminationGracePeriodSeconds": 1} | fields
 
 

@@ -35,3 +35,8 @@ fn the_demos_buttons_inject_faults_and_pages_recover() {
 fn a_store_alone_works_on_etcd_and_requests_are_checked() {
     run("StoreAlone");
 }
+
+#[test]
+fn a_federations_hub_shows_what_runs_where() {
+    run("Federation");
+}

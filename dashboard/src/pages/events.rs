@@ -1,16 +1,19 @@
 //! Events, as a feed.
 
 use fairlead_api::object::Object;
+use fairlead_client::rest::{Event as Change, WatchOptions};
 use fairlead_client::typed::resource;
 use fairlead_inspect::Target;
 use fairlead_typed::core_v1::Event;
 use fairlead_typed::{Instant, Kind as _};
 use maud::{Markup, html};
+use tokio::time::{sleep, timeout};
 
 use crate::cluster::by_fields;
 use crate::health::status_tone;
 use crate::problem::Result;
-use crate::{Cluster, ui};
+use crate::ui;
+use crate::view::{REFRESH, View};
 
 const EVENTS_READ_MAX: u32 = 1000;
 const EVENTS_SHOWN_MAX: usize = 20;
@@ -43,12 +46,38 @@ pub(super) fn feed(events: &[Object], names_subjects: bool, otherwise: &str) -> 
     }
 }
 
-pub(super) async fn of(cluster: &Cluster, target: &Target) -> Result<Markup> {
+/// Keeps the region `events` current. It watches, because each list makes the apiserver read all Events of the namespace.
+pub(super) async fn follow(view: &View, target: &Target) {
+    loop {
+        if let Err(problem) = list_and_watch(view, target).await {
+            view.set("events", Err(problem)).await;
+        }
+        sleep(REFRESH).await;
+    }
+}
+
+/// Returns `Ok` when a new list is needed.
+async fn list_and_watch(view: &View, target: &Target) -> Result<()> {
     let name = target.name.replace('\\', r"\\").replace(',', r"\,").replace('=', r"\=");
     let selection = by_fields(format!("involvedObject.kind={},involvedObject.name={name}", target.resource.kind));
-    let mut events = cluster.first(&resource::<Event>(), &target.namespace, selection, EVENTS_READ_MAX).await?.items;
-    events.sort_by_cached_key(last_seen);
+    let (cluster, resource) = (view.cluster()?, resource::<Event>());
+    let list = cluster.first(&resource, &target.namespace, selection.clone(), EVENTS_READ_MAX).await?;
+    let options = WatchOptions { selection, after: list.resource_version, ..WatchOptions::default() };
+    let (mut events, mut watch) = (list.items, cluster.api(&resource, &target.namespace).watch(&options).await);
     events.reverse();
-    events.truncate(EVENTS_SHOWN_MAX);
-    Ok(feed(&events, false, "No recent Events."))
+    loop {
+        events.sort_by_cached_key(|event| std::cmp::Reverse(last_seen(event)));
+        events.truncate(EVENTS_SHOWN_MAX);
+        view.set("events", Ok(feed(&events, false, "No recent Events."))).await;
+        let Ok(watch) = &mut watch else { return Ok(()) };
+        match timeout(REFRESH, watch.next()).await {
+            Ok(Some(Ok(Change::Added(event) | Change::Modified(event)))) => {
+                events.retain(|each| each.uid() != event.uid());
+                events.insert(0, event);
+            }
+            Ok(Some(Ok(Change::Deleted(event)))) => events.retain(|each| each.uid() != event.uid()),
+            Ok(Some(Ok(Change::Bookmark { .. }))) | Err(_) => {}
+            Ok(Some(Err(_)) | None) => return Ok(()),
+        }
+    }
 }

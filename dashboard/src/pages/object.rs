@@ -88,10 +88,12 @@ async fn show_tab(page: &Page<'_>, tab: &str) -> Result<()> {
         "summary" => {
             let side = html! { (ui::card("Owners and dependents", ui::region("tree"))) (ui::card("Events", ui::region("events"))) };
             page.layout(html! { div.columns.uneven { (ui::region("details")) div { (side) } } }).await;
+            // The lists for the tree and the Events must not delay the object itself.
+            view.set("details", details::render(view, target).await).await;
             tokio::join!(
                 view.live("details", REFRESH, || details::render(view, target)),
                 view.live("tree", REFRESH, || tree::render(cluster, target)),
-                view.live("events", REFRESH, || events::of(cluster, target)),
+                events::follow(view, target),
             );
             return Ok(());
         }
