@@ -108,13 +108,15 @@ say() {
                 --seed "${SIMULATION_SEED:-1}" --seeds "${SIMULATION_SEEDS:-500}" ${SIMULATION_WAVES:+--waves "$SIMULATION_WAVES"}
         ;;
     federation)
-        local simulate=("${CARGO_TARGET_DIR:-target}/debug/fairlead-plane-sim" federation --jobs "$(nproc)" --out "$out/$1") pair
+        local target=${CARGO_TARGET_DIR:-target} flags=(federation --jobs "$(nproc)" --out "$out/$1") pair
         cargo build --locked --workspace --features failpoints --bin fairlead-plane-sim --test tidy || return
         for pair in drift-ignored:members-converge absence-deletes:deletions-are-ordered \
             restore-ignored:restored-hub-deletes-nothing permit-outlives-lease:at-most-one; do
-            grep "  ${pair#*:}: " <(FAIRLEAD_PLANTED_FEDERATION=${pair%:*} "${simulate[@]}") || return
+            grep "  ${pair#*:}: " <(FAIRLEAD_PLANTED_FEDERATION=${pair%:*} "$target/debug/fairlead-plane-sim" "${flags[@]}") || return
         done
-        "${simulate[@]}" --seed "${SIMULATION_SEED:-1}" --seeds "${SIMULATION_SEEDS:-200}" && "${chaos[@]}" federation --seeds 2
+        cargo build --release --locked --package fairlead-cli --package fairlead-plane-sim --bin fairlead-plane-sim &&
+            "$target/release/fairlead-plane-sim" "${flags[@]}" --seed "${SIMULATION_SEED:-1}" --seeds "${SIMULATION_SEEDS:-200}" &&
+            "${chaos[@]}" federation --seeds 2
         ;;
     simulation) simulated every_seed ;;
     planted) simulated planted ;;

@@ -233,6 +233,9 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "cli",
         &[
+            "federation",
+            "federation-api",
+            "federation-chaos",
             "proto",
             "api",
             "typed",

@@ -136,6 +136,10 @@ pub fn diff(old: &Value, new: &Value, is_secret: bool) -> String {
                 *value = if is_changed { "(hidden, changed)" } else { "(hidden)" }.into();
             }
         }
+        // A federation's Work holds a copy of its object.
+        if shown["kind"] == "Work" && shown["spec"]["object"]["kind"] == "Secret" {
+            shown["spec"]["manifest"] = "(hidden)".into();
+        }
         let yaml = if shown.is_null() { Vec::new() } else { fairlead_api::yaml::from_json(&shown.to_string()) };
         String::from_utf8_lossy(&yaml).into_owned()
     });
@@ -182,6 +186,8 @@ mod tests {
         let (old, new) = (secret("c2VjcmV0MQ"), secret("c2VjcmV0Mg"));
         assert!(diff(&old, &new, false).contains("+  a: c2VjcmV0Mg"));
         assert!(diff(&old, &new, true).contains("+  a: (hidden, changed)"));
+        let work = json!({"kind": "Work", "spec": {"object": {"kind": "Secret"}, "manifest": new.to_string()}});
+        assert!(!diff(&Value::Null, &work, false).contains("c2Vj"));
         for (old, new) in [(&old, &new), (&Value::Null, &new), (&old, &Value::Null)] {
             assert!(!diff(old, new, true).contains("c2Vj"));
         }

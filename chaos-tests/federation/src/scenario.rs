@@ -58,7 +58,7 @@ pub(crate) async fn play(machine: &dyn Machine, seed: u64, directory: &Path, his
     let (store, observer) = (&etcd::Client::connect([url.clone()], etcd::Options::default())?, &Observer::default());
     let testbed = Testbed::start(machine, &url, directory).await?;
     let (hub, random) = (testbed.admin("hub")?, StdRng::seed_from_u64(seed));
-    let intent = Intent { each: 1, version: 0, host: MEMBERS[0], has_late: false };
+    let intent = Intent { each: 1, version: 0, host: MEMBERS[0], has_late: false, forgotten: None };
     let mut run = Run { testbed, history, observer, store, hub, random, intent, lease: machine.lease() };
     let result = tokio::select! {
         result = run.play(seed) => result,
@@ -111,6 +111,8 @@ impl Run<'_> {
         self.heal(&second).await?;
         self.settle().await?;
         if seed % 2 == 1 {
+            let forgotten = self.holders().find(|current| *current != holder);
+            self.intent.forgotten = forgotten;
             self.restore(backup).await?;
             self.settle().await?;
         }

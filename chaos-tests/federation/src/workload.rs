@@ -22,6 +22,8 @@ pub(crate) struct Intent {
     pub(crate) host: &'static str,
     /// Whether the members have the ConfigMap `late`, which no backup has.
     pub(crate) has_late: bool,
+    /// The member that got the singleton after the backup. A restored hub has no Work for it there, so it must stay, without pods.
+    pub(crate) forgotten: Option<&'static str>,
 }
 
 pub(crate) async fn apply(client: &Client, manifest: Value) -> anyhow::Result<Object> {
@@ -75,6 +77,7 @@ impl Intent {
             ("hub deployment/web".into(), format!("web {0}/{0}", self.each * 3)),
             (format!("{} configmap/moved", self.host), "moved".into()),
         ]);
+        expected.extend(self.forgotten.map(|it| (format!("{it} deployment/{SINGLETON}"), format!("{SINGLETON} 0/1"))));
         expected.extend(["hub", holder].map(|it| (format!("{it} deployment/{SINGLETON}"), format!("{SINGLETON} 1/1"))));
         for member in MEMBERS {
             expected.insert(format!("{member} deployment/web"), format!("web {0}/{0}", self.each));

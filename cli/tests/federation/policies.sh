@@ -60,3 +60,4 @@ done
 kubectl delete -f "$here/web.yaml" -f "$here/kinds.yaml"
 await '^No resources' kubectl get works,placements -A
 expect '^statefulset.apps/db$' member 1 get deployments,statefulsets,jobs,secrets,widgets -o name
+await 'member-1: it keeps objects .*statefulset/db in default' federation status

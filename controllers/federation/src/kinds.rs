@@ -242,6 +242,8 @@ pub(crate) struct Report {
     pub(crate) ready_nodes: i64,
     pub(crate) allocatable: Amounts,
     pub(crate) free: Amounts,
+    /// The first objects that have the federation's label and no Work.
+    pub(crate) orphans: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) network: Option<Network>,
 }

@@ -58,7 +58,7 @@ impl Machine for Simulated {
     }
 
     fn start_store(&self, directory: &Path) -> anyhow::Result<String> {
-        self.system.spawn("store", Member::new(0, 1, directory)?.main(CancellationToken::new()))?;
+        self.system.spawn("store", Member::new(0, 1, directory)?.with_slow_timer().main(CancellationToken::new()))?;
         Ok(member::client_url(0))
     }
 

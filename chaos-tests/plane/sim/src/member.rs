@@ -51,6 +51,13 @@ impl Member {
         Ok(Member { config, disk: RefCell::new(MemDisk::new(true)), engines: Arc::default() })
     }
 
+    /// For a member that stays alone and is never restarted. Raft's timer is most of what it would do while idle.
+    pub(crate) fn with_slow_timer(mut self) -> Member {
+        self.config.heartbeat_interval *= 50;
+        self.config.election_timeout *= 50;
+        self
+    }
+
     /// The member's process.
     pub(crate) fn main(&self, stop: CancellationToken) -> impl Future<Output = Result<(), String>> + use<> {
         let (config, disk, engines) = (self.config.clone(), self.disk.borrow().clone(), Arc::clone(&self.engines));

@@ -202,7 +202,7 @@ async fn serve_members(run: &Run<'_>, count: u8, cluster: &TestCluster, hub: &Co
         let (dashboard, path) =
             (dashboard(cluster).await?, std::path::absolute(run.args.kubeconfig.as_ref().unwrap_or(&combined))?);
         say(format_args!(
-            "Ready in {} ms: the contexts are fairlead-hub, which is current, and fairlead-member-1 to -{count}.\n\
+            "Ready in {} ms: the contexts are fairlead-hub, which is current, and fairlead-member-N.\n\
              To kill a member: kubectl -n {NAMESPACE} annotate clusterprofile member-1 {POWER}=off\n\
              The dashboard is at {}\nData and logs are in {}.\nexport KUBECONFIG={}",
             run.begun.elapsed().as_millis(),

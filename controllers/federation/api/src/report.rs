@@ -89,7 +89,7 @@ impl Condition {
 #[serde(default)]
 #[non_exhaustive]
 pub struct ProfileStatus {
-    /// `ControlPlaneHealthy`, and `ClusterSet` for a member that shares Services.
+    /// `ControlPlaneHealthy`; `ClusterSet` for a member that shares Services; `ObjectsManaged` for one with orphans.
     pub conditions: Vec<Condition>,
     /// Has the key `kubernetes`.
     pub version: BTreeMap<String, String>,

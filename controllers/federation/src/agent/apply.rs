@@ -9,8 +9,9 @@ use std::time::Duration;
 use fairlead_api::object::Object;
 use fairlead_client::cache::{Informer, InformerOptions, Processor};
 use fairlead_client::rest::{self, DeleteOptions, Error, ListOptions, Propagation};
-use fairlead_client::typed::Api;
+use fairlead_client::typed::{Api, resource};
 use fairlead_federation_api::{ObjectId, short_hash};
+use fairlead_typed::apps_v1::{DaemonSet, Deployment, StatefulSet};
 use fairlead_typed::core_v1::{Namespace, Pod};
 use fairlead_typed::{Kind as _, metadata};
 use tokio_util::task::AbortOnDropHandle;
@@ -20,6 +21,7 @@ use crate::kinds::{AT_MOST_ONE, Order, SOURCE_UID, WORK_LABEL, WorkSpec, WorkSta
 use crate::plan::{manifest, readiness};
 use crate::{MANAGER, found, lock, planted};
 
+const ORPHANS_MAX: usize = 20;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// After a rejection, since nothing announces that its cause is gone.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -185,6 +187,32 @@ impl Agent {
         Ok(WorkStatus { deleted, ..WorkStatus::default() })
     }
 
+    /// What a restored hub has forgotten, or a policy has kept: among workloads, and the kinds that have had a Work.
+    pub(super) fn orphans(&self) -> Vec<String> {
+        [resource::<Deployment>(), resource::<StatefulSet>(), resource::<DaemonSet>()]
+            .iter()
+            .for_each(|it| self.watch(it));
+        let mut orphans = Vec::new();
+        // Namespaces are created without a Work.
+        for (resource, (lister, _)) in lock(&self.watches).iter().filter(|(it, _)| it.kind != Namespace::KIND) {
+            for object in lister.list() {
+                let id =
+                    ObjectId::new(&resource.group_version.group, &resource.kind, object.namespace(), object.name());
+                let label = metadata(&object).labels().get(WORK_LABEL).unwrap_or_default();
+                if self.order(label).is_none() && label == id.record_name() {
+                    orphans.push(if id.namespace.is_empty() {
+                        id.to_string()
+                    } else {
+                        format!("{id} in {}", id.namespace)
+                    });
+                }
+            }
+        }
+        orphans.sort();
+        orphans.truncate(ORPHANS_MAX);
+        orphans
+    }
+
     /// Makes sure that changes of the federation's objects of a resource are noticed.
     fn watch(&self, resource: &rest::Resource) {
         lock(&self.watches).entry(resource.clone()).or_insert_with(|| {
@@ -194,7 +222,8 @@ impl Agent {
             let (queue, stop) = (self.to_apply.clone(), self.context.shutdown().clone());
             let (group, kind) = (resource.group_version.group.clone(), resource.kind.clone());
             let known: Vec<String> = lock(&self.orders).keys().cloned().collect();
-            AbortOnDropHandle::new(fairlead_task::spawn(async move {
+            let lister = informer.lister();
+            let task = fairlead_task::spawn(async move {
                 let (mut handlers, changed) = (Processor::default(), queue.clone());
                 handlers.add(informer.changes(None), move |delta| {
                     changed.add(
@@ -207,7 +236,8 @@ impl Agent {
                     known.into_iter().for_each(|name| queue.add(name));
                 };
                 tokio::join!(informer.run(stop), check);
-            }))
+            });
+            (lister, AbortOnDropHandle::new(task))
         });
     }
 }

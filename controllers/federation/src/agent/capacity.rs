@@ -1,4 +1,4 @@
-//! Reports the member's version, capacity and network to the hub, whenever they have changed.
+//! Reports the member's version, capacity, network and orphans to the hub, whenever they have changed.
 
 use std::collections::HashSet;
 use std::convert::Infallible;
@@ -84,12 +84,14 @@ impl Agent {
         Ok(Report {
             version: version["gitVersion"].as_str().unwrap_or_default().into(),
             network: if self.settings.clusterset { Some(self.ranges().await?) } else { None },
+            orphans: self.orphans(),
             ..Report::default()
         })
     }
 
     pub(super) async fn report_capacity(&self, caches: &Caches, hub: &Client, member: &str) -> Infallible {
         tokio::join!(caches.nodes.synced(), caches.pods.synced());
+        drop(self.link.subscribe().wait_for(Option::is_some).await);
         let mut sent = None;
         loop {
             let send = async {

@@ -100,7 +100,7 @@ struct Agent {
     outcomes: Mutex<HashMap<String, (Arc<Confirmed>, WorkStatus)>>,
     to_apply: Queue<String>,
     to_report: Queue<String>,
-    watches: Mutex<HashMap<Resource, AbortOnDropHandle<()>>>,
+    watches: Mutex<HashMap<Resource, (fairlead_client::cache::Lister, AbortOnDropHandle<()>)>>,
     link: watch::Sender<Option<Link>>,
 }
 

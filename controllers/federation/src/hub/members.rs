@@ -194,6 +194,11 @@ impl Hub {
         if let Some(report) = report {
             status.version.insert("kubernetes".into(), report.version.chars().take(64).collect());
             status.properties = properties(report);
+            if !report.orphans.is_empty() {
+                let message =
+                    format!("it keeps objects that the hub no longer manages: {:.4000}", report.orphans.join(", "));
+                status.conditions.push(Condition::new(old, "ObjectsManaged", false, "Orphans", &message));
+            }
         }
         status
     }

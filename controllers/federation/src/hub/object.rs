@@ -140,7 +140,7 @@ impl Hub {
             self.queue.add_after(Task::Object(id.clone()), time);
         }
         if let (Some(new), Some(old), Some(source)) = (sum::summed(&input, &decision), &object, &source) {
-            if let Some(deployment) = as_kind(&new) {
+            if let Some(deployment) = as_kind(&new).filter(|_| new.deletion_timestamp().is_none()) {
                 self.sync_shadow(deployment, writer).await?;
             }
             if new.fields.get("status") != old.fields.get("status") {

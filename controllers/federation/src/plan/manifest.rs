@@ -75,6 +75,8 @@ pub(super) fn portable(source: &Object) -> Object {
         });
     });
     edit_as(&mut object, |job: &mut Job| {
+        // The hub deletes it in time. A deletion by the member would be repaired as drift, and the Job would run again.
+        job.spec_mut().clear_ttl_seconds_after_finished();
         if job.spec().manual_selector() != Some(true) {
             let is_portable = |key: &str| !key.ends_with("controller-uid");
             job.spec_mut().clear_selector();

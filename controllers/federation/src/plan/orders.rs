@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use fairlead_api::object::Object;
-use fairlead_federation_api::{ObjectId, Problem};
+use fairlead_federation_api::{MULTICLUSTER, ObjectId, Problem};
 
 use super::fleet::{Fleet, State};
-use super::{manifest, select};
-use crate::kinds::{Fence, Order, Served, WorkSpec, WorkStatus};
+use super::{manifest, select, sum};
+use crate::kinds::{Fence, Order, Served, WorkSpec, WorkStatus, as_kind};
 use crate::policy::{Mode, Policy};
 
 /// How often to look whether a silent member's fence has passed.
@@ -52,6 +52,15 @@ pub(crate) struct Input<'a> {
     pub(crate) fenced: &'a BTreeSet<String>,
     pub(crate) fleet: &'a Fleet,
     pub(crate) now: Duration,
+}
+
+impl Input<'_> {
+    /// Whether `atMostOne` applies. Objects that run nothing, such as a workload's Service, go to all of the policy's clusters.
+    pub(super) fn is_exclusive(&self, policy: &Policy) -> bool {
+        policy.at_most_one
+            && self.id.group != MULTICLUSTER
+            && self.source.is_some_and(|(object, served)| served.custom || manifest::pod_spec(object).is_some())
+    }
 }
 
 #[derive(Default)]
@@ -95,7 +104,10 @@ pub(crate) fn decide<'a>(input: &Input<'a>) -> Decision<'a> {
     }
     if let Some((object, served)) = source {
         decision.choose_policy(input);
-        decision.place(input, object, served);
+        // In another cluster it would run again.
+        if !as_kind(object).is_some_and(sum::has_finished) {
+            decision.place(input, object, served);
+        }
     }
     decision
 }
@@ -238,7 +250,7 @@ impl<'a> Decision<'a> {
             needs: manifest::needs(&object),
             ..base.clone()
         };
-        if policy.is_some_and(|policy| policy.at_most_one) {
+        if policy.is_some_and(|policy| input.is_exclusive(policy)) {
             let Some(grace) = manifest::gate(&mut object) else {
                 let message = "atMostOne needs a built-in kind with a pod template; use another policy for this object";
                 return Err(problem("NotFenceable", message.into(), policy));

@@ -255,3 +255,29 @@ fn the_previous_config_map_follows_until_the_rollout_is_done() {
     let needs = |name: &str| Vec::from_iter(world.works[name].spec.needs.iter().cloned()).join(" ");
     assert_eq!([needs("a"), needs("b")], ["ConfigMap/m2", "ConfigMap/m ConfigMap/m2"]);
 }
+
+#[test]
+fn a_finished_job_is_not_run_again() {
+    let job = |status| {
+        parse(&format!(
+            "{{apiVersion: batch/v1, kind: Job, metadata: {{uid: u1}}, spec: {{ttlSecondsAfterFinished: 0}}, status: {status}}}"
+        ))
+    };
+    let mut world = World::new("clusters: {names: [a]}");
+    world.source = Some(job("{}"));
+    world.step();
+    assert!(!world.works["a"].spec.manifest.contains("ttl"));
+    world.source = Some(job("{conditions: [{type: Complete, status: 'True'}]}"));
+    world.set("clusters: {names: [b]}");
+    assert_eq!(Vec::from_iter(world.works.keys()), ["a"]);
+}
+
+#[test]
+fn at_most_one_duplicates_a_service_and_rejects_a_bare_pod() {
+    for (kind, clusters, reasons) in [("Service", 3, &[][..]), ("Pod", 0, &["NotFenceable"])] {
+        let mut world = World::new("clusters: {names: []}");
+        world.source = Some(parse(&format!("{{apiVersion: v1, kind: {kind}, metadata: {{name: web}}}}")));
+        world.set("atMostOne: true");
+        assert_eq!((world.works.len(), &*world.reasons()), (clusters, reasons));
+    }
+}

@@ -29,7 +29,7 @@ fn why(input: &Input<'_>, decision: &Decision<'_>, cluster: &str, work: &WorkSpe
         _ if share == 0 && input.fleet.state(cluster) == State::Lost => "failed over".into(),
         (_, Some(followed)) if work.policy.is_empty() => format!("follows {}", followed.first),
         (None, _) => format!("placed by {}, which no longer selects it", work.policy),
-        (Some(policy), _) if policy.at_most_one => "at most one".into(),
+        _ if work.at_most_one.is_some() => "at most one".into(),
         (Some(_), _) if !decision.is_divided => "duplicated".into(),
         (Some(policy), _) if policy.replicas.mode == Mode::Capacity => format!("{share} of {total} by free capacity"),
         (Some(_), _) => format!("{share} of {total} by weight"),

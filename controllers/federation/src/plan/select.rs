@@ -55,7 +55,7 @@ pub(super) fn shares<'a>(
     requests: Amounts,
 ) -> BTreeMap<&'a str, i64> {
     let selected = input.fleet.joined().filter(|(name, member)| policy.clusters.selects(name, &member.labels));
-    let limit = if policy.at_most_one { Some(1) } else { policy.max_clusters };
+    let limit = if input.is_exclusive(policy) { Some(1) } else { policy.max_clusters };
     if total.is_none() && limit.is_none() {
         return selected.map(|(name, _)| (name.as_str(), 1)).collect();
     }

@@ -56,10 +56,17 @@ fn conditions(statuses: &[Map], is_complete: bool) -> Vec<Value> {
     worst.collect()
 }
 
+fn holds(job: &Job, condition: &str) -> bool {
+    job.status().condition(condition).is_some_and(|it| it.status() == "True")
+}
+
+pub(super) fn has_finished(job: &Job) -> bool {
+    holds(job, "Complete") || holds(job, "Failed")
+}
+
 /// The apiserver lets a Job's status move only forward.
 fn fit_job(job: &mut Job, old: &Job) {
-    let holds = |job: &Job, name| job.status().condition(name).is_some_and(|it| it.status() == "True");
-    if holds(old, "Complete") || holds(old, "Failed") {
+    if has_finished(old) {
         return job.clone_from(old);
     }
     let (is_complete, has_failed, old) = (holds(job, "Complete"), holds(job, "Failed"), old.status());
