@@ -47,7 +47,7 @@ impl Resource {
     }
 
     /// The path of the resource, of an object, or of something below it; empty words are left out.
-    pub(crate) fn path(&self, namespace: &str, name: &str, subresource: &str) -> String {
+    pub fn path(&self, namespace: &str, name: &str, subresource: &str) -> String {
         let mut path = version_path(&self.group_version);
         let scope = if namespace.is_empty() { "" } else { "namespaces" };
         for word in [scope, namespace, &self.name, name, subresource] {

@@ -105,10 +105,10 @@ impl Load<'_> {
             index
         });
         let calls = ticks.for_each_concurrent(PROBES_IN_FLIGHT_MAX, |index| async move {
-            let (begun, change) = (Instant::now(), ConfigMap::default().with_data([("index", index.to_string())]));
+            let begun = Instant::now();
             let is_ok = match index % 2 {
                 0 => maps.get("probe").await.is_ok(),
-                _ => maps.patch("probe", &Patch::Merge(change.into_object().fields)).await.is_ok(),
+                _ => maps.create(&ConfigMap::named(NAMESPACE, &format!("probe-{index}"))).await.is_ok(),
             };
             let mut observed = self.observed.borrow_mut();
             observed.calls.push(begun.elapsed().as_secs_f64() * 1e3);

@@ -119,7 +119,8 @@ pub(crate) async fn run(shared: Arc<Shared>, slot: Arc<Slot>) {
     loop {
         let wanted = desired.borrow_and_update().clone();
         worker.alarm = None;
-        match worker.step(&wanted).await {
+        // Boxed, so that an idle worker does not hold its state.
+        match Box::pin(worker.step(&wanted)).await {
             Ok(()) => retry = Retry::default(),
             Err(error) => {
                 tracing::warn!(namespace = worker.pod.namespace(), pod = worker.pod.name(), error, "cannot sync a pod");
