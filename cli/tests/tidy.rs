@@ -209,7 +209,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &["api", "typed", "client", "chaos-tests", "plane-check", "plane-history", "plane-proxy", "plane-run"],
     ),
     ("explain", &["api", "typed", "journal"]),
-    ("inspect", &["api", "typed", "journal", "otlp", "client", "explain"]),
+    ("inspect", &["api", "typed", "journal", "otlp", "client", "explain", "federation-api"]),
     ("dashboard", &["api", "typed", "streams", "client", "explain", "inspect", "log-query", "federation-api"]),
     ("assembly", &[]),
     ("bench-common", &["typed", "client", "assembly"]),

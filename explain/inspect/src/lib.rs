@@ -1,5 +1,6 @@
 //! Reads what `fairlead-explain` analyses from a cluster, with the user's own kubeconfig and rights.
 
+mod federation;
 pub mod history;
 pub mod journal;
 mod kinds;

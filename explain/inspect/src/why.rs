@@ -22,7 +22,10 @@ const PAGE: u32 = 500;
 pub async fn object(session: &Session, target: &Target) -> Result<Report, Error> {
     let Target { resource, namespace, name } = target;
     match session.client.api(resource).within(namespace).get(name).await {
-        Ok(object) => Ok(run(session, &|facts| facts.explain(&object)).await),
+        Ok(object) => match crate::federation::explain(session, &object).await {
+            Some(report) => Ok(report),
+            None => Ok(run(session, &|facts| facts.explain(&object)).await),
+        },
         Err(error) if error.is_not_found() => {
             Ok(run(session, &|facts| facts.explain_absence(&resource.gvk(), namespace, name)).await)
         }

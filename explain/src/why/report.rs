@@ -48,7 +48,8 @@ pub struct Report {
 }
 
 impl Report {
-    pub(super) fn new(verdict: Verdict, reason: &str, summary: String) -> Report {
+    /// A report without evidence. Pass it through [`Report::sanitized`] when it is complete.
+    pub fn new(verdict: Verdict, reason: &str, summary: String) -> Report {
         let [chain, evidence, fixes, notes] = Default::default();
         Report { verdict, reason: reason.to_owned(), summary, chain, evidence, fixes, notes }
     }
@@ -69,7 +70,9 @@ impl Report {
         self
     }
 
-    pub(super) fn sanitized(mut self) -> Report {
+    /// Shortens long lines, and escapes control characters.
+    #[must_use]
+    pub fn sanitized(mut self) -> Report {
         let lists = [&mut self.chain, &mut self.evidence, &mut self.notes];
         for line in lists.into_iter().flatten().chain([&mut self.summary, &mut self.reason]) {
             if let Some((end, _)) = line.char_indices().nth(LINE_MAX) {

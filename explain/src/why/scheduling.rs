@@ -110,7 +110,10 @@ pub(super) fn unscheduled(cx: &Context, pod: &Pod) -> Report {
             "the pod waits for preempted pods to leave node/{}",
             pod.status().nominated_node_name()
         )),
-        _ => unschedulable(cx, pod, message.split(" preemption: ").next().unwrap_or_default()),
+        _ => {
+            let filters = message.split(" preemption: ").next().unwrap_or_default();
+            unschedulable(cx, pod, filters.trim_end_matches(" no new claims to deallocate,"))
+        }
     };
     report.evidence((!message.is_empty()).then(|| format!("scheduler: {message}")))
 }
