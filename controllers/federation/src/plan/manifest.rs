@@ -25,6 +25,13 @@ const LOCAL_ANNOTATIONS: [&str; 3] = [
     "deployment.kubernetes.io/revision",
     "deprecated.daemonset.template.generation",
 ];
+/// Each cluster's own keys and CAs, by kind, namespace and name.
+const LOCAL_OBJECTS: [(&str, &str, &str); 4] = [
+    ("Secret", "kube-system", "fairlead-keys"),
+    ("ConfigMap", "kube-public", "cluster-info"),
+    ("ConfigMap", "kube-system", "extension-apiserver-authentication"),
+    ("ConfigMap", "kube-system", "kube-apiserver-legacy-service-account-token-tracking"),
+];
 
 pub(crate) fn to_json(value: &Value) -> String {
     let mut bytes = Vec::new();
@@ -41,6 +48,8 @@ pub(crate) fn is_local(object: &Object) -> bool {
     let local_secrets = ["kubernetes.io/service-account-token", "bootstrap.kubernetes.io/token", "helm.sh/release.v1"];
     let labels = metadata(object).labels();
     object.kind.group == GROUP
+        || LOCAL_OBJECTS.contains(&(&*object.kind.kind, object.namespace(), object.name()))
+        || (object.kind.group == "rbac.authorization.k8s.io" && object.name().starts_with("fairlead:"))
         || (object.kind.kind == "CustomResourceDefinition" && object.name().ends_with(GROUP))
         || (object.kind.kind == "Namespace" && object.name().starts_with("fairlead-"))
         || [SHADOW, "kubernetes.io/bootstrapping"].iter().any(|key| labels.contains_key(key))

@@ -10,7 +10,7 @@ use fairlead_api::object::Object;
 use fairlead_federation_api::{MULTICLUSTER, ObjectId, Problem};
 
 use super::fleet::{Fleet, State};
-use super::{manifest, select, sum};
+use super::{manifest, readiness, select, sum};
 use crate::kinds::{Fence, Order, Served, WorkSpec, WorkStatus, as_kind};
 use crate::policy::{Mode, Policy};
 
@@ -104,6 +104,11 @@ pub(crate) fn decide<'a>(input: &Input<'a>) -> Decision<'a> {
     }
     if let Some((object, served)) = source {
         decision.choose_policy(input);
+        // This also reaches the Works that a problem leaves as they are.
+        if decision.policy.is_some_and(|policy| policy.keep_on_delete) {
+            let placed = decision.works.values_mut().filter(|it| it.order == Order::Apply && !it.policy.is_empty());
+            placed.for_each(|work| work.keep = true);
+        }
         // In another cluster it would run again.
         if !as_kind(object).is_some_and(sum::has_finished) {
             decision.place(input, object, served);
@@ -311,10 +316,14 @@ impl<'a> Decision<'a> {
         }
         let is_divided = self.is_divided;
         let has_surplus = |work: &WorkSpec| is_divided && work.replicas > Some(work.share);
+        let has_condition =
+            |cluster: &str| input.works.get(cluster).is_some_and(|it| readiness::has_ready_condition(&it.status));
+        let needs_condition = unwanted.iter().any(|cluster| has_condition(cluster.as_str()));
         let mut replacements = self.works.iter().filter(|(_, work)| work.share > 0 && !has_surplus(work));
         let are_ready = replacements.all(|(cluster, work)| {
             input.fleet.state(cluster) == State::Ready
                 && input.works.get(cluster).is_some_and(|stored| stored.is_ready() && stored.spec == *work)
+                && (!needs_condition || has_condition(cluster.as_str()))
         });
         if are_ready && !self.is_incomplete && !input.fleet.is_disrupted {
             self.works.values_mut().filter(|work| has_surplus(work)).for_each(|work| work.replicas = Some(work.share));

@@ -281,3 +281,35 @@ fn at_most_one_duplicates_a_service_and_rejects_a_bare_pod() {
         assert_eq!((world.works.len(), &*world.reasons()), (clusters, reasons));
     }
 }
+
+#[test]
+fn a_copy_with_a_ready_condition_stays_until_its_replacement_has_one() {
+    const READY: &str = r#"{"conditions":[{"type":"Ready","status":"True"}]}"#;
+    let mut world = World::new("clusters: {names: [a]}");
+    world.works.get_mut("a").unwrap().status.status = READY.into();
+    world.set("clusters: {names: [b]}");
+    assert_eq!(world.respond("b"), "a=9 b=9");
+    world.works.get_mut("b").unwrap().status.status = READY.into();
+    assert_eq!(world.step(), "a=delete b=9");
+}
+
+#[test]
+fn keep_on_delete_takes_effect_despite_a_problem() {
+    let mut world = World::new("");
+    assert_eq!(world.set("keepOnDelete: true, clusters: {names: [z]}"), "a=9 b=9 c=9");
+    world.source = None;
+    assert_eq!(world.step(), "");
+}
+
+#[test]
+fn the_hubs_keys_and_cas_are_never_placed() {
+    for (kind, name, expected) in [
+        ("Secret", "fairlead-keys", true),
+        ("ConfigMap", "extension-apiserver-authentication", true),
+        ("Secret", "registry", false),
+    ] {
+        let object =
+            parse(&format!("{{apiVersion: v1, kind: {kind}, metadata: {{name: {name}, namespace: kube-system}}}}"));
+        assert_eq!(manifest::is_local(&object), expected, "{name}");
+    }
+}

@@ -1,6 +1,6 @@
 //! Whether an object in a member is ready, by the rules of `kubectl rollout status` for workloads and by convention otherwise.
 
-use fairlead_api::object::{Object, Value};
+use fairlead_api::object::{Map, Object, Value};
 use fairlead_typed::apps_v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
 use fairlead_typed::batch_v1::Job;
 use fairlead_typed::core_v1::{Pod, ReplicationController};
@@ -37,10 +37,18 @@ fn of_other(object: &Object, wanted: i64, running: Option<i64>) -> bool {
     if let Some(pod) = as_kind::<Pod>(object) {
         return pod.is_ready() || pod.status().phase() == "Succeeded";
     }
-    let conditions = object.fields.map("status").into_iter().flat_map(|status| status.list("conditions"));
-    let verdict =
-        conditions.filter_map(Value::as_map).find(|it| matches!(it.text("type"), Some("Ready" | "Available")));
-    verdict.map_or(running.unwrap_or(0) >= wanted, |condition| condition.text("status") == Some("True"))
+    let condition = object.fields.map("status").and_then(ready_condition);
+    condition.map_or(running.unwrap_or(0) >= wanted, |condition| condition.text("status") == Some("True"))
+}
+
+fn ready_condition(status: &Map) -> Option<&Map> {
+    let mut conditions = status.list("conditions").iter().filter_map(Value::as_map);
+    conditions.find(|it| matches!(it.text("type"), Some("Ready" | "Available")))
+}
+
+/// Whether a controller has judged the object. Until then, a custom resource without replicas counts as ready.
+pub(super) fn has_ready_condition(report: &WorkStatus) -> bool {
+    manifest::from_json(&report.status).is_some_and(|status| ready_condition(&status).is_some())
 }
 
 /// What the agent reports about an object that it has applied.
