@@ -2,12 +2,14 @@
 //!
 //! The request is authorized as any other for `pods/log`. The name `*` stands for all pods of the namespace. With `node=NAME` the
 //! response is that node's; without, it lists the nodes. The client merges. A node takes the namespace and the pod from the path
-//! alone, so no parameter can widen what was authorized.
+//! alone, so no parameter can widen what was authorized. It is also told when the namespace was created, and leaves out the
+//! logs of an earlier one of that name.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use axum::body::{Body, to_bytes};
+use fairlead_api::gvk::GroupResource;
 use fairlead_api::status::Status;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::Node;
@@ -21,6 +23,7 @@ use crate::endpoints::respond;
 use crate::handler::Handler;
 use crate::request::{Info, parameter};
 
+const NAMESPACES: GroupResource = GroupResource::of("", "namespaces");
 const ERROR_BODY_MAX: usize = 4096;
 
 /// Serves retained logs, and passes all other requests on.
@@ -49,7 +52,11 @@ impl RetainedLogs {
         };
         let node = self.nodes.objects.get(&NODES, "", name).await?.ok_or_else(|| Status::not_found(&NODES, name))?;
         let target = Target::kubelet(self.nodes.dialer.kubelet(Node::from_ref(&node))?);
-        let request = dial::request(&format!("/retainedLogs/{}/{}", info.namespace, info.name), &info.query)?;
+        // A deleted namespace has no RoleBindings, so its reader has the right in the whole cluster.
+        let namespace = self.nodes.objects.get_live(&NAMESPACES, "", &info.namespace).await?;
+        let created = namespace.and_then(|it| it.creation_timestamp()).map_or(0, |time| time.seconds);
+        let query = format!("namespaceCreated={created}&{}", info.query);
+        let request = dial::request(&format!("/retainedLogs/{}/{}", info.namespace, info.name), &query)?;
         let response = self.nodes.dialer.send(&target, request).await;
         let (head, body) = response.map_err(|error| Status::unknown(error.to_string()))?.into_parts();
         match head.status {

@@ -16,7 +16,7 @@ use regex::bytes::Regex;
 use tokio::sync::Semaphore;
 
 use crate::archive::{Content, Piece, Source, Stream};
-use crate::{Archive, blocking, lock, now};
+use crate::{Archive, SECOND, blocking, lock, now};
 
 const QUERIES_MAX: usize = 128;
 const QUERIES_PER_NAMESPACE_MAX: usize = 32;
@@ -115,8 +115,11 @@ impl Search {
             && metadata.has_labels(&self.selector)
     }
 
-    fn matches(&self, line: &Line<'_>) -> bool {
-        self.times.contains(&line.time) && self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(line.text))
+    fn matches(&self, stream: &Stream, line: &Line<'_>) -> bool {
+        // A line belongs to an earlier namespace if both it and its pod are older, so one slow clock hides nothing.
+        self.query.namespace_created.is_none_or(|created| stream.metadata.created.max(line.time / SECOND) >= created)
+            && self.times.contains(&line.time)
+            && self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(line.text))
     }
 
     fn begin_round(&mut self) {
@@ -149,7 +152,7 @@ impl Search {
         if let Content::Lines(lines) = &piece.content {
             for (_, line) in (piece.numbers.start..next).zip(lines.iter()) {
                 is_before |= line.time < *self.times.start();
-                self.latest.extend(self.matches(&line).then_some(Reverse(line.time)));
+                self.latest.extend(self.matches(stream, &line).then_some(Reverse(line.time)));
                 if self.latest.len() > tail {
                     self.latest.pop();
                 }
@@ -173,7 +176,7 @@ impl Search {
                 let mut quota = if is_due { READ_AHEAD_BYTES / (self.reading_ahead + 1) } else { 0 };
                 for (number, line) in (numbers.start..end)
                     .zip(lines.iter())
-                    .filter(|(number, line)| *number >= next && self.matches(line))
+                    .filter(|(number, line)| *number >= next && self.matches(&stream, line))
                 {
                     first.get_or_insert(line.time);
                     if quota == 0 {

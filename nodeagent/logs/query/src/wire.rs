@@ -37,6 +37,8 @@ pub struct Query {
     pub tail: Option<usize>,
     /// Go on with new lines, also of new pods and nodes.
     pub follow: bool,
+    /// When the namespace was created, in seconds since 1970. The apiserver sets it.
+    pub namespace_created: Option<i64>,
 }
 
 impl Query {
@@ -108,6 +110,10 @@ impl Query {
                 "until" => query.until = Some(value.parse().map_err(invalid)?),
                 "tailLines" => query.tail = Some(value.parse().map_err(invalid)?),
                 "follow" => query.follow = value == "true",
+                // A client that repeats the parameter cannot lower it.
+                "namespaceCreated" => {
+                    query.namespace_created = query.namespace_created.max(Some(value.parse().map_err(invalid)?));
+                }
                 _ => {}
             }
         }

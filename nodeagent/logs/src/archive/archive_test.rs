@@ -175,6 +175,22 @@ async fn queries_select_and_merge_within_one_namespace() {
 }
 
 #[tokio::test]
+async fn a_namespace_cannot_read_the_logs_of_an_earlier_one_of_its_name() {
+    let node = Node::new(|_| {});
+    for (name, created, written) in [("earlier", 1, 2), ("slow-node", 5, 3), ("slow-server", 4, 6)] {
+        let (mut pod, mut time) = (Pod::named("shop", name), fairlead_typed::Instant::ZERO);
+        time.seconds = created;
+        pod.meta_mut().set_creation_timestamp(time);
+        node.track(&pod);
+        node.append(name, format!("1970-01-01T00:00:0{written}Z stdout F {name}\n").as_bytes());
+    }
+    assert_eq!(node.query("*", "namespaceCreated=0").await, ["earlier", "slow-node", "slow-server"]);
+    for rest in ["since=0", "tailLines=9", "namespaceCreated=0"] {
+        assert_eq!(node.query("*", &format!("namespaceCreated=5&{rest}")).await, ["slow-node", "slow-server"]);
+    }
+}
+
+#[tokio::test]
 async fn following_includes_new_pods() {
     let node = Node::new(|_| {});
     node.start("a");

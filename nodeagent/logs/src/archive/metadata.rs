@@ -32,6 +32,8 @@ pub(crate) struct Metadata {
     pub(crate) namespace: String,
     pub(crate) pod: String,
     pub(crate) uid: String,
+    /// When the pod was created, in seconds since 1970.
+    pub(crate) created: i64,
     /// The container's or the component's name.
     pub(crate) name: String,
     pub(crate) attempt: u32,
@@ -68,6 +70,7 @@ impl Metadata {
             namespace: pod.namespace().to_owned(),
             pod: pod.name().to_owned(),
             uid: pod.uid().to_owned(),
+            created: pod.meta().creation_timestamp().map_or(0, |time| time.seconds),
             name: name.to_owned(),
             attempt,
             container_id: id.to_owned(),

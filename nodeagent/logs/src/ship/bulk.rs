@@ -19,6 +19,8 @@ pub(super) const PATH: &str = "/_bulk?filter_path=errors,items.*.status,items.*.
 const DAY: i64 = 24 * 3600 * SECOND;
 /// Errors with status 400 that concern the index or the cluster, not the document.
 const INDEX_ERRORS: [&str; 3] = ["index_closed_exception", "invalid_index_name_exception", "validation_exception"];
+/// `index.blocks.read_only` and `index.blocks.write`. The block for a full disk is temporary, and is not among them.
+const WRITE_BLOCKS: [&str; 2] = ["FORBIDDEN/5/", "FORBIDDEN/8/"];
 
 /// Labels are one flat field, so that `app` and `app.kubernetes.io/name` do not conflict, and no pod adds to the mapping.
 pub(super) fn template(spec: &Spec) -> Vec<u8> {
@@ -156,7 +158,7 @@ fn outcome(item: &Item, response: ItemResponse, spec: &Spec, now: i64) -> Outcom
     // The preview is part of the line, which the status must not show.
     let message =
         brief(&format!("{} {kind}: {}", response.status, reason.split(" Preview of").next().unwrap_or_default()));
-    let is_retired = kind == "index_closed_exception" || reason.contains("FORBIDDEN/8/");
+    let is_retired = kind == "index_closed_exception" || WRITE_BLOCKS.iter().any(|block| reason.contains(block));
     match response.status {
         // An index of a past day that was closed or made read-only stays so.
         _ if is_retired && item.time / DAY < now / DAY => Outcome::Dropped(Reason::Rejected, message),

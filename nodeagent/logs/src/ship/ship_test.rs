@@ -262,3 +262,16 @@ fn invalid_specs_and_secrets_are_named() {
         assert!(connection::Connection::new(&spec, access).err().unwrap().contains(expected));
     }
 }
+
+#[tokio::test]
+async fn a_past_days_read_only_index_does_not_block_the_destination() {
+    for reason in ["blocked by: [FORBIDDEN/5/index read-only (api)];", "blocked by: [FORBIDDEN/8/index write (api)];"] {
+        let node = Node::new(|_| {});
+        node.start("a");
+        node.append("a", b"2020-01-01T00:00:00Z stdout F old\n");
+        let item = json!({"create": {"status": 403, "error": {"type": "cluster_block_exception", "reason": reason}}});
+        let url = serve(move |_, _| (200, json!({"items": [item]}).to_string())).await;
+        let progress = ship_all(&node, &spec("OpenSearch", &url)).await;
+        assert_eq!(progress.dropped_lines, [(Reason::Rejected, 1)].into());
+    }
+}
