@@ -147,6 +147,13 @@ def chaos_workload():
     yield "\0".join((subject / "example" / name).read_text() for name in ("workload.yaml", "crd.yaml"))
 
 
+def dashboard():
+    secret = json.dumps({"apiVersion": "v1", "kind": "Secret", "metadata": {}, "data": {"a": "YQ=="}})
+    yield f"---\n{secret}\n...\napiVersion: v1\nkind: List\nitems: [{secret}]\n"
+    yield from (json.dumps([secret]), "2d3m20s", "512Mi", base64.urlsafe_b64encode(b'{"v":"meta.k8s.io/v1","rv":10}'))
+    yield "".join(f"{name} 1.5e3\n" for name in literals("dashboard/src/store/metrics.rs") if name.startswith("etcd_"))
+
+
 def join():
     yield from ("https://10.0.0.1:6443", "https://[::1]", f"fairlead1.server.{'a' * 64}.{'b' * 64}")
     yield f"fairlead1.agent.{'a' * 64}.abcdef.{'c' * 16}"
@@ -165,7 +172,7 @@ def proxy_config():
     yield head + "detectLocalMode: BridgeInterface\ndetectLocal: {bridgeInterface: br0}\nconntrack: {maxPerCore: 1, udpTimeout: 5s}\n"
 
 
-SEEDS = {each.__name__: each for each in (log_blocks, proxy_config, join, api_json, api_yaml, api_protobuf, api_words, patch, apply, kinds, certificate, cel, crd, request, watch_frames, plane_history, chaos_workload)}
+SEEDS = {each.__name__: each for each in (dashboard, log_blocks, proxy_config, join, api_json, api_yaml, api_protobuf, api_words, patch, apply, kinds, certificate, cel, crd, request, watch_frames, plane_history, chaos_workload)}
 
 if __name__ == "__main__":
     target, folder = sys.argv[1:]

@@ -42,6 +42,22 @@ pub struct Settings {
     pub read_only: bool,
 }
 
+/// Runs the dashboard's own parsers on `text`.
+#[cfg(fuzzing)]
+pub fn fuzz_parsers(text: &str) {
+    for object in actions::edit::documents(text).unwrap_or_default() {
+        manifest::yaml(object, false);
+    }
+    manifest::embeds_secret(text);
+    table::age_seconds(text);
+    table::value_key(text);
+    table::current(text);
+    if let Ok(metrics) = store::metrics::parse("", text) {
+        ui::bytes(metrics.quota);
+        ui::seconds(metrics.sync_latency(None).unwrap_or_default());
+    }
+}
+
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

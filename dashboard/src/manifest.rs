@@ -13,6 +13,8 @@ use crate::problem::Result;
 use crate::ui;
 
 const LINES_SHOWN_MAX: usize = 20_000;
+/// JSON within strings nests without bound, so a string below this depth is masked unread if it may hold a Secret.
+const EMBEDDING_DEPTH_MAX: usize = 128;
 /// After this a diff is still correct, but no longer the shortest.
 const DIFF_TIME_MAX: Duration = Duration::from_millis(100);
 
@@ -33,11 +35,21 @@ pub(crate) fn masked(text: &str) -> String {
 
 /// Whether a string, such as the last-applied annotation, holds a Secret as JSON.
 pub(crate) fn embeds_secret(text: &str) -> bool {
-    text.contains("Secret") && serde_json::from_str(text).is_ok_and(|mut value| mask(&mut value))
+    embeds_secret_at(text, 0)
+}
+
+fn embeds_secret_at(text: &str, depth: usize) -> bool {
+    text.contains("Secret")
+        && (depth > EMBEDDING_DEPTH_MAX
+            || serde_json::from_str(text).is_ok_and(|mut value| mask_at(&mut value, depth + 1)))
 }
 
 /// Masks the data and annotations of every Secret in `value`, embedded ones included. Returns whether there were any.
 pub(crate) fn mask(value: &mut Value) -> bool {
+    mask_at(value, 0)
+}
+
+fn mask_at(value: &mut Value, depth: usize) -> bool {
     let mut found = false;
     if value["kind"] == "Secret" {
         for place in ["/data", "/stringData", "/metadata/annotations"] {
@@ -54,9 +66,9 @@ pub(crate) fn mask(value: &mut Value) -> bool {
         (*manifest, found) = (masked(&manifest.to_string()).into(), true);
     }
     match value {
-        Value::String(text) if embeds_secret(text) => (*text, found) = (masked(text), true),
-        Value::Array(items) => items.iter_mut().for_each(|item| found |= mask(item)),
-        Value::Object(fields) => fields.values_mut().for_each(|field| found |= mask(field)),
+        Value::String(text) if embeds_secret_at(text, depth) => (*text, found) = (masked(text), true),
+        Value::Array(items) => items.iter_mut().for_each(|item| found |= mask_at(item, depth + 1)),
+        Value::Object(fields) => fields.values_mut().for_each(|field| found |= mask_at(field, depth + 1)),
         _ => {}
     }
     found
@@ -121,6 +133,16 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn json_nested_through_strings_does_not_overflow_the_stack() {
+        let wrap = |text: String| {
+            let escaped = text.replace('\\', "\\u005c").replace('"', "\\u0022");
+            format!("{}\"{escaped}\"{}", "[".repeat(120), "]".repeat(120))
+        };
+        assert!(!embeds_secret(&wrap("Secret".to_owned())));
+        assert!(embeds_secret(&(0..190).fold("Secret".to_owned(), |text, _| wrap(text))));
+    }
 
     #[test]
     fn secrets_are_masked_wherever_they_are_embedded() {

@@ -133,7 +133,7 @@ impl Row {
 }
 
 /// Reads an age such as `3m20s`.
-fn age_seconds(text: &str) -> i64 {
+pub(crate) fn age_seconds(text: &str) -> i64 {
     let units = [('s', 1), ('m', 60), ('h', 3600), ('d', 86_400), ('y', 31_536_000)];
     let seconds = |part: &str| {
         units.iter().find_map(|(unit, factor)| part.strip_suffix(*unit)?.parse::<i64>().ok()?.checked_mul(*factor))
@@ -142,7 +142,7 @@ fn age_seconds(text: &str) -> i64 {
 }
 
 /// Orders quantities by value, and other text with its runs of digits as numbers.
-fn value_key(text: &str) -> (i64, String) {
+pub(crate) fn value_key(text: &str) -> (i64, String) {
     let number =
         text.split(' ').next().filter(|word| word.starts_with(|letter: char| letter.is_ascii_digit() || letter == '-'));
     let amount = number.and_then(|word| Quantity::parse(word).ok()).map_or(i64::MAX, |amount| amount.milli_value());
@@ -154,7 +154,7 @@ fn value_key(text: &str) -> (i64, String) {
 
 /// Makes a continue token read the current state instead of its list's, so that later pages are live and never expire. The
 /// apiserver issues tokens of this form after a compaction. Another server's token is left as it is.
-fn current(token: &str) -> String {
+pub(crate) fn current(token: &str) -> String {
     match URL_SAFE_NO_PAD.decode(token).ok().and_then(|json| serde_json::from_slice::<Value>(&json).ok()) {
         Some(mut fields) if fields["v"] == "meta.k8s.io/v1" => {
             fields["rv"] = (-1).into();

@@ -28,23 +28,31 @@ pub(super) fn editable(object: &Value, reveals: bool) -> String {
     manifest::yaml(object, reveals)
 }
 
-/// The objects of a YAML stream.
-pub(super) fn documents(text: &str) -> Result<Vec<Value>> {
+fn is_marker(line: &str, marker: &str) -> bool {
+    line.strip_prefix(marker).is_some_and(|rest| rest.bytes().next().is_none_or(|next| next.is_ascii_whitespace()))
+}
+
+/// The objects of a YAML stream. A `List`, as `kubectl get` prints it, stands for its items.
+pub(crate) fn documents(text: &str) -> Result<Vec<Value>> {
     let lines: Vec<_> = text.split_inclusive('\n').collect();
-    let mut objects = Vec::new();
-    for document in lines.chunk_by(|_, next| !next.starts_with("---")) {
-        let invalid = |message: String| Cause::Invalid.with(format!("Document {}: {message}", objects.len() + 1));
+    let (mut objects, mut number) = (Vec::new(), 0);
+    for document in lines.chunk_by(|line, next| !is_marker(line, "...") && !is_marker(next, "---")) {
+        number += 1;
+        let invalid = move |message: String| Cause::Invalid.with(format!("Document {number}: {message}"));
         let converted =
             fairlead_api::yaml::to_json(document.concat().as_bytes()).map_err(|error| invalid(error.to_string()))?;
         converted.duplicates.map_or(Ok(()), |duplicates| Err(invalid(duplicates)))?;
-        match serde_json::from_slice::<Value>(&converted.json)? {
-            Value::Null => {}
-            object
-                if object["apiVersion"].is_string() && object["kind"].is_string() && object["metadata"].is_object() =>
-            {
-                objects.push(object)
+        let value: Value = serde_json::from_slice(&converted.json)?;
+        if value.is_null() {
+            number -= 1;
+            continue;
+        }
+        let items = value["items"].as_array().filter(|_| value["apiVersion"] == "v1" && value["kind"] == "List");
+        for object in items.map_or(std::slice::from_ref(&value), Vec::as_slice) {
+            if !(object["apiVersion"].is_string() && object["kind"].is_string() && object["metadata"].is_object()) {
+                return Err(invalid("an object needs apiVersion, kind and metadata".to_owned()));
             }
-            _ => return Err(invalid("an object needs apiVersion, kind and metadata".to_owned())),
+            objects.push(object.clone());
         }
     }
     Ok(objects)
@@ -158,6 +166,14 @@ async fn attempt(view: &View, target: &Target, mut edited: Value) -> Result<()> 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lists_and_markers_lose_no_object() {
+        let object = "{apiVersion: v1, kind: A, metadata: {}}";
+        assert_eq!(documents(&format!("{object}\n...\n{object}\n")).unwrap().len(), 2);
+        assert_eq!(documents(&format!("apiVersion: v1\nkind: List\nitems: [{object}, {object}]\n")).unwrap().len(), 2);
+        assert_eq!(documents("apiVersion: v1\nkind: A\n---a: b\nmetadata: {}\n").unwrap()[0]["---a"], "b");
+    }
 
     #[test]
     fn a_stream_yields_every_document_or_an_error() {

@@ -36,6 +36,10 @@ pub(super) async fn scrape(url: &str, https: Option<Arc<ClientConfig>>) -> Resul
     let text = fetch(url, https)
         .await
         .map_err(|error| Cause::Unavailable.with(format!("cannot read {url}/metrics: {error}")))?;
+    parse(url, &text)
+}
+
+pub(crate) fn parse(url: &str, text: &str) -> Result<Metrics> {
     let value = |name: &str| {
         let found = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse::<f64>().ok());
         found.ok_or_else(|| Cause::NotFound.with(format!("{url}/metrics has no {name}")))

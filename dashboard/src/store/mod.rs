@@ -1,6 +1,6 @@
 //! Reads each member of the store on its own, with requests that need no quorum. It works on etcd too.
 
-mod metrics;
+pub(crate) mod metrics;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
