@@ -225,8 +225,11 @@ impl Process {
         let routes = Routes { health, scrape, metrics: metrics.clone(), inside, issuer: who.documents, api };
         let tls = Tls::new(files.tls(&config))?;
         let mut observers = Observers::new(&journal, &config, &files, advertised, &told, &stores, &mut tasks);
-        if let Some(file) = tracing {
-            observers.trace(&file, advertised, &mut tasks)?;
+        // Earlier releases ignored the flag, so its file must not keep an upgraded apiserver from starting.
+        if let Some(file) = tracing
+            && let Err(error) = observers.trace(&file, advertised, &mut tasks)
+        {
+            tracing::error!(error = %fairlead_client::rest::chain(&error), "tracing is off");
         }
         Ok(Process {
             listener,

@@ -103,6 +103,8 @@ async fn users_see_only_what_they_may_read(server: &Apiserver) {
 pub(super) async fn tracing_flags(checks: &Checks) {
     let (collector, received) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::new(Mutex::new(Vec::new())));
     let head = "apiVersion: apiserver.config.k8s.io/v1\nkind: TracingConfiguration";
+    checks.write("unsupported-tracing", format!("{head}\nendpoint: unix:///absent"));
+    stop(checks.start("--tracing-config-file=$/unsupported-tracing").await).await;
     checks.write("tracing", format!("{head}\nendpoint: {}", collector.local_addr().unwrap()));
     let mut server = checks.start("--tracing-config-file=$/tracing --authorization-mode=AlwaysAllow").await;
     let bytes = Arc::clone(&received);
