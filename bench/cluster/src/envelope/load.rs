@@ -12,7 +12,6 @@ use fairlead_bench_common::sandbox::Sandbox;
 use fairlead_client::cache::InformerOptions;
 use fairlead_client::rest::{Client, DeleteOptions, ListOptions, Patch};
 use fairlead_client::typed::{Api, Informer};
-use fairlead_typed::Kind as _;
 use fairlead_typed::apps_v1::Deployment;
 use fairlead_typed::core_v1::{ConfigMap, Namespace, Node, Pod};
 use futures::StreamExt as _;
