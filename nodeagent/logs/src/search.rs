@@ -29,6 +29,10 @@ const READ_AHEAD_BYTES: usize = 2 << 20;
 /// Pieces of a file that are collected for a query. The collector reads the rest of a flood.
 const COLLECTED_PIECES_MAX: usize = 16;
 const FOLLOW_PERIOD: Duration = Duration::from_millis(250);
+/// A request follows for this long. It is authorized only when it begins.
+const REQUEST_AGE_MAX: Duration = Duration::from_secs(300);
+/// An older request gets no new streams: they may belong to a later namespace of the same name.
+const NEW_STREAMS_AGE_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(crate) struct Limits {
@@ -70,6 +74,8 @@ struct Cursor {
 struct Search {
     archive: Arc<Archive>,
     query: Arc<Query>,
+    authorized_at: tokio::time::Instant,
+    is_expired: bool,
     selector: Labels,
     pattern: Option<Regex>,
     times: RangeInclusive<i64>,
@@ -225,10 +231,16 @@ impl Search {
     }
 
     /// Returns when the round began, if this turn has ended it.
-    fn turn(&mut self) -> Option<i64> {
+    fn turn(&mut self, has_caught_up: bool) -> Option<i64> {
         let begun = Instant::now();
         if self.round_began.is_none() {
             self.begin_round();
+            let has_new = self.uncollected.iter().any(|stream| !self.ends.contains_key(&stream.id));
+            let age_max = if has_new { NEW_STREAMS_AGE_MAX } else { REQUEST_AGE_MAX };
+            if has_caught_up && self.authorized_at.elapsed() >= age_max {
+                self.is_expired = true;
+                return None;
+            }
         }
         while self.output.len() < TURN_BYTES && begun.elapsed() < TURN_TIME {
             if let Some(stream) = self.uncollected.pop() {
@@ -254,8 +266,11 @@ async fn next_chunk(mut search: Box<Search>, mut has_caught_up: bool) -> (Vec<u8
             tokio::time::sleep(FOLLOW_PERIOD).await;
         }
         let permit = search.archive.searches.threads.clone().acquire_owned().await;
-        let (ended, returned, _) = blocking(move || (search.turn(), search, permit)).await;
+        let (ended, returned, _) = blocking(move || (search.turn(has_caught_up), search, permit)).await;
         search = returned;
+        if search.is_expired {
+            return (encode(&Frame::Expired), None);
+        }
         if begun.elapsed() >= HEARTBEAT || ended.is_some() && !(has_caught_up && search.output.is_empty()) {
             search.output.extend(encode(&ended.map_or(Frame::Searching, Frame::CaughtUp)));
         }
@@ -286,6 +301,8 @@ pub fn search(
     archive.searches.admit(&query)?;
     let search = Box::new(Search {
         archive,
+        authorized_at: tokio::time::Instant::now(),
+        is_expired: false,
         selector,
         pattern,
         times: 0..=0,

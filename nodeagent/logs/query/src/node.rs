@@ -11,6 +11,7 @@ use crate::{Frame, Item, Query};
 
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 const RETRY_DELAY: Duration = Duration::from_secs(2);
+const RENEWAL_DELAY: Duration = Duration::from_millis(100);
 /// More than the longest line with every byte escaped.
 const FRAME_BYTES_MAX: usize = 2 << 20;
 /// A resumed query starts this many nanoseconds early, because a line is collected some time after it is written.
@@ -49,15 +50,17 @@ impl NodeReader {
     }
 
     pub(crate) async fn run(mut self) {
-        while let Err(cause) = self.read().await {
-            if !std::mem::replace(&mut self.is_failing, true) {
+        loop {
+            if let Err(cause) = self.read().await
+                && !std::mem::replace(&mut self.is_failing, true)
+            {
                 self.warn(format!("cannot read its logs: {cause}")).await;
             }
             self.backlog = None;
             if !self.query.follow {
                 return;
             }
-            sleep(RETRY_DELAY).await;
+            sleep(if self.is_failing { RETRY_DELAY } else { RENEWAL_DELAY }).await;
         }
     }
 
@@ -80,8 +83,11 @@ impl NodeReader {
                     return Err("the response has an oversized line".to_owned());
                 }
                 if part.ends_with(b"\n") {
-                    let decoded =
+                    let decoded: Frame =
                         serde_json::from_slice(&frame).map_err(|error| format!("malformed response: {error}"))?;
+                    if self.query.follow && decoded == Frame::Expired {
+                        return Ok(());
+                    }
                     self.accept(decoded).await;
                     frame.clear();
                 }
@@ -106,7 +112,7 @@ impl NodeReader {
                 self.send(Item::Line(line)).await;
             }
             Frame::Warning(message) => self.warn(message).await,
-            Frame::Searching => {}
+            Frame::Searching | Frame::Expired => {}
             Frame::CaughtUp(time) => {
                 // What the tail has left out must not come back.
                 let resume = if self.query.tail.take().is_some() { time } else { time.saturating_sub(OVERLAP) };

@@ -117,6 +117,28 @@ async fn a_flood_displaces_only_its_own_lines_and_each_is_counted() {
     assert_eq!(dropped(&node), [(Reason::BufferFull, lost), (Reason::DiskPressure, 40_010 - lost)]);
 }
 
+#[tokio::test]
+async fn ended_streams_with_nothing_unsent_give_way_down_to_half_of_the_limit() {
+    // Four streams of one line, at four pages each.
+    let node = Node::new(|settings| settings.bytes_max = 16 * segments::PAGE_BYTES);
+    let filter = r#"{"sources": ["Pods"], "podSelector": "app notin (a,b,c)"}"#;
+    node.archive.ledger("uid").begin("d", serde_json::from_str(filter).unwrap());
+    let run = |pod: &str| {
+        node.start(pod);
+        node.print(pod, &[pod]);
+        node.delete(pod);
+        node.collect();
+    };
+    for pod in ["x", "a", "b", "c", "y"] {
+        run(pod);
+    }
+    assert_eq!(node.query("*", "").await, ["x", "b", "c", "y"]);
+    assert!(dropped(&node).is_empty());
+    // `b` and `c` have only half. Of equal pods, the last by UID loses.
+    run("z");
+    assert_eq!(dropped(&node), [(Reason::BufferFull, 1)]);
+}
+
 #[test]
 fn expired_and_uncollected_lines_are_counted_also_before_a_shipper_starts() {
     let mut node = Node::new(|settings| settings.age_max = Duration::ZERO);
@@ -202,6 +224,21 @@ async fn following_includes_new_pods() {
     node.print("b", &["newer"]);
     let lines = response.flat_map(|chunk| futures::stream::iter(texts(&chunk)));
     assert_eq!(lines.take(2).collect::<Vec<_>>().await, ["new", "newer"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn following_expires_with_age_and_before_a_late_pod_is_read() {
+    for (seconds, pod) in [(10, "b"), (300, "a")] {
+        let node = Node::new(|_| {});
+        node.start("a");
+        let mut response = search(Some(node.archive.clone()), "shop", "*", "follow=true").unwrap();
+        while !response.next().await.unwrap().starts_with(b"{\"caughtUp") {}
+        tokio::time::sleep(Duration::from_secs(seconds)).await;
+        node.start(pod);
+        node.print(pod, &["late"]);
+        assert_eq!(String::from_utf8(response.next().await.unwrap()).unwrap(), "\"expired\"\n");
+        assert!(response.next().await.is_none());
+    }
 }
 
 #[test]

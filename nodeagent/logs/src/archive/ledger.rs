@@ -115,6 +115,11 @@ impl Ledger {
             .filter(|cursor| *cursor < stream.end() && state.saved.filter.selects(&stream.metadata))
     }
 
+    /// Whether lines of the stream wait for this destination, or are in flight.
+    pub(super) fn has_unsent(&self, stream: &Stream) -> bool {
+        self.next(stream).is_some() || lock(&self.state).in_flight.first.contains_key(&stream.id)
+    }
+
     /// Marks lines as in flight. Fails if they were dropped meanwhile, or the shipper was replaced.
     pub(crate) fn take(&self, epoch: u64, stream: &Stream, numbers: std::ops::Range<u64>) -> bool {
         let mut state = lock(&self.state);

@@ -1,5 +1,7 @@
-//! Chooses what is deleted. Space is taken from the pod that has the most, so a flood displaces only its own lines.
+//! Chooses what is deleted. Ended streams with nothing unsent give way, down to half of the limit. Further space is taken from
+//! the pod that has the most, so a flood displaces no smaller log that is still written or shipped.
 
+use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
@@ -15,6 +17,10 @@ fn oldest(stream: &Stream) -> Option<i64> {
     lock(&stream.state).segments.oldest()
 }
 
+fn size(stream: &Stream) -> u64 {
+    lock(&stream.state).segments.bytes()
+}
+
 impl Archive {
     fn delete_oldest(&self, stream: &Stream, reason: Reason) -> u64 {
         stream.delete_oldest(&|start| {
@@ -23,17 +29,44 @@ impl Archive {
         })
     }
 
+    /// Frees `excess` bytes of ended streams with nothing unsent, oldest first, while they have more than `share`.
+    fn shrink_ended(&self, streams: &[Arc<Stream>], mut excess: u64, share: u64, reason: Reason) {
+        let (ledgers, mut total) = (self.ledgers(), 0_u64);
+        let mut by_age = BinaryHeap::<Reverse<(i64, usize)>>::new();
+        for (index, stream) in streams.iter().enumerate() {
+            let has_ended = stream.is_closed() || stream.has_exited.load(SeqCst);
+            if has_ended && !ledgers.iter().any(|ledger| ledger.has_unsent(stream)) {
+                total += size(stream);
+                by_age.extend(oldest(stream).map(|time| Reverse((time, index))));
+            }
+        }
+        while excess > 0
+            && total > share
+            && let Some(Reverse((_, index))) = by_age.pop()
+        {
+            let freed = self.delete_oldest(&streams[index], reason);
+            (excess, total) = (excess.saturating_sub(freed), total.saturating_sub(freed));
+            by_age.extend(oldest(&streams[index]).map(|time| Reverse((time, index))));
+        }
+    }
+
     /// Returns whether anything was deleted.
     pub(super) fn shrink_to(&self, limit: &dyn Fn(u64) -> u64, reason: Reason) -> bool {
         let (_deleting, streams) = (lock(&self.deleting), self.streams());
+        let before: u64 = streams.iter().map(|stream| size(stream)).sum();
+        let limit = limit(before);
+        if before <= limit {
+            self.counters.bytes.store(before, SeqCst);
+            return false;
+        }
+        self.shrink_ended(&streams, before - limit, limit / 2, reason);
         let mut pods = HashMap::<&str, (u64, Vec<&Stream>)>::new();
         for stream in &streams {
             let (bytes, streams) = pods.entry(&stream.metadata.uid).or_default();
-            *bytes += lock(&stream.state).segments.bytes();
+            *bytes += size(stream);
             streams.push(stream);
         }
-        let before: u64 = pods.values().map(|(bytes, _)| bytes).sum();
-        let (mut total, limit) = (before, limit(before));
+        let mut total: u64 = pods.values().map(|(bytes, _)| bytes).sum();
         let mut largest: BinaryHeap<_> = pods.iter().map(|(uid, (bytes, _))| (*bytes, *uid)).collect();
         while total > limit
             && let Some((bytes, uid)) = largest.pop()
@@ -68,7 +101,7 @@ impl Archive {
         }
         let count = lock(&self.index).by_id.len();
         if count > STREAMS_MAX {
-            closed.values_mut().for_each(|streams| streams.sort_by_cached_key(|it| std::cmp::Reverse(oldest(it))));
+            closed.values_mut().for_each(|streams| streams.sort_by_cached_key(|it| Reverse(oldest(it))));
         }
         for _ in STREAMS_MAX..count {
             if let Some(stream) = closed.values_mut().max_by_key(|streams| streams.len()).and_then(Vec::pop) {

@@ -48,7 +48,7 @@ spec:
                 description: Accept any server certificate.
                 type: boolean
               headers:
-                description: Further request headers, such as X-Scope-OrgID.
+                description: Further request headers, such as X-Scope-OrgID. Every node may read them, so they are not for credentials.
                 type: object
                 maxProperties: 16
                 additionalProperties: {type: string, maxLength: 1024}
