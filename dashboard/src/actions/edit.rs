@@ -32,9 +32,20 @@ fn is_marker(line: &str, marker: &str) -> bool {
     line.strip_prefix(marker).is_some_and(|rest| rest.bytes().next().is_none_or(|next| next.is_ascii_whitespace()))
 }
 
+/// Whether text follows a valid document's root, such as a second JSON object. The parser ignores that text, unless the
+/// document is nested in another.
+fn has_trailing_text(document: &[&str]) -> bool {
+    let mut nested = String::from("x:\n-\n");
+    for &line in document {
+        nested.push_str("  ");
+        nested.push_str(if is_marker(line, "---") || is_marker(line, "...") { &line[3..] } else { line });
+    }
+    fairlead_api::yaml::to_json(nested.as_bytes()).is_err()
+}
+
 /// The objects of a YAML stream. A `List`, as `kubectl get` prints it, stands for its items.
 pub(crate) fn documents(text: &str) -> Result<Vec<Value>> {
-    let lines: Vec<_> = text.split_inclusive('\n').collect();
+    let lines: Vec<_> = text.trim_start_matches('\u{feff}').split_inclusive('\n').collect();
     let (mut objects, mut number) = (Vec::new(), 0);
     for document in lines.chunk_by(|line, next| !is_marker(line, "...") && !is_marker(next, "---")) {
         number += 1;
@@ -46,6 +57,9 @@ pub(crate) fn documents(text: &str) -> Result<Vec<Value>> {
         if value.is_null() {
             number -= 1;
             continue;
+        }
+        if has_trailing_text(document) {
+            return Err(invalid("text follows the object; put --- between objects, or fix the indentation".to_owned()));
         }
         let items = value["items"].as_array().filter(|_| value["apiVersion"] == "v1" && value["kind"] == "List");
         for object in items.map_or(std::slice::from_ref(&value), Vec::as_slice) {
@@ -173,6 +187,16 @@ mod tests {
         assert_eq!(documents(&format!("{object}\n...\n{object}\n")).unwrap().len(), 2);
         assert_eq!(documents(&format!("apiVersion: v1\nkind: List\nitems: [{object}, {object}]\n")).unwrap().len(), 2);
         assert_eq!(documents("apiVersion: v1\nkind: A\n---a: b\nmetadata: {}\n").unwrap()[0]["---a"], "b");
+    }
+
+    #[test]
+    fn text_after_an_object_is_an_error() {
+        let json = r#"{"apiVersion":"v1","kind":"A","metadata":{}}"#;
+        assert_eq!(documents(&format!("{json}\n--- {json} # c\n")).unwrap().len(), 2);
+        let outdented = "  apiVersion: v1\n  kind: A\n  metadata: {}\ndata: {}\n".to_owned();
+        for bad in [format!("{json}{json}"), format!("{json}\n{json}"), format!("{json},\n{json}"), outdented] {
+            assert!(documents(&bad).unwrap_err().message.contains("text follows the object"), "{bad}");
+        }
     }
 
     #[test]
