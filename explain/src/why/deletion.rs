@@ -55,7 +55,8 @@ fn finalizer(cx: &Context, object: &Object, name: &str) -> Option<Report> {
         "kubernetes.io/pvc-protection" => {
             let pod = *volumes::users(cx, object.namespace(), object.name(), "spec.nodeName!=")?.first()?;
             let in_use = || {
-                problem("ClaimInUse", format!("{} still uses {}", id(pod), id(object))).fix(cx.on("delete", pod, &[]))
+                problem("ClaimInUse", format!("{} still uses {}", id(pod), id(object)))
+                    .fix(cx.on("delete", pod, &[]) + "  # the claim is then removed, which may delete its data")
             };
             if pod.is_terminating() { examine(cx, pod) } else { Some(in_use()) }
         }

@@ -43,7 +43,8 @@ impl Context<'_> {
 
     /// For a field that cannot be updated.
     pub(super) fn recreate(&self, namespace: &str, advice: &'static str) -> String {
-        format!("{}  # {advice}", self.kubectl(namespace, &["replace", "--force", "-f", "MANIFEST"]))
+        let command = self.kubectl(namespace, &["replace", "--force", "-f", "MANIFEST"]);
+        format!("{command}  # {advice}. This first deletes every object in the file, claims included")
     }
 
     pub(super) fn apply(&self, namespace: &str, advice: &'static str) -> String {

@@ -86,6 +86,14 @@ fn a_name_stays_one_argument_of_a_fix() {
 }
 
 #[test]
+fn a_fix_that_removes_a_claim_warns_of_data_loss() {
+    let metadata = "deletionTimestamp: '2020-01-01T00:00:00Z', finalizers: [kubernetes.io/pvc-protection]";
+    let pod = object("Pod", "p", "", "spec: {volumes: [{name: v, persistentVolumeClaim: {claimName: c}}]}");
+    let (report, _) = explain(&[object("PersistentVolumeClaim", "c", metadata, ""), pod], &[]);
+    assert!(report.fixes[0].ends_with("may delete its data"), "{report}");
+}
+
+#[test]
 fn a_cycle_of_owners_is_named() {
     let owned = |name, owner| {
         let metadata = format!(
