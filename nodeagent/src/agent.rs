@@ -230,7 +230,8 @@ impl Agent {
             () = stop.cancelled().then(|()| tokio::time::sleep(STOP_TIME_MAX)) => {}
         }
         tasks.shutdown().await;
-        drop(self.lock);
+        // Closing it is not enough while a forked child still has a copy.
+        drop(self.lock.unlock());
         self.failure.send_replace(None).map_or(result, |message| Err(Error(message)))
     }
 

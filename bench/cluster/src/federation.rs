@@ -135,7 +135,9 @@ async fn load(
         .zip(&idle)
         .map(|(busy, idle)| (busy - idle * busy_time / idle_time) * 1e3 / f64::from(size.changes));
     let keys = written_keys(store).await.during("watch the store")?;
-    let (leases, other_writes): (Vec<_>, _) = keys.into_iter().partition(|key| key.starts_with("/registry/leases/"));
+    let (leases, other_writes): (Vec<_>, _) = keys
+        .into_iter()
+        .partition(|key| ["/registry/leases/", "/registry/journalpeers/"].iter().any(|prefix| key.starts_with(prefix)));
     Ok(Sample {
         per_change: per_change.collect(),
         idle_cores: idle.iter().sum::<f64>() / idle_time,
@@ -174,7 +176,7 @@ async fn sample(sandbox: &Sandbox, size: &Args) -> Result<Sample> {
 
 async fn measure(args: &Args) -> Result<u8> {
     print(
-        "| members | Deployments | CPU ms per change | store, apiserver, controllers | idle CPU | idle Lease writes | other idle writes |",
+        "| members | Deployments | CPU ms per change | store, apiserver, controllers | idle CPU | idle heartbeats | other idle writes |",
     )?;
     print("|--:|--:|--:|--:|--:|--:|--:|")?;
     let (mut totals, mut stray) = (Vec::new(), Vec::new());
@@ -195,7 +197,7 @@ async fn measure(args: &Args) -> Result<u8> {
     Ok(u8::from(!stray.is_empty()))
 }
 
-/// Runs the benchmark. Exit status: 0 measured, 1 the idle hub wrote more than Leases, 3 the run failed, 130 interrupted.
+/// Runs the benchmark. Exit status: 0 measured, 1 the idle hub wrote more than heartbeats, 3 the run failed, 130 interrupted.
 pub fn run(args: &Args) -> ExitCode {
     ExitCode::from(until_interrupted(measure(args)).unwrap_or_else(|error| {
         eprintln!("fairlead bench federation: {error}");

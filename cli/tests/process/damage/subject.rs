@@ -61,7 +61,13 @@ impl Subject {
         fs::create_dir(self.data()).unwrap();
         intact.put_back(&self.data());
         damage.apply(path);
-        let damaged = Tree::read(&self.data());
+        // A server logs its refusal.
+        let without_logs = || {
+            let mut tree = Tree::read(&self.data());
+            tree.0.retain(|path, _| !path.starts_with(self.data().join("logs")));
+            tree
+        };
+        let damaged = without_logs();
         let refusal = async || match self.start().await {
             Ok(process) => {
                 verify().await;
@@ -76,7 +82,7 @@ impl Subject {
         }
         if let Some(error) = &first {
             eprintln!("    {error}");
-            assert!(Tree::read(&self.data()) == damaged, "a refusal has changed the directory");
+            assert!(without_logs() == damaged, "a refusal has changed the directory");
             assert!(error.contains(path.file_name().unwrap().to_str().unwrap()), "the file is not named");
         }
         // After a start that served, the old file would be new damage: the segment has been appended to, and the number of an

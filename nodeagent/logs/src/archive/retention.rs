@@ -29,24 +29,25 @@ impl Archive {
         })
     }
 
-    /// Frees `excess` bytes of ended streams with nothing unsent, oldest first, while they have more than `share`.
+    /// Frees `excess` bytes of ended streams with nothing unsent, largest first, while they have more than `share`.
     fn shrink_ended(&self, streams: &[Arc<Stream>], mut excess: u64, share: u64, reason: Reason) {
         let (ledgers, mut total) = (self.ledgers(), 0_u64);
-        let mut by_age = BinaryHeap::<Reverse<(i64, usize)>>::new();
+        let rank = |index: usize| oldest(&streams[index]).map(|time| (size(&streams[index]), Reverse((time, index))));
+        let mut by_size = BinaryHeap::new();
         for (index, stream) in streams.iter().enumerate() {
             let has_ended = stream.is_closed() || stream.has_exited.load(SeqCst);
             if has_ended && !ledgers.iter().any(|ledger| ledger.has_unsent(stream)) {
                 total += size(stream);
-                by_age.extend(oldest(stream).map(|time| Reverse((time, index))));
+                by_size.extend(rank(index));
             }
         }
         while excess > 0
             && total > share
-            && let Some(Reverse((_, index))) = by_age.pop()
+            && let Some((_, Reverse((_, index)))) = by_size.pop()
         {
             let freed = self.delete_oldest(&streams[index], reason);
             (excess, total) = (excess.saturating_sub(freed), total.saturating_sub(freed));
-            by_age.extend(oldest(&streams[index]).map(|time| Reverse((time, index))));
+            by_size.extend(rank(index));
         }
     }
 
