@@ -5,8 +5,6 @@
 //! texts; what is printed is taken again. Does not: know a clock or time zones by name.
 //! Source: Go `time/format.go`, apimachinery `pkg/apis/meta/v1/{time,micro_time,duration}.go`.
 
-use std::fmt::Write as _;
-
 use thiserror::Error;
 
 use crate::text::quote;
@@ -205,10 +203,12 @@ impl Instant {
         let (year, month, day) = civil_from_days(days);
         let (hour, minute, second) = (second / 3_600, second / 60 % 60, second % 60);
         let mut out = String::with_capacity(27);
-        write!(out, "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}")
-            .expect("writing into text cannot fail");
-        if precision == Precision::Micros {
-            write!(out, ".{:06}", nanos / 1_000).expect("writing into text cannot fail");
+        let micros = i64::from(nanos / 1_000);
+        let date = [("", year / 100), ("", year), ("-", month), ("-", day), ("T", hour), (":", minute), (":", second)];
+        let fraction = [(".", micros / 10_000), ("", micros / 100), ("", micros)];
+        for (before, number) in date.iter().chain(fraction.iter().filter(|_| precision == Precision::Micros)) {
+            out.push_str(before);
+            out.extend([number / 10 % 10, number % 10].map(|digit| char::from(b'0' + digit as u8)));
         }
         out.push('Z');
         out

@@ -5,6 +5,7 @@
 use fairlead_api::body::{self, Form};
 use fairlead_api::gvk::GroupVersionKind;
 use fairlead_api::json::{self, Unknown};
+use fairlead_api::schema::Schema;
 use fairlead_api::splice::{Header, Seams};
 use libfuzzer_sys::fuzz_target;
 
@@ -18,6 +19,12 @@ fuzz_target!(|bytes: &[u8]| {
     drop(json::decode_free(bytes, Unknown::Report));
     let pod = GroupVersionKind::of("", "v1", "Pod");
     drop((json::salvage(bytes, &pod), json::split_list(bytes)));
+    let ty = Schema::builtin().kind(&pod).expect("pods are built in");
+    let plain = json::decode(ty, bytes, Unknown::Report).ok();
+    // A part is shared from its third occurrence on.
+    for _ in 0..3 {
+        assert_eq!(json::decode_shared(ty, bytes).ok(), plain);
+    }
     let Ok(body) = body::decode(bytes, Form::Json, Some(&pod), Unknown::Report) else { return };
     let rewritten = |json: &[u8]| {
         let read = body::decode(json, Form::Json, Some(&body.object.kind), Unknown::Report);

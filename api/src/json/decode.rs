@@ -11,6 +11,7 @@ use std::collections::HashSet;
 use super::codec;
 use super::error::{Error, Fault};
 use super::reader::{Reader, Token};
+use super::repeats;
 use super::scan::validate;
 use crate::base64;
 use crate::gvk::Name;
@@ -71,6 +72,7 @@ pub(super) struct Decoder<'a> {
     report: bool,
     /// Whether decoding goes on after every invalid value.
     is_lenient: bool,
+    shares_repeats: bool,
     path: Vec<Step<'a>>,
     problems: Vec<String>,
     first_fault: Option<Fault>,
@@ -91,8 +93,22 @@ pub fn decode(ty: TypeId, bytes: &[u8], unknown: Unknown) -> Result<Decoded, Err
 
 /// The same, of JSON that has been checked.
 pub(crate) fn decode_valid(ty: TypeId, bytes: &[u8], unknown: Unknown) -> Result<Decoded, Error> {
-    let text = as_text(bytes);
-    let mut decoder = Decoder::new(&text, unknown);
+    decode_with(ty, Decoder::new(&as_text(bytes), unknown))
+}
+
+/// Like [`decode`] with [`Unknown::Report`], for objects that are mostly read: parts that recent objects had too are shared with
+/// them instead of being decoded again.
+///
+/// # Errors
+/// When it is no JSON, or not of the type.
+pub fn decode_shared(ty: TypeId, bytes: &[u8]) -> Result<Decoded, Error> {
+    validate(bytes)?;
+    decode_with(ty, Decoder { shares_repeats: true, ..Decoder::new(&as_text(bytes), Unknown::Report) })
+}
+
+fn decode_with(ty: TypeId, mut decoder: Decoder<'_>) -> Result<Decoded, Error> {
+    decoder.found.reserve(24);
+    decoder.path.reserve(12);
     let fields = match decoder.reader.peek() {
         Token::Object => decoder.structure(ty)?,
         Token::Null => Map::new(),
@@ -163,7 +179,7 @@ pub fn decode_any(bytes: &[u8], unknown: Unknown) -> Result<(Value, Vec<String>)
 }
 
 /// What is no UTF-8 is replaced, as Go does. The strict check comes first, as it takes whole words at a time.
-fn as_text(bytes: &[u8]) -> Cow<'_, str> {
+pub(super) fn as_text(bytes: &[u8]) -> Cow<'_, str> {
     std::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
 }
 
@@ -196,6 +212,7 @@ pub(crate) fn is_zero(shape: Shape, value: &Value) -> bool {
     match (shape, value) {
         (_, Value::Null) => true,
         (Shape::Struct(_), Value::Map(map)) => map.is_empty(),
+        (Shape::String, Value::String(text)) => text.is_empty(),
         (Shape::Bool | Shape::Int32 | Shape::Int64 | Shape::Float64 | Shape::String | Shape::Codec(_), value) => {
             *value == zero(shape)
         }
@@ -210,6 +227,7 @@ impl<'a> Decoder<'a> {
             reader: Reader::new(text),
             report: unknown == Unknown::Report,
             is_lenient: false,
+            shares_repeats: false,
             path: Vec::new(),
             problems: Vec::new(),
             first_fault: None,
@@ -273,6 +291,19 @@ impl<'a> Decoder<'a> {
         Ok(Map::from_sorted(named.collect()))
     }
 
+    fn shared_structure(&mut self, id: TypeId) -> Result<Map, Fault> {
+        let (start, text) = (self.reader.position(), self.reader.text());
+        if let Some((fields, length)) = repeats::find(id, &text[start..]) {
+            self.reader.advance(length);
+            return Ok(fields);
+        }
+        let mut fields = self.structure(id)?;
+        if self.problems.is_empty() && self.first_fault.is_none() {
+            repeats::record(id, &text[start..self.reader.offset()], &mut fields);
+        }
+        Ok(fields)
+    }
+
     /// A value of a shape; `None` when it is null, or of another type, which is then on record.
     fn value(&mut self, id: ShapeId) -> Result<Option<Value>, Fault> {
         let shape = self.schema.shape(id);
@@ -284,6 +315,7 @@ impl<'a> Decoder<'a> {
                 self.reader.skip_value();
                 return Ok(None);
             }
+            (Shape::Struct(ty), Token::Object) if self.shares_repeats => Value::Map(self.shared_structure(ty)?),
             (Shape::Struct(ty), Token::Object) => Value::Map(self.structure(ty)?),
             (Shape::Map(of), Token::Object) => Value::Map(self.map(of)?),
             (Shape::List(of) | Shape::Items(of), Token::Array) => Value::List(self.list(of)?),
@@ -345,7 +377,8 @@ impl<'a> Decoder<'a> {
     }
 
     fn list(&mut self, of: ShapeId) -> Result<Vec<Value>, Fault> {
-        let mut elements = Vec::new();
+        // Most lists have one element.
+        let mut elements = Vec::with_capacity(1);
         self.reader.enter();
         while self.reader.more(elements.is_empty()) {
             self.path.push(Step::Index(elements.len()));

@@ -41,7 +41,7 @@ pub enum NoKind {
 /// When it is no JSON object, or the words are no text.
 pub fn interpret(bytes: &[u8]) -> Result<Interpreted, NoKind> {
     validate(bytes)?;
-    let text = String::from_utf8_lossy(bytes);
+    let text = super::decode::as_text(bytes);
     let mut reader = Reader::new(&text);
     let mut found = Interpreted::default();
     match reader.peek() {

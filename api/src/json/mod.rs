@@ -10,11 +10,12 @@ mod error;
 mod indent;
 mod interpret;
 mod reader;
+mod repeats;
 mod salvage;
 mod scan;
 
 pub(crate) use codec::complaint;
-pub use decode::{Decoded, PROBLEMS_MAX, Unknown, decode, decode_any, decode_free, decode_value};
+pub use decode::{Decoded, PROBLEMS_MAX, Unknown, decode, decode_any, decode_free, decode_shared, decode_value};
 pub(crate) use decode::{decode_free_valid, decode_valid, is_zero, zero};
 pub use encode::{encode, encode_checked, encode_into, encode_value};
 pub(crate) use encode::{escaped, is_empty, string};

@@ -44,6 +44,11 @@ impl<'a> Reader<'a> {
         self.at
     }
 
+    /// Passes a value whose length is known.
+    pub(super) fn advance(&mut self, bytes: usize) {
+        self.at += bytes;
+    }
+
     fn skip_space(&mut self) {
         while self.text.as_bytes().get(self.at).copied().is_some_and(is_space) {
             self.at += 1;
@@ -99,6 +104,14 @@ impl<'a> Reader<'a> {
 
     /// The next text.
     pub(crate) fn string(&mut self) -> Cow<'a, str> {
+        if self.byte() == b'"' {
+            let (bytes, start) = (self.text.as_bytes(), self.at + 1);
+            let end = start + plain(&bytes[start..]);
+            if bytes.get(end) == Some(&b'"') {
+                self.at = end + 1;
+                return Cow::Borrowed(&self.text[start..end]);
+            }
+        }
         unquote(self.raw())
     }
 

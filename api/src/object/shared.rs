@@ -14,7 +14,7 @@ use rustc_hash::FxHasher;
 use super::{Map, Value};
 use crate::gvk::Name;
 
-const SLOTS: usize = 2048;
+const SLOTS: usize = 8192;
 
 type Pairs = Vec<(Name, Value)>;
 
@@ -78,8 +78,8 @@ impl Entries {
         self
     }
 
-    /// Returns the hash.
-    fn share(&mut self, recent: &mut [(u64, Weak<Pairs>)]) -> u64 {
+    /// Returns the hash. Unless `is_eager`, a map that is seen for the first time stays owned.
+    fn share(&mut self, recent: &mut [(u64, Weak<Pairs>)], is_eager: bool) -> u64 {
         let pairs = match self {
             Entries::Owned(pairs) if pairs.is_empty() => return 0,
             Entries::Owned(pairs) => pairs,
@@ -88,14 +88,16 @@ impl Entries {
         let mut hasher = FxHasher::default();
         for (name, value) in pairs.iter_mut() {
             hasher.write(name.as_bytes());
-            share_value(value, &mut hasher, recent);
+            share_value(value, &mut hasher, recent, is_eager);
         }
         let hash = hasher.finish();
         let (seen, known) = &mut recent[hash as usize % SLOTS];
         if *seen != hash {
             (*seen, *known) = (hash, Weak::new());
-            trim(pairs);
-            return hash;
+            if !is_eager {
+                trim(pairs);
+                return hash;
+            }
         }
         let shared = known.upgrade().filter(|known| **known == *pairs).unwrap_or_else(|| {
             trim(pairs);
@@ -108,16 +110,25 @@ impl Entries {
     }
 }
 
+/// `shrink_to_fit` would not do: mimalloc keeps a block that is still half used.
+fn fit<T>(elements: &mut Vec<T>) {
+    if elements.len() < elements.capacity() {
+        let mut exact = Vec::with_capacity(elements.len());
+        exact.append(elements);
+        *elements = exact;
+    }
+}
+
 fn trim(pairs: &mut Pairs) {
-    pairs.shrink_to_fit();
+    fit(pairs);
     for (_, value) in pairs {
         if let Value::List(elements) = value {
-            elements.shrink_to_fit();
+            fit(elements);
         }
     }
 }
 
-fn share_value(value: &mut Value, hasher: &mut FxHasher, recent: &mut [(u64, Weak<Pairs>)]) {
+fn share_value(value: &mut Value, hasher: &mut FxHasher, recent: &mut [(u64, Weak<Pairs>)], is_eager: bool) {
     match value {
         Value::Null => hasher.write_u8(2),
         Value::Bool(truth) => hasher.write_u8((*truth).into()),
@@ -125,8 +136,8 @@ fn share_value(value: &mut Value, hasher: &mut FxHasher, recent: &mut [(u64, Wea
         Value::Float(number) => hasher.write_u64(number.to_bits()),
         Value::String(text) => hasher.write(text.as_bytes()),
         Value::Raw(text) => hasher.write(text.as_bytes()),
-        Value::List(elements) => elements.iter_mut().for_each(|element| share_value(element, hasher, recent)),
-        Value::Map(map) => hasher.write_u64(map.0.share(recent)),
+        Value::List(elements) => elements.iter_mut().for_each(|element| share_value(element, hasher, recent, is_eager)),
+        Value::Map(map) => hasher.write_u64(map.0.share(recent, is_eager)),
     }
 }
 
@@ -134,7 +145,12 @@ impl Map {
     /// Saves memory in a map that is kept for long: frees spare capacity, and shares its parts with equal parts of maps that were
     /// compacted recently. Its value does not change, and it can still be changed without affecting the others.
     pub fn compact(&mut self) {
-        RECENT.with_borrow_mut(|recent| self.0.share(recent));
+        RECENT.with_borrow_mut(|recent| self.0.share(recent, false));
+    }
+
+    /// Like [`Map::compact`], for a map of which clones or equal copies will follow: they take no further memory.
+    pub fn share(&mut self) {
+        RECENT.with_borrow_mut(|recent| self.0.share(recent, true));
     }
 }
 

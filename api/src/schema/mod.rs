@@ -180,11 +180,10 @@ pub struct Type {
 impl Type {
     /// The index of the field of that name; `hint` is tried first, for input in Go's order.
     pub fn find(&self, name: &str, hint: usize) -> Option<usize> {
-        if self.fields.get(hint).is_some_and(|field| field.name == name) {
-            return Some(hint);
-        }
-        let found = self.by_name.binary_search_by(|at| self.fields[usize::from(*at)].name.cmp(name));
-        found.ok().map(|at| usize::from(self.by_name[at]))
+        // Most names differ in length, which is cheaper to compare than their order.
+        let (before, from) = self.fields.split_at(hint.min(self.fields.len()));
+        let position = |fields: &[Field]| fields.iter().position(|field| field.name == name);
+        position(from).map(|at| before.len() + at).or_else(|| position(before))
     }
 
     /// The field of that name.
@@ -205,11 +204,12 @@ impl Type {
         let start = all.len();
         all.resize(start + self.fields.len(), None);
         let present = &mut all[start..];
-        let mut names = self.by_name.iter().map(|at| usize::from(*at)).peekable();
+        let mut rest = &self.by_name[..];
         for (name, value) in map.into_iter().flat_map(Map::iter) {
-            while names.next_if(|at| self.fields[*at].name < name).is_some() {}
-            if let Some(at) = names.next_if(|at| self.fields[*at].name == name) {
-                present[at] = Some(value);
+            let is_named = |own: &str| std::ptr::eq(own, name) || own == name;
+            if let Some(found) = rest.iter().position(|at| is_named(self.fields[usize::from(*at)].name)) {
+                present[usize::from(rest[found])] = Some(value);
+                rest = &rest[found + 1..];
             }
         }
     }
