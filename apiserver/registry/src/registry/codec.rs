@@ -118,7 +118,7 @@ impl Codec {
     /// That it is none.
     pub(crate) fn decode(&self, json: &[u8]) -> Result<Object, body::Error> {
         let decoded = match self.ty {
-            Some(ty) => json::decode(ty, json, Unknown::Ignore)?,
+            Some(ty) => json::decode_shared(ty, json)?,
             None => json::decode_free(json, Unknown::Ignore)?,
         };
         let mut fields = decoded.fields;

@@ -1,8 +1,8 @@
 //! What readers make of an object, made once a revision and shared: decoded, in other versions and forms, as rows of a table.
 //!
 //! Views lie in the object's own [`crate::storage::Memo`], so that finding one costs no shared lock, and are gone with it. A
-//! [`Budget`] bounds what all of them take: the oldest are forgotten first, and made again if somebody asks. Decoded objects have
-//! a part of their own: they are large, and wanted soon after a write or not at all.
+//! [`Budget`] bounds what all of them take: the oldest are forgotten first, and made again if somebody asks. Decoded objects and
+//! watch events each have a part of their own: they are large, and wanted soon after a write or not at all.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
@@ -37,8 +37,13 @@ pub enum Form {
 }
 
 impl Form {
-    fn is_tree(self) -> bool {
-        self == Form::Decoded
+    /// Its part of the budget.
+    fn part(self) -> usize {
+        match self {
+            Form::Decoded => 0,
+            Form::Event(..) => 1,
+            _ => 2,
+        }
     }
 }
 
@@ -101,8 +106,7 @@ impl Views {
 /// Bounds the memory of all views.
 #[derive(Debug)]
 pub struct Budget {
-    trees: Part,
-    others: Part,
+    parts: [Part; 3],
 }
 
 /// A part of the budget.
@@ -120,10 +124,10 @@ struct Made {
 }
 
 impl Budget {
-    /// For so many bytes of decoded objects, and of all else; about.
+    /// For so many bytes of decoded objects, and of all else; about. Watch events may take a sixteenth of the latter on top.
     pub fn new(trees_bytes_max: usize, others_bytes_max: usize) -> Budget {
         let part = |bytes_max| Part { bytes_max, made: Mutex::default() };
-        Budget { trees: part(trees_bytes_max), others: part(others_bytes_max) }
+        Budget { parts: [trees_bytes_max, others_bytes_max / 16, others_bytes_max].map(part) }
     }
 
     /// A view of an object, made unless it is there.
@@ -144,7 +148,7 @@ impl Budget {
         let mut made = Some(make()?);
         let view = slot.get_or_init(|| {
             let view = made.take().expect("it was just made");
-            self.count(object, form.is_tree(), view.bytes(object));
+            self.count(object, form.part(), view.bytes(object));
             view
         });
         Ok(view.clone())
@@ -158,11 +162,11 @@ impl Budget {
 
     /// Bytes that all views take, about.
     pub(crate) fn bytes(&self) -> usize {
-        self.trees.made().bytes + self.others.made().bytes
+        self.parts.iter().map(|part| part.made().bytes).sum()
     }
 
-    fn count(&self, object: &Arc<Object>, is_tree: bool, bytes: usize) {
-        let part = if is_tree { &self.trees } else { &self.others };
+    fn count(&self, object: &Arc<Object>, index: usize, bytes: usize) {
+        let part = &self.parts[index];
         let mut forgotten = Vec::new();
         let mut made = part.made();
         made.order.push_back((Arc::downgrade(object), bytes));
@@ -174,7 +178,11 @@ impl Budget {
         }
         drop(made);
         for object in forgotten.iter().filter_map(Weak::upgrade) {
-            object.memo.of::<Views>().slots().retain(|(form, ..)| form.is_tree() != is_tree);
+            let mut slots = object.memo.of::<Views>().slots();
+            slots.retain(|(form, ..)| form.part() != index);
+            if slots.is_empty() {
+                *slots = Vec::new();
+            }
         }
     }
 }
@@ -221,5 +229,14 @@ mod tests {
             "decoded objects are counted apart"
         );
         assert!(!seen(&budget, &a, Form::Protobuf) && seen(&budget, &a, Form::Decoded));
+    }
+
+    #[test]
+    fn watch_events_are_forgotten_early_and_push_out_nothing_else() {
+        let (budget, first) = (Budget::new(0, 32 * VIEW_BYTES), object());
+        let event = Form::Event(b'A', &Form::Json);
+        assert!(seen(&budget, &first, Form::Protobuf) && seen(&budget, &first, event) && !seen(&budget, &first, event));
+        assert!((0..40).all(|_| seen(&budget, &object(), event)));
+        assert!(!seen(&budget, &first, Form::Protobuf) && seen(&budget, &first, event));
     }
 }

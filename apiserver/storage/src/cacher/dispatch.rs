@@ -94,13 +94,9 @@ impl Outlets {
                 .map(|scope| scope.to_string())
                 .collect();
         }
-        let fields = [&change.previous, &change.current]
-            .into_iter()
-            .flatten()
-            .flatten()
-            .flat_map(|object| &object.attributes.fields);
-        let nodes = fields.filter(|(label, node)| &**label == "spec.nodeName" && !node.is_empty());
-        let mut scopes: Vec<String> = nodes.map(|(_, node)| [NODE, node].concat()).collect();
+        let objects = [&change.previous, &change.current].into_iter().flatten().flatten();
+        let nodes = objects.filter_map(|object| object.attributes.node_name());
+        let mut scopes: Vec<String> = nodes.map(|node| [NODE, node].concat()).collect();
         scopes.dedup();
         scopes
     }

@@ -29,6 +29,8 @@ use crate::storage::{Codec, Decoded, Error, Key, Revision, current, decode};
 
 /// Records of a list that are read at a time.
 const LIST_RECORDS_MAX: usize = 10_000;
+/// Previous states are needed only for the changes before the list. After so many later changes, it pays to reconnect without them.
+const CHANGES_WITH_PREVIOUS: usize = 100;
 /// How often a store whose progress is not trusted is asked for its version again.
 const TRUST_INTERVAL: Duration = Duration::from_secs(30);
 /// First pause after the store could not be asked; it doubles up to [`PAUSE_MAX`].
@@ -154,6 +156,7 @@ impl Feed {
         let mut progress = ProgressSchedule::new(Instant::now());
         let mut budget = Budget::full(Instant::now());
         let mut pause = Pause::default();
+        let mut with_previous = Some(CHANGES_WITH_PREVIOUS);
         loop {
             let update = tokio::select! {
                 biased;
@@ -163,7 +166,11 @@ impl Feed {
             match update {
                 Ok(update) => {
                     pause = Pause::default();
-                    self.take(update, &mut budget).await;
+                    let new = self.take(update, &mut budget).await;
+                    with_previous = with_previous.map(|left| left.saturating_sub(new));
+                    if with_previous.take_if(|left| *left == 0).is_some() {
+                        watch.omit_previous();
+                    }
                     if self.shared.is_progress_trusted() {
                         progress.answered(Instant::now(), self.wants_progress());
                     }
@@ -176,6 +183,7 @@ impl Feed {
                         return;
                     };
                     watch = self.shared.backend().watch(&scope, from);
+                    with_previous = Some(CHANGES_WITH_PREVIOUS);
                 }
                 Err(error) => {
                     tracing::warn!(collection = %self.shared.collection().prefix(), %error, "watch cache failed to watch the store; retrying");
@@ -216,7 +224,8 @@ impl Feed {
         self.shared.freshness().is_awaited() || self.shared.cache().history().is_filling()
     }
 
-    async fn take(&self, update: Update, budget: &mut Budget) {
+    /// Returns how many changes were new.
+    async fn take(&self, update: Update, budget: &mut Budget) -> usize {
         let changes = match update {
             Update::Changes(mut raws) => {
                 if planted::is(Bug::CacheDropsDelete) {
@@ -242,6 +251,7 @@ impl Feed {
         self.shared.counts().dispatched.add(changes.len());
         self.shared.dispatched(revision);
         self.shared.cache_mut().expire_history(Instant::now());
+        changes.len()
     }
 }
 

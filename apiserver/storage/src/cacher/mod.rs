@@ -14,6 +14,7 @@
 //! Source: apiserver `storage/cacher`.
 
 mod budget;
+mod by_node;
 mod catch_up;
 mod consistency;
 mod counts;

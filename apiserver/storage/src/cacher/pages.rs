@@ -56,16 +56,24 @@ impl WatchCache {
         let end = options.scope.end();
         // A client may have made up a token that begins behind the only object that is meant.
         let bounds = (Bound::Included(start.min(&end)), Bound::Excluded(end.as_str()));
-        let unchanged = self.objects(bounds).filter(|(key, _)| !before.contains_key(key));
+        // A selector may pass over any number of objects before it has found enough.
+        let needed = if options.predicate.is_everything() { limit } else { usize::MAX };
+        let mut current = self.objects(bounds, options.predicate.node_name());
+        let unchanged = current.by_ref().filter(|(key, _)| !before.contains_key(key));
         let changed = before.range::<str, _>(bounds).filter_map(|(key, object)| Some((*key, (*object)?)));
-        let mut all: Vec<(&str, &Decoded)> = unchanged.chain(changed).collect();
+        let mut all: Vec<(&str, &Decoded)> = unchanged.take(needed).collect();
+        // The rest is counted without reading its keys.
+        let mut beyond = current.count();
+        if let Some((last, _)) = all.last().filter(|_| beyond > 0) {
+            let later = before.range::<str, _>((Bound::Excluded(*last), bounds.1));
+            beyond -= later.filter(|(key, _)| self.contains(key)).count();
+        }
+        all.extend(changed);
         if !before.is_empty() {
             all.sort_by_key(|(key, _)| *key);
         }
-        // A selector may pass over any number of objects before it has found enough.
-        let needed = if options.predicate.is_everything() { limit } else { usize::MAX };
         let objects = all.iter().take(needed).map(|(_, object)| Decoded::clone(object)).collect();
-        Range { revision, objects, count: all.len(), limit }
+        Range { revision, objects, count: all.len() + beyond, limit }
     }
 }
 

@@ -203,7 +203,7 @@ impl Shared {
     /// A watcher that begins with the state.
     pub(crate) fn join_with_state(self: &Arc<Self>, options: &WatchOptions, end_from: Option<Revision>) -> CacheWatch {
         let cache = self.cache();
-        let objects = cache.list(&options.scope);
+        let objects = cache.list(&options.scope, options.predicate.node_name());
         self.counts.initial.add(objects.len());
         let state = Some(self.snapshots.take(objects, cache.revision(), cache.bytes()));
         let beginning = Beginning { state, changes: Vec::new(), upto: cache.revision(), end_from };

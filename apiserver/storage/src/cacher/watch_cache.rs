@@ -4,9 +4,10 @@
 //! change nothing. Source: apiserver `storage/cacher/watch_cache.go`.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
+use super::by_node::ByNode;
 use super::history::History;
 use crate::storage::{Change, Decoded, Key, Revision, Scope};
 
@@ -32,6 +33,7 @@ pub(crate) struct Incoming {
 #[derive(Debug)]
 pub(crate) struct WatchCache {
     objects: BTreeMap<Key, Decoded>,
+    by_node: ByNode,
     bytes: usize,
     history: History,
     /// The list's revision: earlier changes are history only.
@@ -54,6 +56,7 @@ impl WatchCache {
     pub(crate) fn new(bounds: Bounds) -> Self {
         WatchCache {
             objects: BTreeMap::new(),
+            by_node: ByNode::default(),
             bytes: 0,
             history: History::new(Revision::ZERO, bounds.events_max, bounds.bytes_max),
             listed: Revision::ZERO,
@@ -66,6 +69,8 @@ impl WatchCache {
     pub(crate) fn replace(&mut self, objects: Vec<(Key, Decoded)>, revision: Revision, from: Revision) {
         self.bytes = objects.iter().map(|(_, object)| size(object)).sum();
         self.objects = objects.into_iter().collect();
+        self.by_node = ByNode::default();
+        self.objects.iter().for_each(|(key, object)| self.by_node.update(key, None, Some(object)));
         self.history.restart(revision.next());
         self.history.fill_from(from);
         (self.listed, self.revision) = (revision, revision);
@@ -99,6 +104,7 @@ impl WatchCache {
             }
             None => self.objects.remove(&key),
         };
+        self.by_node.update(&key, previous.as_ref(), current.as_ref());
         self.bytes -= previous.as_ref().map_or(0, size);
         self.revision = revision;
         let change = Arc::new(Change::new(key, revision, current, previous));
@@ -143,16 +149,28 @@ impl WatchCache {
         self.objects.values().any(Result::is_err)
     }
 
-    /// The objects of a scope, in key order.
-    pub(crate) fn list(&self, scope: &Scope) -> Vec<Decoded> {
+    /// The objects of a scope, in key order. With a node, only those that may be on it.
+    pub(crate) fn list(&self, scope: &Scope, node: Option<&str>) -> Vec<Decoded> {
         let end = scope.end();
         let range = (Bound::Included(scope.as_str()), Bound::Excluded(end.as_str()));
-        self.objects.range::<str, _>(range).map(|(_, object)| object.clone()).collect()
+        self.objects(range, node).map(|(_, object)| object.clone()).collect()
     }
 
-    /// The objects of these keys, in their order.
-    pub(super) fn objects(&self, keys: (Bound<&str>, Bound<&str>)) -> impl Iterator<Item = (&str, &Decoded)> {
-        self.objects.range::<str, _>(keys).map(|(key, object)| (key.as_str(), object))
+    /// The objects of these keys, in their order. With a node, only those that may be on it.
+    pub(super) fn objects(
+        &self,
+        keys: (Bound<&str>, Bound<&str>),
+        node: Option<&str>,
+    ) -> impl Iterator<Item = (&str, &Decoded)> {
+        let mut on_node = node.map(|node| self.by_node.keys(node)).unwrap_or_default();
+        on_node.retain(|key| RangeBounds::<&str>::contains(&keys, &key.as_str()));
+        let on_node = on_node.into_iter().filter_map(|key| self.objects.get_key_value(key));
+        let all = node.is_none().then(|| self.objects.range::<str, _>(keys));
+        all.into_iter().flatten().chain(on_node).map(|(key, object)| (key.as_str(), object))
+    }
+
+    pub(super) fn contains(&self, key: &str) -> bool {
+        self.objects.contains_key(key)
     }
 
     pub(crate) fn get(&self, key: &Key) -> Option<&Decoded> {

@@ -181,6 +181,10 @@ pub trait BackendWatch: Send {
     /// Nothing is lost.
     async fn next(&mut self) -> Result<Update, Error>;
 
+    /// Allows later changes to come without their previous state, which saves the store a read and half of the bytes. It may
+    /// reconnect.
+    fn omit_previous(&mut self) {}
+
     /// Asks for an [`Update::Progress`]. It may not come while changes are on their way, or when the connection is lost.
     ///
     /// # Errors

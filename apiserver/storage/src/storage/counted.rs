@@ -153,6 +153,10 @@ impl BackendWatch for CountedWatch {
         Ok(update)
     }
 
+    fn omit_previous(&mut self) {
+        self.watch.omit_previous();
+    }
+
     async fn request_progress(&mut self) -> Result<(), Error> {
         self.watch.request_progress().await
     }

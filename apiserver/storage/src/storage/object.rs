@@ -29,6 +29,13 @@ pub struct Attributes {
     pub fields: Box<[(Arc<str>, Box<str>)]>,
 }
 
+impl Attributes {
+    pub(crate) fn node_name(&self) -> Option<&str> {
+        let (_, node) = self.fields.iter().find(|(label, _)| &**label == "spec.nodeName")?;
+        (!node.is_empty()).then_some(node)
+    }
+}
+
 /// What storage has to know about the objects of one resource. Implementations are pure and cheap: they run for each change
 /// on the path of the resource's one watch.
 pub trait Codec: fmt::Debug + Send + Sync {

@@ -122,7 +122,7 @@ fn a_scope_is_listed_in_key_order_and_nothing_beside_it() {
     cache.replace(objects.into(), Revision::new(2), Revision::new(3));
     let names = |scope: &Scope| {
         let name = |object: Decoded| object.unwrap().key.as_str().rsplit('/').next().unwrap().to_owned();
-        cache.list(scope).into_iter().map(name).collect::<Vec<_>>().join(" ")
+        cache.list(scope, None).into_iter().map(name).collect::<Vec<_>>().join(" ")
     };
     assert_eq!(names(&collection.everything()), "a.x a.y ab.z b.x");
     assert_eq!(names(&collection.namespace("a").unwrap()), "a.x a.y");
@@ -160,4 +160,24 @@ fn only_lost_changes_cost_a_list() {
     cache.apply(vec![put("b", 8), put("c", 11)]);
     assert_eq!(after(&cache, 6), None);
     assert_eq!(after(&cache, 7), Some(vec![8, 11]));
+}
+
+#[test]
+fn a_node_s_list_follows_bindings_deletions_and_a_new_list() {
+    let bound = |name, revision, node: &str| {
+        let mut object = Arc::into_inner(object(name, revision).unwrap()).unwrap();
+        object.attributes.fields = [("spec.nodeName".into(), node.into())].into();
+        Incoming { current: Some(Ok(Arc::new(object))), ..put(name, revision) }
+    };
+    let revisions = |cache: &WatchCache, node| -> Vec<u64> {
+        cache.list(&everything(), Some(node)).iter().flatten().map(|object| object.revision.get()).collect()
+    };
+    let mut cache = listed(11);
+    cache.apply(vec![bound("c", 11, "one"), bound("a", 12, "one"), bound("d", 13, "two"), bound("c", 14, "one")]);
+    assert_eq!((revisions(&cache, "one"), revisions(&cache, "two")), (vec![12, 14], vec![13]));
+    assert!(cache.list(&Collection::new("/registry", "others").everything(), Some("one")).is_empty());
+    cache.apply(vec![delete("d", 15), bound("a", 16, "two")]);
+    assert_eq!((revisions(&cache, "one"), revisions(&cache, "two")), (vec![14], vec![16]));
+    cache.replace(vec![(key("c"), bound("c", 5, "two").current.unwrap())], Revision::new(5), Revision::new(6));
+    assert_eq!((revisions(&cache, "one"), revisions(&cache, "two")), (vec![], vec![5]));
 }

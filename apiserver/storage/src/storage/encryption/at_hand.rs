@@ -122,6 +122,10 @@ impl BackendWatch for WatchAtHand {
         Ok(self.held.take().expect("it is put there above"))
     }
 
+    fn omit_previous(&mut self) {
+        self.watch.omit_previous();
+    }
+
     async fn request_progress(&mut self) -> Result<(), Error> {
         self.watch.request_progress().await
     }

@@ -23,6 +23,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 pub(super) struct EtcdWatch {
     watch: etcd::Watch,
+    /// Without previous states.
+    options: WatchOptions,
     client: Client,
     /// The first key of the scope.
     key: Bytes,
@@ -49,7 +51,8 @@ impl EtcdWatch {
         let (restores, position) = (timeline.restores(), Revision::new(from.get().saturating_sub(1)));
         let restore = restores.latest();
         EtcdWatch {
-            watch: client.watch(options.with_previous()),
+            watch: client.watch(options.clone().with_previous()),
+            options,
             client: client.clone(),
             key,
             timeline: Arc::clone(timeline),
@@ -170,6 +173,10 @@ impl BackendWatch for EtcdWatch {
                 return Ok(update);
             }
         }
+    }
+
+    fn omit_previous(&mut self) {
+        self.watch = self.client.watch(self.options.clone());
     }
 
     async fn request_progress(&mut self) -> Result<(), Error> {
