@@ -15,6 +15,8 @@ use super::key::Key;
 use crate::cause::Trigger;
 use crate::planted::{self, Bug};
 
+const IDLE_CAPACITY: usize = 256;
+
 /// A difference.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Delta {
@@ -109,14 +111,12 @@ impl DeltaFifo {
 
     /// The key's place; a new one when the reader is up to date with `old`.
     fn pending(&mut self, key: &Key, old: Option<&Arc<Object>>) -> &mut Pending {
-        if !self.pending.contains_key(key) {
+        self.pending.entry(key.clone()).or_insert_with(|| {
             let place = self.next_place;
             self.next_place += 1;
             self.order.insert(place, key.clone());
-            let pending = Pending { place, told: old.cloned(), ended: None, now: old.cloned() };
-            self.pending.insert(key.clone(), pending);
-        }
-        self.pending.get_mut(key).expect("it was just put there")
+            Pending { place, told: old.cloned(), ended: None, now: old.cloned() }
+        })
     }
 
     /// The next difference.
@@ -124,7 +124,11 @@ impl DeltaFifo {
         if let Some(rest) = self.rest.take() {
             return Some(rest);
         }
-        let (_, key) = self.order.pop_first()?;
+        let Some((_, key)) = self.order.pop_first() else {
+            // The first list made room for every object.
+            self.pending.shrink_to(IDLE_CAPACITY);
+            return None;
+        };
         let Pending { told, ended, now, .. } = self.pending.remove(&key).expect("what has a place is pending");
         match (told, ended, now) {
             (_, Some((last, is_final)), now) => {

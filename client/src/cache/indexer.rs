@@ -62,6 +62,9 @@ impl Indexer {
         let old = self.objects.insert(key.clone(), Arc::clone(&object));
         for index in &mut self.indices {
             if let Some(old) = &old {
+                if (index.values)(old) == (index.values)(&object) {
+                    continue;
+                }
                 index.forget(&key, old);
             }
             index.note(&key, &object);

@@ -291,7 +291,10 @@ impl Api {
     }
 
     /// Like [`Api::delete`], without the cost of decoding the response.
-    pub(crate) async fn delete_unread(&self, name: &str, options: &DeleteOptions) -> Result<(), Error> {
+    ///
+    /// # Errors
+    /// As for [`Api::delete`].
+    pub async fn delete_unread(&self, name: &str, options: &DeleteOptions) -> Result<(), Error> {
         let call = self.request(Method::DELETE, name, String::new(), Some((JSON, options.body())));
         self.client.call(&call).await.map(drop)
     }

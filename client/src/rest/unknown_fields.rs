@@ -22,7 +22,7 @@ pub(super) fn decode(bytes: &[u8], expected: &GroupVersionKind) -> Result<Object
 fn decode_usual(bytes: &[u8], expected: &GroupVersionKind) -> Option<Object> {
     let after_kind = bytes.strip_prefix(br#"{"kind":""#)?.strip_prefix(expected.kind.as_bytes())?;
     after_kind.starts_with(b"\"").then_some(())?;
-    let mut decoded = json::decode(Schema::builtin().kind(expected)?, bytes, Unknown::Report).ok()?;
+    let mut decoded = json::decode_shared(Schema::builtin().kind(expected)?, bytes).ok()?;
     let api_version = decoded.fields.remove("apiVersion")?;
     decoded.fields.remove("kind");
     let is_expected =

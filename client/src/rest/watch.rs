@@ -105,6 +105,10 @@ impl Events {
             if self.buffer.len() > EVENT_BYTES_MAX {
                 return Some(Err(self.unreadable("a watch event exceeds the size limit")));
             }
+            if self.buffer.is_empty() {
+                // An idle watch keeps no buffer.
+                self.buffer = BytesMut::new();
+            }
             match self.body.frame().await? {
                 Ok(frame) => self.buffer.extend_from_slice(frame.data_ref().map_or(&[], |data| data)),
                 Err(source) => {
@@ -116,7 +120,7 @@ impl Events {
     }
 
     fn line(&mut self) -> Option<BytesMut> {
-        let found = self.buffer[self.searched..].iter().position(|byte| *byte == b'\n');
+        let found = memchr::memchr(b'\n', &self.buffer[self.searched..]);
         let Some(at) = found else {
             self.searched = self.buffer.len();
             return None;

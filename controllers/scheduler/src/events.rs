@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use fairlead_client::cache::Key;
 use fairlead_client::clock::Clock;
-use fairlead_client::rest::{Client, chain};
+use fairlead_client::rest::Client;
 use fairlead_client::typed::Api;
 use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::core_v1::{Event, ObjectReference, Pod};
@@ -75,8 +75,8 @@ impl Announcer {
             message,
             related,
         };
-        if self.0.try_send(note).is_err() {
-            fairlead_client::events::count_dropped(reason);
+        if let Err(mpsc::error::TrySendError::Full(_)) = self.0.try_send(note) {
+            fairlead_client::events::count_dropped(reason, "the queue is full");
         }
     }
 }
@@ -90,11 +90,8 @@ async fn send(events: Api<Event>, mut notes: mpsc::Receiver<Note>, clock: Clock)
         }
         let (events, event) = (events.clone(), event(note, host.trim(), clock.now()));
         writes.spawn_boxed(async move {
-            match events.create(&event).await {
-                Err(error) if !error.is_namespace_terminating() => {
-                    tracing::warn!(event = event.name(), error = chain(&error), "cannot create an event");
-                }
-                _ => {}
+            if let Err(error) = events.create(&event).await {
+                fairlead_client::events::report_unsent(event.reason(), &error);
             }
         });
     }

@@ -86,7 +86,7 @@ impl Collector {
             Action::Delete(options) => {
                 let Node { resource, key, .. } = node;
                 tracing::info!(resource = %resource.name, object = %key, propagation = ?options.propagation, "deleting an object whose owners no longer exist");
-                api.delete(name, &options).await.map(drop)
+                api.delete_unread(name, &options).await
             }
         };
         match done {

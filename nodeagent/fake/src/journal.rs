@@ -14,7 +14,8 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 
 use crate::lifetime;
-use crate::state::{Container, Packed, Sandbox, State};
+use crate::records::{Container, Sandbox};
+use crate::state::State;
 
 /// The largest journal, enough for some 100,000 pods. Beyond it the runtime is unavailable.
 const BYTES_MAX: u64 = 1 << 30;
@@ -114,7 +115,7 @@ impl State {
         let unknown = || io::Error::other("the sandbox or container was never created");
         match event {
             Event::SandboxStarted => {
-                self.sandboxes.insert(id, Sandbox { config: Packed::new(&decode(&config)?), status: decode(&status)? });
+                self.sandboxes.insert(id, Sandbox::new(&decode(&config)?, decode(&status)?));
             }
             Event::SandboxStopped => self.sandboxes.get_mut(&id).ok_or_else(unknown)?.status = decode(&status)?,
             Event::SandboxRemoved => {
@@ -123,19 +124,9 @@ impl State {
             }
             Event::ContainerCreated => {
                 let (config, status) = (decode(&config)?, decode(&status)?);
-                let annotations = &self.sandboxes.get(&sandbox_id).ok_or_else(unknown)?.status.annotations;
+                let annotations = &self.sandboxes.get(&sandbox_id).ok_or_else(unknown)?.summary().annotations;
                 let exit = lifetime::exit_of(annotations, &config).map_err(io::Error::other)?;
-                self.containers.insert(
-                    id,
-                    Container {
-                        sandbox_id,
-                        config: Packed::new(&config),
-                        image: config.image,
-                        status,
-                        exit,
-                        alive: None,
-                    },
-                );
+                self.containers.insert(id, Container::new(sandbox_id, &config, status, exit));
             }
             Event::ContainerStarted | Event::ContainerExited => {
                 self.containers.get_mut(&id).ok_or_else(unknown)?.status = decode(&status)?;
@@ -158,13 +149,14 @@ impl State {
             subject = Subject { pod_uid: uid, namespace, pod: name, attempt, ..subject };
             match event {
                 Event::SandboxStarted => {
-                    (subject.config, subject.status) = (encode(&sandbox.config.get()), encode(&sandbox.status))
+                    (subject.config, subject.status) = (encode(&sandbox.config.get()), encode(&sandbox.whole_status()))
                 }
-                Event::SandboxStopped => subject.status = encode(&sandbox.status),
+                Event::SandboxStopped => subject.status = encode(&sandbox.whole_status()),
                 _ => {}
             }
         }
-        if let Some(Container { config, status, .. }) = container {
+        if let Some(container) = container {
+            let (config, status) = (&container.config, &container.whole_status());
             let v1::ContainerMetadata { name, attempt } = status.metadata.clone().unwrap_or_default();
             subject = Subject { container: name, attempt, exit_code: status.exit_code, ..subject };
             match event {

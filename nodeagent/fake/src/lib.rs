@@ -13,6 +13,7 @@
 
 mod journal;
 mod lifetime;
+mod records;
 mod runtime;
 mod state;
 
@@ -65,8 +66,8 @@ impl FakeRuntime {
     fn keep_alive(&self, state: &mut State, id: &str) {
         let now = state.now();
         let Ok(container) = state.running(id) else { return };
-        let mut alive = container.alive.insert(tokio::sync::watch::Sender::new(())).subscribe();
         let Some((after, code)) = container.exit else { return };
+        let mut alive = container.alive.get_or_insert_default().subscribe();
         let age = u64::try_from(now.saturating_sub(container.status.started_at)).unwrap_or(0);
         let left = after.saturating_sub(Duration::from_nanos(age));
         if left.is_zero() {
@@ -118,7 +119,7 @@ impl FakeRuntime {
         let found = state.containers.values().find(|each| {
             each.is_running()
                 && each.name() == container
-                && each.status.labels.get(label::POD_NAME).is_some_and(|name| name == pod)
+                && each.summary().labels.get(label::POD_NAME).is_some_and(|name| name == pod)
         });
         found.map(|each| each.status.id.clone())
     }

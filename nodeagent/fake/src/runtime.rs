@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use fairlead_cri::{Connection, Error, Event, Labels, Runtime, Stdio, v1};
+use fairlead_cri::{Connection, Error, Event, Labels, Runtime, Stdio, label, v1};
 use tokio::io::AsyncWriteExt as _;
-use tokio::sync::{broadcast, watch};
+use tokio::sync::broadcast;
 
 use crate::journal::Event as Change;
-use crate::state::{Container, Packed, Sandbox};
+use crate::records::{Container, Packed, Sandbox};
 use crate::{FakeRuntime, lifetime};
 
 fn has_all(labels: &Labels, wanted: &Labels) -> bool {
@@ -65,12 +65,10 @@ impl Runtime for FakeRuntime {
             state: v1::PodSandboxState::SandboxReady.into(),
             created_at: state.now(),
             network: if uses_host_network(config) { None } else { Some(state.allocate()?) },
-            linux: None,
-            labels: config.labels.clone(),
-            annotations: config.annotations.clone(),
             runtime_handler: handler.into(),
+            ..Default::default()
         };
-        state.sandboxes.insert(id.clone(), Sandbox { config: Packed::new(config), status });
+        state.sandboxes.insert(id.clone(), Sandbox::new(config, status));
         state.note(Change::SandboxStarted, &id);
         state.announce(&id);
         Ok(id)
@@ -101,22 +99,14 @@ impl Runtime for FakeRuntime {
     }
 
     async fn sandbox_status(&self, id: &str) -> Result<v1::PodSandboxStatus, Error> {
-        Ok(self.call().await?.sandbox(id)?.status.clone())
+        Ok(self.call().await?.sandbox(id)?.whole_status())
     }
 
     async fn list_sandboxes(&self, labels: &Labels) -> Result<Vec<v1::PodSandbox>, Error> {
         let state = self.call().await?;
-        let selected = state.sandboxes.values().map(|each| &each.status).filter(|each| has_all(&each.labels, labels));
-        let summary = |status: &v1::PodSandboxStatus| v1::PodSandbox {
-            id: status.id.clone(),
-            metadata: status.metadata.clone(),
-            state: status.state,
-            created_at: status.created_at,
-            labels: status.labels.clone(),
-            annotations: status.annotations.clone(),
-            runtime_handler: status.runtime_handler.clone(),
-        };
-        Ok(selected.map(summary).collect())
+        let uid = labels.get(label::POD_UID);
+        let of_pod = state.sandboxes.values().filter(|each| uid.is_none() || each.pod_uid.as_ref() == uid);
+        Ok(of_pod.map(|each| each.summary()).filter(|each| has_all(&each.labels, labels)).collect())
     }
 
     async fn create_container(
@@ -146,21 +136,11 @@ impl Runtime for FakeRuntime {
             image: image.repo_tags.first().map(|tag| v1::ImageSpec { image: tag.clone(), ..Default::default() }),
             image_ref: image.id.clone(),
             image_id: image.id,
-            labels: config.labels.clone(),
-            annotations: config.annotations.clone(),
-            mounts: config.mounts.clone(),
             log_path: format!("{}/{}", sandbox.log_directory, config.log_path),
             ..Default::default()
         };
         let exit = lifetime::exit_of(&sandbox.annotations, config)?;
-        let container = Container {
-            sandbox_id: sandbox_id.into(),
-            config: Packed::new(config),
-            image: config.image.clone(),
-            status,
-            exit,
-            alive: None,
-        };
+        let container = Container::new(sandbox_id.into(), config, status, exit);
         state.containers.insert(id.clone(), container);
         state.note(Change::ContainerCreated, &id);
         Ok(id)
@@ -216,24 +196,14 @@ impl Runtime for FakeRuntime {
     }
 
     async fn container_status(&self, id: &str) -> Result<v1::ContainerStatus, Error> {
-        Ok(self.call().await?.container(id)?.status.clone())
+        Ok(self.call().await?.container(id)?.whole_status())
     }
 
     async fn list_containers(&self, labels: &Labels) -> Result<Vec<v1::Container>, Error> {
         let state = self.call().await?;
-        let summary = |Container { sandbox_id, status, image, .. }: &Container| v1::Container {
-            id: status.id.clone(),
-            pod_sandbox_id: sandbox_id.clone(),
-            metadata: status.metadata.clone(),
-            image: image.clone(),
-            image_ref: status.image_ref.clone(),
-            state: status.state,
-            created_at: status.created_at,
-            labels: status.labels.clone(),
-            annotations: status.annotations.clone(),
-            image_id: status.image_id.clone(),
-        };
-        Ok(state.containers.values().filter(|each| has_all(&each.status.labels, labels)).map(summary).collect())
+        let uid = labels.get(label::POD_UID);
+        let of_pod = state.containers.values().filter(|each| uid.is_none() || each.pod_uid.as_ref() == uid);
+        Ok(of_pod.map(|each| each.summary()).filter(|each| has_all(&each.labels, labels)).collect())
     }
 
     async fn reopen_container_log(&self, id: &str) -> Result<(), Error> {
@@ -247,13 +217,9 @@ impl Runtime for FakeRuntime {
             let (nano_cores, bytes) = state.usage.get(container.name()).copied().unwrap_or((1_000_000, 1 << 20));
             let age = u128::try_from(timestamp - container.status.started_at).unwrap_or(0);
             let used = u64::try_from(age * u128::from(nano_cores) / 1_000_000_000).unwrap_or(u64::MAX);
+            let v1::Container { id, metadata, labels, annotations, .. } = container.summary();
             v1::ContainerStats {
-                attributes: Some(v1::ContainerAttributes {
-                    id: container.status.id.clone(),
-                    metadata: container.status.metadata.clone(),
-                    labels: container.status.labels.clone(),
-                    annotations: container.status.annotations.clone(),
-                }),
+                attributes: Some(v1::ContainerAttributes { id, metadata, labels, annotations }),
                 cpu: Some(v1::CpuUsage {
                     timestamp,
                     usage_core_nano_seconds: amount(used),
@@ -269,7 +235,7 @@ impl Runtime for FakeRuntime {
                 ..Default::default()
             }
         };
-        Ok(state.containers.values().filter(|container| container.is_running()).map(stats).collect())
+        Ok(state.containers.values().filter(|container| container.is_running()).map(Box::as_ref).map(stats).collect())
     }
 
     async fn exec_sync(&self, id: &str, command: &[String], _: Duration) -> Result<v1::ExecSyncResponse, Error> {
@@ -291,8 +257,7 @@ impl Runtime for FakeRuntime {
     }
 
     async fn attach(&self, id: &str, stdio: Stdio) -> Result<(), Error> {
-        let alive = self.call().await?.running(id)?.alive.as_ref().map(watch::Sender::subscribe);
-        let Some(mut alive) = alive else { return Ok(()) };
+        let mut alive = self.call().await?.running(id)?.alive.get_or_insert_default().subscribe();
         let input_closed = async {
             match stdio.stdin {
                 Some(mut stdin) => drop(tokio::io::copy(&mut stdin, &mut tokio::io::sink()).await),

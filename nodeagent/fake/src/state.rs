@@ -2,59 +2,17 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::hash::{BuildHasher as _, DefaultHasher, Hash as _, Hasher as _, RandomState};
-use std::time::Duration;
 
 use fairlead_cri::{Error, Event, v1};
 use ipnet::IpNet;
-use tokio::sync::{broadcast, watch};
+use tokio::sync::broadcast;
 use tokio::time::Instant;
 
 use crate::journal::{self, Journal};
+use crate::records::{Container, Sandbox};
 
 /// Pod addresses on a node that has no pod CIDR.
 const DEFAULT_CIDR: &str = "10.88.0.0/16";
-
-/// A message that is rarely read, kept encoded to save memory.
-#[derive(Debug)]
-pub(crate) struct Packed<M>(Box<[u8]>, std::marker::PhantomData<M>);
-
-impl<M: prost::Message + Default> Packed<M> {
-    pub(crate) fn new(message: &M) -> Packed<M> {
-        Packed(message.encode_to_vec().into(), std::marker::PhantomData)
-    }
-
-    pub(crate) fn get(&self) -> M {
-        M::decode(&*self.0).expect("it was encoded from this type")
-    }
-}
-
-#[derive(Debug)]
-pub(crate) struct Sandbox {
-    pub(crate) config: Packed<v1::PodSandboxConfig>,
-    pub(crate) status: v1::PodSandboxStatus,
-}
-
-#[derive(Debug)]
-pub(crate) struct Container {
-    pub(crate) sandbox_id: String,
-    pub(crate) config: Packed<v1::ContainerConfig>,
-    /// As the configuration names it.
-    pub(crate) image: Option<v1::ImageSpec>,
-    pub(crate) status: v1::ContainerStatus,
-    pub(crate) exit: Option<(Duration, i32)>,
-    /// Dropped when the container exits.
-    pub(crate) alive: Option<watch::Sender<()>>,
-}
-
-impl Container {
-    pub(crate) fn is_running(&self) -> bool {
-        self.status.state() == v1::ContainerState::ContainerRunning
-    }
-
-    pub(crate) fn name(&self) -> &str {
-        self.status.metadata.as_ref().map_or("", |metadata| &metadata.name)
-    }
-}
 
 #[derive(Debug)]
 pub(crate) struct State {
@@ -62,8 +20,8 @@ pub(crate) struct State {
     ids: (RandomState, u64),
     pub(crate) events: broadcast::Sender<Event>,
     pub(crate) cidrs: Vec<IpNet>,
-    pub(crate) sandboxes: BTreeMap<String, Sandbox>,
-    pub(crate) containers: BTreeMap<String, Container>,
+    pub(crate) sandboxes: BTreeMap<String, Box<Sandbox>>,
+    pub(crate) containers: BTreeMap<String, Box<Container>>,
     pub(crate) images: Vec<v1::Image>,
     pub(crate) journal: Option<Journal>,
     pub(crate) calls: u64,
@@ -108,7 +66,10 @@ impl State {
     }
 
     pub(crate) fn container(&mut self, id: &str) -> Result<&mut Container, Error> {
-        self.containers.get_mut(id).ok_or_else(|| Error::NotFound(format!("container {id:?} not found")))
+        self.containers
+            .get_mut(id)
+            .map(Box::as_mut)
+            .ok_or_else(|| Error::NotFound(format!("container {id:?} not found")))
     }
 
     pub(crate) fn running(&mut self, id: &str) -> Result<&mut Container, Error> {
@@ -121,7 +82,7 @@ impl State {
     }
 
     pub(crate) fn sandbox(&self, id: &str) -> Result<&Sandbox, Error> {
-        self.sandboxes.get(id).ok_or_else(|| Error::NotFound(format!("sandbox {id:?} not found")))
+        self.sandboxes.get(id).map(Box::as_ref).ok_or_else(|| Error::NotFound(format!("sandbox {id:?} not found")))
     }
 
     pub(crate) fn announce(&self, sandbox_id: &str) {

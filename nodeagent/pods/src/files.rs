@@ -97,12 +97,24 @@ pub(crate) fn link_log(settings: &Settings, pod: &Pod, container: &str, id: &str
     }
 }
 
+/// A runtime reopens a log only in a directory that exists.
+async fn recreate(shared: &Shared, id: &str, log: &Path) -> io::Result<()> {
+    let missing: Vec<_> = log.ancestors().skip(1).take_while(|directory| !directory.exists()).collect();
+    missing.first().map_or(Ok(()), fs::create_dir_all)?;
+    let result = shared.runtime.reopen_container_log(id).await;
+    if result.is_err() {
+        // The pod may have been removed meanwhile.
+        missing.iter().for_each(|directory| drop(fs::remove_dir(directory)));
+    }
+    result.map_err(io::Error::other)
+}
+
 async fn rotate(shared: &Shared, id: &str, log: &Path) -> io::Result<()> {
     match fs::metadata(log) {
         Ok(metadata) if metadata.len() >= shared.settings.container_log_max_size => {}
         Ok(_) => return Ok(()),
-        // An earlier process died between renaming and reopening.
-        Err(_) => return shared.runtime.reopen_container_log(id).await.map_err(io::Error::other),
+        // An earlier process died between renaming and reopening, or something else has removed the file.
+        Err(_) => return recreate(shared, id, log).await,
     }
     let stamp = shared.clock.now().format(Precision::Seconds).replace(['-', ':', 'Z'], "").replace('T', "-");
     let renamed = log.with_extension(format!("log.{stamp}"));
@@ -127,7 +139,7 @@ pub(crate) async fn maintain_logs(shared: &Shared) {
         tokio::time::sleep(ROTATION_PERIOD).await;
         for slot in shared.slots() {
             let running: Vec<_> =
-                slot.view.borrow().containers.values().filter(|view| view.is_running).cloned().collect();
+                slot.view.borrow().containers.iter().filter(|view| view.is_running).cloned().collect();
             for view in running {
                 if let Err(error) = rotate(shared, &view.id, &view.log).await {
                     tracing::warn!(path = %view.log.display(), %error, "cannot rotate a container's log");

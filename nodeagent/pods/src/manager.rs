@@ -89,7 +89,13 @@ impl PodManager {
     }
 
     fn container(&self, uid: &str, name: &str) -> Option<ContainerView> {
-        self.slot(uid)?.view.borrow().containers.get(name).map(|view| ContainerView::clone(view))
+        self.slot(uid)?
+            .view
+            .borrow()
+            .containers
+            .iter()
+            .find(|view| view.name == name)
+            .map(|view| ContainerView::clone(view))
     }
 
     /// The node's pods with their latest local statuses. Finished and static pods are included, mirror pods are not.
@@ -190,7 +196,7 @@ impl PodManager {
             if slot.stage() < Stage::Stopped {
                 images.extend(slot.pod().spec().all_containers().map(|container| container.image().to_owned()));
             }
-            images.extend(slot.view.borrow().containers.values().flat_map(|view| view.images.clone()));
+            images.extend(slot.view.borrow().containers.iter().flat_map(|view| view.images.clone()));
         }
         images
     }

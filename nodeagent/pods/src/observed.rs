@@ -128,7 +128,8 @@ pub(crate) struct Sandbox {
     pub(crate) is_ready: bool,
     pub(crate) ips: Vec<String>,
     pub(crate) handler: String,
-    pub(crate) annotations: Labels,
+    /// The node's ID of the first user in its user namespace.
+    pub(crate) first_user: Option<u32>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -175,7 +176,7 @@ impl Observed {
                     is_ready,
                     ips: ips.filter(|ip| !ip.is_empty()).collect(),
                     handler: listed.runtime_handler,
-                    annotations: listed.annotations,
+                    first_user: crate::config::security::first_user(&listed.annotations),
                 });
             }
         }

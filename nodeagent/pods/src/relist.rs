@@ -1,6 +1,8 @@
 //! Wakes workers when the runtime's state changes: at once on its events, and by comparing lists for what events miss.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::num::Wrapping;
 use std::time::Duration;
 
 use fairlead_cri::{Error, Labels, label};
@@ -13,6 +15,8 @@ use crate::shared::{SOURCE, Shared, lock};
 
 const WITHOUT_EVENTS: Duration = Duration::from_secs(1);
 const WITH_EVENTS: Duration = Duration::from_secs(10);
+/// The fake runtime reports when it has lost events, and one process has thousands of them.
+const FAKE_WITH_EVENTS: Duration = Duration::from_secs(60);
 const LIST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// What the runtime has of one pod.
@@ -21,7 +25,8 @@ pub(crate) struct Found {
     pub(crate) is_static: bool,
     pub(crate) namespace: String,
     pub(crate) name: String,
-    states: BTreeSet<(String, i32)>,
+    /// The sum of the hashes of each ID with its state.
+    states: Wrapping<u64>,
 }
 
 /// By pod UID.
@@ -29,18 +34,18 @@ pub(crate) type Listing = BTreeMap<String, Found>;
 
 async fn list(shared: &Shared) -> Result<Listing, Error> {
     let _timer = WORKERS.relist_duration.start_timer();
-    let mut listing = Listing::new();
+    let (mut listing, hasher) = (Listing::new(), BuildHasherDefault::<DefaultHasher>::new());
     for sandbox in shared.runtime.list_sandboxes(&Labels::new()).await? {
         let Some(uid) = sandbox.labels.get(label::POD_UID) else { continue };
         let found = listing.entry(uid.clone()).or_default();
         found.is_static = sandbox.annotations.get(SOURCE).is_some_and(|source| source == "file");
         let metadata = sandbox.metadata.unwrap_or_default();
         (found.namespace, found.name) = (metadata.namespace, metadata.name);
-        found.states.insert((sandbox.id, sandbox.state));
+        found.states += hasher.hash_one((sandbox.id, sandbox.state));
     }
     for container in shared.runtime.list_containers(&Labels::new()).await? {
         if let Some(found) = container.labels.get(label::POD_UID).and_then(|uid| listing.get_mut(uid)) {
-            found.states.insert((container.id, container.state));
+            found.states += hasher.hash_one((container.id, container.state));
         }
     }
     Ok(listing)
@@ -51,6 +56,9 @@ fn publish(shared: &Shared, published: &watch::Sender<Option<Listing>>, listing:
         WORKERS.relist_interval.observe(last.elapsed().as_secs_f64());
     }
     published.send_if_modified(|last| {
+        if last.as_ref() == Some(&listing) {
+            return false;
+        }
         let is_first = last.is_none();
         let old = last.take().unwrap_or_default();
         let changed = old.keys().chain(listing.keys()).filter(|uid| old.get(*uid) != listing.get(*uid));
@@ -65,6 +73,7 @@ fn publish(shared: &Shared, published: &watch::Sender<Option<Listing>>, listing:
 pub(crate) async fn run(shared: &Shared, published: watch::Sender<Option<Listing>>) {
     let mut events = shared.runtime.events();
     let (mut has_events, mut is_open) = (false, true);
+    let with_events = if shared.settings.fake { FAKE_WITH_EVENTS } else { WITH_EVENTS };
     loop {
         let listed = timeout(LIST_TIMEOUT, list(shared)).await;
         let listed = listed.unwrap_or_else(|_| Err(Error::Timeout("the runtime did not respond".into())));
@@ -78,7 +87,7 @@ pub(crate) async fn run(shared: &Shared, published: watch::Sender<Option<Listing
         loop {
             let can_wait = is_healthy && (has_events || lock(&shared.slots).is_empty());
             tokio::select! {
-                () = sleep_until(listed_at + if can_wait { WITH_EVENTS } else { WITHOUT_EVENTS }) => break,
+                () = sleep_until(listed_at + if can_wait { with_events } else { WITHOUT_EVENTS }) => break,
                 () = shared.pod_added.notified() => {}
                 event = events.recv(), if is_open => match event {
                     Ok(event) => {

@@ -135,7 +135,7 @@ impl Reporter {
         if stage == Stage::Cleaned && !slot.is_static && target.is_terminating() && !self.is_deleted {
             let options =
                 DeleteOptions { uid: target.uid().into(), grace_seconds: Some(0), ..DeleteOptions::default() };
-            api.delete(target.name(), &options).await?;
+            api.untyped().delete_unread(target.name(), &options).await?;
             self.is_deleted = true;
         }
         Ok(())

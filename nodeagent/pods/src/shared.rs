@@ -83,6 +83,7 @@ pub(crate) enum Stage {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ContainerView {
+    pub(crate) name: String,
     pub(crate) id: String,
     pub(crate) is_running: bool,
     pub(crate) log: PathBuf,
@@ -99,7 +100,7 @@ pub(crate) struct View {
     /// Work is in flight that will change the status again.
     pub(crate) is_busy: bool,
     pub(crate) sandbox_id: Option<String>,
-    pub(crate) containers: BTreeMap<String, Arc<ContainerView>>,
+    pub(crate) containers: Vec<Arc<ContainerView>>,
     /// Set while all its volumes are mounted.
     pub(crate) volumes: Option<Arc<BTreeMap<String, Mounted>>>,
 }

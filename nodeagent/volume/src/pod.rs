@@ -53,7 +53,7 @@ pub struct PodVolumes {
     sources: Sources,
     plugins: Option<Plugins>,
     tokens: Tokens,
-    mounted: BTreeMap<String, Mounted>,
+    mounted: Arc<BTreeMap<String, Mounted>>,
     /// Held by file system work, which goes on when the call that began it is dropped.
     writing: Arc<Mutex<()>>,
 }
@@ -118,7 +118,7 @@ impl PodVolumes {
             sources,
             plugins: None,
             tokens: Tokens::new(),
-            mounted: BTreeMap::new(),
+            mounted: Arc::default(),
             writing: Arc::default(),
         }
     }
@@ -142,7 +142,7 @@ impl PodVolumes {
             let result = self.set_up(volume, pod, node).await;
             crate::metrics::record_mount(volume, result.as_ref().ok(), began.elapsed());
             match result {
-                Ok(mounted) => drop(self.mounted.insert(name.into(), mounted)),
+                Ok(mounted) => drop(Arc::make_mut(&mut self.mounted).insert(name.into(), mounted)),
                 Err(cause) => failures.push(format!("MountVolume.SetUp failed for volume {name:?} : {cause}")),
             }
         }
@@ -153,6 +153,11 @@ impl PodVolumes {
     pub fn mounted(&self, pod: &Pod) -> Option<&BTreeMap<String, Mounted>> {
         let mut names = pod.spec().volumes().iter().map(Volume::name);
         names.all(|name| self.mounted.contains_key(name) || !is_used(pod, name)).then_some(&self.mounted)
+    }
+
+    /// [`PodVolumes::mounted`] as a snapshot that shares its memory.
+    pub fn snapshot(&self, pod: &Pod) -> Option<Arc<BTreeMap<String, Mounted>>> {
+        self.mounted(pod).map(|_| Arc::clone(&self.mounted))
     }
 
     /// When [`PodVolumes::sync`] must run again to replace a token.

@@ -84,17 +84,30 @@ impl Kubeconfig {
     /// # Errors
     /// When the context, or what it names, is not there or cannot be used.
     pub fn config(&self, context: Option<&str>) -> Result<Config, ConfigError> {
+        self.config_with(context, None, None)
+    }
+
+    /// Like [`Kubeconfig::config`], with another cluster or user than the context's, as kubectl's `--cluster` and `--user` select.
+    ///
+    /// # Errors
+    /// As [`Kubeconfig::config`].
+    pub fn config_with(
+        &self,
+        context: Option<&str>,
+        cluster_name: Option<&str>,
+        user_name: Option<&str>,
+    ) -> Result<Config, ConfigError> {
         let name = context.unwrap_or(&self.current_context);
         let missing = |what, name: &str| ConfigError::Missing { what, name: name.to_owned() };
         let found = self.contexts.iter().find(|(each, _)| each == name);
         let (_, context) = found.ok_or_else(|| missing("context", name))?;
-        let part = |what, list: &'_ [Entry]| {
-            let name = context.text(what).unwrap_or_default();
+        let part = |what, name: Option<&str>, list: &'_ [Entry]| {
+            let name = name.or(context.text(what)).unwrap_or_default();
             list.iter().find(|entry| entry.name == name).cloned().ok_or_else(|| missing(what, name))
         };
-        let mut config = cluster(&part("cluster", &self.clusters)?)?;
-        if context.text("user").is_some_and(|user| !user.is_empty()) {
-            user(&part("user", &self.users)?, &mut config)?;
+        let mut config = cluster(&part("cluster", cluster_name, &self.clusters)?)?;
+        if user_name.or(context.text("user")).is_some_and(|user| !user.is_empty()) {
+            user(&part("user", user_name, &self.users)?, &mut config)?;
         }
         context.text("namespace").unwrap_or_default().clone_into(&mut config.namespace);
         Ok(config)

@@ -228,13 +228,22 @@ impl Topology {
 
     fn build(&mut self, query: Query, nodes: &[NodeInfo], namespaces: &Store<Namespace>) -> Tally {
         let ids = self.ids.entry(query.topology_key.clone()).or_default();
-        let by_slot = vec![Membership::default(); nodes.len()];
+        // Reading every node's labels is most of the work, and its result does not depend on the subject.
+        let similar = self
+            .tallies
+            .iter()
+            .rfind(|it| it.query.topology_key == query.topology_key && it.query.scope == query.scope);
+        let mut by_slot = similar.map(|tally| tally.by_slot.clone()).unwrap_or_default();
+        by_slot.resize(nodes.len(), Membership::default());
+        let domains = vec![Domain::default(); ids.len()];
         let is_unused = |label| !self.labels.contains_key(&FxBuildHasher.hash_one(label));
         let has_no_pods = matches!(&query.subject, Subject::Running(PodSelector { labels: Some(selector), .. })
             if selector.match_labels().iter().any(is_unused));
-        let mut tally = Tally { query, by_slot, domains: Vec::new(), histogram: BTreeMap::new(), total: 0 };
+        let mut tally = Tally { query, by_slot, domains, histogram: BTreeMap::new(), total: 0 };
         for node in nodes.iter().filter(|node| node.exists) {
-            tally.enter(node, ids);
+            if similar.is_none() {
+                tally.enter(node, ids);
+            }
             match tally.counted_domain(node) {
                 Some(domain) if has_no_pods => tally.shift(domain, 1, 0),
                 _ => tally.count_node(node, 1, namespaces),

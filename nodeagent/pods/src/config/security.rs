@@ -96,6 +96,10 @@ pub(crate) fn id_mappings(first_user: Option<u32>) -> Vec<v1::IdMapping> {
     first_user.map(|host_id| v1::IdMapping { host_id, container_id: 0, length: USERS_PER_POD }).into_iter().collect()
 }
 
+pub(crate) fn first_user(annotations: &fairlead_cri::Labels) -> Option<u32> {
+    annotations.get(FIRST_USER)?.parse().ok()
+}
+
 fn namespaces(pod: &Pod, first_user: Option<u32>) -> v1::NamespaceOption {
     let spec = pod.spec();
     let mode = |is_of_node, otherwise| i32::from(if is_of_node { NamespaceMode::Node } else { otherwise });

@@ -169,18 +169,19 @@ impl Worker {
         if ending.is_some_and(|ending| ending.is_rejection) { inputs.rejected() } else { inputs.status() }
     }
 
-    fn container_view(&self, status: &ContainerStatus) -> Option<(String, Arc<ContainerView>)> {
+    fn container_view(&self, status: &ContainerStatus) -> Option<Arc<ContainerView>> {
         let mut instances = self.observed.of(status.name());
         let latest = instances.next()?;
         let previous = if status.state().waiting().is_some() { Some(latest) } else { instances.next() };
         let view = ContainerView {
+            name: status.name().into(),
             id: latest.id.clone(),
             is_running: latest.is_running(),
             log: self.log_path(latest),
             previous_log: previous.map(|previous| self.log_path(previous)),
             images: [latest.image.clone(), latest.image_ref.clone()],
         };
-        Some((status.name().into(), Arc::new(view)))
+        Some(Arc::new(view))
     }
 
     pub(super) fn publish(&mut self) {
@@ -190,7 +191,7 @@ impl Worker {
                 crate::metrics::WORKERS.start_duration.observe(seen.elapsed().as_secs_f64());
             }
             let mut fields = status.as_map().clone();
-            fields.compact();
+            fields.share();
             self.status = Arc::new(std::mem::take(PodStatus::from_map_mut(&mut fields)));
             let is_saved = self.slot.is_static && self.ending.is_none();
             if let Some(directory) = self.shared.directory(&self.slot.uid).filter(|_| is_saved)

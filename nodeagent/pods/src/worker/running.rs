@@ -103,11 +103,7 @@ impl Worker {
             let mut volumes = state.lock().await;
             let failures = ending.run_until_cancelled(volumes.sync(&pod, node.as_deref())).await.unwrap_or_default();
             volumes.settled().await;
-            Done::Volumes {
-                mounted: volumes.mounted(&pod).cloned().map(Arc::new),
-                failures,
-                refresh_at: volumes.refresh_at(),
-            }
+            Done::Volumes { mounted: volumes.snapshot(&pod), failures, refresh_at: volumes.refresh_at() }
         }));
     }
 

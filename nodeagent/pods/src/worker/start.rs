@@ -68,10 +68,6 @@ fn features(status: &v1::StatusResponse, handler: &str) -> v1::RuntimeHandlerFea
     status.runtime_handlers.iter().find(|each| each.name == handler).and_then(|each| each.features).unwrap_or_default()
 }
 
-fn first_user(annotations: &Labels) -> Option<u32> {
-    annotations.get(security::FIRST_USER)?.parse().ok()
-}
-
 impl Launch {
     async fn handler(&self) -> Result<String, SandboxFailure> {
         let Some(name) = self.pod.spec().runtime_class_name().filter(|name| !name.is_empty()) else {
@@ -116,7 +112,8 @@ impl Launch {
     /// The lowest range of user IDs that no sandbox has.
     async fn free_users(&self) -> Result<u32, SandboxFailure> {
         let sandboxes = self.shared.runtime.list_sandboxes(&Labels::new()).await?;
-        let used: HashSet<u32> = sandboxes.iter().filter_map(|sandbox| first_user(&sandbox.annotations)).collect();
+        let used: HashSet<u32> =
+            sandboxes.iter().filter_map(|sandbox| security::first_user(&sandbox.annotations)).collect();
         let free = (1..0x7fff).map(|range| range * security::USERS_PER_POD).find(|first| !used.contains(first));
         free.ok_or_else(|| SandboxFailure::Other("no range of user IDs is free".into()))
     }
@@ -234,7 +231,7 @@ impl Launch {
         Images { root: image, volumes }: &Images,
     ) -> Result<(v1::ContainerConfig, v1::PodSandboxConfig), String> {
         let (shared, pod, is_static) = (&*self.shared, &*self.pod, self.is_static);
-        let (settings, first_user) = (&shared.settings, first_user(&sandbox.annotations));
+        let (settings, first_user) = (&shared.settings, sandbox.first_user);
         // An ephemeral container is added after admission.
         if role == Role::Ephemeral && !settings.fake {
             check_security_modules(pod).map_err(|(_, message)| message)?;
