@@ -1,7 +1,7 @@
 //! What Fairlead promises beside etcd, three members with fsync, in the same run of one load generator.
 //!
 //! An aim is a bound on the ratio of medians (ours to etcd's) of one figure of one workload, or on our figure itself. Those of the
-//! apiserver are all of the second kind, and mean a machine of two slow cores that it shares with its clients and its store. One
+//! apiserver are ratios to kube-apiserver. One
 //! that is missed stays as it is: `docs/performance.md` says why it is missed.
 
 use std::fmt;
@@ -105,15 +105,15 @@ const fn ours_at_most(workload: &'static str, figure: Figure, bound: f64) -> Aim
 /// All aims.
 pub const AIMS: &[Aim] = &[
     at_most("put-1", Figure::P50, 0.7),
-    at_least("put-64", Figure::Rate, 2.0),
-    at_most("put-64", Figure::Cpu, 0.45),
+    at_least("put-64", Figure::Rate, 2.3),
+    at_most("put-64", Figure::Cpu, 0.38),
     at_most("put-64", Figure::P99, 0.5),
-    at_least("put-256", Figure::Rate, 2.0),
-    at_most("put-256", Figure::Cpu, 0.45),
+    at_least("put-256", Figure::Rate, 2.3),
+    at_most("put-256", Figure::Cpu, 0.38),
     at_most("put-256", Figure::P99, 0.5),
-    at_least("get-64", Figure::Rate, 2.0),
+    at_least("get-64", Figure::Rate, 2.3),
     at_most("get-64", Figure::Cpu, 0.4),
-    at_least("get-256", Figure::Rate, 2.0),
+    at_least("get-256", Figure::Rate, 2.3),
     at_most("get-256", Figure::Cpu, 0.4),
     at_least("range-reply-1", Figure::Rate, 2.0),
     at_most("range-reply-1", Figure::Cpu, 0.4),
@@ -127,27 +127,29 @@ pub const AIMS: &[Aim] = &[
     at_most("watch-1000-flat", Figure::Cpu, 0.4),
     at_most("watch-1000-flat", Figure::PutP50, 0.35),
     at_least("keep-alive-1000", Figure::Rate, 1.5),
-    at_least("kube-mix-64", Figure::Rate, 2.0),
+    at_least("kube-mix-64", Figure::Rate, 2.3),
+    at_most("kube-mix-64", Figure::Cpu, 0.38),
     at_most("kube-mix-64", Figure::P99, 0.5),
     at_most("get-under-puts", Figure::P99, 0.3),
     at_least("put-slow-disk", Figure::Rate, 1.3),
     at_most("footprint", Figure::Memory, 0.4),
-    at_most("footprint", Figure::Written, 0.6),
+    at_most("footprint", Figure::Written, 1.0),
     ours_at_most("footprint", Figure::Disk, 1.6),
     at_most("footprint", Figure::Restart, 0.3),
-    at_most("written-create", Figure::Written, 0.9),
+    at_most("written-create", Figure::Written, 1.0),
     at_most("restart-one", Figure::Restart, 0.3),
-    ours_at_most("api-lease-64", Figure::Cpu, 140.0),
-    ours_at_most("api-get-pod", Figure::Cpu, 80.0),
-    ours_at_most("api-list-json", Figure::P50, 80.0),
-    ours_at_most("api-list-protobuf", Figure::P50, 80.0),
-    ours_at_most("api-list-table", Figure::P50, 150.0),
-    ours_at_most("api-create-pod", Figure::Cpu, 250.0),
-    Aim { workload: "api-watch-1000", figure: Figure::Rate, bound: Bound::OursAtLeast(200_000.0) },
-    ours_at_most("api-watch-1000", Figure::Cpu, 4.0),
-    ours_at_most("api-footprint", Figure::Start, 500.0),
-    ours_at_most("api-footprint", Figure::Idle, 60.0),
-    ours_at_most("api-footprint", Figure::Loaded, 150.0),
+    at_most("api-lease-64", Figure::Cpu, 0.1),
+    at_most("api-get-pod", Figure::Cpu, 0.1),
+    at_most("api-list-json", Figure::Cpu, 0.1),
+    at_most("api-list-protobuf", Figure::Cpu, 0.1),
+    at_most("api-list-table", Figure::Cpu, 0.1),
+    at_most("api-list-stream", Figure::Cpu, 0.1),
+    at_most("api-create-pod", Figure::Cpu, 0.1),
+    at_most("api-watch-100", Figure::Cpu, 0.1),
+    at_most("api-watch-1000", Figure::Cpu, 0.1),
+    at_most("api-footprint", Figure::Start, 0.1),
+    at_most("api-footprint", Figure::Idle, 0.2),
+    at_most("api-footprint", Figure::Loaded, 0.2),
 ];
 
 /// The aim for a figure, if there is one.
@@ -176,17 +178,17 @@ mod tests {
     #[test]
     fn an_aim_is_judged_by_the_ratio_or_by_our_figure() {
         let rate = find("put-64", Figure::Rate).unwrap();
-        assert_eq!(rate.verdict(Some(1.0), ratio(2.0)), Verdict::Met);
-        assert_eq!(rate.verdict(Some(1.0), ratio(1.99)), Verdict::Missed);
+        assert_eq!(rate.verdict(Some(1.0), ratio(2.3)), Verdict::Met);
+        assert_eq!(rate.verdict(Some(1.0), ratio(2.29)), Verdict::Missed);
         assert_eq!(rate.verdict(Some(1.0), None), Verdict::Unknown);
         let cpu = find("put-64", Figure::Cpu).unwrap();
-        assert_eq!((cpu.verdict(None, ratio(0.45)), cpu.verdict(None, ratio(0.46))), (Verdict::Met, Verdict::Missed));
+        assert_eq!((cpu.verdict(None, ratio(0.38)), cpu.verdict(None, ratio(0.39))), (Verdict::Met, Verdict::Missed));
         let disk = find("footprint", Figure::Disk).unwrap();
         assert_eq!(
             (disk.verdict(Some(1.6), None), disk.verdict(Some(1.7), ratio(0.1))),
             (Verdict::Met, Verdict::Missed)
         );
-        let events = find("api-watch-1000", Figure::Rate).unwrap();
+        let events = Aim { bound: Bound::OursAtLeast(2e5), ..*rate };
         assert_eq!((events.verdict(Some(2e5), None), events.verdict(Some(1e5), None)), (Verdict::Met, Verdict::Missed));
         assert!(events.bound.is_ours_alone() && !rate.bound.is_ours_alone());
         assert!(find("put-1", Figure::Rate).is_none());

@@ -1,4 +1,5 @@
-//! What an apiserver takes before anybody asks it: time until it is ready, memory while idle; and memory with all pods.
+//! What an apiserver takes before anybody asks it: time until it is ready, memory while idle; and memory with all pods,
+//! after one list of each form.
 //!
 //! Memory is read when the process has come to rest, since what is done after a start, or after many writes, is a part of it.
 
@@ -6,6 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use super::list::{self, Way};
 use super::pods;
 use crate::Error;
 use crate::sample::{Figure, Sample};
@@ -27,7 +29,10 @@ pub(super) async fn measure(target: &Target, settings: &Settings) -> Result<Samp
 async fn on(running: &Running, pods: u64) -> Result<Sample, Error> {
     let start = running.apiserver()?.ready_after;
     let idle = resting_megabytes(running).await?;
-    let (filled, _) = pods::fill(running, pods).await?;
+    let (filled, path) = pods::fill(running, pods).await?;
+    for way in [Way::Json, Way::Protobuf, Way::Table, Way::Stream] {
+        list::once(running, path.clone(), way, pods).await?;
+    }
     let loaded = resting_megabytes(running).await?;
     let sample = filled.map(|seen| seen.sample()).unwrap_or_default();
     Ok(sample.with(Figure::Start, start.as_secs_f64() * 1e3).with(Figure::Idle, idle).with(Figure::Loaded, loaded))

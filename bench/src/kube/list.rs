@@ -68,7 +68,7 @@ struct PodList {
     items: Vec<Bytes>,
 }
 
-struct Lister {
+pub(super) struct Lister {
     connection: Connection,
     path: String,
     way: Way,
@@ -179,11 +179,16 @@ fn count(way: Way, answer: &[u8]) -> u64 {
     count.unwrap_or_default() as u64
 }
 
-pub(super) async fn measure(target: &Running, way: Way, pods: u64, window: Window) -> Result<Sample, Error> {
-    let path = fill(target, pods).await?.1;
+/// Serves one list of the pods at `path`, and checks that it is complete.
+pub(super) async fn once(target: &Running, path: String, way: Way, pods: u64) -> Result<Lister, Error> {
     let connection = target.apiserver()?.connect().await?;
     let mut lister = Lister { connection, path, way, pods, bytes: 0 };
     lister.count().await?;
+    Ok(lister)
+}
+
+pub(super) async fn measure(target: &Running, way: Way, pods: u64, window: Window) -> Result<Sample, Error> {
+    let lister = once(target, fill(target, pods).await?.1, way, pods).await?;
     // That was warm enough, and the first one must count: it may take longer than all the time there is.
     Ok(drive(target, vec![lister], Window { warm: Duration::ZERO, ..window }).await?.sample())
 }

@@ -143,7 +143,7 @@ mod tests {
         assert_eq!(
             shown,
             "put-64: puts of 256 B, 64 clients\n            ours   etcd  ratio        spread  aim\n  \
-             puts/s  12,346  8,230   1.50  1.50 to 1.50  ≥ 2 × MISSED\n  etcd: not measured: gone\n"
+             puts/s  12,346  8,230   1.50  1.50 to 1.50  ≥ 2.3 × MISSED\n  etcd: not measured: gone\n"
         );
     }
 
@@ -158,7 +158,7 @@ mod tests {
         };
         let shown = markdown(&report);
         assert!(
-            shown.contains("| put-64 | puts/s | 12,346 | 8,230 | 1.50 | 1.50 to 1.50 | ≥ 2 × MISSED |\n"),
+            shown.contains("| put-64 | puts/s | 12,346 | 8,230 | 1.50 | 1.50 to 1.50 | ≥ 2.3 × MISSED |\n"),
             "{shown}"
         );
         assert!(shown.ends_with("\n\n- put-64, etcd: not measured: gone\n"), "{shown}");
