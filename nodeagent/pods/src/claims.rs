@@ -14,7 +14,7 @@ const PERIOD: Duration = Duration::from_secs(30);
 pub(crate) async fn run(shared: &Shared, slot: &Slot) {
     let Some(plugins) = &shared.plugins else { return std::future::pending().await };
     let has_claims = |view: &View| {
-        view.stage < Stage::Stopped && view.volumes.iter().flat_map(|all| all.values()).any(|it| it.claim.is_some())
+        view.stage < Stage::Stopped && view.volumes.iter().flat_map(|all| all.iter()).any(|(_, it)| it.claim.is_some())
     };
     let mut sizes = BTreeMap::new();
     while slot.view.subscribe().wait_for(has_claims).await.is_ok() {

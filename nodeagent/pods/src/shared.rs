@@ -13,7 +13,7 @@ use fairlead_client::rest::Client;
 use fairlead_client::typed::{Api, Cached, Informer};
 use fairlead_cri::Runtime;
 use fairlead_typed::core_v1::{Node, Pod, PodStatus, Service};
-use fairlead_volume::{Mounted, Plugins, SourceCache, VolumeStats};
+use fairlead_volume::{MountedVolumes, Plugins, SourceCache, VolumeStats};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
 
@@ -102,7 +102,7 @@ pub(crate) struct View {
     pub(crate) sandbox_id: Option<String>,
     pub(crate) containers: Vec<Arc<ContainerView>>,
     /// Set while all its volumes are mounted.
-    pub(crate) volumes: Option<Arc<BTreeMap<String, Mounted>>>,
+    pub(crate) volumes: Option<Arc<MountedVolumes>>,
 }
 
 /// One pod's channel to and from its worker.

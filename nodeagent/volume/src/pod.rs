@@ -17,7 +17,7 @@ use crate::content::{Renderer, Tokens};
 use crate::nfs::Export;
 use crate::plugins::Plugins;
 use crate::sources::Sources;
-use crate::{atomic, blocking, host, local, mounts, ownership};
+use crate::{MountedVolumes, atomic, blocking, host, local, mounts, ownership};
 
 /// A volume that containers can mount.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub struct PodVolumes {
     sources: Sources,
     plugins: Option<Plugins>,
     tokens: Tokens,
-    mounted: Arc<BTreeMap<String, Mounted>>,
+    mounted: Arc<MountedVolumes>,
     /// Held by file system work, which goes on when the call that began it is dropped.
     writing: Arc<Mutex<()>>,
 }
@@ -135,14 +135,14 @@ impl PodVolumes {
         let mut failures = Vec::new();
         for volume in pod.spec().volumes() {
             let name = volume.name();
-            if !is_used(pod, name) || (self.mounted.contains_key(name) && content_plugin(volume).is_none()) {
+            if !is_used(pod, name) || (self.mounted.get(name).is_some() && content_plugin(volume).is_none()) {
                 continue;
             }
             let began = Instant::now();
             let result = self.set_up(volume, pod, node).await;
             crate::metrics::record_mount(volume, result.as_ref().ok(), began.elapsed());
             match result {
-                Ok(mounted) => drop(Arc::make_mut(&mut self.mounted).insert(name.into(), mounted)),
+                Ok(mounted) => Arc::make_mut(&mut self.mounted).insert(name, mounted),
                 Err(cause) => failures.push(format!("MountVolume.SetUp failed for volume {name:?} : {cause}")),
             }
         }
@@ -151,13 +151,13 @@ impl PodVolumes {
 
     /// The volumes by name, once all that the pod's containers use are set up.
     pub fn mounted(&self, pod: &Pod) -> Option<&BTreeMap<String, Mounted>> {
-        let mut names = pod.spec().volumes().iter().map(Volume::name);
-        names.all(|name| self.mounted.contains_key(name) || !is_used(pod, name)).then_some(&self.mounted)
+        self.snapshot(pod).map(|_| self.mounted.as_map())
     }
 
     /// [`PodVolumes::mounted`] as a snapshot that shares its memory.
-    pub fn snapshot(&self, pod: &Pod) -> Option<Arc<BTreeMap<String, Mounted>>> {
-        self.mounted(pod).map(|_| Arc::clone(&self.mounted))
+    pub fn snapshot(&self, pod: &Pod) -> Option<Arc<MountedVolumes>> {
+        let mut names = pod.spec().volumes().iter().map(Volume::name);
+        names.all(|name| self.mounted.get(name).is_some() || !is_used(pod, name)).then(|| Arc::clone(&self.mounted))
     }
 
     /// When [`PodVolumes::sync`] must run again to replace a token.

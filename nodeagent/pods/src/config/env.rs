@@ -7,7 +7,7 @@ use std::time::Duration;
 use fairlead_typed::core_v1::{
     ConfigMap, Container, EnvFromSource, EnvVarSource, FileKeySelector, Pod, Secret, Service,
 };
-use fairlead_volume::{Mounted, Sources, downward, read_beneath};
+use fairlead_volume::{MountedVolumes, Sources, downward, read_beneath};
 
 use crate::shared::Shared;
 
@@ -104,7 +104,7 @@ pub(crate) struct Environment<'a> {
     pub(crate) container: &'a Container,
     pub(crate) is_static: bool,
     pub(crate) sources: &'a Sources,
-    pub(crate) volumes: &'a BTreeMap<String, Mounted>,
+    pub(crate) volumes: &'a MountedVolumes,
 }
 
 impl Environment<'_> {

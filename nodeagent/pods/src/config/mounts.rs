@@ -8,7 +8,7 @@ use std::path::Path;
 
 use fairlead_cri::v1::{self, MountPropagation};
 use fairlead_typed::core_v1::{Container, Pod, VolumeMount};
-use fairlead_volume::{Mounted, bind_sub_path};
+use fairlead_volume::{MountedVolumes, bind_sub_path};
 
 use super::env::{Variables, expand};
 use super::network;
@@ -21,7 +21,7 @@ pub(crate) struct Mounts<'a> {
     pub(crate) pod: &'a Pod,
     pub(crate) container: &'a Container,
     pub(crate) attempt: u32,
-    pub(crate) volumes: &'a BTreeMap<String, Mounted>,
+    pub(crate) volumes: &'a MountedVolumes,
     /// The images of image volumes, by volume.
     pub(crate) images: &'a BTreeMap<String, v1::ImageSpec>,
     pub(crate) variables: &'a Variables,

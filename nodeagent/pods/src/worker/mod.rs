@@ -15,7 +15,7 @@ use std::time::Duration;
 use fairlead_client::typed::Cached;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Pod, PodStatus};
-use fairlead_volume::{Mounted, PodVolumes, Sources};
+use fairlead_volume::{MountedVolumes, PodVolumes, Sources};
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -36,7 +36,7 @@ const RUNTIME_RETRY_MAX: Duration = Duration::from_secs(5);
 
 /// The result of a task.
 enum Done {
-    Volumes { mounted: Option<Arc<BTreeMap<String, Mounted>>>, failures: Vec<String>, refresh_at: Option<Instant> },
+    Volumes { mounted: Option<Arc<MountedVolumes>>, failures: Vec<String>, refresh_at: Option<Instant> },
     Sandbox(Result<(), SandboxFailure>),
     Start(Start, Result<(), Waiting>),
     Stop(Vec<String>),
@@ -72,7 +72,7 @@ enum Starting {
 
 struct Volumes {
     state: Arc<Mutex<PodVolumes>>,
-    mounted: Option<Arc<BTreeMap<String, Mounted>>>,
+    mounted: Option<Arc<MountedVolumes>>,
     is_syncing: bool,
     is_stale: bool,
     retry: Retry,

@@ -11,7 +11,7 @@ use fairlead_client::typed::{Api, Cached};
 use fairlead_cri::{Labels, annotation, v1};
 use fairlead_typed::core_v1::{Container, Pod};
 use fairlead_typed::node_v1::RuntimeClass;
-use fairlead_volume::{Mounted, Sources, blocking};
+use fairlead_volume::{MountedVolumes, Sources, blocking};
 use tokio_util::sync::CancellationToken;
 
 use super::stop::{grace_of, stop_within};
@@ -59,7 +59,7 @@ pub(super) struct Launch {
     pub(super) is_static: bool,
     pub(super) observed: Observed,
     pub(super) sources: Sources,
-    pub(super) volumes: Arc<BTreeMap<String, Mounted>>,
+    pub(super) volumes: Arc<MountedVolumes>,
     /// Interrupts waiting, but never a call that changes the runtime's containers.
     pub(super) ending: CancellationToken,
 }

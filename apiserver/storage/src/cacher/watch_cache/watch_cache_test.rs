@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::*;
-use crate::storage::{Attributes, Collection, Memo, Object, SealId};
+use crate::storage::{At, Attributes, Collection, ContinueToken, Everything, ListOptions, Memo, Object, SealId};
 
 const BOUNDS: Bounds = Bounds { events_max: 100, bytes_max: 1 << 20 };
 
@@ -180,4 +180,36 @@ fn a_node_s_list_follows_bindings_deletions_and_a_new_list() {
     assert_eq!((revisions(&cache, "one"), revisions(&cache, "two")), (vec![14], vec![16]));
     cache.replace(vec![(key("c"), bound("c", 5, "two").current.unwrap())], Revision::new(5), Revision::new(6));
     assert_eq!((revisions(&cache, "one"), revisions(&cache, "two")), (vec![], vec![5]));
+}
+
+#[test]
+fn later_pages_show_and_count_the_old_state_whatever_has_changed_since() {
+    const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
+    let old = [("a", 1), ("b", 2), ("d", 3), ("e", 4)];
+    for (case, limit) in (0..3_u32.pow(6)).flat_map(|case| [(case, 1), (case, 2), (case, 5)]) {
+        let mut cache = WatchCache::new(BOUNDS);
+        cache.replace(old.map(|(name, at)| (key(name), object(name, at))).into(), Revision::new(10), Revision::new(11));
+        for (digit, name) in (0..).zip(NAMES) {
+            match case / 3_u32.pow(digit) % 3 {
+                0 => continue,
+                1 => cache.apply(vec![put(name, 11 + u64::from(digit))]),
+                _ => cache.apply(vec![delete(name, 11 + u64::from(digit))]),
+            };
+        }
+        let options = ListOptions {
+            scope: everything(),
+            at: At::MostRecent,
+            predicate: Arc::new(Everything),
+            limit: std::num::NonZero::new(limit),
+            continue_token: None,
+        };
+        let token = ContinueToken::after(key("a").as_str(), Some(Revision::new(10)));
+        let page = cache.later_page(&options, &token).unwrap().into_list(&options, &Default::default()).unwrap();
+        let revisions: Vec<u64> = page.objects.iter().map(|object| object.revision.get()).collect();
+        assert_eq!(
+            (&revisions[..], page.remaining),
+            (&[2, 3, 4][..limit.min(3)], 3_usize.checked_sub(limit)),
+            "{case}"
+        );
+    }
 }
