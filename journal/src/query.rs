@@ -22,6 +22,8 @@ pub struct Query {
     pub cluster_scoped: bool,
     /// The object's name. It needs `resource`.
     pub name: String,
+    /// Only the writes of this user, also as an impersonator. It must be the user that sends the query.
+    pub user: String,
     /// The lowest position.
     pub since: u64,
     /// Only lower positions. [`crate::Page::next`] continues a listing.
@@ -48,6 +50,7 @@ impl Query {
                 "resource" => query.resource = value.to_string(),
                 "namespace" => query.namespace = value.to_string(),
                 "name" => query.name = value.to_string(),
+                "user" => query.user = value.to_string(),
                 "clusterScoped" => query.cluster_scoped = switch()?,
                 "steps" => query.steps = switch()?,
                 "since" => query.since = number()?,
@@ -64,10 +67,10 @@ impl Query {
 
     /// The URL's query.
     pub fn encode(&self) -> String {
-        let Query { resource, namespace, cluster_scoped, name, since, before, limit, steps } = self;
+        let Query { resource, namespace, cluster_scoped, name, user, since, before, limit, steps } = self;
         let numbers =
             format!("since={since}&before={before}&limit={limit}&steps={steps}&clusterScoped={cluster_scoped}");
-        let texts = [("resource", resource), ("namespace", namespace), ("name", name)];
+        let texts = [("resource", resource), ("namespace", namespace), ("name", name), ("user", user)];
         form_urlencoded::Serializer::new(numbers).extend_pairs(texts).finish()
     }
 

@@ -5,6 +5,7 @@ use std::fmt;
 use fairlead_api::gvk::GroupVersionKind;
 use fairlead_api::object::Object;
 use fairlead_api::user::User;
+use tokio::time::Instant;
 
 use crate::call::Call;
 
@@ -31,6 +32,8 @@ pub struct Written<'a> {
     /// The revision that it replaced; 0 for a new object.
     pub previous: u64,
     pub is_deleted: bool,
+    /// When the store responded.
+    pub end: Instant,
     pub kind: &'a GroupVersionKind,
     pub resource: &'a str,
     pub subresource: &'a str,

@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::sync::Arc;
+use std::time::Duration;
 
 use fairlead_api::user::User;
 use http::HeaderValue;
@@ -47,6 +48,8 @@ pub struct Timeline {
     pub cause: Option<HeaderValue>,
     /// The user before any impersonation.
     pub authenticated: Option<Arc<User>>,
+    /// Whether steps are recorded.
+    pub has_steps: bool,
     /// The finished steps.
     pub steps: Vec<Step>,
     /// How many of the steps belong to the request's earlier writes.
@@ -65,17 +68,17 @@ pub fn with<T>(visit: impl FnOnce(&mut Timeline) -> T) -> Option<T> {
     TIMELINE.try_with(|timeline| visit(&mut timeline.borrow_mut())).ok()
 }
 
-/// Records a step that ends now.
-pub fn step(name: &'static str, start: Instant) {
-    if TIMELINE.try_with(|_| ()).is_ok() {
-        detailed_step(name, Cow::Borrowed(""), start, Instant::now());
-    }
+/// Records a step that ends now. Returns its duration, which saves the caller a reading of the clock.
+pub fn step(name: &'static str, start: Instant) -> Duration {
+    let end = Instant::now();
+    detailed_step(name, Cow::Borrowed(""), start, end);
+    end - start
 }
 
 /// Records a step.
 pub fn detailed_step(name: &'static str, detail: Cow<'static, str>, start: Instant, end: Instant) {
     with(|timeline| {
-        if timeline.steps.len() < STEPS_MAX {
+        if timeline.has_steps && timeline.steps.len() < STEPS_MAX {
             timeline.steps.push(Step { name, detail, start, end });
         }
     });

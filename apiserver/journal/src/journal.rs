@@ -14,9 +14,8 @@ use fairlead_api::user::{MASTERS, User};
 use fairlead_apiserver_base::recorder::{Recorder, Summary, Written};
 use fairlead_apiserver_base::timeline::{self, Timeline};
 use fairlead_journal::{Page, Query, is_routine};
-use http::header::{CONTENT_TYPE, USER_AGENT};
-use http::{HeaderMap, HeaderName, Method};
-use tokio::time::Instant;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, Method};
 use tokio_util::sync::CancellationToken;
 
 use crate::files::{Files, create_directory};
@@ -159,10 +158,11 @@ impl Recorder for Journal {
     fn record(&self, written: &Written<'_>) {
         let resource = match &*written.kind.group {
             "" => Cow::Borrowed(written.resource),
+            "coordination.k8s.io" if written.resource == "leases" => Cow::Borrowed("leases.coordination.k8s.io"),
             group => Cow::Owned([written.resource, ".", group].concat()),
         };
         let append = |timeline: &mut Timeline| {
-            let (is_trusted, time) = (is_trusted(written.user), (Instant::now(), now()));
+            let (is_trusted, time) = (is_trusted(written.user), now());
             self.log(&resource).append(&Draft { written, resource: &resource, timeline, is_trusted, time });
             timeline.steps_recorded = timeline.steps.len();
         };
@@ -173,14 +173,15 @@ impl Recorder for Journal {
     }
 }
 
-/// The timeline of a request that has just arrived.
-pub fn timeline(method: &Method, headers: &HeaderMap) -> Timeline {
-    static NAMES: [HeaderName; 4] = [
-        USER_AGENT,
-        HeaderName::from_static("kubectl-session"),
-        HeaderName::from_static("kubectl-command"),
-        HeaderName::from_static(fairlead_client::cause::HEADER),
-    ];
+/// Whether a path is that of a Lease or an Event.
+fn is_routine_path(path: &str) -> bool {
+    path.starts_with("/apis/coordination.k8s.io/v1/")
+        || path.starts_with("/apis/events.k8s.io/")
+        || path.strip_prefix("/api/v1/namespaces/").is_some_and(|rest| rest.split('/').nth(1) == Some("events"))
+}
+
+/// The timeline of a request that has just arrived. Leases and Events are in no trace, so they get no steps.
+pub fn timeline(method: &Method, path: &str, headers: &HeaderMap) -> Timeline {
     let mut timeline = Timeline::default();
     let is_apply =
         || headers.get(CONTENT_TYPE).is_some_and(|media| media.as_bytes().starts_with(b"application/apply-patch"));
@@ -192,8 +193,18 @@ pub fn timeline(method: &Method, headers: &HeaderMap) -> Timeline {
         Method::DELETE => "delete",
         _ => return timeline,
     };
-    [timeline.agent, timeline.session, timeline.command, timeline.cause] =
-        NAMES.each_ref().map(|name| headers.get(name).cloned());
-    timeline.steps.reserve(48);
+    for (name, value) in headers {
+        let field = match name.as_str() {
+            "user-agent" => &mut timeline.agent,
+            "kubectl-session" => &mut timeline.session,
+            "kubectl-command" => &mut timeline.command,
+            fairlead_client::cause::HEADER => &mut timeline.cause,
+            _ => continue,
+        };
+        field.get_or_insert_with(|| value.clone());
+    }
+    if !is_routine_path(path) {
+        (timeline.has_steps, timeline.steps) = (true, Vec::with_capacity(48));
+    }
     timeline
 }

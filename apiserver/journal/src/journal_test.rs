@@ -37,6 +37,7 @@ fn write(log: &Log, revisions: impl IntoIterator<Item = u64>) {
             revision,
             previous: 0,
             is_deleted: false,
+            end: Instant::now(),
             kind: &kind,
             resource: "things",
             subresource: "",
@@ -46,7 +47,7 @@ fn write(log: &Log, revisions: impl IntoIterator<Item = u64>) {
             call: &call,
             summary: &Summary::default(),
         };
-        let time = (Instant::now(), revision * 100);
+        let time = revision * 100;
         log.append(&Draft {
             written: &written,
             resource: "things",
@@ -184,6 +185,19 @@ fn summaries_name_paths_without_values() {
     let summary = summarize(Some(&object(json!({}))), &new);
     assert!(summary.paths.len() < 1_200 && summary.paths.ends_with("\n...\n"));
     assert_eq!(summary.conditions, "Ready=True\n");
+}
+
+#[test]
+fn only_leases_and_events_get_no_steps() {
+    for (path, has_steps) in [
+        ("/apis/coordination.k8s.io/v1/namespaces/a/leases/b", false),
+        ("/apis/events.k8s.io/v1/namespaces/a/events", false),
+        ("/api/v1/namespaces/a/events/b", false),
+        ("/api/v1/namespaces/events/pods/events", true),
+        ("/api/v1/namespaces/events", true),
+    ] {
+        assert_eq!(crate::timeline(&http::Method::PUT, path, &http::HeaderMap::new()).has_steps, has_steps, "{path}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -83,7 +83,7 @@ impl Log {
 
     pub(crate) fn append(&self, draft: &Draft<'_>) {
         let state = &mut *lock(&self.state);
-        let position = state.advance(draft.time.1);
+        let position = state.advance(draft.time);
         state.encoder.append(draft, position, Arc::make_mut(&mut state.active.memory));
         if state.active.memory.len() as u64 >= (self.limits.memory_bytes / 8).min(SEGMENT_BYTES_MAX) {
             self.rotate(state, position);

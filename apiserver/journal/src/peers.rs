@@ -33,6 +33,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const RENEW_INTERVAL: Duration = Duration::from_secs(60);
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// For an apiserver that has stopped renewing its key. It is probably gone, and must not slow down every query.
+const LAPSED_CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const CALLS_MAX: usize = 16;
 const RESPONSE_BYTES_MAX: usize = 32 << 20;
@@ -45,6 +47,20 @@ struct Peer {
     certificate_sha256: String,
     token_sha256: String,
     renewed: u64,
+}
+
+impl Peer {
+    /// When its key counts as no longer renewed.
+    fn lapse(&self) -> u64 {
+        self.renewed.saturating_add(micros(RENEW_INTERVAL * 2))
+    }
+
+    /// The latest time at which it may have written. A lapsed key does not prove that it has stopped, as its clock may be
+    /// behind or its certificate's file unreadable. A successor at its address does.
+    fn last_write(&self, known: &[Peer], now: u64) -> u64 {
+        let is_replaced = known.iter().any(|other| other.address == self.address && other.renewed > self.lapse());
+        if is_replaced { self.lapse() } else { self.lapse().max(now) }
+    }
 }
 
 /// The apiservers that share this one's store.
@@ -147,7 +163,8 @@ impl Peers {
     pub(crate) async fn read(&self, query: &Query) -> Page {
         let (mut merged, known, deadline) = (Page::default(), lock(&self.known).clone(), Instant::now() + READ_TIMEOUT);
         let others = known.iter().filter(|peer| peer.id != self.journal.id);
-        let calls: Vec<_> = others.map(|peer| self.read_one(peer, query, deadline)).collect();
+        let calls: Vec<_> =
+            others.map(|peer| self.read_one(peer, peer.last_write(&known, now()), query, deadline)).collect();
         let mut pages = stream::iter(calls).buffer_unordered(CALLS_MAX);
         while let Some(page) = pages.next().await {
             merged.merge(page);
@@ -155,9 +172,8 @@ impl Peers {
         merged
     }
 
-    async fn read_one(&self, peer: &Peer, query: &Query, deadline: Instant) -> Page {
-        // An apiserver that can write renews its key.
-        let (mut page, until) = (Page::default(), peer.renewed.saturating_add(micros(RENEW_INTERVAL * 2)));
+    async fn read_one(&self, peer: &Peer, until: u64, query: &Query, deadline: Instant) -> Page {
+        let mut page = Page::default();
         if until >= query.since {
             match timeout_at(deadline, self.call(peer, query)).await.unwrap_or_else(|late| Err(late.into())) {
                 Ok(page) => return page,
@@ -173,7 +189,8 @@ impl Peers {
     async fn call(&self, peer: &Peer, query: &Query) -> Result<Page, BoxError> {
         let (remote, host, address) =
             (Remote::credulous(None)?, peer.address.ip().to_string(), peer.address.to_string());
-        let stream = timeout(CONNECT_TIMEOUT, remote.connect(&host, &address, (&host, peer.address.port()))).await??;
+        let limit = if peer.lapse() < now() { LAPSED_CONNECT_TIMEOUT } else { CONNECT_TIMEOUT };
+        let stream = timeout(limit, remote.connect(&host, &address, (&host, peer.address.port()))).await??;
         let presented = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).map(|leaf| sha256(leaf));
         if presented.as_ref() != Some(&peer.certificate_sha256) {
             return Err("its certificate is not the one that it announced".into());
@@ -190,5 +207,24 @@ impl Peers {
             Ok::<Page, BoxError>(serde_json::from_slice(&body)?)
         };
         tokio::join!(exchange, connection).0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_gap_of_a_lapsed_peer_reaches_the_present_unless_it_has_a_successor() {
+        let peer = |port, renewed| Peer {
+            id: String::new(),
+            address: SocketAddr::from(([127, 0, 0, 1], port)),
+            certificate_sha256: String::new(),
+            token_sha256: String::new(),
+            renewed,
+        };
+        let (lapsed, now) = (peer(1, 0), micros(RENEW_INTERVAL * 10));
+        assert_eq!(lapsed.last_write(&[peer(1, 0), peer(2, now)], now), now);
+        assert_eq!(lapsed.last_write(&[peer(1, 0), peer(1, now)], now), micros(RENEW_INTERVAL * 2));
     }
 }

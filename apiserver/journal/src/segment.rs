@@ -20,6 +20,8 @@ use crate::micros;
 
 /// The limit for text that a client chooses freely.
 const TEXT_BYTES_MAX: usize = 256;
+/// Where the user and the impersonator are among a record's texts.
+const USERS: std::ops::Range<usize> = 8..10;
 
 /// A whole segment.
 #[derive(prost::Message)]
@@ -70,8 +72,8 @@ pub(crate) struct Draft<'a> {
     pub(crate) resource: &'a str,
     pub(crate) timeline: &'a Timeline,
     pub(crate) is_trusted: bool,
-    /// When the write was confirmed, by the monotonic clock and by the wall clock.
-    pub(crate) time: (Instant, u64),
+    /// When the write was confirmed, by the wall clock.
+    pub(crate) time: u64,
 }
 
 /// A step's name and detail, and their numbers.
@@ -147,7 +149,7 @@ impl Encoder {
             record.steps.extend_from_slice(&[name, detail, start, last_end.1.saturating_sub(start)]);
         }
         (record.position, record.ahead, record.duration) =
-            (position, position - draft.time.1, since_arrival(draft.time.0));
+            (position, position - draft.time, since_arrival(written.end));
         (record.revision, record.previous) = (written.revision, written.previous);
         (record.is_deleted, record.is_trusted) = (written.is_deleted, draft.is_trusted);
         record.audit_id += clipped(&written.call.id);
@@ -172,12 +174,14 @@ impl Decoded {
     pub(crate) fn entries(&self, query: &Query, apiserver: &str) -> impl Iterator<Item = Entry> {
         let has = |text: &str| text.is_empty() || self.strings.iter().any(|each| each == text);
         let may_match = has(&query.name) && has(&query.resource) && (query.cluster_scoped || has(&query.namespace));
-        let records = if may_match { &self.records[..] } else { &[] };
+        let user = clipped(&query.user);
+        let records = if may_match && has(user) { &self.records[..] } else { &[] };
         let records = records.iter().rev().filter_map(|bytes| Record::decode(&bytes[..]).ok());
         records.take_while(move |record| record.position >= query.since).filter_map(move |record| {
             let [resource, namespace, name] = record.texts.first_chunk()?.map(|number| self.string(number));
             let matches = query.positions().contains(&record.position) && query.matches(resource, namespace, name);
-            matches.then(|| self.entry(record, query.steps, apiserver))
+            let is_by_user = user.is_empty() || record.texts.get(USERS)?.iter().any(|each| self.string(*each) == user);
+            (matches && is_by_user).then(|| self.entry(record, query.steps, apiserver))
         })
     }
 

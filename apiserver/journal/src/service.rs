@@ -74,6 +74,10 @@ impl Service {
             return Err(Status::unauthorized());
         }
         let query = Query::parse(query).map_err(Status::bad_request)?;
+        // The end of a page would show when another user wrote to objects that this one may not read.
+        if !query.user.is_empty() && query.user != user.name {
+            return Err(Status::bad_request(format!("user must be your own name, {:?}", user.name)));
+        }
         if !query.resource.is_empty() && !self.allows(reading(user, &query.resource, &query.namespace, "")).await? {
             let attributes = reading(user, &query.resource, &query.namespace, &query.name);
             self.authorizer.authorize(&attributes).await.or_refusal_of(&attributes)?;

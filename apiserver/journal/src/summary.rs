@@ -1,7 +1,5 @@
 //! Finds the paths that a write changes. No value is copied, apart from the names of list items and the status of conditions.
 
-use std::fmt::Write as _;
-
 use fairlead_api::object::{Map, Object, Value};
 use fairlead_apiserver_base::recorder::Summary;
 
@@ -18,7 +16,7 @@ pub(crate) fn summarize(old: Option<&Object>, new: &Object) -> Summary {
     let owner = new.owner_references().iter().find(|owner| owner.at(&["controller"]) == Some(&Value::Bool(true)));
     summary.owner = owner.and_then(|owner| owner.as_map()?.text("uid")).unwrap_or_default().to_owned();
     let Some(old) = old else { return summary };
-    let mut walk = Walk { path: String::with_capacity(64), found: String::new() };
+    let mut walk = Walk { path: String::with_capacity(64), found: String::with_capacity(64) };
     walk.maps(&old.fields, &new.fields);
     summary.paths = walk.found;
     for (name, status) in conditions(new).filter(|now| conditions(old).all(|before| before != *now)) {
@@ -37,7 +35,8 @@ fn conditions(object: &Object) -> impl Iterator<Item = (&str, &str)> {
 }
 
 fn push_key(text: &mut String, key: &str) {
-    text.extend(key[..key.floor_char_boundary(KEY_BYTES_MAX)].split('\n'));
+    let key = &key[..key.floor_char_boundary(KEY_BYTES_MAX)];
+    if key.as_bytes().contains(&b'\n') { text.extend(key.split('\n')) } else { text.push_str(key) }
 }
 
 /// The names of the items, if each has its own.
@@ -58,9 +57,10 @@ struct Walk {
 
 impl Walk {
     fn maps(&mut self, old: &Map, new: &Map) {
-        let mut kept = 0;
+        // Both are sorted and mostly have the same keys, so few need a search.
+        let (mut kept, mut in_step) = (0, old.iter().peekable());
         for (key, value) in new.iter() {
-            let before = old.get(key);
+            let before = in_step.next_if(|next| next.0 == key).map(|next| next.1).or_else(|| old.get(key));
             kept += usize::from(before.is_some());
             self.field(key, before, Some(value));
         }
@@ -79,8 +79,11 @@ impl Walk {
             _ => old == new,
         };
         if !is_skipped {
-            let brackets =
-                if key.contains('.') { ("[", "]") } else { (if self.path.is_empty() { "" } else { "." }, "") };
+            let brackets = if key.as_bytes().contains(&b'.') {
+                ("[", "]")
+            } else {
+                (if self.path.is_empty() { "" } else { "." }, "")
+            };
             self.descend(brackets, key, old, new);
         }
     }
@@ -133,8 +136,8 @@ impl Walk {
 
     fn report(&mut self) {
         if !self.found.ends_with(MORE) {
-            // Writing to a string cannot fail.
-            let _ = writeln!(self.found, "{}", self.path);
+            self.found += &self.path;
+            self.found.push('\n');
         }
     }
 }

@@ -53,7 +53,7 @@ impl Authenticate {
         let peer = Arc::clone(&call.peer);
         let begun = Instant::now();
         let found = self.authenticator.authenticate(&head, &peer).await;
-        crate::timeline::step("authentication", begun);
+        let took = crate::timeline::step("authentication", begun);
         let (result, user) = match found {
             Ok(None) => ("failure", None),
             Ok(Some(found)) if !self.accepts(&found.audiences) => {
@@ -70,7 +70,7 @@ impl Authenticate {
                 ("error", None)
             }
         };
-        let (access, seconds) = (&self.metrics.access, begun.elapsed().as_secs_f64());
+        let (access, seconds) = (&self.metrics.access, took.as_secs_f64());
         access.authentications.of(result).inc();
         access.authentication_seconds.of(result).observe(seconds);
         self.metrics.requests.filter_seconds.of("authentication").observe(seconds);

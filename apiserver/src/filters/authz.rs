@@ -27,14 +27,14 @@ impl Filter for Authorize {
         let (call, begun) = (call(&request), Instant::now());
         let attributes = info(&request).attributes(user(&request));
         let decision = self.authorizer.authorize(&attributes).await;
-        crate::timeline::step("authorization", begun);
+        let took = crate::timeline::step("authorization", begun);
         let result = match &decision {
             Decision::Allow(_) => "allowed",
             Decision::Deny(_) => "denied",
             Decision::NoOpinion(_) => "no-opinion",
             Decision::Failed { .. } => "error",
         };
-        let (access, seconds) = (&self.metrics.access, begun.elapsed().as_secs_f64());
+        let (access, seconds) = (&self.metrics.access, took.as_secs_f64());
         access.authorizations.of(result).inc();
         access.authorization_seconds.of(result).observe(seconds);
         self.metrics.requests.filter_seconds.of("authorization").observe(seconds);

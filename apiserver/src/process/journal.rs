@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use axum::body::Body;
 use fairlead_api::user::User;
 use fairlead_apiserver_journal::{Journal, Options, Peers, Service, Tracer, timeline};
 use fairlead_client::etcd::Client;
+use fairlead_task::BoxFuture;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method, Request, Response};
 
@@ -78,10 +78,8 @@ impl Observers {
     }
 }
 
-/// The query of a request for the journal.
-fn query(request: &Request<Body>) -> Option<&str> {
-    let is_journal = request.uri().path() == fairlead_journal::PATH && request.method() == Method::GET;
-    is_journal.then(|| request.uri().query().unwrap_or_default())
+fn is_for_journal(request: &Request<Body>) -> bool {
+    request.method() == Method::GET && request.uri().path() == fairlead_journal::PATH
 }
 
 fn json(body: Vec<u8>) -> Response<Body> {
@@ -98,19 +96,30 @@ struct BeforeFilters {
     chain: Chain,
 }
 
-#[async_trait]
+// Without `async_trait`, so that a request that only passes through is not moved into another boxed future.
 impl Handler for BeforeFilters {
-    async fn serve(&self, request: Request<Body>) -> Response<Body> {
-        if let (Some(service), Some(query), headers) = (&self.service, query(&request), request.headers())
-            && let Some(page) = service.for_peer(headers, query).await
-        {
-            return json(page);
-        }
+    fn serve<'a: 'f, 'f>(&'a self, request: Request<Body>) -> BoxFuture<'f, Response<Body>> {
+        let Some(service) = self.service.as_ref().filter(|_| is_for_journal(&request)) else {
+            return self.pass(request);
+        };
+        Box::pin(async move {
+            let page = service.for_peer(request.headers(), request.uri().query().unwrap_or_default());
+            match page.await {
+                Some(page) => json(page),
+                None => self.pass(request).await,
+            }
+        })
+    }
+}
+
+impl BeforeFilters {
+    fn pass(&self, request: Request<Body>) -> BoxFuture<'_, Response<Body>> {
         if request.method() == Method::GET && !self.is_tracing {
-            return self.chain.serve(request).await;
+            return self.chain.serve(request);
         }
-        let timeline = timeline(request.method(), request.headers());
-        timeline.scope(self.chain.serve(request)).await
+        let mut timeline = timeline(request.method(), request.uri().path(), request.headers());
+        timeline.has_steps |= self.is_tracing;
+        Box::pin(timeline.scope(self.chain.serve(request)))
     }
 }
 
@@ -122,19 +131,20 @@ struct AfterFilters {
     routes: Arc<dyn Handler>,
 }
 
-#[async_trait]
 impl Handler for AfterFilters {
-    async fn serve(&self, request: Request<Body>) -> Response<Body> {
-        if let (Some(service), Some(query)) = (&self.service, query(&request))
-            && let Some(user) = request.extensions().get::<Arc<User>>()
+    fn serve<'a: 'f, 'f>(&'a self, request: Request<Body>) -> BoxFuture<'f, Response<Body>> {
+        if let Some(service) = self.service.as_ref().filter(|_| is_for_journal(&request))
+            && let Some(user) = request.extensions().get::<Arc<User>>().cloned()
         {
-            let page = service.for_user(user, request.headers(), query);
-            return page.await.map_or_else(|status| answer::plain_json(&status), json);
+            let (head, _) = request.into_parts();
+            return Box::pin(async move {
+                let page = service.for_user(&user, &head.headers, head.uri.query().unwrap_or_default());
+                page.await.map_or_else(|status| answer::plain_json(&status), json)
+            });
         }
-        let sampled = self.tracer.as_ref().and_then(|tracer| tracer.sample(&request));
-        match sampled {
-            Some(sampled) => Box::pin(sampled.serve(self.routes.serve(request))).await,
-            None => self.routes.serve(request).await,
+        match self.tracer.as_ref().and_then(|tracer| tracer.sample(&request)) {
+            Some(sampled) => Box::pin(sampled.serve((*self.routes).serve(request))),
+            None => (*self.routes).serve(request),
         }
     }
 }

@@ -63,7 +63,7 @@ impl Commit<'_> {
 
 impl Drop for Commit<'_> {
     fn drop(&mut self) {
-        timeline::step("Raft commit", self.start);
+        let took = timeline::step("Raft commit", self.start);
         let Recording { store, place, terms, summary } = self.recording;
         let (Some(revision), Some(recorder)) = (self.revision, store.0.recorder.get()) else { return };
         let mut summary = summary.lock().unwrap_or_else(PoisonError::into_inner);
@@ -71,6 +71,7 @@ impl Drop for Commit<'_> {
             revision,
             previous: self.previous,
             is_deleted: self.is_deleted,
+            end: self.start + took,
             kind: store.kind(),
             resource: &place.resource.resource,
             subresource: &terms.subresource,

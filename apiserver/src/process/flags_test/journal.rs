@@ -88,9 +88,14 @@ async fn users_see_only_what_they_may_read(server: &Apiserver) {
     assert_eq!((&*entries[0].user, &*entries[0].impersonator), ("joe", "admin"));
     assert_eq!(entries[0].paths, ["data.password"]);
     assert!(!entries[0].cause.as_ref().unwrap().trusted);
-    for (query, code) in
-        [("resource=secrets&namespace=default&name=theirs", 403), ("name=theirs", 400), ("since=x", 400)]
-    {
+    assert_eq!(read(server, "joe", "user=joe").await.entries, entries[..1]);
+    assert_eq!(read(server, "admin", "user=admin&resource=secrets&limit=1").await.entries, entries[..1]);
+    for (query, code) in [
+        ("resource=secrets&namespace=default&name=theirs", 403),
+        ("name=theirs", 400),
+        ("since=x", 400),
+        ("user=admin", 400),
+    ] {
         assert_eq!(server.get("joe", &format!("{PATH}?{query}")).await.code, code, "{query}");
     }
     let id = format!("{}-{}", rustix::system::uname().nodename().to_string_lossy(), server.address);
