@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use fairlead_explain::trace::Trace;
-use fairlead_inspect::Flags;
 use fairlead_inspect::trace::{self, Exporter, Mark};
+use fairlead_inspect::{Flags, Session};
 
 use super::report::{self, Output};
 
@@ -20,7 +20,7 @@ pub(crate) struct Args {
     /// The object whose latest change to trace, such as deployment/web. It may have been deleted.
     #[arg(value_name = "KIND/NAME", num_args = 1..=2, required_unless_present = "command", conflicts_with = "command")]
     object: Vec<String>,
-    /// A command to run and trace, such as `kubectl apply -f app.yaml`. It must write as the kubeconfig's user.
+    /// A command to run and trace, such as `kubectl apply -f app.yaml`. Any but kubectl must write as the kubeconfig's user.
     #[arg(last = true)]
     command: Vec<OsString>,
     /// Trace the object's change at this revision, as `fairlead history` lists it.
@@ -57,10 +57,7 @@ pub(crate) fn run(args: &Args) -> ExitCode {
         } else {
             trace_command(args).await?
         };
-        args.output.print(&trace, || match trace.writes.is_empty() {
-            true => "No change by this user is recorded, among the objects that the user may read.\n".to_owned(),
-            false => trace.text(args.verbose),
-        })?;
+        args.output.print(&trace, || trace.text(args.verbose))?;
         if let Some(mut exporter) = exporter.filter(|_| !trace.writes.is_empty()) {
             eprintln!("exported as trace {}", trace::export(&trace, &mut exporter).await?);
         }
@@ -68,24 +65,13 @@ pub(crate) fn run(args: &Args) -> ExitCode {
     })
 }
 
-/// The value that a kubectl command line gives a flag.
-fn kubectl_flag(command: &[OsString], name: &str) -> Option<String> {
-    let words: Vec<_> = command.iter().map(|word| word.to_string_lossy()).take_while(|word| word != "--").collect();
-    words.iter().enumerate().rev().find_map(|(at, word)| match word.strip_prefix(name)? {
-        "" => words.get(at + 1).map(|value| value.to_string()),
-        rest => rest.strip_prefix('=').map(str::to_owned),
-    })
-}
-
-/// The child process, and the flags of the cluster that it will write to.
-fn prepare(args: &Args, is_kubectl: bool) -> anyhow::Result<(tokio::process::Command, Flags)> {
-    let (mut child, mut cluster) = (tokio::process::Command::new(&args.command[0]), args.cluster.clone());
+/// The child process, and a session with the cluster that it will write to.
+fn prepare(args: &Args, is_kubectl: bool) -> anyhow::Result<(tokio::process::Command, Session)> {
+    let (mut child, cluster) = (tokio::process::Command::new(&args.command[0]), &args.cluster);
     child.envs(cluster.kubeconfig.iter().map(|path| ("KUBECONFIG", path)));
     if is_kubectl {
         child.args(cluster.context.iter().map(|context| format!("--context={context}")));
         child.args(cluster.namespace.iter().map(|namespace| format!("--namespace={namespace}")));
-        cluster.kubeconfig = kubectl_flag(&args.command, "--kubeconfig").map(Into::into).or(cluster.kubeconfig);
-        cluster.context = kubectl_flag(&args.command, "--context").or(cluster.context);
     } else {
         anyhow::ensure!(
             cluster.namespace.is_none(),
@@ -100,19 +86,19 @@ fn prepare(args: &Args, is_kubectl: bool) -> anyhow::Result<(tokio::process::Com
     if args.output.is_json() {
         child.stdout(std::io::stderr());
     }
-    Ok((child, cluster))
+    Ok((child, if is_kubectl { cluster.session_of_kubectl(&args.command) } else { cluster.session() }?))
 }
 
 async fn trace_command(args: &Args) -> anyhow::Result<(Trace, u8)> {
     let program = Path::new(&args.command[0]);
     let is_kubectl = program.file_name().is_some_and(|name| name == "kubectl");
-    let (mut child, cluster) = prepare(args, is_kubectl)?;
-    let session = cluster.session()?;
+    let (mut child, session) = prepare(args, is_kubectl)?;
     let mark = Mark::now(&session).await.context("the command was not run")?;
     let status = child.status().await.with_context(|| format!("cannot run {}", program.display()))?;
     let code = status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(1);
     let traced = async {
-        let roots = mark.own_writes(&session, is_kubectl).await?;
+        let own = mark.own_writes(&session, is_kubectl).await?;
+        let roots = own.entries;
         let has_settled = roots.is_empty()
             || tokio::select! {
                 settled = trace::settled(&session, &roots, args.settle) => settled.is_ok(),
@@ -120,6 +106,9 @@ async fn trace_command(args: &Args) -> anyhow::Result<(Trace, u8)> {
                 Ok(()) = tokio::signal::ctrl_c() => false,
             };
         let mut trace = trace::of_writes(&session, &roots).await?;
+        if roots.is_empty() {
+            trace.notes.extend(own.gaps.iter().map(|gap| format!("gap: {}", fairlead_explain::entry::gap(gap))));
+        }
         trace.notes.extend((!has_settled).then(|| "the wait was ended early; more writes may follow".to_owned()));
         anyhow::Ok((trace, code.max(u8::from(!has_settled))))
     };

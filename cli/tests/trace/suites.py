@@ -218,6 +218,9 @@ class Processes(Cluster):
         self.shows(text := run("fairlead history cm/garbage --context=joe"), "header was ignored", "cannot list")
         self.assertNotIn("\u009b", text + run("fairlead trace cm/garbage") + run("fairlead history cm/garbage -o json"))
         self.shows(run("fairlead trace --context=joe -- kubectl create configmap own"), "configmap/own created by joe")
+        direct = f"--kubeconfig=/dev/null -s https://{self.apiserver} --certificate-authority=pki/ca.crt --token joe"
+        for name, flags in (("user", "--user=joe"), ("token", direct)):
+            self.shows(run(f"fairlead trace --settle=0s -- kubectl {flags} create configmap {name}"), f"{name} created by joe")
         for command in ("trace", "history"):
             self.shows(run(f"fairlead {command} deploy/first --context=joe", 2), "forbidden")
 

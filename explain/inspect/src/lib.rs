@@ -4,6 +4,7 @@ mod federation;
 pub mod history;
 pub mod journal;
 mod kinds;
+mod kubectl;
 mod session;
 pub mod trace;
 pub mod why;

@@ -42,13 +42,16 @@ pub struct Flags {
 }
 
 impl Flags {
+    pub(crate) fn read(&self) -> Result<Kubeconfig, ConfigError> {
+        self.kubeconfig.clone().map_or_else(Kubeconfig::of_person, |path| Kubeconfig::read([path]))
+    }
+
     /// Reads the kubeconfig. The result's namespace is never empty.
     ///
     /// # Errors
     /// If the file or the context cannot be used.
     pub fn config(&self) -> Result<Config, Error> {
-        let kubeconfig = self.kubeconfig.clone().map_or_else(Kubeconfig::of_person, |path| Kubeconfig::read([path]))?;
-        let mut config = kubeconfig.config(self.context.as_deref())?;
+        let mut config = self.read()?.config(self.context.as_deref())?;
         let choices = [self.namespace.as_deref().unwrap_or_default(), &config.namespace];
         config.namespace = choices.iter().copied().find(|each| !each.is_empty()).unwrap_or("default").to_owned();
         Ok(config)
@@ -59,7 +62,10 @@ impl Flags {
     /// # Errors
     /// If the kubeconfig cannot be used.
     pub fn session(&self) -> Result<Session, Error> {
-        let config = self.config()?;
+        self.connect(self.config()?)
+    }
+
+    pub(crate) fn connect(&self, config: Config) -> Result<Session, Error> {
         let namespace = config.namespace.clone();
         let options = Options { request_time_max: REQUEST_TIMEOUT, rate: 0.0, ..Options::default() };
         let mut session = Session::new(Client::new(config, options)?, &namespace);

@@ -144,8 +144,9 @@ pub async fn settled(session: &Session, roots: &[Entry], quiet: Duration) -> Res
 }
 
 /// A moment in the journal, before a command runs.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Mark {
+    user: String,
     revision: u64,
     since: u64,
 }
@@ -161,28 +162,27 @@ impl Mark {
         query.since = u64::MAX;
         match read(session, &query).await? {
             Page { revision: 0, .. } => Err(Error::Invalid("the apiserver cannot reach the store".to_owned())),
-            Page { revision, now, .. } => Ok(Mark { revision, since: now.saturating_sub(CLOCK_SKEW_MAX) }),
+            Page { revision, now, user, .. } => Ok(Mark { user, revision, since: now.saturating_sub(CLOCK_SKEW_MAX) }),
         }
     }
 
-    /// The writes of the session's user since then. With `only_kubectl`, those of other programs are left out.
+    /// The writes of the session's user since then, and the gaps. With `only_kubectl`, those of other programs are left out.
     ///
     /// # Errors
-    /// If the journal cannot be read, or has too many entries since then.
+    /// If the journal cannot be read, or has too many of the user's entries since then.
     #[fairlead_task::compiled_once]
-    pub async fn own_writes(self, session: &Session, only_kubectl: bool) -> Result<Vec<Entry>, Error> {
+    pub async fn own_writes(self, session: &Session, only_kubectl: bool) -> Result<Page, Error> {
         let mut query = Query::default();
-        query.since = self.since;
-        let Page { mut entries, user, next: 0, .. } = read(session, &query).await? else {
-            return Err(Error::Invalid(
-                "the cluster had too many writes while the command ran; trace a KIND/NAME".to_owned(),
-            ));
-        };
-        entries.retain(|entry| {
-            let is_own = (entry.user == user || entry.impersonator == user) && entry.cause.is_none();
-            is_own && entry.revision > self.revision && (!only_kubectl || entry.client.starts_with("kubectl"))
+        (query.since, query.user) = (self.since, self.user);
+        let mut page = read(session, &query).await?;
+        if page.next != 0 {
+            return Err(Error::Invalid("this user made too many writes meanwhile; trace a KIND/NAME".to_owned()));
+        }
+        page.entries.retain(|entry| {
+            let is_direct = entry.cause.is_none() && (!only_kubectl || entry.client.starts_with("kubectl"));
+            is_direct && entry.revision > self.revision
         });
-        Ok(entries)
+        Ok(page)
     }
 }
 

@@ -239,6 +239,10 @@ impl Trace {
 
     /// The text for a terminal.
     pub fn text(&self, is_verbose: bool) -> String {
+        if self.writes.is_empty() {
+            let notes: String = self.notes.iter().map(|note| printable(note) + "\n").collect();
+            return format!("No change by this user is recorded, among the objects that the user may read.\n{notes}");
+        }
         let mut lines = vec![format!("{:>7} {:>7}", "START", "TOOK")];
         for Line { depth, start, duration: took, text, is_critical, is_write, is_fork } in self.lines(is_verbose) {
             let rails =

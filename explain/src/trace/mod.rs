@@ -125,8 +125,10 @@ impl Awaited {
     }
 }
 
+/// A ConfigMap's data and a Role's rules count as their spec.
 fn changes_spec(entry: &Entry) -> bool {
-    entry.effect == Effect::Created || entry.paths.iter().any(|path| path.starts_with("spec"))
+    let is_spec = |path: &String| !matches!(path.split(['.', '[']).next(), Some("metadata" | "status" | ""));
+    entry.effect == Effect::Created || entry.paths.iter().any(is_spec)
 }
 
 fn begins_deletion(entry: &Entry) -> bool {
@@ -145,8 +147,10 @@ fn is_same_request(a: &Entry, b: &Entry) -> bool {
 pub fn origin(entries: &[Entry]) -> Option<&Entry> {
     let is_origin = |entry: &&Entry| {
         let is_by_user = !entry.session.is_empty() || entry.cause.is_none() && !entry.user.starts_with("system:");
+        let is_removed_at_once = entry.effect == Effect::Deleted
+            && !entries.iter().any(|each| each.uid == entry.uid && begins_deletion(each));
         !matches!(&*entry.subresource, "status" | "binding" | "finalize")
-            && (is_by_user || changes_spec(entry) || begins_deletion(entry))
+            && (is_by_user || changes_spec(entry) || begins_deletion(entry) || is_removed_at_once)
     };
     let mut confirmed = entries.iter().filter(|entry| entry.revision != 0);
     let latest = confirmed.clone().find(is_origin).or(confirmed.clone().next())?;

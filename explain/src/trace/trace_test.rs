@@ -132,3 +132,22 @@ fn an_awaited_write_ends_the_wait_although_its_causes_lead_elsewhere() {
     let trace = trace(vec![write(1, "pods/a", 0), write(2, "nodes/n", 20), last]);
     assert_eq!((trace.writes[1].link, trace.unfinished().len()), (Link::Gap, 0));
 }
+
+#[test]
+fn a_service_accounts_change_of_data_or_deletion_is_an_origin() {
+    let change = |revision, effect, path: &str| {
+        let mut entry = write(revision, "configmaps/a", revision * 20);
+        (entry.effect, entry.user, entry.paths) = (effect, "system:serviceaccount:ci:deploy".into(), vec![path.into()]);
+        entry
+    };
+    let (edited, deleted) = (change(2, Effect::Updated, "data.a"), change(3, Effect::Deleted, ""));
+    assert_eq!(origin(&[edited.clone(), write(1, "configmaps/a", 0)]).unwrap().revision, 2);
+    assert_eq!(origin(&[deleted.clone(), edited]).unwrap().revision, 3);
+    assert_eq!(origin(&[deleted, change(2, Effect::Updated, "metadata.deletionTimestamp")]).unwrap().revision, 2);
+}
+
+#[test]
+fn an_empty_trace_shows_its_gaps() {
+    let text = Trace { notes: vec!["gap: a".into()], ..Trace::default() }.text(false);
+    assert!(text.starts_with("No change") && text.ends_with("\ngap: a\n"), "{text}");
+}
