@@ -1,13 +1,11 @@
 //! `fairlead why`: the root cause of an object's trouble, or of a blocked connection.
 
-use std::io::Write as _;
 use std::process::ExitCode;
 
-use fairlead_explain::text::printable;
 use fairlead_explain::why::{Connection, Verdict};
 use fairlead_inspect::{Flags, why};
 
-use super::process::runtime;
+use super::report::{self, Output};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Exit status: 0 if no problem is found, 1 for any other report, 2 if there is no report.")]
@@ -21,24 +19,17 @@ pub(crate) struct Args {
     /// The destination: SERVICE:PORT or SERVICE.NAMESPACE:PORT, optionally followed by /udp.
     #[arg(long, value_name = "SERVICE:PORT", requires = "from")]
     to: Option<Connection>,
-    /// The output format.
-    #[arg(short, long, default_value = "text", value_parser = ["text", "json"])]
-    output: String,
+    #[command(flatten)]
+    output: Output,
     #[command(flatten)]
     cluster: Flags,
 }
 
 pub(crate) fn run(args: &Args) -> ExitCode {
-    match runtime("why").and_then(|runtime| runtime.block_on(explain(args))) {
-        Ok(verdict) => ExitCode::from(u8::from(verdict != Verdict::Healthy)),
-        Err(error) => {
-            eprintln!("error: {}", printable(&format!("{error:#}")));
-            ExitCode::from(2)
-        }
-    }
+    report::run("why", explain(args))
 }
 
-async fn explain(args: &Args) -> anyhow::Result<Verdict> {
+async fn explain(args: &Args) -> anyhow::Result<ExitCode> {
     let session = args.cluster.session()?;
     let report = match (&args.from, &args.to) {
         (Some(from), Some(to)) => {
@@ -48,8 +39,6 @@ async fn explain(args: &Args) -> anyhow::Result<Verdict> {
         }
         _ => why::object(&session, &session.target(&args.object).await?).await?,
     };
-    let text = if args.output == "json" { serde_json::to_string_pretty(&report)? + "\n" } else { report.to_string() };
-    // A reader that has seen enough closes the pipe.
-    drop(std::io::stdout().write_all(text.as_bytes()));
-    Ok(report.verdict)
+    args.output.print(&report, || report.to_string())?;
+    Ok(u8::from(report.verdict != Verdict::Healthy).into())
 }

@@ -9,7 +9,7 @@ use ipnet::IpNet;
 
 use super::context::Lookup;
 use super::workloads::selector_text;
-use super::{Context, Report, Verdict, best, id, names, pairs, problem, services, unknown};
+use super::{Context, Report, Verdict, best, examine, id, names, pairs, problem, services, unknown};
 
 /// The destination of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,6 +94,9 @@ pub(super) fn explain(cx: &Context, from: &Pod, to: &Connection) -> Report {
         return services::no_such_port(service, port.trim_end_matches('/'))
             .fix(cx.edit(service, "add the port, or connect to another"));
     };
+    if from.status().pod_ip().is_empty() || from.is_finished() {
+        return examine(cx, from).unwrap_or_else(|| problem("NotRunning", format!("{} is not running", id(from))));
+    }
     let checks: [&dyn Fn() -> Option<Report>; 5] = [
         &|| services::target_port(cx, service, port),
         &|| services::without_endpoints(cx, service),

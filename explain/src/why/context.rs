@@ -56,6 +56,12 @@ pub(super) fn last_seen(event: &Event) -> Option<Instant> {
     series.or(event.last_timestamp()).or(event.event_time()).or(event.creation_timestamp())
 }
 
+/// When an object was last written, as far as its managed fields show.
+pub(super) fn last_change(object: &Object) -> Option<Instant> {
+    let times = fairlead_typed::metadata(object).managed_fields().iter().filter_map(|entry| entry.time());
+    times.max().max(object.creation_timestamp())
+}
+
 impl<'f> Context<'f> {
     pub(super) fn new(facts: &'f Facts) -> Context<'f> {
         Context {
@@ -114,7 +120,7 @@ impl<'f> Context<'f> {
     }
 
     pub(super) fn get_any(&self, resource: String, namespace: &str, name: &str) -> Lookup<&'f Object> {
-        if matches!(name, "" | "." | "..") {
+        if matches!(name, "" | "." | "..") || name.contains(['/', '%']) {
             return Lookup::Absent;
         }
         match self.objects(Query::Get { resource, namespace: namespace.to_owned(), name: name.to_owned() }) {
@@ -158,9 +164,7 @@ impl<'f> Context<'f> {
 
     /// The unfinished pods of a node.
     pub(super) fn pods_on(&self, node: &str) -> Option<Vec<&'f Pod>> {
-        let mut pods = self.list::<Pod>("", "", &field("spec.nodeName", node))?;
-        pods.retain(|pod| !pod.is_finished());
-        Some(pods)
+        self.list("", "", &(field("spec.nodeName", node) + ",status.phase!=Succeeded,status.phase!=Failed"))
     }
 
     /// The Events of all objects that have had this name, newest first.
@@ -171,10 +175,12 @@ impl<'f> Context<'f> {
         events
     }
 
-    /// An object's Events, newest first. The kubelet gives a node's name as its UID.
+    /// An object's Events, newest first. The kubelet gives a node's name as its UID, and a static pod's hash.
     pub(super) fn events(&self, object: &Object) -> Vec<&'f Event> {
         let mut events = self.events_named(&object.kind.kind, object.namespace(), object.name());
-        events.retain(|event| [object.uid(), object.name(), ""].contains(&event.involved_object().uid()));
+        let hash =
+            fairlead_typed::metadata(object).annotations().get("kubernetes.io/config.mirror").unwrap_or_default();
+        events.retain(|event| [object.uid(), object.name(), hash, ""].contains(&event.involved_object().uid()));
         events
     }
 

@@ -2,12 +2,16 @@
 
 use fairlead_api::gvk::GroupVersionKind;
 use fairlead_api::object::Object;
+use fairlead_typed::apps_v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
+use fairlead_typed::batch_v1::Job;
 use fairlead_typed::core_v1::{Namespace, PersistentVolume, Pod};
 use fairlead_typed::{Kind as _, metadata};
 
 use super::context::{field, resource};
+use super::workloads::selector_text;
 use super::{
-    Context, Query, Report, Verdict, admission, best, between, examine, id, names, pods, problem, progressing, volumes,
+    Context, Query, Report, Verdict, admission, best, between, examine, id, names, nodes, pods, problem, progressing,
+    volumes,
 };
 use crate::text::similar;
 
@@ -46,11 +50,18 @@ fn pod(cx: &Context, pod: &Pod) -> Option<Report> {
         pod.spec().containers().iter().any(|each| each.lifecycle().is_some_and(|hooks| hooks.pre_stop().is_some()));
     let hook = if has_hook { " for its preStop hook and SIGTERM" } else { " to react to SIGTERM" };
     let summary = format!("container {} has not exited yet; it has a grace period of {grace} s{hook}", running.name());
-    (cx.seconds_since(pod.deletion_timestamp()) == 0)
-        .then(|| progressing(summary).fix(cx.on("delete", pod, &["--now"])))
+    Some(match cx.seconds_since(pod.deletion_timestamp()) {
+        0 => progressing(summary).fix(cx.on("delete", pod, &["--now"])),
+        _ => {
+            let summary = format!("the node has not stopped container {} after its grace period", running.name());
+            pods::waiting(cx, pod.deletion_timestamp(), summary)
+        }
+    })
 }
 
 fn finalizer(cx: &Context, object: &Object, name: &str) -> Option<Report> {
+    let waits_for =
+        |what: &str| Some(pods::waiting(cx, object.deletion_timestamp(), format!("{} waits for {what}", id(object))));
     let known = match name {
         "kubernetes.io/pvc-protection" => {
             let pod = *volumes::users(cx, object.namespace(), object.name(), "spec.nodeName!=")?.first()?;
@@ -67,8 +78,15 @@ fn finalizer(cx: &Context, object: &Object, name: &str) -> Option<Report> {
             let summary = format!("{} is still bound to the claim {}/{}", id(object), claim.namespace(), claim.name());
             Some(problem("VolumeInUse", summary).fix(delete + "  # this may delete the data"))
         }
-        "foregroundDeletion" => dependents(cx, object),
-        "customresourcecleanup.apiextensions.k8s.io" => remaining(cx, object.name(), ""),
+        "foregroundDeletion" => dependents(cx, object)
+            .or_else(|| nodes::stopped_component(cx, "kube-controller-manager"))
+            .or_else(|| waits_for("its dependents to be deleted, which may be of any kind")),
+        // Without this finalizer the garbage collector would delete the dependents that were to be kept.
+        "orphan" => nodes::stopped_component(cx, "kube-controller-manager")
+            .or_else(|| waits_for("the garbage collector to release its dependents")),
+        "customresourcecleanup.apiextensions.k8s.io" => {
+            remaining(cx, object.name(), "").or_else(|| waits_for("its custom resources to be deleted"))
+        }
         _ => None,
     };
     known.or_else(|| {
@@ -85,39 +103,49 @@ fn finalizer(cx: &Context, object: &Object, name: &str) -> Option<Report> {
 
 /// The API has no index of dependents, so this looks at the usual kinds, and at the owners' kinds to find a cycle.
 fn dependents(cx: &Context, owner: &Object) -> Option<Report> {
-    let mut resources = match &*owner.kind.kind {
-        "Deployment" => vec!["ReplicaSet.v1.apps".to_owned()],
-        "CronJob" => vec!["Job.v1.batch".to_owned()],
-        kind => vec![resource::<Pod>(), format!("{kind}.{}", owner.kind.group)],
-    };
-    let group = |version: &str| version.split_once('/').map_or("", |(group, _)| group).to_owned();
-    resources.extend(
-        metadata(owner).owner_references().iter().map(|each| format!("{}.{}", each.kind(), group(each.api_version()))),
-    );
-    let blocks = |object: &&Object| {
-        metadata(object)
-            .owner_references()
-            .iter()
-            .any(|each| each.uid() == owner.uid() && each.block_owner_deletion() == Some(true))
-    };
-    let objects =
-        resources.into_iter().flat_map(|resource| cx.list_any(resource, owner.namespace(), "", "").unwrap_or_default());
-    best(objects.filter(blocks).take(REMAINING_MAX).filter_map(|dependent| {
-        match cx.is_visiting(dependent) {
-            true => Some(
-                problem(
-                    "OwnerCycle",
-                    format!(
-                        "{} and {} are in a cycle of owners, and each waits for the other",
-                        id(owner),
-                        id(dependent)
-                    ),
-                )
-                .fix(cx.patch(dependent, &serde_json::json!({"metadata": {"ownerReferences": null}}))),
-            ),
-            false => dependent.deletion_timestamp().and_then(|_| examine(cx, dependent)),
+    let selected_pods = |selector| vec![(resource::<Pod>(), selector_text(selector))];
+    let mut lists = match (&*owner.kind.group, &*owner.kind.kind) {
+        ("apps", "Deployment") => {
+            vec![(resource::<ReplicaSet>(), selector_text(Deployment::from_ref(owner).spec().selector()))]
         }
+        ("apps", "ReplicaSet") => selected_pods(ReplicaSet::from_ref(owner).spec().selector()),
+        ("apps", "StatefulSet") => selected_pods(StatefulSet::from_ref(owner).spec().selector()),
+        ("apps", "DaemonSet") => selected_pods(DaemonSet::from_ref(owner).spec().selector()),
+        ("batch", "Job") => selected_pods(Job::from_ref(owner).spec().selector()),
+        ("batch", "CronJob") => vec![(resource::<Job>(), String::new())],
+        // A pod owns its ephemeral volumes' claims.
+        ("", "Pod") => vec![("PersistentVolumeClaim.v1.".to_owned(), String::new())],
+        (group, kind) => vec![(format!("{kind}.{group}"), String::new()), (resource::<Pod>(), String::new())],
+    };
+    lists.extend(metadata(owner).owner_references().iter().map(|each| {
+        let group = each.api_version().split_once('/').map_or("", |(group, _)| group);
+        (format!("{}.{group}", each.kind()), String::new())
+    }));
+    let objects = lists
+        .into_iter()
+        .flat_map(|(resource, labels)| cx.list_any(resource, owner.namespace(), &labels, "").unwrap_or_default());
+    let blocking = objects.filter_map(|object| {
+        let mut references = metadata(object).owner_references().iter();
+        Some((
+            object,
+            references.position(|each| each.uid() == owner.uid() && each.block_owner_deletion() == Some(true))?,
+        ))
+    });
+    best(blocking.take(REMAINING_MAX).filter_map(|(dependent, reference)| match cx.is_visiting(dependent) {
+        true => Some(cycle(cx, owner, dependent, reference)),
+        false => dependent.deletion_timestamp().and_then(|_| examine(cx, dependent)),
     }))
+}
+
+/// `reference` is the index of `owner` among the dependent's owners. The fix leaves every owner in place.
+fn cycle(cx: &Context, owner: &Object, dependent: &Object, reference: usize) -> Report {
+    let path = |field| format!("/metadata/ownerReferences/{reference}/{field}");
+    let patch = serde_json::json!([
+        {"op": "test", "path": path("uid"), "value": owner.uid()},
+        {"op": "replace", "path": path("blockOwnerDeletion"), "value": false},
+    ]);
+    let summary = format!("{} and {} are in a cycle of owners, and each waits for the other", id(owner), id(dependent));
+    problem("OwnerCycle", summary).fix(cx.patch(dependent, &patch))
 }
 
 fn remaining(cx: &Context, resource: &str, namespace: &str) -> Option<Report> {

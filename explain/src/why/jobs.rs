@@ -6,7 +6,7 @@ use fairlead_typed::core_v1::Pod;
 
 use super::context::last_seen;
 use super::workloads::{lagging, of_pods, owned, selector_text};
-use super::{Context, Report, Verdict, admission, examine, id, problem, progressing};
+use super::{Context, Report, Verdict, admission, examine, id, problem, progressing, unknown};
 
 fn suspended(cx: &Context, object: &Object) -> Report {
     problem("Suspended", format!("{} is suspended", id(object)))
@@ -29,7 +29,10 @@ pub(super) fn job(cx: &Context, job: &Job) -> Option<Report> {
             .evidence(cx.warnings(job))
             .fix(cx.recreate(job.namespace(), "raise activeDeadlineSeconds")),
             (reason, _) => {
-                of_pods(cx, &pods).filter(|report| report.verdict == Verdict::Problem).unwrap_or_else(|| {
+                of_pods(cx, &pods).filter(|report| report.verdict != Verdict::Progressing).unwrap_or_else(|| {
+                    if !cx.is_complete() {
+                        return unknown(format!("the Job failed with {reason}, and its pods cannot be read"));
+                    }
                     problem(
                         "JobFailed",
                         format!("the Job failed with {reason}, and no pod is left to show why: {}", failure.message()),
@@ -50,6 +53,7 @@ pub(super) fn job(cx: &Context, job: &Job) -> Option<Report> {
     let is_running = pods.iter().any(|pod| pod.is_active());
     pods.retain(|pod| pod.is_active() || !is_running);
     let report = admission::failed_create(cx, job)
+        .filter(|_| job.status().active() < job.spec().parallelism().unwrap_or(1))
         .map(|message| admission::rejection(cx, job, message))
         .or_else(|| pods.iter().find_map(|pod| lingering(cx, pod)))
         .or_else(|| of_pods(cx, &pods))

@@ -72,7 +72,9 @@ fn drain(cx: &Context, node: &Node) -> Option<Report> {
         };
         let report = match budgets.iter().filter(covers).collect::<Vec<_>>()[..] {
             _ if pod.is_terminating() => super::examine(cx, pod).filter(|report| report.verdict == Verdict::Problem)?,
+            _ if pod.status().phase() == "Pending" => return None,
             [] => return None,
+            [only] if !pod.is_ready() && lets_unready_pods_go(only) => return None,
             [only] => budget(cx, only)?,
             [one, other, ..] => problem(
                 "BudgetsOverlap",
@@ -82,6 +84,11 @@ fn drain(cx: &Context, node: &Node) -> Option<Report> {
         };
         Some(report.via(node, &format!("is cordoned, and cannot be drained of pod {}/{}", pod.namespace(), pod.name())))
     })
+}
+
+fn lets_unready_pods_go(budget: &PodDisruptionBudget) -> bool {
+    budget.spec().unhealthy_pod_eviction_policy() == Some("AlwaysAllow")
+        || (1..=budget.status().current_healthy()).contains(&budget.status().desired_healthy())
 }
 
 pub(super) fn budget(cx: &Context, budget: &PodDisruptionBudget) -> Option<Report> {

@@ -6,13 +6,27 @@ use fairlead_typed::admissionregistration_v1::ServiceReference;
 use fairlead_typed::autoscaling_v2::HorizontalPodAutoscaler;
 use fairlead_typed::meta_v1::Condition;
 
+use super::context::last_change;
 use super::references::missing;
-use super::{Context, Report, id, problem, progressing, services, unknown};
+use super::{Context, Report, id, pods, problem, services, unknown};
 
 /// Conditions that are true when all is well.
 const POSITIVE: [&str; 8] =
     ["Accepted", "ResolvedRefs", "Programmed", "NamesAccepted", "Established", "Synced", "Available", "Ready"];
 const NEGATIVE: [&str; 4] = ["Failed", "Denied", "Degraded", "Stalled"];
+/// The built-in groups under `k8s.io` that have kinds without a status. Others there, such as that of snapshots, are custom.
+const PASSIVE_GROUPS: [&str; 10] = [
+    "admissionregistration",
+    "certificates",
+    "coordination",
+    "events",
+    "networking",
+    "node",
+    "rbac.authorization",
+    "resource",
+    "scheduling",
+    "storage",
+];
 
 pub(super) fn autoscaler(cx: &Context, object: &Object) -> Option<Report> {
     let namespace = object.namespace();
@@ -60,19 +74,26 @@ pub(super) fn by_conditions(cx: &Context, object: &Object) -> Option<Report> {
     let no_rules = || unknown(format!("{} has no condition that shows its health", id(object)));
     let group = &object.kind.group;
     let Some(status) = object.fields.map("status") else {
-        let is_custom = group.contains('.') && (!group.ends_with(".k8s.io") || group.starts_with("gateway."));
+        let is_custom =
+            group.contains('.') && group.strip_suffix(".k8s.io").is_none_or(|name| !PASSIVE_GROUPS.contains(&name));
         return is_custom.then(no_rules);
     };
     let has = |each: &Condition, kinds: &[&str], value| kinds.contains(&each.type_()) && each.status() == value;
-    let Some(bad) = conditions(status).find(|each| has(each, &POSITIVE, "False") || has(each, &NEGATIVE, "True"))
-    else {
+    let is_stale = |each: &Condition| (1..object.generation()).contains(&each.observed_generation());
+    let is_undecided = |each: &&Condition| {
+        has(each, &POSITIVE, "Unknown") || has(each, &["Ready", "Programmed"], "True") && is_stale(each)
+    };
+    let bad = conditions(status).find(|each| has(each, &POSITIVE, "False") || has(each, &NEGATIVE, "True"));
+    let Some(bad) = bad.or_else(|| conditions(status).find(is_undecided)) else {
         return (!conditions(status).any(|each| has(each, &POSITIVE, "True"))).then(no_rules);
     };
     let line = format!("{} is {} ({}): {}", bad.type_(), bad.status(), bad.reason(), bad.message());
-    if (1..object.generation()).contains(&bad.observed_generation()) {
-        return Some(
-            progressing(format!("the controller has not seen the last change of {}", id(object))).evidence([line]),
-        );
+    if is_stale(bad) {
+        let summary = format!("the controller has not seen the last change of {}", id(object));
+        return Some(pods::waiting(cx, last_change(object), summary).evidence([line]));
+    }
+    if bad.status() == "Unknown" {
+        return Some(pods::waiting(cx, last_change(object), format!("{} reports that {line}", id(object))));
     }
     if group != "apiregistration.k8s.io" {
         return Some(problem("Condition", format!("{} reports that {line}", id(object))).evidence(cx.warnings(object)));

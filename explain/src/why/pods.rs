@@ -15,7 +15,10 @@ pub(super) fn pod(cx: &Context, pod: &Pod) -> Option<Report> {
         "Succeeded" => return None,
         "Failed" => (failed(cx, pod), "has failed"),
         _ if pod.spec().node_name().is_empty() => (scheduling::unscheduled(cx, pod), "is Pending, without a node"),
-        _ if pod.is_ready() => (containers::restarting(cx, pod)?, "is Ready between restarts"),
+        _ if pod.is_ready() => match containers::restarting(cx, pod) {
+            Some(report) => (report, "is Ready between restarts"),
+            None => (resizing(cx, pod)?, "is Ready, with its old resources"),
+        },
         _ => (not_ready(cx, pod), "is not Ready"),
     };
     Some(report.via(pod, state))
@@ -24,6 +27,12 @@ pub(super) fn pod(cx: &Context, pod: &Pod) -> Option<Report> {
 /// In progress while the wait that began at `since` is short, and unknown afterwards.
 pub(super) fn waiting(cx: &Context, since: Option<fairlead_typed::Instant>, summary: String) -> Report {
     if cx.seconds_since(since) < SILENT_SECONDS_MAX { progressing(summary) } else { unknown(summary) }
+}
+
+fn resizing(cx: &Context, pod: &Pod) -> Option<Report> {
+    let pending = pod.status().condition("PodResizePending").filter(|each| each.status() == "True")?;
+    let summary = format!("the node does not resize the pod ({}): {}", pending.reason(), pending.message());
+    Some(problem("ResizePending", summary).fix(cx.on("edit", pod, &["--subresource=resize"]) + "  # request less"))
 }
 
 fn failed(cx: &Context, pod: &Pod) -> Report {
@@ -86,7 +95,8 @@ fn creating(cx: &Context, pod: &Pod) -> Report {
         .or_else(|| volumes::of_pod(cx, pod))
         .filter(|report| report.verdict == Verdict::Problem)
     {
-        return report.evidence(cx.event(pod, &["FailedMount"]).map(|event| cx.cite(event)));
+        // An Event would only repeat this, and listing it scans all Events of the namespace in the store.
+        return report;
     }
     let node = pod.spec().node_name();
     // The newest Event of these steps shows where the pod is. The kubelet's summary of all volumes has no cause.

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use fairlead_typed::core_v1::{Node, NodeSelectorTerm, Pod, PodAffinityTerm, Taint};
 use fairlead_typed::{Kind as _, List, Quantity};
 
+use super::context::last_change;
+use super::workloads::of_pods;
 use super::{Context, Report, Verdict, between, id, names, nodes, pods, problem, progressing, volumes};
 
 /// The most nodes whose pods are listed to find their free resources.
@@ -102,20 +104,34 @@ pub(super) fn unscheduled(cx: &Context, pod: &Pod) -> Report {
     let message = pod.status().condition("PodScheduled").map_or("", |condition| condition.message());
     let of_volumes = volumes::of_pod(cx, pod);
     let report = match of_volumes {
-        Some(report) if report.verdict == Verdict::Problem || message.contains("unbound immediate") => report,
+        Some(report)
+            if report.verdict == Verdict::Problem
+                || message.contains("unbound immediate")
+                || message.contains("ephemeral volume controller") =>
+        {
+            report
+        }
         _ if message.is_empty() => {
             of_volumes.filter(|report| report.reason == volumes::PROVISIONING).unwrap_or_else(|| unseen(cx, pod))
         }
-        _ if !pod.status().nominated_node_name().is_empty() => progressing(format!(
-            "the pod waits for preempted pods to leave node/{}",
-            pod.status().nominated_node_name()
-        )),
+        _ if !pod.status().nominated_node_name().is_empty() => preempting(cx, pod),
         _ => {
             let filters = message.split(" preemption: ").next().unwrap_or_default();
             unschedulable(cx, pod, filters.trim_end_matches(" no new claims to deallocate,"))
         }
     };
     report.evidence((!message.is_empty()).then(|| format!("scheduler: {message}")))
+}
+
+fn preempting(cx: &Context, pod: &Pod) -> Report {
+    let node = pod.status().nominated_node_name();
+    let summary = format!("the pod waits for preempted pods to leave node/{node}");
+    let mut leaving = cx.pods_on(node).unwrap_or_default();
+    leaving.retain(|other| other.is_terminating());
+    match of_pods(cx, &leaving) {
+        Some(report) => Report { summary: format!("{summary}: {}", report.summary), ..report },
+        None => pods::waiting(cx, last_change(pod), summary),
+    }
 }
 
 fn unseen(cx: &Context, pod: &Pod) -> Report {
@@ -189,7 +205,7 @@ fn by_obstacle(cx: &Context, pod: &Pod, node: &Node, obstacle: &Obstacle) -> Rep
             problem("NodeSelectorUnmet", format!("{nearest} lacks the label {key}={value} of the pod's nodeSelector"))
                 .evidence(node.label(key).map(|actual| format!("{} has {key}={actual}", id(node))))
                 .fix(cx.edit_pod(pod, "correct nodeSelector"))
-                .fix(cx.on("label", node, &[&format!("{key}={value}")]))
+                .fix(cx.on("label", node, &[&format!("{key}={value}"), "--overwrite"]))
         }
         Obstacle::Affinity(terms) => {
             problem("NodeAffinityUnmet", format!("{nearest} does not match the pod's node affinity: {terms}"))
@@ -212,6 +228,10 @@ fn by_obstacle(cx: &Context, pod: &Pod, node: &Node, obstacle: &Obstacle) -> Rep
 }
 
 fn lower_request(cx: &Context, pod: &Pod, resource: &str, summary: String) -> Report {
+    // The request of a device or of huge pages must equal its limit.
+    if !matches!(resource, "cpu" | "memory" | "ephemeral-storage") {
+        return problem("InsufficientResources", summary).fix(cx.edit_pod(pod, "lower the limit, or add a node"));
+    }
     let largest = pod.spec().all_containers().max_by_key(|each| each.resources().requests().get(resource));
     let flag = format!("--requests={resource}=AMOUNT");
     problem("InsufficientResources", summary).fix(cx.set_resources(

@@ -17,10 +17,12 @@ const SERVICE_LABEL: &str = "kubernetes.io/service-name";
 
 /// The root cause, if the Service that `user` calls has no endpoints.
 pub(super) fn backend(cx: &Context, namespace: &str, name: &str, user: &str) -> Option<Report> {
+    by_name(cx, namespace, name, user).filter(|report| report.verdict == Verdict::Problem)
+}
+
+fn by_name(cx: &Context, namespace: &str, name: &str, user: &str) -> Option<Report> {
     match cx.get::<Service>(namespace, name) {
-        Lookup::Found(service) => {
-            cx.visit(service, &|| without_endpoints(cx, service)).filter(|report| report.verdict == Verdict::Problem)
-        }
+        Lookup::Found(service) => cx.visit(service, &|| without_endpoints(cx, service)),
         Lookup::Absent => Some(absent(cx, namespace, name, user)),
         Lookup::Unreadable => None,
     }
@@ -33,7 +35,7 @@ pub(super) fn absent(cx: &Context, namespace: &str, name: &str, user: &str) -> R
 }
 
 pub(super) fn endpoints(cx: &Context, object: &Object) -> Option<Report> {
-    backend(cx, object.namespace(), metadata(object).labels().get(SERVICE_LABEL).unwrap_or(object.name()), &id(object))
+    by_name(cx, object.namespace(), metadata(object).labels().get(SERVICE_LABEL).unwrap_or(object.name()), &id(object))
 }
 
 pub(super) fn service(cx: &Context, service: &Service) -> Option<Report> {
@@ -176,7 +178,13 @@ fn load_balancer(cx: &Context, service: &Service) -> Option<Report> {
         id(service),
         cx.age(service.creation_timestamp())
     );
-    let report = match cx.events(service).into_iter().find(|event| event.type_() == "Warning") {
+    // The controllers of endpoints and of cluster IPs also warn about Services.
+    let is_unrelated = |reason: &str| ["Endpoint", "Topology", "ClusterIP"].iter().any(|word| reason.contains(word));
+    let report = match cx
+        .events(service)
+        .into_iter()
+        .find(|event| event.type_() == "Warning" && !is_unrelated(event.reason()))
+    {
         Some(event) => problem("LoadBalancerFailed", format!("the LoadBalancer gets no address: {}", event.message()))
             .evidence([cx.cite(event)]),
         None if cx.seconds_since(service.creation_timestamp()) >= 15
@@ -255,8 +263,7 @@ pub(super) fn ingress(cx: &Context, ingress: &Ingress) -> Option<Report> {
     });
     best(backends.filter_map(|backend| ingress_backend(cx, ingress, backend)).chain(secrets).chain(class)).or_else(
         || {
-            let summary =
-                format!("the backends are ready, but no Ingress controller has given {} an address", id(ingress));
+            let summary = format!("no Ingress controller has given {} an address", id(ingress));
             (!has_address).then(|| pods::waiting(cx, ingress.creation_timestamp(), summary))
         },
     )

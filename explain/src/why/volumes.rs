@@ -27,6 +27,13 @@ pub(super) fn users<'f>(cx: &Context<'f>, namespace: &str, claim: &str, fields: 
 
 pub(super) fn of_pod(cx: &Context, pod: &Pod) -> Option<Report> {
     let namespace = pod.namespace();
+    let is_named = |name: &str| {
+        pod.spec()
+            .volumes()
+            .iter()
+            .filter_map(|each| each.persistent_volume_claim())
+            .any(|each| each.claim_name() == name)
+    };
     best(claim_names(pod).filter_map(|name| {
         match cx.get::<PersistentVolumeClaim>(namespace, &name) {
             Lookup::Found(claim) if claim.is_terminating() => Some(
@@ -37,6 +44,7 @@ pub(super) fn of_pod(cx: &Context, pod: &Pod) -> Option<Report> {
                 let is_bypassed = report.reason == "WaitForFirstConsumer" && !pod.spec().node_name().is_empty();
                 if is_bypassed { bypasses_scheduler(cx, pod, claim) } else { report }
             }),
+            Lookup::Absent if !is_named(&name) => Some(uncreated(cx, pod, &name)),
             Lookup::Absent => Some(
                 missing(cx, "PersistentVolumeClaim.v1.", namespace, &name, "the pod")
                     .fix(cx.apply(namespace, "create the claim")),
@@ -44,6 +52,15 @@ pub(super) fn of_pod(cx: &Context, pod: &Pod) -> Option<Report> {
             Lookup::Unreadable => None,
         }
     }))
+}
+
+/// The claim of an ephemeral volume. The pod could not use one that a user creates.
+fn uncreated(cx: &Context, pod: &Pod, name: &str) -> Report {
+    match cx.event(pod, &["FailedBinding"]) {
+        Some(event) => problem("ClaimRejected", format!("the claim {name} cannot be created: {}", event.message()))
+            .fix(cx.edit_pod(pod, "correct volumeClaimTemplate, or raise the quota")),
+        None => pods::waiting(cx, pod.creation_timestamp(), format!("no controller has created the claim {name} yet")),
+    }
 }
 
 pub(super) fn claim(cx: &Context, claim: &PersistentVolumeClaim) -> Option<Report> {

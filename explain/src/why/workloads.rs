@@ -8,6 +8,7 @@ use fairlead_typed::core_v1::{Node, Pod, ReplicationController};
 use fairlead_typed::meta_v1::LabelSelector;
 use fairlead_typed::{Kind as _, ResourceKind};
 
+use super::context::last_change;
 use super::{
     Context, Report, Verdict, admission, best, examine, id, names, nodes, pairs, pods, problem, progressing,
     scheduling, unknown,
@@ -62,7 +63,8 @@ fn replicas(
     failure: Option<&str>,
 ) -> Option<Report> {
     let mut pods = owned::<Pod>(cx, owner, selector);
-    let is_short = i64::try_from(pods.iter().filter(|pod| pod.is_active()).count()).is_ok_and(|count| count < wanted);
+    let is_short = ready < wanted
+        && i64::try_from(pods.iter().filter(|pod| pod.is_active()).count()).is_ok_and(|count| count < wanted);
     // Pods that have been replaced are history.
     pods.retain(|pod| pod.is_active() || is_short);
     let rejected = failure.or_else(|| is_short.then(|| admission::failed_create(cx, owner))?);
@@ -76,15 +78,15 @@ fn replicas(
 
 /// The status differs from the spec, and no pod explains it.
 pub(super) fn lagging(cx: &Context, object: &Object) -> Report {
-    let changed = fairlead_typed::metadata(object).managed_fields().iter().filter_map(|entry| entry.time()).max();
     nodes::stopped_component(cx, "kube-controller-manager").unwrap_or_else(|| {
         let summary = format!("{} has not reached its desired state, and no pod or Event shows why", id(object));
-        if cx.is_complete() {
-            pods::waiting(cx, changed.max(object.creation_timestamp()), summary)
-        } else {
-            unknown(summary)
-        }
+        if cx.is_complete() { pods::waiting(cx, last_change(object), summary) } else { unknown(summary) }
     })
+}
+
+/// A status that describes an older spec does not show health.
+fn unobserved(cx: &Context, object: &Object, observed: i64) -> Option<Report> {
+    (observed < object.generation()).then(|| lagging(cx, object))
 }
 
 pub(super) fn replica_set(cx: &Context, set: &ReplicaSet) -> Option<Report> {
@@ -98,6 +100,7 @@ pub(super) fn replica_set(cx: &Context, set: &ReplicaSet) -> Option<Report> {
         set.status().ready_replicas(),
         failure,
     )
+    .or_else(|| unobserved(cx, set, set.status().observed_generation()))
 }
 
 pub(super) fn replication_controller(cx: &Context, set: &ReplicationController) -> Option<Report> {
@@ -109,6 +112,7 @@ pub(super) fn replication_controller(cx: &Context, set: &ReplicationController) 
         set.status().ready_replicas(),
         None,
     )
+    .or_else(|| unobserved(cx, set, set.status().observed_generation()))
 }
 
 pub(super) fn deployment(cx: &Context, deployment: &Deployment) -> Option<Report> {
@@ -122,10 +126,12 @@ pub(super) fn deployment(cx: &Context, deployment: &Deployment) -> Option<Report
         set.annotation("deployment.kubernetes.io/revision").and_then(|text| text.parse::<u64>().ok())
     };
     sets.sort_by_key(|set| std::cmp::Reverse(revision(set)));
-    let is_done = available >= wanted && updated >= wanted && status.observed_generation() >= deployment.generation();
+    let is_done = available >= wanted
+        && updated >= wanted.max(status.replicas())
+        && status.observed_generation() >= deployment.generation();
     let refusal =
         status.conditions().iter().find(|each| matches!(each.reason(), "ReplicaSetCreateError" | "FailedCreate"));
-    let report = if spec.paused() && updated < wanted {
+    let report = if spec.paused() && updated < wanted.max(status.replicas()) {
         problem("Paused", format!("the rollout of {} is paused", id(deployment))).fix(cx.on(
             "rollout resume",
             deployment,
@@ -191,7 +197,7 @@ pub(super) fn stateful_set(cx: &Context, set: &StatefulSet) -> Option<Report> {
     }
     let partition = spec.update_strategy().rolling_update().and_then(|each| each.partition()).unwrap_or(0);
     if status.updated_replicas() >= wanted {
-        None
+        unobserved(cx, set, status.observed_generation())
     } else if spec.update_strategy().type_() == "OnDelete" {
         Some(on_delete(cx, set))
     } else if partition > 0 && status.updated_replicas() >= wanted - partition {
@@ -212,7 +218,8 @@ pub(super) fn daemon_set(cx: &Context, set: &DaemonSet) -> Option<Report> {
         let update =
             || if set.spec().update_strategy().type_() == "OnDelete" { on_delete(cx, set) } else { lagging(cx, set) };
         return replicas(cx, set, &selector_text(set.spec().selector()), wanted, status.number_ready(), None)
-            .or_else(|| is_outdated.then(update));
+            .or_else(|| is_outdated.then(update))
+            .or_else(|| unobserved(cx, set, status.observed_generation()));
     }
     if let Some(message) = admission::failed_create(cx, set) {
         return Some(admission::rejection(cx, set, message));
