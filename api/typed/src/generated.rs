@@ -104,8 +104,11 @@ macro_rules! structure_type {
     };
 }
 
+/// Declares a kind. The caller imports `GroupVersionKind`, `Kind`, `Map`, `Object` and `RefCast`.
+#[doc(hidden)]
+#[macro_export]
 macro_rules! kind {
-    ($name:ident, $group:literal, $version:literal, $doc:literal) => {
+    ($name:ident, $group:expr, $version:literal, $doc:literal) => {
         #[doc = $doc]
         #[derive(Clone, Debug, PartialEq, RefCast)]
         #[repr(transparent)]

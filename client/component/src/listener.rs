@@ -28,6 +28,12 @@ fn is_tls12(suite: &SupportedCipherSuite) -> bool {
 }
 
 impl ListenerLimits {
+    /// Sets `--client-ca-file`.
+    #[must_use]
+    pub fn with_client_ca(self, client_ca: Option<std::path::PathBuf>) -> ListenerLimits {
+        ListenerLimits { client_ca, ..self }
+    }
+
     fn allows_suite(&self, suite: &SupportedCipherSuite) -> bool {
         // Go also accepts the ChaCha20 suites without their hash.
         let name = suite.suite().as_str().unwrap_or_default();

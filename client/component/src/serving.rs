@@ -102,6 +102,14 @@ impl Server {
         Ok(Some(Server { listener, door: Arc::new(door) }))
     }
 
+    /// Reviews tokens and access with this client, in place of the kubeconfigs of [`Serving`].
+    #[must_use]
+    pub fn delegating_to(mut self, client: &Client) -> Server {
+        let door = Arc::get_mut(&mut self.door).expect("only `run` shares it");
+        (door.authentication, door.authorization) = (Some(client.clone()), Some(client.clone()));
+        self
+    }
+
     /// Serves until `shutdown`.
     #[fairlead_task::compiled_once]
     pub async fn run(self, shutdown: CancellationToken) {
