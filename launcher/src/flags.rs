@@ -115,8 +115,14 @@ pub(crate) fn scheduler(data: &DataDir, options: &ServerOptions) -> Vec<OsString
     manager(data, "scheduler").extend(&options.kube_scheduler_arg).extend(&options.scheduler_arg).args()
 }
 
-pub(crate) fn federation(data: &DataDir) -> Vec<OsString> {
-    ManagerFlags::default().kubeconfig(&data.file("pki/federation.kubeconfig")).args()
+/// A hub has no scheduler, whose port these controllers take.
+pub(crate) fn federation(data: &DataDir, options: &ServerOptions) -> Vec<OsString> {
+    ManagerFlags::default()
+        .kubeconfig(&data.file("pki/federation.kubeconfig"))
+        .set("secure-port", "10259")
+        .file("client-ca-file", &data.file("pki/ca.crt"))
+        .extend(&options.federation_arg)
+        .args()
 }
 
 pub(crate) fn cloud(data: &DataDir, secrets: &Secrets, pool: Option<&str>) -> Vec<OsString> {

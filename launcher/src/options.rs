@@ -160,6 +160,9 @@ pub struct ServerOptions {
     /// Extra flag for `fairlead scheduler`; repeatable.
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true)]
     pub(crate) scheduler_arg: Vec<OsString>,
+    /// Extra flag for `fairlead federation-controllers` on a hub; repeatable.
+    #[arg(long, value_name = "FLAG", allow_hyphen_values = true, requires = "federation_hub")]
+    pub(crate) federation_arg: Vec<OsString>,
     /// Like --store-arg in k3s's form, NAME=VALUE; repeatable.
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true, value_parser = dashed)]
     pub(crate) etcd_arg: Vec<OsString>,

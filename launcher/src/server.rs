@@ -312,7 +312,7 @@ async fn serve(
         retry("the apiserver", Duration::MAX, async || objects::check_default_roles(&admin).await).await?;
         supervisor.start(Component::Controllers, flags::controllers(data, secrets, options), give_up);
         match secrets.is_hub {
-            true => supervisor.start(Component::Federation, flags::federation(data), give_up),
+            true => supervisor.start(Component::Federation, flags::federation(data, options), give_up),
             false => supervisor.start(Component::Scheduler, flags::scheduler(data, options), give_up),
         }
         if let Some(pool) = &options.load_balancer_pool {

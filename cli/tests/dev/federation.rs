@@ -9,7 +9,7 @@ use super::harness::Dev;
 
 fn play(script: &str, args: &[&str]) {
     let Some(kubectl) = find("kubectl") else { return println!("skipped: there is no kubectl") };
-    let (scratch, ports) = (tempfile::TempDir::new().unwrap(), [(); 3].map(|()| Port::reserve().unwrap()));
+    let (scratch, ports) = (tempfile::TempDir::new().unwrap(), [(); 5].map(|()| Port::reserve().unwrap()));
     let mut dev = Dev::spawn(args);
     let mut command = Command::new(format!("{}/tests/federation/{script}.sh", env!("CARGO_MANIFEST_DIR")));
     command.env("KUBECONFIG", dev.ready()).env("FAIRLEAD_BIN", env!("CARGO_BIN_EXE_fairlead"));
@@ -34,6 +34,11 @@ fn nine_replicas_and_their_service_survive_the_loss_of_a_cluster() {
 #[test]
 fn policies_place_any_kind_and_bad_input_is_reported() {
     play("policies", &["--clusters=2", "--runtime=fake"]);
+}
+
+#[test]
+fn claims_services_orphans_and_pod_security_are_preserved() {
+    play("moves", &["--clusters=2", "--runtime=fake"]);
 }
 
 #[test]

@@ -1,5 +1,5 @@
 #!/bin/bash
-# A second member of etcd, kube-apiserver, kube-controller-manager and kube-scheduler, with a fake node. Takes three free ports.
+# A second member of etcd, kube-apiserver, kube-controller-manager and kube-scheduler, with a fake node. Takes five free ports.
 . "$(dirname "$0")/common.sh"
 
 upstream() { kubectl --kubeconfig upstream "$@"; }
@@ -35,7 +35,8 @@ expect 'token is malformed' join --token "$(head -c 100 token)"
 expect 'token expired at 1970' join --token "$(altered 's/"expires":[0-9]*/"expires":1/')"
 expect 'used, revoked or altered' join --token "$(altered 's/"bearer":"/&x/')"
 expect 'is a hub' federation join --token-file token
-"$FAIRLEAD_BIN" federation join --kubeconfig upstream --token-file token --lease-duration 16s --clusterset --cluster-cidr 10.200.0.0/16 &>agent.log &
+"$FAIRLEAD_BIN" federation join --kubeconfig upstream --token-file token --lease-duration 16s --clusterset --cluster-cidr 10.200.0.0/16 \
+    --secure-port "$4" &>agent.log &
 agent=$!
 await 'old +Ready +v1.*vendor=upstream.*old: it shares no Services: its Service range 10.0.0.0/24 overlaps' federation status
 expect NotFound kubectl -n fairlead-member-old get serviceaccount join
@@ -48,9 +49,20 @@ expect ' (4/4|5/5) ' upstream get deployment web
 objects() { "$@" get deployments,statefulsets,daemonsets,jobs,services,configmaps,secrets,serviceaccounts -l federation.fairlead.io/work -o name; }
 await "^$(objects member 1)\$" objects upstream
 
+metrics() { kubectl --kubeconfig /dev/null --server "https://127.0.0.1:$1" --insecure-skip-tls-verify --token "$2" get --raw /metrics; }
+expect 'agent_connected.member="old". 1.*workqueue_depth.name="federation_apply"' metrics "$4" "$secret"
+expect Unauthorized metrics "$4" wrong
+
 federation leave --kubeconfig upstream
 wait $agent
 await ' 9/9 ' member 1 get deployment web
 await NotFound kubectl -n fairlead-federation get clusterprofile old
 expect "^$(objects member 1)\$" objects upstream
 expect ' (4/4|5/5) ' upstream get deployment web
+
+# `dev` serves no metrics of its hub, so a second replica of the controllers does, now that nothing moves.
+"$FAIRLEAD_BIN" federation-controllers --kubeconfig "$KUBECONFIG" --secure-port "$5" &>hub.log &
+reader=$(kubectl create token default)
+await Forbidden metrics "$5" "$reader"
+kubectl create clusterrolebinding metrics --clusterrole system:monitoring --serviceaccount default:default
+await "members.state=.Ready.. 1.*objects.state=.Ready.. $(kubectl get placements -A -o name | wc -l)[^0-9]" metrics "$5" "$reader"

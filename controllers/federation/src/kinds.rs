@@ -1,6 +1,6 @@
 //! The custom resources that hub and agents exchange, and the marks that they put on other objects.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use fairlead_api::gvk::{GroupVersion, GroupVersionKind};
@@ -16,6 +16,7 @@ use crate::clusterset::Network;
 /// Labels each object that the federation has created or adopted in a member. The value is its Work's name.
 pub(crate) const WORK_LABEL: &str = "federation.fairlead.io/work";
 /// Annotates such an object with the UID of the hub's object. An order to delete is valid for that UID alone.
+/// On a Placement, it records the owner that the hub has set.
 pub(crate) const SOURCE_UID: &str = "federation.fairlead.io/source-uid";
 /// The label, with the Work's name, and the scheduling gate of an at-most-one pod.
 pub(crate) const AT_MOST_ONE: &str = "federation.fairlead.io/at-most-one";
@@ -30,47 +31,7 @@ pub(crate) const LEASE_SECONDS: RangeInclusive<u64> = 8..=600;
 
 macro_rules! kinds {
     ($($name:ident: $group:expr, $version:literal, $plural:literal, $namespaced:literal;)*) => {$(
-        #[derive(Clone, Debug, PartialEq, RefCast)]
-        #[repr(transparent)]
-        pub(crate) struct $name(Object);
-
-        impl Default for $name {
-            fn default() -> Self {
-                $name(Object { kind: GroupVersionKind::of($group, $version, stringify!($name)), fields: Map::new() })
-            }
-        }
-
-        impl std::ops::Deref for $name {
-            type Target = Object;
-
-            fn deref(&self) -> &Object {
-                &self.0
-            }
-        }
-
-        impl std::ops::DerefMut for $name {
-            fn deref_mut(&mut self) -> &mut Object {
-                &mut self.0
-            }
-        }
-
-        impl Kind for $name {
-            const GROUP: &'static str = $group;
-            const VERSION: &'static str = $version;
-            const KIND: &'static str = stringify!($name);
-
-            fn from_object(object: Object) -> Self {
-                $name(object)
-            }
-
-            fn from_ref(object: &Object) -> &Self {
-                Self::ref_cast(object)
-            }
-
-            fn into_object(self) -> Object {
-                self.0
-            }
-        }
+        fairlead_typed::kind!($name, $group, $version, "A kind whose fields are read with `spec` and `status`.");
 
         impl ResourceKind for $name {
             const PLURAL: &'static str = $plural;
@@ -205,6 +166,12 @@ pub(crate) struct WorkSpec {
     pub(crate) autoscaled: bool,
     pub(crate) adopt: bool,
     pub(crate) keep: bool,
+    /// Deleting the object or lowering its replicas must delete no claim, since no user has asked for that.
+    pub(crate) keep_claims: bool,
+    /// The object may run pods.
+    pub(crate) workload: bool,
+    /// The Pod Security labels of its namespace on the hub.
+    pub(crate) pod_security: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) at_most_one: Option<Fence>,
     /// The objects that follow this one, each as `KIND/NAME`.

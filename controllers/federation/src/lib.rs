@@ -13,6 +13,7 @@ mod crds;
 pub mod hub;
 mod kinds;
 pub mod membership;
+mod metrics;
 mod plan;
 #[doc(hidden)]
 pub mod planted;
@@ -24,11 +25,13 @@ mod token;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use fairlead_client::rest::{self, Client, Config, Options};
-use fairlead_component::{Candidate, LeaderElection, Metrics};
+use fairlead_component::{Candidate, LeaderElection};
 use fairlead_task::BoxFuture;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
+pub use metrics::Endpoint;
+use metrics::Metrics;
 pub use token::Token;
 
 /// The field manager, the user agent and the source of Events.
@@ -44,6 +47,9 @@ pub enum Error {
     /// A controller failed.
     #[error(transparent)]
     Controller(#[from] fairlead_client::controller::Error),
+    /// Health and metrics cannot be served.
+    #[error(transparent)]
+    Serve(#[from] fairlead_component::Error),
     /// A setting or a state does not allow the operation.
     #[error("{0}")]
     Invalid(String),
@@ -55,8 +61,12 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// A client with its own connections and rate limit.
 fn connect(config: Config) -> Result<Client, rest::Error> {
+    Client::new(config, client_options())
+}
+
+fn client_options() -> Options {
     let user_agent = format!("{MANAGER}/{}", env!("CARGO_PKG_VERSION"));
-    Client::new(config, Options { user_agent, rate: 300.0, burst: 600, ..Options::default() })
+    Options { user_agent, rate: 300.0, burst: 600, ..Options::default() }
 }
 
 /// Turns a 404 into `None`.
@@ -67,27 +77,32 @@ fn found<T>(result: Result<T, rest::Error>) -> Result<Option<T>, rest::Error> {
     }
 }
 
-type Lead<'a> = &'a (dyn Fn(Client, CancellationToken) -> BoxFuture<'a, Result<(), Error>> + Sync);
+type Lead<'a> = &'a (dyn Fn(Client, Metrics, CancellationToken) -> BoxFuture<'a, Result<(), Error>> + Sync);
 
 /// Calls `lead` for each term, with a client that can write only during that term.
 async fn run_elected(
     config: &Config,
     settings: &LeaderElection,
+    endpoint: Option<&Endpoint>,
     stop: &CancellationToken,
     lead: Lead<'_>,
 ) -> Result<(), Error> {
-    let metrics = Metrics::new().expect("the families have distinct names");
-    let candidate = Candidate { component: MANAGER, settings, client: &connect(config.clone())?, metrics: &metrics };
+    let metrics = &Metrics::new();
+    let server = endpoint.map(|endpoint| metrics.bind(endpoint, config)).transpose()?.flatten();
+    let _serving = server.map(|server| AbortOnDropHandle::new(fairlead_task::spawn(server.run(stop.clone()))));
+    let candidate =
+        Candidate { component: MANAGER, settings, client: &connect(config.clone())?, metrics: &metrics.common };
     let term = |permit: Option<_>, stop: CancellationToken| async move {
         let writes = TaskTracker::new();
-        let client = connect(config.clone())?.tracking_writes(writes.clone());
+        let client = metrics.connect(config.clone())?.tracking_writes(writes.clone());
         let client = permit.map_or_else(|| client.clone(), |permit| client.permitted(permit));
         let term = stop.child_token();
         let guard = term.clone().drop_guard();
-        let result = stop.run_until_cancelled(lead(client, term)).await;
+        let result = stop.run_until_cancelled(lead(client, metrics.clone(), term)).await;
         drop(guard);
         writes.close();
         writes.wait().await;
+        metrics.reset_gauges();
         result.unwrap_or(Ok(()))
     };
     candidate.run(stop, term).await

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use fairlead_api::object::{Map, Value};
+use fairlead_api::quantity::Format;
 use fairlead_api::time::{Instant, Precision};
 use fairlead_client::clock;
 use fairlead_client::rest::{self, Client, Config, DeleteOptions, ListOptions, Patch};
@@ -13,9 +14,9 @@ use fairlead_client::typed::{Api, resource};
 use fairlead_federation_api::{GROUP, MEMBER, MEMBER_PREFIX, MULTICLUSTER, NAMESPACE};
 use fairlead_typed::authentication_v1::TokenRequest;
 use fairlead_typed::coordination_v1::Lease;
-use fairlead_typed::core_v1::{ConfigMap, Namespace, Secret, ServiceAccount};
+use fairlead_typed::core_v1::{ConfigMap, Namespace, ResourceQuota, Secret, ServiceAccount};
 use fairlead_typed::rbac_v1::{ClusterRole, PolicyRule, Role, RoleBinding, RoleRef, Subject};
-use fairlead_typed::{Bytes, Kind as _, ResourceKind};
+use fairlead_typed::{Bytes, Kind as _, Quantity, ResourceKind};
 use serde_json::json;
 
 use crate::kinds::{ClusterProfile, HELD, member_namespace, member_of, named, with};
@@ -37,6 +38,8 @@ const ROOT_CA: &str = "kube-root-ca.crt";
 const DAY_SECONDS: i64 = 86_400;
 /// A member that is away for longer needs a new token.
 const CREDENTIALS_SECONDS: i64 = 365 * DAY_SECONDS;
+/// The initial quota of SharedServices, the only kind of which a member can create several on the hub.
+const EXPORTS_MAX: i64 = 500;
 const READ: &[&str] = &["get", "list", "watch"];
 const AUTHORIZED_WITHIN: Duration = Duration::from_secs(10);
 
@@ -150,6 +153,12 @@ pub async fn invite(
     apply(client, &profile).await?;
     apply(client, &Namespace::named("", namespace)).await?;
     apply(client, &Lease::named(namespace, MEMBER)).await?;
+    let mut quota = ResourceQuota::named(namespace, "exports");
+    if Api::<ResourceQuota>::new(client).within(namespace).get(quota.name()).await?.is_none() {
+        let limit = Quantity::from_i64(EXPORTS_MAX, Format::DecimalSi);
+        quota.spec_mut().set_hard([(format!("count/sharedservices.{GROUP}"), limit)]);
+        apply(client, &quota).await?;
+    }
     let own_profile = rule(MULTICLUSTER, "clusterprofiles", Some(member), &["get", "delete"]);
     apply(client, &Role::named(NAMESPACE, member).with_rules([own_profile])).await?;
     apply(client, &binding(NAMESPACE, member, AGENT, "Role", member)).await?;

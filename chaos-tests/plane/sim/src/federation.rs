@@ -37,7 +37,7 @@ async fn serve(command: String, flags: Vec<String>) -> anyhow::Result<()> {
         "controllers" => Role::Controller,
         "scheduler" => Role::Scheduler,
         "nodeagent" => Role::Node,
-        "federation-controllers" => return Ok(hub::run(config()?, Some(LEASE), stop).await?),
+        "federation-controllers" => return Ok(hub::run(config()?, Some(LEASE), None, stop).await?),
         "federation join" => {
             let mut settings = agent::Settings::default();
             (settings.lease, settings.elects) = (LEASE, false);

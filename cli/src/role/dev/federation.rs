@@ -161,7 +161,7 @@ pub(super) async fn serve(run: &Run<'_>, count: u8) -> anyhow::Result<()> {
     let config = Config::of_component(Some(cluster.kubeconfig()), None)?;
     tokio::select! {
         error = cluster.failure() => bail!(error),
-        result = hub::run(config.clone(), None, CancellationToken::new()) => Ok(result?),
+        result = hub::run(config.clone(), None, None, CancellationToken::new()) => Ok(result?),
         result = serve_members(run, count, &cluster, &config) => result,
     }
 }

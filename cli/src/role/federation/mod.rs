@@ -3,13 +3,14 @@
 mod status;
 
 use std::io::Read as _;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use fairlead_client::rest::{Client, Config, Options};
-use fairlead_federation::{Token, agent, hub, membership};
+use fairlead_federation::{Endpoint, Token, agent, hub, membership};
 use fairlead_gocompat::parse_duration;
 use fairlead_inspect::Flags;
 use futures::future::LocalBoxFuture;
@@ -83,6 +84,8 @@ pub(crate) struct Join {
     #[arg(long, value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set)]
     leader_elect: bool,
     #[command(flatten)]
+    serving: Serving,
+    #[command(flatten)]
     member: Flags,
 }
 
@@ -95,6 +98,27 @@ pub(crate) struct Controllers {
     /// How long the other replicas wait for a silent leader.
     #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = parse_duration)]
     leader_elect_lease_duration: Duration,
+    #[command(flatten)]
+    serving: Serving,
+}
+
+#[derive(Debug, clap::Args)]
+struct Serving {
+    /// The HTTPS port for /healthz and /metrics; 0 serves nothing.
+    #[arg(long, value_name = "PORT", default_value_t = 0, overrides_with = "secure_port")]
+    secure_port: u16,
+    /// The address on which --secure-port listens.
+    #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
+    bind_address: IpAddr,
+    /// The CAs of client certificates for /metrics. Without them only tokens authenticate.
+    #[arg(long, value_name = "FILE", overrides_with = "client_ca_file")]
+    client_ca_file: Option<PathBuf>,
+}
+
+impl Serving {
+    fn endpoint(&self) -> Endpoint {
+        Endpoint::new((self.bind_address, self.secure_port).into(), self.client_ca_file.clone())
+    }
 }
 
 fn label(text: &str) -> Result<(String, String), &'static str> {
@@ -125,7 +149,8 @@ pub(crate) fn controllers(args: &Controllers) -> ExitCode {
         Box::pin(async {
             let lease = args.leader_elect_lease_duration;
             ensure!(lease.as_secs() >= 1, "--leader-elect-lease-duration must be at least 1s");
-            Ok(hub::run(Config::of_component(Some(&args.kubeconfig), None)?, Some(lease), stop).await?)
+            let config = Config::of_component(Some(&args.kubeconfig), None)?;
+            Ok(hub::run(config, Some(lease), Some(args.serving.endpoint()), stop).await?)
         })
     })
 }
@@ -134,6 +159,7 @@ async fn join(args: &Join, stop: CancellationToken) -> anyhow::Result<()> {
     let mut settings = agent::Settings::default();
     (settings.lease, settings.elects) = (args.lease_duration, args.leader_elect);
     (settings.clusterset, settings.cluster_cidr) = (args.clusterset, args.cluster_cidr);
+    settings.endpoint = Some(args.serving.endpoint());
     settings.check().context("invalid --lease-duration")?;
     let mut token = args.token.clone();
     if let Some(path) = &args.token_file {

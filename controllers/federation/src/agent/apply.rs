@@ -16,8 +16,8 @@ use fairlead_typed::core_v1::{Namespace, Pod};
 use fairlead_typed::{Kind as _, metadata};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Agent, Confirmed, fence};
-use crate::kinds::{AT_MOST_ONE, Order, SOURCE_UID, WORK_LABEL, WorkSpec, WorkStatus};
+use super::{Agent, Confirmed, claims, fence};
+use crate::kinds::{AT_MOST_ONE, Order, SOURCE_UID, WORK_LABEL, WorkSpec, WorkStatus, as_kind, edit_as};
 use crate::plan::{manifest, readiness};
 use crate::{MANAGER, found, lock, planted};
 
@@ -52,6 +52,17 @@ fn is_ours(object: &Object, work: &str) -> bool {
     metadata(object).labels().get(WORK_LABEL) == Some(work)
 }
 
+/// The previous version may still run.
+fn rejected(message: String, live: Option<&Object>, spec: &WorkSpec) -> WorkStatus {
+    let last = live.map(|live| readiness::assess(live, &spec.served.replicas_path)).unwrap_or_default();
+    WorkStatus { reason: "Rejected".into(), message, observed: false, ready: false, ..last }
+}
+
+fn owns_claim(claim: &str, action: &str, status: WorkStatus) -> WorkStatus {
+    let message = format!("it owns the claim {claim}, whose data does not move; {action} in the member");
+    WorkStatus { reason: "OwnsClaims".into(), message, ..status }
+}
+
 /// The object to apply.
 fn wanted(name: &str, spec: &WorkSpec, api: &rest::Api, live: Option<&Object>) -> Option<Object> {
     let mut object = Object { kind: api.resource().gvk(), fields: manifest::from_json(&spec.manifest)? };
@@ -62,6 +73,9 @@ fn wanted(name: &str, spec: &WorkSpec, api: &rest::Api, live: Option<&Object>) -
     let scaled = live.filter(|_| spec.autoscaled && spec.replicas != Some(0));
     let replicas = scaled.and_then(|live| manifest::replicas(live, path)).filter(|count| *count > 0);
     manifest::set_replicas(&mut object, path, replicas.or(spec.replicas));
+    if spec.keep_claims {
+        edit_as(&mut object, claims::retain_when_scaled);
+    }
     // No object has version 1, so an apply with it can only create.
     object.set_resource_version(live.map_or("1", Object::resource_version));
     Some(object).filter(|object| ObjectId::of(object) == spec.object)
@@ -85,15 +99,13 @@ impl Agent {
                 failure("KindMissing", format!("it does not serve {} of {}", id.kind, api.resource().group_version))
             }
             Err(error) if is_rejection(&error) => {
-                // The previous version may still run.
                 let live = api.get(&id.name).await.ok().filter(|live| is_ours(live, &name));
-                let last = live.map(|live| readiness::assess(&live, &spec.served.replicas_path)).unwrap_or_default();
-                let message = manifest::without_secrets(id, &error.to_string());
-                WorkStatus { reason: "Rejected".into(), message, observed: false, ready: false, ..last }
+                rejected(manifest::without_secrets(id, &error.to_string()), live.as_ref(), spec)
             }
             result => result?,
         };
         if !status.reason.is_empty() {
+            self.metrics.families.failures.with_label_values(&[&*status.reason]).inc();
             self.to_apply.add_after(name.clone(), RETRY_INTERVAL);
         }
         status.observed_generation = order.generation;
@@ -109,7 +121,7 @@ impl Agent {
             if !is_ours(live, name) && !spec.adopt {
                 return Ok(failure(
                     "NotAdopted",
-                    "it exists and is not the federation's; set adopt in the policy to take it over",
+                    "it exists and is not the federation's; to take it over, select it with a policy that has adopt",
                 ));
             }
             if live.deletion_timestamp().is_some() {
@@ -124,11 +136,20 @@ impl Agent {
         let live = match live {
             Some(live) if is_unchanged(&live) => live,
             live => {
-                let Some(object) = wanted(name, spec, api, live.as_ref()) else {
+                let Some(mut object) = wanted(name, spec, api, live.as_ref()) else {
                     return Ok(failure("Rejected", "the Work has no valid manifest"));
                 };
-                if live.is_none() {
-                    self.ensure_namespace(&spec.object.namespace).await?;
+                if let Some(message) = self.ensure_namespace(spec).await? {
+                    return Ok(rejected(message, live.as_ref(), spec));
+                }
+                let path = &spec.served.replicas_path;
+                if let Some(live) = live.filter(|_| spec.keep_claims && spec.served.custom)
+                    && manifest::replicas(&object, path) < manifest::replicas(&live, path)
+                    && let Some(claim) = self.owned_claim(&live).await?
+                {
+                    manifest::set_replicas(&mut object, path, manifest::replicas(&live, path));
+                    let status = readiness::assess(&api.apply(&object, MANAGER, true).await?, path);
+                    return Ok(owns_claim(&claim, "scale it down", status));
                 }
                 let live = api.apply(&object, MANAGER, true).await?;
                 lock(&self.applied)
@@ -147,27 +168,24 @@ impl Agent {
         Ok(status)
     }
 
-    async fn ensure_namespace(&self, name: &str) -> Result<(), Error> {
-        let namespaces = Api::<Namespace>::new(self.client());
-        if name.is_empty() || namespaces.get(name).await?.is_some() {
-            return Ok(());
-        }
-        // With the label, a policy that selects the Namespace later needs no adoption.
-        let mut namespace = Namespace::named("", name);
-        let work = ObjectId::of(&namespace).record_name();
-        namespace.meta_mut().set_labels([(WORK_LABEL, work)]);
-        match namespaces.create(&namespace).await {
-            Err(error) if !error.is_already_exists() => Err(error),
-            _ => Ok(()),
-        }
-    }
-
     async fn delete(&self, name: &str, spec: &WorkSpec, api: &rest::Api) -> Result<WorkStatus, Error> {
         let is_meant = |live: &Object| {
             is_ours(live, name) && metadata(live).annotations().get(SOURCE_UID) == Some(&spec.source_uid)
         };
         let mut live = found(api.get(&spec.object.name).await)?.filter(is_meant);
         if let Some(object) = live.as_ref().filter(|live| live.deletion_timestamp().is_none()) {
+            if spec.keep_claims
+                && spec.served.custom
+                && let Some(claim) = self.owned_claim(object).await?
+            {
+                return Ok(owns_claim(&claim, "delete it", WorkStatus::default()));
+            }
+            if let Some(set) = as_kind(object).filter(|_| spec.keep_claims)
+                && !self.release_claims(set).await?
+            {
+                self.to_apply.add_after(name.into(), POLL_INTERVAL);
+                return Ok(WorkStatus::default());
+            }
             // A workload stays until its pods are gone, and so do the objects that follow it.
             let has_pods = manifest::pod_spec(object).is_some();
             let propagation = Some(if has_pods { Propagation::Foreground } else { Propagation::Background });
@@ -175,11 +193,15 @@ impl Agent {
                 .flatten();
         }
         let mut deleted = live.is_none();
-        if deleted && spec.at_most_one.is_some() {
+        if spec.at_most_one.is_some() {
             let mut options = ListOptions::default();
             options.selection.labels = format!("{AT_MOST_ONE}={name}");
-            let pods = Api::<Pod>::new(self.client()).within(&spec.object.namespace).list(&options).await?;
-            deleted = pods.iter().all(|pod| pod.is_finished() || fence::is_gated(pod));
+            let mut pods = Api::<Pod>::new(self.client()).within(&spec.object.namespace).list(&options).await?;
+            pods.retain(|pod| !pod.is_finished() && !fence::is_gated(pod));
+            if let Some(message) = self.unconfirmed(&pods) {
+                return Ok(failure("WaitingForFence", message));
+            }
+            deleted &= pods.is_empty();
         }
         if !deleted {
             self.to_apply.add_after(name.into(), POLL_INTERVAL);

@@ -13,7 +13,7 @@ use fairlead_client::rest::{DeleteOptions, Error, Selection};
 use fairlead_client::typed::{Api, Lister};
 use fairlead_client::workqueue::Queue;
 use fairlead_services::{RUN_UNTIL, run_until};
-use fairlead_typed::core_v1::Pod;
+use fairlead_typed::core_v1::{Node, Pod};
 use fairlead_typed::{InstantExt as _, Kind as _};
 
 use super::{Agent, Handle, Link, queue, serve};
@@ -33,7 +33,8 @@ impl Agent {
     pub(super) async fn fence(&self) -> Infallible {
         let pods =
             self.context.partial_informer::<Pod>("", Selection { labels: AT_MOST_ONE.into(), ..Selection::default() });
-        let (queue, lister, api) = (&queue(), &pods.lister(), &Api::new(&self.client().with_own_rate()));
+        let (queue, lister, api) =
+            (&queue("federation_fence", &self.metrics), &pods.lister(), &Api::new(&self.client().with_own_rate()));
         let (mut changes, mut link) = (pods.changes(None), self.link.subscribe());
         let enqueue = async {
             loop {
@@ -48,6 +49,17 @@ impl Agent {
             never = enqueue => never,
             never = serve(queue, "fence a pod", handle) => never,
         }
+    }
+
+    /// Why the deletion of these pods cannot be confirmed. Waiting is no proof: a node whose agent has died still runs them.
+    pub(super) fn unconfirmed(&self, pods: &[Pod]) -> Option<String> {
+        let nodes = self.context.informer::<Node>().lister();
+        let node = pods.iter().filter_map(|pod| nodes.named("", pod.spec().node_name())).find(|it| !it.is_ready())?;
+        Some(format!(
+            "node {} is not Ready and may still run it; once the machine is off, delete that Node or give it the taint \
+             node.kubernetes.io/out-of-service:NoExecute",
+            node.name()
+        ))
     }
 
     /// The end of the permit that a pod can get now.

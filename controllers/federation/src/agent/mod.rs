@@ -5,7 +5,9 @@
 
 mod apply;
 mod capacity;
+mod claims;
 mod fence;
+mod namespace;
 mod services;
 mod session;
 
@@ -28,7 +30,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::kinds::{LEASE_SECONDS, WorkSpec, WorkStatus};
 use crate::membership::{STATE, SYSTEM, credentials_in};
-use crate::{Error, Token};
+use crate::metrics::Metrics;
+use crate::{Endpoint, Error, Token};
 
 pub(crate) use services::remove_imports;
 pub(crate) use session::{next_heartbeat, send_status};
@@ -48,11 +51,13 @@ pub struct Settings {
     pub clusterset: bool,
     /// The range of the member's pods. Default: the one that `fairlead server` publishes.
     pub cluster_cidr: Option<Ipv4Net>,
+    /// Where to serve health and metrics. Default nowhere.
+    pub endpoint: Option<Endpoint>,
 }
 
 impl Default for Settings {
     fn default() -> Settings {
-        Settings { lease: Duration::from_secs(40), elects: true, clusterset: false, cluster_cidr: None }
+        Settings { lease: Duration::from_secs(40), elects: true, clusterset: false, cluster_cidr: None, endpoint: None }
     }
 }
 
@@ -93,6 +98,7 @@ struct Link {
 struct Agent {
     settings: Settings,
     context: Context,
+    metrics: Metrics,
     secret: Informer<Secret>,
     /// By the Work's name, as are the queues' keys and the next two maps.
     orders: Mutex<BTreeMap<String, Arc<Confirmed>>>,
@@ -104,8 +110,12 @@ struct Agent {
     link: watch::Sender<Option<Link>>,
 }
 
-fn queue() -> Queue<String> {
-    Queue::new(RateLimit { most: Duration::from_secs(10), ..RateLimit::default() }, None)
+fn queue(name: &'static str, metrics: &Metrics) -> Queue<String> {
+    let limit = RateLimit { most: Duration::from_secs(10), ..RateLimit::default() };
+    let queue = Queue::new(limit, Some(metrics.common.queue(name)));
+    let observed = queue.clone();
+    metrics.common.watch_load(name, move || observed.load());
+    queue
 }
 
 type Handle<'a> = &'a (dyn Fn(String) -> BoxFuture<'a, Result<(), rest::Error>> + Sync);
@@ -158,11 +168,15 @@ pub async fn run(member: Config, settings: Settings, stop: CancellationToken) ->
     let mut election = crate::election("fairlead-federation-agent", (settings.lease / 5).max(ELECTION_LEASE_MIN));
     election.enabled = settings.elects;
     let stop = stop.child_token();
-    crate::run_elected(&member, &election, &stop, &|client, term| Box::pin(lead(client, &settings, term, &stop))).await
+    crate::run_elected(&member, &election, settings.endpoint.as_ref(), &stop, &|client, metrics, term| {
+        Box::pin(lead(client, metrics, &settings, term, &stop))
+    })
+    .await
 }
 
 async fn lead(
     client: Client,
+    metrics: Metrics,
     settings: &Settings,
     term: CancellationToken,
     exit: &CancellationToken,
@@ -179,8 +193,9 @@ async fn lead(
         orders: Mutex::default(),
         applied: Mutex::default(),
         outcomes: Mutex::default(),
-        to_apply: queue(),
-        to_report: queue(),
+        to_apply: queue("federation_apply", &metrics),
+        to_report: queue("federation_report", &metrics),
+        metrics,
         watches: Mutex::default(),
         link: watch::Sender::new(None),
     };

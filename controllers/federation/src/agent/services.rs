@@ -23,7 +23,7 @@ use crate::kinds::{
     ClusterProfile, Conditions, ServiceExport, ServiceImport, SharedNetwork, SharedService, member_namespace, named,
     spec, status, with,
 };
-use crate::membership::{SYSTEM, apply, remove};
+use crate::membership::{SYSTEM, apply, has_code, remove};
 use crate::{crds, found};
 
 /// The queue's key for the routes. All others are `NAMESPACE.NAME`.
@@ -135,7 +135,8 @@ impl Agent {
             (own.untyped().clone(), |own| Some(own.name().into())),
             (routes.untyped().clone(), |_| Some(ROUTES.into())),
         ];
-        let (queue, mut handlers, namespaces) = (queue(), Processor::default(), local.informer::<Namespace>());
+        let (queue, mut handlers, namespaces) =
+            (queue("federation_services", &self.metrics), Processor::default(), local.informer::<Namespace>());
         if let Some((services, networks)) = &shared {
             sources.push((services.untyped().clone(), service_key));
             sources.push((networks.untyped().clone(), |_| Some(ROUTES.into())));
@@ -208,15 +209,20 @@ impl Sharing<'_> {
         let wanted = wanted
             .map(|(export, service)| Export::of(export, service, slices_of(&self.slices, key).iter().map(|it| &**it)));
         let hub = Api::<SharedService>::new(&self.link.hub);
-        match (self.own.named(&namespace, name), wanted) {
-            (None, Some(new)) => drop(hub.create(&with(named(&namespace, name), "spec", &new)).await?),
+        let sent = match (self.own.named(&namespace, name), wanted) {
+            (None, Some(new)) => hub.create(&with(named(&namespace, name), "spec", &new)).await.map(drop),
             (Some(old), Some(new)) if spec::<Export>(&old) != new => {
-                drop(hub.update(&with(old.to_mut(), "spec", &new)).await?)
+                hub.update(&with(old.to_mut(), "spec", &new)).await.map(drop)
             }
-            (Some(_), None) => remove::<SharedService>(&self.link.hub, &namespace, name).await?,
-            _ => {}
-        }
-        let Some(export) = export else { return Ok(()) };
+            (Some(_), None) => remove::<SharedService>(&self.link.hub, &namespace, name).await,
+            _ => Ok(()),
+        };
+        let rejection = match &sent {
+            Err(error) if has_code(error, 403) => Some(format!("the hub rejects it: {error}")),
+            Err(_) => return sent,
+            Ok(()) => None,
+        };
+        let Some(export) = export else { return sent };
         let old: Conditions = status(&export);
         let condition = |name, good: &str, bad: Option<(&str, &str)>| {
             let (reason, message) = bad.unwrap_or((good, ""));
@@ -224,7 +230,11 @@ impl Sharing<'_> {
         };
         let (invalid, winner) = (service.err(), conflict.map(|(_, it)| format!("the oldest export, of {it}, decides")));
         let conditions = vec![
-            condition("Ready", "Exported", invalid.or(self.exclusion.map(|message| ("Failed", message)))),
+            condition(
+                "Ready",
+                "Exported",
+                invalid.or(self.exclusion.or(rejection.as_deref()).map(|message| ("Failed", message))),
+            ),
             condition("Valid", "Valid", invalid),
             condition("Conflict", "NoConflicts", conflict.map(|(reason, _)| reason).zip(winner.as_deref())),
         ];
@@ -234,7 +244,7 @@ impl Sharing<'_> {
                 .update(&with(export.to_mut(), "status", &Conditions { conditions }))
                 .await?;
         }
-        Ok(())
+        sent
     }
 
     async fn import(&self, key: &Key, merged: Option<&Export>, exports: &[Export]) -> Result<(), Error> {

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use super::{Agent, Confirmed, Handle, Link, serve};
 use crate::kinds::{HELD, Order, SEQUENCE, Work, WorkSpec, WorkStatus, member_namespace, spec, status};
 use crate::membership::{self, STATE, SYSTEM, cluster_id, has_code};
-use crate::{Error, Token, connect, found, lock, planted};
+use crate::{Error, Token, found, lock, planted};
 
 /// Changes that wait for a heartbeat. The watch then waits too.
 const CHANGES_MAX: usize = 256;
@@ -133,7 +133,8 @@ impl Agent {
 
     async fn session(&self, turn: usize, capacity: &super::capacity::Caches) -> Result<Infallible, Error> {
         let credentials = self.credentials()?;
-        let (hub, member) = (connect(credentials.config(turn))?, credentials.member());
+        let (hub, member) = (self.metrics.connect(credentials.config(turn))?, credentials.member());
+        self.metrics.families.connected.with_label_values(&[member]).set(0);
         let opening = Heartbeat::open(self, &hub, member);
         let mut heartbeat =
             timeout_at(Instant::now() + self.settings.lease / 4, opening).await.map_err(|_| timed_out())??;
@@ -217,6 +218,7 @@ impl Agent {
                     Change::Event(_) => {}
                 }
             }
+            self.metrics.families.connected.with_label_values(&[member]).set(listed.is_some().into());
             self.link.send_replace(listed.map(|since| Link { hub: hub.clone(), member: member.into(), since, permit }));
         }
     }

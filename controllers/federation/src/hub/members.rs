@@ -132,6 +132,10 @@ impl Hub {
         let signs = profiles.iter().map(|profile| (profile.name().to_owned(), self.signs(&members, profile)));
         let new = Arc::new(old.next(signs.collect(), self.started.elapsed()));
         members.fleet = Some(Arc::clone(&new));
+        for state in [State::Invited, State::Ready, State::Lost, State::Held, State::Leaving] {
+            let count = new.members.values().filter(|member| member.state == state).count();
+            self.metrics.members.with_label_values(&[&*format!("{state:?}")]).set(count as i64);
+        }
         let has_changed = !new.places_like(&old);
         if std::mem::take(&mut members.are_networks_stale) || has_changed {
             let network = |name: &String| Some((name.clone(), members.reports.get(name)?.network.clone()?));

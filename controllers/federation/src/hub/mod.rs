@@ -1,7 +1,9 @@
 //! The hub's controllers. They share one queue, and a change costs work only for the objects that it concerns.
 
 mod members;
+mod neighbors;
 mod object;
+mod orphan;
 mod policies;
 mod shadow;
 mod sharing;
@@ -32,7 +34,8 @@ use crate::kinds::{
     OverridePolicy, Placement, PlacementPolicy, ServiceExport, SharedNetwork, SharedService, Work,
 };
 use crate::membership::{apply, cluster_roles};
-use crate::{Error, MANAGER, clusterset, crds};
+use crate::metrics::{Families, Metrics};
+use crate::{Endpoint, Error, MANAGER, clusterset, crds};
 
 const WORKERS: usize = 8;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -45,6 +48,10 @@ enum Task {
     Member(String),
     /// A member, and the name of its SharedService.
     Export(String, String),
+    /// A namespace in which a workload has moved.
+    Companions(String),
+    /// The namespace and name of a ReplicaSet for Helm that has lost its owner.
+    Shadow(String, String),
 }
 
 impl fmt::Display for Task {
@@ -54,6 +61,8 @@ impl fmt::Display for Task {
             Task::Policy(namespace, title) => write!(f, "{title} in {namespace:?}"),
             Task::Member(name) => write!(f, "member {name}"),
             Task::Export(member, name) => write!(f, "export {name} of {member}"),
+            Task::Companions(namespace) => write!(f, "objects without pods in {namespace:?}"),
+            Task::Shadow(namespace, name) => write!(f, "replicaset/{name} in {namespace:?}"),
         }
     }
 }
@@ -66,6 +75,8 @@ struct Hub {
     queue: Queue<Task>,
     recorder: Recorder,
     started: Instant,
+    metrics: Families,
+    namespaces: Lister<Namespace>,
     works: Lister<Work>,
     placements: Lister<Placement>,
     profiles: Lister<ClusterProfile>,
@@ -91,6 +102,11 @@ impl Reconciler for Shared {
             Task::Policy(namespace, title) => self.0.sync_policy(namespace, title, writer).await,
             Task::Member(name) => self.0.sync_member(name, writer).await,
             Task::Export(member, name) => self.0.sync_export(member, name, writer).await,
+            Task::Shadow(namespace, name) => self.0.remove_shadow(namespace, name, writer).await,
+            Task::Companions(namespace) => {
+                self.0.enqueue_companions(namespace);
+                Ok(Next::Done)
+            }
         }
     }
 }
@@ -100,10 +116,18 @@ impl Reconciler for Shared {
 /// # Errors
 /// If the settings cannot be used, or a controller panics.
 #[fairlead_task::compiled_once]
-pub async fn run(config: Config, lease: Option<Duration>, stop: CancellationToken) -> Result<(), Error> {
+pub async fn run(
+    config: Config,
+    lease: Option<Duration>,
+    endpoint: Option<Endpoint>,
+    stop: CancellationToken,
+) -> Result<(), Error> {
     let mut election = crate::election("fairlead-federation-hub", lease.unwrap_or_default());
     election.enabled = lease.is_some();
-    crate::run_elected(&config, &election, &stop, &|client, stop| Box::pin(lead(client, stop))).await
+    crate::run_elected(&config, &election, endpoint.as_ref(), &stop, &|client, metrics, stop| {
+        Box::pin(lead(client, metrics, stop))
+    })
+    .await
 }
 
 async fn prepare(client: &Client) -> Result<Discovery, rest::Error> {
@@ -136,7 +160,7 @@ fn on<K: ResourceKind>(controller: &mut Controller<Task>, hub: &Arc<Hub>, handle
     controller.watch(move |delta, _| handle(&hub, &delta));
 }
 
-async fn lead(client: Client, stop: CancellationToken) -> Result<(), Error> {
+async fn lead(client: Client, metrics: Metrics, stop: CancellationToken) -> Result<(), Error> {
     let discovery = loop {
         match prepare(&client).await {
             Ok(discovery) => break discovery,
@@ -144,7 +168,7 @@ async fn lead(client: Client, stop: CancellationToken) -> Result<(), Error> {
         }
         tokio::time::sleep(RETRY_DELAY).await;
     };
-    let context = Context::new(client, stop);
+    let context = Context::new(client, stop).with_metrics(metrics.common);
     let mut controller = context.controller("federation", MANAGER)?;
     let definitions = context.informer::<CustomResourceDefinition>();
     definitions.synced().await;
@@ -152,6 +176,8 @@ async fn lead(client: Client, stop: CancellationToken) -> Result<(), Error> {
         queue: controller.queue().clone(),
         recorder: controller.recorder(MANAGER),
         started: Instant::now(),
+        metrics: metrics.families.clone(),
+        namespaces: controller.lister(),
         works: controller.lister(),
         placements: controller.lister(),
         profiles: controller.lister(),
@@ -172,6 +198,7 @@ async fn lead(client: Client, stop: CancellationToken) -> Result<(), Error> {
     on(&mut controller, &hub, Hub::policy_changed::<OverridePolicy>);
     on(&mut controller, &hub, Hub::policy_changed::<ClusterOverridePolicy>);
     on(&mut controller, &hub, Hub::work_changed);
+    on(&mut controller, &hub, Hub::namespace_changed);
     on(&mut controller, &hub, Hub::placement_changed);
     on(&mut controller, &hub, Hub::lease_changed);
     on(&mut controller, &hub, Hub::report_changed);
@@ -194,14 +221,22 @@ async fn store<K: ResourceKind>(
     field: &'static str,
     wanted: Option<fairlead_api::object::Value>,
 ) -> Result<(), rest::Error> {
-    match (old, wanted) {
-        (None, None) => Ok(()),
+    if old.as_ref().map(|old| old.fields.get(field)) == wanted.as_ref().map(Some) {
+        return Ok(());
+    }
+    let new = wanted.map(|wanted| {
+        let mut new = old.as_ref().map_or_else(|| crate::kinds::named(key.namespace(), key.name()), Cached::to_mut);
+        new.fields.insert(field, wanted);
+        new
+    });
+    replace(writer, old, new).await
+}
+
+async fn replace<K: ResourceKind>(writer: &Writer, old: Option<Cached<K>>, new: Option<K>) -> Result<(), rest::Error> {
+    match (old, new) {
         (Some(old), None) => writer.delete(&*old).await,
-        (Some(old), Some(wanted)) if old.fields.get(field) == Some(&wanted) => Ok(()),
-        (old, Some(wanted)) => {
-            let mut new = old.as_ref().map_or_else(|| crate::kinds::named(key.namespace(), key.name()), Cached::to_mut);
-            new.fields.insert(field, wanted);
-            if old.is_some() { writer.update(&new).await } else { writer.create(&new).await }.map(drop)
-        }
+        (Some(old), Some(new)) if *old != new => writer.update(&new).await.map(drop),
+        (None, Some(new)) => writer.create(&new).await.map(drop),
+        _ => Ok(()),
     }
 }

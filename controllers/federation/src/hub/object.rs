@@ -10,12 +10,14 @@ use fairlead_client::events::Severity;
 use fairlead_client::rest::{self, ListOptions};
 use fairlead_client::typed::{Cached, Delta, Index};
 use fairlead_federation_api::{ObjectId, Placed, decode, encode};
+use fairlead_typed::core_v1::Namespace;
 
 use super::sources::Source;
-use super::{Hub, Outcome, Task, store};
+use super::{Hub, Outcome, Task, orphan, store};
 use crate::found;
 use crate::kinds::{
-    CustomResourceDefinition, Order, Served, Work, WorkStatus, as_kind, member_namespace, member_of, spec, status,
+    CustomResourceDefinition, Order, Placement, Served, Work, WorkStatus, as_kind, member_namespace, member_of, spec,
+    status, with,
 };
 use crate::plan::fleet::State;
 use crate::plan::orders::{Decision, Existing, Followed, Input, decide, problem};
@@ -27,11 +29,15 @@ const BY_NAME: Index<Work> = Index::new("name", |work| Vec::from_iter(member_of(
 const BY_NEED: Index<Work> = Index::new("need", |work| needs(work).iter().map(ObjectId::record_name).collect());
 
 /// One field of the spec, without the cost of decoding the manifest.
-fn field<'a>(work: &'a Work, name: &str) -> Option<&'a Value> {
+pub(super) fn field<'a>(work: &'a Work, name: &str) -> Option<&'a Value> {
     work.fields.map("spec")?.get(name)
 }
 
-fn id_of(work: &Work) -> ObjectId {
+pub(super) fn is_set(work: &Work, name: &str) -> bool {
+    field(work, name) == Some(&Value::Bool(true))
+}
+
+pub(super) fn id_of(work: &Work) -> ObjectId {
     decode(field(work, "object"))
 }
 
@@ -61,10 +67,19 @@ async fn is_gone(id: &ObjectId, source: Option<&Source>, last: &Served, writer: 
 impl Hub {
     pub(super) fn work_changed(&self, delta: &Delta<Work>) {
         self.queue.add(Task::Object(id_of(delta.object())));
-        let passes_on_the_same =
-            |old, new| ["needs", "adopt", "keep"].iter().all(|it| field(old, it) == field(new, it));
+        self.neighbor_changed(delta);
+        let passes_on_the_same = |old, new| ["needs", "keep"].iter().all(|it| field(old, it) == field(new, it));
         if !matches!(delta, Delta::Updated { old, new } if passes_on_the_same(old, new)) {
             delta.states().flat_map(|work| needs(work)).for_each(|id| self.queue.add(Task::Object(id)));
+        }
+    }
+
+    pub(super) fn namespace_changed(&self, delta: &Delta<Namespace>) {
+        if let Delta::Updated { old, new } = delta
+            && manifest::pod_security(old) != manifest::pod_security(new)
+        {
+            let placements = self.placements.within(new.name());
+            placements.iter().for_each(|it| self.queue.add(Task::Object(status::<Placed>(it).object)));
         }
     }
 
@@ -80,14 +95,29 @@ impl Hub {
             let Some(cluster) = member_of(&work) else { continue };
             let first = || Followed { first: id_of(&work).to_string(), ..Followed::default() };
             let entry: &mut Followed = followed.entry(cluster.to_owned()).or_insert_with(first);
-            entry.adopt |= field(&work, "adopt") == Some(&Value::Bool(true));
-            entry.keep |= field(&work, "keep") == Some(&Value::Bool(true));
+            entry.keep |= is_set(&work, "keep");
         }
         followed
     }
 
+    /// Retains the Work of a kept object until those that follow it are kept too. They would be deleted otherwise.
+    fn await_followers(&self, input: &Input<'_>, stored: &BTreeMap<String, Cached<Work>>, decision: &mut Decision<'_>) {
+        for (cluster, work) in input.works.iter().filter(|(_, it)| it.spec.keep && it.spec.order == Order::Apply) {
+            let is_unprotected = |id: &ObjectId| {
+                let follower = self.works.named(&member_namespace(cluster), &id.record_name());
+                follower.is_some_and(|it| !is_set(&it, "keep") && decode::<Order>(field(&it, "order")) == Order::Apply)
+            };
+            if !decision.works.contains_key(cluster) && needs(&stored[cluster]).iter().any(is_unprotected) {
+                decision.works.insert(cluster.clone(), work.spec.clone());
+                decision.again_in = Some(SYNC_POLL);
+            }
+        }
+    }
+
     pub(super) async fn sync_object(&self, id: &ObjectId, writer: &Writer) -> Outcome {
-        let (name, source, fleet) = (id.record_name(), self.source(&id.group, &id.kind), self.fleet());
+        let (name, source) = (id.record_name(), self.source(&id.group, &id.kind));
+        // In this order: a workload's Work is dropped when its member leaves, which must not look like a move.
+        let (followed, fleet) = (self.followed(&name), self.fleet());
         if source.as_ref().is_some_and(|source| !source.informer.is_synced()) {
             return Ok(Next::After(SYNC_POLL));
         }
@@ -118,23 +148,38 @@ impl Hub {
             }
         }
         let policies = object.as_ref().map(|object| self.policies_of(object)).unwrap_or_default();
+        let pod_security = match self.namespaces.named("", &id.namespace) {
+            None if !id.namespace.is_empty() && object.is_some() => return Ok(Next::Retry),
+            namespace => namespace.map(|it| manifest::pod_security(&it)).unwrap_or_default(),
+        };
+        let orphaned = orphan::orphaned(id, object.as_deref(), &works, writer).await?;
+        let served = object.as_deref().zip(source.as_ref().map(|source| &source.served));
+        let is_companion = served.is_some_and(|(object, served)| !manifest::is_workload(object, served));
+        let neighbors =
+            if is_companion { self.neighbors(&id.namespace, &policies, &works, &fleet) } else { Vec::new() };
         let input = Input {
             id,
-            source: object.as_deref().zip(source.as_ref().map(|source| &source.served)),
+            source: served,
             policies: policies.iter().map(|policy| &**policy).collect(),
-            followed: &self.followed(&name),
+            followed: &followed,
+            neighbors: &neighbors,
+            pod_security: &pod_security,
+            orphaned: orphaned.as_deref(),
             works: &works,
             fenced: &fenced,
             fleet: &fleet,
             now: self.started.elapsed(),
         };
         let mut decision = decide(&input);
+        self.await_followers(&input, &stored, &mut decision);
         let written = write_works(&name, &input, &stored, &mut decision, writer).await;
         if written.as_ref().is_err_and(rest::Error::is_conflict) {
             return Ok(Next::After(Duration::from_millis(10)));
         }
         let is_federated = decision.policy.is_some() || !decision.works.is_empty();
-        self.publish(id, object.as_deref(), is_federated.then(|| placed(&input, &decision)), writer).await?;
+        // The Placement gets no new owner until the Works record that the previous one was orphaned.
+        let owner = object.as_deref().filter(|_| orphaned.is_none());
+        self.publish(id, owner, is_federated.then(|| placed(&input, &decision)), writer).await?;
         written?;
         if let Some(time) = decision.again_in {
             self.queue.add_after(Task::Object(id.clone()), time);
@@ -165,7 +210,14 @@ impl Hub {
         let key = Key::new(id.record_namespace(), &id.record_name());
         let stored = self.placements.get(&key);
         let old: Placed = stored.as_ref().map(|placement| status(placement)).unwrap_or_default();
-        match store(writer, stored, key, "status", new.as_ref().map(encode)).await {
+        let wanted = new.as_ref().map(|new| {
+            let placement =
+                stored.as_ref().map_or_else(|| Placement::named(key.namespace(), key.name()), Cached::to_mut);
+            let mut placement = with(placement, "status", new);
+            object.inspect(|owner| orphan::set_owner(&mut placement, owner));
+            placement
+        });
+        match super::replace(writer, stored, wanted).await {
             Err(error) if error.is_namespace_terminating() || error.is_not_found() => return Ok(()),
             result => result?,
         }

@@ -35,6 +35,11 @@ impl Hub {
         all.filter(|policy| policy.selects(object)).cloned().collect()
     }
 
+    pub(super) fn placement_policy(&self, namespace: &str, name: &str) -> Option<Arc<Policy>> {
+        let title = format!("{}PlacementPolicy/{name}", if namespace.is_empty() { "Cluster" } else { "" });
+        lock(&self.policies).get(namespace)?.get(&title).map(|(_, policy)| Arc::clone(policy))
+    }
+
     pub(super) fn policy_changed<K: ResourceKind>(&self, delta: &Delta<K>) {
         if !matches!(delta, Delta::Updated { old, new } if old.generation() == new.generation()) {
             self.replace_policy(resource::<K>(), delta.object(), !matches!(delta, Delta::Deleted(_)));
@@ -81,7 +86,16 @@ impl Hub {
     }
 
     pub(super) fn placement_changed(&self, delta: &Delta<Placement>) {
-        for placed in delta.states().map(|placement| status::<Placed>(placement)) {
+        let changes = match delta {
+            Delta::Added(new) => vec![(new, 1)],
+            Delta::Updated { old, new } => vec![(old, -1), (new, 1)],
+            Delta::Deleted(old) => vec![(old, -1)],
+        };
+        for (placement, change) in changes {
+            let placed: Placed = status(placement);
+            let progress = if placed.ready { "Ready" } else { "Progressing" };
+            let state = placed.problems.first().map_or(progress, |problem| &problem.reason);
+            self.metrics.objects.with_label_values(&[state]).add(change);
             for title in placed.problems.iter().flat_map(|problem| &problem.policies) {
                 self.queue.add_after(Task::Policy(placed.object.namespace.clone(), title.clone()), STATUS_DELAY);
             }

@@ -1,14 +1,14 @@
 //! A ReplicaSet without pods for each Deployment on the hub. Helm 3 waits for the ready replicas of the ReplicaSet that has the
 //! Deployment's template, and not for the Deployment's own status.
 
-use fairlead_client::controller::Writer;
+use fairlead_client::controller::{Next, Writer};
 use fairlead_client::rest::Error;
 use fairlead_client::typed::Delta;
 use fairlead_federation_api::{ObjectId, short_hash};
 use fairlead_typed::apps_v1::{Deployment, ReplicaSet, ReplicaSetStatus};
 use fairlead_typed::{Kind as _, Struct as _};
 
-use super::{Hub, Task};
+use super::{Hub, Outcome, Task};
 use crate::kinds::SHADOW;
 use crate::plan::manifest::to_json;
 
@@ -24,13 +24,26 @@ fn shadow(deployment: &Deployment) -> ReplicaSet {
     set
 }
 
+fn is_orphaned_shadow(set: &ReplicaSet) -> bool {
+    set.label(SHADOW).is_some() && set.controller().is_none()
+}
+
 impl Hub {
     pub(super) fn shadow_changed(&self, delta: &Delta<ReplicaSet>) {
         if let Delta::Deleted(set) = delta
             && let Some(owner) = set.controller()
         {
             self.queue.add(Task::Object(ObjectId::new("apps", "Deployment", set.namespace(), owner.name())));
+        } else if is_orphaned_shadow(delta.object()) {
+            self.queue.add(Task::Shadow(delta.object().namespace().into(), delta.object().name().into()));
         }
+    }
+
+    pub(super) async fn remove_shadow(&self, namespace: &str, name: &str, writer: &Writer) -> Outcome {
+        if let Some(set) = self.replica_sets.named(namespace, name).filter(|set| is_orphaned_shadow(set)) {
+            writer.delete(&*set).await?;
+        }
+        Ok(Next::Done)
     }
 
     pub(super) async fn sync_shadow(&self, deployment: &Deployment, writer: &Writer) -> Result<(), Error> {

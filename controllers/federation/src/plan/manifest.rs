@@ -1,20 +1,21 @@
 //! Turns an object on the hub into the manifest for one member.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fairlead_api::json;
 use fairlead_api::object::{Map, Object, Value};
 use fairlead_api::patch::{self, Strictness};
-use fairlead_federation_api::{GROUP, ObjectId};
+use fairlead_federation_api::{GROUP, MULTICLUSTER, ObjectId};
 use fairlead_typed::apps_v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
 use fairlead_typed::batch_v1::{CronJob, Job};
 use fairlead_typed::core_v1::{
-    ConfigMap, Pod, PodSchedulingGate, PodSpec, PodTemplateSpec, ReplicationController, Secret, Service, ServiceAccount,
+    ConfigMap, Namespace, Pod, PodSchedulingGate, PodSpec, PodTemplateSpec, ReplicationController, Secret, Service,
+    ServiceAccount,
 };
 use fairlead_typed::rbac_v1::ClusterRole;
 use fairlead_typed::{Struct as _, metadata};
 
-use crate::kinds::{AT_MOST_ONE, Amounts, SHADOW, as_kind, edit_as};
+use crate::kinds::{AT_MOST_ONE, Amounts, SHADOW, Served, as_kind, edit_as};
 use crate::policy::Rule;
 
 /// With a status beside it, a Work stays below the store's limit of 1.5 MiB.
@@ -161,6 +162,17 @@ pub(crate) fn pod_spec(object: &Object) -> Option<&PodSpec> {
     let of_cron_job = || Some(as_kind::<CronJob>(object)?.spec().job_template().spec().template().spec());
     let of_any = || Some(PodTemplateSpec::from_map(object.fields.map("spec")?.map("template")?).spec());
     as_kind::<Pod>(object).map(Pod::spec).or_else(of_cron_job).or_else(of_any)
+}
+
+/// Whether an object may run pods. That is assumed of custom resources, except those known to route traffic.
+pub(crate) fn is_workload(object: &Object, served: &Served) -> bool {
+    let routes_traffic = [MULTICLUSTER, "gateway.networking.k8s.io"].contains(&&*object.kind.group);
+    !routes_traffic && (served.custom || pod_spec(object).is_some())
+}
+
+pub(crate) fn pod_security(namespace: &Namespace) -> BTreeMap<String, String> {
+    let labels = namespace.labels().filter(|(key, _)| key.starts_with("pod-security.kubernetes.io/"));
+    labels.map(|(key, value)| (key.into(), value.into())).collect()
 }
 
 pub(crate) fn requests(pod: &PodSpec) -> Amounts {

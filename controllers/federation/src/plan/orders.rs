@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use fairlead_api::object::Object;
-use fairlead_federation_api::{MULTICLUSTER, ObjectId, Problem};
+use fairlead_federation_api::{ObjectId, Problem};
 
 use super::fleet::{Fleet, State};
 use super::{manifest, readiness, select, sum};
@@ -36,8 +36,15 @@ impl Existing {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Followed {
     pub(crate) first: String,
-    pub(crate) adopt: bool,
     pub(crate) keep: bool,
+}
+
+/// A workload in the namespace of an object that runs no pods itself.
+#[derive(Clone, Debug)]
+pub(crate) struct Neighbor {
+    pub(crate) cluster: String,
+    pub(crate) policy: String,
+    pub(crate) is_leaving: bool,
 }
 
 pub(crate) struct Input<'a> {
@@ -47,6 +54,11 @@ pub(crate) struct Input<'a> {
     /// The policies that select it, by kind and name.
     pub(crate) policies: Vec<&'a Policy>,
     pub(crate) followed: &'a BTreeMap<String, Followed>,
+    /// At least those in the clusters that a policy does not select, and all if it has `maxClusters`.
+    pub(crate) neighbors: &'a [Neighbor],
+    pub(crate) pod_security: &'a BTreeMap<String, String>,
+    /// The UID of an object of this name that was deleted with the propagation policy `Orphan`.
+    pub(crate) orphaned: Option<&'a str>,
     pub(crate) works: &'a BTreeMap<String, Existing>,
     /// The clusters that have an order to delete it, and have been silent for their whole fence.
     pub(crate) fenced: &'a BTreeSet<String>,
@@ -57,9 +69,13 @@ pub(crate) struct Input<'a> {
 impl Input<'_> {
     /// Whether `atMostOne` applies. Objects that run nothing, such as a workload's Service, go to all of the policy's clusters.
     pub(super) fn is_exclusive(&self, policy: &Policy) -> bool {
-        policy.at_most_one
-            && self.id.group != MULTICLUSTER
-            && self.source.is_some_and(|(object, served)| served.custom || manifest::pod_spec(object).is_some())
+        policy.at_most_one && self.source.is_some_and(|(object, served)| manifest::is_workload(object, served))
+    }
+
+    /// Whether the object stays for a workload: one of its policy or, for a Service, any that is about to leave too.
+    pub(super) fn awaits_workload(&self, cluster: &str, work: &WorkSpec) -> bool {
+        let mut within = self.neighbors.iter().filter(|it| it.cluster == cluster);
+        within.any(|it| it.policy == work.policy || (it.is_leaving && self.id.kind == "Service"))
     }
 }
 
@@ -94,23 +110,33 @@ pub(crate) fn decide<'a>(input: &Input<'a>) -> Decision<'a> {
         if is_deleted || (is_leaving && (!has_fence || input.fenced.contains(cluster))) {
             continue;
         }
-        decision.works.insert(cluster.clone(), spec.clone());
+        let keep = spec.keep
+            || input.orphaned == Some(&spec.source_uid)
+            || (spec.order == Order::Apply && input.followed.get(cluster).is_some_and(|it| it.keep));
+        let next = decision.works.entry(cluster.clone()).or_insert(WorkSpec { keep, ..spec.clone() });
         if is_leaving {
-            decision.withdraw(cluster, false);
+            decision.move_away(cluster, false);
             decision.wake_in(FENCE_POLL);
-        } else if source.is_none_or(|(object, _)| object.uid() != spec.source_uid) {
-            decision.withdraw(cluster, spec.keep);
+        } else if source.is_some_and(|(object, _)| object.uid() == spec.source_uid) {
+            next.pod_security.clone_from(input.pod_security);
+        } else if keep == spec.keep {
+            // A new `keep` is stored first, so that it reaches the objects that follow this one.
+            next.keep_claims = keep;
+            decision.withdraw(cluster, keep);
         }
     }
     if let Some((object, served)) = source {
         decision.choose_policy(input);
         // This also reaches the Works that a problem leaves as they are.
         if decision.policy.is_some_and(|policy| policy.keep_on_delete) {
-            let placed = decision.works.values_mut().filter(|it| it.order == Order::Apply && !it.policy.is_empty());
+            let placed =
+                decision.works.values_mut().filter(|it| it.source_uid == object.uid() && !it.policy.is_empty());
             placed.for_each(|work| work.keep = true);
         }
         // In another cluster it would run again.
-        if !as_kind(object).is_some_and(sum::has_finished) {
+        if as_kind(object).is_some_and(sum::has_finished) {
+            decision.works.values_mut().for_each(|work| work.workload = false);
+        } else {
             decision.place(input, object, served);
         }
     }
@@ -129,7 +155,7 @@ impl<'a> Decision<'a> {
 
     /// Orders a deletion, or with `keep` only drops the Work.
     fn withdraw(&mut self, cluster: &str, keep: bool) {
-        let Some(work) = self.works.get_mut(cluster).filter(|work| work.order == Order::Apply) else { return };
+        let Some(work) = self.works.get_mut(cluster) else { return };
         // Deleting one of these would also delete objects that are the member's own.
         let is_container =
             !work.served.custom && ["Namespace", "CustomResourceDefinition"].contains(&&*work.object.kind);
@@ -137,6 +163,14 @@ impl<'a> Decision<'a> {
             self.works.remove(cluster);
         } else {
             (work.order, work.share, work.replicas, work.manifest) = (Order::Delete, 0, None, String::new());
+        }
+    }
+
+    /// Withdraws an object that still exists on the hub.
+    fn move_away(&mut self, cluster: &str, keep: bool) {
+        if let Some(work) = self.works.get_mut(cluster).filter(|work| work.order == Order::Apply) {
+            work.keep_claims = true;
+            self.withdraw(cluster, keep);
         }
     }
 
@@ -162,6 +196,8 @@ impl<'a> Decision<'a> {
             source_uid: source.uid().into(),
             served: served.clone(),
             total: total.unwrap_or(0),
+            workload: manifest::is_workload(source, served),
+            pod_security: input.pod_security.clone(),
             ..WorkSpec::default()
         };
         let portable = manifest::portable(source);
@@ -177,15 +213,22 @@ impl<'a> Decision<'a> {
         // Without a usable policy, what a policy has placed stays.
         let is_settled = |work: &WorkSpec| work.policy.is_empty() || !shares.is_empty() || total == Some(0);
         let unwanted = self.works.iter().filter(|(cluster, work)| {
-            !wanted.contains(cluster.as_str()) && work.order == Order::Apply && is_settled(work)
+            !wanted.contains(cluster.as_str())
+                && work.order == Order::Apply
+                && work.source_uid == base.source_uid
+                && is_settled(work)
         });
         let unwanted: Vec<String> = unwanted.map(|(cluster, _)| cluster.clone()).collect();
         let is_exclusive = rendered.values().any(|work| work.at_most_one.is_some());
-        for (cluster, work) in rendered {
+        for (cluster, mut work) in rendered {
+            // That also holds for an object that follows a workload too.
+            if let Some(old) = self.works.get(&cluster).filter(|old| old.order == Order::Apply && !is_settled(old)) {
+                (work.policy, work.keep) = (old.policy.clone(), old.keep);
+            }
             self.order(input, cluster, work);
         }
         if is_exclusive {
-            unwanted.iter().for_each(|cluster| self.withdraw(cluster, false));
+            unwanted.iter().for_each(|cluster| self.move_away(cluster, false));
         } else {
             self.retire(input, &unwanted);
         }
@@ -250,7 +293,7 @@ impl<'a> Decision<'a> {
             share: share.unwrap_or(1),
             replicas: if self.is_divided { share } else { manifest::replicas(&object, &base.served.replicas_path) },
             autoscaled: policy.is_some_and(|it| it.replicas.autoscaled),
-            adopt: policy.is_some_and(|it| it.adopt) || followed.is_some_and(|it| it.adopt),
+            adopt: policy.is_some_and(|it| it.adopt),
             keep: policy.is_some_and(|it| it.keep_on_delete) || followed.is_some_and(|it| it.keep),
             needs: manifest::needs(&object),
             ..base.clone()
@@ -299,8 +342,16 @@ impl<'a> Decision<'a> {
                 // A user's scale-down does not wait.
                 let kept = if new.total < old.total { running.saturating_mul(new.total) / old.total } else { running };
                 new.replicas = Some(kept.max(new.share));
+                let has_moved =
+                    input.works.get(&cluster).is_some_and(|it| it.is_ready() && it.status.reason.is_empty());
+                new.keep_claims = old.keep_claims && !(new.total < old.total && has_moved);
+            } else if self.is_divided {
+                // A member that has missed the order to delete still has its earlier replicas.
+                new.keep_claims = old.keep_claims;
             }
         }
+        // An object that is adopted may have more replicas than its share.
+        new.keep_claims |= self.is_divided && new.adopt && old.is_none_or(|old| !old.adopt);
         self.works.insert(cluster, new);
     }
 
@@ -326,10 +377,17 @@ impl<'a> Decision<'a> {
                 && (!needs_condition || has_condition(cluster.as_str()))
         });
         if are_ready && !self.is_incomplete && !input.fleet.is_disrupted {
-            self.works.values_mut().filter(|work| has_surplus(work)).for_each(|work| work.replicas = Some(work.share));
-            // Data does not move with its claim.
-            let keep = input.id.group.is_empty() && input.id.kind.starts_with("PersistentVolume");
-            unwanted.iter().for_each(|cluster| self.withdraw(cluster, keep));
+            for work in self.works.values_mut().filter(|work| has_surplus(work)) {
+                (work.replicas, work.keep_claims) = (Some(work.share), true);
+            }
+            // Data does not move with its claim or snapshot.
+            let keep = (input.id.group.is_empty() && input.id.kind.starts_with("PersistentVolume"))
+                || input.id.group.ends_with("snapshot.storage.k8s.io");
+            for cluster in unwanted {
+                if !self.works.get(cluster).is_some_and(|work| input.awaits_workload(cluster, work)) {
+                    self.move_away(cluster, keep);
+                }
+            }
         }
     }
 }

@@ -12,7 +12,7 @@ use fairlead_typed::apps_v1::Deployment;
 
 use super::divide::{Part, by_capacity, by_weight};
 use super::fleet::{Fleet, Signs};
-use super::orders::{Existing, Input, decide};
+use super::orders::{Existing, Followed, Input, Neighbor, decide};
 use super::{manifest, report, sum};
 use crate::kinds::{Order, Served, WorkStatus};
 use crate::policy::Policy;
@@ -39,6 +39,9 @@ struct World {
     fleet: Fleet,
     works: BTreeMap<String, Existing>,
     fenced: BTreeSet<String>,
+    followed: BTreeMap<String, Followed>,
+    neighbors: Vec<Neighbor>,
+    orphaned: Option<&'static str>,
     now: Duration,
     placed: Placed,
 }
@@ -55,6 +58,12 @@ impl World {
         world.pass(100, "abc");
         world.respond("abc");
         world
+    }
+
+    /// With an object of the core group that is not placed yet.
+    fn of_kind(kind: &str) -> World {
+        let source = Some(parse(&format!("{{apiVersion: v1, kind: {kind}, metadata: {{name: web}}}}")));
+        World { source, ..World::new("clusters: {names: []}") }
     }
 
     fn set(&mut self, spec: &str) -> String {
@@ -91,10 +100,13 @@ impl World {
     fn step(&mut self) -> String {
         let served = Served { replicas_path: ".spec.replicas".into(), ..Served::default() };
         let input = Input {
-            id: &ObjectId::new("apps", "Deployment", "shop", "web"),
+            id: &ObjectId::of(&self.source.clone().unwrap_or_else(|| parse(WEB))),
             source: self.source.as_ref().map(|source| (source, &served)),
             policies: self.policies.iter().collect(),
-            followed: &BTreeMap::new(),
+            followed: &self.followed,
+            neighbors: &self.neighbors,
+            pod_security: &BTreeMap::new(),
+            orphaned: self.orphaned,
             works: &self.works,
             fenced: &self.fenced,
             fleet: &self.fleet,
@@ -109,7 +121,10 @@ impl World {
         });
         self.works = works.collect();
         self.source = summed.or(self.source.take());
-        let order = |work: &Existing| work.spec.replicas.map_or("delete".into(), |count| count.to_string());
+        let order = |work: &Existing| {
+            let word = if work.spec.order == Order::Delete { "delete" } else { "apply" };
+            work.spec.replicas.map_or(word.into(), |count| count.to_string())
+        };
         Vec::from_iter(self.works.iter().map(|(name, work)| format!("{name}={}", order(work)))).join(" ")
     }
 
@@ -275,8 +290,7 @@ fn a_finished_job_is_not_run_again() {
 #[test]
 fn at_most_one_duplicates_a_service_and_rejects_a_bare_pod() {
     for (kind, clusters, reasons) in [("Service", 3, &[][..]), ("Pod", 0, &["NotFenceable"])] {
-        let mut world = World::new("clusters: {names: []}");
-        world.source = Some(parse(&format!("{{apiVersion: v1, kind: {kind}, metadata: {{name: web}}}}")));
+        let mut world = World::of_kind(kind);
         world.set("atMostOne: true");
         assert_eq!((world.works.len(), &*world.reasons()), (clusters, reasons));
     }
@@ -311,5 +325,79 @@ fn the_hubs_keys_and_cas_are_never_placed() {
         let object =
             parse(&format!("{{apiVersion: v1, kind: {kind}, metadata: {{name: {name}, namespace: kube-system}}}}"));
         assert_eq!(manifest::is_local(&object), expected, "{name}");
+    }
+}
+
+#[test]
+fn only_a_users_scale_down_or_deletion_may_delete_claims() {
+    let keeps = |world: &World| world.works["c"].spec.keep_claims;
+    assert!(keeps(&World::new("replicas: {mode: Weighted}, adopt: true")));
+    let mut world = World::new(FAILOVER);
+    assert!(!keeps(&world));
+    world.pass(60, "ab");
+    world.respond("ab");
+    assert_eq!((&*world.scale(6), keeps(&world)), ("a=3 b=3 c=0", true), "c has missed the fail-over");
+    world.pass(1, "abc");
+    world.respond("abc");
+    assert_eq!((&*world.scale(3), keeps(&world)), ("a=1 b=1 c=1", false));
+    world.set("clusters: {names: [a]}");
+    assert_eq!((&*world.respond("a"), keeps(&world)), ("a=3 b=delete c=delete", true));
+    world.source = None;
+    assert_eq!((&*world.step(), keeps(&world)), ("a=delete b=delete c=delete", false));
+}
+
+#[test]
+fn an_orphaned_object_is_kept_and_an_at_most_one_workload_leaves_its_claims() {
+    for (spec, expected) in [("", ""), ("atMostOne: true, ", "a=delete")] {
+        let mut world = World::new(&format!("{spec}clusters: {{names: [a]}}"));
+        (world.source, world.orphaned) = (None, Some("u1"));
+        assert_eq!(world.step(), "a=9");
+        world.orphaned = None;
+        assert_eq!(world.step(), expected);
+        assert!(world.works.values().all(|work| work.spec.keep_claims));
+    }
+}
+
+#[test]
+fn a_follower_whose_own_policy_is_deleted_stays_and_is_still_kept() {
+    let mut world = World::of_kind("Secret");
+    world.followed.insert("a".into(), Followed::default());
+    world.set("keepOnDelete: true, clusters: {names: [a]}");
+    world.policies.clear();
+    world.step();
+    world.followed.clear();
+    assert_eq!((&*world.step(), world.reasons()), ("a=apply", vec!["NoPolicy"]));
+    world.source = None;
+    assert_eq!(world.step(), "");
+}
+
+fn neighbor(cluster: &str, policy: &str, is_leaving: bool) -> Neighbor {
+    Neighbor { cluster: cluster.into(), policy: policy.into(), is_leaving }
+}
+
+#[test]
+fn an_object_without_pods_leaves_after_the_workloads() {
+    for (kind, policy, is_leaving, expected) in [
+        ("Secret", "p", true, "a=apply b=apply"),
+        ("Secret", "other", true, "a=delete b=apply"),
+        ("Service", "other", true, "a=apply b=apply"),
+        ("Service", "other", false, "a=delete b=apply"),
+    ] {
+        let mut world = World::of_kind(kind);
+        world.set("clusters: {names: [a]}");
+        world.neighbors.push(neighbor("a", policy, is_leaving));
+        world.set("clusters: {names: [b]}");
+        assert_eq!(world.respond("b"), expected, "{kind} {policy}");
+        world.neighbors.clear();
+        assert_eq!(world.step(), "a=delete b=apply");
+    }
+}
+
+#[test]
+fn with_max_clusters_a_service_goes_where_the_workloads_are() {
+    for cluster in ["a", "b", "c"] {
+        let mut world = World::of_kind("Service");
+        world.neighbors.push(neighbor(cluster, "p", false));
+        assert_eq!(world.set("maxClusters: 1"), format!("{cluster}=apply"));
     }
 }

@@ -9,7 +9,7 @@ use crate::kinds::{Order, WorkSpec};
 use crate::policy::Mode;
 
 /// The reasons that a member can give. Any other is shown as the first.
-pub(crate) const MEMBER_REASONS: [&str; 4] = ["Rejected", "KindMissing", "NotAdopted", "WaitingForFence"];
+pub(crate) const MEMBER_REASONS: [&str; 5] = ["Rejected", "KindMissing", "NotAdopted", "OwnsClaims", "WaitingForFence"];
 /// The reasons of the hub's own problems.
 pub(crate) const HUB_REASONS: [&str; 7] =
     ["PolicyConflict", "NoPolicy", "NoCluster", "PatchFailed", "NotFenceable", "TooLarge", "ClusterUnavailable"];
@@ -25,6 +25,7 @@ fn why(input: &Input<'_>, decision: &Decision<'_>, cluster: &str, work: &WorkSpe
     let is_surplus = if decision.is_divided { work.replicas > Some(share) } else { share == 0 };
     match (decision.policy, input.followed.get(cluster)) {
         _ if work.order == Order::Delete => "ordered to delete it".into(),
+        _ if is_surplus && input.awaits_workload(cluster, work) => "kept until the workloads have left".into(),
         _ if is_surplus => "kept until its replacement is ready".into(),
         _ if share == 0 && input.fleet.state(cluster) == State::Lost => "failed over".into(),
         (_, Some(followed)) if work.policy.is_empty() => format!("follows {}", followed.first),

@@ -1,7 +1,7 @@
 //! Chooses an object's clusters, and their shares of its replicas.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::divide::{self, Part};
@@ -54,13 +54,19 @@ pub(super) fn shares<'a>(
     total: Option<i64>,
     requests: Amounts,
 ) -> BTreeMap<&'a str, i64> {
-    let selected = input.fleet.joined().filter(|(name, member)| policy.clusters.selects(name, &member.labels));
+    let selected = || input.fleet.joined().filter(|(name, member)| policy.clusters.selects(name, &member.labels));
     let limit = if input.is_exclusive(policy) { Some(1) } else { policy.max_clusters };
     if total.is_none() && limit.is_none() {
-        return selected.map(|(name, _)| (name.as_str(), 1)).collect();
+        return selected().map(|(name, _)| (name.as_str(), 1)).collect();
+    }
+    // A Service, a claim and the like go where the policy's workloads are.
+    let staying = input.neighbors.iter().filter(|it| it.policy == policy.name && !it.is_leaving);
+    let hosts: BTreeSet<&String> = staying.map(|it| &it.cluster).collect();
+    if !hosts.is_empty() {
+        return selected().filter(|(name, _)| hosts.contains(name)).map(|(name, _)| (name.as_str(), 1)).collect();
     }
     let mut candidates = Vec::new();
-    for (name, member) in selected {
+    for (name, member) in selected() {
         let work = input.works.get(name).filter(|work| work.spec.order == Order::Apply);
         let current = work.map_or(0, |work| work.spec.share);
         let weight = match policy.replicas.mode {
