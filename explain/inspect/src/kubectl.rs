@@ -18,13 +18,18 @@ impl Arguments {
     }
 
     /// The last value of a flag with one of these spellings.
-    fn value(&self, names: &[&str]) -> Option<&str> {
+    fn last(&self, names: &[&str]) -> Option<&str> {
         self.0.iter().enumerate().rev().find_map(|(at, word)| {
             names.iter().find_map(|name| match word.strip_prefix(name)? {
                 "" => self.0.get(at + 1).map(String::as_str),
                 rest => rest.strip_prefix('=').or((name.len() == 2).then_some(rest)),
             })
         })
+    }
+
+    /// kubectl ignores a flag whose value is empty.
+    fn value(&self, names: &[&str]) -> Option<&str> {
+        self.last(names).filter(|value| !value.is_empty())
     }
 
     fn has(&self, word: &str) -> bool {
@@ -77,12 +82,12 @@ impl Flags {
     pub fn session_of_kubectl(&self, command: &[OsString]) -> Result<Session, Error> {
         let (arguments, mut flags) = (Arguments::new(command), self.clone());
         flags.kubeconfig = arguments.value(&["--kubeconfig"]).map(Into::into).or(flags.kubeconfig);
-        flags.context = arguments.value(&["--context"]).map(str::to_owned).or(flags.context);
+        flags.context = arguments.last(&["--context"]).map(str::to_owned).or(flags.context);
         // `kubectl config set-...` stores such flags, and connects nowhere.
         if arguments.0.windows(2).any(|pair| pair[0] == "config" && pair[1].starts_with("set-")) {
             return flags.session();
         }
-        let (context, cluster) = (flags.context.as_deref(), arguments.value(&["--cluster"]));
+        let (context, cluster) = (flags.named_context(), arguments.value(&["--cluster"]));
         let mut config = match flags.read().and_then(|file| file.config_with(context, cluster, arguments.user())) {
             // With a server, kubectl needs no kubeconfig.
             Err(ConfigError::Read { source, .. })
@@ -113,6 +118,8 @@ mod tests {
         for line in ["-s a", "-sa", "-s=a", "-s b --server a", "--server=a --server-side=true -- --server=b"] {
             assert_eq!(arguments(line).server(), Some("a"), "{line}");
         }
+        assert_eq!(arguments("-s a --server=").server(), None);
+        assert_eq!(Flags { context: Some(String::new()), ..Flags::default() }.named_context(), None);
         assert_eq!(arguments("delete rolebinding x --user=a").user(), Some("a"));
         assert_eq!(arguments("create rolebinding x --user=a").user(), None);
     }

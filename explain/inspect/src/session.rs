@@ -46,12 +46,17 @@ impl Flags {
         self.kubeconfig.clone().map_or_else(Kubeconfig::of_person, |path| Kubeconfig::read([path]))
     }
 
+    /// As for kubectl, an empty name selects the current context.
+    pub(crate) fn named_context(&self) -> Option<&str> {
+        self.context.as_deref().filter(|name| !name.is_empty())
+    }
+
     /// Reads the kubeconfig. The result's namespace is never empty.
     ///
     /// # Errors
     /// If the file or the context cannot be used.
     pub fn config(&self) -> Result<Config, Error> {
-        let mut config = self.read()?.config(self.context.as_deref())?;
+        let mut config = self.read()?.config(self.named_context())?;
         let choices = [self.namespace.as_deref().unwrap_or_default(), &config.namespace];
         config.namespace = choices.iter().copied().find(|each| !each.is_empty()).unwrap_or("default").to_owned();
         Ok(config)

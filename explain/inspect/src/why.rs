@@ -122,6 +122,29 @@ fn deleter(newest_first: &[Entry]) -> Option<String> {
     let asks =
         |each: &&Entry| each.uid == last.uid && (each.verb.starts_with("delete") || each.subresource == "eviction");
     let first = newest_first.iter().rfind(asks)?;
+    // The request that a node completed may be among the missing entries.
+    let follows_gap = |entry: &Entry| {
+        entry.uid == last.uid && entry.previous != 0 && newest_first.iter().all(|each| each.revision != entry.previous)
+    };
+    if first.user.starts_with("system:node:") && newest_first.iter().any(follows_gap) {
+        return None;
+    }
     let how = if first.subresource == "eviction" { "through an eviction " } else { "" };
     Some(format!("{how}by {} at {}", entry::actor(first), entry::time(first.time)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_not_blamed_for_a_request_that_is_missing() {
+        let entries = serde_json::json!([
+            {"revision": 3, "previous": 2, "verb": "delete", "effect": "deleted", "user": "system:node:a"},
+            {"revision": 2, "previous": 1, "verb": "delete", "user": "alice"},
+        ]);
+        let entries: Vec<Entry> = serde_json::from_value(entries).unwrap();
+        assert!(deleter(&entries).unwrap().starts_with("by alice"));
+        assert_eq!(deleter(&entries[..1]), None);
+    }
 }

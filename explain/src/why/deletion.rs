@@ -19,6 +19,8 @@ use crate::text::similar;
 const FINALIZER_SECONDS: u64 = 5;
 /// The most remaining objects of one resource that are examined.
 const REMAINING_MAX: usize = 5;
+const CLAIM_PROTECTION: &str = "kubernetes.io/pvc-protection";
+const VOLUME_PROTECTION: &str = "kubernetes.io/pv-protection";
 
 pub(super) fn terminating(cx: &Context, object: &Object) -> Report {
     let of_kind = match (&*object.kind.group, &*object.kind.kind) {
@@ -26,7 +28,11 @@ pub(super) fn terminating(cx: &Context, object: &Object) -> Report {
         ("", "Namespace") => namespace(cx, Namespace::from_ref(object)),
         _ => None,
     };
-    let report = of_kind.or_else(|| best(object.finalizers().filter_map(|name| finalizer(cx, object, name))));
+    // While a volume is in use, its provisioner and attacher keep their finalizers too.
+    let mut protections = object.finalizers().filter(|name| [CLAIM_PROTECTION, VOLUME_PROTECTION].contains(name));
+    let report = of_kind
+        .or_else(|| protections.find_map(|name| finalizer(cx, object, name)))
+        .or_else(|| best(object.finalizers().filter_map(|name| finalizer(cx, object, name))));
     let waiting = || pods::waiting(cx, object.deletion_timestamp(), format!("{} is being deleted", id(object)));
     report.unwrap_or_else(waiting).via(object, "is Terminating")
 }
@@ -63,7 +69,7 @@ fn finalizer(cx: &Context, object: &Object, name: &str) -> Option<Report> {
     let waits_for =
         |what: &str| Some(pods::waiting(cx, object.deletion_timestamp(), format!("{} waits for {what}", id(object))));
     let known = match name {
-        "kubernetes.io/pvc-protection" => {
+        CLAIM_PROTECTION => {
             let pod = *volumes::users(cx, object.namespace(), object.name(), "spec.nodeName!=")?.first()?;
             let in_use = || {
                 problem("ClaimInUse", format!("{} still uses {}", id(pod), id(object)))
@@ -71,7 +77,7 @@ fn finalizer(cx: &Context, object: &Object, name: &str) -> Option<Report> {
             };
             if pod.is_terminating() { examine(cx, pod) } else { Some(in_use()) }
         }
-        "kubernetes.io/pv-protection" => {
+        VOLUME_PROTECTION => {
             let volume = PersistentVolume::from_ref(object);
             let claim = volume.spec().claim_ref().filter(|_| volume.status().phase() == "Bound")?;
             let delete = cx.kubectl(claim.namespace(), &["delete", &format!("persistentvolumeclaim/{}", claim.name())]);

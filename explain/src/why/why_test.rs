@@ -248,3 +248,19 @@ fn fixes_for_scheduling_are_ones_that_kubectl_accepts() {
         assert!(report.fixes.last().unwrap().ends_with(end), "{report}");
     }
 }
+
+#[test]
+fn a_bound_volume_is_not_blamed_on_its_provisioner() {
+    let finalizers = deleted("external-provisioner.volume.kubernetes.io/finalizer, kubernetes.io/pv-protection");
+    for (phase, reason) in [("Bound", "VolumeInUse"), ("Released", "Finalizer")] {
+        let rest = format!("spec: {{claimRef: {{name: c}}}}\nstatus: {{phase: {phase}}}");
+        assert_eq!(explain(&[object("PersistentVolume", "v", &finalizers, &rest)], &[]).0.reason, reason);
+    }
+}
+
+#[test]
+fn a_stuck_scale_down_is_explained() {
+    let set = object("apps/v1 StatefulSet", "s", "", "status: {replicas: 3, readyReplicas: 2, updatedReplicas: 2}");
+    let pod = object("Pod", "s-2", &(deleted("a/b") + ", ownerReferences: [{uid: s, controller: true}]"), "");
+    assert_eq!(explain(&[set, pod], &[]).0.reason, "Finalizer");
+}

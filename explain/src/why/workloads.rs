@@ -195,6 +195,10 @@ pub(super) fn stateful_set(cx: &Context, set: &StatefulSet) -> Option<Report> {
             },
         );
     }
+    if status.replicas() > wanted {
+        let report = of_pods(cx, &owned::<Pod>(cx, set, &selector)).unwrap_or_else(|| lagging(cx, set));
+        return Some(report.via(set, &format!("has {} pods, and is scaling down to {wanted}", status.replicas())));
+    }
     let partition = spec.update_strategy().rolling_update().and_then(|each| each.partition()).unwrap_or(0);
     if status.updated_replicas() >= wanted {
         unobserved(cx, set, status.observed_generation())
