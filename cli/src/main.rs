@@ -129,6 +129,13 @@ fn versions() -> Version {
 }
 
 fn main() -> ExitCode {
+    let code = dispatch();
+    telemetry::flush();
+    code
+}
+
+/// Runs the command that the program's name and arguments select.
+fn dispatch() -> ExitCode {
     match fairlead_client::planted::from_environment() {
         Ok(None) => {}
         Ok(Some(bug)) => eprintln!("the planted bug {} is switched on: for tests only", bug.name()),

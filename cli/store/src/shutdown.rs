@@ -58,6 +58,7 @@ impl Shutdown {
             (name, _) = next(&mut signals) => tracing::warn!(signal = name, "second signal; exiting at once"),
             () = tokio::time::sleep(longest) => tracing::error!("graceful shutdown timed out; exiting"),
         }
+        crate::telemetry::flush();
         std::process::exit(i32::from(status));
     }
 

@@ -15,7 +15,7 @@ use std::fmt::Write as _;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::Context as _;
@@ -34,6 +34,16 @@ pub use crate::etcd_flags::{LogOutput, Logging};
 
 /// Libraries whose own tale is told only from warnings on; `FAIRLEAD_LOG` changes that.
 const LIBRARIES: [&str; 7] = ["axum", "h2", "hyper", "hyper_util", "rustls", "tonic", "tower"];
+
+/// The layer that [`start`] has installed.
+static INSTALLED: OnceLock<Lines> = OnceLock::new();
+
+/// Logs the counts of the warnings that are held back. Call it before the process exits.
+pub fn flush() {
+    if let Some(lines) = INSTALLED.get() {
+        lines.release();
+    }
+}
 
 /// Starts logging for the whole process.
 ///
@@ -57,6 +67,7 @@ pub fn start(logging: &Logging) -> anyhow::Result<()> {
     };
     let sinks = logging.outputs.iter().map(Sink::open).collect::<anyhow::Result<Vec<_>>>()?;
     let lines = Lines::new(logging.format, Mutex::new(sinks));
+    INSTALLED.get_or_init(|| lines.clone());
     tracing_subscriber::registry()
         .with(lines.with_filter(targets))
         .try_init()
@@ -76,6 +87,7 @@ pub fn abort_on_panic(is_recovered: fn() -> bool) {
         let backtrace = std::backtrace::Backtrace::capture().to_string();
         tracing::error!(message, place, thread, backtrace, panic = true, "a bug");
         if !is_recovered() {
+            flush();
             std::process::abort();
         }
     }));

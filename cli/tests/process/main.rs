@@ -88,3 +88,25 @@ async fn a_lone_member_gets_ready_and_ends_in_time_when_terminated() {
         assert!(asked.elapsed() < Duration::from_millis(limit_ms), "{:?}", asked.elapsed());
     }
 }
+
+#[tokio::test]
+async fn a_member_logs_its_tasks_at_sigusr2_and_its_held_warnings_at_exit() {
+    use std::io::{Read as _, Write as _};
+
+    use rustix::process::{Pid, Signal, kill_process};
+
+    let (directory, ports) = (tempfile::tempdir().unwrap(), free_ports());
+    let flags = [as_flags(&addresses("http", ports)), vec!["--host-whitelist=allowed".to_owned()]].concat();
+    let mut member = Member::start(directory.path(), &flags, &[]);
+    member.logged("ready to serve client requests").await;
+    let pid = Pid::from_raw(member.process.id().unwrap().cast_signed()).unwrap();
+    kill_process(pid, Signal::USR2).unwrap();
+    member.logged("async tasks alive: ").await;
+    for _ in 0..3 {
+        let mut stream = std::net::TcpStream::connect(("127.0.0.1", ports.0)).unwrap();
+        stream.write_all(b"GET /version HTTP/1.1\r\nHost: other\r\n\r\n").unwrap();
+        stream.read_exact(&mut [0]).unwrap();
+    }
+    kill_process(pid, Signal::TERM).unwrap();
+    member.logged(r#""host":"other","repeated":"#).await;
+}

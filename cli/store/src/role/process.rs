@@ -5,6 +5,7 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::etcd_flags::{LogFormat, LogLevel, LogOutput, Logging};
 
@@ -31,7 +32,21 @@ pub fn runtime(name: &str) -> anyhow::Result<tokio::runtime::Runtime> {
             builder
         }
     };
-    builder.enable_all().thread_name(name).build().context("cannot start the runtime")
+    let runtime = builder.enable_all().thread_name(name).build().context("cannot start the runtime")?;
+    log_tasks_on_signal(runtime.handle()).context("cannot handle SIGUSR2")?;
+    Ok(runtime)
+}
+
+/// Logs the number of async tasks at each SIGUSR2, until the runtime is dropped. `fairlead chaos run endurance` reads the line.
+fn log_tasks_on_signal(runtime: &tokio::runtime::Handle) -> std::io::Result<()> {
+    let _entered = runtime.enter();
+    let mut signals = signal(SignalKind::user_defined2())?;
+    fairlead_task::spawn(async move {
+        while signals.recv().await.is_some() {
+            tracing::info!("async tasks alive: {}", tokio::runtime::Handle::current().metrics().num_alive_tasks());
+        }
+    });
+    Ok(())
 }
 
 /// Raises the soft limit on open files to the hard one, as Go's runtime does for etcd.
