@@ -63,6 +63,8 @@ bugs! {
     JobNameByChance = "job-name-by-chance",
     /// After a crash the change journal reports no gap for the entries that it lost.
     JournalHidesCrash = "journal-hides-crash",
+    /// The apiserver executes any number of the controllers' writes at once.
+    WritesUnpaced = "writes-unpaced",
 }
 
 /// The environment variable that names the bug of a process.

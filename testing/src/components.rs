@@ -255,7 +255,8 @@ impl Components {
 
     async fn start_nodes(&mut self, pki: &Pki, port: u16, count: usize, directory: &Path) -> Result<(), Error> {
         if count > SEPARATE_AGENTS_MAX {
-            let identity = pki.client("fake-nodes", MASTERS)?;
+            // The name of a node, so that the apiserver paces its writes.
+            let identity = pki.client("system:node:fake-nodes", MASTERS)?;
             let mut flags = pki.agent_flags("node", &directory.join("fake"), port, &identity)?;
             flags.push(format!("--fake-nodes={count}").into());
             return self.start_agent(flags).await;

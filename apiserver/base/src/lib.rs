@@ -11,6 +11,7 @@ pub mod expiring;
 pub mod file;
 pub mod metrics;
 pub mod objects;
+pub mod pacing;
 pub mod peer;
 pub mod recorder;
 pub mod recover;

@@ -140,6 +140,7 @@ impl Remote {
         request: Request<Bytes>,
         address: Option<(&str, u16)>,
     ) -> Result<Response<Bytes>, Error> {
+        crate::pacing::release();
         let host = request.uri().authority().map(ToString::to_string).unwrap_or_default();
         let exchanged = tokio::time::timeout(TIME_MAX, self.exchange(request, &host, address)).await;
         exchanged.unwrap_or(Err(Error::TimedOut(host)))
@@ -150,6 +151,7 @@ impl Remote {
     /// # Errors
     /// [`Error::Url`] for a name that nobody can have, [`Error::Connect`], [`Error::Handshake`].
     pub async fn connect(&self, name: &str, called: &str, address: (&str, u16)) -> Result<TlsStream<TcpStream>, Error> {
+        crate::pacing::release();
         let server = ServerName::try_from(name.to_owned()).map_err(|_| Error::Url(called.to_owned()))?;
         // A Service is verified by its name, and reached at an address.
         let dialing = if name == address.0 { None } else { cluster_network::dial(address.0, address.1) };

@@ -115,6 +115,7 @@ impl Backend {
         *request.uri_mut() = Uri::from_parts(url).map_err(|error| bad(&error))?;
         *request.version_mut() = Version::HTTP_11;
         request.headers_mut().remove(HOST);
+        fairlead_apiserver_base::pacing::release();
         identify(request.headers_mut(), user);
         client.request(request).await.map_err(|error| Error::Away(root(&error)))
     }

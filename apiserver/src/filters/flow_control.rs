@@ -8,16 +8,20 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use axum::body::Body;
+use fairlead_apiserver_base::pacing;
 use http::header::RETRY_AFTER;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
 use tokio::time::Instant;
 
 use super::{Filter, Next, answer, call, info, is_long_running, user};
-use crate::flow_control::{Admission, Class, is_read};
+use crate::flow_control::{Admission, Class, SHED, is_read};
 use crate::metrics::{Labels, Metrics};
 
 /// A request waits no longer than this, whatever its deadline.
 const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// The `Retry-After` of an Event under overload: long, because every node retries.
+const SHED_RETRY_SECONDS: u16 = 10;
 
 const SCHEMA: HeaderName = HeaderName::from_static("x-kubernetes-pf-flowschema-uid");
 const LEVEL: HeaderName = HeaderName::from_static("x-kubernetes-pf-prioritylevel-uid");
@@ -51,12 +55,19 @@ impl Filter for Wait {
                 let deadline = call.started + self.longest.min(WAIT_MAX);
                 let (class, seat) = control.enter(&info, &user, deadline).await;
                 drop(leave);
-                crate::timeline::step("flow control", begun);
-                let waited = begun.elapsed();
+                let waited = crate::timeline::step("flow control", begun);
                 call.add_waited(waited);
                 self.metrics.requests.filter_seconds.of("priorityandfairness").observe(waited.as_secs_f64());
                 let mut response = match seat {
-                    Ok(seat) => self.serve(request, next, seat, kind).await,
+                    Ok(mut seat) => match seat.permit.take() {
+                        Some(permit) => pacing::hold(permit, Box::pin(self.serve(request, next, seat, kind))).await,
+                        None => self.serve(request, next, seat, kind).await,
+                    },
+                    Err(SHED) => {
+                        let mut response = self.refuse(&request);
+                        response.headers_mut().insert(RETRY_AFTER, SHED_RETRY_SECONDS.into());
+                        response
+                    }
                     Err(_) => self.refuse(&request),
                 };
                 write(response.headers_mut(), &class);

@@ -180,3 +180,63 @@ async fn the_feed_follows_objects_and_says_which_dangle() {
     shutdown.cancel();
     feed.await.unwrap();
 }
+
+#[test]
+fn only_the_routine_writes_of_programs_are_paced() {
+    let (node, admin) = (user("system:node:a", &["system:nodes"]), user("admin", &["system:masters"]));
+    let manager = user("system:kube-controller-manager", &["system:masters"]);
+    let account = user("system:serviceaccount:a:b", &["system:serviceaccounts"]);
+    for (user, method, url, expected) in [
+        (&node, Method::PUT, "/apis/coordination.k8s.io/v1/namespaces/a/leases/a", Urgency::Prompt),
+        (&node, Method::PATCH, "/api/v1/nodes/a/status", Urgency::Prompt),
+        (&node, Method::POST, "/apis/authorization.k8s.io/v1/subjectaccessreviews", Urgency::Prompt),
+        (&node, Method::GET, "/api/v1/pods", Urgency::Prompt),
+        (&admin, Method::POST, "/api/v1/namespaces/a/events", Urgency::Prompt),
+        (&node, Method::PATCH, "/api/v1/namespaces/a/pods/a/status", Urgency::Paced),
+        (&manager, Method::DELETE, "/api/v1/namespaces/a/events", Urgency::Paced),
+        (&account, Method::POST, "/apis/example.com/v1/namespaces/a/leases", Urgency::Paced),
+        (&account, Method::POST, "/apis/events.k8s.io/v1/namespaces/a/events", Urgency::Dispensable),
+    ] {
+        assert_eq!(Urgency::of(&info(&method, url), user), expected, "{method} {url}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_pacer_delays_its_level_and_sheds_the_events_of_all() {
+    let control = control(600);
+    let manager = user("system:kube-controller-manager", &["system:masters"]);
+    let node = user("system:node:a", &["system:nodes"]);
+    let post = async |user: &User, resource: &str, wait_ms| {
+        let info = info(&Method::POST, &format!("/api/v1/namespaces/a/{resource}"));
+        let deadline = Instant::now() + Duration::from_millis(wait_ms);
+        control.enter(&info, user, deadline).await.1
+    };
+    let mut executing = join_all((0..pacer::WRITES_MAX).map(|_| post(&manager, "pods", 0))).await;
+    assert!(executing.iter().all(Result::is_ok));
+    assert_eq!(post(&manager, "pods", 600).await.unwrap_err(), Refused::NoTime);
+    post(&node, "events", 0).await.expect("a burst is no overload");
+    post(&manager, "pods", 600).await.unwrap_err();
+    assert_eq!(post(&node, "events", 0).await.unwrap_err(), SHED);
+    post(&node, "pods", 0).await.unwrap();
+    post(&user("admin", &["system:masters"]), "pods", 0).await.unwrap();
+    executing.pop();
+    post(&node, "events", 0).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_stalls_or_calls_out_returns_its_permit() {
+    use fairlead_apiserver_base::pacing::{HOLD_MAX, hold, release};
+    let permits = Arc::new(tokio::sync::Semaphore::new(1));
+    for stalls in [true, false] {
+        let write = async {
+            assert_eq!(permits.available_permits(), 0);
+            if stalls {
+                tokio::time::sleep(HOLD_MAX * 2).await
+            } else {
+                release()
+            }
+            assert_eq!(permits.available_permits(), 1);
+        };
+        hold(Arc::clone(&permits).try_acquire_owned().unwrap(), write).await;
+    }
+}

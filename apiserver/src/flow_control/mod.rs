@@ -16,6 +16,7 @@ mod dump;
 mod feed;
 mod in_flight;
 mod level;
+mod pacer;
 mod queues;
 mod schema;
 mod seat;
@@ -23,6 +24,7 @@ mod width;
 
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
 
 use fairlead_api::object::Object;
 use fairlead_api::user::User;
@@ -32,6 +34,7 @@ use crate::metrics;
 use crate::request::Info;
 use counts::Counts;
 use level::{Level, Seats, divide};
+use pacer::{Pacer, Urgency};
 use schema::Schema;
 use seat::{Caller, Hall};
 
@@ -56,6 +59,7 @@ struct Entry {
     level: Level,
     seats: Seats,
     hall: Arc<Hall>,
+    pacer: Arc<Pacer>,
 }
 
 /// All that is configured; replaced as a whole.
@@ -87,6 +91,9 @@ pub struct FlowControl {
 
 /// The catch-all schema and its level: there is always one that fits.
 const CATCH_ALL: &str = "catch-all";
+
+/// The rejection of an Event under overload.
+pub(crate) const SHED: Refused = Refused::NoRoom("overload");
 
 impl FlowControl {
     /// Configured by `defaults`, FlowSchemas and PriorityLevelConfigurations, until [`Feed`] has read what is stored.
@@ -120,7 +127,8 @@ impl FlowControl {
             self.metrics.nominal_seats.with_label_values(&name).set(seats.nominal.into());
             self.metrics.lower_seats.with_label_values(&name).set(seats.lower.into());
             self.metrics.upper_seats.with_label_values(&name).set(seats.upper.into());
-            (level.name.clone(), Entry { level, seats, hall })
+            let pacer = before.levels.get(&level.name).map_or_else(|| Pacer::new().into(), |it| Arc::clone(&it.pacer));
+            (level.name.clone(), Entry { level, seats, hall, pacer })
         });
         let levels = entries.collect();
         let counted = schemas.into_iter().map(|schema| {
@@ -172,10 +180,18 @@ impl FlowControl {
             return (Class::default(), Err(Refused::NoSchema));
         };
         let class = Class { schema_uid: schema.uid.clone(), level_uid: entry.level.uid.clone() };
+        let urgency = Urgency::of(info, user);
+        if urgency == Urgency::Dispensable && config.levels.values().any(|level| level.pacer.is_overloaded()) {
+            counts.refuse(&SHED.to_string(), Duration::ZERO);
+            return (class, Err(SHED));
+        }
         let seats = width::seats(info, &*self.sizes).min(entry.widest());
         counts.estimated_seats.observe(seats.into());
         let seat = entry.hall.enter(counts, Caller { schema, info, user }, seats, deadline).await;
-        (class, seat)
+        match seat {
+            Ok(seat) if urgency != Urgency::Prompt => (class, seat.paced(&entry.pacer, deadline).await),
+            seat => (class, seat),
+        }
     }
 }
 

@@ -27,16 +27,26 @@ const WARNINGS_RESERVE: usize = QUEUE_MAX / 5;
 
 static DROPPED: AtomicU64 = AtomicU64::new(0);
 
-/// Counts and logs an event that found its queue full.
-pub fn count_dropped(reason: &str) {
+/// Counts and logs an event that is dropped because of overload.
+pub fn count_dropped(reason: &str, cause: &str) {
     DROPPED.fetch_add(1, Ordering::Relaxed);
-    tracing::warn!(reason, "dropped an event, because the queue is full");
+    tracing::warn!(reason, cause, "dropped an event");
+}
+
+/// Counts or logs an event that could not be written.
+pub fn report_unsent(reason: &str, error: &Error) {
+    match error {
+        _ if error.is_namespace_terminating() => {}
+        Error::Refused(status) if status.code == 429 => count_dropped(reason, "the apiserver is overloaded"),
+        Error::Refused(_) => tracing::warn!(reason, error = chain(error), "the server rejected an event"),
+        _ => tracing::warn!(reason, error = chain(error), "failed to send an event"),
+    }
 }
 
 /// The number of events that this process has dropped, as a metric in Prometheus's text format.
 pub fn dropped_metric() -> String {
     let (name, count) = ("fairlead_events_dropped_total", DROPPED.load(Ordering::Relaxed));
-    format!("# HELP {name} Events dropped because their queue was full.\n# TYPE {name} counter\n{name} {count}\n")
+    format!("# HELP {name} Events dropped because of overload.\n# TYPE {name} counter\n{name} {count}\n")
 }
 
 /// Whether somebody has to look.
@@ -128,8 +138,9 @@ impl Recorder {
     ) {
         let note = Note { about: about.into(), severity, reason, message: message.into() };
         let gives_way = severity == Severity::Normal && self.notes.capacity() <= WARNINGS_RESERVE;
-        if gives_way || self.notes.try_send(note).is_err() {
-            count_dropped(reason);
+        // A closed queue means that the component is stopping.
+        if (gives_way || self.notes.try_send(note).is_err()) && !self.notes.is_closed() {
+            count_dropped(reason, "the queue is full");
         }
     }
 }
@@ -152,16 +163,17 @@ impl Reporter {
                 note = self.notes.recv() => note,
             };
             let Some(note) = note else { return };
+            let reason = note.reason;
             let Some(write) = self.correlator.correlate(note, crate::clock::now()) else { continue };
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return,
-                () = self.send(write) => {}
+                () = self.send(write, reason) => {}
             }
         }
     }
 
-    async fn send(&mut self, write: Write) {
+    async fn send(&mut self, write: Write, reason: &str) {
         let written = match &write {
             Write::New(event) => self.events.create(event).await,
             Write::Again { event, change } => {
@@ -173,11 +185,8 @@ impl Reporter {
                 }
             }
         };
-        match written {
-            Ok(_) => {}
-            Err(error) if error.is_namespace_terminating() => {}
-            Err(error @ Error::Refused(_)) => tracing::warn!(error = chain(&error), "the server rejected an event"),
-            Err(error) => tracing::warn!(error = chain(&error), "failed to send an event"),
+        if let Err(error) = written {
+            report_unsent(reason, &error);
         }
     }
 }
@@ -195,5 +204,11 @@ mod tests {
             assert_eq!(queue.len(), queued);
         }
         assert!(dropped_metric().split_whitespace().last().unwrap().parse::<usize>().unwrap() >= QUEUE_MAX);
+
+        // The counter is shared with other tests, which drop far fewer events.
+        let (before, many) = (DROPPED.load(Ordering::Relaxed), 20_000);
+        drop(queue);
+        (0..many).for_each(|_| recorder.record(&*pod, Severity::Warning, "Reason", ""));
+        assert!(DROPPED.load(Ordering::Relaxed) - before < many, "a closed queue is not full");
     }
 }

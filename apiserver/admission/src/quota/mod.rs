@@ -98,6 +98,7 @@ impl ResourceQuota {
         if names.is_empty() {
             return Ok(());
         }
+        fairlead_apiserver_base::pacing::release();
         let _turn = self
             .turn(&review.namespace)
             .acquire()
