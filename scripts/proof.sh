@@ -120,6 +120,7 @@ say() {
         ;;
     simulation) simulated every_seed ;;
     planted) simulated planted ;;
+    endurance) "${chaos[@]}" endurance --for "${CHAOS_ENDURANCE:-2h}" ;;
     soak) "${chaos[@]}" soak --for "${CHAOS_SOAK:-1h}" ;;
     # Without the programs its tests pass, and prove nothing.
     upstream | differential) "${FAIRLEAD_KUBERNETES_BIN:?names no folder}/kube-apiserver" --version && tests "$1" ;;
@@ -130,7 +131,7 @@ say() {
 proofs=("$@")
 if [ ${#proofs[@]} = 0 ]; then
     proofs=(durability power damage failover bounds simulation planted capacity informers extremes checkers mutation fuzz performance apiserver chaos control soak plane
-        plane-simulation federation controller layers incidents)
+        endurance plane-simulation federation controller layers incidents)
     [ -z "${RELEASE_BIN:-}" ] || proofs+=(incidents-control)
     [ -z "${FAIRLEAD_KUBERNETES_BIN:-}" ] || proofs+=(upstream differential)
 fi

@@ -174,6 +174,14 @@ impl Script {
         self.record(Fault { id, step: FaultStep::Healed });
     }
 
+    /// Waits while the fault `overload` is active.
+    pub(crate) fn overload(&mut self, ms: u64) {
+        let (id, kind) = (self.id(), "overload".into());
+        self.record(Fault { id, step: FaultStep::Start { kind, targets: Vec::new(), impact: Impact::Targets } });
+        self.wait(ms);
+        self.heal(id);
+    }
+
     /// Waits while a fault is active.
     pub(crate) fn outage(&mut self, ms: u64) {
         let fault = self.fault("api", Impact::Cluster);

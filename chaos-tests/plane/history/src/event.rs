@@ -82,7 +82,8 @@ pub enum Phase {
 
 /// A change of one object, recorded when the observer's watch of the store delivers it.
 ///
-/// Changes are recorded in revision order and without gaps, from an empty store.
+/// Changes are recorded in revision order and without gaps, from an empty store. The history of a cluster that already runs
+/// starts with the last change of each object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Change {

@@ -32,6 +32,8 @@ struct Output {
     failure: Option<io::Error>,
     last_at: u64,
     records: usize,
+    /// Requests with lower ids belong to an earlier history.
+    first_id: u64,
 }
 
 impl std::fmt::Debug for Recorder {
@@ -75,8 +77,19 @@ impl Recorder {
         clock: impl Fn() -> u64 + Send + Sync + 'static,
     ) -> io::Result<Recorder> {
         write_line(&mut writer, header)?;
-        let output = Output { writer: Some(Box::new(writer)), failure: None, last_at: 0, records: 0 };
+        let output = Output { writer: Some(Box::new(writer)), failure: None, last_at: 0, records: 0, first_id: 0 };
         Ok(Recorder { clock: Box::new(clock), ids: AtomicU64::new(1), output: Mutex::new(output) })
+    }
+
+    /// Finishes the history, and goes on in a new file with the same clock. Earlier requests and their watches are left out of it.
+    pub fn begin(&self, path: &Path, header: &Header) -> io::Result<()> {
+        self.finish()?;
+        let mut writer = BufWriter::with_capacity(1 << 16, File::create(path)?);
+        write_line(&mut writer, header)?;
+        let output = &mut *self.output();
+        output.writer = Some(Box::new(writer));
+        (output.records, output.first_id) = (0, self.next_id());
+        Ok(())
     }
 
     /// Nanoseconds since the start of the run.
@@ -102,7 +115,13 @@ impl Recorder {
     pub fn record_with(&self, event: &Event, content: &Content) {
         let content = Some(content).filter(|content| !crate::is_default(*content));
         let output = &mut *self.output();
-        let Some(writer) = output.writer.as_mut() else { return };
+        let request = match event {
+            Event::Request(request) => request.id,
+            Event::Response(response) => response.id,
+            Event::Watch(watch) => watch.id,
+            _ => u64::MAX,
+        };
+        let Some(writer) = output.writer.as_mut().filter(|_| request >= output.first_id) else { return };
         // The clock is read under the lock, so that records are in time order.
         output.last_at = output.last_at.max(self.now());
         output.records += 1;

@@ -8,6 +8,7 @@
 
 pub mod busybox;
 mod cluster;
+mod endurance;
 mod error;
 mod fault;
 mod index;
@@ -24,6 +25,7 @@ mod target;
 mod testbed;
 
 pub use cluster::{Cluster, Component, Layout, Options, Timing};
+pub use endurance::{Endured, Trend, endure};
 pub use error::Error;
 pub use fault::FAULTS;
 pub use index::{IndexRow, index};

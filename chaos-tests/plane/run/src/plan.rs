@@ -2,12 +2,13 @@
 
 use fairlead_chaos_tests::fault::Spec;
 use fairlead_chaos_tests::nemesis::Role;
-use fairlead_plane_history::Limits;
+use fairlead_plane_history::{Header, Limits};
 use fairlead_plane_proxy::Rule;
 use fairlead_plane_workload::Workload;
 use serde::{Deserialize, Serialize};
 
-use crate::{Layout, Timing};
+use crate::error::During as _;
+use crate::{Error, Layout, Timing};
 
 /// What a run does.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -34,6 +35,16 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// The first line of a history of this plan.
+    pub(crate) fn header(&self) -> Result<Header, Error> {
+        Ok(Header {
+            limits: self.limits.clone(),
+            required: self.required.clone(),
+            plan: serde_json::to_value(self).during("encode the plan")?,
+            ..Header::new(&self.scenario, self.seed)
+        })
+    }
+
     pub(crate) fn set_timing(&mut self, timing: Timing) {
         self.limits.node_grace_ms = timing.node_grace_ms;
         self.layout.timing = timing;
@@ -163,8 +174,13 @@ pub enum Fault {
     HangRuntime,
     /// A backup is saved, and restored at the end with this `--bump-revision`, or without if it is 0.
     Restore(u64),
-    /// A fault of the store's suite, on the members that have a role.
+    /// A fault of the store's suite, on the members that have a role. A kill whose target names a member hits that one.
     Store(Role, Spec),
     /// The process of a real container on the node gets SIGKILL.
     KillContainer,
+    /// A controller offers the first apiserver twice the writes that it can complete. The target is only a label.
+    Overload {
+        /// Whether the controller is in `system:masters`, to which no limit on seats applies.
+        is_exempt: bool,
+    },
 }

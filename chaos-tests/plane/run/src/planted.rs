@@ -52,6 +52,7 @@ pub const PLANTED: &[Planted] = &[
     row(Bug::AgentKillsBeforeList, "node-restart-without-api", "live-pods-keep-running"),
     row(Bug::JobNameByChance, "cronjob-lost-write", "cron-job-runs-once"),
     row(Bug::JournalHidesCrash, "apiserver-crashes", "writes-are-journaled"),
+    row(Bug::WritesUnpaced, "overload", "overload-keeps-leaders"),
 ];
 
 /// A run that is asked to clean up and exit when this is dropped.

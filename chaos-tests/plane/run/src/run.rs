@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fairlead_chaos_tests::history::Phase as StorePhase;
 use fairlead_chaos_tests::run::Verdict;
-use fairlead_plane_history::{Event, Header};
+use fairlead_plane_history::Event;
 use fairlead_plane_workload::Workload;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -46,13 +46,7 @@ impl Places {
 /// If the run could not be carried out. One that was has a verdict, however bad.
 pub async fn run(plan: &Plan, target: &Target, options: &Options) -> Result<Ran, Error> {
     Workload::check(&plan.workloads).during("use the plan")?;
-    let header = Header {
-        limits: plan.limits.clone(),
-        required: plan.required.clone(),
-        plan: serde_json::to_value(plan).during("encode the plan")?,
-        ..Header::new(&plan.scenario, plan.seed)
-    };
-    let cluster = Cluster::start(&plan.layout, target, options, header).await?;
+    let cluster = Cluster::start(&plan.layout, target, options, plan.header()?).await?;
     let played = play(plan, &cluster).await;
     if let Err(error) = &played {
         cluster.recorder().record(Event::Doubt(error.to_string()));

@@ -4,13 +4,14 @@
 //! Their requests are recorded by the proxy that they connect through; informers and electors also record their own steps.
 //! A client ignores failed requests and reads what it needs anew at each step, so it survives any fault, a restore included.
 //!
-//! [`Backlog`] opens watches that are never read.
+//! [`Backlog`] opens watches that are never read, and [`Flood`] overloads an apiserver.
 
 mod actor;
 mod apps;
 mod batch;
 mod config_maps;
 mod elector;
+mod flood;
 mod garbage;
 mod informer;
 mod nodes;
@@ -21,6 +22,7 @@ mod running;
 mod scheduling;
 mod stalled;
 
+pub use flood::{FLOOD_KEYS, Flood, Flooded};
 pub use plan::{Electing, Ending, Handler, Informing, Kind, Watched, Workload, client_names};
 pub use pods::{IMAGE, POD_VARIABLE};
 pub use running::{Context, Running};

@@ -36,6 +36,7 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
             writeln!(out, "  {:10} {}: {}", profile.name, profile.about, profile.scenarios.join(" "))?;
         }
         writeln!(out, "  {:10} repeats mixed-long for the duration given with --for", "soak")?;
+        writeln!(out, "  {:10} one cluster under churn and faults must not grow; 2 hours, or --for", plane::ENDURANCE)?;
         writeln!(out, "  {:10} perturbs one controller, for --subject or --builtin", super::controller::NAME)?;
         writeln!(
             out,

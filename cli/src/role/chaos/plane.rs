@@ -39,14 +39,38 @@ pub(super) fn replay(history: &Path, target: &str, places: &Places) -> anyhow::R
     until_interrupted(work)?.unwrap_or(Ok(INTERRUPTED))
 }
 
+fn print_round(ran: &Ran) {
+    if let Err(error) = print(&mut io::stdout().lock(), ran) {
+        tracing::warn!(%error, "cannot print a result");
+    }
+}
+
+pub(super) fn endure(seed: u64, length: Duration, target: &str, command: &Places) -> anyhow::Result<u8> {
+    let target = Target::find(target, &command.cache)?;
+    let Some(endured) = until_interrupted(plane::endure(seed, length, &target, &places(command), &print_round))? else {
+        return Ok(INTERRUPTED);
+    };
+    let (endured, mut out) = (endured?, io::stdout().lock());
+    for trend in &endured.trends {
+        writeln!(out, "{:8} {trend}", say::word(trend.verdict))?;
+    }
+    for (verdict, failure) in &endured.failures {
+        writeln!(out, "{:8} {failure}", say::word(*verdict))?;
+    }
+    let plane::Endured { rounds, writes, faults, samples, .. } = &endured;
+    let (passed, rounds) = (rounds.get(&Verdict::Pass).unwrap_or(&0), rounds.values().sum::<u64>());
+    let (verdict, name) = (say::word(endured.verdict()), target.name());
+    writeln!(
+        out,
+        "{verdict:8} endurance on {name}: {passed} of {rounds} rounds passed, {writes} writes, {faults} faults"
+    )?;
+    writeln!(out, "samples: {}", samples.display())?;
+    Ok(status(endured.verdict()))
+}
+
 pub(super) fn soak(seed: u64, length: Duration, target: &str, command: &Places) -> anyhow::Result<u8> {
     let target = Target::find(target, &command.cache)?;
-    let report = |ran: &Ran| {
-        if let Err(error) = print(&mut io::stdout().lock(), ran) {
-            tracing::warn!(%error, "cannot print a result");
-        }
-    };
-    let Some(soaked) = until_interrupted(plane::soak(seed, length, &target, &places(command), report))? else {
+    let Some(soaked) = until_interrupted(plane::soak(seed, length, &target, &places(command), print_round))? else {
         return Ok(INTERRUPTED);
     };
     let plane::Soaked { verdict, rounds, writes, faults, failure } = soaked?;

@@ -9,7 +9,7 @@ use fairlead_chaos_tests::report::{Files, Summary};
 use fairlead_chaos_tests::run::target::Candidate;
 use fairlead_chaos_tests::run::{self, Error, Plan, Ran, soak};
 use fairlead_chaos_tests::scenario::{self, Expected, How, PROFILES, Setting};
-use fairlead_plane_run::scenario::{SMOKE, STORE_NAMES};
+use fairlead_plane_run::scenario::{ENDURANCE, SMOKE, STORE_NAMES};
 use fairlead_plane_run::{Target, is_plane_history};
 
 use super::control::control;
@@ -22,6 +22,7 @@ const SOAKED: &str = "mixed-long";
 /// Whom a run is about unless it is told, and a control.
 const OURS: &str = "fairlead";
 const CONTROL: &str = "etcd";
+const ENDURANCE_LENGTH: Duration = Duration::from_secs(2 * 3_600);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -43,7 +44,7 @@ pub(super) struct Args {
     /// Number of consecutive seeds to run.
     #[arg(long, default_value_t = 1, value_name = "COUNT")]
     seeds: u64,
-    /// Duration of `soak` or `plane`: 90s, 20m, 1h.
+    /// Duration of `soak`, `plane` or `endurance`: 90s, 20m, 1h.
     #[arg(long = "for", value_name = "TIME", value_parser = time)]
     length: Option<Duration>,
     /// Directory for histories and reports.
@@ -100,13 +101,20 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
         let end = end.ok_or_else(|| Usage("--seeds has to be at least 1, and the last seed below 2^64".to_owned()))?;
         return super::federation::run(args.seed..end, &places.out, args.keep.as_deref());
     }
+    if args.names == [ENDURANCE] {
+        if args.seeds != 1 || args.upgrade_from.is_some() {
+            return Err(Usage("`run endurance` takes no --seeds or --upgrade-from".to_owned()).into());
+        }
+        let length = args.length.unwrap_or(ENDURANCE_LENGTH);
+        return plane::endure(args.seed, length, args.target.as_deref().unwrap_or(OURS), &places);
+    }
     let (is_soak, find) = (args.names == ["soak"], |name: &str| Candidate::find(name, &places.cache));
     if is_soak {
         return soak(args, &find(args.target.as_deref().unwrap_or(OURS))?, &places);
     }
     if let Some(length) = args.length {
         if args.names != ["plane"] {
-            return Err(Usage("--for is for `run soak` and `run plane`".to_owned()).into());
+            return Err(Usage("--for is for `run soak`, `run plane` and `run endurance`".to_owned()).into());
         }
         if args.seeds != 1 {
             return Err(Usage("`run plane --for` takes --seed, but not --seeds".to_owned()).into());

@@ -82,6 +82,12 @@ impl<'h> Run<'h> {
         self.overloads.iter().any(|&(start, end)| start <= to && from <= end)
     }
 
+    /// The fault `overload`, if it is active during `from..=to` and no other fault is.
+    pub(crate) fn flood_alone(&self, from: u64, to: u64) -> Option<&FaultSpan<'h>> {
+        let active = || self.faults.iter().filter(move |fault| fault.overlaps(from, to));
+        active().next().filter(|_| active().all(|fault| fault.kind == "overload"))
+    }
+
     pub(crate) fn with_overloads(history: &'h History, contents: &'h Contents, overloads: Vec<(u64, u64)>) -> Run<'h> {
         let mut phases = BTreeMap::new();
         for (pos, record) in history.records.iter().enumerate() {

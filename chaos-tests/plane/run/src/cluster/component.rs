@@ -64,7 +64,7 @@ impl Component {
         self.life.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn record(&self, step: ProcessStep) {
+    pub(super) fn record(&self, step: ProcessStep) {
         self.recorder.record(Process { name: self.name().to_owned(), step });
     }
 
@@ -157,9 +157,7 @@ impl Component {
 
     /// A field of `/proc/PID/status`.
     pub(crate) fn status(&self, field: &str) -> Option<String> {
-        let pid = self.process.pid().filter(|_| self.process.state() != State::Stopped)?;
-        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-        status.lines().find_map(|line| Some(line.strip_prefix(field)?.strip_prefix(':')?.trim().to_owned()))
+        status_field(self.process.pid().filter(|_| self.process.state() != State::Stopped)?, field)
     }
 
     pub(super) fn sample_memory(&self) {
@@ -176,8 +174,14 @@ impl Component {
     }
 }
 
+/// A field of `/proc/PID/status`.
+pub(crate) fn status_field(pid: u32, field: &str) -> Option<String> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    status.lines().find_map(|line| Some(line.strip_prefix(field)?.strip_prefix(':')?.trim().to_owned()))
+}
+
 /// The first line of a log, from an offset on, that reports a panic.
-pub(super) fn find_panic(log: &Path, offset: u64) -> Option<String> {
+pub(crate) fn find_panic(log: &Path, offset: u64) -> Option<String> {
     let mut log = File::open(log).ok()?;
     log.seek(SeekFrom::Start(offset)).ok()?;
     let lines = BufReader::new(log).split(b'\n').map_while(Result::ok);

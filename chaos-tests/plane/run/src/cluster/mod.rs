@@ -29,12 +29,13 @@ use fairlead_chaos_tests::cluster::process::{self, Supervised};
 use fairlead_chaos_tests::run::Host;
 use fairlead_client::rest::{self, Source};
 use fairlead_client::tls::Identity;
-use fairlead_plane_history::{Event, Key, Object, Phase, Process, ProcessInfo, ProcessStep, Role};
+use fairlead_plane_history::{Event, Header, Key, Object, Phase, Process, ProcessInfo, ProcessStep, Role};
 use fairlead_plane_proxy::{Listener, Proxy};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 pub use component::Component;
+pub(crate) use component::{find_panic, status_field};
 pub(crate) use flags::MANIFESTS;
 pub use journal::Journals;
 pub(crate) use journal::STATIC_POD;
@@ -298,6 +299,17 @@ impl Cluster {
         self.parts.journals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Begins a new history with the running processes and the store's objects. No fault may be active, and no container run.
+    pub(crate) async fn begin_history(&self, path: &Path, header: &Header) -> Result<(), Error> {
+        let begin = || {
+            self.recorder().begin(path, header).during(format_args!("create {}", path.display()))?;
+            self.recorder().record(Phase::Setup);
+            self.components().iter().for_each(|it| it.record(ProcessStep::Start(Box::new(it.info.clone()))));
+            Ok(())
+        };
+        self.observer.record_again(&begin).await
+    }
+
     async fn end_history(&self) -> Result<(), Error> {
         // Clients first, so that none fails for want of an apiserver.
         for machine in self.machines() {
@@ -311,7 +323,7 @@ impl Cluster {
         self.parts.record_containers();
         // The store's own history may have ended earlier, or not be kept.
         for member in self.store().members() {
-            if let Some(panic) = component::find_panic(member.log_path(), 0) {
+            if let Some(panic) = find_panic(member.log_path(), 0) {
                 let start = ProcessStep::Start(Box::new(ProcessInfo { role: Role::Store, ..ProcessInfo::default() }));
                 for step in [start, ProcessStep::Exit { code: None, panic: Some(panic) }] {
                     self.recorder().record(Process { name: member.name().to_owned(), step });

@@ -10,6 +10,7 @@ use fairlead_client::etcd::mvccpb::event::EventType;
 use fairlead_client::etcd::{Client, Options, Update, kv, mvccpb};
 use fairlead_plane_history::{Change, Event, Key, Object, Restore};
 use fairlead_plane_proxy::{decode, digest, stored_content};
+use fairlead_plane_workload::FLOOD_KEYS;
 use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -71,6 +72,21 @@ impl Observer {
         self.watches.lock().await.shutdown().await;
     }
 
+    /// Calls `begin`, and records the last change of each stored object before any later change.
+    pub(crate) async fn record_again(&self, begin: &dyn Fn() -> Result<(), Error>) -> Result<(), Error> {
+        self.sync().await?;
+        self.suspend().await;
+        let mut stored = self.client.range(kv::prefix("/registry/")).await.during("read the store's objects")?;
+        stored.kvs.sort_by_key(|kv| kv.mod_revision);
+        let puts = stored.kvs.into_iter().map(|kv| mvccpb::Event { kv: Some(kv), ..mvccpb::Event::default() });
+        begin()?;
+        let mut state = State::default();
+        apply(&mut state, &Vec::from_iter(puts), &self.recorder);
+        *self.state() = State { revision: stored.header.unwrap_or_default().revision.unsigned_abs(), ..state };
+        self.resume().await;
+        Ok(())
+    }
+
     /// Records a restore of `backup`, while the watches are suspended.
     pub(crate) fn rewind(&self, backup: State, bump: u64) {
         let resumes_at = backup.revision + bump;
@@ -115,6 +131,9 @@ fn apply(state: &mut State, events: &[mvccpb::Event], recorder: &Recorder) {
         let Some(kv) = event.kv.as_ref().filter(|kv| kv.mod_revision.unsigned_abs() > seen) else { continue };
         let revision = kv.mod_revision.unsigned_abs();
         state.revision = revision;
+        if kv.key.starts_with(FLOOD_KEYS.as_bytes()) {
+            continue;
+        }
         let Some(key) = Key::from_store_path(&String::from_utf8_lossy(&kv.key)) else { continue };
         if event.r#type() == EventType::Delete {
             state.objects.remove(&key);

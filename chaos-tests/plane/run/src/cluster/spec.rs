@@ -62,7 +62,8 @@ pub async fn prepare_processes(
                 (Role::Apiserver, address, flags::apiserver(layout, pki, &name, address, members))
             }
             Kind::Controllers => {
-                let (address, kubeconfig) = connect(pki.client(&name, Some("system:masters"))?).await?;
+                let (address, kubeconfig) =
+                    connect(pki.client("system:kube-controller-manager", Some("system:masters"))?).await?;
                 (Role::Controller, address, flags::controllers(layout, pki, &kubeconfig, &election))
             }
             Kind::Scheduler => {

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::error::During as _;
 use crate::fault::clock;
-use crate::scenario::has_containers;
+use crate::scenario::{ENDURANCE, endurance, has_containers};
 use crate::target::Kind;
 use crate::{Error, Target};
 
@@ -73,6 +73,9 @@ impl Cluster {
             let (program, mut env) = (target.program(kind), options.env.clone());
             if kind == Kind::Apiserver && program.is_ours() && program.output("--help")?.contains("--journal-dir") {
                 flags.push(format!("--journal-dir={}", store.dir().join(format!("{name}.changes")).display()));
+            }
+            if header.scenario == ENDURANCE {
+                flags.extend(endurance::retention_flags(kind, program.is_ours()).into_iter().map(str::to_owned));
             }
             if kind == Kind::Scheduler && layout.scheduler_clocks {
                 env.extend(clock::environment(store.dir(), &name)?);

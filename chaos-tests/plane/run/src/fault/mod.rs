@@ -6,6 +6,7 @@ mod injection;
 mod machine;
 mod names;
 mod node;
+mod overload;
 mod portable;
 mod process;
 mod store;
@@ -106,6 +107,7 @@ impl Active<'_> {
             Fault::StaleCache(age_ms) => self.stale_cache(*age_ms).await,
             Fault::Move(apiserver) => self.move_clients(self.cluster.clients().await, apiserver).await,
             Fault::StalledWatchers(count) => api::stall_watchers(self, *count).await,
+            Fault::Overload { is_exempt } => overload::overload(self, *is_exempt).await,
             Fault::SilentWebhook => api::silent_webhook(self).await,
             Fault::TouchReplicaSet => api::touch_replica_set(self).await,
             Fault::Kill => match self.cluster.machine(&self.target) {

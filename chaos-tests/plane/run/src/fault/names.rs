@@ -27,6 +27,7 @@ pub const FAULTS: &[(&str, &str)] = &[
     ("F-94", "a container runtime hangs"),
     ("F-95", "pods are force-deleted while their node is unreachable"),
     ("F-96", "the process of a container is killed"),
+    ("F-97", "a controller offers twice the writes that the control plane can complete"),
 ];
 
 fn action_name(action: Action) -> &'static str {
@@ -72,6 +73,7 @@ impl Fault {
             Fault::KillContainer => "kill-container",
             Fault::Terminate => "terminate",
             Fault::Pause => "pause",
+            Fault::Overload { .. } => "overload",
             Fault::Throttle => "throttle",
             Fault::ClockJump(_) => "clock-jump",
             Fault::FreezeCache => "freeze-cache",

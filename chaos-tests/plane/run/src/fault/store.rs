@@ -54,6 +54,12 @@ pub(super) async fn freeze_cache(active: &Active<'_>) -> Result<String, Error> {
 }
 
 pub(super) async fn inject(active: &Active<'_>, on: Role, spec: &Spec) -> Result<String, Error> {
+    if let (Ok(member), Spec::Kill) = (active.cluster.store().member(&active.target), spec) {
+        let status = member.kill().await.during("kill a member")?;
+        active.stay(|| 1).await?;
+        member.start().await.during("start a member")?;
+        return Ok(format!("{} ended, {status}", member.name()));
+    }
     let planned = Planned { number: active.id, at_ms: 0, for_ms: active.step.for_ms, on, fault: spec.clone() };
     let nested = active.run_nested();
     join(active.cluster.host().inject(&planned), nested).await.0.map_err(Error::Harness)?;

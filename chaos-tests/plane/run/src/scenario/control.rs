@@ -116,6 +116,18 @@ pub(super) fn starved_apiserver() -> Plan {
     )
 }
 
+pub(super) fn overload() -> Plan {
+    // These two would watch the flood's objects, which the history leaves out.
+    let controller_flags = vec!["--controllers=*,-garbagecollector,-resourcequota".to_owned()];
+    let floods = [false, true].map(|is_exempt| Step::new(Fault::Overload { is_exempt }, "flood", 20_000));
+    plan(
+        Layout { controller_flags, ..cluster(2, 2, 3) },
+        workloads([Kind::Deployment, Kind::StatefulSet, Kind::Probe]),
+        floods,
+        &["overload-keeps-leaders", "overload-keeps-nodes", "isolation", "workloads-converge"],
+    )
+}
+
 pub(super) fn bind_outcome_unknown() -> Plan {
     let binds = |action| proxy(Rule::new(action).subresource("binding").every(2), "scheduler-1", 3_000);
     let mut steps = [Action::TimeoutAfterEffect, Action::Fail(Failure::Internal)].map(binds).to_vec();

@@ -6,6 +6,7 @@
 mod build;
 mod control;
 mod election;
+pub(crate) mod endurance;
 mod list_watch;
 mod nodes;
 mod random;
@@ -13,6 +14,7 @@ mod table;
 
 use std::time::Duration;
 
+pub use endurance::ENDURANCE;
 pub use table::{ALL, PROFILES, STORE_NAMES};
 
 use crate::Plan;

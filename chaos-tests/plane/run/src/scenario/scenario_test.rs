@@ -54,7 +54,11 @@ fn plans_survive_json_and_name_what_exists() {
         for step in plan.steps() {
             let is_label = matches!(
                 step.fault,
-                Fault::Store(..) | Fault::Restore(_) | Fault::FlipOwner | Fault::StalledWatchers(_)
+                Fault::Store(..)
+                    | Fault::Restore(_)
+                    | Fault::FlipOwner
+                    | Fault::StalledWatchers(_)
+                    | Fault::Overload { .. }
             );
             if let Who::Named(pattern) = &step.on {
                 assert!(is_label || names.iter().any(|name| matches(pattern, name)), "{}: {pattern}", plan.scenario);

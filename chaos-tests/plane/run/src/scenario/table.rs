@@ -96,6 +96,8 @@ pub static ALL: &[Scenario] = scenarios! {
         "a pod's owner reference is damaged in the store (Mutiny)";
     "apiserver-crashes", "", Fixed(control::apiserver_crashes),
         "apiservers are killed under writes, and the change journal has to report what it lost";
+    "overload", "", Fixed(control::overload),
+        "twice the writes that the control plane can complete must cost no leader and no node";
     "starved-apiserver", "S-55", Fixed(control::starved_apiserver),
         "the apiserver runs for a tenth of the time, and the cluster has to recover";
     "rolling-restart", "", Fixed(control::rolling_restart),
@@ -162,7 +164,7 @@ pub static PROFILES: &[Profile] = &[
     },
     Profile {
         name: "plane",
-        about: "controllers, scheduler and nodes; at most 20 minutes, or with --for random faults for that long",
+        about: "controllers, scheduler and nodes; at most 22 minutes, or with --for random faults for that long",
         scenarios: &[
             "withheld-pod-events",
             "stale-controller-cache",
@@ -178,6 +180,7 @@ pub static PROFILES: &[Profile] = &[
             "silent-webhook",
             "flipped-owner",
             "starved-apiserver",
+            "overload",
             "apiserver-crashes",
             "paused-member",
             "restore-with-bump",

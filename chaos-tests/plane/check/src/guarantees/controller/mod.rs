@@ -8,6 +8,7 @@ pub(super) mod job_bounded;
 pub(super) mod live_nodes_stay_ready;
 pub(super) mod no_hot_loop;
 pub(super) mod orphans_are_collected;
+pub(super) mod overload_keeps_nodes;
 pub(super) mod owned_objects_survive;
 pub(super) mod replica_set_bounded;
 pub(super) mod rollout_bounded;

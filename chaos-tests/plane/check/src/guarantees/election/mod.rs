@@ -6,5 +6,6 @@ pub(super) mod lease_exclusive;
 pub(super) mod leases;
 pub(super) mod new_leader_syncs_first;
 pub(super) mod no_deposed_writes;
+pub(super) mod overload_keeps_leaders;
 pub(super) mod release_after_writes;
 pub(super) mod writes_carry_epoch;

@@ -2,9 +2,9 @@
 //!
 //! All controllers share one client, so only writes that certainly depend on the pod cache are checked.
 
-use fairlead_plane_history::{Verb, Version, WatchStep};
+use fairlead_plane_history::{Phase, Verb, Version, WatchStep};
 
-use super::leases::{candidates, claim};
+use super::leases::{candidates, claim, lease_facts};
 use crate::Guarantee;
 use crate::describe::action;
 use crate::findings::Findings;
@@ -27,7 +27,7 @@ fn check(run: &Run<'_>, found: &mut Findings) {
             if let Some(lease) =
                 claim(run, call).filter(|lease| term.is_none_or(|(epoch, ..)| epoch != lease.transitions))
             {
-                term = Some((lease.transitions, call.pos, usize::MAX));
+                term = Some((lease.transitions, call.pos, if continues_term(run, call) { 0 } else { usize::MAX }));
             }
             let Some((epoch, claimed, synced)) = term.as_mut().filter(|_| request.key.resource == "pods") else {
                 continue;
@@ -49,6 +49,14 @@ fn check(run: &Run<'_>, found: &mut Findings) {
             }
         }
     }
+}
+
+/// Whether a claim renews a term that began before the history.
+fn continues_term(run: &Run<'_>, call: &Call<'_>) -> bool {
+    let first = run.epochs[0].since("leases", 0).find(|version| version.object.key == call.request.key);
+    let is_setup = |pos| run.phase(Phase::Faults).is_some_and(|faults| pos < faults);
+    call.request.verb != Verb::Create
+        && first.is_some_and(|first| is_setup(first.pos) && lease_facts(first.object) == claim(run, call))
 }
 
 /// The position at which the client was given a list, or the end of a streamed one.
