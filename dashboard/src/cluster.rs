@@ -13,8 +13,10 @@ use fairlead_typed::batch_v1::Job;
 use fairlead_typed::core_v1::{Pod, PodSpec, Service};
 use fairlead_typed::meta_v1::LabelSelector;
 
+use crate::event_index::EventIndexes;
 use crate::monitor::Monitors;
 use crate::problem::{Cause, Result, within};
+use crate::sorted::SortedLists;
 use crate::terminal::Terminals;
 
 /// A page is marked as stale after this. Writes get the client's longer limit, because of admission webhooks.
@@ -27,6 +29,8 @@ pub struct Cluster {
     pub(crate) config: Config,
     pub(crate) apiservers: Vec<(String, String)>,
     pub(crate) monitors: Monitors,
+    pub(crate) events: EventIndexes,
+    pub(crate) sorted: SortedLists,
     pub(crate) terminals: Terminals,
     scope: OnceLock<String>,
 }
@@ -47,12 +51,14 @@ impl Cluster {
     pub fn new(config: Config, namespace: Option<String>) -> Result<Cluster, rest::Error> {
         let own = if config.namespace.is_empty() { "default" } else { &config.namespace };
         let session = Session::new(connect(config.clone())?, own);
-        let (apiservers, monitors, terminals) = Default::default();
+        let (apiservers, monitors, events, sorted, terminals) = Default::default();
         Ok(Cluster {
             session,
             config,
             apiservers,
             monitors,
+            events,
+            sorted,
             terminals,
             scope: namespace.map(OnceLock::from).unwrap_or_default(),
         })
@@ -127,6 +133,11 @@ pub(crate) fn by_labels(labels: String) -> Selection {
 
 pub(crate) fn by_fields(fields: String) -> Selection {
     Selection { labels: String::new(), fields }
+}
+
+/// A value for a field selector.
+pub(crate) fn escape_field(value: &str) -> String {
+    value.replace('\\', r"\\").replace(',', r"\,").replace('=', r"\=")
 }
 
 /// The group and kind, to match on.

@@ -60,7 +60,7 @@ pub struct Dashboard {
 }
 
 impl Dashboard {
-    /// Listens on `port` of 127.0.0.1, or on a free port for 0. Nothing is read from the cluster until a page is opened.
+    /// Listens on `port` of 127.0.0.1, or on a free port for 0. It reads nothing from the cluster.
     ///
     /// # Errors
     /// If the port cannot be bound.
@@ -74,6 +74,16 @@ impl Dashboard {
     /// The URL to open, which contains the token.
     pub fn url(&self) -> &str {
         &self.url
+    }
+
+    /// Starts the overview's watches before it is opened. The overview reports a failure, and tries again.
+    #[fairlead_task::compiled_once]
+    pub async fn preload(&self) {
+        if let Some(cluster) = &self.settings.cluster
+            && let Ok(namespace) = cluster.default_scope().await
+        {
+            cluster.monitors.of(&cluster.session.client, namespace);
+        }
     }
 
     /// Serves until the future is dropped.

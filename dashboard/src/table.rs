@@ -1,10 +1,12 @@
 //! Reads one page of a list as the Table that `kubectl get` prints.
 //!
-//! In the API's order a page is one request of [`PAGE_ROWS`]. The API can neither sort nor match text, so for those the whole list is
-//! read in chunks, and only the rows up to the wanted page are kept.
+//! In the API's order a page is one request of [`PAGE_ROWS`]. [`crate::sorted`] serves other orders, and text filters.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use fairlead_api::table::span;
+use fairlead_api::time::{Instant, Precision};
+use fairlead_client::clock::now;
 use fairlead_client::rest::{Resource, Selection};
 use fairlead_typed::Quantity;
 use maud::{Markup, html};
@@ -20,19 +22,18 @@ use crate::{Cluster, ui};
 pub(crate) const PAGE_ROWS: usize = 100;
 /// How far one can page into a sorted or filtered list.
 pub(crate) const SKIP_MAX: usize = 10_000;
-const CHUNK_ROWS: usize = 500;
 const CELL_CHARACTERS_MAX: usize = 300;
-const ACCEPT: &str = "application/json;as=Table;g=meta.k8s.io;v=v1";
+pub(crate) const ACCEPT: &str = "application/json;as=Table;g=meta.k8s.io;v=v1";
 
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Table {
     pub(crate) metadata: Position,
-    column_definitions: Option<Vec<Column>>,
-    rows: Option<Vec<Row>>,
+    pub(crate) column_definitions: Option<Vec<Column>>,
+    pub(crate) rows: Option<Vec<Row>>,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Position {
     pub(crate) resource_version: String,
@@ -41,7 +42,7 @@ pub(crate) struct Position {
     pub(crate) remaining_item_count: Option<usize>,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Column {
     pub(crate) name: String,
@@ -50,24 +51,25 @@ pub(crate) struct Column {
     pub(crate) priority: i64,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Row {
     cells: Vec<Value>,
     object: Partial,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(default)]
 struct Partial {
     metadata: Identity,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Identity {
     name: String,
     namespace: String,
+    resource_version: String,
     creation_timestamp: Option<String>,
 }
 
@@ -81,7 +83,35 @@ impl Table {
     }
 }
 
+impl Column {
+    /// Whether it shows the time since an instant.
+    fn is_age(&self) -> bool {
+        self.kind == "date" || matches!(self.name.as_str(), "Last Seen" | "First Seen" | "Last Schedule")
+    }
+}
+
 impl Row {
+    pub(crate) fn version(&self) -> &str {
+        &self.object.metadata.resource_version
+    }
+
+    /// Whether a cell besides `Age` changes with time alone, such as `3 (5m ago)`.
+    pub(crate) fn has_other_ages(&self, columns: &[Column]) -> bool {
+        columns
+            .iter()
+            .enumerate()
+            .filter(|(_, column)| column.name != "Age")
+            .any(|(index, column)| column.is_age() || column.name == "Duration" || self.text(index).ends_with(" ago)"))
+    }
+
+    pub(crate) fn update_age(&mut self, columns: &[Column]) {
+        let created = self.object.metadata.creation_timestamp.as_deref().unwrap_or_default();
+        let cell = columns.iter().position(|column| column.name == "Age").and_then(|index| self.cells.get_mut(index));
+        if let (Some(cell), Ok(created)) = (cell, Instant::parse(created, Precision::Seconds)) {
+            *cell = span((now().seconds - created.seconds).max(0)).into();
+        }
+    }
+
     pub(crate) fn name(&self) -> &str {
         &self.object.metadata.name
     }
@@ -110,12 +140,13 @@ impl Row {
         }
     }
 
-    fn contains(&self, words: &[&str]) -> bool {
+    pub(crate) fn contains(&self, words: &[&str]) -> bool {
         let text: String = (0..self.cells.len()).map(|index| self.text(index).to_lowercase() + " ").collect();
         words.iter().all(|word| text.contains(word) || self.namespace().contains(word))
     }
 
-    fn sort_key(&self, columns: &[Column], sort: &str) -> (i64, String) {
+    /// The row was read `later` seconds after the first rows with which it is compared.
+    pub(crate) fn sort_key(&self, columns: &[Column], sort: &str, later: i64) -> (i64, String) {
         let Some(index) = columns.iter().position(|column| column.name == sort) else { return (0, String::new()) };
         let text = self.text(index);
         let created = self.object.metadata.creation_timestamp.as_deref().unwrap_or_default();
@@ -125,8 +156,11 @@ impl Row {
                 -created.replace(|letter: char| !letter.is_ascii_digit(), "").parse::<i64>().unwrap_or(0),
                 String::new(),
             ),
-            "Last Seen" | "First Seen" | "Duration" | "Last Schedule" => (age_seconds(&text), text),
-            _ if columns[index].kind == "date" => (age_seconds(&text), text),
+            "Duration" => (age_seconds(&text), text),
+            _ if columns[index].is_age() => match text.starts_with(|letter: char| letter.is_ascii_digit()) {
+                true => (age_seconds(&text) - later, String::new()),
+                false => (i64::MIN, text),
+            },
             _ => value_key(&text),
         }
     }
@@ -179,12 +213,18 @@ pub(crate) struct Source<'a> {
 }
 
 impl Source<'_> {
-    async fn chunk(&self, limit: usize, token: &str) -> Result<Table> {
-        let (Selection { labels, fields }, limit) = (&self.selection, limit.to_string());
-        let query =
-            query(&[("labelSelector", labels), ("fieldSelector", fields), ("limit", &limit), ("continue", token)]);
-        let namespace = if self.resource.namespaced { self.namespace } else { "" };
-        read(self.cluster, self.resource.path(namespace, "", ""), query).await
+    pub(crate) fn path(&self) -> String {
+        self.resource.path(if self.resource.namespaced { self.namespace } else { "" }, "", "")
+    }
+
+    /// The selectors, and further parameters.
+    pub(crate) fn query(&self, more: &[(&str, &str)]) -> String {
+        let Selection { labels, fields } = &self.selection;
+        query(&[&[("labelSelector", labels.as_str()), ("fieldSelector", fields.as_str())][..], more].concat())
+    }
+
+    pub(crate) async fn chunk(&self, limit: usize, token: &str) -> Result<Table> {
+        read(self.cluster, self.path(), self.query(&[("limit", &limit.to_string()), ("continue", token)])).await
     }
 
     /// The page at a continue token, in the API's order.
@@ -196,28 +236,6 @@ impl Source<'_> {
             table.rows = Some(rows.into_iter().skip(skip).take(PAGE_ROWS).collect());
         }
         Ok(table)
-    }
-
-    /// A page of the rows that contain every word of `filter`, ordered by the column `sort`, or in reverse by `-sort`.
-    pub(crate) async fn scan(&self, filter: &str, sort: &str, skip: usize) -> Result<Table> {
-        let filter = filter.to_lowercase();
-        let words: Vec<_> = filter.split_whitespace().collect();
-        let (mut kept, mut matches, mut token) = (Vec::new(), 0_usize, String::new());
-        loop {
-            let mut table = self.chunk(CHUNK_ROWS, &token).await?;
-            for row in table.rows.take().into_iter().flatten().filter(|row| words.is_empty() || row.contains(&words)) {
-                kept.push(((row.sort_key(table.columns(), sort.trim_start_matches('-')), matches), row));
-                matches += 1;
-            }
-            kept.sort_by(|a, b| if sort.starts_with('-') { b.0.cmp(&a.0) } else { a.0.cmp(&b.0) });
-            kept.truncate(skip.min(SKIP_MAX) + PAGE_ROWS);
-            token = std::mem::take(&mut table.metadata.next);
-            if token.is_empty() {
-                table.metadata.remaining_item_count = Some(matches - kept.len());
-                table.rows = Some(kept.into_iter().skip(skip).map(|(_, row)| row).collect());
-                return Ok(table);
-            }
-        }
     }
 }
 

@@ -46,7 +46,11 @@ async fn serve(args: &Args) -> anyhow::Result<()> {
         (bind(settings, args.port.unwrap_or(0)).await?, Signals::listen()?, CancellationToken::new());
     writeln!(std::io::stdout(), "The dashboard is at {}", dashboard.url())?;
     shutdown
-        .run_until_cancelled(futures::future::join(dashboard.serve(), obey_signals(signals, shutdown.clone())))
+        .run_until_cancelled(futures::future::join3(
+            dashboard.preload(),
+            dashboard.serve(),
+            obey_signals(signals, shutdown.clone()),
+        ))
         .await;
     Ok(())
 }

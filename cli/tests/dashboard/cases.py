@@ -315,6 +315,27 @@ class Faults(Case):
             page.find("#connection", "Live")
             self.assertEqual(shown(), listed()[rows])
 
+    def test_a_long_sorted_list_is_read_once_and_stays_equal_to_kubectl(self):
+        page, demo, path = self.page, self.demo, "/r/secrets?sort=-Name"
+        listed = lambda: [line.split()[0] for line in demo.kubectl("get", "secrets", "--no-headers").splitlines()][::-1][:100]
+        demo.apply(*(manifest("Secret", f"s{index:03}") for index in range(505)), verb="create")
+        dashboard = self.dashboard("-n", "default", "--kubeconfig", demo.kubeconfig.replace("a1.", "a2."))
+        for expected in [b"Still reading", b"of 505"], [b"of 505"]:
+            with dashboard.request(path) as response:
+                for text, event in zip(expected, (line for line in response if b'"id":"list"' in line)):
+                    self.assertIn(text, event)
+        page.enter(dashboard, path)
+        demo.kubectl("delete", "secret", "s000", "s503")
+        demo.apply(manifest("Secret", "top"))
+        page.shows(NAMES, listed())
+        page.find("#list footer", "of 504")
+        self.command("kill a2")
+        page.find("#list[data-stale]", "top")
+        demo.kubectl("delete", "secret", "top")
+        self.command("restart a2")
+        page.find("#connection", "Live")
+        self.assertEqual(page.texts(NAMES), listed())
+
     def test_an_apiserver_without_the_store_falls_behind(self):
         self.page.enter(self.demo, "/plane")
         self.page.shows("#caches .pill", ["Current"] * 6)

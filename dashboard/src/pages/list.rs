@@ -1,4 +1,4 @@
-//! A live list of any kind. A watch only signals that the page must be read again, so a lost event cannot leave a wrong row.
+//! A live list of any kind. A watch only signals that the page must be read again.
 
 use std::time::Duration;
 
@@ -7,8 +7,9 @@ use maud::{Markup, html};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::problem::Result;
+use crate::sorted::{self, CHUNK_ROWS, Preview};
 use crate::table::{Column, PAGE_ROWS, SKIP_MAX, Source, Table};
-use crate::ui;
+use crate::ui::{self, Tone};
 use crate::view::{REFRESH, View, rest};
 
 const REFRESH_MIN: Duration = Duration::from_millis(250);
@@ -34,15 +35,17 @@ pub(super) async fn show(view: &View, resource: &Resource) -> Result<()> {
 pub(super) async fn follow(view: &View, source: &Source<'_>) -> ! {
     let skip = view.get("skip").parse::<u32>().unwrap_or(0) as usize;
     let sort = view.find("sort").unwrap_or(if source.resource.kind == "Event" { "Last Seen" } else { "" });
+    let mut preview: Option<Preview<'_>> =
+        Some(Box::new(move |table| Box::pin(view.set("list", Ok(render(view, source, &table, sort, None))))));
     loop {
         let started = Instant::now();
         let table = match view.has("q") || !sort.is_empty() {
-            true => source.scan(view.get("q"), sort, skip).await,
+            true => sorted::page(source, view.get("q"), sort, skip, preview.take()).await,
             false => source.page(view.get("after"), skip).await,
         };
         let version = table.as_ref().ok().map(|table| table.metadata.resource_version.clone());
         let pause = if table.is_ok() { rest(started, REFRESH_MIN) } else { REFRESH };
-        view.set("list", table.map(|table| render(view, source, &table, sort, skip))).await;
+        view.set("list", table.map(|table| render(view, source, &table, sort, Some(skip)))).await;
         sleep(pause).await;
         if let Some(after) = version {
             let _ = timeout(REFRESH_MAX, changed(source, after)).await;
@@ -67,7 +70,9 @@ fn header(view: &View, name: &str, sort: &str) -> Markup {
     html! { th aria-sort=[order] { a href=(view.with(&[("sort", &next), ("after", ""), ("skip", "")])) { (name) } } }
 }
 
-fn render(view: &View, source: &Source<'_>, table: &Table, sort: &str, skip: usize) -> Markup {
+/// `skip` is `None` for a preview, whose position in the whole list is unknown.
+fn render(view: &View, source: &Source<'_>, table: &Table, sort: &str, skip: Option<usize>) -> Markup {
+    let (is_whole, skip) = (skip.is_some(), skip.unwrap_or(0));
     let (resource, rows, position) = (source.resource, table.rows(), &table.metadata);
     let is_shown = |column: &Column| column.priority == 0 || view.has("wide") || column.name == "Node";
     let columns: Vec<_> = table.columns().iter().enumerate().filter(|(_, column)| is_shown(column)).collect();
@@ -80,7 +85,8 @@ fn render(view: &View, source: &Source<'_>, table: &Table, sort: &str, skip: usi
     let (end, remaining) = (skip + rows.len(), position.remaining_item_count.or((!has_next).then_some(0)));
     let is_filtered = view.has("q") || view.has("labels") || view.has("fields");
     html! {
-        @if rows.is_empty() {
+        @if !is_whole { (ui::notice(Tone::Warn, "Still reading", &format!("This covers only the first {CHUNK_ROWS} {}.", ui::plural(resource)))) }
+        @if is_whole && rows.is_empty() {
             (ui::empty(&format!("No {} {}.", ui::plural(resource), if is_filtered { "match" } else { "here" })))
         } @else {
             div.wide { table.list {
@@ -103,7 +109,7 @@ fn render(view: &View, source: &Source<'_>, table: &Table, sort: &str, skip: usi
                 } }
             } }
         }
-        @if end > 0 || has_next {
+        @if is_whole && (end > 0 || has_next) {
             footer {
                 span { @if !rows.is_empty() { (skip + 1) "–" (end) @if let Some(remaining) = remaining { " of " (end + remaining) } } }
                 @if skip > 0 { a.button href=(view.with(&[("after", ""), ("skip", "")])) { "First page" } }

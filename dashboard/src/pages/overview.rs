@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use fairlead_client::rest::Selection;
+use fairlead_client::rest::{Resource, Selection};
 use fairlead_client::typed::resource;
 use fairlead_inspect::Target;
 use fairlead_typed::Kind as _;
@@ -37,7 +37,10 @@ pub(super) async fn show(view: &View) -> Result<()> {
     };
     view.layout(layout).await;
     let watched = async {
+        // The other regions combine the kinds, so they wait for all.
         while lock(&monitor.state).kinds.iter().any(Option::is_none) {
+            let tiles = tiles(&lock(&monitor.state));
+            view.set("tiles", tiles).await;
             tokio::time::sleep(LOADING_REFRESH).await;
         }
         let monitor = &*monitor;
@@ -70,24 +73,27 @@ fn summaries(state: &State) -> Result<Vec<(usize, &Summary)>> {
     }
     // A single kind may fail because of one unreadable object.
     let outage = problems.iter().filter(|problem| problem.cause == Cause::Unavailable).nth(1);
-    outage.or(problems.first().filter(|_| readable.is_empty())).map_or(Ok(readable), |problem| Err((*problem).clone()))
+    outage
+        .or(problems.first().filter(|_| problems.len() == KINDS.len()))
+        .map_or(Ok(readable), |problem| Err((*problem).clone()))
 }
 
 fn tiles(state: &State) -> Result<Markup> {
-    Ok(html! {
-        div.tiles { @for (index, summary) in summaries(state)? {
-            @if !matches!(&*KINDS[index].kind, "Namespace" | "Event" | "PersistentVolumeClaim") {
-                @let (tone, note) = match (summary.count, summary.unhealthy.len()) {
-                    (0, _) => (Tone::Soft, "none".to_owned()),
-                    (_, 0) => (Tone::Ok, "all healthy".to_owned()),
-                    (_, count) => (Tone::Bad, format!("{count} unhealthy")),
-                };
-                a href=(ui::list_url(&KINDS[index])) {
-                    (ui::tile(&ui::plural(&KINDS[index]), &summary.count.to_string(), tone, &note))
-                }
-            }
-        } }
-    })
+    summaries(state)?;
+    let tile = |resource: &Resource, kind: &Option<Result<Summary>>| {
+        let (count, tone, note) = match kind {
+            _ if matches!(&*resource.kind, "Namespace" | "Event" | "PersistentVolumeClaim") => return html! {},
+            Some(Err(_)) => return html! {},
+            None => ("…".to_owned(), Tone::Soft, "Still reading".to_owned()),
+            Some(Ok(Summary { count, unhealthy, .. })) => match unhealthy.len() {
+                _ if *count == 0 => (count.to_string(), Tone::Soft, "none".to_owned()),
+                0 => (count.to_string(), Tone::Ok, "all healthy".to_owned()),
+                unhealthy => (count.to_string(), Tone::Bad, format!("{unhealthy} unhealthy")),
+            },
+        };
+        html! { a href=(ui::list_url(resource)) { (ui::tile(&ui::plural(resource), &count, tone, &note)) } }
+    };
+    Ok(html! { div.tiles { @for (resource, kind) in KINDS.iter().zip(&state.kinds) { (tile(resource, kind)) } } })
 }
 
 /// Unhealthy objects, the worst first, and how many are left out. A workload stands for its pods.
@@ -202,4 +208,20 @@ async fn nodes(cluster: &Cluster) -> Result<Markup> {
         (ui::table(&["Name", "Status", "CPU", "Memory", "Version"], rows, "The cluster has no nodes."))
         @if !list.continued.is_empty() { footer { a href="/r/nodes" { "All nodes" } } }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_kind_that_is_still_being_read_has_no_count() {
+        let mut state = State::default();
+        state.kinds[0] = Some(Err(Cause::Forbidden.with("no nodes")));
+        let counts =
+            |state: &State| ["Still reading", "none"].map(|text| tiles(state).unwrap().0.matches(text).count());
+        assert_eq!(counts(&state), [5, 0]);
+        state.kinds[1] = Some(Ok(Summary::default()));
+        assert_eq!(counts(&state), [4, 1]);
+    }
 }
