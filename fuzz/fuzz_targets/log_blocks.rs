@@ -2,14 +2,14 @@
 #![no_main]
 
 use crc32c::crc32c;
-use fairlead_log_format::block::{self, HEADER_BYTES};
+use fairlead_log_format::block::{self, Decoder, Encoder, HEADER_BYTES};
 use fairlead_log_format::document;
 use fairlead_log_format::lines::Lines;
 use fairlead_log_format::records::Joiner;
 
 fn read(segment: &[u8]) {
     for block in block::scan(segment) {
-        if let Some(lines) = block.lines() {
+        if let Some(lines) = Decoder::default().decode(&block, Lines::default()) {
             assert_eq!(lines.iter().count() as u64, block.numbers.end - block.numbers.start);
         }
     }
@@ -41,8 +41,11 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     let lines = join(bytes, 0);
     assert_eq!(lines, join(bytes, bytes.len() / 2));
     if let [.., at, mask] = *bytes {
-        let mut encoded = block::encode(7, &lines).unwrap();
-        assert_eq!(block::scan(&encoded).next().and_then(|block| block.lines()), Some(lines));
+        let mut encoded = Encoder::default().encode(7, &lines).unwrap().to_vec();
+        assert_eq!(
+            block::scan(&encoded).next().and_then(|block| Decoder::default().decode(&block, Lines::default())),
+            Some(lines)
+        );
         let at = usize::from(at) % encoded.len();
         encoded[at] ^= mask;
         read(&with_checksums(encoded));

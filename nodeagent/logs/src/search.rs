@@ -136,6 +136,15 @@ impl Search {
         self.round_began = Some(now());
     }
 
+    /// The namespace of these logs is unknown, so every query is warned, without details.
+    fn warn_of_unreadable_logs(&mut self) {
+        let hidden = self.archive.streams().iter().filter(|stream| stream.hides_lines(*self.times.start())).count();
+        if let count @ 1.. = hidden + self.archive.unreadable {
+            self.output
+                .extend(encode(&Frame::Warning(format!("{count} logs of unknown pods are damaged or unreadable"))));
+        }
+    }
+
     fn add_cursor(&mut self, stream: Arc<Stream>) {
         for _ in (0..COLLECTED_PIECES_MAX).take_while(|_| stream.collect(&self.archive.counters)) {}
         let (index, end) = (self.cursors.len(), stream.end());
@@ -235,6 +244,9 @@ impl Search {
         let begun = Instant::now();
         if self.round_began.is_none() {
             self.begin_round();
+            if !has_caught_up {
+                self.warn_of_unreadable_logs();
+            }
             let has_new = self.uncollected.iter().any(|stream| !self.ends.contains_key(&stream.id));
             let age_max = if has_new { NEW_STREAMS_AGE_MAX } else { REQUEST_AGE_MAX };
             if has_caught_up && self.authorized_at.elapsed() >= age_max {

@@ -45,6 +45,7 @@ ip address add 10.43.0.92/32 dev lo
 eventually prints 1 "$READY_NODES" 'n1 n2 n3'
 
 step 'a destination'
+kubectl create namespace tenant >/dev/null
 export URL=https://search.default.svc:9200 PASSWORD=wrong
 [ -z "$OPENSEARCH" ] || URL=${URL/https/http}
 kubectl create -f - >/dev/null <<END
@@ -128,8 +129,18 @@ END
     job backup n2
     job other n3
 } | kubectl create -f - >/dev/null
+eventually kubectl -n tenant get serviceaccount default
+for node in n2 n3; do
+    pod ticker $node 'while sleep 1; do [ -e /gates/removed ] && echo after || echo before; done' 0 | sed s/counter/ticker/g
+done | kubectl -n tenant create -f - >/dev/null
 touch gates/0
 eventually has_more_than $((3 * QUARTER))
+
+step "running pods' log directories are removed"
+tickers_printed() { for node in n2 n3; do eventually prints 1 "fairlead logs -n tenant ticker-$node --tail 1 -o raw" "$1"; done; }
+tickers_printed before
+rm -r n[23]/var/log/pods/tenant_*
+touch gates/removed
 
 # has_rotated MACHINE NUMBER: the steady pod has an empty file, and one rotated file, with this line.
 has_rotated() {
@@ -150,6 +161,8 @@ for gate in 1 2; do
 done
 
 step 'the pods are deleted while the server is down'
+tickers_printed after
+kubectl delete namespace tenant --wait=false >/dev/null
 kubectl wait --for=condition=Complete jobs --all --timeout=${PATIENCE}s >/dev/null
 touch gates/3
 eventually ls gates/done-{steady,crashing}-n{1,2,3}
@@ -180,6 +193,14 @@ boot 2
 rejects 1 "$last_line" 'warning: node n2'
 start_node 2 "$(manual cluster.md 'fairlead agent')"
 eventually prints 1 "$last_line" 'the end'
+
+step "a deleted namespace's logs can be read until its name is used again"
+eventually prints 1 'kubectl get namespace tenant --ignore-not-found' ''
+tickers_printed after
+kubectl create namespace tenant >/dev/null
+prints 1 'fairlead logs -n tenant 2>&1' 'No matching lines are retained in the namespace tenant.'
+kubectl get --raw '/api/v1/namespaces/tenant/pods/*/log?retained=true&node=n3&namespaceCreated=0' >recreated
+prints 1 "grep -o 'ticker\|caughtUp' recreated" caughtUp
 
 step 'the documents, the status and the metrics'
 has_nothing_pending() { kubectl get --raw "/api/v1/nodes/$1/proxy/metrics" | grep -x 'fairlead_logs_pending_lines{destination="search"} 0'; }

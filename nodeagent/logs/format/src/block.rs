@@ -25,22 +25,36 @@ pub struct Block<'a> {
     compressed: &'a [u8],
 }
 
-/// The block of `lines`, of which the first has the number `first`.
-///
-/// # Errors
-/// If the compressor has no memory.
-pub fn encode(first: u64, lines: &Lines) -> io::Result<Vec<u8>> {
-    let compressed = zstd::bulk::compress(&lines.bytes, ZSTD_LEVEL)?;
-    let (least, greatest) =
-        lines.iter().fold((i64::MAX, i64::MIN), |(a, b), line| (a.min(line.time), b.max(line.time)));
-    let mut block =
-        [MAGIC, &VERSION.to_le_bytes(), &first.to_le_bytes(), &least.to_le_bytes(), &greatest.to_le_bytes()].concat();
-    for word in [lines.count, lines.size() as u32, compressed.len() as u32, crc32c(&compressed)] {
-        block.extend_from_slice(&word.to_le_bytes());
+/// Encodes blocks, all with one compression context and one buffer.
+#[derive(Default)]
+pub struct Encoder {
+    compressor: zstd::bulk::Compressor<'static>,
+    block: Vec<u8>,
+}
+
+impl Encoder {
+    /// The block of `lines`, of which the first has the number `first`.
+    ///
+    /// # Errors
+    /// If the compressor has no memory.
+    pub fn encode(&mut self, first: u64, lines: &Lines) -> io::Result<&[u8]> {
+        let Encoder { compressor, block } = self;
+        block.clear();
+        block.reserve((HEADER_BYTES + zstd::zstd_safe::compress_bound(lines.size())).next_power_of_two());
+        compressor.set_compression_level(ZSTD_LEVEL)?;
+        compressor.compress_to_buffer(&lines.bytes, block)?;
+        let (least, greatest) =
+            lines.iter().fold((i64::MAX, i64::MIN), |(a, b), line| (a.min(line.time), b.max(line.time)));
+        let mut header =
+            [MAGIC, &VERSION.to_le_bytes(), &first.to_le_bytes(), &least.to_le_bytes(), &greatest.to_le_bytes()]
+                .concat();
+        for word in [lines.count, lines.size() as u32, block.len() as u32, crc32c(block)] {
+            header.extend_from_slice(&word.to_le_bytes());
+        }
+        header.extend_from_slice(&crc32c(&header).to_le_bytes());
+        block.splice(..0, header);
+        Ok(block)
     }
-    block.extend_from_slice(&crc32c(&block).to_le_bytes());
-    block.extend_from_slice(&compressed);
-    Ok(block)
 }
 
 fn parse(bytes: &[u8]) -> Option<Block<'_>> {
@@ -74,10 +88,17 @@ pub fn scan(mut bytes: &[u8]) -> impl Iterator<Item = Block<'_>> {
     })
 }
 
-impl Block<'_> {
-    /// `None` if the payload is not what the header describes.
-    pub fn lines(&self) -> Option<Lines> {
-        let lines = Lines::decode(zstd::bulk::decompress(self.compressed, self.size).ok()?)?;
-        (lines.count() == self.numbers.end - self.numbers.start).then_some(lines)
+/// Decodes blocks, all with one decompression context.
+#[derive(Default)]
+pub struct Decoder(zstd::bulk::Decompressor<'static>);
+
+impl Decoder {
+    /// The block's lines, in the buffer of `reused`. `None` if the payload is not what the header describes.
+    pub fn decode(&mut self, block: &Block<'_>, reused: Lines) -> Option<Lines> {
+        let mut bytes = reused.bytes;
+        bytes.clear();
+        bytes.reserve(block.size);
+        self.0.decompress_to_buffer(block.compressed, &mut bytes).ok().filter(|size| *size == block.size)?;
+        Lines::decode(bytes).filter(|lines| lines.count() == block.numbers.end - block.numbers.start)
     }
 }

@@ -49,13 +49,16 @@ fn long_lines_are_truncated_and_marked() {
 #[test]
 fn a_damaged_or_torn_block_costs_only_itself() {
     let lines = join(b"one\ntwo\n");
-    let [first, middle, last] = [0, 2, 4].map(|number| block::encode(number, &lines).unwrap());
+    let (mut encoder, mut decoder) = (block::Encoder::default(), block::Decoder::default());
+    let [first, middle, last] = [0, 2, 4].map(|number| encoder.encode(number, &lines).unwrap().to_vec());
     for at in 0..middle.len() {
         let mut flipped = middle.clone();
         flipped[at] ^= 1;
         for damaged in [&flipped[..], &middle[..at]] {
             let file = [&first[..], damaged, &last[..]].concat();
-            let found: Vec<_> = block::scan(&file).map(|block| (block.lines().unwrap(), block.numbers)).collect();
+            let found: Vec<_> = block::scan(&file)
+                .map(|block| (decoder.decode(&block, join(b"earlier\n")).unwrap(), block.numbers))
+                .collect();
             assert_eq!(found, [(lines.clone(), 0..2), (lines.clone(), 4..6)], "{at}");
         }
     }

@@ -34,6 +34,11 @@ fn take<'a>(bytes: &mut &'a [u8]) -> Option<Line<'a>> {
 }
 
 impl Lines {
+    /// No lines, in a buffer of `bytes`.
+    pub fn with_capacity(bytes: usize) -> Lines {
+        Lines { bytes: Vec::with_capacity(bytes), count: 0 }
+    }
+
     /// `None` unless `bytes` is a whole number of lines.
     pub fn decode(bytes: Vec<u8>) -> Option<Lines> {
         let (mut rest, mut count) = (&bytes[..], 0);
@@ -51,6 +56,18 @@ impl Lines {
         self.bytes.extend_from_slice(&word.to_le_bytes());
         self.bytes.extend_from_slice(line.text);
         self.count += 1;
+    }
+
+    /// Appends all lines of `other`.
+    pub fn append(&mut self, other: &Lines) {
+        self.bytes.extend_from_slice(&other.bytes);
+        self.count += other.count;
+    }
+
+    /// Removes all lines, and keeps the buffer.
+    pub fn clear(&mut self) {
+        self.bytes.clear();
+        self.count = 0;
     }
 
     /// The lines in order.

@@ -9,3 +9,5 @@ pub use wire::{Frame, HEARTBEAT, Line, Query, TAIL_MAX};
 
 #[cfg(test)]
 mod merge_test;
+#[cfg(test)]
+mod node_test;

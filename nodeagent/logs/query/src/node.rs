@@ -26,7 +26,7 @@ pub(crate) struct NodeReader {
     /// For the lines that existed at the start. Dropped after the last of them.
     backlog: Option<Sender<Item>>,
     live: Sender<Item>,
-    /// The number and the time of each stream's latest line.
+    /// The last number and the greatest time of each stream's lines.
     seen: HashMap<String, (u64, i64)>,
     has_caught_up: bool,
     is_failing: bool,
@@ -102,11 +102,16 @@ impl NodeReader {
     async fn accept(&mut self, frame: Frame) {
         match frame {
             Frame::Line(mut line) => {
-                if self.seen.get(&line.stream_id).is_some_and(|(number, _)| line.number <= *number) {
+                let seen = self.seen.get(&line.stream_id).copied();
+                // After a power failure, later lines get the numbers of those that were lost.
+                if seen.is_some_and(|(number, time)| line.number <= number && line.time <= time) {
                     return;
                 }
                 if self.query.follow && self.seen.len() < STREAMS_MAX {
-                    self.seen.insert(line.stream_id.clone(), (line.number, line.time));
+                    self.seen.insert(
+                        line.stream_id.clone(),
+                        (line.number, seen.map_or(line.time, |(_, time)| time.max(line.time))),
+                    );
                 }
                 line.node.clone_from(&self.node);
                 self.send(Item::Line(line)).await;

@@ -250,3 +250,66 @@ fn one_namespace_cannot_take_all_queries() {
     drop(running);
     assert!(start("shop").is_ok());
 }
+
+#[tokio::test]
+async fn damaged_metadata_is_repaired_from_its_copy_or_else_reported() {
+    let mut node = Node::new(|_| {});
+    add_ledger(&node);
+    node.start("a");
+    node.print("a", &["one", "two"]);
+    node.delete("a");
+    node.archive.save_ledgers();
+    let stored = node.stored("a");
+    damage(stored.join("metadata"));
+    for errors in [1, 0] {
+        node.crash();
+        assert_eq!(node.query("a", "").await, ["one", "two"]);
+        assert_eq!(node.archive.counters.errors.load(SeqCst), errors);
+    }
+
+    damage(stored.join("metadata"));
+    damage(stored.join("checkpoint"));
+    node.crash();
+    let warning = ["1 logs of unknown pods are damaged or unreadable"];
+    assert_eq!(node.query("a", "").await, warning);
+    assert_eq!(node.query("a", &format!("since={}", crate::now() + 2 * crate::SECOND)).await, [""; 0]);
+    assert!(node.archive.progress()["d"].warning.starts_with("2 lines are not shipped"));
+    node.archive.give_up_half();
+    assert_eq!(dropped(&node), [(Reason::Damaged, 2)]);
+
+    fs::create_dir(stored.join(FIRST_SEGMENT)).unwrap();
+    node.crash();
+    assert_eq!(node.query("a", "").await, warning);
+}
+
+#[tokio::test]
+async fn collection_goes_on_after_a_running_pods_log_directory_is_removed() {
+    let mut node = Node::new(|_| {});
+    node.start("a");
+    node.print("a", &["before"]);
+    node.collect();
+    let directory = node.directory.path().join("a");
+    fs::remove_dir_all(&directory).unwrap();
+    node.archive.upkeep();
+    files::create_parent(&node.log("a")).unwrap();
+    node.print("a", &["after"]);
+    node.collect();
+    node.crash();
+    assert_eq!(node.query("a", "").await, ["before", "after"]);
+
+    fs::remove_dir_all(&directory).unwrap();
+    (0..=ABSENCES_MAX).for_each(|_| node.archive.upkeep());
+    assert!(node.archive.open_streams().is_empty());
+}
+
+#[tokio::test]
+async fn collection_goes_on_after_the_archives_directory_is_removed() {
+    let node = Node::new(|_| {});
+    node.start("a");
+    node.print("a", &numbered("a", 0..1500));
+    node.collect();
+    fs::remove_dir_all(&node.archive.settings.directory).unwrap();
+    node.print("a", &numbered("a", 1500..3000));
+    let lines = node.query("a", "").await;
+    assert!(lines[0].starts_with("1500 lines") && lines[1..] == numbered("a", 1500..3000));
+}

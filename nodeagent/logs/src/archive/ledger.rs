@@ -16,7 +16,6 @@ use crate::{SECOND, files, lock, now};
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Saved {
     name: String,
-    boot_id: String,
     filter: Filter,
     /// By stream, the number of the first line that is not settled.
     cursors: HashMap<String, u64>,
@@ -81,15 +80,17 @@ impl Ledger {
             |error| tracing::warn!(path = %path.display(), %error, "cannot read a log destination's position"),
         );
         let mut saved: Saved = loaded.ok().flatten().unwrap_or_default();
-        let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-        // After a power failure, the numbers of lines that were lost with the page cache go to other lines.
-        let limit = |stream: &Stream| if boot_id == saved.boot_id { u64::MAX } else { stream.end() };
-        let cursors = streams.iter().filter_map(|it| Some((it.id.clone(), limit(it).min(*saved.cursors.get(&it.id)?))));
-        saved.cursors = cursors.collect();
-        saved.boot_id = boot_id;
+        // Lines past a stream's end were only in memory. If the runtime's file has lost them too, their numbers go to other lines.
+        let earlier = std::mem::take(&mut saved.cursors);
+        for stream in streams {
+            if let Some(cursor) = earlier.get(&stream.id) {
+                saved.sent = saved.sent.saturating_sub(cursor.saturating_sub(stream.end()));
+                saved.cursors.insert(stream.id.clone(), stream.end().min(*cursor));
+            }
+        }
         Ledger {
             path,
-            state: Mutex::new(State { saved, ..State::default() }),
+            state: Mutex::new(State { is_dirty: saved.cursors != earlier, saved, ..State::default() }),
             notes: Mutex::default(),
             writing: Mutex::default(),
         }
@@ -106,6 +107,10 @@ impl Ledger {
 
     pub(super) fn wants(&self, source: Source) -> bool {
         lock(&self.state).saved.filter.sources.contains(&source)
+    }
+
+    pub(super) fn sent(&self) -> u64 {
+        lock(&self.state).saved.sent
     }
 
     /// The next line to take, if the stream has one for this destination.
@@ -146,8 +151,9 @@ impl Ledger {
     pub(crate) fn skip(&self, stream: &Stream, number: u64, reason: Reason) {
         let mut state = lock(&self.state);
         let cursor = state.cursor(stream);
-        if cursor < number && state.saved.filter.selects(&stream.metadata) {
-            state.add_dropped(reason, number - cursor);
+        let is_unknown = stream.metadata.source.is_none();
+        if cursor < number && (is_unknown || state.saved.filter.selects(&stream.metadata)) {
+            state.add_dropped(if is_unknown { Reason::Damaged } else { reason }, number - cursor);
             state.saved.cursors.insert(stream.id.clone(), number);
         }
     }
@@ -166,9 +172,13 @@ impl Ledger {
 
     /// The destination's name and progress.
     pub(crate) fn progress(&self, streams: &[Arc<Stream>]) -> (String, Progress) {
-        let (notes, state) = (lock(&self.notes).clone(), lock(&self.state));
+        let (mut notes, state) = (lock(&self.notes).clone(), lock(&self.state));
         let selected = streams.iter().filter(|stream| state.saved.filter.selects(&stream.metadata));
         let waiting: u64 = selected.map(|stream| stream.end().saturating_sub(state.cursor(stream))).sum();
+        let unknown = streams.iter().filter(|stream| stream.metadata.source.is_none());
+        if let lines @ 1.. = unknown.map(|stream| stream.end().saturating_sub(state.cursor(stream))).sum::<u64>() {
+            notes.warning = format!("{lines} lines are not shipped, because their pod's metadata is damaged");
+        }
         let age = state.in_flight.oldest_time.map_or(0, |time| now().saturating_sub(time) / SECOND);
         let progress = Progress {
             sent_lines: state.saved.sent,

@@ -5,6 +5,7 @@
 
 mod ledger;
 mod metadata;
+mod pool;
 mod retention;
 mod segments;
 mod stream;
@@ -38,6 +39,10 @@ const PASS_TIME_MAX: Duration = Duration::from_millis(250);
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(10);
 /// A ledger has a cursor per stream, so it is saved a second less often for each so many.
 const STREAMS_PER_SAVE_SECOND: usize = 500;
+/// With fewer lines between two upkeeps, spare buffers are freed.
+const FLOOD_LINES_MIN: u64 = 10_000;
+/// An hour of upkeeps. A container whose log directory is missing for longer is taken to have exited.
+const ABSENCES_MAX: u64 = 180;
 
 /// Settings of an [`Archive`].
 #[derive(Clone, Debug)]
@@ -80,6 +85,8 @@ pub struct Archive {
     pub(crate) searches: crate::search::Limits,
     /// Reads and encodes the batches of all destinations. It never waits for one.
     pub(crate) encoder: Worker,
+    /// How many streams could not be opened.
+    pub(crate) unreadable: usize,
     index: Mutex<Index>,
     /// By the destination's UID.
     ledgers: Mutex<BTreeMap<String, Arc<Ledger>>>,
@@ -98,19 +105,23 @@ impl Drop for FlushOnDrop<'_> {
 }
 
 impl Archive {
-    /// Reads the index of what an earlier process has retained. It blocks. A stream that cannot be read is logged and left alone.
+    /// Reads the index of what an earlier process has retained. It blocks. A stream that cannot be read is reported and left alone.
     ///
     /// # Errors
     /// If the directory cannot be listed.
     pub fn open(settings: Settings) -> io::Result<Arc<Archive>> {
-        let mut index = Index::default();
+        let (mut index, counters, mut unreadable) = (Index::default(), Counters::default(), 0);
         for (id, directory) in files::entries(&settings.directory.join("streams"))? {
-            match Stream::open(id.clone(), &directory).map(Arc::new) {
+            match Stream::open(id.clone(), &directory, &counters).map(Arc::new) {
                 Ok(stream) => {
                     index.open.extend((!stream.is_closed()).then(|| (stream.metadata.path.clone(), stream.clone())));
                     index.by_id.insert(id, stream);
                 }
-                Err(error) => tracing::warn!(path = %directory.display(), %error, "cannot read retained logs"),
+                Err(error) => {
+                    tracing::warn!(path = %directory.display(), %error, "cannot read retained logs");
+                    counters.errors.fetch_add(1, SeqCst);
+                    unreadable += usize::from(error.kind() != io::ErrorKind::NotADirectory);
+                }
             }
         }
         let streams: Vec<_> = index.by_id.values().cloned().collect();
@@ -122,7 +133,8 @@ impl Archive {
             ledgers: Mutex::new(ledgers.collect()),
             index: Mutex::new(index),
             settings,
-            counters: Counters::default(),
+            counters,
+            unreadable,
             collected: watch::Sender::new(0),
             searches: Default::default(),
             encoder: Worker::default(),
@@ -189,12 +201,16 @@ impl Archive {
     #[fairlead_task::compiled_once]
     pub async fn run(self: Arc<Self>) {
         let (_flush, collector) = (FlushOnDrop(&self), Worker::default());
-        let (mut next_upkeep, mut next_save) = (Instant::now(), Instant::now());
+        let (mut next_upkeep, mut next_save, mut lines_before) = (Instant::now(), Instant::now(), 0);
         loop {
             let (now, count) = (Instant::now(), lock(&self.index).by_id.len());
             let (needs_upkeep, needs_save) = (now >= next_upkeep, now >= next_save);
             if needs_upkeep {
                 next_upkeep = now + UPKEEP_PERIOD;
+                let lines = self.counters.lines.load(SeqCst) + self.ledgers().iter().map(|it| it.sent()).sum::<u64>();
+                if lines.abs_diff(std::mem::replace(&mut lines_before, lines)) < FLOOD_LINES_MIN {
+                    pool::release();
+                }
             }
             if needs_save {
                 next_save = now + Duration::from_secs((1 + count / STREAMS_PER_SAVE_SECOND) as u64);
@@ -256,10 +272,12 @@ impl Archive {
 
     pub(crate) fn upkeep(&self) {
         for stream in self.open_streams() {
-            // Something else has removed the pod, such as `fairlead reset`.
+            // Something else has removed the directory. A running container gets a new one when its log is reopened.
             let is_gone =
                 stream.metadata.path.ancestors().nth(2).is_some_and(|pod| matches!(pod.try_exists(), Ok(false)));
-            if is_gone && stream.metadata.source == Some(Source::Pods) {
+            if !is_gone || stream.metadata.source != Some(Source::Pods) {
+                stream.absences.store(0, SeqCst);
+            } else if stream.has_exited.load(SeqCst) || stream.absences.fetch_add(1, SeqCst) >= ABSENCES_MAX {
                 self.drain_until(&stream.metadata.path, Instant::now() + DRAIN_TIME_MAX);
             }
         }

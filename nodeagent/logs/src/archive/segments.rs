@@ -2,13 +2,14 @@
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::ops::{Range, RangeInclusive};
 use std::path::{Path, PathBuf};
 
 use fairlead_log_format::block;
 use fairlead_log_format::lines::Lines;
 
+use super::pool::{self, Pooled};
 use crate::files::{entries, if_present};
 use crate::{SECOND, nanos, now};
 
@@ -27,7 +28,7 @@ struct Segment {
 
 #[derive(Debug)]
 pub(crate) enum Content {
-    Lines(Lines),
+    Lines(Pooled<Lines>),
     /// Deleted, or outside the requested times.
     Absent,
     Damaged,
@@ -83,14 +84,15 @@ impl Segments {
 
     /// What a failed write leaves is skipped by readers.
     pub(super) fn append(&mut self, lines: &Lines) -> io::Result<()> {
-        let (encoded, written) = (block::encode(self.end, lines)?, now());
+        let mut encoder = pool::ENCODERS.take();
+        let (encoded, written) = (encoder.encode(self.end, lines)?, now());
         let is_open = |last: &&Segment| {
             last.first == self.end || last.bytes < SEGMENT_BYTES && written - self.begun < SEGMENT_SPAN
         };
         let open = self.list.back().filter(is_open).copied();
         let segment = open.unwrap_or(Segment { first: self.end, bytes: 0, written });
         let mut file = File::options().create(true).append(true).open(self.path(&segment))?;
-        let result = file.write_all(&encoded);
+        let result = file.write_all(encoded);
         if open.is_some() {
             self.list.pop_back();
         } else {
@@ -115,11 +117,14 @@ impl Segments {
         if segment.written.saturating_add(SECOND) < *times.start() {
             return Ok(Piece { numbers, content: Content::Absent });
         }
-        for block in block::scan(&if_present(fs::read(self.path(segment)))?.unwrap_or_default()) {
+        let mut bytes = pool::BYTES.take();
+        if_present(File::open(self.path(segment)).and_then(|mut file| file.read_to_end(&mut bytes)))?;
+        for block in block::scan(&bytes) {
             if block.numbers.contains(&number) {
                 let is_wanted = block.times.start() <= times.end() && times.start() <= block.times.end();
+                let decode = || pool::LINES.take().and_then(|reused| pool::DECODERS.take().decode(&block, reused));
                 let content =
-                    if is_wanted { block.lines().map_or(Content::Damaged, Content::Lines) } else { Content::Absent };
+                    if is_wanted { decode().map_or(Content::Damaged, Content::Lines) } else { Content::Absent };
                 return Ok(Piece { numbers: block.numbers, content });
             } else if block.numbers.end <= number {
                 numbers.start = numbers.start.max(block.numbers.end);
@@ -138,6 +143,11 @@ impl Segments {
     /// When the oldest segment was last written.
     pub(super) fn oldest(&self) -> Option<i64> {
         self.list.front().map(|segment| segment.written)
+    }
+
+    /// When the newest segment was last written.
+    pub(super) fn newest(&self) -> Option<i64> {
+        self.list.back().map(|segment| segment.written)
     }
 
     /// The space on disk, with the directory and its two documents.

@@ -14,10 +14,11 @@ use fairlead_log_format::lines::{Line, Lines};
 use serde::{Deserialize, Serialize};
 
 use super::metadata::Metadata;
+use super::pool;
 use super::segments::{Content, Piece, Segments};
 use super::tail::{Step, Tail};
 use crate::report::Counters;
-use crate::{files, lock};
+use crate::{SECOND, files, lock};
 
 /// The head becomes a block at this size or age.
 const HEAD_BYTES: usize = 64 << 10;
@@ -33,6 +34,8 @@ struct Checkpoint {
     number: u64,
     /// The runtime's files are deleted.
     is_closed: bool,
+    /// Only in the file: a copy, for when the file `metadata` is damaged.
+    metadata: Option<Box<Metadata>>,
 }
 
 #[derive(Debug, Default)]
@@ -55,6 +58,8 @@ pub(crate) struct Stream {
     pub(crate) id: String,
     pub(crate) metadata: Metadata,
     pub(super) has_exited: AtomicBool,
+    /// In how many upkeeps in a row the pod's log directory was missing.
+    pub(super) absences: AtomicU64,
     /// Copies for async code, which must not wait for `state`.
     is_closed: AtomicBool,
     start: AtomicU64,
@@ -68,6 +73,7 @@ impl Stream {
             id,
             metadata,
             has_exited: false.into(),
+            absences: 0.into(),
             is_closed: state.position.is_closed.into(),
             start: state.segments.start().into(),
             end: state.segments.end.into(),
@@ -79,17 +85,24 @@ impl Stream {
         Stream::with_state(id, metadata, State { segments: Segments::new(directory), ..State::default() })
     }
 
-    pub(super) fn open(id: String, directory: &Path) -> io::Result<Stream> {
+    pub(super) fn open(id: String, directory: &Path, counters: &Counters) -> io::Result<Stream> {
         let metadata: Option<Metadata> = files::load(&directory.join(METADATA))?;
-        let checkpoint: Option<Checkpoint> = files::load(&directory.join(CHECKPOINT))?;
+        let mut checkpoint: Option<Checkpoint> = files::load(&directory.join(CHECKPOINT))?;
+        let copy = checkpoint.as_mut().and_then(|it| it.metadata.take()).map(|copy| *copy);
+        let mut has_metadata = metadata.is_some();
+        if !has_metadata {
+            counters.errors.fetch_add(1, SeqCst);
+            has_metadata = copy.as_ref().is_some_and(|copy| files::save(&directory.join(METADATA), copy).is_ok());
+            tracing::warn!(path = %directory.display(), repaired = has_metadata, "the metadata of a retained log is damaged or missing");
+        }
         let mut segments = Segments::open(directory)?;
         let last = if checkpoint.as_ref().is_some_and(|it| it.is_closed) { None } else { segments.last_block()? };
         segments.end = segments.end.max(last.map_or(0, |(end, _)| end));
         let skip_until = last.filter(|_| checkpoint.is_none()).map(|(_, time)| time);
         let position = checkpoint.unwrap_or_else(|| Checkpoint { number: segments.end, ..Checkpoint::default() });
         segments.end = segments.end.max(position.number);
-        let state = State { segments, position, skip_until, has_metadata: metadata.is_some(), ..State::default() };
-        Ok(Stream::with_state(id, metadata.unwrap_or_default(), state))
+        let state = State { segments, position, skip_until, has_metadata, ..State::default() };
+        Ok(Stream::with_state(id, metadata.or(copy).unwrap_or_default(), state))
     }
 
     /// Moves the lines into a stream with intact metadata.
@@ -108,6 +121,12 @@ impl Stream {
     /// Whether it gets no more lines.
     pub(crate) fn is_closed(&self) -> bool {
         self.is_closed.load(SeqCst) || self.metadata.source.is_none()
+    }
+
+    /// Whether it has lines from `since` on that no query finds, because both copies of its metadata are damaged. It blocks.
+    pub(crate) fn hides_lines(&self, since: i64) -> bool {
+        self.metadata.source.is_none()
+            && lock(&self.state).segments.newest().is_some_and(|written| written.saturating_add(SECOND) >= since)
     }
 
     /// Reads one piece of the runtime's file, and returns whether there may be more. Failures are logged and tried again.
@@ -140,6 +159,7 @@ impl Stream {
             self.store(state, false)?;
         }
         let State { segments, position: Checkpoint { tail, number, .. }, head, skip_until, .. } = state;
+        let mut fresh = pool::LINES.take();
         let mut emit = |line: Line<'_>| {
             if skip_until.is_some_and(|time| line.time <= time) {
                 return;
@@ -147,13 +167,18 @@ impl Stream {
             (*skip_until, *number) = (None, *number + 1);
             if *number > segments.end {
                 counters.count(&line);
-                head.push(line);
+                fresh.push(line);
             }
         };
         let step = tail.step(&self.metadata.path, has_exited, &mut emit)?;
         let is_complete = has_exited && step == Step::AtEnd;
         if is_complete {
             tail.joiner.finish(&mut emit);
+        }
+        // A flood bypasses the head, which would be allocated for each block. After a failure, storing the head reports it.
+        let is_stored = head.count() == 0 && fresh.size() >= HEAD_BYTES && segments.append(&fresh).is_ok();
+        if !is_stored {
+            head.append(&fresh);
         }
         if step == Step::Skipped {
             *number = segments.end + head.count();
@@ -163,8 +188,10 @@ impl Stream {
         self.end.store(segments.end + head.count(), SeqCst);
         let is_old = state.head.count() > 0 && state.head_since.get_or_insert_with(Instant::now).elapsed() >= HEAD_AGE;
         state.is_complete = false;
-        if is_complete || is_old || state.head.size() >= HEAD_BYTES {
-            self.store(state, is_complete)?;
+        // After a skip, the head is the only copy of its lines.
+        let needs_checkpoint = is_complete || step == Step::Skipped;
+        if needs_checkpoint || is_stored || is_old || state.head.size() >= HEAD_BYTES {
+            self.store(state, needs_checkpoint)?;
         }
         state.is_complete = is_complete;
         Ok(step != Step::AtEnd)
@@ -183,7 +210,8 @@ impl Stream {
         }
         let is_due = needs_checkpoint || state.saved_at.is_none_or(|at| at.elapsed() >= CHECKPOINT_PERIOD);
         if is_due && (state.skip_until.is_none() || state.position.is_closed) {
-            files::save(&directory.join(CHECKPOINT), &state.position)?;
+            let metadata = Some(Box::new(self.metadata.clone()));
+            files::save(&directory.join(CHECKPOINT), &Checkpoint { metadata, ..state.position.clone() })?;
             state.saved_at = Some(Instant::now());
         }
         Ok(())
@@ -229,7 +257,9 @@ impl Stream {
         if number < stored {
             return state.segments.read(number, times);
         }
-        Ok(Piece { numbers: stored..self.end(), content: Content::Lines(state.head.clone()) })
+        let mut head = pool::LINES.take();
+        head.append(&state.head);
+        Ok(Piece { numbers: stored..self.end(), content: Content::Lines(head) })
     }
 
     /// Deletes the oldest segment, or else a head that could not be stored, and returns the bytes freed. `before` gets the

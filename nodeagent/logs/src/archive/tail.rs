@@ -10,6 +10,7 @@ use fairlead_log_format::lines::Line;
 use fairlead_log_format::records::{FEED_BYTES, Joiner, time_of};
 use serde::{Deserialize, Serialize};
 
+use super::pool;
 use crate::files::{entries, if_present};
 
 /// A runtime may still write to a rotated file after its first write to the new one.
@@ -94,7 +95,8 @@ impl Tail {
         let (LogFile { file, metadata, .. }, next) = (&all[index], all.get(index + 1));
         // A power failure can shorten a file.
         self.offset = self.offset.min(metadata.len());
-        let mut piece = vec![0; (metadata.len() - self.offset).min(FEED_BYTES as u64) as usize];
+        let mut piece = pool::BYTES.take();
+        piece.resize((metadata.len() - self.offset).min(FEED_BYTES as u64) as usize, 0);
         file.read_exact_at(&mut piece, self.offset)?;
         let is_recent = metadata.modified()?.elapsed().is_ok_and(|age| age < ROTATION_OVERLAP);
         let is_last = piece.len() < FEED_BYTES && (is_finished || next.is_some() && !is_recent);

@@ -19,6 +19,9 @@ pub(super) const PATH: &str = "/_bulk?filter_path=errors,items.*.status,items.*.
 const DAY: i64 = 24 * 3600 * SECOND;
 /// Errors with status 400 that concern the index or the cluster, not the document.
 const INDEX_ERRORS: [&str; 3] = ["index_closed_exception", "invalid_index_name_exception", "validation_exception"];
+/// Reasons of errors with status 400 that concern the index, although their types also occur for single documents.
+const INDEX_REASONS: [&str; 5] =
+    ["shards open", "pipeline with id", "no write index", "Failed to parse mapping", "Document ID is not supported"];
 /// `index.blocks.read_only` and `index.blocks.write`. The block for a full disk is temporary, and is not among them.
 const WRITE_BLOCKS: [&str; 2] = ["FORBIDDEN/5/", "FORBIDDEN/8/"];
 
@@ -155,21 +158,27 @@ fn outcome(item: &Item, response: ItemResponse, spec: &Spec, now: i64) -> Outcom
     }
     let cause = response.error.unwrap_or_default();
     let (kind, reason) = (cause.r#type.as_str(), cause.reason.as_deref().unwrap_or_default());
-    // The preview is part of the line, which the status must not show.
-    let message =
-        brief(&format!("{} {kind}: {}", response.status, reason.split(" Preview of").next().unwrap_or_default()));
-    let is_retired = kind == "index_closed_exception" || WRITE_BLOCKS.iter().any(|block| reason.contains(block));
+    // The preview is part of the line, which the status must not show, and whose words must not decide.
+    let reason = [" Preview of", " field value: ["]
+        .iter()
+        .fold(reason, |rest, mark| rest.split(mark).next().unwrap_or_default());
+    let message = brief(&format!("{} {kind}: {reason}", response.status));
+    let is_retired = kind == "index_closed_exception"
+        || response.status == 403 && WRITE_BLOCKS.iter().any(|block| reason.contains(block));
     match response.status {
         // An index of a past day that was closed or made read-only stays so.
         _ if is_retired && item.time / DAY < now / DAY => Outcome::Dropped(Reason::Rejected, message),
-        400 if INDEX_ERRORS.contains(&kind)
-            || reason.contains("shards open")
-            || reason.contains("pipeline with id") =>
-        {
+        // The name of a parsed field is part of the line too.
+        400 if item.rejections == 0 && is_parsed(item, spec) && reason.contains("log_processed") => {
+            Outcome::Simplify(message)
+        }
+        400 if INDEX_ERRORS.contains(&kind) || INDEX_REASONS.iter().any(|text| reason.contains(text)) => {
             Outcome::Retry(message)
         }
         400 if has_label_list(item, spec) || item.event.is_some() => Outcome::Dropped(Reason::Rejected, message),
         400 => Outcome::Simplify(message),
+        // An ingest pipeline rejects a document with status 500.
+        _ if kind == "fail_processor_exception" => Outcome::Dropped(Reason::Rejected, message),
         413 => Outcome::Dropped(Reason::TooLarge, message),
         // Some malformed fields make the server fail instead of rejecting them.
         500 if item.rejections == 0 && is_parsed(item, spec) => Outcome::Simplify(message),

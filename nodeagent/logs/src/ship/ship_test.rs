@@ -275,3 +275,43 @@ async fn a_past_days_read_only_index_does_not_block_the_destination() {
         assert_eq!(progress.dropped_lines, [(Reason::Rejected, 1)].into());
     }
 }
+
+#[tokio::test]
+async fn lines_that_get_the_numbers_of_lost_ones_are_shipped() {
+    let (mut node, documents) = (node_with(&["one", "two"]), Documents::default());
+    let served = documents.clone();
+    let spec = spec("OpenSearch", &serve(move |_, body| index(&served, body, &|_| None)).await);
+    ship_all(&node, &spec).await;
+    node.archive.save_ledgers();
+    node.crash();
+    assert_eq!(ship_all(&node, &spec).await.sent_lines, 2);
+    node.archive.save_ledgers();
+    std::fs::remove_file(node.log("a")).unwrap();
+    node.crash();
+    node.print("a", &["three"]);
+    ship_all(&node, &spec).await;
+    assert_eq!(logs(&documents), ["one", "two", "three"]);
+}
+
+#[tokio::test]
+async fn errors_of_an_index_cost_no_line_and_errors_of_a_line_are_not_retried() {
+    let (argument, parsing) = ("illegal_argument_exception", "mapper_parsing_exception");
+    for (status, kind, reason, is_retried) in [
+        (400, argument, "no write index is defined for alias [a]", true),
+        (400, argument, "Document ID is not supported in create/index operation request", true),
+        (400, parsing, "Failed to parse mapping [_doc]: analyzer [a] has not been configured", true),
+        (400, parsing, "failed to parse field [n]. Preview of field's value: '3 shards open'", false),
+        (400, parsing, "failed to parse field [log_processed.shards open]", false),
+        (400, argument, "Provided Grok expressions do not match field value: [pipeline with id 7]", false),
+        (500, "fail_processor_exception", "unwanted", false),
+    ] {
+        let mut first = Some(json!({"status": status, "error": {"type": kind, "reason": reason}}));
+        let url = serve(move |_, _| {
+            (200, json!({"items": [{"create": first.take().unwrap_or(json!({"status": 201}))}]}).to_string())
+        });
+        let mut spec = spec("OpenSearch", &url.await);
+        spec["parseJSON"] = true.into();
+        let progress = ship_all(&node_with(&["{}"]), &spec).await;
+        assert_eq!((progress.failed_requests > 0, progress.warning.is_empty()), (is_retried, is_retried), "{reason}");
+    }
+}
