@@ -52,6 +52,7 @@ impl ServiceAccount {
             if let Some(account) = self.objects.get_live(&ACCOUNTS, namespace, name).await? {
                 return Ok(account);
             }
+            fairlead_apiserver_base::pacing::release();
             let appears = timeout(DEFAULT_WITHIN, self.appears(namespace, name));
             let appeared = if name == DEFAULT { appears.await.ok() } else { None };
             appeared.ok_or_else(|| Status::not_found(&ACCOUNT, name))

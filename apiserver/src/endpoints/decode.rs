@@ -24,13 +24,23 @@ const BODY_BYTES_MAX: usize = 3 << 20;
 const SHOWN_BYTES_MAX: usize = 30;
 /// How upstream calls what knows all kinds.
 const SCHEME: &str = "pkg/api/legacyscheme/scheme.go:30";
+/// A slower upload stops delaying the paced writes of others.
+const PACED_UPLOAD_MAX: std::time::Duration = std::time::Duration::from_millis(50);
 
 /// All of a body.
 ///
 /// # Errors
 /// When it is too long, or the client stops sending.
 pub(crate) async fn read(body: Stream) -> Result<Bytes, Status> {
-    match Limited::new(body, BODY_BYTES_MAX).collect().await {
+    let mut all = std::pin::pin!(Limited::new(body, BODY_BYTES_MAX).collect());
+    let read = match tokio::time::timeout(PACED_UPLOAD_MAX, all.as_mut()).await {
+        Ok(read) => read,
+        Err(_) => {
+            fairlead_apiserver_base::pacing::release();
+            all.await
+        }
+    };
+    match read {
         Ok(collected) => Ok(collected.to_bytes()),
         Err(error) if error.is::<LengthLimitError>() => {
             Err(Status::request_entity_too_large(&format!("limit is {BODY_BYTES_MAX}")))
@@ -179,5 +189,22 @@ pub(crate) fn check_name(object: &Object, name: &str) -> Result<(), Status> {
         own => Err(Status::bad_request(format!(
             "the name of the object ({own}) does not match the name on the URL ({name})"
         ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stalled_upload_returns_its_permit() {
+        let permits = std::sync::Arc::new(tokio::sync::Semaphore::new(1));
+        let body = Stream::from_stream(futures::stream::pending::<std::io::Result<Bytes>>());
+        let permit = permits.clone().try_acquire_owned().unwrap();
+        let mut write = std::pin::pin!(fairlead_apiserver_base::pacing::hold(permit, read(body)));
+        for free in [0, 1] {
+            assert!(tokio::time::timeout(PACED_UPLOAD_MAX * 2 / 3, write.as_mut()).await.is_err());
+            assert_eq!(permits.available_permits(), free);
+        }
     }
 }

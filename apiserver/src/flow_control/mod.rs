@@ -181,7 +181,9 @@ impl FlowControl {
         };
         let class = Class { schema_uid: schema.uid.clone(), level_uid: entry.level.uid.clone() };
         let urgency = Urgency::of(info, user);
-        if urgency == Urgency::Dispensable && config.levels.values().any(|level| level.pacer.is_overloaded()) {
+        // A tenant that fills its own level does not silence the others.
+        let components = ["exempt", "system", "workload-high"].into_iter().filter_map(|name| config.levels.get(name));
+        if urgency == Urgency::Dispensable && components.chain([entry]).any(|level| level.pacer.is_overloaded()) {
             counts.refuse(&SHED.to_string(), Duration::ZERO);
             return (class, Err(SHED));
         }

@@ -15,7 +15,7 @@ use crate::request::Info;
 
 /// Enough for the store to sync many writes at once.
 pub(super) const WRITES_MAX: usize = 32;
-/// A level is overloaded when all its paced writes have had to wait for this long.
+/// A level is overloaded when no write has found a free permit for this long.
 const OVERLOADED_AFTER: Duration = Duration::from_secs(1);
 const COMPONENTS: [&str; 4] =
     ["system:kube-controller-manager", "system:kube-scheduler", "cloud-controller-manager", "fairlead-federation"];
@@ -27,7 +27,7 @@ pub(super) enum Urgency {
     Prompt,
     /// Needs a permit of its level's [`Pacer`].
     Paced,
-    /// An Event: paced, and rejected while any level is overloaded.
+    /// An Event: paced, and rejected while its level or one of the components' is overloaded.
     Dispensable,
 }
 

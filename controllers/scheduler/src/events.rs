@@ -16,7 +16,8 @@ use tokio::task::JoinSet;
 use crate::cache::PodInfo;
 
 const QUEUE_MAX: usize = 20_000;
-const CONCURRENT_WRITES: usize = 32;
+/// Well below the writes that the apiserver executes at once, so that bindings need not wait.
+const CONCURRENT_WRITES: usize = 8;
 
 /// The longest object name, less a dot and 16 digits.
 const NAME_PREFIX_MAX: usize = 236;

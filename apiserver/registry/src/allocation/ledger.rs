@@ -42,6 +42,7 @@ impl Ledger {
 
     /// Changes the record; `how` may be called more than once, each time with other ports.
     pub(super) async fn change<T>(&self, mut how: impl FnMut(&mut Ports) -> Result<T, Status>) -> Result<T, Status> {
+        fairlead_apiserver_base::pacing::release();
         let _turn = self.turn.lock().await;
         let mut page = self.read().await?;
         loop {

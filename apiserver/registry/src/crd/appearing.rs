@@ -37,6 +37,7 @@ pub async fn appears(stores: &Stores, version: &GroupVersion, resource: &str) ->
     let name = format!("{resource}.{}", version.group);
     match stores.get_live(&DEFINITIONS, "", &name).await {
         Ok(Some(definition)) if serves(&definition, &version.version) => {
+            fairlead_apiserver_base::pacing::release();
             timeout(SERVED_WITHIN, stores.served(version, resource)).await.is_ok()
         }
         _ => false,

@@ -17,6 +17,7 @@ pub(super) fn cases() -> Vec<Case> {
         Case::new("a watch from a revision delivers what came after it, in order", from_revision),
         Case::new("a deleted object is delivered as it was last, at the revision of its deletion", deletion),
         Case::new("a selector makes what enters added and what leaves deleted", selector),
+        Case::new("selectors still see what leaves them after many changes", selector_later),
         Case::new("a watch of a namespace or an object sees nothing else", scopes),
         Case::new("a watch without a revision begins with the state", state_first),
         Case::new("initial events end with a bookmark that is new enough", initial_events),
@@ -115,6 +116,19 @@ async fn selector(env: Env) -> Result<(), Failure> {
         ensure_eq!(events[5].revision(), last, "the last one");
     }
     Ok(())
+}
+
+/// By then a cache no longer gets previous states from the store.
+async fn selector_later(env: Env) -> Result<(), Failure> {
+    let start = env.storage.revision().await?;
+    let mut watch = env.watch(env.everything(WatchFrom::After(start))).await?;
+    let names: Vec<String> = (0..130).map(|n| format!("other-{n}")).collect();
+    let creates: Vec<_> = names.iter().map(|name| env.create(name, "", 1)).collect();
+    let mut written = futures::future::try_join_all(creates).await?;
+    written.sort();
+    let seen: Vec<Revision> = take(&mut watch, written.len()).await?.iter().map(Event::revision).collect();
+    ensure_eq!(seen, written, "revisions");
+    selector(env).await
 }
 
 async fn scopes(env: Env) -> Result<(), Failure> {
