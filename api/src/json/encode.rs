@@ -173,7 +173,7 @@ impl<'a, 'o> Shaped<'a, 'o> {
     fn absent(&mut self, shape: Shape) {
         match shape {
             Shape::Struct(ty) => self.structure(ty, None, None),
-            shape => encode_value(self.out, &super::decode::zero(shape)),
+            shape => encode_value(self.out, &super::zero(shape)),
         }
     }
 

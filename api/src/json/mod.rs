@@ -13,10 +13,11 @@ mod reader;
 mod repeats;
 mod salvage;
 mod scan;
+mod zero;
 
 pub(crate) use codec::complaint;
 pub use decode::{Decoded, PROBLEMS_MAX, Unknown, decode, decode_any, decode_free, decode_shared, decode_value};
-pub(crate) use decode::{decode_free_valid, decode_valid, is_zero, zero};
+pub(crate) use decode::{decode_free_valid, decode_valid};
 pub use encode::{encode, encode_checked, encode_into, encode_value};
 pub(crate) use encode::{escaped, is_empty, string};
 pub use error::Error;
@@ -25,6 +26,7 @@ pub use interpret::{Interpreted, NoKind, interpret};
 pub(crate) use reader::{Reader, Token};
 pub use salvage::{salvage, split_list};
 pub use scan::{DEPTH_MAX, SyntaxError, validate};
+pub(crate) use zero::{is_zero, zero};
 
 #[cfg(test)]
 mod json_test;
