@@ -139,7 +139,7 @@ impl Search {
     /// The namespace of these logs is unknown, so every query is warned, without details.
     fn warn_of_unreadable_logs(&mut self) {
         let hidden = self.archive.streams().iter().filter(|stream| stream.hides_lines(*self.times.start())).count();
-        if let count @ 1.. = hidden + self.archive.unreadable {
+        if let count @ 1.. = hidden + self.archive.unreadable.len() {
             self.output
                 .extend(encode(&Frame::Warning(format!("{count} logs of unknown pods are damaged or unreadable"))));
         }

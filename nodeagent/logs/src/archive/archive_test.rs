@@ -313,3 +313,19 @@ async fn collection_goes_on_after_the_archives_directory_is_removed() {
     let lines = node.query("a", "").await;
     assert!(lines[0].starts_with("1500 lines") && lines[1..] == numbered("a", 1500..3000));
 }
+
+#[tokio::test]
+async fn the_blocks_of_a_stream_that_could_not_be_opened_hide_no_new_lines() {
+    let mut node = Node::new(|_| {});
+    node.start("a");
+    node.print("a", &numbered("a", 0..1500));
+    node.delete(node.rotate("a", 1));
+    fs::create_dir(node.stored("a").join("00000000000000009000.blocks")).unwrap();
+    node.print("a", &numbered("a", 1500..3000));
+    for _ in 0..2 {
+        node.crash();
+        node.start("a");
+        let lines = node.query("a", "").await;
+        assert!(lines[0].starts_with("1 logs of unknown pods") && lines[1..] == numbered("a", 1500..3000));
+    }
+}

@@ -85,8 +85,8 @@ pub struct Archive {
     pub(crate) searches: crate::search::Limits,
     /// Reads and encodes the batches of all destinations. It never waits for one.
     pub(crate) encoder: Worker,
-    /// How many streams could not be opened.
-    pub(crate) unreadable: usize,
+    /// The IDs of the streams that could not be opened.
+    pub(crate) unreadable: Vec<String>,
     index: Mutex<Index>,
     /// By the destination's UID.
     ledgers: Mutex<BTreeMap<String, Arc<Ledger>>>,
@@ -110,7 +110,7 @@ impl Archive {
     /// # Errors
     /// If the directory cannot be listed.
     pub fn open(settings: Settings) -> io::Result<Arc<Archive>> {
-        let (mut index, counters, mut unreadable) = (Index::default(), Counters::default(), 0);
+        let (mut index, counters, mut unreadable) = (Index::default(), Counters::default(), Vec::new());
         for (id, directory) in files::entries(&settings.directory.join("streams"))? {
             match Stream::open(id.clone(), &directory, &counters).map(Arc::new) {
                 Ok(stream) => {
@@ -120,7 +120,7 @@ impl Archive {
                 Err(error) => {
                     tracing::warn!(path = %directory.display(), %error, "cannot read retained logs");
                     counters.errors.fetch_add(1, SeqCst);
-                    unreadable += usize::from(error.kind() != io::ErrorKind::NotADirectory);
+                    unreadable.extend((error.kind() != io::ErrorKind::NotADirectory).then_some(id));
                 }
             }
         }
@@ -159,7 +159,7 @@ impl Archive {
         let stream = Arc::new(match index.by_id.get(&id) {
             Some(damaged) if damaged.metadata.source.is_none() => damaged.repaired(metadata),
             Some(closed) => return closed.clone(),
-            None => Stream::new(id.clone(), self.stream_directory(&id), metadata),
+            None => Stream::new(id.clone(), self.stream_directory(&id), metadata, self.unreadable.contains(&id)),
         });
         index.by_id.insert(id, stream.clone());
         index.open.insert(log.to_owned(), stream.clone());

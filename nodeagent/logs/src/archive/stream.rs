@@ -26,6 +26,7 @@ const HEAD_AGE: Duration = Duration::from_secs(60);
 const CHECKPOINT_PERIOD: Duration = Duration::from_secs(5);
 const METADATA: &str = "metadata";
 const CHECKPOINT: &str = "checkpoint";
+const SET_ASIDE: &str = ".unreadable-";
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Checkpoint {
@@ -48,6 +49,8 @@ pub(super) struct State {
     /// Without a checkpoint, the time of the last stored line.
     skip_until: Option<i64>,
     has_metadata: bool,
+    /// The directory holds a stream that could not be opened, whose blocks would hide new ones with the same numbers.
+    is_occupied: bool,
     /// The container has exited, and all its lines are stored.
     is_complete: bool,
     is_failing: bool,
@@ -81,11 +84,14 @@ impl Stream {
         }
     }
 
-    pub(super) fn new(id: String, directory: PathBuf, metadata: Metadata) -> Stream {
-        Stream::with_state(id, metadata, State { segments: Segments::new(directory), ..State::default() })
+    pub(super) fn new(id: String, directory: PathBuf, metadata: Metadata, is_occupied: bool) -> Stream {
+        Stream::with_state(id, metadata, State { segments: Segments::new(directory), is_occupied, ..State::default() })
     }
 
     pub(super) fn open(id: String, directory: &Path, counters: &Counters) -> io::Result<Stream> {
+        if id.contains(SET_ASIDE) {
+            return Err(io::Error::other("it was set aside after a read error; delete the directory"));
+        }
         let metadata: Option<Metadata> = files::load(&directory.join(METADATA))?;
         let mut checkpoint: Option<Checkpoint> = files::load(&directory.join(CHECKPOINT))?;
         let copy = checkpoint.as_mut().and_then(|it| it.metadata.take()).map(|copy| *copy);
@@ -200,6 +206,11 @@ impl Stream {
     /// Turns the head into a block, and writes a checkpoint if one is due.
     fn store(&self, state: &mut State, needs_checkpoint: bool) -> io::Result<()> {
         let directory = state.segments.directory.clone();
+        if state.is_occupied {
+            let aside = directory.with_file_name(format!("{}{SET_ASIDE}{}", self.id, crate::now()));
+            files::if_present(std::fs::rename(&directory, aside))?;
+            state.is_occupied = false;
+        }
         if !state.has_metadata || !directory.exists() {
             files::save(&directory.join(METADATA), &self.metadata)?;
             state.has_metadata = true;

@@ -19,9 +19,15 @@ pub(super) const PATH: &str = "/_bulk?filter_path=errors,items.*.status,items.*.
 const DAY: i64 = 24 * 3600 * SECOND;
 /// Errors with status 400 that concern the index or the cluster, not the document.
 const INDEX_ERRORS: [&str; 3] = ["index_closed_exception", "invalid_index_name_exception", "validation_exception"];
-/// Reasons of errors with status 400 that concern the index, although their types also occur for single documents.
-const INDEX_REASONS: [&str; 5] =
-    ["shards open", "pipeline with id", "no write index", "Failed to parse mapping", "Document ID is not supported"];
+/// How the reasons of errors with status 400 begin that concern the index, although their types also occur for single documents.
+/// Further on, a reason may quote the line.
+const INDEX_REASONS: [&str; 5] = [
+    "Validation Failed:",
+    "pipeline with id",
+    "no write index",
+    "Failed to parse mapping",
+    "Document ID is not supported",
+];
 /// `index.blocks.read_only` and `index.blocks.write`. The block for a full disk is temporary, and is not among them.
 const WRITE_BLOCKS: [&str; 2] = ["FORBIDDEN/5/", "FORBIDDEN/8/"];
 
@@ -172,7 +178,7 @@ fn outcome(item: &Item, response: ItemResponse, spec: &Spec, now: i64) -> Outcom
         400 if item.rejections == 0 && is_parsed(item, spec) && reason.contains("log_processed") => {
             Outcome::Simplify(message)
         }
-        400 if INDEX_ERRORS.contains(&kind) || INDEX_REASONS.iter().any(|text| reason.contains(text)) => {
+        400 if INDEX_ERRORS.contains(&kind) || INDEX_REASONS.iter().any(|text| reason.starts_with(text)) => {
             Outcome::Retry(message)
         }
         400 if has_label_list(item, spec) || item.event.is_some() => Outcome::Dropped(Reason::Rejected, message),

@@ -303,6 +303,8 @@ async fn errors_of_an_index_cost_no_line_and_errors_of_a_line_are_not_retried() 
         (400, parsing, "failed to parse field [n]. Preview of field's value: '3 shards open'", false),
         (400, parsing, "failed to parse field [log_processed.shards open]", false),
         (400, argument, "Provided Grok expressions do not match field value: [pipeline with id 7]", false),
+        (400, argument, "Validation Failed: 1: this cluster currently has [1000]/[1000] maximum shards open;", true),
+        (400, "document_parsing_exception", "[1:90] failed to parse: Duplicate field 'no write index'", false),
         (500, "fail_processor_exception", "unwanted", false),
     ] {
         let mut first = Some(json!({"status": status, "error": {"type": kind, "reason": reason}}));
