@@ -84,9 +84,10 @@ impl Table {
 }
 
 impl Column {
-    /// Whether it shows the time since an instant.
+    /// Whether it shows the time since an instant. `Created At`, of kinds without columns of their own, shows the instant itself.
     fn is_age(&self) -> bool {
-        self.kind == "date" || matches!(self.name.as_str(), "Last Seen" | "First Seen" | "Last Schedule")
+        self.kind == "date" && self.name != "Created At"
+            || matches!(self.name.as_str(), "Last Seen" | "First Seen" | "Last Schedule")
     }
 }
 
@@ -242,6 +243,15 @@ impl Source<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_creation_time_is_not_an_age() {
+        let columns = [Column { name: "Created At".into(), kind: "date".into(), priority: 0 }];
+        let [old, new] = ["2025-12-31T23:59:59Z", "2026-01-01T00:00:00Z"]
+            .map(|time| Row { cells: vec![time.into()], ..Row::default() });
+        assert!(old.sort_key(&columns, "Created At", 0) < new.sort_key(&columns, "Created At", 9));
+        assert!(!old.has_other_ages(&columns));
+    }
 
     #[test]
     fn cells_sort_by_value() {
