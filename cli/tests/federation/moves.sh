@@ -102,3 +102,9 @@ await 'False +the hub rejects it: .*exceeded quota' member 1 get serviceexport e
 
 # The taint has had time to take effect.
 await '^deployment.apps/one$' member 2 get deployment one -o name
+
+# Leaving deletes at-most-one pods. With this permit, the node would no more stop the pod than upstream's kubelet does.
+member 1 run permitted --image=one --labels=federation.fairlead.io/at-most-one=none --annotations=federation.fairlead.io/run-until=2100-01-01T00:00:00.000000Z
+await Running member 1 get pod permitted
+federation leave --context fairlead-member-1
+await NotFound member 1 get pod permitted

@@ -264,12 +264,12 @@ pub(crate) async fn renew(member: &Client, hub: &Client, old: &Token) -> Result<
         published.as_ref().and_then(|it| it.data().get("ca.crt")).unwrap_or(&old.published_ca).to_owned();
     if published_ca != old.published_ca || old.expires < clock::now().seconds + CREDENTIALS_SECONDS - DAY_SECONDS {
         let (bearer, expires) = request_token(hub, &old.member, AGENT, CREDENTIALS_SECONDS).await?;
-        Api::new(member).update(&secret(&Token { bearer, expires, published_ca, ..old.clone() })).await?;
+        Api::new(member).update(&secret(&Token { bearer, expires, ..old.with_published_ca(published_ca) })).await?;
     }
     Ok(())
 }
 
-/// Ends a membership, and returns its name. The member keeps its objects, and its agents exit.
+/// Ends a membership, and returns its name. The member keeps its objects except at-most-one pods, and its agents exit.
 ///
 /// # Errors
 /// If the cluster is no member, or the hub cannot be reached and `force` is not set.
@@ -285,6 +285,7 @@ pub async fn leave(member: &Client, force: bool) -> Result<String, Error> {
         }
         _ => {}
     }
+    crate::agent::delete_permitted_pods(member).await?;
     remove::<Secret>(member, SYSTEM, STATE).await?;
     remove::<Lease>(member, SYSTEM, STATE).await?;
     crate::agent::remove_imports(member).await?;

@@ -11,6 +11,7 @@ use crate::Error;
 
 const PREFIX: &str = "fairleadfed1.";
 const BYTES_MAX: usize = 64 << 10;
+const PEM_END: &str = "-----END CERTIFICATE-----";
 
 /// A join token, or the credentials that a member gets for it.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -31,6 +32,17 @@ impl Token {
     /// The member's name.
     pub fn member(&self) -> &str {
         &self.member
+    }
+
+    /// Stops trusting the CAs that the hub has retired. One that it never published, such as a proxy's, stays.
+    pub(crate) fn with_published_ca(&self, published_ca: String) -> Token {
+        let is_retired = |pem: &str| self.published_ca.contains(pem) && !published_ca.contains(pem);
+        let mut ca: String = self.ca.split_inclusive(PEM_END).filter(|pem| !is_retired(pem.trim())).collect();
+        // An empty one would stand for the system's CAs.
+        if ca != self.ca && !ca.contains(PEM_END) {
+            ca.clone_from(if published_ca.contains(PEM_END) { &published_ca } else { &self.ca });
+        }
+        Token { ca, published_ca, ..self.clone() }
     }
 
     /// The settings for each server in turn.
@@ -59,5 +71,28 @@ impl FromStr for Token {
         token.filter(|token| !token.servers.is_empty()).ok_or_else(|| {
             Error::Invalid("the token is malformed; use the whole output of `fairlead federation token`".into())
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ca_that_the_hub_has_retired_is_no_longer_trusted() {
+        let pem = |names: &str| Vec::from_iter(names.chars().map(|name| format!("{name}\n{PEM_END}\n"))).concat();
+        for (first, published, expected) in [
+            ("a", "a ab", "a"),
+            ("a", "a ab b", "b"),
+            ("a", "a ab b c", "c"),
+            ("pa", "a b", "p"),
+            ("", "a b", ""),
+            ("a", "a ", "a"),
+        ] {
+            let (member, servers, published_ca, bearer, expires) = Default::default();
+            let token = Token { member, servers, ca: pem(first), published_ca, bearer, expires };
+            let token = published.split(' ').fold(token, |token, names| token.with_published_ca(pem(names)));
+            assert_eq!(token.ca, pem(expected), "{first}, then {published}");
+        }
     }
 }

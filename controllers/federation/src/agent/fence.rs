@@ -9,7 +9,7 @@ use std::time::Duration;
 use fairlead_api::time::{Instant, Precision};
 use fairlead_client::cache::Key;
 use fairlead_client::clock;
-use fairlead_client::rest::{DeleteOptions, Error, Selection};
+use fairlead_client::rest::{Client, DeleteOptions, Error, ListOptions, Selection};
 use fairlead_client::typed::{Api, Lister};
 use fairlead_client::workqueue::Queue;
 use fairlead_services::{RUN_UNTIL, run_until};
@@ -27,6 +27,18 @@ pub(super) fn is_gated(pod: &Pod) -> bool {
 /// A restored hub may have forgotten a permit of another member. That has ended by now.
 pub(super) fn may_start(link: &Link, work: &WorkSpec) -> bool {
     work.at_most_one.is_none_or(|fence| link.since.elapsed() >= Duration::from_secs(fence.seconds))
+}
+
+/// For a member that leaves: no agent will delete these pods when their permits end, and upstream's kubelet ignores permits.
+pub(crate) async fn delete_permitted_pods(member: &Client) -> Result<(), Error> {
+    let (api, mut options) = (Api::<Pod>::new(member), ListOptions::default());
+    options.selection.labels = AT_MOST_ONE.into();
+    let (pods, mut result) = (api.list(&options).await?, Ok(()));
+    for pod in pods.iter().filter(|pod| !is_gated(pod) && !pod.is_finished()) {
+        let deleted = api.within(pod.namespace()).delete(pod.name(), &DeleteOptions::default()).await;
+        result = result.and(found(deleted).map(drop));
+    }
+    result
 }
 
 impl Agent {

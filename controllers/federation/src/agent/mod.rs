@@ -33,6 +33,7 @@ use crate::membership::{STATE, SYSTEM, credentials_in};
 use crate::metrics::Metrics;
 use crate::{Endpoint, Error, Token};
 
+pub(crate) use fence::delete_permitted_pods;
 pub(crate) use services::remove_imports;
 pub(crate) use session::{next_heartbeat, send_status};
 
@@ -214,6 +215,8 @@ async fn lead(
         never = agent.fence() => match never {},
         () = left => tracing::info!("this cluster has left the federation"),
     }
+    // It may have permitted a pod since `leave` deleted them.
+    delete_permitted_pods(agent.client()).await?;
     remove_imports(agent.client()).await?;
     exit.cancel();
     Ok(())

@@ -350,8 +350,11 @@ impl<'a> Decision<'a> {
                 new.keep_claims = old.keep_claims;
             }
         }
-        // An object that is adopted may have more replicas than its share.
-        new.keep_claims |= self.is_divided && new.adopt && old.is_none_or(|old| !old.adopt);
+        // The member may run more replicas than the hub knows of: its own, or from before it left or the hub was restored.
+        let may_have_more = (new.adopt && old.is_none_or(|old| !old.adopt))
+            || (old.is_none() && !input.works.is_empty())
+            || input.fleet.state(&cluster) == State::Held;
+        new.keep_claims |= self.is_divided && may_have_more;
         self.works.insert(cluster, new);
     }
 

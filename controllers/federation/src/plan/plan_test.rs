@@ -347,6 +347,19 @@ fn only_a_users_scale_down_or_deletion_may_delete_claims() {
 }
 
 #[test]
+fn a_member_keeps_its_claims_when_it_joins_again_or_the_hub_is_restored() {
+    for (is_leaving, is_held) in [(true, false), (false, true)] {
+        let mut world = World::new(FAILOVER);
+        let usual = world.signs["c"].clone();
+        for signs in [Signs { is_leaving, is_held, ..usual.clone() }, usual] {
+            world.signs.insert("c".into(), signs);
+            world.pass(1, "abc");
+        }
+        assert!(world.works["c"].spec.keep_claims);
+    }
+}
+
+#[test]
 fn an_orphaned_object_is_kept_and_an_at_most_one_workload_leaves_its_claims() {
     for (spec, expected) in [("", ""), ("atMostOne: true, ", "a=delete")] {
         let mut world = World::new(&format!("{spec}clusters: {{names: [a]}}"));
