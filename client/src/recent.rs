@@ -12,6 +12,8 @@ pub struct Recent<K, V> {
     values: HashMap<K, (u64, V)>,
     order: BTreeMap<u64, K>,
     next: u64,
+    /// The value of `next` at the last sweep.
+    swept: u64,
 }
 
 impl<K: Clone + Eq + Hash, V> Recent<K, V> {
@@ -21,7 +23,7 @@ impl<K: Clone + Eq + Hash, V> Recent<K, V> {
     /// When it may hold nothing.
     pub fn new(entries_max: usize) -> Self {
         assert!(entries_max > 0, "a map that may hold nothing");
-        Recent { entries_max, values: HashMap::new(), order: BTreeMap::new(), next: 0 }
+        Recent { entries_max, values: HashMap::new(), order: BTreeMap::new(), next: 0, swept: 0 }
     }
 
     /// The value of a key, made if there is none; now the latest.
@@ -39,6 +41,13 @@ impl<K: Clone + Eq + Hash, V> Recent<K, V> {
         let entry = self.values.entry(key).or_insert_with(|| (place, make()));
         entry.0 = place;
         &mut entry.1
+    }
+
+    /// Forgets the entries that have not been touched since the last sweep.
+    pub(crate) fn sweep(&mut self) {
+        let swept = std::mem::replace(&mut self.swept, self.next);
+        self.order = self.order.split_off(&swept);
+        self.values.retain(|_, (place, _)| *place >= swept);
     }
 
     /// The value of a key, if it is remembered; that does not make it the latest.
@@ -60,5 +69,15 @@ mod tests {
         }
         assert_eq!((recent.values.len(), recent.order.len()), (10, 10));
         assert_eq!((recent.get(&0), recent.get(&99), recent.get(&50)), (Some(&0), Some(&99), None));
+    }
+
+    #[test]
+    fn an_entry_survives_one_sweep_after_each_touch() {
+        let mut recent = Recent::new(10);
+        for touched in [1, 2, 2] {
+            recent.entry(touched, || ());
+            recent.sweep();
+            assert_eq!((recent.get(&touched), recent.values.len(), recent.order.len()), (Some(&()), 1, 1));
+        }
     }
 }

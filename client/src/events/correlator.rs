@@ -26,6 +26,8 @@ const SPAM_INTERVAL: Duration = Duration::from_secs(300);
 const SIMILAR_MAX: usize = 10;
 const SIMILAR_TIME: Duration = Duration::from_secs(600);
 const REMEMBERED_MAX: usize = 4_096;
+/// What has not recurred for a whole interval is forgotten: most of it is about deleted pods.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
 /// All but the words.
 type Sort = (Reference, Severity, &'static str);
@@ -53,6 +55,7 @@ pub(super) struct Correlator {
     spam: Recent<(Reference, Severity), Bucket>,
     similar: Recent<Sort, Similar>,
     sent: Recent<(Sort, String), Object>,
+    swept_at: Instant,
 }
 
 impl Correlator {
@@ -63,11 +66,18 @@ impl Correlator {
             spam: Recent::new(REMEMBERED_MAX),
             similar: Recent::new(REMEMBERED_MAX),
             sent: Recent::new(REMEMBERED_MAX),
+            swept_at: Instant::now(),
         }
     }
 
     /// `None` when it is too much.
     pub(super) fn correlate(&mut self, mut note: Note, now: WallInstant) -> Option<Write> {
+        if self.swept_at.elapsed() >= SWEEP_INTERVAL {
+            self.swept_at = Instant::now();
+            self.spam.sweep();
+            self.similar.sweep();
+            self.sent.sweep();
+        }
         let whom = Reference { resource_version: String::new(), ..note.about.clone() };
         if !self.spam.entry((whom.clone(), note.severity), || Bucket::every(SPAM_INTERVAL, SPAM_BURST)).try_take() {
             return None;
