@@ -40,6 +40,13 @@ for n in 1 2; do await patched member $n patch widget w --subresource=status --t
 await '^4$' kubectl get widget w -o 'jsonpath={.status.readyReplicas}'
 kubectl wait --for=condition=Complete job/once --timeout=120s
 
+selecting() { policy Override picky "resources: [{apiVersion: v1, kind: Secret, labelSelector: {$1}}], rules: []"; }
+for invalid in 'matchLabels: {a: b c}' 'matchLabels: {a b: c}' 'matchExpressions: [{key: a b, operator: Exists}]' \
+    'matchExpressions: [{key: a, operator: In}]' 'matchExpressions: [{key: a, operator: Exists, values: [b]}]'; do
+    expect 'is invalid.*labelSelector' selecting "$invalid"
+done
+expect created selecting 'matchLabels: {a.io/B: ""}, matchExpressions: [{key: a.io/B, operator: In, values: [c_1]}, {key: d, operator: Exists}]'
+
 # Drift is repaired, except in replicas that are left to the member.
 member 1 scale statefulset db --replicas=2
 member 1 scale deployment web --replicas=1

@@ -1,19 +1,32 @@
 # The properties and table columns of each kind that `crds.rs` installs. Keys in lower case only hold anchors.
 free: &free {type: object, x-kubernetes-preserve-unknown-fields: true}
+value: &value {type: string, pattern: '^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'}
+# An invalid selector is rejected, since the hub could not tell which objects an override policy is meant to patch.
 selector: &selector
   type: object
   properties:
-    matchLabels: {type: object, additionalProperties: {type: string}}
+    matchLabels:
+      type: object
+      maxProperties: 100
+      additionalProperties: *value
+      x-kubernetes-validations:
+        - {rule: "self.all(key, !format.qualifiedName().validate(key).hasValue())", message: must have valid label keys}
     matchExpressions:
       type: array
       maxItems: 100
       items:
         type: object
         required: [key, operator]
+        x-kubernetes-validations:
+          - rule: "(self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) > 0)"
+            message: In and NotIn need values, and the other operators take none
         properties:
-          key: {type: string}
+          key:
+            type: string
+            pattern: '^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'
+            not: {pattern: '^[^/]{254}'}
           operator: {type: string, enum: [In, NotIn, Exists, DoesNotExist]}
-          values: {type: array, items: {type: string}}
+          values: {type: array, items: *value}
 resources: &resources
   description: The objects, in the policy's namespace. A cluster-scoped policy selects cluster-scoped objects.
   type: array

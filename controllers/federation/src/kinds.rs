@@ -144,6 +144,35 @@ pub(crate) struct Fence {
     pub(crate) enforced: bool,
 }
 
+/// The names of the kept Works that an object has followed. Their objects may still need it after those Works are gone.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct KeptFor(BTreeSet<String>);
+
+impl KeptFor {
+    const NAMES_MAX: usize = 100;
+    /// Replaces the names for good once there are too many.
+    const ALL: &str = "*";
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn contains(&self, work: &str) -> bool {
+        self.0.contains(work) || self.0.contains(Self::ALL)
+    }
+
+    pub(crate) fn set(&mut self, work: &str, is_kept: bool) {
+        if !is_kept {
+            self.0.remove(work);
+        } else if !self.contains(work) {
+            self.0.insert(work.into());
+        }
+        if self.0.len() > Self::NAMES_MAX {
+            self.0 = BTreeSet::from([Self::ALL.to_owned()]);
+        }
+    }
+}
+
 /// The hub's order for one object in one member. Works are the only state that the hub's decisions rest on.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -166,6 +195,8 @@ pub(crate) struct WorkSpec {
     pub(crate) autoscaled: bool,
     pub(crate) adopt: bool,
     pub(crate) keep: bool,
+    #[serde(skip_serializing_if = "KeptFor::is_empty")]
+    pub(crate) kept_for: KeptFor,
     /// Deleting the object or lowering its replicas must delete no claim, since no user has asked for that.
     pub(crate) keep_claims: bool,
     /// The object may run pods.

@@ -16,8 +16,8 @@ use super::sources::Source;
 use super::{Hub, Outcome, Task, orphan, store};
 use crate::found;
 use crate::kinds::{
-    CustomResourceDefinition, Order, Placement, Served, Work, WorkStatus, as_kind, member_namespace, member_of, spec,
-    status, with,
+    CustomResourceDefinition, KeptFor, Order, Placement, Served, Work, WorkStatus, as_kind, member_namespace,
+    member_of, spec, status, with,
 };
 use crate::plan::fleet::State;
 use crate::plan::orders::{Decision, Existing, Followed, Input, decide, problem};
@@ -35,6 +35,10 @@ pub(super) fn field<'a>(work: &'a Work, name: &str) -> Option<&'a Value> {
 
 pub(super) fn is_set(work: &Work, name: &str) -> bool {
     field(work, name) == Some(&Value::Bool(true))
+}
+
+fn is_applied(work: &Work) -> bool {
+    decode::<Order>(field(work, "order")) == Order::Apply
 }
 
 pub(super) fn id_of(work: &Work) -> ObjectId {
@@ -68,7 +72,8 @@ impl Hub {
     pub(super) fn work_changed(&self, delta: &Delta<Work>) {
         self.queue.add(Task::Object(id_of(delta.object())));
         self.neighbor_changed(delta);
-        let passes_on_the_same = |old, new| ["needs", "keep"].iter().all(|it| field(old, it) == field(new, it));
+        let passes_on_the_same =
+            |old, new| ["needs", "keep", "order"].iter().all(|it| field(old, it) == field(new, it));
         if !matches!(delta, Delta::Updated { old, new } if passes_on_the_same(old, new)) {
             delta.states().flat_map(|work| needs(work)).for_each(|id| self.queue.add(Task::Object(id)));
         }
@@ -96,16 +101,18 @@ impl Hub {
             let first = || Followed { first: id_of(&work).to_string(), ..Followed::default() };
             let entry: &mut Followed = followed.entry(cluster.to_owned()).or_insert_with(first);
             entry.keep |= is_set(&work, "keep");
+            entry.works.insert(work.name().into(), is_set(&work, "keep") && is_applied(&work));
         }
         followed
     }
 
-    /// Retains the Work of a kept object until those that follow it are kept too. They would be deleted otherwise.
+    /// Retains the Work of a kept object until those that follow it are kept for it. They would be deleted otherwise.
     fn await_followers(&self, input: &Input<'_>, stored: &BTreeMap<String, Cached<Work>>, decision: &mut Decision<'_>) {
         for (cluster, work) in input.works.iter().filter(|(_, it)| it.spec.keep && it.spec.order == Order::Apply) {
             let is_unprotected = |id: &ObjectId| {
                 let follower = self.works.named(&member_namespace(cluster), &id.record_name());
-                follower.is_some_and(|it| !is_set(&it, "keep") && decode::<Order>(field(&it, "order")) == Order::Apply)
+                let name = stored[cluster].name();
+                follower.is_some_and(|it| is_applied(&it) && !decode::<KeptFor>(field(&it, "keptFor")).contains(name))
             };
             if !decision.works.contains_key(cluster) && needs(&stored[cluster]).iter().any(is_unprotected) {
                 decision.works.insert(cluster.clone(), work.spec.clone());

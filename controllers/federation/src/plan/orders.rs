@@ -11,7 +11,7 @@ use fairlead_federation_api::{ObjectId, Problem};
 
 use super::fleet::{Fleet, State};
 use super::{manifest, readiness, select, sum};
-use crate::kinds::{Fence, Order, Served, WorkSpec, WorkStatus, as_kind};
+use crate::kinds::{Fence, KeptFor, Order, Served, WorkSpec, WorkStatus, as_kind};
 use crate::policy::{Mode, Policy};
 
 /// How often to look whether a silent member's fence has passed.
@@ -37,6 +37,8 @@ impl Existing {
 pub(crate) struct Followed {
     pub(crate) first: String,
     pub(crate) keep: bool,
+    /// By the name of each one's Work: whether its object outlasts that Work.
+    pub(crate) works: BTreeMap<String, bool>,
 }
 
 /// A workload in the namespace of an object that runs no pods itself.
@@ -67,6 +69,14 @@ pub(crate) struct Input<'a> {
 }
 
 impl Input<'_> {
+    fn kept_for(&self, cluster: &str) -> KeptFor {
+        let mut kept_for = self.works.get(cluster).map(|work| work.spec.kept_for.clone()).unwrap_or_default();
+        for (work, is_kept) in self.followed.get(cluster).into_iter().flat_map(|it| &it.works) {
+            kept_for.set(work, *is_kept);
+        }
+        kept_for
+    }
+
     /// Whether `atMostOne` applies. Objects that run nothing, such as a workload's Service, go to all of the policy's clusters.
     pub(super) fn is_exclusive(&self, policy: &Policy) -> bool {
         policy.at_most_one && self.source.is_some_and(|(object, served)| manifest::is_workload(object, served))
@@ -114,6 +124,9 @@ pub(crate) fn decide<'a>(input: &Input<'a>) -> Decision<'a> {
             || input.orphaned == Some(&spec.source_uid)
             || (spec.order == Order::Apply && input.followed.get(cluster).is_some_and(|it| it.keep));
         let next = decision.works.entry(cluster.clone()).or_insert(WorkSpec { keep, ..spec.clone() });
+        if spec.order == Order::Apply {
+            next.kept_for = input.kept_for(cluster);
+        }
         if is_leaving {
             decision.move_away(cluster, false);
             decision.wake_in(FENCE_POLL);
@@ -295,9 +308,11 @@ impl<'a> Decision<'a> {
             autoscaled: policy.is_some_and(|it| it.replicas.autoscaled),
             adopt: policy.is_some_and(|it| it.adopt),
             keep: policy.is_some_and(|it| it.keep_on_delete) || followed.is_some_and(|it| it.keep),
+            kept_for: input.kept_for(cluster),
             needs: manifest::needs(&object),
             ..base.clone()
         };
+        work.keep |= !work.kept_for.is_empty();
         if policy.is_some_and(|policy| input.is_exclusive(policy)) {
             let Some(grace) = manifest::gate(&mut object) else {
                 let message = "atMostOne needs a built-in kind with a pod template; use another policy for this object";

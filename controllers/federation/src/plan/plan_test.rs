@@ -384,6 +384,23 @@ fn a_follower_whose_own_policy_is_deleted_stays_and_is_still_kept() {
     assert_eq!(world.step(), "");
 }
 
+#[test]
+fn a_config_map_outlasts_its_live_workload_while_an_orphan_may_need_it() {
+    for (orphans, is_managed_again, expected) in
+        [(0, false, "a=delete"), (1, false, ""), (1, true, "a=delete"), (101, true, "")]
+    {
+        let mut world = World::of_kind("ConfigMap");
+        world.policies.clear();
+        for (count, keep) in [(orphans, true), (0, false), (if is_managed_again { orphans } else { 0 }, false)] {
+            let works = (0..count).map(|at| (format!("orphan-{at}"), keep)).chain([("live".to_owned(), false)]);
+            world.followed.insert("a".into(), Followed { keep, works: works.collect(), ..Followed::default() });
+            assert_eq!(world.step(), "a=apply");
+        }
+        world.followed.clear();
+        assert_eq!(world.step(), expected, "{orphans} {is_managed_again}");
+    }
+}
+
 fn neighbor(cluster: &str, policy: &str, is_leaving: bool) -> Neighbor {
     Neighbor { cluster: cluster.into(), policy: policy.into(), is_leaving }
 }
