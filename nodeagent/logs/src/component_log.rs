@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -64,7 +65,30 @@ impl ComponentLog {
             Some(_) => fs::rename(&self.path, self.path.with_extension("log.1"))?,
             None => files::create_parent(&self.path)?,
         }
-        let record = format!("{:.9} stderr F {line}\n", jiff::Timestamp::now());
-        File::options().create(true).append(true).open(&self.path)?.write_all(record.as_bytes())
+        let mut file = File::options().create(true).read(true).append(true).open(&self.path)?;
+        let mut last = *b"\n";
+        if let Some(offset) = file.metadata()?.len().checked_sub(1) {
+            file.read_exact_at(&mut last, offset)?;
+        }
+        // A full disk can leave part of a record, which must not be joined with this one.
+        let separator = if last[0] == b'\n' { "" } else { "\n" };
+        let record = format!("{separator}{:.9} stderr F {line}\n", jiff::Timestamp::now());
+        file.write_all(record.as_bytes())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partly_written_record_does_not_damage_the_next() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut log = ComponentLog::new(directory.path(), "events");
+        fs::write(&log.path, "2026-01-01T00:00:00Z stderr F fi").unwrap();
+        assert!(log.write("first") && log.write("second"));
+        let content = fs::read_to_string(&log.path).unwrap();
+        let texts: Vec<&str> = content.lines().map(|record| record.split_once(" F ").unwrap().1).collect();
+        assert_eq!(texts, ["fi", "first", "second"]);
     }
 }
