@@ -203,7 +203,7 @@ async fn reach(token: &Token) -> Result<(Client, Lease), rest::Error> {
             Err(error) if has_code(&error, 403) && begun.elapsed() < AUTHORIZED_WITHIN => {
                 tokio::time::sleep(AUTHORIZED_WITHIN / 50).await;
             }
-            Err(error) if error.status().is_none() && turn + 1 < token.servers.len() => turn += 1,
+            Err(error) if error.status().is_none_or(|it| it.code >= 500) && turn + 1 < token.servers.len() => turn += 1,
             lease => return Ok((hub, Lease::from_object(lease?))),
         }
     }

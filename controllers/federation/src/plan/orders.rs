@@ -350,7 +350,7 @@ impl<'a> Decision<'a> {
         }
         if let Some(old) = old {
             // The pods of the previous version still need their ConfigMaps.
-            if !stored.is_some_and(Existing::is_ready) {
+            if stored.is_none_or(|it| !it.is_ready() || readiness::may_run_older_pods(&input.id.kind, &it.status)) {
                 new.needs.extend(old.needs.iter().cloned());
             }
             if let Some(running) = old.replicas.filter(|_| self.is_divided) {

@@ -272,6 +272,29 @@ fn the_previous_config_map_follows_until_the_rollout_is_done() {
 }
 
 #[test]
+fn the_previous_config_map_follows_while_a_ready_workload_has_older_pods() {
+    for (kind, during, after) in [
+        (
+            "apps/v1, kind: StatefulSet",
+            r#"{"replicas":2,"updatedReplicas":1}"#,
+            r#"{"replicas":2,"updatedReplicas":2}"#,
+        ),
+        ("batch/v1, kind: CronJob", r#"{"active":[{"name":"j"}]}"#, "{}"),
+    ] {
+        let mut world = World::new("");
+        world.source = Some(parse(&format!("{{apiVersion: {kind}, metadata: {{name: web, uid: u1}}}}")));
+        world.step();
+        for (status, follows) in [(during, true), (after, false)] {
+            let work = world.works.get_mut("a").unwrap();
+            work.status.status = status.to_owned();
+            work.is_current = true;
+            world.step();
+            assert_eq!(world.works["a"].spec.needs.contains("ConfigMap/m"), follows, "{status}");
+        }
+    }
+}
+
+#[test]
 fn a_finished_job_is_not_run_again() {
     let job = |status| {
         parse(&format!(

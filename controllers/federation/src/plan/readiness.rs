@@ -1,8 +1,9 @@
 //! Whether an object in a member is ready, by the rules of `kubectl rollout status` for workloads and by convention otherwise.
 
 use fairlead_api::object::{Map, Object, Value};
-use fairlead_typed::apps_v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
-use fairlead_typed::batch_v1::Job;
+use fairlead_typed::Struct as _;
+use fairlead_typed::apps_v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet, StatefulSetStatus};
+use fairlead_typed::batch_v1::{CronJobStatus, Job};
 use fairlead_typed::core_v1::{Pod, ReplicationController};
 
 use super::manifest;
@@ -49,6 +50,17 @@ fn ready_condition(status: &Map) -> Option<&Map> {
 /// Whether a controller has judged the object. Until then, a custom resource without replicas counts as ready.
 pub(super) fn has_ready_condition(report: &WorkStatus) -> bool {
     manifest::from_json(&report.status).is_some_and(|status| ready_condition(&status).is_some())
+}
+
+/// Whether a ready workload may still have pods of an earlier template: below a partition, with `OnDelete`, or in an active Job.
+pub(super) fn may_run_older_pods(kind: &str, report: &WorkStatus) -> bool {
+    let status = || manifest::from_json(&report.status).unwrap_or_default();
+    let is_partly_updated = |set: &StatefulSetStatus| set.updated_replicas() < set.replicas();
+    match kind {
+        "StatefulSet" => is_partly_updated(StatefulSetStatus::from_map(&status())),
+        "CronJob" => !CronJobStatus::from_map(&status()).active().is_empty(),
+        _ => false,
+    }
 }
 
 /// What the agent reports about an object that it has applied.
