@@ -31,7 +31,7 @@ scripts/setup.sh $(1)
 . scripts/rocksdb.sh "$(CARGO_TARGET_DIR)"
 endef
 
-.PHONY: help setup demo test conformance machines vm network opensearch patroni lint compat store build dist distcheck verify fix proof fuzz
+.PHONY: help setup demo test conformance machines vm network opensearch patroni lint compat store build pgo dist distcheck verify fix proof fuzz
 
 help: ## this list
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 20
@@ -97,6 +97,10 @@ build: ## bin/fairlead, and bin/etcd, a link to it (release profile)
 	mkdir -p bin
 	install -m 755 "$(CARGO_TARGET_DIR)/release/fairlead" bin/fairlead
 	ln -sfn fairlead bin/etcd
+
+pgo: ## `make build` with profile-guided optimization: builds twice; `make dist FROM=bin/fairlead` packages it
+	@$(call prepare,build,release,90)
+	FAIRLEAD_COMMIT=$$(scripts/commit.sh) scripts/pgo.sh $(STEPS)
 
 dist: ## tarballs, a Debian package and OCI images in DIST (~/.cache/fairlead/dist); FROM=fairlead or STORE_FROM=etcd skips the build
 ifeq ($(FROM)$(STORE_FROM),)

@@ -1,0 +1,63 @@
+#!/usr/bin/env bash
+# Builds bin/fairlead with profile-guided optimization. `make pgo` runs it.
+#
+# Usage: scripts/pgo.sh [instrument] [train] [optimize]   (default: all three)
+# LLVM_PROFDATA names an llvm-profdata of rustc's LLVM version; without it, micromamba installs conda-forge's.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+# They would replace the flags below.
+unset RUSTFLAGS CARGO_ENCODED_RUSTFLAGS
+host=$(rustc --print host-tuple)
+readonly host work=$CARGO_TARGET_DIR/pgo
+
+# Installs the binary as $1, built with the other arguments as rustc's flags. Naming the target keeps them off build scripts.
+# Values are not profiled, because those of a killed process would be lost.
+build() {
+    local flags
+    flags=$(printf "'%s'," -Cllvm-args=-disable-vp "${@:2}")
+    cargo build --release --locked --target "$host" --config "build.rustflags=[$flags]" --package fairlead-cli --bin fairlead
+    install -D -m 755 "$CARGO_TARGET_DIR/$host/release/fairlead" "$1"
+}
+
+instrument() {
+    # rustc would keep unused sections, and some of those refer to parts of RocksDB that are not built.
+    build "$work/fairlead" "-Cprofile-generate=$work/raw" -Cllvm-args=-runtime-counter-relocation -Clink-arg=-Wl,--gc-sections
+}
+
+# The benchmarks kill their servers, so all processes count in one mapped file (%c).
+train() {
+    local -x LLVM_PROFILE_FILE=$work/raw/%c%m.profraw
+    local -a brief=(--repetitions 1 --seconds 1 --keys 3000)
+    rm -rf "$work/raw" "$work"/*.profdata
+    "$work/fairlead" bench envelope --nodes 100 --small-nodes 0
+    "$work/fairlead" bench --target fairlead "${brief[@]}" --only put-1,put-64,get-1,get-64,txn-64,range,watch,keep-alive,kube-mix
+    "$work/fairlead" bench --target kube "${brief[@]}"
+    # Sparse, so that code that has not run is compiled as usual, and not as cold.
+    "$LLVM_PROFDATA" merge --sparse --output "$work/merged" "$work/raw"
+    # Cargo rebuilds when the file's name changes.
+    mv "$work/merged" "$work/$(sha256sum <"$work/merged" | cut -c-16).profdata"
+}
+
+optimize() {
+    local profiles=("$work"/*.profdata)
+    build bin/fairlead "-Cprofile-use=${profiles[0]}"
+    ln -sfn fairlead bin/etcd
+}
+
+if [ -z "${LLVM_PROFDATA:-}" ]; then
+    llvm=$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
+    LLVM_PROFDATA=$work/llvm-$llvm/bin/llvm-profdata
+    [ -x "$LLVM_PROFDATA" ] ||
+        micromamba create --yes --quiet --prefix "$work/llvm-$llvm" --override-channels --channel conda-forge "llvm-tools=$llvm" </dev/null || {
+        echo "pgo: llvm-profdata $llvm is needed: install micromamba, or set LLVM_PROFDATA" >&2
+        exit 1
+    }
+fi
+[ $# -gt 0 ] || set -- instrument train optimize
+for step; do
+    case $step in
+    instrument | train | optimize) "$step" ;;
+    *) echo "pgo: unknown step $step" >&2 && exit 2 ;;
+    esac
+done
