@@ -65,7 +65,9 @@ impl ClockJump {
     fn set(&self, seconds: i64) -> Result<(), Error> {
         for file in &self.files {
             let failed = |source| Error::Io { what: format!("set the clock file {}", file.display()), source };
-            fs::write(file, format!("{seconds:+}")).map_err(failed)?;
+            // libfaketime exits the member if it finds a new file still empty.
+            let staged = file.with_extension("staged");
+            fs::write(&staged, format!("{seconds:+}")).and_then(|()| fs::rename(&staged, file)).map_err(failed)?;
         }
         Ok(())
     }
