@@ -70,10 +70,7 @@ impl Journal {
     pub fn open(options: &Options, host: &str, address: SocketAddr) -> Journal {
         let address =
             SocketAddr::new(options.peer_ip.unwrap_or(address.ip()), options.peer_port.unwrap_or(address.port()));
-        let limits = [3, 1].map(|quarters| {
-            let disk_bytes = options.bytes_max / 4 * quarters;
-            Limits { disk_bytes, memory_bytes: disk_bytes / 8, age_micros: micros(options.age_max) }
-        });
+        let limits = [3, 1].map(|quarters| Limits::new(options.bytes_max / 4 * quarters, micros(options.age_max)));
         let [changes, routine] = limits.map(|limits| Log::in_memory(limits, now()));
         let id = format!("{host}-{address}");
         let mut journal = Journal { id, address, age_max: options.age_max, changes, routine, lock: None };

@@ -217,3 +217,12 @@ async fn the_cause_header_round_trips_and_forgeries_are_rejected() {
         assert!(Cause::parse(forged, 8).is_err(), "{forged}");
     }
 }
+
+#[test]
+fn a_small_log_keeps_a_burst_that_fits_on_its_disk() {
+    let directory = tempfile::tempdir().unwrap();
+    let log = Log::open(Files(directory.path().to_owned()), Limits::new(64_000, 1 << 40), 1).unwrap();
+    write(&log, 1..=400);
+    log.flush(50_000, false).unwrap();
+    assert_eq!(accounted(&log, 400), 400);
+}

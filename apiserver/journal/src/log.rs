@@ -15,6 +15,8 @@ use crate::lock;
 use crate::segment::{self, Decoded, Draft, Encoder};
 
 const SEGMENT_BYTES_MAX: u64 = 128 << 10;
+/// Even a small log must hold a burst until the next flush.
+const MEMORY_BYTES_MIN: u64 = 1 << 20;
 /// An idle log is marked this often, in microseconds, which bounds the gap before a crash.
 const IDLE_MARK_INTERVAL: u64 = 30_000_000;
 
@@ -23,6 +25,12 @@ pub(crate) struct Limits {
     pub(crate) disk_bytes: u64,
     pub(crate) memory_bytes: u64,
     pub(crate) age_micros: u64,
+}
+
+impl Limits {
+    pub(crate) fn new(disk_bytes: u64, age_micros: u64) -> Limits {
+        Limits { disk_bytes, memory_bytes: (disk_bytes / 8).max(MEMORY_BYTES_MIN).min(disk_bytes), age_micros }
+    }
 }
 
 #[derive(Clone, Debug, Default)]
