@@ -232,7 +232,7 @@ mod tests {
         let row = measured.row_of(Figure::Rate).unwrap();
         assert_eq!(row.medians, [Some(20.0), Some(10.0)]);
         assert_eq!(row.ratio, Some(Ratio { of_medians: 2.0, least: 2.0, most: 3.0 }));
-        assert_eq!(row.aim, Some((Bound::AtLeast(2.0), Verdict::Met)));
+        assert_eq!(row.aim, Some((Bound::AtLeast(2.3), Verdict::Missed)));
         assert!(measured.is_valid() && measured.notes().is_empty() && measured.row_of(Figure::P50).is_none());
     }
 
@@ -241,7 +241,7 @@ mod tests {
         let mut bad = sample(90.0);
         bad.refuse(|| "it does not sync".to_owned());
         let measured = measured(vec![Outcome::Measured(bad)], vec![Outcome::Measured(sample(1.0))]);
-        assert_eq!(measured.row_of(Figure::Rate).unwrap().aim, Some((Bound::AtLeast(2.0), Verdict::Unknown)));
+        assert_eq!(measured.row_of(Figure::Rate).unwrap().aim, Some((Bound::AtLeast(2.3), Verdict::Unknown)));
         assert_eq!(measured.notes().into_iter().collect::<Vec<_>>(), [(0, "INVALID: it does not sync".to_owned())]);
     }
 

@@ -49,7 +49,10 @@ fn check(run: &Run<'_>, found: &mut Findings) {
             continue;
         }
         // The harness prepares some objects without the proxy, and one fault writes to the store itself.
-        let is_unrequested = !open.contains_key(&key) && !rejected.contains_key(&key);
+        // A history that begins in a running cluster may record an update before the object that it updates.
+        let presupposes = |it: &Open<'_>| it.call.request.verb != Verb::Create && epoch.prev(version).is_none();
+        let is_unrequested = open.get(&key).is_none_or(|open| !open.is_empty() && open.iter().all(presupposes))
+            && !rejected.contains_key(&key);
         if is_unrequested && version.known < setup_ends {
             continue;
         }
@@ -202,6 +205,19 @@ mod tests {
             h.write("ctl", map("b"));
             h.remove(held());
             h.respond(patch, 200, |it| it.object = Some(marked));
+        });
+    }
+
+    #[test]
+    fn only_setup_may_record_an_object_after_a_request_that_updates_it() {
+        detects(&GUARANTEE, |h, bad| {
+            let faults = h.history.records.pop_if(|_| !bad);
+            h.request("ctl", Verb::Update, &map("a").key, |it| it.if_uid = "other".into());
+            h.put(map("a"));
+            if faults.is_some() {
+                h.record(Phase::Faults);
+            }
+            h.write("ctl", map("b"));
         });
     }
 }
