@@ -99,7 +99,7 @@ build: ## bin/fairlead, and bin/etcd, a link to it (release profile)
 	ln -sfn fairlead bin/etcd
 
 pgo: ## `make build` with profile-guided optimization: builds twice; `make dist FROM=bin/fairlead` packages it
-	@$(call prepare,build,release,90)
+	@$(call prepare,build,release,70)
 	FAIRLEAD_COMMIT=$$(scripts/commit.sh) scripts/pgo.sh $(STEPS)
 
 dist: ## tarballs, a Debian package and OCI images in DIST (~/.cache/fairlead/dist); FROM=fairlead or STORE_FROM=etcd skips the build
