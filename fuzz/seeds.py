@@ -1,13 +1,17 @@
 """First inputs for a fuzz target, out of what the tests have: from nothing, ten minutes hardly get past a decoder.
 
-Usage, from the top of the tree: python3 fuzz/seeds.py TARGET FOLDER. A target without a function here starts from nothing.
+Usage, from the top of the tree: python3 fuzz/seeds.py TARGET FOLDER. Each target has a function of its name.
 """
 
 import base64
 import gzip
+import hashlib
 import json
 import re
+import struct
 import sys
+import tarfile
+import zlib
 from pathlib import Path
 
 # Larger ones cost more runs than they add.
@@ -31,9 +35,26 @@ def changes():
 
 def literals(*patterns):
     """The texts in quotes in these Rust files."""
-    for path in (path for pattern in patterns for path in sorted(Path().glob(pattern))):
-        for raw, plain in re.findall(r'r#"(.*?)"#|"((?:[^"\\]|\\.)*)"', path.read_text(), re.S):
-            yield raw or re.sub(r"\\(.)", r"\1", plain)
+    escapes = {"n": "\n", "r": "\r", "t": "\t", "0": "\0", "": ""}
+    token = r"""//[^\n]*|'\\?.'|\bb?r(#*)"(.*?)"\1|"((?:[^"\\]|\\.)*)\""""
+    for pattern in patterns:
+        for path in sorted(Path().glob(pattern)) or sys.exit(f"seeds: no file matches {pattern}"):
+            for _, raw, plain in re.findall(token, path.read_text(), re.S):
+                if raw or plain:
+                    yield raw or re.sub(r"\\(?:\n\s*|(.))", lambda match: escapes.get(match[1] or "", match[1]), plain)
+
+
+def field(number, payload):
+    """A length-delimited protobuf field."""
+    length, rest = b"", len(payload)
+    while rest > 127:
+        length, rest = length + bytes([rest & 127 | 128]), rest >> 7
+    return bytes([number << 3 | 2]) + length + bytes([rest]) + payload
+
+
+def sized(payload, width=4):
+    """The payload after its big-endian length."""
+    return len(payload).to_bytes(width, "big") + payload
 
 
 def together(*documents):
@@ -107,7 +128,7 @@ def crd():
     foo = "{apiVersion: a.b/v1, kind: Foo, metadata: {name: a}, spec: %s}"
     specs = [foo % text for text in texts if text.startswith("{color")]
     yield from (together(definition, old, new) for old, new in zip(specs, specs[1:]))
-    for form in literals("apiserver/cel/src/formats*.rs", "apiserver/cel/src/formats/*.rs"):
+    for form in literals("apiserver/cel/src/formats*.rs"):
         if re.fullmatch(r"[a-z][a-z0-9-]+", form):
             yield together(definition.replace("date-time", form), specs[0], foo % "{color: red, when: a}")
 
@@ -120,16 +141,10 @@ def request():
 
 
 def watch_frames():
-    def field(number, payload):
-        length, rest = b"", len(payload)
-        while rest > 127:
-            length, rest = length + bytes([rest & 127 | 128]), rest >> 7
-        return bytes([number << 3 | 2]) + length + bytes([rest]) + payload
-
     for _, text, sealed, _ in fixtures():
         yield b'{"type":"ADDED","object":%s}\n' % text
         event = field(1, b"ADDED") + field(2, field(1, sealed))
-        yield len(event).to_bytes(4, "big") + event
+        yield sized(event)
 
 
 def plane_history():
@@ -157,6 +172,7 @@ def dashboard():
 def join():
     yield from ("https://10.0.0.1:6443", "https://[::1]", f"fairlead1.server.{'a' * 64}.{'b' * 64}")
     yield f"fairlead1.agent.{'a' * 64}.abcdef.{'c' * 16}"
+    yield from literals("launcher/src/config_file.rs", "launcher/src/manifests.rs")
 
 
 def log_blocks():
@@ -172,10 +188,249 @@ def proxy_config():
     yield head + "detectLocalMode: BridgeInterface\ndetectLocal: {bridgeInterface: br0}\nconntrack: {maxPerCore: 1, udpTimeout: 5s}\n"
 
 
-SEEDS = {each.__name__: each for each in (dashboard, log_blocks, proxy_config, join, api_json, api_yaml, api_protobuf, api_words, patch, apply, kinds, certificate, cel, crd, request, watch_frames, plane_history, chaos_workload)}
+def journal():
+    yield from literals("journal/src/*.rs", "apiserver/journal/src/traces.rs")
+    strings = b"".join(field(1, text) for text in (b"", b"pods", b"a", b"update"))
+    yield strings + field(2, b"\x08\1\x20\2" + field(8, bytes([1, 2, 3] * 4)) + field(9, b"\1\2")) + b"\x18\2"
+
+
+def batch():
+    texts = literals("controllers/batch/src/cron_job/schedule.rs", "controllers/batch/src/job/indexes.rs")
+    return (struct.pack("<I", 1_772_950_000) + text.encode() for text in texts)
+
+
+def cloud_config():
+    return literals("controllers/cloud/src/bare_metal/pool.rs", "controllers/cloud/src/bare_metal/inventory.rs")
+
+
+def scheduler_config():
+    head = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n"
+    return (head + text for text in literals("controllers/scheduler/src/config/config_test.rs") if ":" in text)
+
+
+def signing_request():
+    yield base64.b64decode(Path("tls/testdata/p521.csr").read_text().split("-----")[2])
+
+
+def federation_token():
+    yield json.dumps({"member": "a", "servers": ["https://a"], "ca": "", "published_ca": "", "bearer": "b", "expires": 1})
+
+
+def txn():
+    key = field(1, b"a") + field(2, b"b")
+    flat = field(1, b"\x10\2" + field(3, b"a") + b"\x30\1") + field(2, field(2, key)) + field(3, field(1, key))
+    return flat, field(2, field(4, flat)) + field(3, field(3, key))
+
+
+def entry():
+    for kind in range(16):
+        for body in (field(1, b"a"), bytes(8), bytes(16), txn()[0], bytes(8) + sized(b"root") + b"\1" + sized(field(1, b"a"))):
+            yield struct.pack(">B3QIB", 1, 1, 1, 1, 1, kind) + sized(body)
+
+
+def peer():
+    vote, log_id = struct.pack(">QQB", 1, 1, 1), struct.pack(">BQQ", 1, 1, 1)
+    membership = struct.pack(">IIQIQI", 1, 1, 1, 1, 1, 1) + sized(b"http://a:2380")
+    for body in (b"\0", b"\xfe" + membership, next(entry())):
+        yield b"\0" + vote + 2 * log_id + struct.pack(">IQQ", 1, 1, 2) + sized(body)
+    yield from (bytes([kind]) + body for kind in range(1, 9) for body in (vote, vote + log_id, log_id + membership))
+
+
+def state():
+    return (bytes([kind]) + b"\1" * length for kind in range(3) for length in (16, 17, 64))
+
+
+def log_record():
+    return (bytes(20) + struct.pack("<BBHII3Q", kind, 1, 0, 1, 0, 0, 1, 1) + b"abc" for kind in range(1, 11))
+
+
+def log_open():
+    return (bytes([more]) + b"\2\3abc\2\0\2\1d\x0f\0" * (more + 1) for more in range(3))
+
+
+def snapshot_file():
+    header = b"\1" + sized(struct.pack(">QBQBQQq", 1, 1, 1, 1, 1, 1, 1), 1)
+    families = [b"\6" + sized(bytes(number), 1) + b"\5" + sized(b"\1" * 32, 1) for number in range(9)]
+    return (header + body + b"\4" + sized(bytes(4), 1) for body in (b"", *families, b"".join(families)))
+
+
+def etcd_database():
+    yield bytes(12) + b"\xff".join([b"a" * 40] * 30 + [b"b" * 600])
+
+
+def etcd_wal():
+    entries = [b"\2\x10\1\x18" + bytes([index]) + field(4, b"a") for index in (1, 2, 2, 3)]
+    yield b"\xfe".join([b"\5\x08\0\x10\0", *entries, b"\3\x08\1\x18\3"])
+
+
+def connection():
+    headers = b"\x83\x86\x84\x41" + sized(b"/a.sock", 1)
+    frames = ((4, 0, 0, b""), (1, 4, 1, headers), (0, 1, 1, b"\0" + sized(field(1, b"a"))), (6, 0, 0, bytes(8)))
+    yield b"".join(len(body).to_bytes(3, "big") + struct.pack(">BBI", *head) + body for *head, body in frames)
+    yield b"\1" + sized(gzip.compress(b"a" * 100, mtime=0)) + b"\0" + sized(b"a")
+
+
+def token():
+    return "abcdefghijklmnop.7", '{"username":"root","revision":7,"exp":99999999999}'
+
+
+def gateway_json():
+    bodies = [text for text in literals("store/gateway/src/*.rs") if text.startswith('{"')]
+    paths = [text for text in literals("store/gateway/src/paths.rs") if re.fullmatch(r"[a-z]+/[a-z/-]+", text)]
+    yield from (bytes([path, 6]) + body.encode() for path in range(4) for body in bodies)
+    yield from (bytes([path, 6]) + b'{"ID":"1","name":"YQ==","create_request":{"key":"YQ=="}}' for path in range(len(paths)))
+
+
+def settings():
+    for text in literals("cli/store/src/etcd_flags/etcd_flags_test.rs", "cli/store/src/etcd_flags/file.rs"):
+        if text.startswith("-"):
+            yield "\n".join(text.split())
+        elif ": " in text:
+            yield "--name=a\0DATA_DIR=d\0" + text
+    yield from (f"--{text}=1" for text in literals("cli/store/src/etcd_flags/table.rs") if re.fullmatch(r"[a-z0-9-]+", text))
+
+
+def kubelet_config():
+    yield from (text for text in literals("nodeagent/src/config/*.rs") if ": " in text)
+    for key, default in re.findall(r"^([a-z][\w.]+) \S+ [a-z]+ (\S+)$", Path("nodeagent/src/config/table.rs").read_text(), re.M):
+        yield f"{key}: {'a' if default == '-' else default}"
+    yield b"l\2\0\1" + struct.pack("<3I", 8, 1, 0) + b"\1b\0\0\1\0\0\0"
+
+
+def pod_inputs():
+    yield from literals(*(f"nodeagent/pods/src/{name}.rs" for name in ("manifest", "image", "config/env", "config/network")))
+    yield from (text for kind, text, _, _ in fixtures() if kind == "Pod")
+    yield from (next(log_blocks()), next(connection()))
+
+
+def container_log():
+    yield next(log_blocks())
+
+
+def mountinfo():
+    yield "36 35 98:0 /a /b\\040c rw,noatime shared:1 master:2 - ext4 /dev/root rw,errors=continue\n"
+
+
+def passwd():
+    return (user + "\0web:x:1000:2::/srv:/bin/sh\n\0logs:x:7:web\n" for user in ("web", "web:logs", "1000:7"))
+
+
+def sysctl():
+    return "net.ipv4.conf.eth0/1.rp_filter", "net/ipv4/ip_forward", "kernel.shmmax", "kernel.sem", "fs.mqueue.msg_max"
+
+
+def registry_challenge():
+    yield 'Bearer realm="https://a/token",service="a",scope="repository:b:pull,push"'
+    yield from literals("nodeagent/image/src/registries.rs")
+
+
+def image_archive():
+    def descriptor(kind, digest="$"):
+        return {"mediaType": f"application/vnd.oci.image.{kind}", "digest": f"sha256:{digest}", "size": 1024}
+
+    layer = hashlib.sha256(bytes(1024)).hexdigest()
+    manifest = {"schemaVersion": 2, "config": descriptor("config.v1+json"), "layers": [descriptor("layer.v1.tar", layer)]}
+    named = {**descriptor("manifest.v1+json"), "annotations": {"org.opencontainers.image.ref.name": "a:1"}}
+    index = {"schemaVersion": 2, "manifests": [named]}
+    docker = [{"Config": "blobs/sha256/$", "RepoTags": ["a:1"], "Layers": [f"blobs/sha256/{layer}"]}]
+    for architecture in ("amd64", "arm64"):
+        config = {"architecture": architecture, "os": "linux", "config": {"Env": ["A=b"]}}
+        config["rootfs"] = {"type": "layers", "diff_ids": ["sha256:$"]}
+        yield from ("\0".join(map(json.dumps, [config, *rest])) for rest in ([manifest, index], [manifest, index, index], [docker]))
+    yield from ("nginx", "[::1]:5000/a/b_c:1", f"a.b/c@sha256:{layer}")
+
+
+def image_tar():
+    def member(name, form, content=b"", **fields):
+        info = tarfile.TarInfo(name)
+        for key, value in {"size": len(content), **fields}.items():
+            setattr(info, key, value)
+        return info.tobuf(form) + content + bytes(-len(content) % 512)
+
+    for form in (tarfile.GNU_FORMAT, tarfile.PAX_FORMAT):
+        yield from (member("a", form, type=bytes([kind])) for kind in b"0123456S")
+        yield member("a/" * 60, form, type=tarfile.SYMTYPE, linkname="b" * 120, uid=1 << 30)
+    yield member("a", tarfile.PAX_FORMAT, b"a", pax_headers={"mtime": "1.5", "SCHILY.xattr.user.a": "b"})
+    old, new = {"size": "9", "numblocks": "1", "map": "4,1"}, {"major": "1", "minor": "0", "realsize": "9", "name": "b"}
+    for records, content in ((old, b"a"), (new, b"1\n4\n1\n".ljust(512, b"\0") + b"a")):
+        yield member("a", tarfile.PAX_FORMAT, content, pax_headers={f"GNU.sparse.{key}": value for key, value in records.items()})
+
+
+def streams():
+    def spdy(*kinds):
+        # Stored blocks need no dictionary, and mutations reach the headers.
+        deflate, opened, data = zlib.compressobj(0), b"", b""
+        for stream, kind in zip((1, 3, 5), kinds):
+            block = b"\0\0\0\3" + b"".join(map(sized, (b"streamtype", kind, b"port", b"80", b"requestid", b"0")))
+            block = deflate.compress(block) + deflate.flush(zlib.Z_SYNC_FLUSH)
+            opened += b"\x80\3\0\1" + sized(struct.pack(">IIH", stream, 0, 0) + block)
+            data += struct.pack(">IB", stream, 1) + sized(size, 3)
+        return opened + data
+
+    def websocket(opcode, payload):
+        length = bytes([128 | len(payload)]) if len(payload) < 126 else struct.pack(">BH", 254, len(payload))
+        return bytes([128 | opcode]) + length + bytes(4) + payload
+
+    size = b'{"Width":80,"Height":24}\n'
+    yield from (spdy(b"error", b"stdout", b"resize"), spdy(b"error", b"data"), websocket(2, spdy(b"error", b"data")))
+    yield websocket(2, b"\4" + size) + websocket(9, b"a") + websocket(2, b"\xff\4") + websocket(8, b"")
+    yield websocket(1, b"4" + base64.b64encode(size))
+
+
+def bgp():
+    capabilities = bytes.fromhex("010400010001 41040000fc00 4006007800010180")
+    opening = struct.pack(">BHHI", 4, 64512, 90, 1) + sized(b"\2" + sized(capabilities, 1), 1)
+    attributes = bytes.fromhex("40010100 40020602010000fc00 400304c0000201 40050400000064")
+    update = sized(b"\x10\x0a\1", 2) + sized(attributes, 2) + b"\x18\x0a\0\1"
+    for kind, body in enumerate((opening, update, b"\6\2", b"", b"\0\1\0\1"), 1):
+        yield b"\xff" * 16 + struct.pack(">HB", 19 + len(body), kind) + body
+
+
+def dns_message():
+    edns = struct.pack(">BHHIH", 0, 41, 1232, 0, 0)
+    for name, kind, data in ((b"a.b.svc.k", 1, bytes(4)), (b"1.0.0.10.in-addr.arpa", 12, b"\xc0\x0c"), (b"k", 6, bytes(22))):
+        question = b"".join(sized(label, 1) for label in name.split(b".")) + struct.pack(">BHH", 0, kind, 1)
+        record = struct.pack(">3HI", 0xC00C, kind, 1, 30) + sized(data, 2)
+        yield struct.pack(">6H", 0, 0x100, 1, 0, 0, 1) + question + edns
+        yield struct.pack(">6H", 0, 0x8180, 1, 1, 1, 1) + question + 2 * record + edns
+    yield from literals("nodeagent/net/dns/src/corefile.rs", "nodeagent/net/dns/src/config.rs")
+
+
+def ipip():
+    yield b"".join(struct.pack(">BxH4xBB10x", 0x45, length, 64, protocol) for length, protocol in ((40, 4), (20, 17)))
+
+
+def netfilter():
+    def attribute(kind, body):
+        return struct.pack("=HH", 4 + len(body), kind) + body + bytes(-len(body) % 4)
+
+    ports = attribute(0x8002, attribute(1, b"\x11") + attribute(2, b"\0\1") + attribute(3, b"\0\2"))
+    for family, kind, address in ((2, 1, bytes(4)), (10, 3, bytes(16))):
+        flow = attribute(0x8001, attribute(kind, address) + attribute(kind + 1, address)) + ports
+        body = bytes([family, 0, 0, 0]) + attribute(0x8001, flow) + attribute(0x8002, flow)
+        yield struct.pack("=IH10x", 16 + len(body), 0x100) + body
+
+
+def firewall():
+    for text in literals("nodeagent/net/nft/src/firewall.rs"):
+        yield from (":FORWARD DROP [0:0]\n" + text, "chain a {\ntype filter hook forward priority 0; policy drop;\n" + text)
+
+
+def cni_config():
+    plugin = {"type": "bridge", "capabilities": {"portMappings": True}}
+    return (json.dumps({"cniVersion": "1.0.0", "name": "a", **rest}) for rest in (plugin, {"plugins": [plugin]}))
+
+
+def ingress_request():
+    texts = list(literals(*(f"nodeagent/net/ingress/src/{name}.rs" for name in ("path", "protection_test", "nginx_test"))))
+    yield from (text + "\nhost:a" for text in texts if text.startswith("/"))
+    yield from (text for text in texts if "$" in text)
+    yield "http://a:80/b?c\nhost:a:80\nconnection:upgrade, te\nupgrade:websocket\nte:trailers\nx-forwarded-for:10.0.0.1, ::1"
+
 
 if __name__ == "__main__":
     target, folder = sys.argv[1:]
-    for number, seed in enumerate(dict.fromkeys(SEEDS.get(target, list)())):
+    Path(folder).mkdir(parents=True, exist_ok=True)
+    for number, seed in enumerate(dict.fromkeys(globals().get(target, list)())):
         if 0 < len(seed) <= SEED_BYTES_MAX:
             Path(folder, f"seed-{number}").write_bytes(seed if isinstance(seed, bytes) else seed.encode())
