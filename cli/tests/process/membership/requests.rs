@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use fairlead_client::etcd;
+use fairlead_client::etcd::{self, kv};
 
 use super::harness::{Server, found, id_of};
 use crate::node::ports;
@@ -33,10 +33,13 @@ async fn responses(server: &Server) -> String {
     let (client, voter, used) = (server.node.client(), id_of(server).await, &server.peer_url);
     let [a, b] = ports().map(|port| format!("http://127.0.0.1:{port}"));
     let urls = |url: &str| url.split_terminator(',').map(str::to_owned).collect::<Vec<_>>();
-    let add = async |url: &str, learner| client.member_add(urls(url), learner).await.map(|it| it.members.len());
-    let update = async |id, url: &str| client.member_update(id, urls(url)).await.map(|it| it.members.len());
-    let promote = async |id| client.member_promote(id).await.map(|it| it.members.len());
-    let remove = async |id| client.member_remove(id).await.map(|it| it.members.len());
+    // etcd drops a change that directly follows another (etcd#14040). A write in between orders them.
+    let settled = async || client.put(kv::put("a", "")).await.map(|_| &client).unwrap();
+    let add =
+        async |url: &str, learner| settled().await.member_add(urls(url), learner).await.map(|it| it.members.len());
+    let update = async |id, url: &str| settled().await.member_update(id, urls(url)).await.map(|it| it.members.len());
+    let promote = async |id| settled().await.member_promote(id).await.map(|it| it.members.len());
+    let remove = async |id| settled().await.member_remove(id).await.map(|it| it.members.len());
     let mut table = String::new();
     let mut row = |what: &str, response: Result<usize, etcd::Error>| {
         let error = |it: etcd::Error| format!("{:?} {}", it.code().unwrap(), it.message().replace("etcdserver: ", ""));
@@ -62,7 +65,11 @@ async fn responses(server: &Server) -> String {
     row("remove the learner", remove(learner).await);
     row("remove it again", remove(learner).await);
     row("add a second voter", add(&b, false).await);
-    row("add a third before the second has started", add(&a, false).await);
+    // There is no quorum for a write any more.
+    row(
+        "add a third before the second has started",
+        client.member_add(urls(&a), false).await.map(|it| it.members.len()),
+    );
     table
 }
 

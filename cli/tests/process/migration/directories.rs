@@ -113,11 +113,13 @@ async fn wal_with_changes_of_members_and_auth_gives_the_state_that_etcd_served()
         let absent = Server::cluster(4);
         let (client, mut unused) = (server.client(), absent.iter());
         let mut urls = || vec![unused.next().unwrap().url()];
+        // etcd drops a change that directly follows another (etcd#14040). A linearizable read in between orders them.
+        let settled = async || client.range(kv::key("a")).await.map(|_| &client).unwrap();
         let removed = client.member_add(urls(), true).await.unwrap().member.unwrap().id;
-        client.member_add(urls(), true).await.expect_err("etcd logs and rejects a second learner");
-        client.member_remove(removed).await.unwrap();
-        let learner = client.member_add(urls(), true).await.unwrap().member.unwrap().id;
-        client.member_update(learner, urls()).await.unwrap();
+        settled().await.member_add(urls(), true).await.expect_err("etcd logs and rejects a second learner");
+        settled().await.member_remove(removed).await.unwrap();
+        let learner = settled().await.member_add(urls(), true).await.unwrap().member.unwrap().id;
+        settled().await.member_update(learner, urls()).await.unwrap();
         populate(&client, "/keys", false).await;
         enable_auth(&client).await;
         server.login("app").put(kv::put("/app/k", "allowed")).await.unwrap();
