@@ -4,6 +4,9 @@
 //! list again. Such watches are few at a time (`catch_up_watches_max`); who finds no room waits, and is told so after a while.
 //! The store is read ahead of the watcher, so one that stalls holds neither a stream nor a turn.
 //! Bookmarks come once history has taken over.
+//!
+//! Only one watcher of a node's objects catches up at a time, and the others get 410. Each would decode the changes of all nodes,
+//! while a node's list comes from an index.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -26,6 +29,8 @@ pub(crate) struct CatchUp {
     restore: Restore,
     ready: VecDeque<Event>,
     stage: Stage,
+    /// Held by the watcher of a node until history takes over.
+    node_permit: Option<OwnedSemaphorePermit>,
 }
 
 enum Stage {
@@ -36,7 +41,18 @@ enum Stage {
 }
 
 impl CatchUp {
-    pub(crate) fn new(shared: Arc<Shared>, options: WatchOptions, after: Revision, restore: Restore) -> Self {
+    pub(crate) fn new(
+        shared: Arc<Shared>,
+        options: WatchOptions,
+        after: Revision,
+        restore: Restore,
+    ) -> Result<Self, Error> {
+        let node_permit = options.predicate.node_name().map(|_| Arc::clone(shared.node_catch_up()).try_acquire_owned());
+        let node_permit = node_permit.transpose().map_err(|_| Error::Expired {
+            requested: after,
+            compacted: Some(shared.cache().history().low()),
+            continue_token: None,
+        })?;
         let source = Source {
             backend: shared.direct().shared_backend(),
             scope: options.scope.clone(),
@@ -45,7 +61,7 @@ impl CatchUp {
             handover: Some(Arc::clone(&shared) as Arc<dyn Handover>),
         };
         let stage = Stage::Following(ReadAhead::new(source, shared.direct().backlogs(), Vec::new(), after));
-        CatchUp { shared, options, restore, ready: VecDeque::new(), stage }
+        Ok(CatchUp { shared, options, restore, ready: VecDeque::new(), stage, node_permit })
     }
 }
 
@@ -87,6 +103,7 @@ impl Watch for CatchUp {
             }
             if let Some(watch) = self.shared.join(changes.position(), &self.options, self.restore)? {
                 self.stage = Stage::Joined(Box::new(watch));
+                drop(self.node_permit.take());
             }
         }
     }

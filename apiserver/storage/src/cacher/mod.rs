@@ -8,8 +8,8 @@
 //! ```
 //!
 //! Promises: what [`Storage`] does, proved by the same suite; one list per start, and no more while nothing is lost; a reader
-//! never sees this cache go back; 410 only for what the store has no more; memory bounded by the state and by the history's
-//! bounds. Objects are decoded once per revision, their bytes shared.
+//! never sees this cache go back; 410 only for what the store has no more, or for a crowd of nodes (catch_up); memory bounded by
+//! the state and by the history's bounds. Objects are decoded once per revision, their bytes shared.
 //! Does not: cache writes, or answer before the first list.
 //! Source: apiserver `storage/cacher`.
 
@@ -246,7 +246,7 @@ impl Cacher {
                 self.shared.restores().check_resumable(self.shared.backend(), after, cached).await?;
                 match self.shared.join(after, &options, restore)? {
                     Some(watch) => Ok(Box::new(watch)),
-                    None => Ok(Box::new(CatchUp::new(Arc::clone(&self.shared), options, after, restore))),
+                    None => Ok(Box::new(CatchUp::new(Arc::clone(&self.shared), options, after, restore)?)),
                 }
             }
             WatchFrom::After(_) | WatchFrom::Any | WatchFrom::MostRecent => self.watch_state(options).await,

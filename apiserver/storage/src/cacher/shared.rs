@@ -33,6 +33,7 @@ pub(crate) struct Shared {
     dispatched: watch::Sender<Revision>,
     is_progress_trusted: AtomicBool,
     catch_ups: Arc<Semaphore>,
+    node_catch_up: Arc<Semaphore>,
     lists: AtomicUsize,
     counts: Counts,
     written: Written,
@@ -51,6 +52,7 @@ impl Shared {
             freshness: Arc::new(Freshness::new()),
             dispatched: watch::channel(Revision::ZERO).0,
             is_progress_trusted: AtomicBool::new(false),
+            node_catch_up: Arc::new(Semaphore::new(1)),
             catch_ups: Arc::new(Semaphore::new(config.catch_up_watches_max)),
             lists: AtomicUsize::new(0),
             counts: Counts::default(),
@@ -102,6 +104,10 @@ impl Shared {
 
     pub(crate) fn catch_ups(&self) -> &Arc<Semaphore> {
         &self.catch_ups
+    }
+
+    pub(crate) fn node_catch_up(&self) -> &Arc<Semaphore> {
+        &self.node_catch_up
     }
 
     pub(crate) fn cache(&self) -> RwLockReadGuard<'_, WatchCache> {

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 use crate::storage::backend::{BackendWatch, Range, Ranged, Update};
 use crate::storage::memory::Memory;
-use crate::storage::{Attributes, Backlogs, BoxError, Event, Record, read_ahead};
+use crate::storage::{Attributes, Backlogs, BoxError, Event, Predicate, Record, read_ahead};
 
 const MIB: usize = 1 << 20;
 
@@ -253,4 +253,35 @@ async fn panic_while_reading_ahead_ends_only_that_watch() {
     assert!(matches!(failing.next().await, Err(Error::Unavailable { .. })));
     world.store.panics.store(false, Ordering::Relaxed);
     stalled(&world.direct, WatchFrom::After(states[0].0)).await;
+}
+
+/// Selects a node, on which all objects are.
+#[derive(Debug)]
+struct OnNode;
+
+impl Predicate for OnNode {
+    fn matches(&self, _: &Attributes) -> bool {
+        true
+    }
+
+    fn node_name(&self) -> Option<&str> {
+        Some("node")
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_node_at_a_time_catches_up_from_the_store_and_the_others_list() {
+    let world = World::new(256 * MIB).await;
+    let states = world.put("a", 20).await;
+    let after = |index: usize| WatchOptions::new(things().everything(), WatchFrom::After(states[index].0));
+    let node =
+        async |index| world.cacher.watch(WatchOptions { predicate: Arc::new(OnNode), ..after(index) }).await.unwrap();
+    let mut first = node(0).await;
+    assert!(matches!(node(0).await.next().await, Err(Error::Expired { .. })));
+    node(18).await.next().await.expect("the history serves any number of nodes");
+    world.cacher.watch(after(0)).await.unwrap().next().await.expect("other watchers still catch up");
+    for _ in 1..states.len() {
+        first.next().await.unwrap();
+    }
+    node(0).await.next().await.expect("the first has reached the history");
 }

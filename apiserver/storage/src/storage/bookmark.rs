@@ -1,4 +1,4 @@
-//! When a watcher is due a bookmark: about once a minute, and once shortly before its deadline.
+//! When a watcher is due a bookmark: about once a minute, and shortly before its deadline.
 //!
 //! Source: apiserver `storage/cacher/cache_watcher.go` (`nextBookmarkTime`).
 
@@ -11,6 +11,8 @@ use tokio::time::{Instant, Sleep, sleep_until};
 const INTERVAL: Duration = Duration::from_secs(60);
 /// How long before its deadline a watcher gets one, so that its next watch has little to catch up with.
 const BEFORE_DEADLINE: Duration = Duration::from_secs(2);
+/// A watch of more than [`INTERVAL`] gets another one so long before its deadline: a busy cache's history is shorter than 2 s.
+const CLOSING: Duration = Duration::from_millis(200);
 
 /// Tells one watcher when its bookmarks are due. Its timer stands from one to the next, so that events between them cost none.
 #[derive(Debug)]
@@ -49,19 +51,20 @@ pub(crate) async fn due(bookmarks: Option<&mut Bookmarks>) {
 struct Schedule {
     due: Instant,
     deadline: Option<Instant>,
+    closing: Option<Instant>,
 }
 
 impl Schedule {
     fn new(now: Instant, deadline: Option<Instant>) -> Self {
-        let mut schedule = Schedule { due: now, deadline };
+        let closing = deadline.filter(|deadline| *deadline > now + INTERVAL).map(|deadline| deadline - CLOSING);
+        let mut schedule = Schedule { due: now, deadline, closing };
         schedule.sent(now);
         schedule
     }
 
     fn sent(&mut self, now: Instant) {
         let last = self.deadline.and_then(|deadline| deadline.checked_sub(BEFORE_DEADLINE));
-        let regular = now + INTERVAL;
-        self.due = last.filter(|last| *last > now).map_or(regular, |last| last.min(regular));
+        self.due = [last, self.closing].into_iter().flatten().filter(|at| *at > now).fold(now + INTERVAL, Instant::min);
     }
 }
 
@@ -70,15 +73,15 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn one_a_minute_and_one_just_before_the_deadline() {
+    async fn one_a_minute_and_two_just_before_the_deadline() {
         let start = Instant::now();
         let mut schedule = Schedule::new(start, Some(start + Duration::from_secs(130)));
         let mut due = Vec::new();
-        for _ in 0..4 {
+        for _ in 0..5 {
             due.push((schedule.due - start).as_secs());
             schedule.sent(schedule.due);
         }
-        assert_eq!(due, [60, 120, 128, 188]);
+        assert_eq!(due, [60, 120, 128, 129, 189]);
         assert_eq!((Schedule::new(start, None).due - start).as_secs(), 60);
         assert_eq!((Schedule::new(start, Some(start)).due - start).as_secs(), 60);
     }
