@@ -39,6 +39,12 @@ const BLOOM_BITS: f64 = 10.0;
 const WISHES_MAX: usize = 64;
 /// Info logs kept in the folder, files.
 const INFO_LOGS_MAX: usize = 4;
+/// The size at which an info log is rotated. Each begins with the options, which take about 180 kB.
+const INFO_LOG_BYTES_MAX: usize = 512 << 10;
+/// Flushed files that start a compaction. Each compaction rewrites the whole next level, which is many times their size.
+const LEVEL_0_FILES: i32 = 8;
+/// How persistently the blocks of a deleted file are looked up and removed from the cache. By default they stay until it is full.
+const UNCACHE_AGGRESSIVENESS: &str = "300";
 
 /// The families that hold values.
 const BULKY: [Family; 3] = [Family::Latest, Family::History, Family::Base];
@@ -121,9 +127,11 @@ impl RocksEngine {
             ))
         })?;
         for family in BULKY {
-            // The crate knows no setter for it.
+            // The crate knows no setter for these.
             let delay = BOTTOMMOST_REWRITE_DELAY_SECONDS.to_string();
-            let set = db.set_options_cf(handle(&db, family), &[("bottommost_file_compaction_delay", &delay)]);
+            let options =
+                [("bottommost_file_compaction_delay", &*delay), ("uncache_aggressiveness", UNCACHE_AGGRESSIVENESS)];
+            let set = db.set_options_cf(handle(&db, family), &options);
             set.map_err(|e| refused(e.to_string()))?;
         }
         let mut no_log = WriteOptions::default();
@@ -393,6 +401,7 @@ fn database_options(config: &Config) -> Options {
     options.set_db_write_buffer_size(config.memtable_bytes.saturating_mul(2));
     options.set_max_background_jobs(config.background_jobs_max);
     options.set_keep_log_file_num(INFO_LOGS_MAX);
+    options.set_max_log_file_size(INFO_LOG_BYTES_MAX);
     options.set_bytes_per_sync(1 << 20);
     options
 }
@@ -424,6 +433,9 @@ fn family_options(family: Family, cache: &Cache, config: &Config) -> Options {
         config.memtable_bytes.min(8 << 20)
     });
     options.set_max_write_buffer_number(3);
+    if BULKY.contains(&family) {
+        options.set_level_zero_file_num_compaction_trigger(LEVEL_0_FILES);
+    }
     options
 }
 
@@ -566,5 +578,20 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let _first = RocksEngine::open(folder.path(), &Config::default()).expect("opens");
         assert!(matches!(RocksEngine::open(folder.path(), &Config::default()), Err(Error::Open { .. })));
+    }
+
+    #[test]
+    fn the_info_log_is_rotated() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let engine = RocksEngine::open(folder.path(), &Config::default()).expect("opens");
+        // Each call logs the family's options.
+        for round in 0..400 {
+            let options = [("bottommost_file_compaction_delay", &*round.to_string())];
+            engine.db.set_options_cf(engine.family(Family::Latest), &options).expect("set");
+        }
+        let files = std::fs::read_dir(folder.path()).expect("listed").flatten();
+        let logs = files.filter(|file| file.file_name().to_string_lossy().starts_with("LOG"));
+        let sizes: Vec<u64> = logs.map(|file| file.metadata().expect("there").len()).collect();
+        assert!((2..=INFO_LOGS_MAX).contains(&sizes.len()) && sizes.iter().all(|size| *size < 1 << 20), "{sizes:?}");
     }
 }
