@@ -42,6 +42,11 @@ fn bytes(view: View) -> Bytes {
     }
 }
 
+/// A copy without spare capacity, which the views' budget would not count.
+fn exact(encoded: &[u8]) -> View {
+    View::Bytes(Bytes::copy_from_slice(encoded))
+}
+
 /// `meta.k8s.io/v1`, as views are named by it.
 fn meta_version(meta: Meta) -> GroupVersion {
     GroupVersion::of("meta.k8s.io", meta.version())
@@ -66,7 +71,7 @@ impl Showing {
         if self.store.holds(object, &self.kind) {
             return Ok(object.encoded.clone());
         }
-        let make = || Ok::<_, Status>(View::Bytes(json::encode(&*self.converted(object)?, self.ty).into()));
+        let make = || Ok::<_, Status>(exact(&json::encode(&*self.converted(object)?, self.ty)));
         self.store.view(object, views::Form::Json, &self.version(), make).map(bytes)
     }
 
@@ -92,7 +97,7 @@ impl Showing {
     pub(crate) fn protobuf(&self, object: &Held) -> Result<Bytes, Status> {
         let make = || {
             let ty = self.ty.ok_or_else(|| Status::internal("custom resources cannot be encoded as protobuf"))?;
-            Ok::<_, Status>(View::Bytes(envelope::seal(&*self.converted(object)?, ty).into()))
+            Ok::<_, Status>(exact(&envelope::seal(&*self.converted(object)?, ty)))
         };
         self.store.view(object, views::Form::Protobuf, &self.version(), make).map(bytes)
     }
@@ -115,10 +120,8 @@ impl Showing {
         let make = || {
             if let Some(metadata) = self.own_metadata(object).filter(|_| !is_protobuf) {
                 let (kind, version) = (&kind.kind, &version);
-                let mut text = format!("{{\"kind\":\"{kind}\",\"apiVersion\":\"{version}\",\"metadata\":").into_bytes();
-                text.extend_from_slice(&metadata);
-                text.push(b'}');
-                return Ok(View::Bytes(text.into()));
+                let head = format!("{{\"kind\":\"{kind}\",\"apiVersion\":\"{version}\",\"metadata\":");
+                return Ok(View::Bytes([head.as_bytes(), &metadata[..], b"}"].concat().into()));
             }
             let ty = Schema::builtin()
                 .kind(&kind)
@@ -130,7 +133,7 @@ impl Showing {
             fields.remove("kind");
             let partial = Object { kind: kind.clone(), fields };
             let bytes = if is_protobuf { envelope::seal(&partial, ty) } else { json::encode(&partial, Some(ty)) };
-            Ok::<_, Status>(View::Bytes(bytes.into()))
+            Ok::<_, Status>(exact(&bytes))
         };
         self.store.view(object, view, &version, make).map(bytes)
     }

@@ -92,7 +92,10 @@ impl Default for Graph {
 impl Graph {
     /// Like [`Graph::forget`], for an object that is known to be deleted and not just no longer watched.
     pub(super) fn observe_deletion(&mut self, resource: &Arc<Resource>, uid: &str) -> HashSet<Uid> {
-        *self.recent_deletions.entry(uid.into(), || None) = Some(Arc::clone(resource));
+        // Pods would push out all else, and the API can always be asked about one.
+        if **resource != crate::resources::PODS {
+            *self.recent_deletions.entry(uid.into(), || None) = Some(Arc::clone(resource));
+        }
         if self.dependents.contains_key(uid) {
             self.deleted_owners.insert(uid.into(), Arc::clone(resource));
         }
