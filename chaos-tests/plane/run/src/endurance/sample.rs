@@ -17,6 +17,8 @@ use crate::target::Kind;
 /// Precedes the number in the line that a component logs at SIGUSR2.
 const TASKS_MARK: &str = "async tasks alive: ";
 const TASKS_WITHIN: Duration = Duration::from_secs(3);
+/// A member's log varies between three and five segments of 8 MiB, over many minutes. Only growth beyond that is a leak.
+const LOG_BYTES: u64 = 40 << 20;
 
 /// Each process, with the directory of its data. Its log and the fake runtime's journal belong to the harness.
 pub(super) fn processes(cluster: &Cluster) -> Vec<(&Supervised, PathBuf)> {
@@ -34,7 +36,7 @@ fn disk_bytes(directory: &Path) -> u64 {
     let size = |entry: fs::DirEntry| {
         entry.metadata().map_or(0, |it| it.len() + if it.is_dir() { disk_bytes(&entry.path()) } else { 0 })
     };
-    entries.map(size).sum()
+    entries.map(size).sum::<u64>().max(if directory.ends_with("member/log") { LOG_BYTES } else { 0 })
 }
 
 /// `None` if the program does not report its tasks.

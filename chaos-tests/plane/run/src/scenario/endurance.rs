@@ -23,9 +23,10 @@ const SLOWDOWN: u64 = 5;
 const DEPOSING_ROUND: u64 = 2;
 
 /// Flags that make whatever expires or is compacted reach its steady size within the warm-up.
+/// Each election of the store restarts the Events' leases, so they have to expire in the rest between two rounds.
 pub(crate) fn retention_flags(kind: target::Kind, is_ours: bool) -> Vec<&'static str> {
     let (all, ours): (&[&str], &[&str]) = match kind {
-        target::Kind::Apiserver => (&["--event-ttl=5m", "--etcd-compaction-interval=2m"], &["--journal-max-size=1"]),
+        target::Kind::Apiserver => (&["--event-ttl=30s", "--etcd-compaction-interval=2m"], &["--journal-max-size=1"]),
         target::Kind::Node => (&[], &["--log-retention-age=5m"]),
         _ => (&[], &[]),
     };
