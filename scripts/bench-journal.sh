@@ -1,5 +1,6 @@
 #!/bin/sh
 # What the change journal costs: one run of `fairlead bench` with the journal on disk, and with it off.
+# The target is a CPU ratio of at most 1.05. The column `aim` is for comparisons with kube-apiserver, and does not apply.
 # Usage: scripts/bench-journal.sh PATH/TO/fairlead [FLAGS OF fairlead bench]
 set -eu
 FAIRLEAD_BIN=$(realpath "${1:?usage: $0 PATH/TO/fairlead [FLAGS]}")

@@ -53,8 +53,12 @@ run() {
 }
 
 targets=("$@")
-[ ${#targets[@]} -gt 0 ] || mapfile -t targets < <(cargo +nightly fuzz list)
-for target in "${targets[@]}"; do build "$target"; done
+for target; do build "$target"; done
+if [ $# = 0 ]; then
+    # One build, so that no dependency is compiled for several sets of features.
+    cargo +nightly fuzz build --sanitizer none --codegen-units 16 --all-features
+    mapfile -t targets < <(cargo +nightly fuzz list)
+fi
 export cache seconds built
 export -f run
 printf '%s\n' "${targets[@]}" | xargs -P "${FUZZ_JOBS:-1}" -I{} bash -c 'run {}'

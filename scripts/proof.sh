@@ -94,7 +94,7 @@ say() {
     damage) serially process damage:: ;;
     checkers) cargo run --release --locked --package fairlead-chaos-tests --example history -- time 100000 2>/dev/null ;;
     control) "${chaos[@]}" control --target etcd && "${chaos[@]}" control --target etcd-3.5.1 ;;
-    fuzz) scripts/fuzz.sh api_json api_yaml api_protobuf api_words patch apply kinds cel crd request certificate connection ;;
+    fuzz) scripts/fuzz.sh ;;
     performance) bench performance ;;
     apiserver) bench apiserver --target kube ${KUBE_APISERVER:+--target "kube=$KUBE_APISERVER"} ;;
     plane)
