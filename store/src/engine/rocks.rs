@@ -8,6 +8,7 @@
 //! Sources: RocksDB wiki "Atomic flush", "Delete A Range Of Keys"; `include/rocksdb/convenience.h` (`DeleteFilesInRange`).
 
 mod directory;
+mod options;
 mod read_only;
 
 use std::ops::ControlFlow;
@@ -20,29 +21,17 @@ use std::thread::JoinHandle;
 use bytes::Bytes;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB,
-    DBCompressionType, DataBlockIndexType, FlushOptions, Options, ReadOptions, ReadTier, SnapshotWithThreadMode,
-    WriteBatch, WriteOptions, properties,
+    Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, FlushOptions, ReadOptions, ReadTier,
+    SnapshotWithThreadMode, WriteBatch, WriteOptions, properties,
 };
 
 pub(crate) use self::directory::{DAMAGE_NOTE, table_that_fails_with};
+use self::options::{database_options, family_options};
 use super::holds::{Hold, Holds};
 use super::{Batch, Direction, Engine, Error, Family, Op, SharedSnapshot, Snapshot, Visit, schema};
 
-/// Data blocks, bytes: larger than RocksDB's 4 KiB because lists are scans (−17 to −30 % CPU measured).
-const BLOCK_BYTES: usize = 16 << 10;
-/// Entries of a file's index from one whole key to the next; those between are differences.
-const INDEX_RESTART_ENTRIES: i32 = 8;
-/// Bits a key of the whole-key Bloom filters: about 1 % false positives, so that "no such key" costs no block.
-const BLOOM_BITS: f64 = 10.0;
 /// Wishes of [`Engine::compact_soon`] that wait; further ones are dropped, for they are advice.
 const WISHES_MAX: usize = 64;
-/// Info logs kept in the folder, files.
-const INFO_LOGS_MAX: usize = 4;
-/// The size at which an info log is rotated. Each begins with the options, which take about 180 kB.
-const INFO_LOG_BYTES_MAX: usize = 512 << 10;
-/// Flushed files that start a compaction. Each compaction rewrites the whole next level, which is many times their size.
-const LEVEL_0_FILES: i32 = 8;
 /// How persistently the blocks of a deleted file are looked up and removed from the cache. By default they stay until it is full.
 const UNCACHE_AGGRESSIVENESS: &str = "300";
 
@@ -395,50 +384,6 @@ fn handle(db: &DB, family: Family) -> &ColumnFamily {
     db.cf_handle(family.name()).expect("open makes every family")
 }
 
-fn database_options(config: &Config) -> Options {
-    let mut options = Options::default();
-    options.set_atomic_flush(true);
-    options.set_db_write_buffer_size(config.memtable_bytes.saturating_mul(2));
-    options.set_max_background_jobs(config.background_jobs_max);
-    options.set_keep_log_file_num(INFO_LOGS_MAX);
-    options.set_max_log_file_size(INFO_LOG_BYTES_MAX);
-    options.set_bytes_per_sync(1 << 20);
-    options
-}
-
-fn family_options(family: Family, cache: &Cache, config: &Config) -> Options {
-    let mut blocks = BlockBasedOptions::default();
-    blocks.set_block_cache(cache);
-    blocks.set_block_size(BLOCK_BYTES);
-    blocks.set_index_block_restart_interval(INDEX_RESTART_ENTRIES);
-    // `history` is asked only for rows that it has, and its files do not overlap: a filter would cost memory and spare nothing.
-    if family != Family::History {
-        blocks.set_bloom_filter(BLOOM_BITS, false);
-        blocks.set_whole_key_filtering(true);
-    }
-    // Indexes and filters grow with the keys, so they share the block cache. Whole, they would push each other out of it.
-    blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
-    blocks.set_partition_filters(true);
-    blocks.set_cache_index_and_filter_blocks(true);
-    blocks.set_pin_top_level_index_and_filter(true);
-    blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    blocks.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
-    let mut options = Options::default();
-    options.set_block_based_table_factory(&blocks);
-    options.set_compression_type(DBCompressionType::Lz4);
-    options.set_level_compaction_dynamic_level_bytes(true);
-    options.set_write_buffer_size(if BULKY.contains(&family) {
-        config.memtable_bytes
-    } else {
-        config.memtable_bytes.min(8 << 20)
-    });
-    options.set_max_write_buffer_number(3);
-    if BULKY.contains(&family) {
-        options.set_level_zero_file_num_compaction_trigger(LEVEL_0_FILES);
-    }
-    options
-}
-
 fn send_wish(wishes: &SyncSender<Wish>, wish: Wish) {
     let family = wish.family;
     if wishes.try_send(wish).is_err() {
@@ -581,17 +526,17 @@ mod tests {
     }
 
     #[test]
-    fn the_info_log_is_rotated() {
+    fn flushes_do_not_grow_the_info_log() {
         let folder = tempfile::tempdir().expect("a folder");
         let engine = RocksEngine::open(folder.path(), &Config::default()).expect("opens");
-        // Each call logs the family's options.
-        for round in 0..400 {
-            let options = [("bottommost_file_compaction_delay", &*round.to_string())];
-            engine.db.set_options_cf(engine.family(Family::Latest), &options).expect("set");
+        let size = || folder.path().join("LOG").metadata().expect("it exists").len();
+        let before = size();
+        for _ in 0..10 {
+            let mut batch = Batch::default();
+            batch.put(Family::Latest, "k", "v");
+            engine.write(batch).expect("written");
+            engine.flush().expect("flushed");
         }
-        let files = std::fs::read_dir(folder.path()).expect("listed").flatten();
-        let logs = files.filter(|file| file.file_name().to_string_lossy().starts_with("LOG"));
-        let sizes: Vec<u64> = logs.map(|file| file.metadata().expect("there").len()).collect();
-        assert!((2..=INFO_LOGS_MAX).contains(&sizes.len()) && sizes.iter().all(|size| *size < 1 << 20), "{sizes:?}");
+        assert_eq!(size(), before);
     }
 }

@@ -1,0 +1,63 @@
+//! The options with which RocksDB is opened.
+
+use rocksdb::{
+    BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DataBlockIndexType, LogLevel, Options,
+};
+
+use super::{BULKY, Config, Family};
+
+/// Data blocks, bytes: larger than RocksDB's 4 KiB because lists are scans (−17 to −30 % CPU measured).
+const BLOCK_BYTES: usize = 16 << 10;
+/// Entries of a file's index from one whole key to the next; those between are differences.
+const INDEX_RESTART_ENTRIES: i32 = 8;
+/// Bits a key of the whole-key Bloom filters: about 1 % false positives, so that "no such key" costs no block.
+const BLOOM_BITS: f64 = 10.0;
+/// Info logs kept in the folder, files.
+const INFO_LOGS_MAX: usize = 4;
+/// Flushed files that start a compaction. Each compaction rewrites the whole next level, which is many times their size.
+const LEVEL_0_FILES: i32 = 8;
+
+pub(super) fn database_options(config: &Config) -> Options {
+    let mut options = Options::default();
+    options.set_atomic_flush(true);
+    options.set_db_write_buffer_size(config.memtable_bytes.saturating_mul(2));
+    options.set_max_background_jobs(config.background_jobs_max);
+    options.set_keep_log_file_num(INFO_LOGS_MAX);
+    // At `Info` the log grows by megabytes an hour. It is not rotated by size: RocksDB can crash if it fails to create the next file.
+    options.set_log_level(LogLevel::Warn);
+    options.set_bytes_per_sync(1 << 20);
+    options
+}
+
+pub(super) fn family_options(family: Family, cache: &Cache, config: &Config) -> Options {
+    let mut blocks = BlockBasedOptions::default();
+    blocks.set_block_cache(cache);
+    blocks.set_block_size(BLOCK_BYTES);
+    blocks.set_index_block_restart_interval(INDEX_RESTART_ENTRIES);
+    // `history` is asked only for rows that it has, and its files do not overlap: a filter would cost memory and spare nothing.
+    if family != Family::History {
+        blocks.set_bloom_filter(BLOOM_BITS, false);
+        blocks.set_whole_key_filtering(true);
+    }
+    // Indexes and filters grow with the keys, so they share the block cache. Whole, they would push each other out of it.
+    blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    blocks.set_partition_filters(true);
+    blocks.set_cache_index_and_filter_blocks(true);
+    blocks.set_pin_top_level_index_and_filter(true);
+    blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    blocks.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
+    let mut options = Options::default();
+    options.set_block_based_table_factory(&blocks);
+    options.set_compression_type(DBCompressionType::Lz4);
+    options.set_level_compaction_dynamic_level_bytes(true);
+    options.set_write_buffer_size(if BULKY.contains(&family) {
+        config.memtable_bytes
+    } else {
+        config.memtable_bytes.min(8 << 20)
+    });
+    options.set_max_write_buffer_number(3);
+    if BULKY.contains(&family) {
+        options.set_level_zero_file_num_compaction_trigger(LEVEL_0_FILES);
+    }
+    options
+}
