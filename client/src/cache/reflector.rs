@@ -28,8 +28,8 @@ use crate::rest::{Api, AsOf, Error, Event, Events, Gap, ListOptions, Selection, 
 /// How long a state that is being streamed may pause before it is listed instead.
 const STREAMED_PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// When the server is to end the stream that begins with the state.
-const STREAM_SECONDS: u64 = 450;
+/// The stream that begins with the state lasts between this and twice as long, so that clients that start together renew apart.
+const STREAM_TIME: Duration = Duration::from_secs(300);
 
 /// A list that stayed usable for this long, and for [`LIST_COST_FACTOR`] times as long as it took, resets the back-off.
 const LIST_USABLE_MIN: Duration = Duration::from_secs(5);
@@ -163,7 +163,8 @@ impl Reflector {
     async fn streamed(&self, as_of: AsOf) -> Result<Option<(Vec<Object>, Watch)>, Error> {
         let selection = self.selection.clone();
         let initial = Some(as_of);
-        let options = WatchOptions { selection, initial, seconds_max: STREAM_SECONDS, ..WatchOptions::default() };
+        let seconds_max = self.api.client().chance().between(STREAM_TIME, 2 * STREAM_TIME).as_secs();
+        let options = WatchOptions { selection, initial, seconds_max, ..WatchOptions::default() };
         let mut events = self.api.watch(&options).await?;
         let Some((objects, after)) = collected(&mut events).await? else { return Ok(None) };
         Ok(Some((objects, Watch::resumed(self.api.clone(), self.selection.clone(), after, events))))

@@ -5,8 +5,8 @@
 //! The store is read ahead of the watcher, so one that stalls holds neither a stream nor a turn.
 //! Bookmarks come once history has taken over.
 //!
-//! Only one watcher of a node's objects catches up at a time, and the others get 410. Each would decode the changes of all nodes,
-//! while a node's list comes from an index.
+//! Of the narrow watchers, those of one node's objects or of one object, only one catches up at a time, and the others get 410.
+//! There are thousands, and each would scan all changes, while its list comes from an index.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::watcher::CacheWatch;
 use crate::storage::backend::Update;
 use crate::storage::read_ahead::{Handover, Next, ReadAhead, Source};
 use crate::storage::restore::Restore;
-use crate::storage::{Change, Error, Event, Revision, Watch, WatchOptions};
+use crate::storage::{Change, Error, Event, Revision, Scope, Watch, WatchOptions};
 
 pub(crate) struct CatchUp {
     shared: Arc<Shared>,
@@ -29,8 +29,8 @@ pub(crate) struct CatchUp {
     restore: Restore,
     ready: VecDeque<Event>,
     stage: Stage,
-    /// Held by the watcher of a node until history takes over.
-    node_permit: Option<OwnedSemaphorePermit>,
+    /// Held by a narrow watcher until history takes over.
+    narrow_permit: Option<OwnedSemaphorePermit>,
 }
 
 enum Stage {
@@ -47,8 +47,9 @@ impl CatchUp {
         after: Revision,
         restore: Restore,
     ) -> Result<Self, Error> {
-        let node_permit = options.predicate.node_name().map(|_| Arc::clone(shared.node_catch_up()).try_acquire_owned());
-        let node_permit = node_permit.transpose().map_err(|_| Error::Expired {
+        let is_narrow = options.predicate.node_name().is_some() || matches!(options.scope, Scope::Object(_));
+        let narrow_permit = is_narrow.then(|| Arc::clone(shared.narrow_catch_up()).try_acquire_owned());
+        let narrow_permit = narrow_permit.transpose().map_err(|_| Error::Expired {
             requested: after,
             compacted: Some(shared.cache().history().low()),
             continue_token: None,
@@ -61,7 +62,7 @@ impl CatchUp {
             handover: Some(Arc::clone(&shared) as Arc<dyn Handover>),
         };
         let stage = Stage::Following(ReadAhead::new(source, shared.direct().backlogs(), Vec::new(), after));
-        Ok(CatchUp { shared, options, restore, ready: VecDeque::new(), stage, node_permit })
+        Ok(CatchUp { shared, options, restore, ready: VecDeque::new(), stage, narrow_permit })
     }
 }
 
@@ -103,7 +104,7 @@ impl Watch for CatchUp {
             }
             if let Some(watch) = self.shared.join(changes.position(), &self.options, self.restore)? {
                 self.stage = Stage::Joined(Box::new(watch));
-                drop(self.node_permit.take());
+                drop(self.narrow_permit.take());
             }
         }
     }

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! Promises: what [`Storage`] does, proved by the same suite; one list per start, and no more while nothing is lost; a reader
-//! never sees this cache go back; 410 only for what the store has no more, or for a crowd of nodes (catch_up); memory bounded by
+//! never sees this cache go back; 410 only for what the store has no more, or for narrow watchers (catch_up); memory bounded by
 //! the state and by the history's bounds. Objects are decoded once per revision, their bytes shared.
 //! Does not: cache writes, or answer before the first list.
 //! Source: apiserver `storage/cacher`.

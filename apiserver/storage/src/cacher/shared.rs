@@ -33,7 +33,7 @@ pub(crate) struct Shared {
     dispatched: watch::Sender<Revision>,
     is_progress_trusted: AtomicBool,
     catch_ups: Arc<Semaphore>,
-    node_catch_up: Arc<Semaphore>,
+    narrow_catch_up: Arc<Semaphore>,
     lists: AtomicUsize,
     counts: Counts,
     written: Written,
@@ -52,7 +52,7 @@ impl Shared {
             freshness: Arc::new(Freshness::new()),
             dispatched: watch::channel(Revision::ZERO).0,
             is_progress_trusted: AtomicBool::new(false),
-            node_catch_up: Arc::new(Semaphore::new(1)),
+            narrow_catch_up: Arc::new(Semaphore::new(1)),
             catch_ups: Arc::new(Semaphore::new(config.catch_up_watches_max)),
             lists: AtomicUsize::new(0),
             counts: Counts::default(),
@@ -106,8 +106,8 @@ impl Shared {
         &self.catch_ups
     }
 
-    pub(crate) fn node_catch_up(&self) -> &Arc<Semaphore> {
-        &self.node_catch_up
+    pub(crate) fn narrow_catch_up(&self) -> &Arc<Semaphore> {
+        &self.narrow_catch_up
     }
 
     pub(crate) fn cache(&self) -> RwLockReadGuard<'_, WatchCache> {

@@ -278,6 +278,8 @@ async fn one_node_at_a_time_catches_up_from_the_store_and_the_others_list() {
         async |index| world.cacher.watch(WatchOptions { predicate: Arc::new(OnNode), ..after(index) }).await.unwrap();
     let mut first = node(0).await;
     assert!(matches!(node(0).await.next().await, Err(Error::Expired { .. })));
+    let one = WatchOptions { scope: Scope::Object(things().object(None, "a").unwrap()), ..after(0) };
+    assert!(matches!(world.cacher.watch(one).await.unwrap().next().await, Err(Error::Expired { .. })));
     node(18).await.next().await.expect("the history serves any number of nodes");
     world.cacher.watch(after(0)).await.unwrap().next().await.expect("other watchers still catch up");
     for _ in 1..states.len() {
