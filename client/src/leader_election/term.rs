@@ -21,6 +21,8 @@ pub struct Leadership(Arc<Right>);
 struct Right {
     until: Mutex<Instant>,
     given_up: AtomicBool,
+    /// When a write last ended without a response.
+    abandoned: Mutex<Option<Instant>>,
     fence: Option<HeaderValue>,
 }
 
@@ -45,6 +47,10 @@ impl Permit for Leadership {
             true => Ok(self.0.fence.clone()),
             false => Err("leadership was lost".to_owned()),
         }
+    }
+
+    fn write_abandoned(&self) {
+        *self.0.abandoned.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 }
 
@@ -76,6 +82,7 @@ impl Term {
         let right = Right {
             until: Mutex::new(asked + election.renew_deadline),
             given_up: AtomicBool::new(false),
+            abandoned: Mutex::default(),
             fence: election.fenced.then(|| HeaderValue::from_str(&fence).ok()).flatten(),
         };
         let next_renewal = asked + election.retry_period;
@@ -165,6 +172,7 @@ impl Term {
     }
 
     /// Gives the Lease up, so that another need not wait. To be called when all that the term allowed has stopped.
+    /// If a write was given up without a response within the lease duration, the Lease is left to expire instead.
     ///
     /// # Errors
     /// When the Lease cannot be written; it then ends by itself.
@@ -174,6 +182,11 @@ impl Term {
             return Ok(());
         }
         self.leadership.0.given_up.store(true, Ordering::Release);
+        let abandoned = *self.leadership.0.abandoned.lock().unwrap_or_else(PoisonError::into_inner);
+        if abandoned.is_some_and(|at| at.elapsed() < self.election.lease_duration) {
+            tracing::info!(lease = self.election.name, "leaving the Lease to expire, because a write got no response");
+            return Ok(());
+        }
         tokio::time::timeout(self.election.retry_period, self.write_release()).await.unwrap_or(Ok(()))
     }
 

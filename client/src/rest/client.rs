@@ -49,6 +49,9 @@ pub trait Permit: Send + Sync + fmt::Debug {
     /// # Errors
     /// Why writing is over.
     fn ask(&self) -> Result<Option<HeaderValue>, String>;
+
+    /// Called when a [tracked](Client::tracking_writes) write has ended without a response, so that it may still take effect.
+    fn write_abandoned(&self) {}
 }
 
 /// Is told of each answer.
@@ -224,9 +227,16 @@ impl Client {
             let (request, started) = (self.request(call).await?, Instant::now());
             let response = match &self.writes {
                 Some(writes) if call.method != Method::GET => {
-                    let shared = Arc::clone(&self.shared);
-                    let send =
-                        async move { tokio::time::timeout(shared.request_time_max, shared.lanes.send(request)).await };
+                    let (shared, permit) = (Arc::clone(&self.shared), self.permit.clone());
+                    let send = async move {
+                        let sent = tokio::time::timeout(shared.request_time_max, shared.lanes.send(request)).await;
+                        let is_known =
+                            sent.as_ref().is_ok_and(|sent| sent.as_ref().err().is_none_or(legacy::Error::is_connect));
+                        if !is_known && let Some(permit) = permit {
+                            permit.write_abandoned();
+                        }
+                        sent
+                    };
                     let sent = writes.spawn_boxed(send).await.map_err(|error| unanswered(call, error))?;
                     sent.map_err(|error| unanswered(call, error))?
                 }

@@ -85,6 +85,18 @@ async fn the_lease_is_released_only_after_writes_in_flight() {
     assert_eq!((holder(&cluster).as_str(), cluster.list::<IPAddress>().len()), ("", 1));
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_lease_is_not_released_after_a_write_that_timed_out() {
+    let (cluster, stop) = (Cluster::new(), CancellationToken::new());
+    let replica = replica(&cluster, stop.clone());
+    cluster.delay("POST /ipaddresses", Duration::from_secs(100));
+    create(&cluster, "a", "");
+    cluster.advance(55).await;
+    stop.cancel();
+    replica.await.unwrap();
+    assert_ne!(holder(&cluster), "");
+}
+
 #[derive(Debug)]
 struct Ended;
 

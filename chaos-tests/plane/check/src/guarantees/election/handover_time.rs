@@ -4,7 +4,7 @@
 
 use fairlead_plane_history::{Event, ProcessStep};
 
-use super::leases::{Candidate, candidates, identities, lease_facts};
+use super::leases::{Candidate, candidates, identities, is_leader_write, lease_facts};
 use crate::Guarantee;
 use crate::findings::Findings;
 use crate::run::{FaultSpan, Run, Version, key_ref, ms, seconds};
@@ -19,6 +19,8 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 
 /// A fault that begins this shortly before a process is asked to stop is that request.
 const STOP_DELAY_MS: u64 = 50;
+/// The longest that a component waits for a response.
+const REQUEST_TIMEOUT_MS: u64 = 60_000;
 
 /// A leader stops leading.
 struct Vacancy<'a> {
@@ -123,7 +125,16 @@ fn vacancies<'a>(run: &'a Run<'a>) -> Vec<Vacancy<'a>> {
         let is_the_stop = |fault: &FaultSpan<'_>| {
             fault.targets == [process.name.as_str()] && fault.at.abs_diff(run.at(life.stop)) < ms(STOP_DELAY_MS)
         };
-        let is_hindered = !faults.all(is_the_stop) || life.pauses.iter().any(|&(_, end)| run.at(end) >= since);
+        // Nor does it soon after giving up on a write.
+        let has_abandoned = run.calls.iter().any(|call| {
+            (life.start..pos).contains(&call.pos)
+                && call.at.saturating_add(ms(REQUEST_TIMEOUT_MS)) >= since
+                && call.request.client == process.name
+                && is_leader_write(run, call)
+                && call.delivered.is_none_or(|reply| reply.response.code == 0)
+        });
+        let is_hindered =
+            has_abandoned || !faults.all(is_the_stop) || life.pauses.iter().any(|&(_, end)| run.at(end) >= since);
         let has_stopped = matches!(process.step, ProcessStep::Exit { code: Some(_), .. }) && life.stop < pos;
         Some(Vacancy { pos, leader: &process.name, held, is_clean: has_stopped && !life.info.foreign && !is_hindered })
     });
@@ -179,6 +190,21 @@ mod tests {
             h.write("a", lease("a", 0));
             h.process("a", ProcessStep::Kill);
             h.outage(60_000);
+        });
+    }
+
+    #[test]
+    fn a_write_without_a_response_excuses_the_release() {
+        detects(&GUARANTEE, |h, bad| {
+            led_by_a(h);
+            let id = h.send("a", &map("x"), |_| {});
+            if bad {
+                h.accept(id, map("x"));
+            }
+            h.process("a", ProcessStep::Terminate);
+            h.process("a", ProcessStep::Exit { code: Some(143), panic: None });
+            h.wait(16_000);
+            h.write("b", lease("b", 1));
         });
     }
 }
