@@ -32,14 +32,6 @@ use super::{Batch, Direction, Engine, Error, Family, Op, SharedSnapshot, Snapsho
 
 /// Wishes of [`Engine::compact_soon`] that wait; further ones are dropped, for they are advice.
 const WISHES_MAX: usize = 64;
-/// How persistently the blocks of a deleted file are looked up and removed from the cache. By default they stay until it is full.
-const UNCACHE_AGGRESSIVENESS: &str = "300";
-
-/// The families that hold values.
-const BULKY: [Family; 3] = [Family::Latest, Family::History, Family::Base];
-/// How old a file of these must be before RocksDB may rewrite it only because a snapshot was released, seconds. At once, its
-/// default, every file of `history` was written a second time, for nothing: rows there go by whole files or by ranges.
-const BOTTOMMOST_REWRITE_DELAY_SECONDS: u32 = 3_600;
 
 /// What a machine gives to the engine.
 #[derive(Clone, Debug)]
@@ -115,14 +107,6 @@ impl RocksEngine {
                 "{e}; check that no other process uses the directory and that it is not an incomplete copy"
             ))
         })?;
-        for family in BULKY {
-            // The crate knows no setter for these.
-            let delay = BOTTOMMOST_REWRITE_DELAY_SECONDS.to_string();
-            let options =
-                [("bottommost_file_compaction_delay", &*delay), ("uncache_aggressiveness", UNCACHE_AGGRESSIVENESS)];
-            let set = db.set_options_cf(handle(&db, family), &options);
-            set.map_err(|e| refused(e.to_string()))?;
-        }
         let mut no_log = WriteOptions::default();
         no_log.disable_wal(true);
         let (wishes, received) = sync_channel(WISHES_MAX);

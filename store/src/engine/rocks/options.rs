@@ -4,7 +4,7 @@ use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DataBlockIndexType, LogLevel, Options,
 };
 
-use super::{BULKY, Config, Family};
+use super::{Config, Family};
 
 /// Data blocks, bytes: larger than RocksDB's 4 KiB because lists are scans (−17 to −30 % CPU measured).
 const BLOCK_BYTES: usize = 16 << 10;
@@ -16,6 +16,14 @@ const BLOOM_BITS: f64 = 10.0;
 const INFO_LOGS_MAX: usize = 4;
 /// Flushed files that start a compaction. Each compaction rewrites the whole next level, which is many times their size.
 const LEVEL_0_FILES: i32 = 8;
+/// How persistently the blocks of a deleted file are looked up and removed from the cache. By default they stay until it is full.
+const UNCACHE_AGGRESSIVENESS: u32 = 300;
+
+/// The families that hold values.
+const BULKY: [Family; 3] = [Family::Latest, Family::History, Family::Base];
+/// How old a file of these must be before RocksDB may rewrite it only because a snapshot was released, seconds. At once, its
+/// default, every file of `history` was written a second time, for nothing: rows there go by whole files or by ranges.
+const BOTTOMMOST_REWRITE_DELAY_SECONDS: u32 = 3_600;
 
 pub(super) fn database_options(config: &Config) -> Options {
     let mut options = Options::default();
@@ -46,7 +54,10 @@ pub(super) fn family_options(family: Family, cache: &Cache, config: &Config) -> 
     blocks.set_pin_top_level_index_and_filter(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
     blocks.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
-    let mut options = Options::default();
+    // The crate has no setters for these.
+    let delay = if BULKY.contains(&family) { BOTTOMMOST_REWRITE_DELAY_SECONDS } else { 0 };
+    let text = format!("bottommost_file_compaction_delay={delay};uncache_aggressiveness={UNCACHE_AGGRESSIVENESS}");
+    let mut options = Options::default().get_options_from_string(text).expect("RocksDB knows these options");
     options.set_block_based_table_factory(&blocks);
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_level_compaction_dynamic_level_bytes(true);
