@@ -48,6 +48,9 @@ fn check(run: &Run<'_>, found: &mut Findings) {
             found.case();
             continue;
         }
+        if follows_its_service(epoch, version) {
+            continue;
+        }
         // The harness prepares some objects without the proxy, and one fault writes to the store itself.
         // A history that begins in a running cluster may record an update before the object that it updates.
         let presupposes = |it: &Open<'_>| it.call.request.verb != Verb::Create && epoch.prev(version).is_none();
@@ -96,6 +99,14 @@ fn is_the_apiservers(epoch: &Epoch<'_>, version: &Version<'_>) -> bool {
             .version_at(("customresourcedefinitions", "", custom), version.revision)
             .is_some_and(|definition| definition.object.deleted_at.is_some()),
     }
+}
+
+/// Whether it removes the Endpoints of a deleted Service, as the apiserver does after such a delete.
+fn follows_its_service(epoch: &Epoch<'_>, version: &Version<'_>) -> bool {
+    let (resource, namespace, name) = key_ref(&version.object.key);
+    resource == "endpoints"
+        && version.deleted
+        && epoch.version_at(("services", namespace, name), version.revision).is_some_and(|service| service.deleted)
 }
 
 fn use_one<'a>(open: &mut Vec<Open<'a>>, epoch: &Epoch<'_>, version: &Version<'a>) -> bool {
@@ -218,6 +229,19 @@ mod tests {
                 h.record(Phase::Faults);
             }
             h.write("ctl", map("b"));
+        });
+    }
+
+    #[test]
+    fn endpoints_are_removed_with_their_service() {
+        detects(&GUARANTEE, |h, bad| {
+            let of = |resource| object(resource, "a", Default::default());
+            h.write("ctl", of("services"));
+            h.write("ctl", of("endpoints"));
+            if !bad {
+                h.delete("ctl", of("services"));
+            }
+            h.remove(of("endpoints"));
         });
     }
 }
