@@ -106,6 +106,16 @@ async fn entries_are_readable_before_they_are_durable() {
 }
 
 #[tokio::test]
+async fn a_cached_entry_does_not_keep_its_receive_buffer() {
+    let log = open_with(&MemDisk::new(true), Config { log_cache_bytes_max: 1_000, ..config() }).unwrap();
+    let buffer = Bytes::from(vec![7; 8_192]);
+    append(&log, vec![Entry { id: id(1, 0), payload: buffer.slice(..100) }]).await.unwrap();
+    assert_eq!(log.read_cached(0, 1, usize::MAX).unwrap()[0].payload, buffer[..100]);
+    assert!(buffer.is_unique());
+    log.close().await;
+}
+
+#[tokio::test]
 async fn a_read_is_bounded_by_bytes_and_never_empty() {
     let disk = MemDisk::new(true);
     for cache in [0, 1 << 20] {

@@ -205,7 +205,8 @@ impl Log {
 
     /// Appends entries, which must follow the last one. They can be read at once; `done` is called when they are durable.
     /// Never blocks: whoever proposes waits for [`Log::room`] first.
-    pub fn append(&self, entries: Vec<Entry>, done: Done) {
+    pub fn append(&self, mut entries: Vec<Entry>, done: Done) {
+        entries.iter_mut().for_each(tail::unshare_payload);
         let refused = {
             let mut tail = self.inner.shared.lock();
             match tail.check().and_then(|()| check_entries(&entries, tail.next_index())) {

@@ -14,6 +14,9 @@ use super::index::Table;
 use super::segment::Scan;
 use super::{Done, Entry, Error, LogId, State, record};
 
+/// A larger payload fills most of the buffer in which it arrived.
+const COPIED_BYTES_MAX: usize = 32 << 10;
+
 /// Answered when the operation is durable.
 pub(super) type Answer = oneshot::Sender<Result<(), Error>>;
 
@@ -338,6 +341,13 @@ impl Tail {
             self.cache_bytes -= cached_bytes(entry);
             self.cache.pop_front();
         }
+    }
+}
+
+/// Copies a small payload. As a slice of a receive buffer it would keep all of that alive, many times what the cache counts.
+pub(super) fn unshare_payload(entry: &mut Entry) {
+    if entry.payload.len() <= COPIED_BYTES_MAX {
+        entry.payload = Bytes::copy_from_slice(&entry.payload);
     }
 }
 
