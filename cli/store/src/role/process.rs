@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::io::Write as _;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use tokio::signal::unix::{SignalKind, signal};
@@ -11,6 +12,10 @@ use crate::etcd_flags::{LogFormat, LogLevel, LogOutput, Logging};
 
 /// Up to this many cores everything runs on one thread: more would only contend with the log's flusher and RocksDB.
 const SINGLE_THREAD_CORES_MAX: usize = 2;
+
+/// How long an idle blocking thread stays. They are woken in turn, so with tokio's 10 s a few jobs a second would keep all threads
+/// of a past burst alive, each with its own allocator pages.
+const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(200);
 
 /// From this `--v` on debug events are logged.
 const VERBOSITY_OF_DEBUG: u32 = 4;
@@ -32,6 +37,7 @@ pub fn runtime(name: &str) -> anyhow::Result<tokio::runtime::Runtime> {
             builder
         }
     };
+    builder.thread_keep_alive(THREAD_KEEP_ALIVE);
     let runtime = builder.enable_all().thread_name(name).build().context("cannot start the runtime")?;
     log_tasks_on_signal(runtime.handle()).context("cannot handle SIGUSR2")?;
     Ok(runtime)
@@ -88,4 +94,28 @@ pub fn exit_code(ended: anyhow::Result<u8>) -> ExitCode {
         },
         ExitCode::from,
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+    use std::sync::{Arc, Barrier};
+    use std::thread;
+
+    use super::*;
+
+    #[test]
+    fn a_trickle_of_jobs_does_not_keep_the_threads_of_a_burst() {
+        const BURST: usize = 16;
+        let (runtime, barrier) = (runtime("test").unwrap(), Arc::new(Barrier::new(BURST)));
+        let meet = |barrier: Arc<Barrier>| runtime.spawn_blocking(move || (barrier.wait(), thread::current().id()).1);
+        let jobs = Vec::from_iter(std::iter::repeat_n(barrier, BURST).map(meet));
+        let burst: HashSet<_> = jobs.into_iter().map(|job| runtime.block_on(job).unwrap()).collect();
+        let trickle = (0..BURST).map(|_| {
+            thread::sleep(Duration::from_millis(100));
+            runtime.block_on(runtime.spawn_blocking(|| thread::current().id())).unwrap()
+        });
+        let survivors = burst.intersection(&trickle.collect()).count();
+        assert!(survivors < BURST / 2, "{survivors} of {BURST} threads are still in use");
+    }
 }
