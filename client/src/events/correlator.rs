@@ -8,6 +8,7 @@
 //! argument. Source: client-go `tools/record/events_cache.go`, whose figures these are.
 
 use std::collections::HashSet;
+use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
 use fairlead_api::gvk::GroupVersionKind;
@@ -17,7 +18,7 @@ use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::Event;
 use tokio::time::Instant;
 
-use super::{Note, Reference, Severity};
+use super::{Note, Reference};
 use crate::rate::Bucket;
 use crate::recent::Recent;
 
@@ -29,13 +30,20 @@ const REMEMBERED_MAX: usize = 4_096;
 /// What has not recurred for a whole interval is forgotten: most of it is about deleted pods.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
-/// All but the words.
-type Sort = (Reference, Severity, &'static str);
+/// A randomly keyed hash, kept in place of the strings that identify a note.
+type Digest = u64;
 
 #[derive(Debug)]
 struct Similar {
-    messages: HashSet<String>,
+    messages: HashSet<Digest>,
     last: Instant,
+}
+
+/// With a repeated note, enough to build its Event again.
+#[derive(Debug)]
+struct Sent {
+    first: WallInstant,
+    count: i64,
 }
 
 /// What to send.
@@ -52,9 +60,13 @@ pub(super) struct Correlator {
     component: String,
     /// The node that the component runs on; empty if that does not matter.
     pub(super) host: String,
-    spam: Recent<(Reference, Severity), Bucket>,
-    similar: Recent<Sort, Similar>,
-    sent: Recent<(Sort, String), Object>,
+    hasher: RandomState,
+    /// By object and severity.
+    spam: Recent<Digest, Bucket>,
+    /// By those and the reason.
+    similar: Recent<Digest, Similar>,
+    /// By those and the message, unless it is combined.
+    sent: Recent<Digest, Sent>,
     swept_at: Instant,
 }
 
@@ -63,6 +75,7 @@ impl Correlator {
         Correlator {
             component: component.to_owned(),
             host: String::new(),
+            hasher: RandomState::new(),
             spam: Recent::new(REMEMBERED_MAX),
             similar: Recent::new(REMEMBERED_MAX),
             sent: Recent::new(REMEMBERED_MAX),
@@ -79,46 +92,43 @@ impl Correlator {
             self.sent.sweep();
         }
         let whom = Reference { resource_version: String::new(), ..note.about.clone() };
-        if !self.spam.entry((whom.clone(), note.severity), || Bucket::every(SPAM_INTERVAL, SPAM_BURST)).try_take() {
+        let subject = self.hasher.hash_one((whom, note.severity));
+        if !self.spam.entry(subject, || Bucket::every(SPAM_INTERVAL, SPAM_BURST)).try_take() {
             return None;
         }
-        let sort = (whom, note.severity, note.reason);
-        let words = if self.is_one_of_many(&sort, &note.message) {
+        let sort = self.hasher.hash_one((subject, note.reason));
+        let mut key = self.hasher.hash_one((sort, &note.message));
+        if self.is_one_of_many(sort, key) {
             note.message = format!("(combined from similar events): {}", note.message);
-            String::new()
-        } else {
-            note.message.clone()
-        };
-        let mut again = true;
-        let event = self.sent.entry((sort, words), || {
-            again = false;
-            let mut event = Event::from_object(event(&note, &self.component, now));
-            event.source_mut().set_host(&self.host);
-            event.with_reporting_instance(&self.host).into_object()
-        });
-        if !again {
-            return Some(Write::New(event.clone()));
+            key = sort;
         }
-        let count = event.fields.get("count").and_then(|count| count.as_int()).unwrap_or(1) + 1;
+        let sent = self.sent.entry(key, || Sent { first: now, count: 0 });
+        sent.count += 1;
+        let mut event = Event::from_object(event(&note, &self.component, sent.first));
+        event.source_mut().set_host(&self.host);
+        let mut event = event.with_reporting_instance(&self.host).into_object();
+        if sent.count == 1 {
+            return Some(Write::New(event));
+        }
         let mut change = Map::new();
-        change.insert("count", count);
+        change.insert("count", sent.count);
         change.insert("lastTimestamp", now.format(Precision::Seconds));
         change.insert("message", note.message);
         for (name, value) in change.iter() {
             event.fields.insert(name.to_owned(), value.clone());
         }
-        Some(Write::Again { event: event.clone(), change })
+        Some(Write::Again { event, change })
     }
 
-    fn is_one_of_many(&mut self, sort: &Sort, message: &str) -> bool {
+    fn is_one_of_many(&mut self, sort: Digest, message: Digest) -> bool {
         let now = Instant::now();
-        let similar = self.similar.entry(sort.clone(), || Similar { messages: HashSet::new(), last: now });
+        let similar = self.similar.entry(sort, || Similar { messages: HashSet::new(), last: now });
         if now - similar.last > SIMILAR_TIME {
             similar.messages.clear();
         }
         similar.last = now;
         if similar.messages.len() < SIMILAR_MAX {
-            similar.messages.insert(message.to_owned());
+            similar.messages.insert(message);
             return similar.messages.len() == SIMILAR_MAX;
         }
         true
@@ -164,6 +174,7 @@ fn event(note: &Note, component: &str, now: WallInstant) -> Object {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::events::Severity;
 
     const NOW: WallInstant = WallInstant { seconds: 1_000_000_000, nanos: 0 };
 
@@ -187,6 +198,8 @@ mod tests {
         let later = WallInstant { seconds: NOW.seconds + 1, ..NOW };
         let Some(Write::Again { event, change }) = correlator.correlate(note("x"), later) else { panic!() };
         assert_eq!((event.name(), change.get("count").unwrap().as_int()), (first.name(), Some(2)));
+        assert_eq!(event.fields.text("firstTimestamp"), first.fields.text("lastTimestamp"));
+        assert_eq!(event.fields.text("lastTimestamp"), Some(&*later.format(Precision::Seconds)));
         assert!(matches!(correlator.correlate(note("y"), later), Some(Write::New(_))));
     }
 
