@@ -49,11 +49,14 @@ impl<V: Clone> Expiring<V> {
     /// Stores a value that expires after `lives`.
     pub fn put(&self, key: Key, value: V, lives: Duration) {
         let (now, mut entries) = (Instant::now(), self.entries.lock().unwrap_or_else(PoisonError::into_inner));
-        if entries.len() >= self.entries_max {
+        // Also before the map grows, so that its size follows the live entries.
+        if entries.len() >= self.entries_max.min(entries.capacity()) {
             entries.retain(|_, (end, _)| now < *end);
             if entries.len() >= self.entries_max {
                 entries.clear();
             }
+            let until_next_sweep = entries.len().min(self.entries_max - entries.len());
+            entries.reserve(until_next_sweep);
         }
         entries.insert(key, (now + lives, value));
     }
@@ -76,6 +79,16 @@ mod tests {
         assert_eq!(keys.map(|key| kept.get(&key)), [None, Some(1), Some(2)]);
         kept.put(keys[0], 0, second);
         assert_eq!(keys.map(|key| kept.get(&key)), [Some(0), None, None]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn expired_values_do_not_pile_up() {
+        let (cache, second) = (Expiring::new(10_000), Duration::from_secs(1));
+        for number in 0..1_000 {
+            cache.put(Key::of([number.to_string()]), number, second);
+            tokio::time::advance(second).await;
+        }
+        assert!(cache.entries.lock().unwrap().len() < 10);
     }
 
     #[test]

@@ -40,7 +40,7 @@ const GAUGES: [Gauge; 6] = [
 ];
 const VIEWS: (&str, &str) = (
     "fairlead_apiserver_views_bytes",
-    "Size of cached decoded and encoded forms of objects, across all resources, in bytes.",
+    "Upper bound on the size of cached decoded and encoded forms of objects, across all resources, in bytes.",
 );
 
 fn family((name, help): (&str, &str), labels: &[&str]) -> IntGaugeVec {

@@ -16,6 +16,8 @@ use crate::storage::Object;
 
 /// What a view takes beside its own size: its slot, its place in the order, and what is left of an object that is gone.
 const VIEW_BYTES: usize = 64 + size_of::<Object>();
+/// Entries that are added between two sweeps, at least.
+const SWEEP_ENTRIES_MIN: usize = 256;
 
 /// What a view shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -121,6 +123,32 @@ struct Part {
 struct Made {
     order: VecDeque<(Weak<Object>, usize)>,
     bytes: usize,
+    /// Entries that can be added until the next sweep.
+    until_sweep: usize,
+}
+
+impl Made {
+    fn push(&mut self, object: &Arc<Object>, bytes: usize) {
+        if self.until_sweep == 0 {
+            self.sweep();
+        }
+        self.until_sweep -= 1;
+        self.order.push_back((Arc::downgrade(object), bytes));
+        self.bytes += bytes;
+    }
+
+    /// Removes the entries of dropped objects, whose weak references keep their allocations. Their bytes count for the entry
+    /// before them, so that its view is forgotten no later.
+    fn sweep(&mut self) {
+        for (object, bytes) in std::mem::take(&mut self.order) {
+            match self.order.back_mut() {
+                _ if object.strong_count() > 0 => self.order.push_back((object, bytes)),
+                Some((_, older)) => *older += bytes,
+                None => self.bytes -= bytes,
+            }
+        }
+        self.until_sweep = self.order.len().max(SWEEP_ENTRIES_MIN);
+    }
 }
 
 impl Budget {
@@ -169,8 +197,7 @@ impl Budget {
         let part = &self.parts[index];
         let mut forgotten = Vec::new();
         let mut made = part.made();
-        made.order.push_back((Arc::downgrade(object), bytes));
-        made.bytes += bytes;
+        made.push(object, bytes);
         while made.bytes > part.bytes_max {
             let Some((object, bytes)) = made.order.pop_front() else { break };
             made.bytes -= bytes;
@@ -229,6 +256,15 @@ mod tests {
             "decoded objects are counted apart"
         );
         assert!(!seen(&budget, &a, Form::Protobuf) && seen(&budget, &a, Form::Decoded));
+    }
+
+    #[test]
+    fn dropped_objects_leave_no_entries_and_still_age_older_views() {
+        let (budget, first) = (Budget::new(0, 2_000 * (VIEW_BYTES + 10)), object());
+        assert!(seen(&budget, &first, Form::Json) && (1..2_000).all(|_| seen(&budget, &object(), Form::Json)));
+        assert!(budget.parts[Form::Json.part()].made().order.len() <= 1 + SWEEP_ENTRIES_MIN);
+        assert!(!seen(&budget, &first, Form::Json));
+        assert!(seen(&budget, &object(), Form::Json) && seen(&budget, &first, Form::Json));
     }
 
     #[test]

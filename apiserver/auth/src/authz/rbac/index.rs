@@ -126,6 +126,9 @@ impl Index {
     pub(crate) fn remove_role(&mut self, namespace: &str, name: &str) {
         if let Some(roles) = self.roles.get_mut(namespace) {
             roles.remove(name);
+            if roles.is_empty() {
+                self.roles.remove(namespace);
+            }
         }
     }
 
@@ -141,6 +144,9 @@ impl Index {
     pub(crate) fn remove_binding(&mut self, namespace: &str, name: &str) {
         if let Some(scope) = self.scopes.get_mut(namespace) {
             scope.remove(name);
+            if scope.bindings.is_empty() {
+                self.scopes.remove(namespace);
+            }
         }
     }
 
@@ -211,5 +217,25 @@ impl fmt::Display for Grant {
         };
         let Binding { role_kind, role_name, .. } = binding;
         write!(to, "{kind} {name} of {role_kind} {} to {} {whom}", quote(role_name), subject.kind)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_namespace_is_forgotten_with_its_last_role_and_binding() {
+        let mut index = Index::default();
+        for name in ["a", "b"] {
+            index.set_role("team", name, Vec::new());
+            let [namespace, name, role_kind, role_name] = ["team", name, "Role", name].map(str::to_owned);
+            index.set_binding(Binding { namespace, name, role_kind, role_name, subjects: Vec::new() });
+        }
+        for (name, namespaces) in [("a", 1), ("b", 0)] {
+            index.remove_role("team", name);
+            index.remove_binding("team", name);
+            assert_eq!((index.roles.len(), index.scopes.len()), (namespaces, namespaces));
+        }
     }
 }
