@@ -604,3 +604,18 @@ async fn under_load_every_client_sees_the_stores_history_from_where_it_began() {
         assert_eq!(known, live);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn several_watchers_of_one_object_resume_on_a_cache_that_has_just_started() {
+    for store in [Memory::default(), Memory::default().without_trusted_progress()] {
+        let before = Running::over(&store, Arc::new(store.clone()), Config::default());
+        let (first, second) = (before.put("a", 1).await, before.put("a", 2).await);
+        let lagging = Faulty::new(store.clone(), Fault::Lag(Duration::from_millis(150)));
+        let running = Running::over(&store, Arc::new(lagging), Config::default());
+        let resume = async || {
+            let options = WatchOptions::new(Scope::Object(running.key("a")), WatchFrom::After(first));
+            running.cacher.watch(options).await.unwrap().next().await.unwrap().revision()
+        };
+        assert_eq!(tokio::join!(resume(), resume()), (second, second));
+    }
+}

@@ -5,15 +5,16 @@
 //! The store is read ahead of the watcher, so one that stalls holds neither a stream nor a turn.
 //! Bookmarks come once history has taken over.
 //!
-//! Of the narrow watchers, those of one node's objects or of one object, only one catches up at a time, and the others get 410.
+//! Of the narrow watchers, those of one node's objects or of one object, only one reads the store at a time, and the others get 410.
 //! There are thousands, and each would scan all changes, while its list comes from an index.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::shared::Shared;
 use super::watcher::CacheWatch;
@@ -22,6 +23,8 @@ use crate::storage::read_ahead::{Handover, Next, ReadAhead, Source};
 use crate::storage::restore::Restore;
 use crate::storage::{Change, Error, Event, Revision, Scope, Watch, WatchOptions};
 
+const FILL_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 pub(crate) struct CatchUp {
     shared: Arc<Shared>,
     options: WatchOptions,
@@ -29,8 +32,6 @@ pub(crate) struct CatchUp {
     restore: Restore,
     ready: VecDeque<Event>,
     stage: Stage,
-    /// Held by a narrow watcher until history takes over.
-    narrow_permit: Option<OwnedSemaphorePermit>,
 }
 
 enum Stage {
@@ -40,36 +41,63 @@ enum Stage {
     Joined(Box<CacheWatch>),
 }
 
+fn is_narrow(shared: &Shared, options: &WatchOptions) -> bool {
+    match options.scope {
+        // Without progress, the watcher of an object that does not change would keep the permit.
+        Scope::Object(_) => shared.is_progress_trusted(),
+        _ => options.predicate.node_name().is_some(),
+    }
+}
+
+/// Lets a narrow watcher wait a little for a history that is still being loaded, instead of getting 410.
+pub(super) async fn wait_for_history(shared: &Shared, options: &WatchOptions, after: Revision) {
+    let deadline = Instant::now() + shared.config().fresh_within;
+    let is_coming = || shared.is_progress_trusted() && !shared.covers(after) && shared.cache().history().is_filling();
+    while is_narrow(shared, options) && is_coming() && Instant::now() < deadline {
+        sleep(FILL_POLL_INTERVAL).await;
+    }
+}
+
 impl CatchUp {
-    pub(crate) fn new(
-        shared: Arc<Shared>,
-        options: WatchOptions,
-        after: Revision,
-        restore: Restore,
-    ) -> Result<Self, Error> {
-        let is_narrow = options.predicate.node_name().is_some() || matches!(options.scope, Scope::Object(_));
-        let narrow_permit = is_narrow.then(|| Arc::clone(shared.narrow_catch_up()).try_acquire_owned());
-        let narrow_permit = narrow_permit.transpose().map_err(|_| Error::Expired {
-            requested: after,
-            compacted: Some(shared.cache().history().low()),
-            continue_token: None,
-        })?;
+    pub(crate) fn new(shared: Arc<Shared>, options: WatchOptions, after: Revision, restore: Restore) -> Self {
+        let handover = match is_narrow(&shared, &options) {
+            true => Arc::new(Narrow(Arc::clone(&shared))) as Arc<dyn Handover>,
+            false => Arc::clone(&shared) as Arc<dyn Handover>,
+        };
         let source = Source {
             backend: shared.direct().shared_backend(),
             scope: options.scope.clone(),
             restore,
             is_progress_trusted: shared.is_progress_trusted(),
-            handover: Some(Arc::clone(&shared) as Arc<dyn Handover>),
+            handover: Some(handover),
         };
         let stage = Stage::Following(ReadAhead::new(source, shared.direct().backlogs(), Vec::new(), after));
-        Ok(CatchUp { shared, options, restore, ready: VecDeque::new(), stage, narrow_permit })
+        CatchUp { shared, options, restore, ready: VecDeque::new(), stage }
+    }
+}
+
+/// The cache as a narrow watcher uses it.
+struct Narrow(Arc<Shared>);
+
+#[async_trait]
+impl Handover for Narrow {
+    async fn permit(&self, after: Revision) -> Result<Option<OwnedSemaphorePermit>, Error> {
+        Arc::clone(self.0.narrow_catch_up()).try_acquire_owned().map(Some).map_err(|_| Error::Expired {
+            requested: after,
+            compacted: Some(self.0.cache().history().low()),
+            continue_token: None,
+        })
+    }
+
+    fn covers(&self, after: Revision) -> bool {
+        self.0.covers(after)
     }
 }
 
 #[async_trait]
 impl Handover for Shared {
     /// One of the few places; none is needed where the end of a quiet past cannot be told, since it could be kept for ever.
-    async fn permit(&self) -> Result<Option<OwnedSemaphorePermit>, Error> {
+    async fn permit(&self, _: Revision) -> Result<Option<OwnedSemaphorePermit>, Error> {
         if !self.is_progress_trusted() {
             return Ok(None);
         }
@@ -104,7 +132,6 @@ impl Watch for CatchUp {
             }
             if let Some(watch) = self.shared.join(changes.position(), &self.options, self.restore)? {
                 self.stage = Stage::Joined(Box::new(watch));
-                drop(self.narrow_permit.take());
             }
         }
     }

@@ -244,9 +244,10 @@ impl Cacher {
             WatchFrom::After(after) if !options.initial_events => {
                 let cached = self.shared.freshness().cached();
                 self.shared.restores().check_resumable(self.shared.backend(), after, cached).await?;
+                catch_up::wait_for_history(&self.shared, &options, after).await;
                 match self.shared.join(after, &options, restore)? {
                     Some(watch) => Ok(Box::new(watch)),
-                    None => Ok(Box::new(CatchUp::new(Arc::clone(&self.shared), options, after, restore)?)),
+                    None => Ok(Box::new(CatchUp::new(Arc::clone(&self.shared), options, after, restore))),
                 }
             }
             WatchFrom::After(_) | WatchFrom::Any | WatchFrom::MostRecent => self.watch_state(options).await,

@@ -276,14 +276,15 @@ async fn one_node_at_a_time_catches_up_from_the_store_and_the_others_list() {
     let after = |index: usize| WatchOptions::new(things().everything(), WatchFrom::After(states[index].0));
     let node =
         async |index| world.cacher.watch(WatchOptions { predicate: Arc::new(OnNode), ..after(index) }).await.unwrap();
-    let mut first = node(0).await;
+    let reading = world.cacher.shared.narrow_catch_up().try_acquire().unwrap();
     assert!(matches!(node(0).await.next().await, Err(Error::Expired { .. })));
     let one = WatchOptions { scope: Scope::Object(things().object(None, "a").unwrap()), ..after(0) };
     assert!(matches!(world.cacher.watch(one).await.unwrap().next().await, Err(Error::Expired { .. })));
     node(18).await.next().await.expect("the history serves any number of nodes");
     world.cacher.watch(after(0)).await.unwrap().next().await.expect("other watchers still catch up");
-    for _ in 1..states.len() {
-        first.next().await.unwrap();
-    }
-    node(0).await.next().await.expect("the first has reached the history");
+    drop(reading);
+    let mut stalled = node(0).await;
+    stalled.next().await.unwrap();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    node(0).await.next().await.expect("a stalled watcher holds no permit");
 }

@@ -29,8 +29,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 /// A cache that takes over from the store once its history reaches back far enough.
 #[async_trait]
 pub(crate) trait Handover: Send + Sync {
-    /// Waits for the right to open a stream, which lasts until that is closed.
-    async fn permit(&self) -> Result<Option<OwnedSemaphorePermit>, Error>;
+    /// Waits for the right to open a stream after this revision, which lasts until that is closed.
+    async fn permit(&self, after: Revision) -> Result<Option<OwnedSemaphorePermit>, Error>;
 
     /// Whether the cache has all changes after this revision.
     fn covers(&self, after: Revision) -> bool;
@@ -133,7 +133,7 @@ impl Reader {
     async fn read(&self, mut position: Revision) -> Result<(), Error> {
         let Source { backend, scope, restore, is_progress_trusted, handover } = &self.source;
         let _permit = match handover {
-            Some(handover) => handover.permit().await?,
+            Some(handover) => handover.permit(position).await?,
             None => None,
         };
         let mut watch = backend.watch(scope, position.next());
