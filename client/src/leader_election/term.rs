@@ -21,7 +21,7 @@ pub struct Leadership(Arc<Right>);
 struct Right {
     until: Mutex<Instant>,
     given_up: AtomicBool,
-    /// When a write last ended without a response.
+    /// When a write last ended with an unknown outcome.
     abandoned: Mutex<Option<Instant>>,
     fence: Option<HeaderValue>,
 }
@@ -172,7 +172,7 @@ impl Term {
     }
 
     /// Gives the Lease up, so that another need not wait. To be called when all that the term allowed has stopped.
-    /// If a write was given up without a response within the lease duration, the Lease is left to expire instead.
+    /// If a write ended with an unknown outcome within the lease duration, the Lease is left to expire instead.
     ///
     /// # Errors
     /// When the Lease cannot be written; it then ends by itself.
@@ -184,7 +184,10 @@ impl Term {
         self.leadership.0.given_up.store(true, Ordering::Release);
         let abandoned = *self.leadership.0.abandoned.lock().unwrap_or_else(PoisonError::into_inner);
         if abandoned.is_some_and(|at| at.elapsed() < self.election.lease_duration) {
-            tracing::info!(lease = self.election.name, "leaving the Lease to expire, because a write got no response");
+            tracing::info!(
+                lease = self.election.name,
+                "leaving the Lease to expire, because the outcome of a write is unknown"
+            );
             return Ok(());
         }
         tokio::time::timeout(self.election.retry_period, self.write_release()).await.unwrap_or(Ok(()))

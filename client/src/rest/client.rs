@@ -50,7 +50,7 @@ pub trait Permit: Send + Sync + fmt::Debug {
     /// Why writing is over.
     fn ask(&self) -> Result<Option<HeaderValue>, String>;
 
-    /// Called when a [tracked](Client::tracking_writes) write has ended without a response, so that it may still take effect.
+    /// Called when a [tracked](Client::tracking_writes) write has ended without a response, or with 502 or 504, so that it may still take effect.
     fn write_abandoned(&self) {}
 }
 
@@ -230,8 +230,10 @@ impl Client {
                     let (shared, permit) = (Arc::clone(&self.shared), self.permit.clone());
                     let send = async move {
                         let sent = tokio::time::timeout(shared.request_time_max, shared.lanes.send(request)).await;
-                        let is_known =
-                            sent.as_ref().is_ok_and(|sent| sent.as_ref().err().is_none_or(legacy::Error::is_connect));
+                        let is_known = sent.as_ref().is_ok_and(|sent| match sent {
+                            Ok(response) => !matches!(response.status().as_u16(), 502 | 504),
+                            Err(error) => error.is_connect(),
+                        });
                         if !is_known && let Some(permit) = permit {
                             permit.write_abandoned();
                         }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_api::status::Status;
 use fairlead_client::rest::Permit;
 use fairlead_harness::Cluster;
 use fairlead_typed::coordination_v1::Lease;
@@ -95,6 +96,20 @@ async fn the_lease_is_not_released_after_a_write_that_timed_out() {
     stop.cancel();
     replica.await.unwrap();
     assert_ne!(holder(&cluster), "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_lease_is_released_after_a_rejected_write_but_not_after_a_504() {
+    for (status, is_released) in [(Status::bad_request("no"), true), (Status::timeout("slow", 0), false)] {
+        let (cluster, stop) = (Cluster::new(), CancellationToken::new());
+        let replica = replica(&cluster, stop.clone());
+        cluster.respond("POST /ipaddresses", Some(status.to_object()));
+        create(&cluster, "a", "");
+        cluster.advance(5).await;
+        stop.cancel();
+        replica.await.unwrap();
+        assert_eq!(holder(&cluster).is_empty(), is_released);
+    }
 }
 
 #[derive(Debug)]

@@ -20,7 +20,7 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 /// A fault that begins this shortly before a process is asked to stop is that request.
 const STOP_DELAY_MS: u64 = 50;
 /// The longest that a component waits for a response.
-const REQUEST_TIMEOUT_MS: u64 = 60_000;
+pub(super) const REQUEST_TIMEOUT_MS: u64 = 60_000;
 
 /// A leader stops leading.
 struct Vacancy<'a> {
@@ -131,7 +131,7 @@ fn vacancies<'a>(run: &'a Run<'a>) -> Vec<Vacancy<'a>> {
                 && call.at.saturating_add(ms(REQUEST_TIMEOUT_MS)) >= since
                 && call.request.client == process.name
                 && is_leader_write(run, call)
-                && call.delivered.is_none_or(|reply| reply.response.code == 0)
+                && call.delivered.is_none_or(|reply| matches!(reply.response.code, 0 | 502 | 504))
         });
         let is_hindered =
             has_abandoned || !faults.all(is_the_stop) || life.pauses.iter().any(|&(_, end)| run.at(end) >= since);

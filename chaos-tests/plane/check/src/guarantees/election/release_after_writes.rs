@@ -1,10 +1,11 @@
 //! Looks for writes of a Fairlead leader that are in flight, or still to come, when it releases its Lease.
 
+use super::handover_time::REQUEST_TIMEOUT_MS;
 use super::leases::{candidates, claim, is_leader_write};
 use crate::Guarantee;
 use crate::describe::action;
 use crate::findings::Findings;
-use crate::run::{Call, Run};
+use crate::run::{Call, Run, ms};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-68",
@@ -22,7 +23,12 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 Some(lease) if lease.holder.is_empty() => {
                     found.case();
                     release = Some(call);
-                    let in_flight = |write: &&Call<'_>| write.delivered.is_none_or(|reply| reply.pos > call.pos);
+                    // Rule 4 ends a lease duration after a write has timed out.
+                    let limit = ms(REQUEST_TIMEOUT_MS.saturating_add(candidate.election.lease_duration_ms));
+                    let in_flight = |write: &&Call<'_>| match write.delivered {
+                        Some(reply) => reply.pos > call.pos,
+                        None => call.at.saturating_sub(write.at) < limit,
+                    };
                     std::mem::take(&mut writes).into_iter().find(in_flight)
                 }
                 Some(lease) => {
@@ -69,6 +75,17 @@ mod tests {
                 h.write("a", lease("", 0));
             }
             h.accept(id, map("x"));
+            h.write("a", lease("", 0));
+        });
+    }
+
+    #[test]
+    fn a_write_that_timed_out_forbids_the_release_for_a_lease_duration() {
+        detects(&GUARANTEE, |h, bad| {
+            h.candidate("a", false);
+            h.write("a", lease("a", 0));
+            h.send("a", &map("x"), |_| {});
+            h.wait(if bad { 74_000 } else { 76_000 });
             h.write("a", lease("", 0));
         });
     }
