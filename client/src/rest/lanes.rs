@@ -19,6 +19,7 @@ use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 
 use super::connect::Connector;
+use super::dials::Dials;
 
 /// Watches on one connection.
 const WATCHES_MAX: usize = 90;
@@ -115,6 +116,11 @@ fn lane(connector: Connector) -> Lane {
         .http2_initial_connection_window_size(CONNECTION_WINDOW)
         .http2_keep_alive_interval(PING_INTERVAL)
         .http2_keep_alive_timeout(PING_TIME_MAX);
-    let client = Pool::new(&builder, client::Connector::negotiating(move |uri| connector.clone().open(uri)));
+    let dials = Arc::new(Dials::default());
+    let dial = move |uri| {
+        let (dials, connector) = (Arc::clone(&dials), connector.clone());
+        async move { dials.dial(Box::pin(connector.open(uri))).await }
+    };
+    let client = Pool::new(&builder, client::Connector::negotiating(dial));
     Lane { client, streams: Arc::new(()) }
 }

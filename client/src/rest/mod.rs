@@ -29,6 +29,7 @@ mod api;
 mod client;
 mod config;
 mod connect;
+mod dials;
 pub mod discovery;
 mod error;
 mod lanes;
