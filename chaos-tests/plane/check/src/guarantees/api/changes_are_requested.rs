@@ -149,13 +149,15 @@ fn rank(open: &Open<'_>, epoch: &Epoch<'_>, version: &Version<'_>) -> Option<u8>
         (Verb::Create, "eviction") => !version.is_create(),
         (Verb::Create, "binding") => version.is_binding(),
         (Verb::Create, subresource) => subresource.is_empty() && version.is_create(),
+        // No update sets the deletion timestamp.
+        _ if object.deleted_at.is_some() && version.old.is_some_and(|old| old.deleted_at.is_none()) => false,
         // Without its last finalizer, a terminating object is removed.
         _ => !version.deleted || object.deleted_at.is_some(),
     };
     match returned.map(|item| item.rv).filter(|&rv| rv > 0 && !call.is_removal()) {
         _ if !fits => None,
         Some(rv) => (rv == version.revision || version.deleted && Some(rv) == before).then_some(0),
-        None if is_conditional => Some(1),
+        None if is_conditional && !is_rejected => Some(1),
         None if call.is_accepted() || is_rejected => Some(2),
         None if uids.iter().any(|uid| !uid.is_empty()) => Some(3),
         None if request.verb == Verb::Create => Some(4),
@@ -217,6 +219,22 @@ mod tests {
             h.remove(held());
             h.respond(patch, 200, |it| it.object = Some(marked));
         });
+    }
+
+    #[test]
+    fn the_accepted_conditional_delete_has_marked_the_object_and_not_its_rival() {
+        for (rival, code) in [(Verb::Delete, 409), (Verb::Patch, 200)] {
+            allows(&GUARANTEE, |h| {
+                let rv = Some(h.write("ctl", pod("a")).rv);
+                let rival = h.request("old", rival, &pod("a").key, |it| it.if_rv = rv.filter(|_| code == 409));
+                let delete = h.request("ctl", Verb::Delete, &pod("a").key, |it| it.if_rv = rv);
+                let marked = h.put(pod("a").terminating());
+                h.write("ctl", map("b"));
+                h.remove(pod("a"));
+                h.respond(rival, code, |it| it.object = (code == 200).then_some(marked));
+                h.respond(delete, 200, |_| {});
+            });
+        }
     }
 
     #[test]
