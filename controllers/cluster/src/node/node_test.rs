@@ -109,6 +109,19 @@ async fn a_stuck_lease_cache_neither_kills_a_node_nor_keeps_one_alive() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_lease_that_is_renewed_during_a_slow_read_keeps_its_node_ready() {
+    let cluster = Cluster::new();
+    node(&cluster, "a", "z");
+    cluster.delay("GET /nodes/a", std::time::Duration::from_secs(30));
+    let _running = start(&cluster, &["node-lifecycle"], &[]);
+    run(&cluster, 70, &[]).await;
+    cluster.freeze::<Lease>(true);
+    run(&cluster, 30, &["a"]).await;
+    assert!(!cluster.requests("GET /nodes/a").is_empty());
+    assert!(cluster.history::<Node>().iter().all(|(node, _)| node.is_ready()));
+}
+
+#[tokio::test(start_paused = true)]
 async fn conditions_become_no_schedule_taints_beside_those_of_users() {
     let cluster = Cluster::new();
     node(&cluster, "a", "z");

@@ -155,9 +155,10 @@ impl Lifecycle {
 
     /// Sets the conditions to `Unknown` unless the server has a heartbeat that the caches lack. Returns whether it wrote.
     async fn confirm_silence(&self, name: &str, writer: &Writer) -> Result<bool, Error> {
+        let Some(node) = writer.read::<Node>("", name).await? else { return Ok(false) };
+        // The Lease is read last: the write fails if the Node has changed meanwhile, but not if the Lease has.
         let selection = Selection { fields: format!("metadata.name={name}"), ..Selection::default() };
         let lease = self.live_leases.list(&ListOptions { selection, ..ListOptions::default() }).await?.pop();
-        let Some(node) = writer.read::<Node>("", name).await? else { return Ok(false) };
         let is_silent = lock(&self.monitor).confirm(&node, Heartbeat::of(&node, lease.as_ref()), Instant::now());
         if !is_silent || plan::is_unknown(&node) {
             return Ok(false);
