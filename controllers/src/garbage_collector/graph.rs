@@ -69,6 +69,9 @@ impl Node {
 
 /// Deletions that are remembered for dependents that an informer has yet to deliver.
 const RECENT_DELETIONS_MAX: usize = 10_000;
+/// Their objects would push out all other deletions, and the API can always be asked about them.
+const ALWAYS_SERVED_GROUPS: [&str; 6] =
+    ["", "apps", "batch", "coordination.k8s.io", "discovery.k8s.io", "rbac.authorization.k8s.io"];
 
 /// The graph.
 #[derive(Debug)]
@@ -92,8 +95,7 @@ impl Default for Graph {
 impl Graph {
     /// Like [`Graph::forget`], for an object that is known to be deleted and not just no longer watched.
     pub(super) fn observe_deletion(&mut self, resource: &Arc<Resource>, uid: &str) -> HashSet<Uid> {
-        // Pods would push out all else, and the API can always be asked about one.
-        if **resource != crate::resources::PODS {
+        if !ALWAYS_SERVED_GROUPS.contains(&&*resource.group_version.group) {
             *self.recent_deletions.entry(uid.into(), || None) = Some(Arc::clone(resource));
         }
         if self.dependents.contains_key(uid) {
@@ -268,6 +270,19 @@ mod tests {
         graph.forget("uid-early");
         graph.forget("uid-late");
         assert!(graph.nodes.is_empty() && graph.dependents.is_empty());
+    }
+
+    #[test]
+    fn deletions_of_built_in_kinds_do_not_push_out_that_of_a_custom_owner() {
+        let (mut graph, sets) = (Graph::default(), sets());
+        let widgets = Arc::new(Resource::namespaced("example.com", "v1", "widgets", "Widget"));
+        let widget = object(&widgets, "widget", &[]);
+        graph.observe_deletion(&widgets, widget.uid());
+        for number in 0..RECENT_DELETIONS_MAX {
+            graph.observe_deletion(&sets, &number.to_string());
+        }
+        graph.observe(&Arc::new(PODS), &object(&PODS, "late", &[&widget]));
+        assert!(graph.is_deleted(&Owner::controlling(&widget), "x"));
     }
 
     #[test]
