@@ -357,7 +357,13 @@ pub(crate) fn membership() -> Vec<Step> {
     ];
     // etcd rejects changes until the members have been connected for five seconds; a duplicate changes nothing.
     let mut steps = vec![lead("n1"), Step::until("member add n2 --peer-urls={peer:n2}", "Peer URLs already exists")];
-    steps.extend(lines.into_iter().map(etcdctl));
+    for line in lines {
+        if line.starts_with("member") && !line.starts_with("member list") {
+            // etcd drops a change that directly follows another (etcd#14040). A write in between orders them.
+            steps.push(etcdctl("put a 0"));
+        }
+        steps.push(etcdctl(line));
+    }
     steps
 }
 

@@ -293,6 +293,10 @@ async fn check(target: Target) {
         for path in [None].into_iter().chain(row.paths.split_whitespace().map(Some)) {
             let mut got = Vec::new();
             for caller in &sessions {
+                if is_etcd && row.method.starts_with("Cluster/") {
+                    // etcd drops a change that directly follows another (etcd#14040). A write in between orders them.
+                    sessions[3].must("KV/Put", key("app/a")).await;
+                }
                 let answer = match path {
                     None => caller.outcome(row.method, row.request.clone()).await,
                     Some(path) => through_gateway(caller, path, &row.request),

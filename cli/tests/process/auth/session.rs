@@ -146,7 +146,7 @@ impl Session {
         socket.write_all(format!("{head}content-length: {}\r\n\r\n{body}", body.len()).as_bytes()).unwrap();
         let (mut response, mut buffer) = (String::new(), [0; 4096]);
         while !response.contains("}\n") {
-            match socket.read(&mut buffer).unwrap() {
+            match socket.read(&mut buffer).unwrap_or_else(|error| panic!("{method} {path}: {error}")) {
                 0 => break,
                 read => response += &String::from_utf8_lossy(&buffer[..read]),
             }
