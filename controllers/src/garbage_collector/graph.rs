@@ -69,7 +69,7 @@ impl Node {
 
 /// Deletions that are remembered for dependents that an informer has yet to deliver.
 const RECENT_DELETIONS_MAX: usize = 10_000;
-/// Their objects would push out all other deletions, and the API can always be asked about them.
+/// Their objects would push out all other deletions, and the API can be asked about them in a version that it serves.
 const ALWAYS_SERVED_GROUPS: [&str; 6] =
     ["", "apps", "batch", "coordination.k8s.io", "discovery.k8s.io", "rbac.authorization.k8s.io"];
 

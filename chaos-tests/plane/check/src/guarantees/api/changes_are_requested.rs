@@ -145,7 +145,9 @@ fn rank(open: &Open<'_>, epoch: &Epoch<'_>, version: &Version<'_>) -> Option<u8>
                 && Selector::of_request(request).is_none_or(|selector| selector.matches(object))
         }
         _ if is_rejected && version.deleted => false,
-        (Verb::Delete, _) => version.deleted || object.deleted_at.is_some(),
+        // Only another change of the object fails a delete that has marked it.
+        _ if is_rejected && epoch.next(version).is_none() => false,
+        (Verb::Delete, _) => version.deleted || object.deleted_at.is_some() && keeps_finalizers(version),
         (Verb::Create, "eviction") => !version.is_create(),
         (Verb::Create, "binding") => version.is_binding(),
         (Verb::Create, subresource) => subresource.is_empty() && version.is_create(),
@@ -163,6 +165,12 @@ fn rank(open: &Open<'_>, epoch: &Epoch<'_>, version: &Version<'_>) -> Option<u8>
         None if request.verb == Verb::Create => Some(4),
         None => Some(5),
     }
+}
+
+/// A delete may drop the garbage collector's finalizers, and no others.
+fn keeps_finalizers(version: &Version<'_>) -> bool {
+    let mut before = version.old.into_iter().flat_map(|old| &old.finalizers);
+    before.all(|it| version.object.finalizers.contains(it) || matches!(it.as_str(), "orphan" | "foregroundDeletion"))
 }
 
 #[cfg(test)]
@@ -206,6 +214,29 @@ mod tests {
                 h.remove(pod("a"));
             }
         });
+    }
+
+    #[test]
+    fn delete_drops_only_the_collectors_finalizers() {
+        detects(&GUARANTEE, |h, bad| {
+            let finalizer = if bad { "example.com/hold" } else { "orphan" };
+            h.write("ctl", pod("a").edit(|it| it.finalizers.push(finalizer.into())));
+            h.request("ctl", Verb::Delete, &pod("a").key, |_| {});
+            h.put(pod("a").terminating());
+        });
+    }
+
+    #[test]
+    fn neither_a_patch_nor_a_lone_rejected_delete_marks_an_object() {
+        for wrong in [(Verb::Patch, 200), (Verb::Delete, 409)] {
+            detects(&GUARANTEE, |h, bad| {
+                let (verb, code) = if bad { wrong } else { (Verb::Delete, 200) };
+                h.write("ctl", pod("a"));
+                let id = h.request("ctl", verb, &pod("a").key, |_| {});
+                h.put(pod("a").terminating());
+                h.respond(id, code, |_| {});
+            });
+        }
     }
 
     #[test]
