@@ -82,6 +82,23 @@ async fn no_end_is_lost_to_a_partition_and_a_compaction() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_backlog_of_events_lets_other_tasks_run() {
+    let server = Server::new([PODS]);
+    server.put(pod("a", 0));
+    let mut reflector = Reflector::new(server.client(1).api(&PODS), crate::rest::Selection::default());
+    reflector.next().await;
+    (1..=500).for_each(|note| drop(server.put(pod("a", note))));
+    sleep(Duration::from_secs(1)).await;
+
+    let mut others = JoinSet::new();
+    others.spawn_boxed(async {});
+    for _ in 0..300 {
+        reflector.next().await;
+    }
+    assert!(others.try_join_next().is_some());
+}
+
+#[tokio::test(start_paused = true)]
 async fn neither_a_restart_of_the_server_nor_the_end_of_a_stream_costs_a_list() {
     let (server, mut tasks) = (Server::new([PODS]), JoinSet::new());
     server.put(pod("a", 0));

@@ -98,6 +98,8 @@ impl Events {
     /// Nothing is lost when the future is dropped.
     #[fairlead_task::compiled_once]
     pub async fn next(&mut self) -> Option<Result<Event, Error>> {
+        // Megabytes may be buffered. Decoding them without a break would starve the tasks that answer pings and renew Leases.
+        tokio::task::coop::consume_budget().await;
         loop {
             if let Some(line) = self.line() {
                 return Some(self.event(&line));
