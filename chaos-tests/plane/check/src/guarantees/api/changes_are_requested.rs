@@ -139,15 +139,19 @@ fn rank(open: &Open<'_>, epoch: &Epoch<'_>, version: &Version<'_>) -> Option<u8>
         return None;
     }
     let is_rejected = call.sent.is_some_and(|reply| (400..500).contains(&reply.response.code));
+    let may_have_rival = |responded: usize| {
+        epoch.next(version).map_or(responded >= epoch.complete_before, |next| next.not_before <= responded)
+    };
     let fits = match (request.verb, request.subresource.as_str()) {
+        _ if call.is_removal() && !keeps_finalizers(version) => false,
         (Verb::DeleteCollection, _) => {
             (version.deleted || object.deleted_at.is_some())
                 && Selector::of_request(request).is_none_or(|selector| selector.matches(object))
         }
         _ if is_rejected && version.deleted => false,
         // Only another change of the object fails a delete that has marked it.
-        _ if is_rejected && epoch.next(version).is_none() => false,
-        (Verb::Delete, _) => version.deleted || object.deleted_at.is_some() && keeps_finalizers(version),
+        _ if is_rejected && !call.sent.is_some_and(|reply| may_have_rival(reply.pos)) => false,
+        (Verb::Delete, _) => version.deleted || object.deleted_at.is_some(),
         (Verb::Create, "eviction") => !version.is_create(),
         (Verb::Create, "binding") => version.is_binding(),
         (Verb::Create, subresource) => subresource.is_empty() && version.is_create(),
@@ -167,10 +171,11 @@ fn rank(open: &Open<'_>, epoch: &Epoch<'_>, version: &Version<'_>) -> Option<u8>
     }
 }
 
-/// A delete may drop the garbage collector's finalizers, and no others.
+/// A delete may drop the garbage collector's finalizers, and no others. A removal drops them all.
 fn keeps_finalizers(version: &Version<'_>) -> bool {
     let mut before = version.old.into_iter().flat_map(|old| &old.finalizers);
-    before.all(|it| version.object.finalizers.contains(it) || matches!(it.as_str(), "orphan" | "foregroundDeletion"))
+    let is_kept = |finalizer| !version.deleted && version.object.finalizers.contains(finalizer);
+    before.all(|it| is_kept(it) || matches!(it.as_str(), "orphan" | "foregroundDeletion"))
 }
 
 #[cfg(test)]
@@ -218,11 +223,34 @@ mod tests {
 
     #[test]
     fn delete_drops_only_the_collectors_finalizers() {
+        for (verb, subresource) in [(Verb::Delete, ""), (Verb::DeleteCollection, ""), (Verb::Create, "eviction")] {
+            for removes in [false, true] {
+                detects(&GUARANTEE, |h, bad| {
+                    let finalizer = if bad { "example.com/hold" } else { "orphan" };
+                    h.write("ctl", pod("a").edit(|it| it.finalizers.push(finalizer.into())));
+                    h.request("ctl", verb, &pod("a").key, |it| it.subresource = subresource.into());
+                    if removes {
+                        h.remove(pod("a"));
+                    } else {
+                        h.put(pod("a").terminating());
+                    }
+                });
+            }
+        }
+    }
+
+    #[test]
+    fn only_a_change_before_its_response_excuses_a_rejected_delete() {
         detects(&GUARANTEE, |h, bad| {
-            let finalizer = if bad { "example.com/hold" } else { "orphan" };
-            h.write("ctl", pod("a").edit(|it| it.finalizers.push(finalizer.into())));
-            h.request("ctl", Verb::Delete, &pod("a").key, |_| {});
+            h.write("ctl", pod("a"));
+            let id = h.request("ctl", Verb::Delete, &pod("a").key, |_| {});
             h.put(pod("a").terminating());
+            if !bad {
+                h.write("ctl", pod("a").terminating());
+            }
+            h.respond(id, 409, |_| {});
+            h.write("ctl", map("b"));
+            h.delete("ctl", pod("a"));
         });
     }
 
