@@ -59,7 +59,8 @@ pub(super) fn summarize(kind: &str, object: &Object) -> Summary {
             "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet" | "PodDisruptionBudget" => {
                 value["status"]["observedGeneration"] != value["metadata"]["generation"]
             }
-            "Pod" => value["status"]["conditions"].is_null(),
+            "Pod" if value["spec"]["nodeName"].is_null() => value["status"]["conditions"].is_null(),
+            "Pod" => value["status"]["phase"] == "Pending" && value["spec"]["containers"][0]["image"] != "stuck",
             "Job" | "ResourceQuota" => value["status"] == json!({}),
             "Node" => value["spec"]["taints"].to_string().contains("not-ready"),
             _ => false,
@@ -72,6 +73,13 @@ pub(super) fn summarize(kind: &str, object: &Object) -> Summary {
     }
     for owner in value["metadata"]["ownerReferences"].as_array_mut().into_iter().flatten() {
         owner["name"].take();
+    }
+    // Upstream reports progress when this count rises. If its write of zero conflicts, the count may never seem to rise.
+    if kind == "Deployment" && value["status"]["updatedReplicas"].as_u64() > Some(0) {
+        let conditions = value["status"]["conditions"].as_array_mut().into_iter().flatten();
+        for condition in conditions.filter(|it| it["reason"] == "NewReplicaSetCreated") {
+            condition["reason"] = json!("ReplicaSetUpdated");
+        }
     }
     // Only an affinity leaves the scheduler no choice between equal nodes.
     let has_fixed_node = !value["spec"]["affinity"].is_null();
