@@ -31,13 +31,14 @@ pub(super) fn withheld_pod_events_long() -> Plan {
 
 pub(super) fn stale_controller_cache() -> Plan {
     let restart = Step::new(Fault::Kill, MANAGER, 0);
+    let lag = proxy(delay("pods", 3_000), MANAGER, 5_000).after(2_000);
     let steps = [
         Step::new(Fault::StaleCache(3_000), MANAGER, 7_000).during([restart]),
-        Step::new(Fault::ProxyLosing(withhold("configmaps")), "informer-1", 2_000),
-        proxy(delay("pods", 3_000), MANAGER, 5_000),
+        Step::new(Fault::ProxyLosing(withhold("configmaps")), "informer-1", 7_000).during([lag]),
     ];
     let mut all = vec![Workload::new(Kind::StatefulSet).period_ms(1_000), informer()];
-    all.extend(workloads([Kind::Garbage, Kind::Writer]));
+    // The informer has to miss a re-creation, and only a tenth of a writer's steps is one.
+    all.extend([Workload::new(Kind::Garbage), Workload::new(Kind::Writer).clients(2)]);
     plan(cluster(1, 1, 2), all, steps, &["no-pod-runs-twice", "writes-carry-uid"])
 }
 
