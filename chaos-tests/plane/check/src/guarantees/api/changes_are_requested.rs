@@ -171,7 +171,7 @@ fn rank(open: &Open<'_>, epoch: &Epoch<'_>, version: &Version<'_>) -> Option<u8>
     }
 }
 
-/// A delete may drop the garbage collector's finalizers, and no others. A removal drops them all.
+/// A delete may drop the garbage collector's finalizers, and no others. A removed object counts as having none.
 fn keeps_finalizers(version: &Version<'_>) -> bool {
     let mut before = version.old.into_iter().flat_map(|old| &old.finalizers);
     let is_kept = |finalizer| !version.deleted && version.object.finalizers.contains(finalizer);
