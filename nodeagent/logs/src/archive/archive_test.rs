@@ -1,6 +1,7 @@
 //! Tests of collection, limits and queries, on real files.
 
 use std::fs;
+use std::time::SystemTime;
 
 use fairlead_typed::Kind as _;
 use fairlead_typed::meta_v1::OwnerReference;
@@ -61,6 +62,22 @@ async fn a_truncated_file_is_read_from_its_start_and_reported() {
     node.print("a", &["two", "three"]);
     assert_eq!(node.query("a", "").await, ["one", "two", "three"]);
     assert_eq!(node.archive.counters.missed_files.load(SeqCst), 1);
+}
+
+#[tokio::test]
+async fn a_new_file_with_the_same_inode_and_size_is_read() {
+    let (now, hour) = (SystemTime::now(), Duration::from_secs(3600));
+    // A time in the future stands for a clock that has not ticked between the two writes.
+    for (first, second) in [(now - hour, now), (now + hour, now + hour)] {
+        let node = Node::new(|_| {});
+        node.start("a");
+        for (record, modified) in [("00Z stdout F one", first), ("01Z stdout F two", second)] {
+            fs::write(node.log("a"), format!("2026-01-01T00:00:{record}\n")).unwrap();
+            fs::File::open(node.log("a")).unwrap().set_modified(modified).unwrap();
+            node.collect();
+        }
+        assert_eq!(node.query("a", "").await, ["one", "two"]);
+    }
 }
 
 #[tokio::test]

@@ -15,6 +15,8 @@ use crate::files::{entries, if_present};
 
 /// A runtime may still write to a rotated file after its first write to the new one.
 const ROTATION_OVERLAP: Duration = Duration::from_secs(1);
+/// The coarsest resolution of modification times.
+const FILE_TIME_STEP: Duration = Duration::from_secs(1);
 
 /// Where reading goes on.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -23,9 +25,23 @@ pub(super) struct Tail {
     file: Option<i64>,
     offset: u64,
     pub(super) joiner: Joiner,
-    /// The inode and the size of the current file when all of it had been read.
+    /// The current file when all of it had been read.
     #[serde(skip)]
-    idle_at: Option<(u64, u64)>,
+    idle_at: Option<Fingerprint>,
+}
+
+/// Shows that a file is unchanged without opening it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Fingerprint {
+    inode: u64,
+    size: u64,
+    modified: (i64, i64),
+}
+
+impl Fingerprint {
+    fn of(file: &fs::Metadata) -> Fingerprint {
+        Fingerprint { inode: file.ino(), size: file.len(), modified: (file.mtime(), file.mtime_nsec()) }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +97,7 @@ fn open_all(path: &Path) -> io::Result<Vec<LogFile>> {
 impl Tail {
     /// Reads one piece. `is_finished` means that nothing more is written.
     pub(super) fn step(&mut self, path: &Path, is_finished: bool, emit: &mut dyn FnMut(Line<'_>)) -> io::Result<Step> {
-        if !is_finished && fs::metadata(path).is_ok_and(|now| Some((now.ino(), now.len())) == self.idle_at) {
+        if !is_finished && fs::metadata(path).is_ok_and(|now| Some(Fingerprint::of(&now)) == self.idle_at) {
             return Ok(Step::AtEnd);
         }
         self.idle_at = None;
@@ -98,14 +114,16 @@ impl Tail {
         let mut piece = pool::BYTES.take();
         piece.resize((metadata.len() - self.offset).min(FEED_BYTES as u64) as usize, 0);
         file.read_exact_at(&mut piece, self.offset)?;
-        let is_recent = metadata.modified()?.elapsed().is_ok_and(|age| age < ROTATION_OVERLAP);
+        let age = metadata.modified()?.elapsed().ok();
+        let is_recent = age.is_some_and(|age| age < ROTATION_OVERLAP);
         let is_last = piece.len() < FEED_BYTES && (is_finished || next.is_some() && !is_recent);
         let used = self.joiner.feed(&piece, is_last, emit);
         self.offset += used as u64;
         match next {
             Some(next) if is_last => (self.file, self.offset) = (Some(next.first_time), 0),
             _ if piece.len() < FEED_BYTES => {
-                self.idle_at = Some((metadata.ino(), metadata.len()));
+                // A younger file can still be replaced by one with the same fingerprint.
+                self.idle_at = (age >= Some(FILE_TIME_STEP)).then(|| Fingerprint::of(metadata));
                 return Ok(Step::AtEnd);
             }
             _ => {}
