@@ -108,6 +108,9 @@ def apply():
     schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True, "properties": {"l": keyed}}
     foo = {"apiVersion": "a.b/v1", "kind": "Foo", "metadata": {"name": "a"}, "l": [{"k": "a"}]}
     yield json.dumps([{**foo, "schema": schema}, {**foo, "l": [{"k": "b"}, {}]}])
+    config = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": {"a": "b"}}
+    metadata = {"name": "a", "annotations": {"kubectl.kubernetes.io/last-applied-configuration": json.dumps(config)}}
+    yield json.dumps([{**config, "metadata": metadata}, {**config, "data": {"a": "c"}}])
 
 
 def kinds():
@@ -128,9 +131,14 @@ def crd():
     foo = "{apiVersion: a.b/v1, kind: Foo, metadata: {name: a}, spec: %s}"
     specs = [foo % text for text in texts if text.startswith("{color")]
     yield from (together(definition, old, new) for old, new in zip(specs, specs[1:]))
-    for form in literals("apiserver/cel/src/formats*.rs"):
-        if re.fullmatch(r"[a-z][a-z0-9-]+", form):
-            yield together(definition.replace("date-time", form), specs[0], foo % "{color: red, when: a}")
+    for form, good in re.findall(r'\("([\w-]+)", ("[^"]*"), "', Path("apiserver/cel/src/formats.rs").read_text()):
+        yield together(definition.replace("date-time", form), specs[0], foo % f"{{color: red, when: {good}}}")
+    full = foo % "{color: red, least: 1, l: [{k: a}, {k: b}]}"
+    for path in ('[?(@.k=="b")].k', "[?(@.k > 1)]", "[1,0]['k']", "[-1:]", "[*]..k"):
+        yield together(definition.replace("'.spec.l[0].k'", json.dumps(".spec.l" + path)), full, full)
+    for word in ("allOf", "anyOf", "oneOf"):
+        least = "least: {type: integer, %s: [{minimum: 1}, {not: {multipleOf: 2}}]}" % word
+        yield together(definition.replace("least: {type: integer}", least), specs[0], full)
 
 
 def request():
@@ -200,16 +208,24 @@ def batch():
 
 
 def cloud_config():
-    return literals("controllers/cloud/src/bare_metal/pool.rs", "controllers/cloud/src/bare_metal/inventory.rs")
+    yield from literals("controllers/cloud/src/bare_metal/pool.rs", "controllers/cloud/src/bare_metal/inventory.rs")
+    yield "machines: {a: {zone: b, labels: {c: d}, internalIPs: [10.0.0.1], externalIPs: ['::1']}, e: {state: stopped}}"
 
 
 def scheduler_config():
     head = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n"
-    return (head + text for text in literals("controllers/scheduler/src/config/config_test.rs") if ":" in text)
+    yield from (head + text for text in literals("controllers/scheduler/src/config/config_test.rs") if ":" in text)
+    shape = "shape: [{utilization: 0, score: 0}, {utilization: 100, score: 10}]"
+    constraint = "{maxSkew: 1, topologyKey: a, whenUnsatisfiable: DoNotSchedule}"
+    for plugin in (
+        ("NodeResourcesFit", "scoringStrategy: {type: RequestedToCapacityRatio, requestedToCapacityRatio: {%s}}" % shape),
+        ("PodTopologySpread", f"defaultingType: List, defaultConstraints: [{constraint}]"),
+    ):
+        yield head + "profiles: [{pluginConfig: [{name: %s, args: {%s}}]}]" % plugin
 
 
 def signing_request():
-    yield base64.b64decode(Path("tls/testdata/p521.csr").read_text().split("-----")[2])
+    return (base64.b64decode(Path(path).read_text().split("-----")[2]) for path in ("tls/testdata/p521.csr", "fuzz/names.csr"))
 
 
 def federation_token():
@@ -249,9 +265,19 @@ def log_open():
 
 
 def snapshot_file():
-    header = b"\1" + sized(struct.pack(">QBQBQQq", 1, 1, 1, 1, 1, 1, 1), 1)
-    families = [b"\6" + sized(bytes(number), 1) + b"\5" + sized(b"\1" * 32, 1) for number in range(9)]
-    return (header + body + b"\4" + sized(bytes(4), 1) for body in (b"", *families, b"".join(families)))
+    """A real backup as a script."""
+    with tarfile.open("cli/tests/fixtures/469ad0c/backup.tar.gz") as archive:
+        rest, script = archive.extractfile("backup.snap").read()[20:], b""
+    while (kind := rest[0]) != 4:
+        end = 9 + int.from_bytes(rest[1:5], "big")
+        body, rest = rest[9:end], rest[end:]
+        if kind != 3:
+            script += bytes([kind]) + sized(body[:255], 1)
+        while kind == 3 and body:
+            key, value = struct.unpack_from(">II", body)
+            script += b"\5" + sized(bytes([key]) + body[8 : 8 + min(key + value, 254)], 1)
+            body = body[8 + key + value :]
+    yield script + b"\4\0"
 
 
 def etcd_database():
@@ -301,6 +327,7 @@ def pod_inputs():
     yield from literals(*(f"nodeagent/pods/src/{name}.rs" for name in ("manifest", "image", "config/env", "config/network")))
     yield from (text for kind, text, _, _ in fixtures() if kind == "Pod")
     yield from (next(log_blocks()), next(connection()))
+    yield json.dumps({"auths": {"docker.io": {"auth": "YTpi"}, "*.io": {"username": "a", "password": "b"}}})
 
 
 def container_log():
@@ -394,6 +421,8 @@ def dns_message():
         yield struct.pack(">6H", 0, 0x100, 1, 0, 0, 1) + question + edns
         yield struct.pack(">6H", 0, 0x8180, 1, 1, 1, 1) + question + 2 * record + edns
     yield from literals("nodeagent/net/dns/src/corefile.rs", "nodeagent/net/dns/src/config.rs")
+    body = "forward . 10.0.0.1 dns://[::1]:53 {\npolicy random\n}\nrewrite stop name exact a.b c.d\nhosts {\n10.0.0.2 a.b\n::2 c.d\n}\n"
+    yield from (body, "a.b:53 c.d {\n" + body + "}\n")
 
 
 def ipip():

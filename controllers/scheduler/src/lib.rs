@@ -28,6 +28,12 @@ mod watch;
 
 pub use scheduler::{Error, Scheduler};
 
+/// Parses a configuration and its plugins' arguments.
+#[cfg(fuzzing)]
+pub fn fuzz_config(bytes: &[u8]) {
+    drop(config::Config::from_yaml(bytes).and_then(|config| profile::build(&config)));
+}
+
 #[cfg(test)]
 mod cycle_test;
 #[cfg(test)]

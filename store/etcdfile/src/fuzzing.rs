@@ -38,6 +38,7 @@ fn scan(file: &[u8]) -> Result<Vec<Bytes>, Error> {
 /// A write-ahead log, and a `.snap` file.
 pub fn wal(data: &[u8]) {
     snap::decode(Bytes::copy_from_slice(data)).ok();
+    snap::decode(snap::with_checksum(Bytes::copy_from_slice(data)).into()).ok();
     let (mut scripted, mut crc) = (Vec::new(), 0);
     let first: [&[u8]; 2] = [&[4], &[1]];
     for record in first.into_iter().chain(data.split(|byte| *byte == 0xfe)) {

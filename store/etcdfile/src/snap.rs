@@ -74,6 +74,12 @@ pub fn decode(file: Bytes) -> Result<Contents, Error> {
     Ok(Contents { v2_store: snapshot.data, learners })
 }
 
+/// A `.snap` file with a valid checksum.
+#[cfg(any(test, fuzzing))]
+pub(crate) fn with_checksum(snapshot: Bytes) -> Vec<u8> {
+    Envelope { crc: crc32c::crc32c(&snapshot), snapshot }.encode_to_vec()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -82,7 +88,7 @@ mod tests {
     fn contents_are_returned_only_from_an_intact_file() {
         let metadata = Some(Metadata { conf_state: Some(ConfState { learners: vec![7] }) });
         let snapshot = Bytes::from(Snapshot { data: "{}".into(), metadata }.encode_to_vec());
-        let file = Envelope { crc: crc32c::crc32c(&snapshot), snapshot }.encode_to_vec();
+        let file = with_checksum(snapshot);
         assert_eq!(decode(file.clone().into()).unwrap(), Contents { v2_store: "{}".into(), learners: vec![7] });
         for at in 0..file.len() {
             let mut flipped = file.clone();

@@ -40,7 +40,10 @@ pub(crate) fn fuzz_open(data: &[u8]) {
     write(data, &disk, dir).expect("a disk without faults takes it");
     let inspected = inspect(&disk, dir);
     let remains = super::salvage::Remains::read(&disk, dir);
-    assert!(remains.entries.iter().all(|(index, entry)| *index == entry.id.index), "a salvage keeps each entry's index");
+    assert!(
+        remains.entries.iter().all(|(index, entry)| *index == entry.id.index),
+        "a salvage keeps each entry's index"
+    );
     let config = Config { segment_bytes: SEGMENT_BYTES as u64, fatal: Arc::new(|_| {}), ..Config::default() };
     let opened = recovery::open(dir, Arc::new(disk.clone()), config, Metrics::default());
     let Ok((shared, _writer)) = opened else { return };
@@ -81,7 +84,7 @@ fn write(data: &[u8], disk: &MemDisk, dir: &Path) -> std::io::Result<()> {
         let bytes = content.as_mut_slice();
         for [a, b, c, xor] in script.as_chunks::<4>().0 {
             let at = u32::from_le_bytes([*a, *b, *c, 0]) as usize;
-            if at % 4 == number as usize {
+            if at / SEGMENT_BYTES % 4 == number as usize {
                 bytes[at % SEGMENT_BYTES] ^= xor;
             }
         }

@@ -3,13 +3,14 @@
 //! ```text
 //! script = piece*     piece = kind u8 | length u8 | body
 //! ```
-//! Kinds 1 to 4 are frames. Kind 5 is a record of keys and values cut from the body, kind 6 a family by its number: so that
-//! sound files are common. Kind 0 ends the file early, and what follows is XORed into it.
+//! Kinds 1 to 4 are frames; an empty footer stands for the right one. Kind 5 is a record (key length u8 | key | value), kind 6 a
+//! family by its number: so that sound files are common. Kind 0 ends the file early, and what follows is XORed into it.
 
 use bytes::Bytes;
 
 use super::frame::{FrameWriter, Kind};
-use super::{Error, Reader, Scope, verify_input};
+use super::header::{Footer, family_named};
+use super::{Error, FamilyCount, Reader, Scope, verify_input};
 use crate::engine::Family;
 use crate::mvcc::Consistency;
 
@@ -53,24 +54,49 @@ fn read(file: &[u8]) {
 
 fn play<'a>(mut script: &'a [u8], file: &mut Vec<u8>) -> Result<&'a [u8], Error> {
     let mut frames = FrameWriter::new(file)?;
+    let mut footer = Footer { hash: 0, families: Vec::new() };
     while let [kind, length, rest @ ..] = script {
         let (body, rest) = rest.split_at(rest.len().min(usize::from(*length)));
         script = rest;
         match kind % 7 {
             0 => break,
             1 => frames.frame(Kind::Header, body)?,
-            2 => frames.frame(Kind::Family, body)?,
+            2 => frames.frame(Kind::Family, family(body, &mut footer))?,
             3 => frames.frame(Kind::Records, body)?,
+            4 if body.is_empty() => frames.frame(Kind::Footer, &footer.encode())?,
             4 => frames.frame(Kind::Footer, body)?,
-            5 => frames.frame(Kind::Records, &record(body))?,
-            _ => frames.frame(Kind::Family, Family::ALL[body.len() % Family::ALL.len()].name().as_bytes())?,
+            5 => frames.frame(Kind::Records, &record(body, &mut footer))?,
+            _ => {
+                let name = Family::ALL[body.len() % Family::ALL.len()].name();
+                frames.frame(Kind::Family, family(name.as_bytes(), &mut footer))?;
+            }
         }
     }
     frames.finish()?;
     Ok(script)
 }
 
-fn record(body: &[u8]) -> Vec<u8> {
-    let (key, value) = body.split_at(body.len() / 2);
-    [&(key.len() as u32).to_be_bytes()[..], &(value.len() as u32).to_be_bytes(), key, value].concat()
+fn family<'a>(name: &'a [u8], footer: &mut Footer) -> &'a [u8] {
+    footer.hash = crc32c::crc32c_append(footer.hash, name);
+    footer.families.extend(family_named(name).map(|family| FamilyCount { family, records: 0, bytes: 0 }));
+    name
+}
+
+fn record(body: &[u8], footer: &mut Footer) -> Vec<u8> {
+    let (key_bytes, rest) = body.split_first().unwrap_or((&0, &[]));
+    let (key, value) = rest.split_at(rest.len().min(usize::from(*key_bytes)));
+    let record = [&(key.len() as u32).to_be_bytes()[..], &(value.len() as u32).to_be_bytes(), key, value].concat();
+    footer.hash = crc32c::crc32c_append(footer.hash, &record);
+    if let Some(count) = footer.families.last_mut() {
+        count.records += 1;
+        count.bytes += rest.len() as u64;
+    }
+    record
+}
+
+#[test]
+fn a_script_can_describe_a_valid_file_with_records() {
+    let (script, mut file) = ([&[1, 42][..], &[0; 42], b"\x06\0\x05\x04\x01abc\x04\0"].concat(), Vec::new());
+    play(&script, &mut file).unwrap();
+    assert_eq!(Reader::new("fuzz".into(), &file[..]).unwrap().drain(|_| Ok(())).unwrap().records(), 1);
 }

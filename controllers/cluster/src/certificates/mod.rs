@@ -40,4 +40,5 @@ fn condition(name: &str, reason: &str, message: &str, now: Instant) -> Certifica
 #[cfg(fuzzing)]
 pub fn fuzz_request(bytes: &[u8]) {
     drop(request::Request::parse(fairlead_tls::pem::encode("CERTIFICATE REQUEST", bytes).as_bytes()));
+    drop(request::Request::unverified(bytes).map(|request| request.subject_der()));
 }

@@ -46,6 +46,17 @@ impl Request {
         if !key.verifies_x509(&parsed.signature_algorithm, info.raw, &parsed.signature_value.data) {
             return Err("the signature of the request is invalid or uses an unsupported algorithm".to_owned());
         }
+        Request::from_parsed(&parsed)
+    }
+
+    /// Reads DER without its signature, which no mutated input would pass.
+    #[cfg(fuzzing)]
+    pub(super) fn unverified(der: &[u8]) -> Option<Request> {
+        Request::from_parsed(&X509CertificationRequest::from_der(der).ok()?.1).ok()
+    }
+
+    fn from_parsed(parsed: &X509CertificationRequest<'_>) -> Result<Request, String> {
+        let info = &parsed.certification_request_info;
         let mut alternative_names = Vec::new();
         for extension in parsed.requested_extensions().into_iter().flatten() {
             if let ParsedExtension::SubjectAlternativeName(names) = extension {
