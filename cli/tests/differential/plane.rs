@@ -56,6 +56,7 @@ pub(super) struct Plane {
     processes: Vec<Child>,
     client: Client,
     layout: Layout,
+    origin: Origin,
     states: RefCell<BTreeMap<String, State>>,
     _store_ports: [Port; 2],
     directory: TempDir,
@@ -69,8 +70,15 @@ impl Plane {
         let layout = Layout::make(programs, &directory.path().join("kubernetes"), std::slice::from_ref(&url))?;
         let options = Options { rate: 0.0, ..Options::default() };
         let client = Client::new(Config::of_component(Some(&layout.admin()), None)?, options)?;
-        let mut plane =
-            Plane { processes: Vec::new(), client, layout, states: RefCell::default(), _store_ports: ports, directory };
+        let mut plane = Plane {
+            processes: Vec::new(),
+            client,
+            layout,
+            origin,
+            states: RefCell::default(),
+            _store_ports: ports,
+            directory,
+        };
 
         let ours = Target::fairlead()?.program().to_owned();
         let store = format!(
@@ -151,7 +159,7 @@ impl Plane {
         let state = states.entry(namespace.to_owned()).or_default();
         let key = (resource.kind.to_string(), object.name().to_owned());
         if exists {
-            state.objects.insert(key, summarize(&resource.kind, object));
+            state.objects.insert(key, summarize(&resource.kind, object, self.origin));
         } else {
             state.objects.remove(&key);
         }

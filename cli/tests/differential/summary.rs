@@ -6,6 +6,8 @@ use std::time::Instant;
 use fairlead_api::object::Object;
 use serde_json::{Value, json};
 
+use crate::swap::mix::Origin;
+
 /// Removed at every depth, as are keys that end in `Time`.
 const VOLATILE: &str = "uid resourceVersion managedFields generation observedGeneration creationTimestamp generateName \
     message timeAdded containerStatuses podIP podIPs ip targetRef clusterIP clusterIPs pod-template-hash controller-revision-hash \
@@ -52,7 +54,7 @@ pub(super) fn difference(ours: &State, upstream: &State) -> String {
     theirs.iter().fold(text, |text, line| format!("{text}\n  upstream: {line}"))
 }
 
-pub(super) fn summarize(kind: &str, object: &Object) -> Summary {
+pub(super) fn summarize(kind: &str, object: &Object, origin: Origin) -> Summary {
     let mut value: Value = serde_json::from_slice(&fairlead_api::json::encode(object, None)).unwrap();
     let is_busy = object.deletion_timestamp().is_some()
         || match kind {
@@ -75,7 +77,7 @@ pub(super) fn summarize(kind: &str, object: &Object) -> Summary {
         owner["name"].take();
     }
     // Upstream reports progress when this count rises. If its write of zero conflicts, the count may never seem to rise.
-    if kind == "Deployment" && value["status"]["updatedReplicas"].as_u64() > Some(0) {
+    if origin == Origin::Upstream && kind == "Deployment" && value["status"]["updatedReplicas"].as_u64() > Some(0) {
         let conditions = value["status"]["conditions"].as_array_mut().into_iter().flatten();
         for condition in conditions.filter(|it| it["reason"] == "NewReplicaSetCreated") {
             condition["reason"] = json!("ReplicaSetUpdated");
