@@ -180,7 +180,7 @@ fn keeps_finalizers(version: &Version<'_>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_plane_history::Side;
+    use fairlead_plane_history::{Phase, Side};
 
     use super::*;
     use crate::script::*;
@@ -237,6 +237,19 @@ mod tests {
                 });
             }
         }
+    }
+
+    #[test]
+    fn a_rejected_delete_may_have_a_rival_beyond_the_recorded_history() {
+        detects(&GUARANTEE, |h, bad| {
+            h.write("ctl", pod("a"));
+            let id = h.request("ctl", Verb::Delete, &pod("a").key, |_| {});
+            h.put(pod("a").terminating());
+            if !bad {
+                h.record(Phase::Final);
+            }
+            h.respond(id, 409, |_| {});
+        });
     }
 
     #[test]
