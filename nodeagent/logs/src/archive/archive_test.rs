@@ -65,6 +65,23 @@ async fn a_truncated_file_is_read_from_its_start_and_reported() {
 }
 
 #[tokio::test]
+async fn collected_lines_survive_a_crash_while_their_file_is_deleted_or_empty() {
+    let losses: [fn(PathBuf) -> io::Result<()>; 2] = [fs::remove_file, |path| fs::write(path, "")];
+    for lose in losses {
+        let mut node = Node::new(|_| {});
+        node.start("a");
+        node.print("a", &["before"]);
+        node.collect();
+        lose(node.log("a")).unwrap();
+        node.collect();
+        node.crash();
+        node.print("a", &["after"]);
+        assert_eq!(node.query("a", "").await, ["before", "after"]);
+        assert_eq!(node.archive.counters.missed_files.load(SeqCst), 1);
+    }
+}
+
+#[tokio::test]
 async fn a_new_file_with_the_same_inode_and_size_is_read() {
     let (now, hour) = (SystemTime::now(), Duration::from_secs(3600));
     // A time in the future stands for a clock that has not ticked between the two writes.

@@ -177,7 +177,7 @@ impl Stream {
             }
         };
         let step = tail.step(&self.metadata.path, has_exited, &mut emit)?;
-        let is_complete = has_exited && step == Step::AtEnd;
+        let is_complete = has_exited && !step.may_have_more();
         if is_complete {
             tail.joiner.finish(&mut emit);
         }
@@ -194,13 +194,13 @@ impl Stream {
         self.end.store(segments.end + head.count(), SeqCst);
         let is_old = state.head.count() > 0 && state.head_since.get_or_insert_with(Instant::now).elapsed() >= HEAD_AGE;
         state.is_complete = false;
-        // After a skip, the head is the only copy of its lines.
-        let needs_checkpoint = is_complete || step == Step::Skipped;
+        // Once their file is gone, the head is the only copy of its lines.
+        let needs_checkpoint = is_complete || step == Step::Skipped || step == Step::Missing && state.head.count() > 0;
         if needs_checkpoint || is_stored || is_old || state.head.size() >= HEAD_BYTES {
             self.store(state, needs_checkpoint)?;
         }
         state.is_complete = is_complete;
-        Ok(step != Step::AtEnd)
+        Ok(step.may_have_more())
     }
 
     /// Turns the head into a block, and writes a checkpoint if one is due.
@@ -251,7 +251,7 @@ impl Stream {
             return 0;
         }
         let tail = &mut state.position.tail;
-        while is_unread(tail) && tail.step(path, true, &mut |_| left += 1).is_ok_and(|step| step != Step::AtEnd) {}
+        while is_unread(tail) && tail.step(path, true, &mut |_| left += 1).is_ok_and(Step::may_have_more) {}
         if rotated.is_none() {
             state.position = Checkpoint { number: self.end(), is_closed: true, ..Checkpoint::default() };
             self.is_closed.store(true, SeqCst);

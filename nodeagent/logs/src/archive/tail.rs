@@ -49,7 +49,15 @@ pub(super) enum Step {
     Advanced,
     /// The file that was being read is gone, with any lines that it still had.
     Skipped,
+    /// There is no file to read: none has a record yet, or the last one is gone.
+    Missing,
     AtEnd,
+}
+
+impl Step {
+    pub(super) fn may_have_more(self) -> bool {
+        matches!(self, Step::Advanced | Step::Skipped)
+    }
 }
 
 struct LogFile {
@@ -104,7 +112,7 @@ impl Tail {
         let all = open_all(path)?;
         let Some(index) = all.iter().rposition(|each| Some(each.first_time) == self.file) else {
             let later = all.iter().find(|each| Some(each.first_time) > self.file || each.path == path);
-            let Some(later) = later else { return Ok(Step::AtEnd) };
+            let Some(later) = later else { return Ok(Step::Missing) };
             self.offset = 0;
             return Ok(self.file.replace(later.first_time).map_or(Step::Advanced, |_| Step::Skipped));
         };
