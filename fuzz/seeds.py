@@ -146,6 +146,8 @@ def request():
     files += ("storage/src/storage/continue_token",)
     yield from (text.split(" ")[-1] for text in literals(*(f"apiserver/{file}.rs" for file in files)))
     yield from ("/api/v1/pods?" + text for text in literals("apiserver/src/endpoints/parameters.rs"))
+    # A WebSocket's ping and close.
+    yield b"\x89\x81\1\2\3\4a\x88\x80\1\2\3\4"
 
 
 def watch_frames():
@@ -198,6 +200,7 @@ def proxy_config():
 
 def journal():
     yield from literals("journal/src/*.rs", "apiserver/journal/src/traces.rs")
+    yield from (f"00-{'a' * 32}-{'b' * 16}-01", "scheduler;1000;5:20,6:10;9:3:queue:a,5:1:bind:")
     strings = b"".join(field(1, text) for text in (b"", b"pods", b"a", b"update"))
     yield strings + field(2, b"\x08\1\x20\2" + field(8, bytes([1, 2, 3] * 4)) + field(9, b"\1\2")) + b"\x18\2"
 
@@ -253,7 +256,28 @@ def peer():
 
 
 def state():
-    return (bytes([kind]) + b"\1" * length for kind in range(3) for length in (16, 17, 64))
+    def row(family, key, value):
+        return bytes([family]) + sized(key, 1) + sized(value, 1)
+
+    def revision(main):
+        return struct.pack(">QI", main, 0)
+
+    yield from (bytes([kind]) + b"\1" * length for kind in range(3) for length in (16, 17, 64))
+    latest, history, graves, base, leases, _, members, alarms, meta = range(9)
+    record, one = field(1, b"a") + b"\x10\2\x18\2\x20\1", struct.pack(">Q", 1)
+    compaction = struct.pack(">3q", 2, 3, -1)
+    mvcc = row(meta, b"mvcc", struct.pack(">q", 3) + compaction + bytes(40))
+    mvcc += row(latest, b"ka", record + revision(2)) + row(base, revision(2), record) + row(graves, b"kb", revision(3))
+    for main, flags, kind in ((2, 2, b""), (3, 5, b"\x08\1")):
+        mvcc += row(history, revision(main), bytes([flags]) + revision(main - 1) + bytes(16) + kind + field(2, record))
+    checksum = struct.pack(">qIQ", 2, 0, 1)
+    for progress, rest, running in ((2, b"", b""), (-1, revision(2), compaction)):
+        compacted = row(meta, b"compaction", struct.pack(">2q", progress, -1) + revision(2) + running)
+        yield b"\3" + mvcc + compacted + row(meta, b"compacted_hash", checksum + rest)
+    yield b"\3" + row(leases, one, 2 * one) + row(members, one, b"\x08\1" + field(2, b"a")) + row(alarms, one + one[4:], b"")
+    for key in literals("store/src/apply/meta.rs", "store/src/auth/state.rs"):
+        if re.fullmatch(r"[a-z/-]+", key):
+            yield from (b"\3" + row(meta, key.encode(), value) for value in (b"\1", one, field(1, b"a"), b"\1" + 2 * one + bytes(8)))
 
 
 def log_record():

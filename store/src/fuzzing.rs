@@ -5,15 +5,21 @@
 //! Where a checksum stands before the interesting part, the bytes are a script from which a well-formed file is written and
 //! then damaged; plain garbage would never get past it.
 
+use std::sync::LazyLock;
+
 use bytes::{Buf, Bytes, BytesMut};
 
 use prost::Message;
 
+use crate::alarm::Alarms;
 use crate::apply::{Proposal, decode_header, encode_header, meta};
-use crate::engine::schema;
+use crate::auth::Auth;
+use crate::engine::mem::MemEngine;
+use crate::engine::{Batch, Engine as _, Family, schema};
+use crate::member::Members;
 use crate::raft::wire;
 use crate::rpc::validate;
-use crate::{log, snapshot_file};
+use crate::{lease, log, mvcc, snapshot_file};
 
 /// etcd's default.
 const TXN_OPS_MAX: usize = 128;
@@ -71,10 +77,10 @@ pub fn log_open(data: &[u8]) {
     log::fuzz::fuzz_open(data);
 }
 
-/// A row of each family that MVCC, leases and members keep; the first byte chooses which.
+/// A row of History or Latest, the applied log id, or a script of a whole state; the first byte chooses which.
 pub fn state(data: &[u8]) {
     let Some((which, row)) = data.split_first() else { return };
-    match which % 3 {
+    match which % 4 {
         0 => {
             let Some((header, event)) = schema::HistoryHeader::decode(row) else { return };
             let mut again = BytesMut::new();
@@ -90,8 +96,36 @@ pub fn state(data: &[u8]) {
             let Some((kv, (main, sub))) = schema::read_latest(row) else { return };
             assert_eq!([kv, &schema::revision(main, sub)].concat(), row, "a row comes back as it was");
         }
-        _ => drop(meta::decode_applied(Bytes::copy_from_slice(row))),
+        2 => drop(meta::decode_applied(Bytes::copy_from_slice(row))),
+        _ => load_state(row),
     }
+}
+
+/// Reads a state as a member does. Each row of the script is a byte for its family, then key and value, each after a length byte.
+fn load_state(mut script: &[u8]) {
+    // Making one reads files.
+    static AUTH: LazyLock<Auth> = LazyLock::new(Auth::default);
+    fn take_sized(script: &mut &[u8]) -> Option<Bytes> {
+        let length = *script.split_off_first()?;
+        script.split_off(..usize::from(length)).map(Bytes::copy_from_slice)
+    }
+    let (engine, mut batch) = (MemEngine::new(), Batch::default());
+    while let Some(family) = script.split_off_first()
+        && let Some(key) = take_sized(&mut script)
+        && let Some(value) = take_sized(&mut script)
+    {
+        batch.put(Family::ALL[usize::from(*family) % Family::ALL.len()], key, value);
+    }
+    engine.write(batch).expect("memory is writable");
+    let snapshot = &*engine.snapshot();
+    drop(lease::load(snapshot));
+    drop(Members::load(snapshot).map(|members| members.list()));
+    drop(Alarms::load(snapshot));
+    drop(AUTH.reload(snapshot));
+    drop(mvcc::removal_of(snapshot));
+    let view = mvcc::View::at(snapshot);
+    drop(view.events(view.compact_revision(), usize::MAX, usize::MAX));
+    drop(view.hash_for_client(view.compact_revision()));
 }
 
 /// A transaction, as a client sends it: decoded, checked, and sent back as it came.

@@ -71,10 +71,15 @@ pub(crate) enum Grant {
     Pending(Secret, Login),
 }
 
-/// Parses `data` as a token of either kind.
+/// Parses `data` as a token of either kind. The only valid simple token is `abcdefghijklmnop.7`, however its index is written.
 #[cfg(any(test, fuzzing))]
 pub(crate) fn fuzz_token(data: &[u8]) {
-    assert!(Tokens::new(settings::TTL_DEFAULT).user(data).is_none());
+    use sha2::Digest as _;
+    let token_digest = sha2::Sha256::digest("abcdefghijklmnop").to_vec().into();
+    let mut tokens = Tokens::new(settings::TTL_DEFAULT);
+    tokens.insert(&Login { token_digest, ..Login::default() }, 6);
+    let index = std::str::from_utf8(data).ok().and_then(|text| text.strip_prefix("abcdefghijklmnop."));
+    assert_eq!(tokens.user(data).is_some(), index.is_some_and(|index| index.parse() == Ok(7_u64)));
     jwt::fuzz(data);
 }
 
