@@ -112,12 +112,10 @@ impl State {
         let compaction = Compaction::decode(&mut from)?;
         let account = Account::decode(&mut from)?;
         let keys = if from.is_empty() { None } else { Some(from.try_get_i64().ok()?) };
-        (from.is_empty() && revision >= FIRST_REVISION && compaction.revision <= revision).then_some(State {
-            revision,
-            compaction,
-            account,
-            keys,
-        })
+        // Readers compute the revision after each of these.
+        let is_valid =
+            (FIRST_REVISION..i64::MAX).contains(&revision) && compaction.revision.max(compaction.prior) <= revision;
+        (from.is_empty() && is_valid).then_some(State { revision, compaction, account, keys })
     }
 }
 
@@ -145,5 +143,8 @@ mod tests {
         assert_eq!(State::decode(state.encode().slice(..72)), Some(uncounted), "an older binary's record");
         let above = State { compaction: Compaction { revision: 10, ..state.compaction }, ..state };
         assert_eq!(State::decode(above.encode()), None, "compacted above the newest revision");
+        let prior_above = State { compaction: Compaction { prior: i64::MAX, ..state.compaction }, ..state };
+        assert_eq!(State::decode(prior_above.encode()), None, "an earlier compaction above the newest revision");
+        assert_eq!(State::decode(State { revision: i64::MAX, ..state }.encode()), None, "no next revision");
     }
 }
