@@ -135,6 +135,6 @@ proof: build ## the long test runs, hours in all, with results in ~/.cache/fairl
 	@$(call prepare,proof,release)
 	scripts/proof.sh $(PROOF)
 
-fuzz: ## every fuzz target, FUZZ_SECONDS (600) each; FUZZ=name runs one
+fuzz: ## every fuzz target, FUZZ_SECONDS (600) of CPU each; FUZZ=name runs one
 	@scripts/setup.sh test
 	scripts/fuzz.sh $(FUZZ)

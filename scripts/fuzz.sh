@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Runs each fuzz target (or those named) for FUZZ_SECONDS, and fails if one has a finding.
+# Runs each fuzz target (or those named) for FUZZ_SECONDS of CPU time, and fails if one has a finding.
 #
-# Needs a nightly toolchain; installs cargo-fuzz beside the target folder if it is not there. Corpora are kept there too, so
+# Needs Linux and a nightly toolchain; installs cargo-fuzz beside the target folder if it is not there. Corpora are kept there too, so
 # each run goes on where the last one ended; fuzz/seeds.py gives the first inputs. FUZZ_JOBS (1) targets run at once.
 # A finding is left in fuzz/artifacts/<target>/; replay it with
 #   cargo +nightly fuzz run --sanitizer none --all-features <target> fuzz/artifacts/<target>/<file>
@@ -12,6 +12,10 @@ cd "$(dirname "$0")/.."
 readonly cache=${XDG_CACHE_HOME:-$HOME/.cache}/fairlead
 readonly seconds=${FUZZ_SECONDS:-600}
 
+[[ $seconds =~ ^[1-9][0-9]*$ ]] || {
+    echo "fuzz: FUZZ_SECONDS must be a positive number of seconds" >&2
+    exit 1
+}
 cargo +nightly --version >/dev/null 2>&1 || {
     echo "fuzz: a nightly toolchain is needed: rustup toolchain install nightly" >&2
     exit 1
@@ -35,16 +39,32 @@ build() {
     cargo +nightly fuzz build --sanitizer none --codegen-units 16 ${feature:+--features "$feature"} "$1"
 }
 
+# Runs a fuzzer until it has used its CPU time, and prints that time. libFuzzer's own limit counts wall time, which gives a
+# target less on a busy machine.
+for_cpu_seconds() {
+    local ticks used=0
+    local -a stat
+    ticks=$(getconf CLK_TCK)
+    "$@" &
+    local pid=$!
+    while ((used < seconds)) && sleep 1 && { read -ra stat <"/proc/$pid/stat"; } 2>/dev/null; do
+        used=$(((stat[13] + stat[14]) / ticks))
+    done
+    # libFuzzer finishes its current input, and exits with 0.
+    ((used < seconds)) || kill -USR1 "$pid"
+    wait "$pid" && ((used >= seconds)) && echo "CPU $used"
+}
+
 # One line for a target that finds nothing; else the end of what it said.
 run() {
     local target=$1 corpus=$cache/corpus/$1 said
     mkdir -p "$corpus" "fuzz/artifacts/$target"
     python3 fuzz/seeds.py "$target" "$corpus" || return
-    if said=$(exec 2>&1; TIMEFORMAT='CPU %0U'; time "$built/$target" "$corpus" -artifact_prefix="fuzz/artifacts/$target/" \
-        -max_total_time="$seconds" -entropic_scale_per_exec_time=1 -timeout=10 -rss_limit_mb=2048); then
-        awk -v target="$target" -v seconds="$seconds" \
-            '$2 == "DONE" { runs = substr($1, 2); edges = $4 } $1 == "CPU" { cpu = $2 } END {
-                printf "fuzz: %-14s %d s (%d of CPU), %9d runs, %5d edges, no finding\n", target, seconds, cpu, runs, edges }' <<<"$said"
+    if said=$(for_cpu_seconds "$built/$target" "$corpus" -artifact_prefix="fuzz/artifacts/$target/" \
+        -print_final_stats=1 -entropic_scale_per_exec_time=1 -timeout=10 -rss_limit_mb=2048 2>&1); then
+        awk -v target="$target" \
+            '$3 == "cov:" { edges = $4 } $1 == "stat::number_of_executed_units:" { runs = $2 } $1 == "CPU" { cpu = $2 } END {
+                printf "fuzz: %-18s %d s of CPU, %10d runs, %5d edges, no finding\n", target, cpu, runs, edges }' <<<"$said"
     else
         grep -avE '^#[0-9]|NEW_FUNC' <<<"$said" | tail -n 20 >&2
         printf 'fuzz: %s has a finding, see fuzz/artifacts/%s\n' "$target" "$target" >&2
@@ -60,5 +80,5 @@ if [ $# = 0 ]; then
     mapfile -t targets < <(cargo +nightly fuzz list)
 fi
 export cache seconds built
-export -f run
+export -f for_cpu_seconds run
 printf '%s\n' "${targets[@]}" | xargs -P "${FUZZ_JOBS:-1}" -I{} bash -c 'run {}'
