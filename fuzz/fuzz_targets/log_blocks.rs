@@ -40,14 +40,15 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     assert!(document::decode(bytes).is_none_or(|content| document::encode(content) == bytes));
     let lines = join(bytes, 0);
     assert_eq!(lines, join(bytes, bytes.len() / 2));
-    if let [.., at, mask] = *bytes {
+    // A block has at least one line, and an empty partial record yields none.
+    if let ([.., at, mask], 1..) = (bytes, lines.count()) {
         let mut encoded = Encoder::default().encode(7, &lines).unwrap().to_vec();
         assert_eq!(
             block::scan(&encoded).next().and_then(|block| Decoder::default().decode(&block, Lines::default())),
             Some(lines)
         );
-        let at = usize::from(at) % encoded.len();
-        encoded[at] ^= mask;
+        let at = usize::from(*at) % encoded.len();
+        encoded[at] ^= *mask;
         read(&with_checksums(encoded));
     }
 });
