@@ -82,6 +82,19 @@ async fn collected_lines_survive_a_crash_while_their_file_is_deleted_or_empty() 
 }
 
 #[tokio::test]
+async fn a_file_that_was_replaced_during_a_crash_is_not_taken_for_the_first() {
+    let mut node = Node::new(|_| {});
+    node.start("a");
+    node.print("a", &numbered("a", 0..1500));
+    node.collect();
+    node.crash();
+    fs::remove_file(node.log("a")).unwrap();
+    node.print("a", &numbered("a", 1500..1510));
+    assert!(node.query("a", "").await == numbered("a", 0..1510));
+    assert_eq!(node.archive.counters.missed_files.load(SeqCst), 1);
+}
+
+#[tokio::test]
 async fn a_new_file_with_the_same_inode_and_size_is_read() {
     let (now, hour) = (SystemTime::now(), Duration::from_secs(3600));
     // A time in the future stands for a clock that has not ticked between the two writes.

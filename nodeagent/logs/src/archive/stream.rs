@@ -194,8 +194,13 @@ impl Stream {
         self.end.store(segments.end + head.count(), SeqCst);
         let is_old = state.head.count() > 0 && state.head_since.get_or_insert_with(Instant::now).elapsed() >= HEAD_AGE;
         state.is_complete = false;
-        // Once their file is gone, the head is the only copy of its lines.
-        let needs_checkpoint = is_complete || step == Step::Skipped || step == Step::Missing && state.head.count() > 0;
+        let needs_checkpoint = match step {
+            // Unless the checkpoint names the file, a restart would take another file's lines for those already stored.
+            Step::Began | Step::Skipped => true,
+            // With their file gone, the head is the only copy of its lines.
+            Step::Missing => is_complete || state.head.count() > 0,
+            Step::Advanced | Step::AtEnd => is_complete,
+        };
         if needs_checkpoint || is_stored || is_old || state.head.size() >= HEAD_BYTES {
             self.store(state, needs_checkpoint)?;
         }

@@ -46,6 +46,8 @@ impl Fingerprint {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
+    /// The first file has been found. Nothing of it is read yet.
+    Began,
     Advanced,
     /// The file that was being read is gone, with any lines that it still had.
     Skipped,
@@ -56,7 +58,7 @@ pub(super) enum Step {
 
 impl Step {
     pub(super) fn may_have_more(self) -> bool {
-        matches!(self, Step::Advanced | Step::Skipped)
+        !matches!(self, Step::Missing | Step::AtEnd)
     }
 }
 
@@ -114,7 +116,7 @@ impl Tail {
             let later = all.iter().find(|each| Some(each.first_time) > self.file || each.path == path);
             let Some(later) = later else { return Ok(Step::Missing) };
             self.offset = 0;
-            return Ok(self.file.replace(later.first_time).map_or(Step::Advanced, |_| Step::Skipped));
+            return Ok(self.file.replace(later.first_time).map_or(Step::Began, |_| Step::Skipped));
         };
         let (LogFile { file, metadata, .. }, next) = (&all[index], all.get(index + 1));
         // A power failure can shorten a file.
