@@ -95,6 +95,24 @@ async fn a_file_that_was_replaced_during_a_crash_is_not_taken_for_the_first() {
 }
 
 #[tokio::test]
+async fn after_a_rotation_a_file_that_is_deleted_during_a_crash_costs_and_repeats_no_line() {
+    for deletes_current in [true, false] {
+        let mut node = Node::new(|_| {});
+        node.start("a");
+        node.print("a", &numbered("a", 0..1500));
+        node.collect();
+        let rotated = node.rotate("a", 1);
+        node.print("a", &numbered("a", 1500..3000));
+        node.collect();
+        node.crash();
+        fs::remove_file(if deletes_current { node.log("a") } else { rotated }).unwrap();
+        node.print("a", &numbered("a", 3000..3010));
+        assert!(node.query("a", "").await == numbered("a", 0..3010), "deletes the current file: {deletes_current}");
+        assert_eq!(node.archive.counters.missed_files.load(SeqCst), u64::from(deletes_current));
+    }
+}
+
+#[tokio::test]
 async fn a_new_file_with_the_same_inode_and_size_is_read() {
     let (now, hour) = (SystemTime::now(), Duration::from_secs(3600));
     // A time in the future stands for a clock that has not ticked between the two writes.

@@ -46,7 +46,7 @@ impl Fingerprint {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// The first file has been found. Nothing of it is read yet.
+    /// Reading has moved to the first file, or to the next after a rotation. Nothing of it is read yet.
     Began,
     Advanced,
     /// The file that was being read is gone, with any lines that it still had.
@@ -130,15 +130,17 @@ impl Tail {
         let used = self.joiner.feed(&piece, is_last, emit);
         self.offset += used as u64;
         match next {
-            Some(next) if is_last => (self.file, self.offset) = (Some(next.first_time), 0),
+            Some(next) if is_last => {
+                (self.file, self.offset) = (Some(next.first_time), 0);
+                Ok(Step::Began)
+            }
             _ if piece.len() < FEED_BYTES => {
                 // A younger file can still be replaced by one with the same fingerprint.
                 self.idle_at = (age >= Some(FILE_TIME_STEP)).then(|| Fingerprint::of(metadata));
-                return Ok(Step::AtEnd);
+                Ok(Step::AtEnd)
             }
-            _ => {}
+            _ => Ok(Step::Advanced),
         }
-        Ok(Step::Advanced)
     }
 
     /// Whether the rotated file `rotated` of the log at `path` has unread bytes.
