@@ -151,7 +151,7 @@ impl Load<'_> {
         }
         run.record("deletion, s", begun.elapsed().as_secs_f64());
         self.record_p99(run, "p99 of calls afterwards, ms");
-        run.record("failed calls", self.observed.borrow().failed_calls.into());
+        run.record(table::FAILED_CALLS, self.observed.borrow().failed_calls.into());
         run.record(table::LOST, self.observed.borrow().lost_nodes.len() as f64);
         Ok(())
     }

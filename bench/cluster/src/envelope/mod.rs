@@ -70,7 +70,7 @@ fn programs(args: &Args, kubernetes: Option<&PathBuf>) -> Result<Vec<Program>> {
 async fn measure(args: &Args) -> Result<u8> {
     let (ours, theirs) = (programs(args, None)?, programs(args, args.kubernetes.as_ref())?);
     let mut table = Table::new(theirs.iter().map(Program::version).collect::<Result<_>>()?);
-    let small = args.small_nodes.unwrap_or(args.nodes / 10);
+    let small = args.small_nodes.unwrap_or(args.nodes.div_ceil(10));
     let plan = [(&ours, small), (&theirs, if args.kubernetes.is_some() { small } else { 0 }), (&ours, args.nodes)];
     for (index, (programs, nodes)) in plan.into_iter().enumerate().filter(|(_, (_, nodes))| *nodes > 0) {
         save(args.json.as_deref(), &table, None, String::new())?;

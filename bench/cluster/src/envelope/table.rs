@@ -11,6 +11,7 @@ use crate::text::number;
 pub(super) const SIDES: [&str; 3] = ["fairlead", "upstream", "fairlead"];
 pub(super) const READY: &str = "all pods Ready, s";
 pub(super) const P99: &str = "p99 of calls meanwhile, ms";
+pub(super) const FAILED_CALLS: &str = "failed calls";
 pub(super) const LOST: &str = "nodes lost";
 pub(super) const POD_START: &str = "slowest start of a further pod, s";
 pub(super) const CPU: &str = "CPU per pod, ms";
@@ -53,7 +54,9 @@ impl Table {
     fn targets(&self) -> Vec<(String, Option<f64>, f64)> {
         let [small, upstream, full] = &self.runs;
         let ratio = |run: &Run, baseline: &Run, figure: &str| Some(run.get(figure)? / baseline.get(figure)?);
-        let absolute = [(READY, 900.0), (P99, 1_000.0), (LOST, 0.0), (MEMORY, 40.0), (POD_START, 5.0)];
+        // A call that fails at once would improve the p99.
+        let absolute =
+            [(READY, 900.0), (P99, 1_000.0), (FAILED_CALLS, 0.0), (LOST, 0.0), (MEMORY, 40.0), (POD_START, 5.0)];
         let mut targets = Vec::from(absolute.map(|(figure, bound)| (figure.to_owned(), full.get(figure), bound)));
         targets.push(("CPU per pod, × the small run's".to_owned(), ratio(full, small, CPU), 1.3));
         for (name, figure) in [("CPU", CPU), ("memory", MEMORY)] {
@@ -101,12 +104,16 @@ mod tests {
     fn a_run_that_ends_early_meets_no_later_target() {
         let mut table = Table::new(BTreeSet::new());
         table.runs[0] = Run { nodes: 1, figures: vec![(CPU.to_owned(), 2.0)], error: None };
-        let figures = vec![(READY.to_owned(), 899.0), (CPU.to_owned(), 3.0)];
+        let figures = vec![(READY.to_owned(), 899.0), (CPU.to_owned(), 3.0), (FAILED_CALLS.to_owned(), 1.0)];
         table.runs[2] = Run { nodes: 10, figures, error: Some("timed out".to_owned()) };
         let text = table.markdown();
-        for part in
-            ["| 899 | 900 | met |", "| 1.50 | 1.3 | MISSED |", "| nodes lost |  | 0 | not measured |", "INVALID"]
-        {
+        for part in [
+            "| 899 | 900 | met |",
+            "| failed calls | 1.00 | 0 | MISSED |",
+            "| 1.50 | 1.3 | MISSED |",
+            "| nodes lost |  | 0 | not measured |",
+            "INVALID",
+        ] {
             assert!(text.contains(part), "{text}");
         }
     }
