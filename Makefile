@@ -92,7 +92,7 @@ store: ## bin/etcd: the store and its commands, without Kubernetes (release prof
 	install -m 755 "$(CARGO_TARGET_DIR)/release/etcd" bin/etcd
 
 build: ## bin/fairlead, and bin/etcd, a link to it (release profile)
-	@$(call prepare,build,release,37)
+	@$(call prepare,build,release,46)
 	FAIRLEAD_COMMIT=$$(scripts/commit.sh) cargo build --release --locked --package fairlead-cli --bin fairlead
 	mkdir -p bin
 	install -m 755 "$(CARGO_TARGET_DIR)/release/fairlead" bin/fairlead
