@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::partition::{Cut, between};
 use super::{Error, Fault, Ground, WITNESS_WITHIN, figures};
@@ -18,6 +19,8 @@ use crate::history::{Figures, MemberStep, Put, Request};
 const RECEIVED: &str = "etcd_network_snapshot_receive_success";
 /// Between two bursts: calls to the lost member have timed out by then and hold no entry of the log any more.
 const GIVEN_UP: Duration = Duration::from_secs(4);
+/// How long the cut waits for a member that is behind. Another fault may be what holds it back.
+const CATCH_UP_WITHIN: Duration = Duration::from_secs(5);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 pub(super) struct Lag {
@@ -34,17 +37,21 @@ impl Lag {
         Lag { cut: Cut::new(number), number, entries, writers, on: None, received: 0 }
     }
 
-    /// Writes through the members that are not cut off.
+    /// Writes through the members that are not cut off, until the log has grown by half of the entries.
+    ///
+    /// The run's other traffic counts: on a busy machine it makes most of the entries, and each write waits behind it.
     async fn burst(&self, ground: &Ground, lagging: &str, part: u64) -> Result<u64, Error> {
-        let mut writers = JoinSet::new();
+        let (mut writers, enough) = (JoinSet::new(), CancellationToken::new());
+        let mut start = last_index(ground).await;
         let first = ground.number(lagging) as usize;
         for writer in 0..self.writers {
             // Another member than the lagging one to begin with; a failure moves the session on.
             let mut session = ground.session(first + (writer % 2) as usize)?;
             let (number, count) = (self.number, self.entries / 2 / self.writers.max(1) + 1);
+            let enough = enough.clone();
             writers.spawn_boxed(async move {
                 let mut written = 0;
-                for change in 0..count {
+                for change in (0..count).take_while(|_| !enough.is_cancelled()) {
                     let value = format!("lag{number}.{part}.{writer}.{change}");
                     // A key has one writer: searches for an order need not try all of them.
                     let put = Put { key: format!("lag/{writer}/{}", change % 4), value, ..Put::default() };
@@ -54,10 +61,31 @@ impl Lag {
             });
         }
         let mut written = 0;
-        while let Some(done) = writers.join_next().await {
-            written += done.map_err(|error| Error::Io { what: "write".to_owned(), source: error.into() })?;
+        while !writers.is_empty() {
+            sleep(LOOK_EVERY).await;
+            if let Some(now) = last_index(ground).await
+                && now >= *start.get_or_insert(now) + self.entries / 2
+            {
+                enough.cancel();
+            }
+            while let Some(done) = writers.try_join_next() {
+                written += done.map_err(|error| Error::Io { what: "write".to_owned(), source: error.into() })?;
+            }
         }
         Ok(written)
+    }
+}
+
+/// The log index that the leader reports.
+async fn last_index(ground: &Ground) -> Option<u64> {
+    Some(ground.status(&ground.leader().await?).await?.raft_index)
+}
+
+/// Returns once the member has applied what the leader has committed by now.
+async fn catch_up(ground: &Ground, name: &str) {
+    let Some(index) = last_index(ground).await else { return };
+    while ground.status(name).await.is_none_or(|status| status.raft_applied_index < index) {
+        sleep(LOOK_EVERY).await;
     }
 }
 
@@ -65,6 +93,8 @@ impl Lag {
 impl Fault for Lag {
     async fn apply(&mut self, ground: &Ground, on: &[String]) -> Result<Figures, Error> {
         let name = on.first().ok_or_else(|| Error::NoEffect("nobody is to lag".to_owned()))?.clone();
+        // Our leader keeps its log for a member that has not caught up since its last snapshot, which would then need no other.
+        let _ = timeout(CATCH_UP_WITHIN, catch_up(ground, &name)).await;
         self.received = ground.metric(&name, RECEIVED).await?;
         self.cut.impose(ground, between(ground, std::slice::from_ref(&name)), LinkState::Hold);
         self.on = Some(name.clone());

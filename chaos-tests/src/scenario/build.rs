@@ -57,9 +57,9 @@ const SUBJECTS: &[(&str, &[u8])] = &[
     ("mixed-long", &[1, 4, 6, 23, 30, 34]),
 ];
 /// What a member misses until it needs a snapshot, and by how many writers. etcd below 3.6 keeps 5,000 entries behind one;
-/// ours as many as it is told and a batch of purged ones, and packs what several clients write into one entry.
+/// ours up to 416 in these plans, but packs what several clients write into one entry, so it gets one writer.
 const LAG_ETCD: Spec = Spec::Lag { entries: 6_500, writers: 24 };
-const LAG_OURS: Spec = Spec::Lag { entries: 2_600, writers: 3 };
+const LAG_OURS: Spec = Spec::Lag { entries: 600, writers: 1 };
 
 /// `clients` of a kind, each with a pause.
 pub(super) fn crowd(kind: Kind, clients: u32, pause_ms: u64) -> Crowd {
