@@ -113,6 +113,26 @@ async fn after_a_rotation_a_file_that_is_deleted_during_a_crash_costs_and_repeat
 }
 
 #[tokio::test]
+async fn a_checkpoint_that_failed_at_a_rotation_is_written_once_it_can_be() {
+    let mut node = Node::new(|_| {});
+    node.start("a");
+    node.print("a", &numbered("a", 0..1500));
+    node.collect();
+    let obstacle = node.stored("a").join("checkpoint.new");
+    fs::create_dir(&obstacle).unwrap();
+    let rotated = node.rotate("a", 1);
+    node.print("a", &numbered("a", 1500..3000));
+    node.collect();
+    assert_ne!(node.archive.counters.errors.load(SeqCst), 0);
+    fs::remove_dir(obstacle).unwrap();
+    node.collect();
+    node.crash();
+    fs::remove_file(rotated).unwrap();
+    assert!(node.query("a", "").await == numbered("a", 0..3000));
+    assert_eq!(node.archive.counters.missed_files.load(SeqCst), 0);
+}
+
+#[tokio::test]
 async fn a_new_file_with_the_same_inode_and_size_is_read() {
     let (now, hour) = (SystemTime::now(), Duration::from_secs(3600));
     // A time in the future stands for a clock that has not ticked between the two writes.

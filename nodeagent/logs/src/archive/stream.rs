@@ -46,6 +46,8 @@ pub(super) struct State {
     head: Lines,
     head_since: Option<Instant>,
     saved_at: Option<Instant>,
+    /// A checkpoint that could not wait has failed. Each step tries it again.
+    owes_checkpoint: bool,
     /// Without a checkpoint, the time of the last stored line.
     skip_until: Option<i64>,
     has_metadata: bool,
@@ -201,7 +203,7 @@ impl Stream {
             Step::Missing => is_complete || state.head.count() > 0,
             Step::Advanced | Step::AtEnd => is_complete,
         };
-        if needs_checkpoint || is_stored || is_old || state.head.size() >= HEAD_BYTES {
+        if needs_checkpoint || state.owes_checkpoint || is_stored || is_old || state.head.size() >= HEAD_BYTES {
             self.store(state, needs_checkpoint)?;
         }
         state.is_complete = is_complete;
@@ -211,6 +213,7 @@ impl Stream {
     /// Turns the head into a block, and writes a checkpoint if one is due.
     fn store(&self, state: &mut State, needs_checkpoint: bool) -> io::Result<()> {
         let directory = state.segments.directory.clone();
+        state.owes_checkpoint |= needs_checkpoint;
         if state.is_occupied {
             let aside = directory.with_file_name(format!("{}{SET_ASIDE}{}", self.id, crate::now()));
             files::if_present(std::fs::rename(&directory, aside))?;
@@ -224,18 +227,19 @@ impl Stream {
             state.segments.append(&state.head)?;
             (state.head, state.head_since) = Default::default();
         }
-        let is_due = needs_checkpoint || state.saved_at.is_none_or(|at| at.elapsed() >= CHECKPOINT_PERIOD);
+        let is_due = state.owes_checkpoint || state.saved_at.is_none_or(|at| at.elapsed() >= CHECKPOINT_PERIOD);
         if is_due && (state.skip_until.is_none() || state.position.is_closed) {
             let metadata = Some(Box::new(self.metadata.clone()));
             files::save(&directory.join(CHECKPOINT), &Checkpoint { metadata, ..state.position.clone() })?;
             state.saved_at = Some(Instant::now());
         }
+        state.owes_checkpoint = false;
         Ok(())
     }
 
     pub(super) fn flush(&self, counters: &Counters) {
         let mut state = lock(&self.state);
-        if state.head.count() > 0 {
+        if state.head.count() > 0 || state.owes_checkpoint {
             let result = self.store(&mut state, true);
             self.check(&mut state, result, counters);
         }
