@@ -42,7 +42,7 @@ impl Lag {
     /// The run's other traffic counts: on a busy machine it makes most of the entries, and each write waits behind it.
     async fn burst(&self, ground: &Ground, lagging: &str, part: u64) -> Result<u64, Error> {
         let (mut writers, enough) = (JoinSet::new(), CancellationToken::new());
-        let mut start = last_index(ground).await;
+        let mut start = commit_index(ground).await;
         let first = ground.number(lagging) as usize;
         for writer in 0..self.writers {
             // Another member than the lagging one to begin with; a failure moves the session on.
@@ -63,7 +63,7 @@ impl Lag {
         let mut written = 0;
         while !writers.is_empty() {
             sleep(LOOK_EVERY).await;
-            if let Some(now) = last_index(ground).await
+            if let Some(now) = commit_index(ground).await
                 && now >= *start.get_or_insert(now) + self.entries / 2
             {
                 enough.cancel();
@@ -76,14 +76,14 @@ impl Lag {
     }
 }
 
-/// The log index that the leader reports.
-async fn last_index(ground: &Ground) -> Option<u64> {
+/// The leader's commit index.
+async fn commit_index(ground: &Ground) -> Option<u64> {
     Some(ground.status(&ground.leader().await?).await?.raft_index)
 }
 
 /// Returns once the member has applied what the leader has committed by now.
 async fn catch_up(ground: &Ground, name: &str) {
-    let Some(index) = last_index(ground).await else { return };
+    let Some(index) = commit_index(ground).await else { return };
     while ground.status(name).await.is_none_or(|status| status.raft_applied_index < index) {
         sleep(LOOK_EVERY).await;
     }
@@ -93,7 +93,7 @@ async fn catch_up(ground: &Ground, name: &str) {
 impl Fault for Lag {
     async fn apply(&mut self, ground: &Ground, on: &[String]) -> Result<Figures, Error> {
         let name = on.first().ok_or_else(|| Error::NoEffect("nobody is to lag".to_owned()))?.clone();
-        // Our leader keeps its log for a member that has not caught up since its last snapshot, which would then need no other.
+        // While a member catches up after a snapshot, our leader keeps the log for it. A cut at that time would force no snapshot.
         let _ = timeout(CATCH_UP_WITHIN, catch_up(ground, &name)).await;
         self.received = ground.metric(&name, RECEIVED).await?;
         self.cut.impose(ground, between(ground, std::slice::from_ref(&name)), LinkState::Hold);

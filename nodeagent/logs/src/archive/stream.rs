@@ -46,7 +46,7 @@ pub(super) struct State {
     head: Lines,
     head_since: Option<Instant>,
     saved_at: Option<Instant>,
-    /// A checkpoint that could not wait has failed. Each step tries it again.
+    /// A required checkpoint has not been written. Each step retries it.
     owes_checkpoint: bool,
     /// Without a checkpoint, the time of the last stored line.
     skip_until: Option<i64>,
