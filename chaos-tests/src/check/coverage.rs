@@ -13,6 +13,7 @@ pub(super) fn check(evidence: &Evidence<'_>) -> Verdict {
     missing.extend(evidence.doubts.iter().map(|why| format!("harness error: {why}")));
     missing.extend([Phase::WarmUp, Phase::Liveness].into_iter().filter_map(|phase| too_thin(evidence, phase)));
     missing.extend(watches_without_events(evidence));
+    missing.extend(super::external::too_few_writes(evidence));
     if !missing.is_empty() {
         return Verdict::Unknown { why: missing.join("; ") };
     }

@@ -13,6 +13,7 @@ mod cycles;
 mod durable;
 mod epochs;
 mod evidence;
+mod external;
 mod hash;
 mod incident;
 mod key_versions;
@@ -54,6 +55,12 @@ struct Checker {
     name: &'static str,
     promise: &'static str,
     check: fn(&Evidence<'_>) -> Verdict,
+}
+
+impl Checker {
+    fn verdict(&self, evidence: &Evidence<'_>) -> Verdict {
+        external::verdict(self.invariant, evidence).unwrap_or_else(|| (self.check)(evidence))
+    }
 }
 
 const fn checker(
@@ -236,13 +243,13 @@ fn epoch_breaks_so(history: &History, broken: &Judged, known: &BTreeSet<&'static
     ) else {
         return false;
     };
-    let found = (own.check)(&evidence);
+    let found = own.verdict(&evidence);
     let same = found.violation().is_some_and(|is| {
         is.first == was.first && without_numbers(&is.explanation) == without_numbers(&was.explanation)
     });
     let of_keys = |it: InvariantId| it < WATCHES;
     let news = |it: &&Checker| !known.contains(it.name) && of_keys(it.invariant) && of_keys(own.invariant);
-    same && !CHECKERS.iter().filter(news).any(|it| (it.check)(&evidence).violation().is_some())
+    same && !CHECKERS.iter().filter(news).any(|it| it.verdict(&evidence).violation().is_some())
 }
 
 /// A sentence in which every number is the same.
@@ -283,7 +290,7 @@ fn judge_epoch(history: &History) -> Vec<(Judged, Duration)> {
         let mut done = Vec::new();
         while let Some((at, checker)) = taken(&next) {
             let begun = Instant::now();
-            let verdict = (checker.check)(&evidence);
+            let verdict = checker.verdict(&evidence);
             done.push((at, Judged { invariant: checker.invariant, checker: checker.name, verdict }, begun.elapsed()));
         }
         done

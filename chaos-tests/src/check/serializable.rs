@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use super::agree::{Agreement, read_agreement};
 use super::evidence::{Evidence, Mark};
+use super::external::has_several_members;
 use super::incident::was_rolled_back;
 use super::verdict::{Findings, Verdict};
 use crate::history::Request;
@@ -17,7 +18,10 @@ pub(super) fn check(evidence: &Evidence<'_>) -> Verdict {
         let Some((mark, answered)) = op.ok().filter(|_| range.serializable) else { continue };
         findings.judged();
         let (before, by) = *last.get(&(op.client, op.member)).unwrap_or(&(0, mark));
-        if answered.revision < before && !was_rolled_back(evidence, op.member, by, mark) {
+        if answered.revision < before
+            && !was_rolled_back(evidence, op.member, by, mark)
+            && !has_several_members(evidence, op.member)
+        {
             findings.broken(mark, &[by.line, op.invoked.line], || {
                 format!(
                     "member {} goes back from revision {before} to {} for client {}",

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::evidence::{Evidence, Mark};
+use super::external::has_several_members;
 use super::incident::was_rolled_back;
 use super::verdict::{Findings, Verdict};
 use crate::history::MemberStep;
@@ -11,7 +12,7 @@ use crate::history::MemberStep;
 pub(super) fn check(evidence: &Evidence<'_>) -> Verdict {
     let mut findings = Findings::default();
     let mut highest: BTreeMap<u64, (u64, Mark)> = BTreeMap::new();
-    for (mark, member) in &evidence.members {
+    for (mark, member) in evidence.members.iter().filter(|(_, member)| !has_several_members(evidence, member.id)) {
         let MemberStep::Status { term, .. } = &member.step else { continue };
         findings.judged();
         let (known, when) = highest.entry(member.id).or_insert((*term, *mark));

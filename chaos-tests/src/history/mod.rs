@@ -13,6 +13,7 @@
 pub(crate) mod admin;
 mod answer;
 mod event;
+pub(crate) mod external;
 mod file;
 pub(crate) mod incident;
 mod request;

@@ -171,6 +171,9 @@ fn note(faults: &mut Vec<Injected>, at: u64, fault: &Fault) {
     match &fault.step {
         FaultStep::Planned { kind, members, figures } => {
             (known.kind, known.name) = (kind.clone(), words::fault_name(kind).to_owned());
+            if known.name == known.kind && !kind.starts_with("F-") {
+                "command".clone_into(&mut known.kind);
+            }
             (known.members, known.figures) = (members.clone(), words::figures(figures));
         }
         FaultStep::Applied { members, figures } => {

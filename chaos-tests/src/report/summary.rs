@@ -8,6 +8,7 @@ use super::example::{ByOp, Shown, example};
 use super::facts::{Facts, Injected};
 use super::measure::{Band, Ends, Gaps, Measured};
 use crate::check::{self, InvariantId, Judged, guarantees};
+use crate::history::external::External;
 use crate::history::{Line, SIMULATION};
 use crate::run::{Verdict, overall};
 use crate::scenario::Expected;
@@ -188,11 +189,12 @@ fn reproduce(facts: &Facts<'_>, scenario: &str, judged: &[Judged], file: &str) -
     let header = facts.history.header();
     let target = format!("--target {}", quoted(&header.target));
     let command = |what, command| Reproduce { what, command };
+    let can_replay = header.plan.is_some() && External::of(header).is_none();
     let mut all = Vec::new();
     if header.target == SIMULATION {
         let run = format!("FAIRLEAD_SEEDS={} make test TEST=every_seed", header.seed);
         all.push(command("repeat the run deterministically", run));
-    } else if header.plan.is_some() {
+    } else if can_replay {
         let seed = header.seed;
         let run = format!("fairlead chaos run {} {target} --seed {seed}", quoted(scenario));
         all.push(command("run again with the same seed", run));
@@ -202,7 +204,7 @@ fn reproduce(facts: &Facts<'_>, scenario: &str, judged: &[Judged], file: &str) -
     if judged.iter().any(|it| it.verdict.violation().is_some()) {
         let minimize = format!("fairlead chaos minimize --history {}", quoted(file));
         all.push(command("find the fewest records that show the violation", minimize));
-        if header.plan.is_some() && header.target != SIMULATION {
+        if can_replay && header.target != SIMULATION {
             let minimize = format!("fairlead chaos minimize {} {target}", quoted(file));
             all.push(command("find the fewest faults that reproduce the violation", minimize));
         }

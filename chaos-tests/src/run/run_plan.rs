@@ -15,6 +15,7 @@ use super::{Error, Plan, Ran, finals, left, liveness, logs, restore, watcher};
 use crate::cluster::process::{Cluster, Config, State, Target};
 use crate::fault::ledger::{Ledger, Process, Undo, undo_abandoned};
 use crate::fault::{self, Ground, Incident, Operation};
+use crate::history::external::External;
 use crate::history::{Event, Header, MemberStep, Phase, SCHEMA};
 use crate::nemesis::{Done, Planned, execute};
 use crate::operate::{Epoch, epochs};
@@ -51,6 +52,10 @@ pub struct Options {
 /// When it cannot be read, or has none.
 pub fn replay_plan(path: &Path) -> Result<Plan, Error> {
     let (history, _) = judge_history(path)?;
+    if External::of(history.header()).is_some() {
+        let what = format!("{} was recorded with --endpoints, so its faults cannot be replayed", path.display());
+        return Err(Error::Precondition { what });
+    }
     let plan = history.header().plan.clone().and_then(|plan| serde_json::from_value(plan).ok());
     plan.ok_or_else(|| Error::NoPlan { path: path.to_owned() })
 }

@@ -10,6 +10,7 @@ mod settle;
 mod watches;
 
 use crate::history::admin::ADMIN_FROM;
+use crate::history::external::External;
 use crate::history::{
     Event, Fault, FaultStep, Figures, HashKv, History, Line, Member, Panic, Phase, RESTORED_FROM, Request,
 };
@@ -65,6 +66,8 @@ pub(crate) struct Restored<'h> {
 #[derive(Debug)]
 pub(crate) struct Evidence<'h> {
     pub(crate) history: &'h History,
+    /// Set if the suite has not started the store, and other clients may have used it.
+    pub(crate) external: Option<External>,
     /// In the order of their invocations.
     pub(crate) ops: Vec<Op<'h>>,
     /// In the order of their opening.
@@ -96,9 +99,11 @@ impl<'h> Evidence<'h> {
         let (watches, restored_watches): (Vec<_>, _) =
             runs(history).into_iter().partition(|run| run.open.member < RESTORED_FROM);
         let log = Log::merge(history);
-        let settled = settle::settle(&ops, &watches, &log);
+        let external = External::of(history.header());
+        let settled = settle::settle(&ops, &watches, &log, external.as_ref().map(|it| it.start_revision));
         let mut evidence = Evidence {
             history,
+            external,
             watches,
             restored: Restored { ops: restored_ops, watches: restored_watches, members: Vec::new() },
             registers: Registers::new(admin_ops, &history.header().members),
@@ -130,10 +135,10 @@ impl<'h> Evidence<'h> {
         evidence
     }
 
-    /// Whether a compaction above a revision was asked for before a moment.
+    /// Whether a compaction above a revision was asked for before a moment. In an external store, any may have been.
     pub(crate) fn compaction_asked(&self, revision: i64, at: u64) -> bool {
         let before = self.compactions.partition_point(|(asked, _)| *asked <= at);
-        self.compactions[..before].last().is_some_and(|(_, highest)| *highest > revision)
+        self.external.is_some() || self.compactions[..before].last().is_some_and(|(_, highest)| *highest > revision)
     }
 
     /// When a phase began.

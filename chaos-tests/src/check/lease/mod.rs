@@ -5,6 +5,8 @@ pub(super) mod kept;
 pub(super) mod renewal;
 pub(super) mod term;
 
+use std::collections::BTreeSet;
+
 use super::evidence::{Cause, Evidence, Mark, Sort};
 use crate::history::{Request, WatchStep};
 
@@ -15,8 +17,11 @@ struct End {
     asked: bool,
 }
 
-/// Every such end that the log tells of.
+/// Every such end that the log tells of. An external store has no log, so its watches take that place.
 fn ends(evidence: &Evidence<'_>) -> Vec<End> {
+    if evidence.external.is_some() {
+        return watched_ends(evidence);
+    }
     let end = |(revision, cause): (&i64, &Cause)| match cause.sort {
         Sort::Expire { lease, .. } => Some(End { lease, revision: *revision, asked: false }),
         Sort::Op(at) => match evidence.ops[at].request {
@@ -26,6 +31,21 @@ fn ends(evidence: &Evidence<'_>) -> Vec<End> {
         _ => None,
     };
     evidence.settled.causes.iter().filter_map(end).collect()
+}
+
+/// The first deletion of a key of each lease. Apart from the keys of locks, the traffic never deletes a leased key itself.
+///
+/// An event does not say whether the lease expired or was revoked; [`kept`] looks for the revocation in the operations.
+fn watched_ends(evidence: &Evidence<'_>) -> Vec<End> {
+    let (settled, mut ended, mut ends) = (&evidence.settled, BTreeSet::new(), Vec::new());
+    for (revision, keys) in settled.store.changes_from(0) {
+        for key in keys.iter().filter(|key| settled.leased.contains(*key) && settled.store.get(key, revision).is_none())
+        {
+            let lease = settled.store.get(key, revision - 1).map(|kv| kv.lease).filter(|lease| ended.insert(*lease));
+            ends.extend(lease.map(|lease| End { lease, revision, asked: false }));
+        }
+    }
+    ends
 }
 
 /// The first moment at which anybody was told of a revision, of each revision in ascending order of moments.

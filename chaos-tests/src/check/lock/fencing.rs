@@ -55,10 +55,11 @@ fn tokens(findings: &mut Findings, evidence: &Evidence<'_>) {
 
 fn owners(findings: &mut Findings, evidence: &Evidence<'_>) {
     let settled = &evidence.settled;
-    if !settled.exact {
+    if !settled.exact && evidence.external.is_none() {
         return;
     }
-    for holding in holdings(evidence) {
+    let first_gap = settled.gaps.first().map_or(i64::MAX, |(from, _)| *from);
+    for holding in holdings(evidence).into_iter().filter(|holding| holding.revision < first_gap) {
         findings.judged();
         let prefix = format!("{}/", holding.name);
         let end = format!("{}0", holding.name);

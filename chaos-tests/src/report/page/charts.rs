@@ -6,7 +6,6 @@ use crate::report::facts::Facts;
 use crate::report::markup::{Escaped, count, ms, seconds};
 use crate::report::measure::{BINS, Bin, Measured};
 use crate::report::summary::Summary;
-use crate::report::words;
 
 /// Units from a picture's top to its bottom.
 const HIGH: f64 = 100.0;
@@ -66,8 +65,7 @@ fn bands(facts: &Facts<'_>) -> String {
     for (from, to) in facts.faults.iter().filter_map(|fault| facts.window(fault)) {
         all.add(x(from, facts.end), x(to, facts.end), 0.0, HIGH);
     }
-    let names: std::collections::BTreeSet<&str> =
-        facts.faults.iter().map(|fault| words::fault_name(&fault.kind)).collect();
+    let names: std::collections::BTreeSet<&str> = facts.faults.iter().map(|fault| fault.name.as_str()).collect();
     all.path("f-band", &names.into_iter().collect::<Vec<_>>().join(", "))
 }
 

@@ -11,7 +11,9 @@ mod lease;
 mod lock;
 mod lull;
 pub(crate) mod probe;
+mod rate;
 mod register;
+mod scope;
 mod session;
 mod standing;
 pub(crate) mod token;
@@ -29,6 +31,8 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use lull::Lull;
+pub(crate) use rate::Rate;
+pub(crate) use scope::Scope;
 pub(crate) use session::{Seat, Session, Told};
 pub(crate) use standing::{Stage, Standing};
 pub(crate) use watch::{Scribes, first_event};

@@ -17,7 +17,7 @@ use pb::lease_client::LeaseClient;
 use tonic::{Code as GrpcCode, Status};
 
 use super::token::Token;
-use super::{Stage, Standing, wire};
+use super::{Scope, Stage, Standing, wire};
 use crate::history::{
     Answer, Answered, Campaign, Code, Failure, Grant, Granted, Held, KeptAlive, Lock, Outcome, Put, Request, TtlLeft,
     text,
@@ -39,12 +39,14 @@ pub(crate) struct Seat {
     pub(crate) standing: Standing,
     /// What its clients authenticate with.
     pub(crate) token: Token,
+    /// Confines its clients, if others use the store too.
+    pub(crate) scope: Option<Arc<Scope>>,
 }
 
 impl Seat {
     /// A member that is reached by a connection.
     pub(crate) fn at(member: u64, url: String) -> Seat {
-        Seat { member, url, way: None, standing: Standing::new(Stage::Voter), token: Token::root() }
+        Seat { member, url, way: None, standing: Standing::new(Stage::Voter), token: Token::root(), scope: None }
     }
 
     /// A channel for one client.
@@ -64,6 +66,7 @@ struct Line {
     client: Client,
     channel: Channel,
     standing: Standing,
+    scope: Option<Arc<Scope>>,
 }
 
 /// One client.
@@ -120,7 +123,13 @@ impl Session {
         let line = |seat: &Seat| {
             let channel = seat.channel(connect)?;
             let client = Client::over([(seat.url.clone(), channel.clone())], options.clone())?;
-            Ok(Line { member: seat.member, client, channel, standing: seat.standing.clone() })
+            Ok(Line {
+                member: seat.member,
+                client,
+                channel,
+                standing: seat.standing.clone(),
+                scope: seat.scope.clone(),
+            })
         };
         let lines = seats.iter().map(line).collect::<Result<Vec<_>, Error>>()?;
         let at = first % lines.len().max(1);
@@ -147,8 +156,15 @@ impl Session {
         let mut onward = (self.at..self.lines.len()).chain(0..self.at);
         self.at = onward.find(|at| self.lines[*at].standing.has_clients()).unwrap_or(self.at);
         let line = self.lines[self.at].clone();
+        if let Some(scope) = &line.scope {
+            // A lock or a campaign is followed by a read of its key.
+            if matches!(request, Request::Lock(_) | Request::Campaign(_)) {
+                scope.rate.acquire().await;
+            }
+            scope.rate.acquire().await;
+        }
         let op = self.recorder.invoke(self.number, line.member, recorded(&request));
-        let outcome = tokio::time::timeout(timeout, send(&line, &request)).await;
+        let outcome = tokio::time::timeout(timeout, send_in_scope(&line, &request)).await;
         let outcome = outcome.unwrap_or_else(|_| late(&request));
         let told = match &outcome {
             Outcome::Ok(answered) => Told::Ok(answered.clone()),
@@ -186,10 +202,29 @@ fn failed(code: Code, message: &str) -> Outcome {
     Outcome::Failed(Failure { code, message: message.to_owned() })
 }
 
+async fn send_in_scope(line: &Line, request: &Request) -> Outcome {
+    let Some(scope) = &line.scope else { return send(line, request).await };
+    let mut request = request.clone();
+    if !scope.request(&mut request) {
+        return failed(Code::Other, "not sent, because it would affect other clients");
+    }
+    let mut outcome = send(line, &request).await;
+    scope.outcome(&request, &mut outcome);
+    outcome
+}
+
 async fn send(line: &Line, request: &Request) -> Outcome {
     let client = &line.client;
     match request {
-        Request::Range(it) => kv(client.range(wire::range(it)), |answer| (answer.header, wire::ranged(&answer))).await,
+        Request::Range(it) => {
+            let read = |answer: pb::RangeResponse| {
+                if let (Some(scope), Some(header)) = (&line.scope, &answer.header) {
+                    scope.note_member(line.member, header.member_id);
+                }
+                (answer.header, wire::ranged(&answer))
+            };
+            kv(client.range(wire::range(it)), read).await
+        }
         Request::Put(it) => kv(client.put(wire::put(it)), |answer| (answer.header, wire::put_done(&answer))).await,
         Request::Delete(it) => {
             kv(client.delete_range(wire::delete(it)), |answer| (answer.header, wire::deleted(&answer))).await
@@ -221,7 +256,10 @@ async fn send(line: &Line, request: &Request) -> Outcome {
         }
         Request::Campaign(it) => campaign(line, it).await,
         Request::Resign(it) => {
-            let leader = election::LeaderKey { key: it.key.clone().into(), rev: it.token, ..Default::default() };
+            // Without the lease, whose ID ends the key, etcd grants a new one that no clean-up would know of.
+            let id = line.scope.as_ref().and_then(|_| it.key.rsplit('/').next());
+            let lease = id.and_then(|id| i64::from_str_radix(id, 16).ok()).unwrap_or(0);
+            let leader = election::LeaderKey { key: it.key.clone().into(), rev: it.token, lease, ..Default::default() };
             let request = election::ResignRequest { leader: Some(leader) };
             let stub = election::election_client::ElectionClient::<Channel>::new(line.channel.clone());
             raw({ stub }.resign(request).await, |answer| (answer.header, Answer::Done))

@@ -1,13 +1,13 @@
 //! Attaches an auth token to every request of a channel.
 //!
 //! All traffic but the users of the auth workload runs as root: when a member rejects a request for its token, a login starts in
-//! the background. The rejected request is not sent again.
+//! the background. The rejected request is not sent again. On an external store, the given user takes the place of root.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use fairlead_client::etcd::Channel;
+use fairlead_client::etcd::{Channel, Client, Credentials};
 use fairlead_proto::etcd::etcdserverpb as pb;
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response};
@@ -38,17 +38,24 @@ struct State {
 pub(crate) struct Token {
     state: Arc<Mutex<State>>,
     is_root: bool,
+    /// The user that renews the token instead of root, and the client for its logins.
+    user: Option<Arc<(Client, Credentials)>>,
 }
 
 impl Token {
     /// Root's token, which renews itself.
     pub(crate) fn root() -> Token {
-        Token { state: Arc::default(), is_root: true }
+        Token { state: Arc::default(), is_root: true, user: None }
     }
 
     /// A token that only [`Token::set`] changes; at first there is none.
     pub(crate) fn manual() -> Token {
-        Token { state: Arc::default(), is_root: false }
+        Token { state: Arc::default(), is_root: false, user: None }
+    }
+
+    /// A user's token, which renews itself.
+    pub(crate) fn user(client: Client, credentials: Credentials) -> Token {
+        Token { user: Some(Arc::new((client, credentials))), ..Token::manual() }
     }
 
     pub(crate) fn set(&self, token: Option<&str>) {
@@ -67,22 +74,31 @@ impl Token {
     /// Starts a login, unless one is in flight or has already replaced `rejected`.
     fn renew(&self, channel: Channel, rejected: Option<&HeaderValue>) {
         let mut state = self.lock();
-        if !self.is_root || state.is_logging_in || state.token.as_ref() != rejected {
+        if !(self.is_root || self.user.is_some()) || state.is_logging_in || state.token.as_ref() != rejected {
             return;
         }
         state.is_logging_in = true;
         let token = self.clone();
         // Its own task, because a login may take longer than the client that caused it waits.
         drop(fairlead_task::spawn(async move {
-            let request = pb::AuthenticateRequest { name: ROOT.to_owned(), password: ROOT_PASSWORD.to_owned() };
-            match tokio::time::timeout(LOGIN_WITHIN, AuthClient::new(channel).authenticate(request)).await {
-                Ok(Ok(response)) => token.set(Some(&response.into_inner().token)),
-                Ok(Err(status)) if status.message().contains(NOT_ENABLED) => token.set(None),
+            match token.log_in(channel).await {
+                Ok(new) => token.set(Some(&new)),
+                Err(message) if message.contains(NOT_ENABLED) => token.set(None),
                 // The next rejection starts another login.
-                Ok(Err(_)) | Err(_) => {}
+                Err(_) => {}
             }
             token.lock().is_logging_in = false;
         }));
+    }
+
+    /// A new token, or the error's message.
+    async fn log_in(&self, channel: Channel) -> Result<String, String> {
+        if let Some((client, credentials)) = self.user.as_deref() {
+            return client.authenticate(credentials).await.map_err(|error| error.message().to_owned());
+        }
+        let request = pb::AuthenticateRequest { name: ROOT.to_owned(), password: ROOT_PASSWORD.to_owned() };
+        let response = tokio::time::timeout(LOGIN_WITHIN, AuthClient::new(channel).authenticate(request)).await;
+        Ok(response.map_err(|late| late.to_string())?.map_err(|status| status.message().to_owned())?.into_inner().token)
     }
 }
 

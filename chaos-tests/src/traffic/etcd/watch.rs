@@ -21,7 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status, Streaming};
 
-use super::{Seat, Standing, Worker, wire};
+use super::{Scope, Seat, Standing, Worker, wire};
 use crate::history::{Batch, Canceled, CloseCause, Closed, Created, Open, Progress, Range, Request, WatchStep};
 use crate::record::Recorder;
 
@@ -52,6 +52,7 @@ struct Following {
     requests: mpsc::Sender<pb::WatchRequest>,
     responses: Streaming<pb::WatchResponse>,
     fragment: bool,
+    scope: Option<Arc<Scope>>,
 }
 
 /// How following a watch has ended.
@@ -82,10 +83,23 @@ fn create(open: &Open) -> pb::WatchRequest {
 }
 
 /// Opens a watch and records what comes of it; `None` when the server did not create it in time.
-async fn open(recorder: &Arc<Recorder>, channel: Channel, open: Open, within: Duration) -> Option<Following> {
+async fn open(
+    recorder: &Arc<Recorder>,
+    seat: &Seat,
+    channel: Channel,
+    mut open: Open,
+    within: Duration,
+) -> Option<Following> {
+    let scope = seat.scope.clone();
+    open.progress &= scope.as_ref().is_none_or(|scope| scope.progress);
+    let mut sent = open.clone();
+    if let Some(scope) = &scope {
+        scope.range(&mut sent.key, &mut sent.end);
+        scope.rate.acquire().await;
+    }
     let number = recorder.watch_number();
     let (requests, outgoing) = mpsc::channel(REQUESTS_BUFFERED_MAX);
-    requests.try_send(create(&open)).expect("the channel is new and has room");
+    requests.try_send(create(&sent)).expect("the channel is new and has room");
     let mut request = tonic::Request::new(ReceiverStream::new(outgoing));
     if open.require_leader {
         request.metadata_mut().insert("hasleader", tonic::metadata::MetadataValue::from_static("true"));
@@ -101,7 +115,7 @@ async fn open(recorder: &Arc<Recorder>, channel: Channel, open: Open, within: Du
     match timeout(within, opening).await {
         Ok(Ok((responses, Some(first)))) => {
             let mut following =
-                Following { recorder: Arc::clone(recorder), number, over: false, requests, responses, fragment };
+                Following { recorder: Arc::clone(recorder), number, over: false, requests, responses, fragment, scope };
             if first.created {
                 let revision = first.header.as_ref().map_or(0, |header| header.revision);
                 recorder.watch(number, WatchStep::Created(Created { revision }));
@@ -174,7 +188,10 @@ impl Following {
                 continue;
             }
             let last = response.events.last().and_then(|event| event.kv.as_ref()).map_or(0, |kv| kv.mod_revision);
-            let events = response.events.iter().map(wire::event).collect();
+            let mut events: Vec<_> = response.events.iter().map(wire::event).collect();
+            if let Some(scope) = &self.scope {
+                events.iter_mut().for_each(|event| scope.event(event));
+            }
             let fragment = self.fragment && response.fragment;
             recorder.watch(self.number, WatchStep::Events(Batch { revision, fragment, events }));
             // What a fragment belongs to has not come whole yet.
@@ -183,6 +200,11 @@ impl Following {
     }
 
     async fn ask_progress(&self) {
+        match &self.scope {
+            Some(scope) if !scope.progress => return,
+            Some(scope) => scope.rate.acquire().await,
+            None => {}
+        }
         let progress = RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
         // A full or closed channel: the stream is busy or over, which `follow` records.
         self.requests.try_send(pb::WatchRequest { request_union: Some(progress) }).unwrap_or_default();
@@ -212,7 +234,8 @@ pub(super) async fn work(worker: &mut Worker) {
         let mut open_as = draw(worker, seat.member, now);
         // A watch and up to two that go on for it.
         for _ in 0..3 {
-            let Some(mut following) = open(&worker.recorder, channel.clone(), open_as.clone(), CREATED_WITHIN).await
+            let Some(mut following) =
+                open(&worker.recorder, &seat, channel.clone(), open_as.clone(), CREATED_WITHIN).await
             else {
                 break;
             };
@@ -236,7 +259,7 @@ pub(super) async fn look_from(worker: &mut Worker, from: i64) {
     let Ok(channel) = channel(&seat) else { return };
     let (client, member) = (worker.session.number(), seat.member);
     let everything = Open { client, member, key: "\0".to_owned(), end: Some("\0".to_owned()), from, ..Open::default() };
-    if let Some(mut following) = open(&worker.recorder, channel, everything, CREATED_WITHIN).await {
+    if let Some(mut following) = open(&worker.recorder, &seat, channel, everything, CREATED_WITHIN).await {
         following.follow(Instant::now() + LOOK, |_| {}).await;
     }
 }
@@ -254,7 +277,7 @@ pub(super) async fn replay(
 ) -> Result<(), Error> {
     let (client, member, key, end) = (recorder.client(), seat.member, "\0".to_owned(), Some("\0".to_owned()));
     let everything = Open { client, member, key, end, from, previous: true, ..Open::default() };
-    let Some(mut following) = open(recorder, channel(seat)?, everything, within).await else { return Ok(()) };
+    let Some(mut following) = open(recorder, seat, channel(seat)?, everything, within).await else { return Ok(()) };
     let (until, mut reached) = (Instant::now() + within, 0);
     while reached < to && Instant::now() < until {
         if let Ended::Gone { .. } = following.follow(Instant::now() + LOOK, |seen| reached = reached.max(seen)).await {
@@ -275,7 +298,7 @@ pub(crate) async fn first_event(recorder: &Arc<Recorder>, seat: &Seat, key: &str
         let watch =
             Open { client: recorder.client(), member, key: key.to_owned(), require_leader: true, ..Open::default() };
         opened += 1;
-        if let Some(mut following) = open(recorder, channel.clone(), watch, Duration::MAX).await {
+        if let Some(mut following) = open(recorder, seat, channel.clone(), watch, Duration::MAX).await {
             let mut has_event = false;
             while let Ended::Time = following.follow(Instant::now() + LOOK, |_| has_event = true).await {
                 if has_event {
@@ -393,7 +416,8 @@ impl Scribes {
 }
 
 async fn write_down(keys: Keys, recorder: &Arc<Recorder>, seat: &Seat, channel: Channel, seen: &watch::Sender<i64>) {
-    let (next, mut resumes, mut compacted) = (AtomicI64::new(1), None, false);
+    let first = seat.scope.as_ref().map_or(1, |scope| scope.start_revision + 1);
+    let (next, mut resumes, mut compacted) = (AtomicI64::new(first), None, false);
     loop {
         seat.standing.until_it_has_clients().await;
         let open_as = Open {
@@ -408,7 +432,7 @@ async fn write_down(keys: Keys, recorder: &Arc<Recorder>, seat: &Seat, channel: 
             ..Open::default()
         };
         compacted = false;
-        if let Some(mut following) = open(recorder, channel.clone(), open_as, SCRIBE_CREATED_WITHIN).await {
+        if let Some(mut following) = open(recorder, seat, channel.clone(), open_as, SCRIBE_CREATED_WITHIN).await {
             let for_ever = Instant::now() + Duration::from_secs(24 * 60 * 60);
             let ended = following.follow(for_ever, |revision| {
                 next.fetch_max(revision + 1, Ordering::Relaxed);

@@ -21,10 +21,16 @@ enum Claim<'h> {
 }
 
 /// Puts together what was seen.
-pub(super) fn by_what_was_seen(settled: &mut Settled, ops: &[Op<'_>], watches: &[Run<'_>]) {
+pub(super) fn by_what_was_seen(settled: &mut Settled, ops: &[Op<'_>], watches: &[Run<'_>], external_from: Option<i64>) {
     let mut claims: BTreeMap<i64, Claim<'_>> = BTreeMap::new();
     acknowledged(settled, ops, &mut claims);
-    let shown = everything_shown(ops, watches);
+    let mut shown = everything_shown(ops, watches);
+    if external_from.is_some() {
+        // Another client's compaction can hide a put from all watches.
+        for (mark, answered) in ops.iter().filter_map(Op::ok) {
+            shown.extend(previous_values(&answered.answer).into_iter().map(|kv| (mark, kv)));
+        }
+    }
     unknown_puts(settled, ops, &shown, &mut claims);
     rest(settled, ops, &shown, watches, &mut claims);
     for (at, op) in ops.iter().enumerate() {
@@ -36,8 +42,46 @@ pub(super) fn by_what_was_seen(settled: &mut Settled, ops: &[Op<'_>], watches: &
     let answered = ops.iter().filter_map(|op| op.ok().map(|(_, answered)| answered.revision)).max();
     let last = claims.keys().next_back().copied().into_iter().chain(answered).max().unwrap_or(FIRST_REVISION);
     // Of a revision that was only shown there may have been more than was shown.
-    let whole = |revision: &i64| matches!(claims.get(revision), Some(Claim::Op(..)));
-    settled.gaps = (FIRST_REVISION + 1..=last).filter(|revision| !whole(revision)).collect();
+    let whole = claims.iter().filter(|(_, claim)| matches!(claim, Claim::Op(..)));
+    let mut known: Vec<(i64, i64)> = whole.map(|(revision, _)| (*revision, *revision)).collect();
+    if let Some(start) = external_from {
+        // Otherwise each write of another client would be a gap, and excuse wrong responses.
+        known.push((FIRST_REVISION, start));
+        known.extend(watches.iter().filter_map(fully_watched));
+    }
+    settled.gaps = gaps(known, last);
+}
+
+/// The first and the last revision of which a watch has delivered the changes of all keys.
+fn fully_watched(run: &Run<'_>) -> Option<(i64, i64)> {
+    let open = run.open;
+    if open.key != "\0" || open.end.as_deref() != Some("\0") || open.no_put || open.no_delete || open.fragment {
+        return None;
+    }
+    Some((run.from()?, run.events().last()?.1.revision())).filter(|(from, to)| from <= to)
+}
+
+/// The ranges of revisions up to `last` that are in none of the `known` ranges.
+fn gaps(mut known: Vec<(i64, i64)>, last: i64) -> Vec<(i64, i64)> {
+    known.sort_unstable();
+    let (mut gaps, mut next) = (Vec::new(), FIRST_REVISION + 1);
+    for (from, to) in known {
+        if from > next {
+            gaps.push((next, from - 1));
+        }
+        next = next.max(to.saturating_add(1));
+    }
+    gaps.extend((next <= last).then_some((next, last)));
+    gaps
+}
+
+fn previous_values(answer: &Answer) -> Vec<&KeyValue> {
+    match answer {
+        Answer::Put(put) => put.previous.iter().collect(),
+        Answer::Delete(deleted) => deleted.previous.iter().collect(),
+        Answer::Txn(txn) => txn.answers.iter().flat_map(previous_values).collect(),
+        _ => Vec::new(),
+    }
 }
 
 fn acknowledged<'h>(settled: &mut Settled, ops: &[Op<'h>], claims: &mut BTreeMap<i64, Claim<'h>>) {
@@ -147,9 +191,10 @@ fn rest<'h>(
     for (mark, revision, key, kv) in deletes.chain(puts) {
         let claim = claims.entry(revision).or_insert_with(|| Claim::Shown(BTreeMap::new()));
         let Claim::Shown(keys) = claim else { continue };
-        let explained = settled.is_service_key(key)
+        let explained = kv.is_none()
+            || settled.is_service_key(key)
             || ops.iter().any(|op| op.open() && op.request.puts().iter().any(|put| put.key == key));
-        if kv.is_some() && !explained && !keys.contains_key(key) {
+        if !explained && !keys.contains_key(key) {
             let what = format!("{key:?} was read with revision {revision}, but no client wrote it");
             settled.contradict(Disagreement::Unasked, mark, &[], what);
         }

@@ -103,8 +103,8 @@ pub(crate) struct Settled {
     pub(crate) contradictions: Vec<Contradiction>,
     /// Whether there was a log to settle by.
     pub(crate) exact: bool,
-    /// Revisions at which it is not known what happened, ascending.
-    pub(crate) gaps: Vec<i64>,
+    /// The first and last of each range of revisions at which it is not known what happened, ascending.
+    pub(crate) gaps: Vec<(i64, i64)>,
     /// Requests whose fate is open.
     open: Vec<Request>,
     /// Keys that were ever attached to a lease, and may vanish with it.
@@ -119,8 +119,8 @@ impl Settled {
         if self.exact {
             return false;
         }
-        let first = self.gaps.partition_point(|gap| *gap <= since);
-        let gap = self.gaps.get(first).is_some_and(|gap| *gap <= revision);
+        let first = self.gaps.partition_point(|(_, last)| *last <= since);
+        let gap = since < revision && self.gaps.get(first).is_some_and(|(from, _)| *from <= revision);
         gap && (self.leased.contains(key)
             || self.is_service_key(key)
             || self
@@ -144,8 +144,8 @@ impl Settled {
     }
 }
 
-/// Settles everything, by the log where it can be replayed.
-pub(crate) fn settle(ops: &[Op<'_>], watches: &[Run<'_>], log: &Log<'_>) -> Settled {
+/// Settles everything, by the log where it can be replayed. `external_from` is the start revision of a run on an external store.
+pub(crate) fn settle(ops: &[Op<'_>], watches: &[Run<'_>], log: &Log<'_>, external_from: Option<i64>) -> Settled {
     let mut settled =
         Settled { fates: vec![Fate::None; ops.len()], floors: floors(ops), exact: log.usable(), ..Settled::default() };
     for op in ops {
@@ -160,11 +160,11 @@ pub(crate) fn settle(ops: &[Op<'_>], watches: &[Run<'_>], log: &Log<'_>) -> Sett
         }
     }
     settled.services.sort_unstable();
-    settled.services.dedup();
+    settled.services.dedup_by(|longer, prefix| longer.starts_with(prefix.as_str()));
     if log.usable() {
         replay::by_log(&mut settled, ops, log);
     } else {
-        infer::by_what_was_seen(&mut settled, ops, watches);
+        infer::by_what_was_seen(&mut settled, ops, watches, external_from);
     }
     settled.open =
         (0..ops.len()).filter(|at| settled.fates[*at] == Fate::Open).map(|at| ops[at].request.clone()).collect();

@@ -1,0 +1,22 @@
+//! Runs the suite's traffic and checkers on an external store: one that the user has started, and that may be in use.
+//!
+//! ```text
+//! preflight ─▶ load, probes and the user's faults ─▶ recovery ─▶ final reads ─▶ clean-up ─▶ checkers ─▶ reports
+//! ```
+//! Guarantees: the run reads and writes only below a new prefix and its own leases, at a bounded rate, and removes both. It
+//! records no password and no command of a fault. A fault that was started is ended, also after an interruption.
+//! Non-goals: compacting, changing members or users, and injecting faults by itself.
+
+mod command;
+mod faults;
+mod finish;
+mod gaps;
+mod inject;
+mod preflight;
+mod probes;
+mod run;
+mod settings;
+
+pub use faults::Faults;
+pub use run::run;
+pub use settings::Settings;

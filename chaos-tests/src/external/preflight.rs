@@ -1,0 +1,155 @@
+//! Connects to each endpoint and checks, before any load, that it serves, belongs to the same cluster and grants the rights.
+//!
+//! Nothing is written until every endpoint has served a read.
+
+use std::time::Duration;
+
+use fairlead_client::etcd::{Channel, Client, Error, Options, kv, pb};
+use futures::future::join_all;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Settings;
+use crate::traffic::etcd::Seat;
+use crate::traffic::etcd::token::{NOT_ENABLED, Token};
+
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// Before this version etcd sends wrong progress notifications even without a fault (etcd#15220, etcd#20221).
+const PROGRESS_SINCE: [u32; 3] = [3, 6, 2];
+const QUOTA_PERCENT_MAX: i64 = 90;
+const DENIED: &str = "permission denied";
+
+/// An endpoint of a voting member. The load and the probes share its one connection.
+#[derive(Clone, Debug)]
+pub(super) struct Endpoint {
+    pub(super) seat: Seat,
+    /// For requests that are not recorded.
+    pub(super) client: Client,
+    /// Of the first response.
+    pub(super) header: pb::ResponseHeader,
+    /// `None` if the user may not call Status.
+    pub(super) version: Option<String>,
+}
+
+impl Endpoint {
+    pub(super) fn has_reliable_progress(&self) -> bool {
+        let numbers = self.version.iter().flat_map(|it| it.split(['.', '-'])).map_while(|it| it.parse::<u32>().ok());
+        numbers.ge(PROGRESS_SINCE)
+    }
+}
+
+/// The endpoints without learners, or a message that names each unusable one. Writes nothing.
+pub(super) async fn connect(settings: &Settings, prefix: &str) -> Result<Vec<Endpoint>, String> {
+    let each = join_all((0..settings.endpoints.len()).map(|index| connect_one(settings, index, prefix))).await;
+    let (mut endpoints, mut problems) = (Vec::<Endpoint>::new(), Vec::new());
+    for (url, connected) in settings.endpoints.iter().zip(each) {
+        match connected {
+            Ok((_, Some(problem))) => problems.push(format!("{url} {problem}")),
+            Ok((endpoint, None)) => endpoints.push(endpoint),
+            Err(error) if error.message().contains("not supported for learner") => {
+                (settings.show)(&format!("{url} is a learner: it gets no load and is not checked"));
+            }
+            Err(error) => problems.push(explain("read from", url, &error, settings)),
+        }
+    }
+    if let Some(pair) = endpoints.windows(2).find(|pair| pair[0].header.cluster_id != pair[1].header.cluster_id) {
+        problems.push(different_clusters(&pair[0], &pair[1]));
+    }
+    if endpoints.is_empty() && problems.is_empty() {
+        problems.push("--endpoints has no voting member".to_owned());
+    }
+    if endpoints.iter().any(|it| it.version.is_none()) && settings.faults.0.iter().any(|it| it.target.is_some()) {
+        problems.push("a fault has a `target`, but this user may not call Status to find the leader".to_owned());
+    }
+    if problems.is_empty() { Ok(endpoints) } else { Err(problems.join("\n")) }
+}
+
+/// The endpoint, and why its member should get no load. Like etcdctl, it waits for a member that is starting.
+async fn connect_one(settings: &Settings, index: usize, prefix: &str) -> Result<(Endpoint, Option<String>), Error> {
+    let (url, limit) = (&settings.endpoints[index], settings.client.request_timeout);
+    let channel = Channel::to(url, settings.client.tls.as_ref(), settings.client.connect)?;
+    let options = Options { read_attempt_timeout: limit, ..settings.client.clone() };
+    let mut client = Client::over([(url.clone(), channel.clone())], options)?;
+    if let Some(credentials) = &settings.credentials {
+        client = client.with_credentials(credentials.clone());
+    }
+    let deadline = Instant::now() + limit;
+    let read = loop {
+        match client.range(pb::RangeRequest { count_only: true, ..kv::prefix(prefix.to_owned()) }).await {
+            Err(error) if error.is_transient() && !error.message().contains("learner") && Instant::now() < deadline => {
+                sleep(RETRY_PAUSE).await;
+            }
+            read => break read?,
+        }
+    };
+    let status = match client.status().await {
+        Err(error) if error.message().contains(DENIED) => None,
+        status => Some(status?),
+    };
+    let token = log_in(&client, settings).await?;
+    let seat = Seat { way: Some(channel), token, ..Seat::at(index as u64 + 1, url.clone()) };
+    let taken = (read.count > 0).then(|| format!("already has keys below {prefix}"));
+    let problem = taken.or(status.as_ref().and_then(lacks_space));
+    let version = status.map(|status| status.version);
+    Ok((Endpoint { seat, client, header: read.header.unwrap_or_default(), version }, problem))
+}
+
+/// The load starts with a token: without one, a member would take the client certificate's name for the user.
+async fn log_in(client: &Client, settings: &Settings) -> Result<Token, Error> {
+    let Some(credentials) = &settings.credentials else { return Ok(Token::manual()) };
+    let token = Token::user(client.clone(), credentials.clone());
+    match client.authenticate(credentials).await {
+        Err(error) if error.message().contains(NOT_ENABLED) => {}
+        first => token.set(Some(&first?)),
+    }
+    Ok(token)
+}
+
+/// Why more writes could stop the store for its other clients. etcd reports its quota from 3.6 on.
+pub(super) fn lacks_space(status: &pb::StatusResponse) -> Option<String> {
+    let is_full = status.db_size_quota > 0 && status.db_size > status.db_size_quota / 100 * QUOTA_PERCENT_MAX;
+    (is_full || status.errors.iter().any(|error| error.contains("NOSPACE")))
+        .then(|| format!("has used over {QUOTA_PERCENT_MAX}% of its quota; compact and defragment it"))
+}
+
+/// Writes and watches through each endpoint. On failure, also returns whether anything may have been written.
+pub(super) async fn check_rights(
+    settings: &Settings,
+    endpoints: &[Endpoint],
+    prefix: &str,
+) -> Result<(), (String, bool)> {
+    for (index, endpoint) in endpoints.iter().enumerate() {
+        let (url, client) = (&endpoint.seat.url, &endpoint.client);
+        let put = pb::PutRequest { prev_kv: true, ..kv::put(format!("{prefix}probe"), "") };
+        let put = client.put(put).await;
+        let put = put.map_err(|it| (explain("write to", url, &it, settings), index > 0 || it.is_outcome_unknown()))?;
+        // Clusters that were started with the same flags have the same ID.
+        if index > 0 && put.prev_kv.is_none() {
+            return Err((different_clusters(&endpoints[0], endpoint), true));
+        }
+        let mut watch = client.watch(kv::watch_prefix(prefix.to_owned()));
+        let opened = timeout(settings.client.request_timeout, watch.open()).await;
+        let opened = opened.map_err(|_| (format!("cannot watch {url}: no response in time"), true))?;
+        opened.map_err(|error| (explain("watch", url, &error, settings), true))?;
+    }
+    Ok(())
+}
+
+fn different_clusters(one: &Endpoint, other: &Endpoint) -> String {
+    format!("{} and {} belong to different clusters", one.seat.url, other.seat.url)
+}
+
+fn explain(operation: &str, url: &str, error: &Error, settings: &Settings) -> String {
+    let cause = match (std::error::Error::source(error), error.message()) {
+        (Some(source), _) => source.to_string(),
+        (None, "") => error.to_string(),
+        (None, message) => message.to_owned(),
+    };
+    let advice = if cause.contains(DENIED) {
+        format!("the user needs readwrite permission on the prefix {}, or another --prefix", settings.prefix)
+    } else if cause.contains("user name is empty") || cause.contains("authentication failed") {
+        "check --user and its password".to_owned()
+    } else {
+        "check the URL, --cacert, --cert and --key, and that the cluster has a leader".to_owned()
+    };
+    format!("cannot {operation} {url}: {cause}; {advice}")
+}

@@ -1,0 +1,228 @@
+//! The phases of a run on an external store, from the preflight to the reports.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use super::preflight::{self, Endpoint};
+use super::probes::{Probes, RATE_SHARE};
+use super::{Settings, finish, inject};
+use crate::history::admin::{self, ADMIN_FROM, SET};
+use crate::history::external::{External, SCENARIO, SEVERAL_MEMBERS};
+use crate::history::{Answer, Answered, Event, Header, Limits, MemberStep, Outcome, Phase, SCHEMA};
+use crate::record::Recorder;
+use crate::report::{self, Files};
+use crate::run::{Error, Ran, judge_history};
+use crate::traffic::etcd::{Crowd, Kind, Lull, Rate, Scope, Scribes, Traffic};
+
+/// Kind and number of the clients. No transaction reads an old revision: after a compaction, that can make the members of an
+/// older etcd diverge (etcd#18667).
+const CLIENTS: [(Kind, u32); 9] = [
+    (Kind::Register, 6),
+    (Kind::Unique, 3),
+    (Kind::Txn, 3),
+    (Kind::Append, 3),
+    (Kind::Kube, 2),
+    (Kind::Lease, 3),
+    (Kind::Lock, 3),
+    (Kind::Election, 2),
+    (Kind::Watch, 3),
+];
+/// Guarantees without which a run is inconclusive: linearizability, durability and reliable watches.
+const REQUIRED: [u8; 3] = [1, 4, 23];
+/// How long watches may take to deliver the last event.
+const WATCHES_WITHIN: Duration = Duration::from_secs(30);
+/// The store's election timeout is not known, so the checkers assume twice the largest that etcd accepts.
+const ELECTION_MS: u64 = 100_000;
+
+/// What the parts of a run share.
+pub(super) struct Context {
+    pub(super) settings: Settings,
+    pub(super) endpoints: Vec<Endpoint>,
+    /// The prefix of all keys, the load's and the probes'.
+    pub(super) prefix: String,
+    pub(super) probe_lease: i64,
+    pub(super) scope: Arc<Scope>,
+    pub(super) history: PathBuf,
+    pub(super) recorder: Arc<Recorder>,
+    /// Ends the run early.
+    pub(super) stop: CancellationToken,
+}
+
+impl Context {
+    fn new(settings: &Settings, mut endpoints: Vec<Endpoint>, id: i64, stop: CancellationToken) -> Result<Self, Error> {
+        let prefix = prefix(settings, id);
+        let external = External {
+            endpoints: settings.endpoints.clone(),
+            prefix: format!("{prefix}load/"),
+            start_revision: endpoints.iter().map(|it| it.header.revision).max().unwrap_or(0),
+            progress: endpoints.iter().all(Endpoint::has_reliable_progress),
+        };
+        let history = settings.out.join(format!("{SCENARIO}-{id:x}.jsonl"));
+        std::fs::create_dir_all(&settings.out).map_err(|source| Error::File { path: settings.out.clone(), source })?;
+        let recorder = Arc::new(Recorder::create(&history, &header(settings, &endpoints, &external))?);
+        let rate = Rate::per_second(settings.rate - settings.rate.div_ceil(RATE_SHARE));
+        let scope = Arc::new(Scope::new(external.prefix, id, external.start_revision, external.progress, rate));
+        for endpoint in &mut endpoints {
+            endpoint.seat.scope = Some(Arc::clone(&scope));
+            scope.note_member(endpoint.seat.member, endpoint.header.member_id);
+            recorder.member(endpoint.seat.member, MemberStep::Ready);
+        }
+        Ok(Context { settings: settings.clone(), endpoints, prefix, probe_lease: id, scope, history, recorder, stop })
+    }
+
+    /// The time since the start.
+    pub(super) fn now(&self) -> Duration {
+        Duration::from_nanos(self.recorder.now())
+    }
+
+    pub(super) fn show(&self, line: &str) {
+        (self.settings.show)(&format!("{:6.1} s  {line}", self.now().as_secs_f64()));
+    }
+
+    /// Shows and records why the run cannot pass.
+    pub(super) fn doubt(&self, why: String) {
+        self.show(&why);
+        self.recorder.record(&Event::Doubt(why));
+    }
+
+    pub(super) fn endpoint_of(&self, member_id: u64) -> Option<&Endpoint> {
+        let number = self.scope.endpoint_of(member_id)?;
+        self.endpoints.iter().find(|endpoint| endpoint.seat.member == number)
+    }
+}
+
+fn prefix(settings: &Settings, id: i64) -> String {
+    format!("{}{id:x}/", settings.prefix)
+}
+
+fn header(settings: &Settings, endpoints: &[Endpoint], external: &External) -> Header {
+    let watch_ms = WATCHES_WITHIN.as_secs() * 1_000;
+    Header {
+        schema: SCHEMA,
+        seed: settings.seed,
+        target: "store".to_owned(),
+        version: endpoints.iter().find_map(|it| it.version.clone()).unwrap_or_default(),
+        argv: settings.argv(),
+        members: endpoints.iter().map(|it| it.seat.member).collect(),
+        limits: Limits { election_ms: ELECTION_MS, watch_ms, about: REQUIRED.to_vec(), ..Limits::default() },
+        plan: Some(external.plan()),
+    }
+}
+
+/// Loads and checks the store. After `interrupt` it still ends the active fault, cleans up and writes the reports.
+///
+/// # Errors
+/// [`Error::Precondition`] for invalid settings, an unusable endpoint or a missing right; others if a file cannot be written.
+#[fairlead_task::compiled_once]
+pub async fn run(settings: &Settings, interrupt: &CancellationToken) -> Result<Ran, Error> {
+    let unmet = |what| Error::Precondition { what };
+    settings.validate().map_err(unmet)?;
+    // Names the prefix and is the first lease ID. It does not come from the seed, so that two runs never share either.
+    let id = (1 << 61) | (rand::random::<u64>() >> 3).cast_signed();
+    let prefix = prefix(settings, id);
+    let connected = interrupt.run_until_cancelled(preflight::connect(settings, &prefix)).await;
+    let endpoints = connected.unwrap_or_else(|| Err("interrupted before any load".to_owned())).map_err(unmet)?;
+    let context = match preflight::check_rights(settings, &endpoints, &prefix).await {
+        Ok(()) => Context::new(settings, endpoints.clone(), id, interrupt.child_token()),
+        Err((what, false)) => return Err(unmet(what)),
+        Err((what, true)) => Err(unmet(what)),
+    };
+    if context.is_err() {
+        // One by one, because they may be different clusters.
+        for endpoint in endpoints.chunks(1) {
+            finish::clean_up(endpoint, &prefix, Vec::new(), Duration::ZERO)
+                .await
+                .unwrap_or_else(|left| (settings.show)(&left));
+        }
+    }
+    let context = Arc::new(context?);
+    context.show(&format!("sending at most {} requests a second, below {prefix}", settings.rate));
+    let recorded = record(&context, interrupt).await;
+    let leases = [context.scope.leases(), vec![context.probe_lease]].concat();
+    let left = finish::clean_up(&endpoints, &prefix, leases, settings.recovery_timeout).await.err();
+    context.show(left.as_deref().unwrap_or("removed the run's keys and leases"));
+    recorded?;
+    let path = context.history.clone();
+    let checked = fairlead_task::spawn_blocking(move || check(&context, left)).await;
+    checked.map_err(|error| Error::File { path, source: error.into() })?
+}
+
+/// Records the whole history.
+async fn record(context: &Arc<Context>, interrupt: &CancellationToken) -> Result<(), Error> {
+    let (settings, recorder) = (&context.settings, &context.recorder);
+    let seats = Arc::new(context.endpoints.iter().map(|it| it.seat.clone()).collect::<Vec<_>>());
+    // Each endpoint gets a client of the registers.
+    let least = |kind| if kind == Kind::Register { seats.len() as u32 } else { 0 };
+    let crowds = CLIENTS.map(|(kind, clients)| Crowd { kind, clients: clients.max(least(kind)), pause_ms: 1 });
+    recorder.phase(Phase::Safety);
+    let watches = Scribes::start(recorder, &seats)?;
+    let traffic = Traffic::start(&crowds, 0, settings.seed, settings.load_timeout, &seats, recorder, &Lull::default())?;
+    let (probes, mut probing) = Probes::start(context);
+    let load_over = context.stop.child_token();
+    let load = async {
+        load_over.run_until_cancelled(sleep(settings.load_max())).await;
+        traffic.stop().await;
+    };
+    let faults = async {
+        let _stops_load = load_over.clone().drop_guard();
+        inject::all(context, &probes).await?;
+        recorder.phase(Phase::Liveness);
+        inject::recovery(context, &probes).await
+    };
+    let ((), recovered) = tokio::join!(load, faults);
+    probing.shutdown().await;
+    probes.show_longest_gaps();
+    let patience = if recovered.is_ok() { settings.recovery_timeout } else { Duration::ZERO };
+    recovered.unwrap_or_else(|why| context.doubt(why));
+    if interrupt.is_cancelled() {
+        context.doubt("the run was interrupted".to_owned());
+    }
+    conclude(context, watches, patience).await
+}
+
+/// The phase `end`.
+async fn conclude(context: &Context, mut watches: Scribes, patience: Duration) -> Result<(), Error> {
+    context.recorder.phase(Phase::End);
+    let are_watches_due = match finish::audit(context, patience).await {
+        Some(revision) => match context.stop.run_until_cancelled(watches.reach(revision, WATCHES_WITHIN)).await {
+            // A late watch is the store's fault only if its endpoint still serves.
+            Some(late) => late.is_empty() || finish::audit(context, Duration::ZERO).await.is_some(),
+            None => false,
+        },
+        None => false,
+    };
+    for endpoint in context.scope.with_several_members() {
+        context.show(&format!("several members responded at endpoint {endpoint}, so its reads and terms may go back"));
+        let change = admin::change([(admin::register(SEVERAL_MEMBERS, endpoint), Some(SET))]);
+        let op = context.recorder.invoke(context.recorder.client(), ADMIN_FROM, change);
+        context.recorder.returned(op, Outcome::Ok(Answered { revision: 0, term: 0, answer: Answer::Done }));
+    }
+    // I-27 checks the watches that are open at the end of the history.
+    if are_watches_due {
+        context.recorder.finish()?;
+    }
+    watches.stop().await;
+    Ok(context.recorder.finish()?)
+}
+
+/// Checks the history and writes the reports. `left` says what the clean-up could not remove.
+fn check(context: &Context, left: Option<String>) -> Result<Ran, Error> {
+    let (history, judged) = judge_history(&context.history)?;
+    let files = Files::beside(&context.history);
+    let summary = report::write(&files, &context.history, &history, &judged)?;
+    Ok(Ran {
+        scenario: SCENARIO.to_owned(),
+        seed: context.settings.seed,
+        history: context.history.clone(),
+        counted: context.recorder.counted(),
+        faults: summary.faults.len() as u64,
+        report: Some(Box::new((files, summary))),
+        doubts: Vec::from_iter(left),
+        logged: false,
+        judged,
+    })
+}
