@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairlead_etcd_client::{Client, ConnectOptions};
+use fairlead_etcd_client::{Client, ConnectOptions, Credentials, Options};
 use rustls::ClientConfig;
 
 use crate::etcd_flags::Connection;
@@ -22,6 +22,11 @@ impl AccessFlags {
     /// Whether the command line itself has `--endpoints`.
     pub fn has_endpoints(&self) -> bool {
         self.flags.has_endpoints()
+    }
+
+    /// Whether `--command-timeout` or its variable is set.
+    pub fn has_command_timeout(&self) -> bool {
+        self.flags.has_command_timeout()
     }
 
     /// `None` if no endpoint is set.
@@ -48,6 +53,11 @@ impl Access {
     /// `tls` names the files of the CA, the client certificate and its key.
     pub fn new(endpoints: Vec<String>, tls: Option<[PathBuf; 3]>) -> Access {
         let (ca, pair) = tls.map(|[ca, certificate, key]| (ca, (certificate, key))).unzip();
+        Access::with_files(endpoints, ca, pair)
+    }
+
+    /// Like [`Access::new`], for a store that needs only a CA, or only a client certificate and its key.
+    pub fn with_files(endpoints: Vec<String>, ca: Option<PathBuf>, pair: Option<(PathBuf, PathBuf)>) -> Access {
         Access(Connection {
             endpoints,
             ca,
@@ -71,6 +81,19 @@ impl Access {
     /// If a URL or a TLS file cannot be used.
     pub fn client(&self, urls: &[String]) -> anyhow::Result<Client> {
         self.0.client(urls)
+    }
+
+    /// The TLS settings and time limits, for a caller that opens its own channels.
+    ///
+    /// # Errors
+    /// If a TLS file cannot be used.
+    pub fn options(&self) -> anyhow::Result<Options> {
+        self.0.options(&self.urls())
+    }
+
+    /// The user and password, if any.
+    pub fn credentials(&self) -> Option<Credentials> {
+        self.0.credentials.clone()
     }
 
     /// The TLS settings for HTTP/1.1 requests, such as for `/metrics`; `None` if no endpoint uses TLS.

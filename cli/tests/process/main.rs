@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "the helpers below are part of tests")]
 
 mod auth;
+mod chaos_endpoints;
 mod damage;
 mod data;
 mod flags;

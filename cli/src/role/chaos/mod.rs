@@ -7,6 +7,7 @@ mod check;
 mod control;
 mod controller;
 mod doctor;
+mod endpoints;
 mod federation;
 mod list;
 mod minimize;
@@ -40,7 +41,7 @@ Exit status:
   1    a guarantee was violated; for a control run, a violation was unexpected or a known bug was not found
   2    invalid command line
   3    inconclusive: a fault had no effect, there was too little traffic, or the harness failed
-  4    a prerequisite is missing: a target, a privilege or a tool
+  4    a prerequisite is missing: a target, an endpoint, a privilege or a tool
   130  interrupted by Ctrl-C or SIGTERM, after cleaning up
 `check` and `report` exit with the history's verdict, or the worst verdict in a directory. `minimize` exits with 0 if it
 found a smaller reproduction, and with 3 if the violation did not recur.";
@@ -55,9 +56,9 @@ pub(crate) struct Chaos {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Run scenarios or a profile against a target; each run writes a history and a report.
+    /// Run scenarios or a profile against a target, or check your own store with --endpoints; each run writes a history and a report.
     #[command(after_help = STATUSES)]
-    Run(run::Args),
+    Run(Box<run::Args>),
     /// Check a recorded history.
     Check(check::Args),
     /// Write HTML, JUnit and JSON reports for a history or a directory of histories.

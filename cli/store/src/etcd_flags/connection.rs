@@ -34,16 +34,19 @@ impl Connection {
         self.endpoints.iter().map(url).collect()
     }
 
-    /// A client of `urls`, which connects on first use.
-    pub(crate) fn client(&self, urls: &[String]) -> anyhow::Result<Client> {
+    /// The TLS settings and time limits for `urls`.
+    pub(crate) fn options(&self, urls: &[String]) -> anyhow::Result<Options> {
         let is_tls = urls.iter().any(|url| url.starts_with("https://"));
         let tls =
             is_tls.then(|| self.with_material(|trust, identity| Ok(Tls::trusting(trust, identity)?))).transpose()?;
         let timeout = self.request_timeout;
         // A read keeps time for a second endpoint.
-        let options =
-            Options { tls, connect: self.connect, request_timeout: timeout, read_attempt_timeout: timeout / 2 };
-        let client = Client::connect(urls, options)?;
+        Ok(Options { tls, connect: self.connect, request_timeout: timeout, read_attempt_timeout: timeout / 2 })
+    }
+
+    /// A client of `urls`, which connects on first use.
+    pub(crate) fn client(&self, urls: &[String]) -> anyhow::Result<Client> {
+        let client = Client::connect(urls, self.options(urls)?)?;
         Ok(match &self.credentials {
             Some(credentials) => client.with_credentials(credentials.clone()),
             None => client,
