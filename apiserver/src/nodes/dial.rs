@@ -218,7 +218,11 @@ impl Dialer {
             connection.map_err(|_| io::Error::other(format!("dial tcp {}: i/o timeout", target.address)))??;
         let host = HeaderValue::from_str(&target.address.to_string()).map_err(io::Error::other)?;
         request.headers_mut().insert(HOST, host);
-        Ok(upgrade::send(connection, request).await?.map(Body::new))
+        let response = upgrade::send(connection, request).await?.map(Body::new);
+        if !is_kubelet {
+            return Ok(response);
+        }
+        Ok(super::rejection::explain(response, self.settings.client.is_some() || self.generated.is_some()).await)
     }
 }
 

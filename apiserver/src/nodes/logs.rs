@@ -82,7 +82,7 @@ pub(super) async fn serve(
 fn failure(code: u16, pod: &str, text: &str) -> Status {
     let (reason, message) = match code {
         400 => return Status::bad_request(text),
-        401 => (Reason::Unauthorized, "the server has asked for the client to provide credentials"),
+        401 => (Reason::Unauthorized, text),
         403 => (Reason::Forbidden, text),
         404 => (Reason::NotFound, "the server could not find the requested resource"),
         405 => (Reason::MethodNotAllowed, "the server does not allow this method on the requested resource"),

@@ -6,6 +6,7 @@ mod dial;
 mod logs;
 mod metrics;
 mod proxy;
+mod rejection;
 mod retained;
 mod rewrite;
 mod streams;

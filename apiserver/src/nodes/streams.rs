@@ -3,8 +3,8 @@
 //! kubectl's two WebSocket protocols end here and continue as SPDY, because kubelets and runtimes may not serve them. All other
 //! protocols are negotiated by the kubelet and relayed unchanged.
 
-use axum::body::Body;
-use fairlead_api::status::Status;
+use axum::body::{Body, to_bytes};
+use fairlead_api::status::{Reason, Status};
 use fairlead_streams::command::{self, Options};
 use fairlead_streams::port_forward::{self, Tunnel};
 use fairlead_streams::upgrade;
@@ -13,7 +13,7 @@ use futures::FutureExt as _;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 
 use super::dial::{self, Target};
-use super::{Nodes, container, proxy};
+use super::{Nodes, container, proxy, rejection};
 use crate::endpoints::parameters::Parameters;
 
 /// What becomes of the client's connection.
@@ -92,6 +92,12 @@ pub(super) async fn serve(
                 tunnel.serve(client, kubelet).boxed()
             });
             Ok(switching)
+        }
+        // kubectl shows the body of a failed WebSocket handshake only if it is a Status.
+        (_, code @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)) => {
+            let reason = if code == StatusCode::FORBIDDEN { Reason::Forbidden } else { Reason::Unauthorized };
+            let text = to_bytes(response.into_body(), rejection::BODY_BYTES_MAX).await.unwrap_or_default();
+            Err(Status::failure(reason, String::from_utf8_lossy(&text).into_owned(), None))
         }
         _ => proxy::finish_upgrade(nodes, client, response),
     }

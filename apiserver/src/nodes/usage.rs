@@ -125,7 +125,9 @@ impl Usage {
         let request = dial::request("/stats/summary", "only_cpu_and_memory=true").map_err(|status| status.message)?;
         let response = self.nodes.dialer.send(&target, request).await.map_err(|error| error.to_string())?;
         if !response.status().is_success() {
-            return Err(format!("the kubelet responded with {}", response.status()));
+            let (head, body) = response.into_parts();
+            let text = to_bytes(body, super::rejection::BODY_BYTES_MAX).await.unwrap_or_default();
+            return Err(format!("the kubelet responded with {}: {}", head.status, String::from_utf8_lossy(&text)));
         }
         let body = to_bytes(response.into_body(), SUMMARY_MAX).await.map_err(|error| error.to_string())?;
         serde_json::from_slice(&body).map_err(|error| format!("malformed summary: {error}"))

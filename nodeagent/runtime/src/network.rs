@@ -16,6 +16,8 @@ use crate::node::{Node, State};
 use crate::sandbox::{Sandbox, has_exited};
 use crate::support::{Context, Result, failed, lock, unsupported};
 
+const NO_POD_CIDR: &str = "the node has no pod CIDR; the controller manager assigns one if it has --allocate-node-cidrs and a --cluster-cidr with room";
+
 const REPAIR_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) fn error(error: fairlead_cni::Error) -> Error {
@@ -72,7 +74,7 @@ impl Node {
             Attachment::Plugins { conf_dir, bin_dirs } => {
                 PluginList::load(conf_dir).and_then(|plugins| plugins.check(bin_dirs, false)).err().map(|error| error.0)
             }
-            _ => lock(&self.state).veth.is_none().then(|| "the node has no pod CIDR".to_owned()),
+            _ => lock(&self.state).veth.is_none().then(|| NO_POD_CIDR.to_owned()),
         }
     }
 
@@ -93,7 +95,7 @@ impl Node {
             let plugins = PluginList::load(conf_dir).map_err(error)?;
             plugins.check(bin_dirs, !ports.is_empty()).map_err(error)?;
             if plugins.needs_ranges() && state.veth.is_none() {
-                return failed("the pod network is not ready: the node has no pod CIDR");
+                return failed(format!("the pod network is not ready: {NO_POD_CIDR}"));
             }
             let mut record = lock(&sandbox.record);
             record.plugin_ranges =
@@ -105,7 +107,7 @@ impl Node {
         HostPorts::check(&ports).or_else(unsupported)?;
         let taken = state.sandboxes.values().flat_map(|other| other.describe_network().addresses).collect();
         let Some(veth) = &mut state.veth else {
-            return failed("the pod network is not ready: the node has no pod CIDR");
+            return failed(format!("the pod network is not ready: {NO_POD_CIDR}"));
         };
         let addresses = veth.ranges.allocate(&taken).map_err(error)?;
         lock(&sandbox.record).addresses = addresses.iter().map(IpAddr::to_string).collect();
