@@ -58,6 +58,7 @@ COMPONENTS = [
     ("Service proxy", "proxy", verbatim),
     ("Server", "server", verbatim),
     ("Agent", "agent", verbatim),
+    ("Separate components", "components", verbatim),
 ]
 
 

@@ -27,6 +27,8 @@ enum Role {
     Server(Box<fairlead_launcher::ServerOptions>),
     /// Run a node of a cluster that `fairlead server` has created.
     Agent(fairlead_launcher::AgentOptions),
+    /// Write each component's identity and flags, to run a cluster as separate processes, ours or upstream's.
+    Components(fairlead_launcher::ComponentsOptions),
     #[command(flatten)]
     Admin(fairlead_launcher::AdminCommand),
     /// Stop this machine's server or agent, remove its pods, and delete its data and configuration.
@@ -174,6 +176,7 @@ fn run(role: Role) -> ExitCode {
     match role {
         Role::Server(options) => role::launcher::server(&options),
         Role::Agent(options) => role::launcher::agent(&options),
+        Role::Components(options) => role::launcher::components(&options),
         Role::Admin(command) => role::launcher::admin(&command),
         Role::Uninstall(options) => role::reset::run_uninstall(&options),
         Role::Supervised(arguments) => role::launcher::supervised(&arguments),

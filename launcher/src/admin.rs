@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::certificates::ADMIN_KUBECONFIG;
 use crate::config_file::Settings;
+use crate::datastore::registration;
 use crate::error::{During as _, Error, Result, retry};
 use crate::objects::SERVER_LABEL;
 use crate::options::{SERVER_DIR, duration, read_token};
@@ -28,6 +29,8 @@ use crate::{membership, trust};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Long enough for an election, and for the store to see that a member is back.
 const REMOVAL_PATIENCE: Duration = Duration::from_secs(20);
+/// For a running server to see its removal in an external store, and to stop its node agent.
+const EXIT_WITHIN: Duration = Duration::from_secs(8);
 
 /// The commands of `fairlead` that administer a cluster from one of its servers.
 #[derive(Debug, clap::Subcommand)]
@@ -42,7 +45,7 @@ pub enum AdminCommand {
     /// Rotate the tokens with which servers and agents join.
     #[command(subcommand)]
     Token(TokenCommand),
-    /// Remove another server from the store, and delete its Node.
+    /// Remove another server from the cluster, and delete its Node.
     RemoveServer {
         /// The server's name, or its member ID if it has never started.
         name: String,
@@ -125,7 +128,7 @@ impl Local {
 async fn read(data: &DataDir) -> Result<(Secrets, Record)> {
     let files = data.load::<ServerState>()?.zip(data.read_json::<Secrets>(CLUSTER)?);
     let (state, secrets) = files.ok_or_else(|| data.error("is not that of a server"))?;
-    let record = Record::read(&membership::connect(&secrets, &[state.address])?).await?;
+    let record = Record::read(&Record::connect(&state, &secrets)?, &state).await?;
     Ok((secrets, record))
 }
 
@@ -142,7 +145,10 @@ async fn check_settled(data: &DataDir) -> Result<(Secrets, Record)> {
         return Err(Error::transient(format_args!("waiting for the nodes {} ({NEED})", nodes.join(", "))));
     }
     if !record.is_cleaned() || record.generation() != secrets.generation {
-        return Err(Error::transient("waiting for the server that leads the store (it logs any obstacle)"));
+        return Err(Error::transient(match secrets.has_external_store {
+            true => "waiting for the next step (the servers log any obstacle)",
+            false => "waiting for the server that leads the store (it logs any obstacle)",
+        }));
     }
     Ok((secrets, record))
 }
@@ -274,12 +280,8 @@ async fn status(data: &DataDir) -> Result<()> {
 
 /// The member goes first: that stops the server, which would otherwise register its Node again.
 async fn remove_server(data: &DataDir, name: &str) -> Result<()> {
-    let (record, nodes) = (read(data).await?.1, Api::<Node>::new(&admin_client(data)?));
-    let id = record
-        .members
-        .iter()
-        .find(|it| (it.name.is_empty() && format!("{:x}", it.id) == name) || it.name == name)
-        .map(|it| it.id);
+    let ((secrets, record), nodes) = (read(data).await?, Api::<Node>::new(&admin_client(data)?));
+    let id = record.servers.iter().find(|server| server.name == name).map(|server| server.id);
     let node = nodes.get(name).await.during("read the Node")?.filter(|node| node.label(SERVER_LABEL).is_some());
     if id == Some(record.own_id) {
         return Err(Error::permanent(format_args!("{name} is this server; run the command on one that stays")));
@@ -290,7 +292,11 @@ async fn remove_server(data: &DataDir, name: &str) -> Result<()> {
         )));
     }
     retry("the removal", REMOVAL_PATIENCE, async || {
-        if let Some(member) = membership::list(&record.client).await?.iter().find(|member| Some(member.id) == id) {
+        if secrets.has_external_store {
+            registration::remove(&record.client, name).await?;
+            sleep(EXIT_WITHIN).await;
+        } else if let Some(member) = membership::list(&record.client).await?.iter().find(|member| Some(member.id) == id)
+        {
             record
                 .client
                 .member_remove(member.id)

@@ -4,6 +4,7 @@
 //! and a reader never sees a certificate beside another key. Only a new CA brings new keys; until both files are written, the
 //! components keep the previous pair.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -15,7 +16,7 @@ use ipnet::IpNet;
 
 use crate::encryption;
 use crate::error::{During as _, Result};
-use crate::host::{APISERVER_PORT, LOOPBACK, STORE_PORT, https};
+use crate::host::{APISERVER_PORT, LOOPBACK, https};
 use crate::options::ServerOptions;
 use crate::secrets::{Ca, Secrets};
 use crate::state::{CLUSTER, DataDir, ServerState};
@@ -24,7 +25,8 @@ pub(crate) const ADMIN_KUBECONFIG: &str = "admin.kubeconfig";
 pub(crate) const BOOTSTRAP_KUBECONFIG: &str = "pki/bootstrap.kubeconfig";
 pub(crate) const NODE_KUBECONFIG: &str = "pki/node.kubeconfig";
 pub(crate) const FRONT_PROXY_USER: &str = "front-proxy-client";
-const MASTERS: Option<&str> = Some("system:masters");
+pub(crate) const NODE_CLIENT_USER: &str = "kube-apiserver-kubelet-client";
+pub(crate) const MASTERS: Option<&str> = Some("system:masters");
 
 pub(crate) struct Certificates<'a> {
     pub(crate) data: &'a DataDir,
@@ -76,14 +78,20 @@ impl Certificates<'_> {
         files::replace(&data.file("pki/sa.pub"), &public_key(&secrets.service_account_key)?, PUBLIC)?;
         data.write("server-token", &format!("{}\n", secrets.token()))?;
         data.write("agent-token", &format!("{}\n", secrets.agent_token()))?;
-        data.write("store.env", &self.store_environment())?;
+        data.write("store.env", &state.datastore(data).environment())?;
 
         let mut ensure = |name, ca, subject| self.ensure(name, ca, &subject, &mut is_changed);
-        ensure("apiserver", Ca::Kubernetes, Subject::server("kube-apiserver", &self.apiserver_hosts()?))?;
-        ensure("store", Ca::Store, Subject::peer(MEMBER_NAME, &[state.address.to_string()]))?;
-        ensure("store-client", Ca::Store, Subject::client("root", None))?;
+        ensure(
+            "apiserver",
+            Ca::Kubernetes,
+            apiserver_subject(secrets, &state.name, state.address, &self.options.tls_san)?,
+        )?;
+        if state.external().is_none() {
+            ensure("store", Ca::Store, Subject::peer(MEMBER_NAME, &[state.address.to_string()]))?;
+            ensure("store-client", Ca::Store, Subject::client("root", None))?;
+        }
         ensure("front-proxy-client", Ca::FrontProxy, Subject::client(FRONT_PROXY_USER, None))?;
-        ensure("node-client", Ca::Kubernetes, Subject::client("kube-apiserver-kubelet-client", MASTERS))?;
+        ensure("node-client", Ca::Kubernetes, Subject::client(NODE_CLIENT_USER, MASTERS))?;
         let (local, node) = (https(LOOPBACK, APISERVER_PORT), format!("system:node:{}", state.name));
         for (name, user, group, server, file) in [
             ("admin", "kubernetes-admin", MASTERS, &https(state.address, APISERVER_PORT), ADMIN_KUBECONFIG),
@@ -181,28 +189,16 @@ impl Certificates<'_> {
         *is_changed = true;
         Ok(Pair { certificate, key })
     }
+}
 
-    fn apiserver_hosts(&self) -> Result<Vec<String>> {
-        let services: IpNet = self.secrets.service_cidr.parse().during("read the range of Service addresses")?;
-        let service = services.hosts().find(|address| *address != services.network());
-        let names =
-            ["kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"];
-        let names = names.into_iter().chain(["localhost", &self.state.name]).map(str::to_owned);
-        let addresses = [LOOPBACK, self.state.address].into_iter().chain(service).map(|address| address.to_string());
-        Ok(names.chain(addresses).chain(self.options.tls_san.iter().cloned()).collect())
-    }
-
-    /// Shell commands that point `etcdctl`, `fairlead member` and `fairlead doctor` at this server's store.
-    fn store_environment(&self) -> String {
-        let quoted = |name: &str| self.data.file(name).to_string_lossy().replace('\'', r"'\''");
-        format!(
-            "export ETCDCTL_ENDPOINTS='{}'\nexport ETCDCTL_CACERT='{}'\nexport ETCDCTL_CERT='{}'\nexport ETCDCTL_KEY='{}'\n",
-            https(self.state.address, STORE_PORT),
-            quoted("pki/store-ca.crt"),
-            quoted("pki/store-client.crt"),
-            quoted("pki/store-client.key"),
-        )
-    }
+/// The subject of the serving certificate of the apiserver on the machine `name`.
+pub(crate) fn apiserver_subject(secrets: &Secrets, name: &str, address: IpAddr, more: &[String]) -> Result<Subject> {
+    let services: IpNet = secrets.service_cidr.parse().during("read the range of Service addresses")?;
+    let service = services.hosts().find(|address| *address != services.network());
+    let names = ["kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"];
+    let names = names.into_iter().chain(["localhost", name]).map(str::to_owned);
+    let addresses = [LOOPBACK, address].into_iter().chain(service).map(|address| address.to_string());
+    Ok(Subject::server("kube-apiserver", &Vec::from_iter(names.chain(addresses).chain(more.iter().cloned()))))
 }
 
 #[cfg(test)]

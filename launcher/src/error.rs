@@ -46,6 +46,10 @@ impl Error {
         Error { message: message.to_string(), kind: Kind::ForeignNode }
     }
 
+    pub(crate) fn is_transient(&self) -> bool {
+        self.kind == Kind::Transient
+    }
+
     pub(crate) fn is_foreign_node(&self) -> bool {
         self.kind == Kind::ForeignNode
     }

@@ -1,12 +1,16 @@
 //! The command lines of the components. The operator's extra flags come last, so they win.
+//!
+//! The `common_` functions have the flags that upstream's programs take too, for servers and for `fairlead components`.
 
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 
 use fairlead_assembly::{ApiserverFlags, ManagerFlags, NodeFlags, PairFiles, StoreFlags};
 use fairlead_pki::MEMBER_NAME;
 
-use crate::certificates::{BOOTSTRAP_KUBECONFIG, FRONT_PROXY_USER, NODE_KUBECONFIG, signer_file};
+use crate::certificates::{BOOTSTRAP_KUBECONFIG, FRONT_PROXY_USER, signer_file};
+use crate::datastore::Datastore;
 use crate::encryption;
 use crate::host::{LOOPBACK, PEER_PORT, STORE_METRICS_PORT, STORE_PORT, https, unspecified};
 use crate::objects::SERVER_LABEL;
@@ -26,7 +30,7 @@ pub(crate) fn store(data: &DataDir, state: &ServerState, secrets: &Secrets, opti
     let (clients, peers) = (https(state.address, STORE_PORT), https(state.address, PEER_PORT));
     let (members, cluster_state) = match &state.stage {
         Stage::Joining(learner) => (learner.initial_cluster.clone(), "existing"),
-        Stage::Founding | Stage::Member => (format!("{}={peers}", state.name), "new"),
+        _ => (format!("{}={peers}", state.name), "new"),
     };
     let metrics = [LOOPBACK].into_iter().chain(options.etcd_expose_metrics.then_some(state.address));
     let metrics: Vec<_> =
@@ -51,68 +55,83 @@ pub(crate) fn store(data: &DataDir, state: &ServerState, secrets: &Secrets, opti
         .args()
 }
 
-pub(crate) fn apiserver(data: &DataDir, address: IpAddr, secrets: &Secrets, options: &ServerOptions) -> Vec<OsString> {
-    let mut flags = ApiserverFlags::default();
+pub(crate) fn common_apiserver(pki: &Path, address: IpAddr, secrets: &Secrets, store: &Datastore) -> ApiserverFlags {
+    let pair = |stem| PairFiles::new(pki, stem);
+    store
+        .apiserver_flags()
+        .bind(unspecified(address))
+        .advertise(address)
+        .service_cidr(&secrets.service_cidr)
+        .cert_dir(pki)
+        .tls(&pair("apiserver"), &pki.join("ca.crt"))
+        .service_accounts("https://kubernetes.default.svc.cluster.local", pki)
+        .authorization()
+        .joining_nodes()
+        .node_connections("InternalIP", &pki.join("node-ca.crt"))
+        .pair("kubelet-client-certificate", "kubelet-client-key", &pair("node-client"))
+        .front_proxy(FRONT_PROXY_USER, &pair("front-proxy-client"), &pki.join("front-proxy-ca.crt"))
+        .clone()
+}
+
+pub(crate) fn apiserver(
+    data: &DataDir,
+    state: &ServerState,
+    secrets: &Secrets,
+    options: &ServerOptions,
+) -> Vec<OsString> {
+    let mut flags = common_apiserver(&data.file("pki"), state.address, secrets, &state.datastore(data));
     if encryption::is_configured(secrets, options) {
         flags
             .file(encryption::FLAG, &data.file(encryption::CONFIG))
             .set("encryption-provider-config-automatic-reload", "true");
     }
-    flags
-        .bind(unspecified(address))
-        .advertise(address)
-        .service_cidr(&secrets.service_cidr)
-        .cert_dir(&data.file("pki"))
-        .journal_dir(&data.file("journal"))
-        .tls(&pair(data, "apiserver"), &data.file("pki/ca.crt"))
-        .store(&[https(address, STORE_PORT)])
-        .store_tls(&pair(data, "store-client"), &data.file("pki/store-ca.crt"))
-        .service_accounts("https://kubernetes.default.svc.cluster.local", &data.file("pki"))
-        .authorization()
-        .joining_nodes()
-        .node_connections("InternalIP", &data.file("pki/node-ca.crt"))
-        .pair("kubelet-client-certificate", "kubelet-client-key", &pair(data, "node-client"))
-        .front_proxy(FRONT_PROXY_USER, &pair(data, "front-proxy-client"), &data.file("pki/front-proxy-ca.crt"))
-        .extend(&options.kube_apiserver_arg)
-        .extend(&options.apiserver_arg)
-        .args()
+    flags.journal_dir(&data.file("journal")).extend(&options.kube_apiserver_arg).extend(&options.apiserver_arg).args()
 }
 
-fn manager(data: &DataDir, name: &str) -> ManagerFlags {
-    let kubeconfig = data.file(format!("pki/{name}.kubeconfig"));
+pub(crate) fn common_manager(pki: &Path, name: &str) -> ManagerFlags {
+    let kubeconfig = pki.join(format!("{name}.kubeconfig"));
     ManagerFlags::default()
         .kubeconfig(&kubeconfig)
         .bind_loopback()
-        .delegated_auth(&kubeconfig, &data.file("pki/ca.crt"))
+        .delegated_auth(&kubeconfig, &pki.join("ca.crt"))
         .clone()
 }
 
-pub(crate) fn controllers(data: &DataDir, secrets: &Secrets, options: &ServerOptions) -> Vec<OsString> {
-    let mut flags = manager(data, "controllers");
-    for (signer, ca) in
-        [("kubelet-client", Ca::Kubernetes), ("kube-apiserver-client", Ca::Kubernetes), ("kubelet-serving", Ca::Nodes)]
-    {
-        flags.file(&format!("cluster-signing-{signer}-cert-file"), &data.file(signer_file(ca)));
-        flags.file(&format!("cluster-signing-{signer}-key-file"), &pair(data, ca.name()).key);
-    }
+pub(crate) fn common_controllers(pki: &Path, secrets: &Secrets) -> ManagerFlags {
+    let mut flags = common_manager(pki, "controllers");
     if secrets.is_hub {
         flags.federation_hub();
     } else {
         flags.joining_nodes();
     }
     flags
-        .set("cluster-signing-duration", &format!("{}s", options.certificate_lifetime.as_secs()))
         .separate_identities()
-        .service_accounts(&data.file("pki"))
+        .service_accounts(pki)
         .cluster_cidr(&secrets.cluster_cidr)
-        .service_cidr(&secrets.service_cidr)
+        .service_cidr(&secrets.service_cidr);
+    flags
+}
+
+pub(crate) fn controllers(data: &DataDir, secrets: &Secrets, options: &ServerOptions) -> Vec<OsString> {
+    let mut flags = common_controllers(&data.file("pki"), secrets);
+    for (signer, ca) in
+        [("kubelet-client", Ca::Kubernetes), ("kube-apiserver-client", Ca::Kubernetes), ("kubelet-serving", Ca::Nodes)]
+    {
+        flags.file(&format!("cluster-signing-{signer}-cert-file"), &data.file(signer_file(ca)));
+        flags.file(&format!("cluster-signing-{signer}-key-file"), &pair(data, ca.name()).key);
+    }
+    flags
+        .set("cluster-signing-duration", &format!("{}s", options.certificate_lifetime.as_secs()))
         .extend(&options.kube_controller_manager_arg)
         .extend(&options.controllers_arg)
         .args()
 }
 
 pub(crate) fn scheduler(data: &DataDir, options: &ServerOptions) -> Vec<OsString> {
-    manager(data, "scheduler").extend(&options.kube_scheduler_arg).extend(&options.scheduler_arg).args()
+    common_manager(&data.file("pki"), "scheduler")
+        .extend(&options.kube_scheduler_arg)
+        .extend(&options.scheduler_arg)
+        .args()
 }
 
 /// A hub has no scheduler, whose port these controllers take.
@@ -127,7 +146,7 @@ pub(crate) fn federation(data: &DataDir, options: &ServerOptions) -> Vec<OsStrin
 
 pub(crate) fn cloud(data: &DataDir, secrets: &Secrets, pool: Option<&str>) -> Vec<OsString> {
     let (flag, value) = pool.map_or(("load-balancer-node-addresses", "true"), |pool| ("load-balancer-pool", pool));
-    manager(data, "cloud")
+    common_manager(&data.file("pki"), "cloud")
         .set(flag, value)
         .cluster_cidr(&secrets.cluster_cidr)
         .service_cidr(&secrets.service_cidr)
@@ -143,11 +162,22 @@ pub(crate) struct Node<'a> {
     pub(crate) agent_id: Option<&'a str>,
 }
 
-pub(crate) fn nodeagent(data: &DataDir, node: &Node<'_>, options: &Common) -> Vec<OsString> {
+pub(crate) fn common_node(pki: &Path, name: &str, address: Option<IpAddr>) -> NodeFlags {
     let mut flags = NodeFlags::default();
-    if let Some(address) = node.address {
+    if let Some(address) = address {
         flags.node_ip(address);
     }
+    flags
+        .name(name)
+        .kubeconfig(&pki.join("node.kubeconfig"))
+        .client_ca(&pki.join("ca.crt"))
+        .token_authentication()
+        .allow_swap();
+    flags
+}
+
+pub(crate) fn nodeagent(data: &DataDir, node: &Node<'_>, options: &Common) -> Vec<OsString> {
+    let mut flags = common_node(&data.file("pki"), node.name, node.address);
     let role = node.agent_id.is_none().then(|| format!("{SERVER_LABEL}=true"));
     let labels: Vec<_> = options.node_label.iter().cloned().chain(role).collect();
     for (flag, values) in [("node-labels", &labels), ("register-with-taints", &options.node_taint)] {
@@ -175,17 +205,12 @@ pub(crate) fn nodeagent(data: &DataDir, node: &Node<'_>, options: &Common) -> Ve
         }
     }
     flags
-        .name(node.name)
         // The store keeps the names of servers distinct, and a server that is restored on a new machine takes its Node along.
         .set("node-owner", node.agent_id.unwrap_or("server"))
-        .token_authentication()
         .file("bootstrap-kubeconfig", &data.file(BOOTSTRAP_KUBECONFIG))
-        .kubeconfig(&data.file(NODE_KUBECONFIG))
         .cert_dir(&data.file("pki/node"))
-        .client_ca(&data.file("pki/ca.crt"))
         .set("rotate-certificates", "true")
         .set("rotate-server-certificates", "true")
-        .allow_swap()
         .local_volumes(&data.file("volumes"))
         .file("component-log", &data.file(crate::logs::COMPONENT_LOGS))
         .extend(&options.kubelet_arg)

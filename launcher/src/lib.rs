@@ -18,7 +18,9 @@ mod approver;
 mod balancer;
 mod certificates;
 mod clock;
+mod components;
 mod config_file;
+mod datastore;
 mod encryption;
 mod error;
 mod flags;
@@ -34,6 +36,7 @@ mod restore;
 mod rotation;
 mod secrets;
 mod server;
+mod setup;
 mod state;
 mod supervisor;
 mod token;
@@ -42,7 +45,9 @@ mod uninstall;
 
 pub use admin::{AdminCommand, run_admin};
 pub use agent::run_agent;
+pub use components::{ComponentsOptions, write_components};
 pub use config_file::with_config_file;
+pub use datastore::{Attachment, Datastore, DatastoreOptions};
 pub use error::Error;
 pub use objects::grant_controller_rights;
 pub use options::{AgentOptions, ServerOptions};
@@ -50,7 +55,7 @@ pub use server::run_server;
 pub use supervisor::{Supervised, run_supervised};
 pub use uninstall::{Installation, UninstallOptions};
 
-/// Parses any text as a token, a server's URL, a configuration file and a manifest. A token or URL that
+/// Parses any text as a token, a server's or a store's URL, a machine, a configuration file and a manifest. A token or URL that
 /// is accepted must print as something that parses to the same value.
 #[cfg(fuzzing)]
 pub fn fuzz_join(text: &str) {
@@ -59,6 +64,10 @@ pub fn fuzz_join(text: &str) {
     drop(token::Token::of_text(token::Role::Agent, &format!("fairlead1{text}")));
     if let Ok(token) = text.parse::<token::Token>() {
         assert!(token.to_string().parse::<token::Token>().is_ok_and(|again| again == token));
+    }
+    drop(text.parse::<components::Machine>());
+    if let Ok(url) = datastore::options::endpoint(text, "http") {
+        assert_eq!(datastore::options::endpoint(&url, "https"), Ok(url));
     }
     if let Ok(server) = options::server_address(text) {
         assert_eq!(options::server_address(&format!("https://{server}")), Ok(server));

@@ -4,6 +4,7 @@
 //! so deleting it revokes it.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use fairlead_api::object::Object;
 use fairlead_client::rest::{Client, DeleteOptions};
 use fairlead_client::typed::Api;
 use fairlead_typed::authorization_v1::{ResourceAttributes, SubjectAccessReview};
@@ -12,6 +13,7 @@ use fairlead_typed::rbac_v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role,
 use fairlead_typed::{Bytes, Kind as _, ResourceKind};
 use serde_json::json;
 
+use crate::certificates::NODE_CLIENT_USER;
 use crate::error::{During as _, Error, Result};
 use crate::secrets::{Ca, Secrets};
 use crate::token::Token;
@@ -68,6 +70,21 @@ async fn grant(client: &Client, namespace: &str, name: &str, rule: PolicyRule, t
 /// # Errors
 /// If a request fails.
 pub async fn grant_controller_rights(client: &Client) -> Result<()> {
+    let (role, binding) = provisioner_rights();
+    ensure(client, &role).await?;
+    ensure(client, &binding).await
+}
+
+/// What components without an administrator's rights need beyond the default roles.
+pub(crate) fn component_rights() -> Vec<Object> {
+    let (role, binding) = provisioner_rights();
+    let apiserver = ClusterRoleBinding::named("", "fairlead:apiserver-to-nodes")
+        .with_role_ref(role_ref("ClusterRole", "system:kubelet-api-admin"))
+        .with_subjects([Subject::default().with_api_group(RBAC).with_kind("User").with_name(NODE_CLIENT_USER)]);
+    [vec![role.into_object(), binding.into_object(), apiserver.into_object()], fairlead_net::cluster_objects()].concat()
+}
+
+fn provisioner_rights() -> (ClusterRole, ClusterRoleBinding) {
     const NAME: &str = "fairlead:local-volume-provisioner";
     let rules = [
         ("", "persistentvolumes", &["get", "create", "update", "delete"][..]),
@@ -79,10 +96,12 @@ pub async fn grant_controller_rights(client: &Client) -> Result<()> {
     .map(|(group, resource, verbs)| {
         PolicyRule::default().with_api_groups([group]).with_resources([resource]).with_verbs(verbs.iter().copied())
     });
-    ensure(client, &ClusterRole::named("", NAME).with_rules(rules)).await?;
     let account = Subject::default().with_kind("ServiceAccount").with_namespace(SYSTEM);
     let binding = ClusterRoleBinding::named("", NAME).with_role_ref(role_ref("ClusterRole", NAME));
-    ensure(client, &binding.with_subjects([account.with_name("local-volume-provisioner")])).await
+    (
+        ClusterRole::named("", NAME).with_rules(rules),
+        binding.with_subjects([account.with_name("local-volume-provisioner")]),
+    )
 }
 
 async fn ensure_permissions(client: &Client) -> Result<()> {
@@ -216,11 +235,13 @@ pub(crate) async fn update(client: &Client, secrets: &Secrets, server: &str) -> 
 }
 
 /// Gives a server's Node the roles that it has under k3s, which a node may not give itself.
-pub(crate) async fn label_roles(client: &Client, name: &str) -> Result<()> {
-    const ROLES: [&str; 2] = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/etcd"];
+pub(crate) async fn label_roles(client: &Client, name: &str, runs_store: bool) -> Result<()> {
+    let roles = ["node-role.kubernetes.io/control-plane"]
+        .into_iter()
+        .chain(runs_store.then_some("node-role.kubernetes.io/etcd"));
     let api = Api::<Node>::new(client);
     let Some(mut node) = api.get(name).await.during("read the Node")? else { return Ok(()) };
-    let missing: Vec<_> = ROLES.into_iter().filter(|role| node.label(role).is_none()).collect();
+    let missing: Vec<_> = roles.filter(|role| node.label(role).is_none()).collect();
     if missing.is_empty() || node.label(SERVER_LABEL).is_none() {
         return Ok(());
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
+use crate::datastore::DatastoreOptions;
 use crate::error::{During as _, Error, Result};
 use crate::host::APISERVER_PORT;
 use crate::token::{Role, Token};
@@ -175,6 +176,8 @@ pub struct ServerOptions {
     /// Like --scheduler-arg in k3s's form, NAME=VALUE; repeatable.
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true, value_parser = dashed)]
     pub(crate) kube_scheduler_arg: Vec<OsString>,
+    #[command(flatten)]
+    pub(crate) datastore: DatastoreOptions,
     #[command(flatten)]
     pub(crate) common: Common,
 }

@@ -65,6 +65,9 @@ pub(crate) struct Secrets {
     /// Whether the cluster is a federation's hub.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_hub: bool,
+    /// Whether the operator runs the store.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_external_store: bool,
     /// Counts the changes of the keys.
     #[serde(default)]
     pub(crate) generation: u64,
@@ -119,6 +122,7 @@ impl Secrets {
             agent_secret: None,
             has_servicelb: true,
             is_hub: false,
+            has_external_store: false,
             generation: 0,
             encryption: Encryption::default(),
             ca_rotation: None,

@@ -10,7 +10,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::datastore::Datastore;
 use crate::error::{During as _, Error, Result};
+use crate::host::{STORE_PORT, https};
 use crate::secrets::random;
 use crate::token::{Role, Token, hex};
 
@@ -46,6 +48,33 @@ pub(crate) enum Stage {
     Joining(Learner),
     /// A voting member, whose data must exist.
     Member,
+    /// No member, because the operator runs the store. Older releases reject this stage.
+    External(External),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct External {
+    /// Random; it takes the place of a member's ID.
+    pub(crate) id: u64,
+    /// The first server, before it knows that it has claimed the store.
+    pub(crate) is_founding: bool,
+    /// The flags of the last start, for the commands that run beside the server.
+    pub(crate) datastore: Datastore,
+}
+
+impl ServerState {
+    pub(crate) fn external(&self) -> Option<&External> {
+        if let Stage::External(external) = &self.stage { Some(external) } else { None }
+    }
+
+    /// The store that this server's apiserver uses, external or embedded.
+    pub(crate) fn datastore(&self, data: &DataDir) -> Datastore {
+        self.external().map(|external| external.datastore.clone()).unwrap_or_else(|| Datastore {
+            endpoints: vec![https(self.address, STORE_PORT)],
+            ca: Some(data.file("pki/store-ca.crt")),
+            identity: Some((data.file("pki/store-client.crt"), data.file("pki/store-client.key"))),
+        })
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,7 +136,7 @@ impl DataDir {
         let path = &self.path;
         match self.directory.try_lock() {
             Err(TryLockError::WouldBlock) => {
-                Err(Error::permanent(format_args!("{} is in use by another server or agent", path.display())))
+                Err(Error::permanent(format_args!("{} is in use by another server, agent or command", path.display())))
             }
             locked => locked.during(format_args!("lock {}", path.display())),
         }
@@ -120,6 +149,16 @@ impl DataDir {
     /// A permanent error about this directory. `problem` continues its path.
     pub(crate) fn error(&self, problem: impl std::fmt::Display) -> Error {
         Error::permanent(format_args!("the data directory {} {problem}", self.path.display()))
+    }
+
+    pub(crate) fn made_for_embedded_store(&self) -> Error {
+        self.error(
+            "was made for another store, the embedded one; leave out the --datastore flags, or set another --data-dir",
+        )
+    }
+
+    pub(crate) fn made_for_external_store(&self, store: &str) -> Error {
+        self.error(format_args!("was made for {store}; add its --datastore-endpoint, or set another --data-dir"))
     }
 
     pub(crate) fn write(&self, name: &str, content: &str) -> Result<()> {

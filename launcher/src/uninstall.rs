@@ -145,7 +145,7 @@ impl Installation {
         if !options.yes {
             paths.iter().for_each(|path| print(format_args!("Would delete {}", path.display())));
             return Err(Error::permanent(
-                "this deletes the cluster's keys, the store, its backups and the data of local claims; add --yes to do it",
+                "this deletes the cluster's keys, an embedded store, its backups and the data of local claims; add --yes to do it",
             ));
         }
         Ok(Installation { data, root_dir, paths })

@@ -6,6 +6,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use fairlead_client::rest::Client;
+use fairlead_launcher::Datastore;
 use tempfile::TempDir;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
@@ -27,6 +28,7 @@ pub fn node_name(index: usize) -> String {
 pub struct Builder {
     pub(crate) nodes: usize,
     pub(crate) data_dir: Option<PathBuf>,
+    pub(crate) datastore: Option<Datastore>,
     pub(crate) is_durable: bool,
     pub(crate) waits: bool,
     pub(crate) is_like_server: bool,
@@ -53,6 +55,13 @@ impl Builder {
     #[must_use]
     pub fn scratch_dir(self, directory: impl Into<PathBuf>) -> Builder {
         Builder { data_dir: Some(directory.into()), is_durable: false, ..self }
+    }
+
+    /// Keeps the objects in this store, and starts none. The caller holds an [`Attachment`](fairlead_launcher::Attachment) of the
+    /// data directory to it.
+    #[must_use]
+    pub fn datastore(self, datastore: Datastore) -> Builder {
+        Builder { datastore: Some(datastore), ..self }
     }
 
     /// Uses the rate limits and the controllers' separate identities of `fairlead server`. By default, and with more than ten
@@ -198,6 +207,7 @@ impl TestCluster {
         Builder {
             nodes: 1,
             data_dir: None,
+            datastore: None,
             is_durable: false,
             waits: true,
             is_like_server: false,
@@ -222,7 +232,8 @@ impl TestCluster {
         self.port
     }
 
-    /// The store's URL, and the files of its CA, of a client certificate and of that certificate's key.
+    /// The store's URL, and the files of its CA, of a client certificate and of that certificate's key. All are empty with
+    /// [`Builder::datastore`].
     pub fn store(&self) -> &(String, [PathBuf; 3]) {
         &self.store
     }

@@ -118,7 +118,10 @@ impl Components {
         stop: &CancellationToken,
     ) -> Result<Started, Error> {
         // Not interrupted: a store that is dropped half open aborts the process. Its lock guards the whole directory.
-        let store = self.start_store(directory, builder.is_durable).await?;
+        let store = match &builder.datastore {
+            Some(datastore) => (datastore.apiserver_flags(), StoreAccess::default()),
+            None => self.start_store(directory, builder.is_durable).await?,
+        };
         let started = stop.run_until_cancelled(self.start_kubernetes(builder, directory, store)).await;
         started.unwrap_or_else(|| Err(Error("stopped while starting".to_owned())))
     }

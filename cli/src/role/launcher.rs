@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use fairlead_launcher::{
-    AdminCommand, AgentOptions, Error, ServerOptions, Supervised, run_admin, run_agent, run_server, run_supervised,
+    AdminCommand, AgentOptions, ComponentsOptions, Error, ServerOptions, Supervised, run_admin, run_agent, run_server,
+    run_supervised, write_components,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -31,6 +32,15 @@ pub(crate) fn agent(options: &AgentOptions) -> ExitCode {
 
 pub(crate) fn admin(command: &AdminCommand) -> ExitCode {
     exit_code(runtime("admin").and_then(|runtime| Ok(runtime.block_on(run_admin(command))?)).map(|()| 0))
+}
+
+pub(crate) fn components(options: &ComponentsOptions) -> ExitCode {
+    let write = || {
+        telemetry::start(&logging(0, false))?;
+        runtime("components")?.block_on(write_components(options))?;
+        Ok(0)
+    };
+    exit_code(write())
 }
 
 pub(crate) fn supervised(arguments: &Supervised) -> ExitCode {

@@ -19,7 +19,7 @@ use crate::options::ServerOptions;
 use crate::secrets::{Ca, Secrets};
 use crate::state::{CLUSTER, DataDir, ServerState};
 use crate::supervisor::Supervisor;
-use crate::{flags, membership, objects, trust};
+use crate::{flags, objects, trust};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// The apiserver reads its encryption configuration every second.
@@ -86,8 +86,10 @@ impl Keyring<'_> {
     /// Adopts the store's keys if they are newer, before the apiserver starts.
     pub(crate) async fn catch_up(&self) -> Result<Secrets> {
         let own = self.current();
-        let client = membership::connect(&own, &[self.state.address])?;
-        let record = retry("a majority of the servers", Duration::MAX, async || Record::read(&client).await).await?;
+        let client = Record::connect(self.state, &own)?;
+        let record =
+            retry("a majority of the store's members", Duration::MAX, async || Record::read(&client, self.state).await)
+                .await?;
         if record.generation() > own.generation {
             self.adopt(record.secrets(&own.token())?)?;
             self.refresh()?;
@@ -98,9 +100,8 @@ impl Keyring<'_> {
     pub(crate) async fn follow(&self) -> Infallible {
         let (mut applied, mut connection) = (self.current(), None);
         repeat("keep the cluster's keys current", INTERVAL, async || {
-            let client =
-                connection.take().map_or_else(|| membership::connect(&self.current(), &[self.state.address]), Ok)?;
-            self.step(&Record::read(&client).await?, &applied).await?;
+            let client = connection.take().map_or_else(|| Record::connect(self.state, &self.current()), Ok)?;
+            self.step(&Record::read(&client, self.state).await?, &applied).await?;
             if applied.generation == self.secrets.borrow().generation {
                 connection = Some(client);
             } else {
@@ -137,7 +138,7 @@ impl Keyring<'_> {
     /// Writes the files, and returns when the components have loaded them.
     async fn apply(&self, old: &Secrets) -> Result<()> {
         let (is_issued, new) = (self.refresh()?, self.current());
-        let [before, after] = [old, &new].map(|it| flags::apiserver(self.data, self.state.address, it, self.options));
+        let [before, after] = [old, &new].map(|it| flags::apiserver(self.data, self.state, it, self.options));
         if before != after {
             self.supervisor.restart_with(Component::Apiserver, |flags| *flags = after);
         }
@@ -150,12 +151,12 @@ impl Keyring<'_> {
         Ok(())
     }
 
-    /// Two servers may do this at once, because each write to the record is conditional.
+    /// Two servers may do this at once, because each write to the record is conditional. With an external store all do.
     async fn lead(&self, record: &Record, secrets: &Secrets) -> Result<()> {
         let enables = !secrets.encryption.is_enabled() && record.servers_without_encryption().is_empty();
         if (record.is_cleaned() && !enables)
             || !record.servers_behind().is_empty()
-            || !is_leader(record).await?
+            || !(secrets.has_external_store || is_leader(record).await?)
             || !trust::nodes_behind(self.admin, secrets).await?.ready.is_empty()
         {
             return Ok(());
@@ -172,6 +173,10 @@ impl Keyring<'_> {
         secrets.encryption.rewrite(&record.client, self.admin).await?;
         if secrets.ca_rotation.is_none() && !secrets.history.cas.is_empty() {
             self.distrust_in_aggregated_apis(secrets).await?;
+        }
+        // Other clients of an external store may need its history.
+        if secrets.has_external_store {
+            return record.mark_cleaned().await;
         }
         let status = record.client.status().await.during("read the store's revision")?;
         sleep(COMPACTION_DELAY).await;
@@ -197,7 +202,7 @@ impl Keyring<'_> {
 /// A member that retires a CA closes its peers' older connections. On the leader those carry forwarded writes, which would fail. So the
 /// leader goes last, as a follower. Returns whether this member can go on.
 async fn hand_over_leadership(record: &Record) -> Result<bool> {
-    let others: Vec<_> = record.members.iter().filter(|it| it.id != record.own_id && !it.is_learner).collect();
+    let others: Vec<_> = record.servers.iter().filter(|it| it.id != record.own_id && it.is_voter).collect();
     if others.is_empty() || !is_leader(record).await? {
         return Ok(true);
     }

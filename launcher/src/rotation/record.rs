@@ -1,17 +1,18 @@
 //! The state of rotations in the store, below `/fairlead/`. It is not in the API, because an apiserver needs the keys to start.
 
-use fairlead_client::etcd::pb::compare::{CompareTarget, TargetUnion};
 use fairlead_client::etcd::pb::request_op::Request;
 use fairlead_client::etcd::{Client, kv, mvccpb, pb};
 use serde::{Deserialize, Serialize};
 
+use crate::datastore::{if_unchanged, registration};
 use crate::error::{During as _, Error, Result};
 use crate::membership;
 use crate::secrets::Secrets;
+use crate::state::ServerState;
 use crate::token::Token;
 
 const PREFIX: &str = "/fairlead/";
-/// The generation as 8 bytes, big-endian, and the keys under the token of the generation before. Absent for generation 0.
+/// The generation as 8 bytes, big-endian, and the keys under the token of the generation before. The embedded store lacks it for generation 0.
 const KEYS: &str = "/fairlead/keys";
 /// The generation after which the store was last cleared of what older keys protect, as 8 bytes.
 const CLEANED: &str = "/fairlead/cleaned";
@@ -28,20 +29,65 @@ fn server_key(id: u64) -> String {
     format!("{PREFIX}servers/{id:x}")
 }
 
+fn encrypted_keys(entry: Option<&mvccpb::KeyValue>) -> &[u8] {
+    entry.and_then(|entry| entry.value.get(size_of::<u64>()..)).unwrap_or_default()
+}
+
+pub(crate) struct Server {
+    pub(crate) id: u64,
+    /// The ID in hex, for a member that has never started.
+    pub(crate) name: String,
+    /// Whether it runs a voting member of the store.
+    pub(crate) is_voter: bool,
+}
+
 /// One read of the state.
 pub(crate) struct Record {
     pub(crate) client: Client,
-    /// The member that has responded.
     pub(crate) own_id: u64,
-    pub(crate) members: Vec<pb::Member>,
+    pub(crate) servers: Vec<Server>,
     entries: Vec<mvccpb::KeyValue>,
 }
 
 impl Record {
-    pub(crate) async fn read(client: &Client) -> Result<Record> {
+    /// A client of this server's store.
+    pub(crate) fn connect(state: &ServerState, secrets: &Secrets) -> Result<Client> {
+        match state.external() {
+            Some(external) => external.datastore.connect(),
+            None => membership::connect(secrets, &[state.address]),
+        }
+    }
+
+    pub(crate) async fn read(client: &Client, state: &ServerState) -> Result<Record> {
         let response = client.range(kv::prefix(PREFIX)).await.during("read from this server's store")?;
-        let (own_id, members) = (response.header.unwrap_or_default().member_id, membership::list(client).await?);
-        Ok(Record { client: client.clone(), own_id, members, entries: response.kvs })
+        let (own_id, servers) = match state.external() {
+            Some(external) => {
+                let listed = registration::list(&response.kvs)?.into_iter();
+                (external.id, listed.map(|(id, name)| Server { id, name, is_voter: false }).collect())
+            }
+            None => {
+                let server = |it: pb::Member| {
+                    let name = if it.name.is_empty() { format!("{:x}", it.id) } else { it.name };
+                    Server { id: it.id, name, is_voter: !it.is_learner }
+                };
+                (
+                    response.header.unwrap_or_default().member_id,
+                    membership::list(client).await?.into_iter().map(server).collect(),
+                )
+            }
+        };
+        Ok(Record { client: client.clone(), own_id, servers, entries: response.kvs })
+    }
+
+    /// The entry that stores `secrets` under `token`.
+    pub(crate) fn keys_entry(secrets: &Secrets, token: &Token) -> Result<pb::PutRequest> {
+        Ok(kv::put(KEYS, [&secrets.generation.to_be_bytes()[..], &secrets.encrypt(token)?].concat()))
+    }
+
+    /// The encrypted keys, for a server that has none yet. Empty if the store has none either.
+    pub(crate) async fn stored_keys(client: &Client) -> Result<Vec<u8>> {
+        let response = client.range(kv::key(KEYS)).await.during("read the cluster's keys")?;
+        Ok(encrypted_keys(response.kvs.first()).to_vec())
     }
 
     fn entry(&self, key: &str) -> Option<&mvccpb::KeyValue> {
@@ -61,8 +107,7 @@ impl Record {
     }
 
     pub(crate) fn secrets(&self, token: &Token) -> Result<Secrets> {
-        let encrypted = self.entry(KEYS).and_then(|entry| entry.value.get(size_of::<u64>()..));
-        Secrets::decrypt(encrypted.unwrap_or_default(), token).map_err(|error| {
+        Secrets::decrypt(encrypted_keys(self.entry(KEYS)), token).map_err(|error| {
             let advice = "use a cluster.json of this cluster from after its last `fairlead token rotate`";
             Error::permanent(format_args!("the store has newer keys than cluster.json, and {error}; {advice}"))
         })
@@ -78,8 +123,7 @@ impl Record {
     }
 
     fn names(&self, filter: impl Fn(u64) -> bool) -> Vec<String> {
-        let name = |it: &pb::Member| if it.name.is_empty() { format!("{:x}", it.id) } else { it.name.clone() };
-        self.members.iter().filter(|member| filter(member.id)).map(name).collect()
+        self.servers.iter().filter(|server| filter(server.id)).map(|server| server.name.clone()).collect()
     }
 
     pub(crate) fn servers_behind(&self) -> Vec<String> {
@@ -97,23 +141,23 @@ impl Record {
 
     /// Stores `next` under `token`.
     pub(crate) async fn propose(&self, next: &Secrets, token: &Token) -> Result<()> {
-        self.put_unless_changed(KEYS, [&next.generation.to_be_bytes()[..], &next.encrypt(token)?].concat()).await
+        self.put_unless_changed(Record::keys_entry(next, token)?).await
     }
 
     pub(crate) async fn mark_cleaned(&self) -> Result<()> {
-        self.put_unless_changed(CLEANED, self.generation().to_be_bytes().to_vec()).await
+        self.put_unless_changed(kv::put(CLEANED, self.generation().to_be_bytes().to_vec())).await
     }
 
-    async fn put_unless_changed(&self, key: &'static str, value: Vec<u8>) -> Result<()> {
-        let compare = pb::Compare {
-            key: KEYS.into(),
-            target: CompareTarget::Mod as i32,
-            target_union: Some(TargetUnion::ModRevision(self.entry(KEYS).map_or(0, |entry| entry.mod_revision))),
-            ..Default::default()
-        };
-        let success = vec![pb::RequestOp { request: Some(Request::RequestPut(kv::put(key, value))) }];
-        let request = pb::TxnRequest { compare: vec![compare], success, failure: Vec::new() };
-        match self.client.txn(request).await.during(format_args!("write {key} to the store"))?.succeeded {
+    async fn put_unless_changed(&self, put: pb::PutRequest) -> Result<()> {
+        let operation = format!("write {} to the store", put.key.escape_ascii());
+        let revision = self.entry(KEYS).map_or(0, |entry| entry.mod_revision);
+        match self
+            .client
+            .txn(if_unchanged(KEYS, revision, vec![Request::RequestPut(put)]))
+            .await
+            .during(operation)?
+            .succeeded
+        {
             true => Ok(()),
             false => Err(Error::transient("another rotation has just changed the keys")),
         }

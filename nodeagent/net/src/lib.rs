@@ -28,7 +28,7 @@ use ipnet::{IpNet, Ipv4Net};
 
 pub use network::Network;
 pub use reset::{Claim, reset};
-pub use rights::{grant_rights, prepare_cluster};
+pub use rights::{cluster_objects, grant_rights, prepare_cluster};
 pub use status::{PeerStatus, Status};
 
 /// Where each node serves DNS to its own pods.

@@ -12,10 +12,10 @@ use fairlead_client::controller::Context;
 use fairlead_client::rest::{self, Client, DeleteOptions, Resource, Selection, chain};
 use fairlead_client::typed::{Api, Informer, resource};
 use fairlead_ingress::{CLASS, CONTROLLER, is_ours, password_secret};
-use fairlead_typed::ResourceKind;
 use fairlead_typed::core_v1::Secret;
 use fairlead_typed::networking_v1::{Ingress, IngressClass};
 use fairlead_typed::rbac_v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject};
+use fairlead_typed::{Kind as _, ResourceKind};
 use futures::FutureExt as _;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -55,12 +55,6 @@ async fn apply<K: ResourceKind>(client: &Client, object: &Object) -> Result<(), 
     client.api(&resource::<K>()).apply(object, FIELD_MANAGER, true).await.map(drop)
 }
 
-async fn grant(admin: &Client, name: &str, rules: Vec<PolicyRule>) -> Result<(), rest::Error> {
-    apply::<ClusterRole>(admin, &ClusterRole::named("", name).with_rules(rules)).await?;
-    let binding = ClusterRoleBinding::named("", name).with_subjects(nodes());
-    apply::<ClusterRoleBinding>(admin, &binding.with_role_ref(role_ref("ClusterRole", name))).await
-}
-
 /// An older server that starts during an upgrade overwrites the roles that it knows, so each new right gets a new role.
 fn added_roles() -> Vec<(String, Vec<PolicyRule>)> {
     let of_kind = |plural: &str| {
@@ -78,11 +72,7 @@ fn added_roles() -> Vec<(String, Vec<PolicyRule>)> {
     ]
 }
 
-/// Gives nodes the rights that their networks need, except to Secrets, and creates the IngressClass `fairlead` if there is no class.
-///
-/// # Errors
-/// If a request fails.
-pub async fn grant_rights(admin: &Client) -> Result<(), rest::Error> {
+fn node_roles() -> impl Iterator<Item = (ClusterRole, ClusterRoleBinding)> {
     let rules = [
         rule("", &["namespaces", "nodes", "pods", "services"], READ),
         rule("discovery.k8s.io", &["endpointslices"], READ),
@@ -93,15 +83,36 @@ pub async fn grant_rights(admin: &Client) -> Result<(), rest::Error> {
         rule("apiextensions.k8s.io", &["customresourcedefinitions"], READ),
         rule("events.k8s.io", &["events"], &["create", "patch"]),
     ];
-    grant(admin, NETWORK_ROLE, rules.into()).await?;
-    for (name, rules) in added_roles() {
-        grant(admin, &name, rules).await?;
+    [(NETWORK_ROLE.to_owned(), Vec::from(rules))].into_iter().chain(added_roles()).map(|(name, rules)| {
+        let binding = ClusterRoleBinding::named("", &name).with_subjects(nodes());
+        (ClusterRole::named("", &name).with_rules(rules), binding.with_role_ref(role_ref("ClusterRole", &name)))
+    })
+}
+
+fn default_class() -> IngressClass {
+    let mut class = IngressClass::named("", CLASS);
+    class.metadata_mut().set_annotations([("ingressclass.kubernetes.io/is-default-class", "true")]);
+    class.spec_mut().set_controller(CONTROLLER);
+    class
+}
+
+/// What [`grant_rights`] creates in a new cluster.
+pub fn cluster_objects() -> Vec<Object> {
+    let roles = node_roles().flat_map(|(role, binding)| [role.into_object(), binding.into_object()]);
+    roles.chain([default_class().into_object()]).collect()
+}
+
+/// Gives nodes the rights that their networks need, except to Secrets, and creates the IngressClass `fairlead` if there is no class.
+///
+/// # Errors
+/// If a request fails.
+pub async fn grant_rights(admin: &Client) -> Result<(), rest::Error> {
+    for (role, binding) in Vec::from_iter(node_roles()) {
+        apply::<ClusterRole>(admin, &role).await?;
+        apply::<ClusterRoleBinding>(admin, &binding).await?;
     }
     if Api::<IngressClass>::new(admin).list(&Default::default()).await?.is_empty() {
-        let mut class = IngressClass::named("", CLASS);
-        class.metadata_mut().set_annotations([("ingressclass.kubernetes.io/is-default-class", "true")]);
-        class.spec_mut().set_controller(CONTROLLER);
-        apply::<IngressClass>(admin, &class).await?;
+        apply::<IngressClass>(admin, &default_class()).await?;
     }
     Ok(())
 }

@@ -200,7 +200,7 @@ async fn serve_members(run: &Run<'_>, count: u8, cluster: &TestCluster, hub: &Co
         timeout(READY_WITHIN, joined).await.context("the members have not joined")??;
         let _installed = run.args.kubeconfig.as_deref().map(|path| Installed::new(path, &combined)).transpose()?;
         let (dashboard, path) =
-            (dashboard(cluster).await?, std::path::absolute(run.args.kubeconfig.as_ref().unwrap_or(&combined))?);
+            (dashboard(cluster, None).await?, std::path::absolute(run.args.kubeconfig.as_ref().unwrap_or(&combined))?);
         say(format_args!(
             "Ready in {} ms: the contexts are fairlead-hub, which is current, and fairlead-member-N.\n\
              To kill a member: kubectl -n {NAMESPACE} annotate clusterprofile member-1 {POWER}=off\n\

@@ -19,6 +19,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail, ensure};
 use fairlead_client::rest::DeleteOptions;
 use fairlead_client::typed::Api;
+use fairlead_launcher::{Attachment, Datastore, DatastoreOptions};
+use fairlead_store_cli::access::Access;
 use fairlead_testing::{Builder, NodeWaiter, TestCluster, node_name};
 use futures::future::try_join_all;
 use tokio_util::sync::CancellationToken;
@@ -33,6 +35,9 @@ use node::{Dialer, Fabric, MEMBER_NODES_MAX, MEMBERS_MAX, NetworkArgs, Node, Nod
 /// Each is three processes and a copy of its images.
 const CONTAINER_NODES_MAX: usize = 100;
 const AGENT_RESTART_DELAY: Duration = Duration::from_secs(1);
+/// The default with an external store, whose objects outlast the run and need its keys.
+const LASTING_DATA_DIR: &str = "fairlead-dev";
+const WAIT_NOTICE_AFTER: Duration = Duration::from_secs(3);
 
 /// A store, an apiserver, controllers, a scheduler and nodes on this machine's loopback, until Ctrl-C or SIGTERM.
 #[derive(Clone, Debug, clap::Args)]
@@ -42,7 +47,7 @@ pub(crate) struct Args {
     nodes: usize,
     /// Run a federation: a hub and this many members, at most 16, each with up to 15 --nodes.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(MEMBERS_MAX)))]
-    #[arg(conflicts_with_all = ["ingress_http_port", "ingress_https_port"])]
+    #[arg(conflicts_with_all = ["ingress_http_port", "ingress_https_port", "datastore_endpoint"])]
     clusters: Option<u8>,
     /// What runs pods. Default: containers where they can work, otherwise fake.
     #[arg(long, value_enum)]
@@ -56,13 +61,15 @@ pub(crate) struct Args {
     /// Add the cluster to this kubeconfig file once it is ready, and remove it at exit.
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
-    /// Keep objects, images and logs in this directory for the next run. Default: a temporary directory.
+    /// Keep objects, images and logs in this directory for the next run. Default: a temporary directory, or ./fairlead-dev with --datastore-endpoint.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     #[command(flatten)]
     site: Site,
     #[command(flatten)]
     network: NetworkArgs,
+    #[command(flatten)]
+    datastore: DatastoreOptions,
 }
 
 /// Runs the cluster until a signal.
@@ -105,9 +112,17 @@ fn prepare_and_serve(args: &Args) -> anyhow::Result<()> {
     let shutdown = CancellationToken::new();
     let signals = tasks.block_on(async { Signals::listen() })?;
     tasks.spawn(obey_signals(signals, shutdown.clone()));
+    let datastore = args.datastore.resolve()?;
+    let data_dir = args.data_dir.clone().or_else(|| datastore.as_ref().map(|_| LASTING_DATA_DIR.into()));
+    let args = &Args { data_dir, ..args.clone() };
+    let Some(attachment) =
+        tasks.block_on(shutdown.run_until_cancelled(attach(args, datastore.as_ref()))).transpose()?
+    else {
+        return Ok(());
+    };
     let (directory, guard) = directory(args)?;
     prepare_process(&directory)?;
-    let run = Run { args, runtime, image_flags, directory, guard, begun };
+    let run = Run { args, runtime, image_flags, directory, guard, datastore, begun };
     if args.site.member_dir.is_some() {
         federation::follow_parent(shutdown.clone());
     }
@@ -117,7 +132,27 @@ fn prepare_and_serve(args: &Args) -> anyhow::Result<()> {
             None => run.serve().await,
         }
     };
-    tasks.block_on(shutdown.run_until_cancelled(serve)).unwrap_or(Ok(()))
+    let store_lost = async { Some(attachment.as_ref()?.lost().await) };
+    tasks.block_on(async {
+        tokio::select! {
+            result = shutdown.run_until_cancelled(serve) => result.unwrap_or(Ok(())),
+            Some(error) = store_lost => Err(error.into()),
+        }
+    })
+}
+
+/// Checks that the data directory and the store belong together, before anything is written to either.
+async fn attach(args: &Args, datastore: Option<&Datastore>) -> anyhow::Result<Option<Attachment>> {
+    let Some((datastore, directory)) = datastore.zip(args.data_dir.as_deref()) else {
+        args.data_dir.as_deref().filter(|path| path.is_dir()).map(Attachment::check_absent).transpose()?;
+        return Ok(None);
+    };
+    let mut opening = Box::pin(Attachment::open(datastore, directory));
+    if let Ok(opened) = tokio::time::timeout(WAIT_NOTICE_AFTER, &mut opening).await {
+        return Ok(Some(opened?));
+    }
+    say(format_args!("Waiting for {datastore}."));
+    Ok(Some(opening.await?))
 }
 
 /// The agent's flags for images.
@@ -172,6 +207,7 @@ struct Run<'a> {
     image_flags: Vec<OsString>,
     directory: PathBuf,
     guard: Option<Guard>,
+    datastore: Option<Datastore>,
     begun: Instant,
 }
 
@@ -189,7 +225,10 @@ impl Run<'_> {
         };
         let site = &self.args.site;
         let [pods, services] = site.ranges().map(|range| range.to_string());
-        let builder = self.stored(builder, &self.directory).ranges(&pods, &services).port(site.member_port);
+        let mut builder = self.stored(builder, &self.directory).ranges(&pods, &services).port(site.member_port);
+        if let Some(datastore) = &self.datastore {
+            builder = builder.datastore(datastore.clone());
+        }
         let dialer = Dialer::install(site)?;
         let cluster = builder.like_server().start().await?;
         let waiter = NodeWaiter::new(&cluster.client()).await?;
@@ -222,7 +261,7 @@ impl Run<'_> {
             }
             let install = |path| Installed::new(path, cluster.kubeconfig());
             let _installed = self.args.kubeconfig.as_deref().map(install).transpose()?;
-            let dashboard = dashboard(&cluster).await?;
+            let dashboard = dashboard(&cluster, self.datastore.clone()).await?;
             self.announce(&cluster, fabric.as_ref(), dashboard.url())?;
             match dashboard.serve().await {}
         };
@@ -268,10 +307,16 @@ impl Run<'_> {
     }
 }
 
-async fn dashboard(cluster: &TestCluster) -> anyhow::Result<fairlead_dashboard::Dashboard> {
+async fn dashboard(
+    cluster: &TestCluster,
+    datastore: Option<Datastore>,
+) -> anyhow::Result<fairlead_dashboard::Dashboard> {
     let config = fairlead_client::rest::Config::of_component(Some(cluster.kubeconfig()), None)?;
     let (url, tls) = cluster.store().clone();
-    let store = fairlead_store_cli::access::Access::new(vec![url], Some(tls));
+    let store = match datastore {
+        Some(datastore) => Access::with_files(datastore.endpoints, datastore.ca, datastore.identity),
+        None => Access::new(vec![url], Some(tls)),
+    };
     let settings = super::dashboard::settings(Some(fairlead_dashboard::Cluster::new(config, None)?), Some(store))?;
     super::dashboard::bind(settings, 0).await
 }

@@ -1,0 +1,166 @@
+//! Finds out whose data a store holds, and claims an empty one.
+
+use std::time::Duration;
+
+use fairlead_client::etcd::pb::compare::{CompareTarget, TargetUnion};
+use fairlead_client::etcd::pb::request_op::Request;
+use fairlead_client::etcd::{self, Client, kv, pb};
+use fairlead_client::rest::chain;
+use futures::future::join_all;
+use tokio::time::sleep;
+
+use super::Datastore;
+use crate::error::{Error, Result, retry};
+
+/// The command that has created the cluster, a space, and the cluster's ID.
+const CLAIM: &str = "/fairlead/cluster";
+const OBJECTS: &str = "/registry/";
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// What a store holds. The keys of other applications do not count.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Content {
+    Empty,
+    Claimed(String),
+    /// A cluster that has made no claim.
+    Foreign,
+}
+
+/// A transaction that runs only if `key` was last modified at `revision`, which is 0 for an absent key.
+pub(crate) fn if_unchanged(key: &str, revision: i64, requests: Vec<Request>) -> pb::TxnRequest {
+    let compare = pb::Compare {
+        key: key.to_owned().into(),
+        target: CompareTarget::Mod as i32,
+        target_union: Some(TargetUnion::ModRevision(revision)),
+        ..Default::default()
+    };
+    let success = requests.into_iter().map(|request| pb::RequestOp { request: Some(request) }).collect();
+    pb::TxnRequest { compare: vec![compare], success, failure: Vec::new() }
+}
+
+/// The store's own cluster ID, and its content.
+async fn read(client: &Client) -> std::result::Result<(u64, Content), etcd::Error> {
+    let claim = client.range(kv::key(CLAIM)).await?;
+    let pb::ResponseHeader { cluster_id, revision, .. } = claim.header.unwrap_or_default();
+    if let Some(claim) = claim.kvs.first() {
+        return Ok((cluster_id, Content::Claimed(String::from_utf8_lossy(&claim.value).into_owned())));
+    }
+    // At the same revision, because another server may claim the store meanwhile.
+    for prefix in [OBJECTS, "/fairlead/keys", "/fairlead/names/"] {
+        if client.range(pb::RangeRequest { count_only: true, revision, ..kv::prefix(prefix) }).await?.count > 0 {
+            return Ok((cluster_id, Content::Foreign));
+        }
+    }
+    Ok((cluster_id, Content::Empty))
+}
+
+impl Datastore {
+    /// A failed request, with the flag to look at. The client has only the text of an error of TLS.
+    pub(super) fn explain(&self, error: &etcd::Error) -> Error {
+        let cause = chain(error);
+        let has = |texts: &[&str]| texts.iter().any(|text| cause.contains(text));
+        let advice = if has(&["invalid peer certificate"]) {
+            "the store's certificate must be current, be issued by --datastore-cafile, and name the host in --datastore-endpoint"
+        } else if has(&["received fatal alert"]) {
+            "the store needs a current client certificate of a CA that it trusts, in --datastore-certfile and --datastore-keyfile"
+        } else if has(&["permission denied", "user name is empty"]) && matches!(error, etcd::Error::Refused { .. }) {
+            "the common name of --datastore-certfile must be a user of the store who may read and write /registry/ and /fairlead/"
+        } else {
+            let scheme = if self.is_secure() { "serves TLS there" } else { "needs no TLS" };
+            return Error::transient(format_args!(
+                "{cause}; check that --datastore-endpoint has the store's client port, that the store {scheme}, and that a majority runs"
+            ));
+        };
+        Error::permanent(format_args!("cannot use the store: {cause}; {advice}"))
+    }
+
+    /// Reads from every endpoint. One response suffices, and all responses must agree.
+    pub(super) async fn inspect(&self, limit: Duration) -> Result<Content> {
+        retry("the store", limit, async || {
+            let client = self.connect()?;
+            let clients: Vec<_> = self.endpoints.iter().filter_map(|url| client.only(url)).collect();
+            let (mut responses, mut errors) = (Vec::new(), Vec::new());
+            for (url, result) in self.endpoints.iter().zip(join_all(clients.iter().map(read)).await) {
+                match result {
+                    Ok((id, content)) => responses.push((url, id, content)),
+                    Err(error) => errors.push(self.explain(&error)),
+                }
+            }
+            let Some((url, id, content)) = responses.pop() else {
+                let worst = errors.into_iter().min_by_key(Error::is_transient);
+                return Err(worst.unwrap_or_else(|| Error::permanent("--datastore-endpoint is empty")));
+            };
+            if let Some((other, other_id, _)) = responses.iter().find(|other| (other.1, &other.2) != (id, &content)) {
+                let message = format!("--datastore-endpoint has {other} and {url}, which belong to different stores");
+                return Err(if *other_id == id { Error::transient(message) } else { Error::permanent(message) });
+            }
+            errors.iter().for_each(|error| tracing::warn!(%error, "one of the store's endpoints fails"));
+            Ok(content)
+        })
+        .await
+    }
+
+    /// Writes `claim` and `entries` if the store is empty, and returns what it then holds.
+    pub(super) async fn claim(&self, claim: &str, entries: &[pb::PutRequest], limit: Duration) -> Result<Content> {
+        let puts = [kv::put(CLAIM, claim.to_owned())].into_iter().chain(entries.iter().cloned());
+        let request = if_unchanged(CLAIM, 0, puts.map(Request::RequestPut).collect());
+        retry("the store", limit, async || match self.inspect(limit).await? {
+            Content::Empty => {
+                self.connect()?.txn(request.clone()).await.map_err(|error| self.explain(&error))?;
+                self.inspect(limit).await
+            }
+            content => Ok(content),
+        })
+        .await
+    }
+
+    /// Why a new cluster cannot be created in a store with this content.
+    pub(super) fn occupied(&self, content: &Content) -> Error {
+        let way_in = match content {
+            Content::Claimed(claim) if claim.starts_with("server ") => {
+                "join it with `fairlead server` and that cluster's server-token, "
+            }
+            Content::Claimed(claim) if claim.starts_with("dev ") => {
+                "run `fairlead dev` with that cluster's --data-dir, "
+            }
+            Content::Claimed(claim) if claim.starts_with("components ") => {
+                "run `fairlead components` with that cluster's directory, "
+            }
+            _ => "",
+        };
+        Error::permanent(format_args!(
+            "{self} holds another cluster's data, so nothing was changed; {way_in}use another store, or see \
+             docs/external-store.md#delete-a-cluster"
+        ))
+    }
+
+    /// Fails unless the store holds the cluster that a data directory was made for.
+    pub(super) fn verify(&self, content: &Content, claim: &str) -> Result<()> {
+        let found = match content {
+            Content::Claimed(found) if found == claim => return Ok(()),
+            Content::Empty => "no cluster",
+            _ => "another cluster's data",
+        };
+        Err(Error::permanent(format_args!(
+            "the data directory was made for another store: {self} holds {found}; correct --datastore-endpoint, restore the \
+             store's backup, or use a new directory for a new cluster"
+        )))
+    }
+
+    /// Returns once the store no longer holds the cluster, or `check` fails permanently. Outages are waited out.
+    pub(super) async fn watch_claim(&self, claim: &str, check: impl AsyncFn(&Client) -> Result<()>) -> Error {
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            let Ok(client) = self.connect() else { continue };
+            while let Ok((_, content)) = read(&client).await {
+                if self.verify(&content, claim).is_err() {
+                    return Error::permanent(format_args!("{self} no longer holds this cluster; restore its backup"));
+                }
+                match check(&client).await {
+                    Err(error) if !error.is_transient() => return error,
+                    _ => sleep(CHECK_INTERVAL).await,
+                }
+            }
+        }
+    }
+}
