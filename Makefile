@@ -14,7 +14,7 @@ export CARGO_TARGET_DIR ?= $(CACHE)/target
 export FUZZ_SECONDS ?= 600
 DIST ?= $(CACHE)/dist
 # The released commits, whose public Rust API must keep working.
-RELEASES := 469ad0c 993ad326
+RELEASES := 469ad0c 993ad326 c4f97095
 
 # What developers and the demo run: crash points in, debug assertions on.
 DEV := --workspace --features failpoints --locked
@@ -50,7 +50,8 @@ conformance: ## one kubectl script on every mix of our components and upstream's
 	@FAIRLEAD_MIXES=$(or $(MIXES),all) $(MAKE) --no-print-directory test ARGS=--only=cli:integration TEST=the_script_gives_upstream_s_results
 
 machines: ## follow the manual on three machines in network namespaces, as root; PACKAGE=FILE.deb tests that package
-	@if [ -n "$(PACKAGE)" ]; then FAIRLEAD_PACKAGE="$(PACKAGE)" exec cli/tests/machines/run.sh $(ARGS); fi
+	@export FAIRLEAD_KUBERNETES_BIN=$${FAIRLEAD_KUBERNETES_BIN:-$(KUBERNETES_BIN)}
+	if [ -n "$(PACKAGE)" ]; then FAIRLEAD_PACKAGE="$(PACKAGE)" exec cli/tests/machines/run.sh $(ARGS); fi
 	$(call prepare,machines,debug)
 	cargo build $(DEV_BINARY)
 	FAIRLEAD_BIN="$(BINARY)" cli/tests/machines/run.sh $(ARGS)

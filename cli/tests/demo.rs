@@ -134,16 +134,16 @@ fn pids(members: &[(String, Option<u32>)]) -> Vec<u32> {
     members.iter().filter_map(|(_, pid)| *pid).collect()
 }
 
-/// What a reader of the README is promised to see.
+/// What a reader of the manual is promised to see.
 fn assert_readme_is_true(heard: &HashSet<String>) {
-    let readme = std::fs::read_to_string(std::env::current_dir().unwrap().join("../README.md")).unwrap();
+    let readme = std::fs::read_to_string(std::env::current_dir().unwrap().join("../docs/local-cluster.md")).unwrap();
     let (_, transcript) = readme.split_once("<!-- DEMO TRANSCRIPT: begin").unwrap();
     let (transcript, _) = transcript.split_once("<!-- DEMO TRANSCRIPT: end").unwrap();
     let lines: Vec<_> =
         transcript.lines().filter(|line| line.starts_with("ok ") || line.starts_with("fail ")).collect();
     assert!(lines.len() > 10, "{transcript}");
     let unheard: Vec<_> = lines.into_iter().filter(|line| !heard.contains(&level(line))).collect();
-    assert!(unheard.is_empty(), "the README shows what this demo has not said: {unheard:#?}\nit said {heard:#?}");
+    assert!(unheard.is_empty(), "the manual shows what this demo has not said: {unheard:#?}\nit said {heard:#?}");
 }
 
 /// The guard of a demo that was killed works after its end, so this asks until it has.
@@ -192,7 +192,7 @@ fn faults_do_what_they_say_and_sigterm_leaves_nothing_behind() {
     demo.said("ok restart n3 ");
     assert!(demo.status().0.iter().all(|(state, _)| state != "stopped"));
 
-    // As in the README: its leader alone on one side.
+    // As in the manual: its leader alone on one side.
     demo.said("ok workload ");
     let (_, verdict) = demo.status();
     let leader = verdict.trim_start_matches("ok quorum ").split(' ').next().unwrap().to_owned();

@@ -664,7 +664,7 @@ fn documents_stay_short_and_their_links_lead_somewhere() {
 fn the_readmes_commands_exist() {
     let read = |name: &str| fs::read_to_string(top().join(name)).expect("readable");
     let (readme, makefile) = (read("README.md"), read("Makefile"));
-    for command in ["store", "demo", "test", "build"] {
+    for command in ["demo", "test"] {
         assert!(readme.contains(&format!("make {command}")), "README.md does not show `make {command}`");
         assert!(makefile.contains(&format!("\n{command}:")), "the Makefile has no `{command}`");
     }

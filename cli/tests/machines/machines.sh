@@ -133,3 +133,20 @@ pods_are_reached() {
         prints 1 "kubectl logs --request-timeout=5s $pod" "$pod" || return
     done <<<"$pods"
 }
+
+# Boots machines 1 to 3, and gives them the certificates and the configuration of docs/production.md.
+configure_members() {
+    for machine in 1 2 3; do boot $machine; done
+    on 1 "$(manual production.md 'certs init')" >/dev/null
+    for machine in 1 2 3; do
+        on $machine "$(manual production.md 'certs member'); cp ca.crt \$NAME.crt \$NAME.key /etc/fairlead" >/dev/null
+        on $machine "$(manual production.md 'cat >')"
+        profile[machine]=$(manual production.md 'export ETCDCTL_ENDPOINTS')
+    done
+    STORE_COMMAND=$(manual production.md 'fairlead store')
+}
+
+start_members() {
+    for machine in 1 2 3; do start $machine "$STORE_COMMAND"; done
+    for machine in 1 2 3; do logs $machine 'ready to serve client requests'; done
+}

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Follows the manual on up to five machines, which are namespaces on a network that leads nowhere. Needs root.
+# Follows the manual on up to six machines, which are namespaces on a network that leads nowhere. Needs root.
 #
 #     FAIRLEAD_BIN=PROGRAM run.sh [PART...]         FAIRLEAD_PACKAGE=FILE.deb run.sh [PART...]
 #
-# The parts are the scripts in parts/; all but `kubelet` run by default. FAIRLEAD_KEEP=1 keeps their files and logs.
+# The parts are the scripts in parts/; all but `kubelet` and `fixture` run by default. FAIRLEAD_KEEP=1 keeps their files and logs.
 # The part `upgrade` starts from the program in RELEASE_BIN, and `monitoring` installs MONITORING_MANIFEST if that is set.
 # The part `logs` ships LOG_LINES lines to the OpenSearch that is installed in OPENSEARCH, or else to a mock.
 # Exit status: 0 if all passed, 77 if this machine cannot run them, otherwise 1.
@@ -11,14 +11,15 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 readonly here namespaces=(--net --uts --mount --pid --fork --mount-proc --kill-child --propagation private)
 if [ $# = 0 ]; then
-    set -- store agents failures servers changes clock dev logs monitoring features production rotation ${RELEASE_BIN:+upgrade}
+    set -- store agents failures servers changes clock dev logs monitoring features production rotation \
+        readme external components released datastore swap chaos ${RELEASE_BIN:+upgrade}
     [ -n "${RELEASE_BIN:-}" ] || echo 'skipped: upgrade, because RELEASE_BIN is not set'
 fi
 [ -n "${FAIRLEAD_BIN:-}${FAIRLEAD_PACKAGE:-}" ] || { echo 'set FAIRLEAD_BIN or FAIRLEAD_PACKAGE' >&2; exit 1; }
 PATH=${FAIRLEAD_KUBERNETES_BIN:+$FAIRLEAD_KUBERNETES_BIN:}$PATH:/usr/sbin
 
 cannot_run() { echo "$1" >&2; exit 77; }
-for program in busybox curl etcdctl ip kubectl nft nsenter openssl python3 unshare; do
+for program in busybox curl etcd etcdctl ip kubectl nft nsenter openssl python3 unshare; do
     command -v $program >/dev/null || cannot_run "there is no $program"
 done
 ! ldd "$(command -v busybox)" &>/dev/null || cannot_run 'busybox is not statically linked'
@@ -28,7 +29,8 @@ if [[ " $* " == *' monitoring '* ]]; then
     for program in prometheus prometheus-node-exporter; do command -v $program >/dev/null || cannot_run "there is no $program"; done
     grep -qaF discovery/kubernetes "$(command -v prometheus)" || cannot_run "this prometheus lacks Kubernetes discovery, as Debian's does"
 fi
-[[ " $* " != *' logs '* ]] || command -v containerd >/dev/null || cannot_run 'there is no containerd'
+[[ " $* " != *' swap '* ]] || command -v kubelet >/dev/null || cannot_run "FAIRLEAD_KUBERNETES_BIN lacks Kubernetes' programs"
+[[ ! " $* " =~ \ (logs|swap)\  ]] || command -v containerd >/dev/null || cannot_run 'there is no containerd'
 unshare "${namespaces[@]}" true || cannot_run 'the machines need root, with the right to create namespaces'
 
 top=$(mktemp -d -t fairlead-machines-XXXXXX)

@@ -15,7 +15,7 @@ use super::member::{Member, free_ports};
 /// Relative to the crate, where cargo runs its tests.
 const FIXTURES: &str = "tests/fixtures";
 
-pub(crate) const RELEASES: [&str; 2] = ["469ad0c", "993ad326"];
+pub(crate) const RELEASES: [&str; 3] = ["469ad0c", "993ad326", "c4f97095"];
 
 /// What the released binary served.
 #[derive(Deserialize)]
@@ -153,7 +153,14 @@ async fn directories_of_three_killed_members_open_whole() {
 
 #[tokio::test]
 async fn directory_with_auth_opens_whole_and_its_scheduled_backups_are_kept() {
-    let (directory, mut expected) = (unpack("993ad326/scheduled"), expected("993ad326/scheduled"));
+    // The first release had neither.
+    for release in &RELEASES[1..] {
+        assert_auth_and_backups_are_kept(&format!("{release}/scheduled")).await;
+    }
+}
+
+async fn assert_auth_and_backups_are_kept(name: &str) {
+    let (directory, mut expected) = (unpack(name), expected(name));
     let files = std::fs::read_dir(directory.path().join("m1.backups")).unwrap().map(|entry| entry.unwrap().path());
     let backups: Vec<_> = files.filter(|path| path.extension().is_some_and(|it| it == "db")).collect();
     assert!(backups.len() >= 2);

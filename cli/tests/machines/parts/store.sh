@@ -1,19 +1,9 @@
 # docs/production.md, backup.md and membership.md: three members with mutual TLS, a backup, a replaced member and a restore.
 get() { eventually prints "$1" "ETCDCTL_ENDPOINTS=https://\$IP:2379 etcdctl get --print-value-only $2" "$3"; }
-start_all() {
-    for machine in 1 2 3; do start $machine "$(manual production.md 'fairlead store')"; done
-    for machine in 1 2 3; do logs $machine 'ready to serve client requests'; done
-}
 
 step 'three members with mutual TLS'
-for machine in 1 2 3; do boot $machine; done
-on 1 "$(manual production.md 'certs init')" >/dev/null
-for machine in 1 2 3; do
-    on $machine "$(manual production.md 'certs member'); cp ca.crt \$NAME.crt \$NAME.key /etc/fairlead" >/dev/null
-    on $machine "$(manual production.md 'cat >')"
-    profile[machine]=$(manual production.md 'export ETCDCTL_ENDPOINTS')
-done
-start_all
+configure_members
+start_members
 eventually on 1 "$(manual production.md 'put greeting')"
 version() { on 1 "curl -fs --cacert ca.crt ${2:+--cert $2.crt --key $2.key} https://10.0.0.2:$1/version" >/dev/null; }
 version 2379 admin && version 2380 n1 || fail 'a valid certificate is rejected'
@@ -44,5 +34,5 @@ step 'a restore'
 for machine in 1 2 3; do signal TERM $machine; done
 for machine in 1 2 3; do exits_with $machine 143; done
 for machine in 1 2 3; do on $machine "$(manual backup.md 'snapshot restore')" &>>backup.log; done
-start_all
+start_members
 for machine in 1 2 3; do get $machine greeting hello; get $machine later ''; done

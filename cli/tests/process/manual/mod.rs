@@ -79,6 +79,26 @@ fn logs_outlive_their_pods_and_are_shipped_exactly_once() {
 }
 
 #[test]
+fn the_readmes_three_steps_work_as_pasted() {
+    run_on_machines("readme");
+}
+
+#[test]
+fn servers_share_an_external_store_and_mistakes_change_nothing() {
+    run_on_machines("external");
+}
+
+#[test]
+fn separate_components_run_an_application_without_admin_rights() {
+    run_on_machines("components");
+}
+
+#[test]
+fn the_directories_of_a_released_server_and_hub_open_whole() {
+    run_on_machines("released");
+}
+
+#[test]
 fn the_configuration_page_matches_the_help_texts() {
     let arguments = ["../scripts/configuration.py", env!("CARGO_BIN_EXE_fairlead"), "--check"];
     let output = Command::new("python3").args(arguments).output().unwrap();

@@ -1,0 +1,89 @@
+# docs/external-store.md: servers without nodes on etcd with TLS (n1), and `dev` on a Fairlead member (n2).
+for machine in 1 2 3 4; do boot $machine; done
+on 1 'fairlead certs init; fairlead certs member n1 --hosts $IP; fairlead certs client kubernetes
+    fairlead certs init --dir other; fairlead certs client kubernetes --dir other' >/dev/null
+start 1 'exec etcd --{listen,advertise}-client-urls=https://$IP:2379 --cert-file n1.crt --key-file n1.key --trusted-ca-file ca.crt --client-cert-auth'
+start 2 'fairlead store --name n2 --{listen,advertise}-client-urls=http://$IP:2379'
+profile[1]='export ETCDCTL_ENDPOINTS=https://$IP:2379 ETCDCTL_CACERT=ca.crt ETCDCTL_CERT=kubernetes.crt ETCDCTL_KEY=kubernetes.key'
+profile[2]='export ETCDCTL_ENDPOINTS=http://$IP:2379'
+for machine in 3 4; do profile[machine]=$(manual cluster.md KUBECONFIG= | grep ^export); done
+for machine in 1 2; do eventually on $machine 'etcdctl put /other/application kept'; done
+readonly ETCD='--datastore-endpoint https://10.0.0.1:2379 --datastore-cafile ca.crt --datastore-certfile kubernetes.crt --datastore-keyfile kubernetes.key'
+readonly OURS='--datastore-endpoint 10.0.0.2:2379' SERVER='fairlead server --disable-agent' DEV='fairlead dev --runtime fake'
+
+# The revisions of both stores, and the files of n3's server and of dev.
+everything() {
+    for machine in 1 2; do on $machine 'etcdctl get / -w fields | grep Revision'; done
+    find . -type f \( -path './n3/var/*' -o -path './fairlead-dev/*' -o -path './new/*' \) -exec sha256sum {} + | sort
+}
+# Leases would expire meanwhile.
+revoke_leases() { on "$1" 'for lease in $(etcdctl lease list | tail -n +2); do etcdctl lease revoke $lease || true; done' &>/dev/null; }
+
+step 'a first start with wrong flags'
+on 2 'etcdctl put /registry/namespaces/default foreign' >/dev/null
+before=$(everything)
+rejects 3 "$SERVER --datastore-endpoint 10.0.0.1:1 --join-timeout 1s" 'cannot reach http://10.0.0.1:1'
+rejects 3 "$SERVER $ETCD --restore backup.db" 'restore that store itself'
+for command in "$SERVER" "$DEV"; do
+    rejects 3 "$command ${ETCD/ca.crt/other/ca.crt}" 'be issued by --datastore-cafile'
+    rejects 3 "$command ${ETCD//kubernetes/other/kubernetes}" 'in --datastore-certfile'
+    rejects 3 "$command --datastore-endpoint postgres://user:secret@10.0.0.1/k3s" 'SQL and NATS are not supported'
+    rejects 3 "$command $OURS" "holds another cluster's data"
+done
+[ "$(everything)" = "$before" ]
+on 2 "$(manual external-store.md 'etcdctl del')" >/dev/null
+
+step 'two servers start at once with one token'
+echo a-token-that-was-chosen >token
+for machine in 3 4; do start $machine "$SERVER $ETCD --token-file token --secrets-encryption"; done
+for machine in 3 4; do logs $machine 'the server is ready'; done
+cmp n{3,4}/var/lib/fairlead/server/pki/ca.crt
+on 3 'kubectl create secret generic precious --from-literal=key=value; fairlead secrets-encrypt rotate-keys --timeout 3m' >rotation.log
+cp n3/var/lib/fairlead/server/server-token .
+rejects 2 "$SERVER --server https://10.0.0.3 --token-file server-token" 'has an external store'
+rejects 2 "$SERVER --server https://10.0.0.3 --token-file server-token $OURS" 'does not hold the cluster'
+rejects 2 "$SERVER $ETCD --token-file server-token --node-name n3" 'already has a server named n3'
+
+step 'a removed server exits'
+on 3 'fairlead remove-server n4' >/dev/null
+exits_with 4 1
+rejects 4 "$SERVER $ETCD" 'was removed from the cluster'
+stop 3
+rejects 3 "$SERVER $OURS" 'holds no cluster'
+
+step 'dev keeps its objects'
+for command in create get; do
+    start 4 "exec $DEV $OURS --kubeconfig dev.kubeconfig"
+    logs 4 'export KUBECONFIG'
+    on 4 "kubectl --kubeconfig dev.kubeconfig $command configmap precious" >/dev/null
+    rejects 3 "$DEV $OURS" 'is in use'
+    stop 4
+done
+
+step 'directories and stores that do not belong together'
+mkdir -p embedded/store
+for machine in 1 2; do revoke_leases $machine; done
+before=$(everything)
+rejects 3 "$SERVER" 'was made for the store at https://10.0.0.1:2379'
+rejects 3 "$SERVER --restore backup.db" 'was made for the store at'
+rejects 3 "$SERVER $OURS" 'was made for another store'
+rejects 3 "$SERVER $ETCD --data-dir new --token another-token-that-was-chosen" 'the token does not fit'
+rejects 3 "$DEV --data-dir fairlead-dev" 'was made for an external store'
+rejects 3 "$DEV $ETCD" 'was made for another store'
+for command in "$SERVER" "$DEV"; do
+    rejects 3 "$command $ETCD --data-dir new" "holds another cluster's data"
+    rejects 3 "$command $ETCD --data-dir embedded" 'the embedded one'
+done
+[ "$(everything)" = "$before" ]
+
+step 'the token brings back a cluster that has lost all servers'
+rm -r n3/var/lib/fairlead
+start 3 "$SERVER $ETCD --token-file server-token"
+logs 3 'the server is ready'
+prints 3 'kubectl get secret precious -o jsonpath={.data.key} | base64 -d' value
+
+step 'a server exits when its store is emptied'
+on 1 "$(manual external-store.md 'etcdctl del')" >/dev/null
+exits_with 3 1
+logs 3 'no longer holds this cluster'
+for machine in 1 2; do prints $machine 'etcdctl get --print-value-only /other/application' kept; done
