@@ -19,8 +19,8 @@ const RULES: [(&str, &str); 18] = [
     // The same in a table's last column.
     (r"(?m)(\S  +)[2-9]m$", "$1…"),
     (r"\b10\.0\.0\.\d+\b *", "IP"),
-    (r"\b3[0-2]\d{3}\b", "PORT"),
     (r"\b127\.0\.0\.1:\d+", "SERVER"),
+    (r"\b3[0-2]\d{3}\b", "PORT"),
     (r"\b(LIVE|MERGED)-\d+", "DIFF"),
     (r"\bkubectl-edit-\w+", "EDITED"),
     (r"\bX509SHA256=[0-9a-f]{64}", "CERTIFICATE"),
@@ -49,4 +49,9 @@ pub(crate) fn level(text: &str) -> String {
         };
     }
     text.trim_end().lines().map(|line| format!("{}\n", line.trim_end())).collect()
+}
+
+#[test]
+fn an_ephemeral_port_is_not_taken_for_a_node_port() {
+    assert_eq!(level("127.0.0.1:32800 80:30080"), "SERVER 80:PORT\n");
 }
