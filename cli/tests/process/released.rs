@@ -153,25 +153,30 @@ async fn directories_of_three_killed_members_open_whole() {
 
 #[tokio::test]
 async fn directory_with_auth_opens_whole_and_its_scheduled_backups_are_kept() {
-    // The first release had neither.
-    for release in &RELEASES[1..] {
-        assert_auth_and_backups_are_kept(&format!("{release}/scheduled")).await;
-    }
+    // Retention never deletes the backups of 0.2.0. Those of later releases count towards it.
+    assert_auth_and_backups_open("993ad326/scheduled", true).await;
+    assert_auth_and_backups_open("c4f97095/scheduled", false).await;
 }
 
-async fn assert_auth_and_backups_are_kept(name: &str) {
+async fn assert_auth_and_backups_open(name: &str, is_exempt: bool) {
     let (directory, mut expected) = (unpack(name), expected(name));
     let files = std::fs::read_dir(directory.path().join("m1.backups")).unwrap().map(|entry| entry.unwrap().path());
     let backups: Vec<_> = files.filter(|path| path.extension().is_some_and(|it| it == "db")).collect();
     assert!(backups.len() >= 2);
+    let assert_backups_open = || {
+        for backup in &backups {
+            let status = super::restore::snapshot(directory.path(), &format!("status {}", backup.display())).unwrap();
+            assert_eq!(status.split(", ").nth(1), Some(&*expected.state.revision.to_string()));
+        }
+    };
+    assert_backups_open();
     expected.flags[0]
         .extend(["--backup-dir=m1.backups", "--backup-interval=1s", "--backup-retention=1"].map(String::from));
     let (mut member, client) = start(directory.path(), &expected.flags[0]);
     member.logged("deleted an old backup").await;
     assert!(keys(&client, 0).await.unwrap_err().to_string().contains("user name is empty"));
     assert_eq!(state(&client.with_credentials(etcd::Credentials::new("root", "secret"))).await, expected.state);
-    for backup in backups {
-        let status = super::restore::snapshot(directory.path(), &format!("status {}", backup.display())).unwrap();
-        assert_eq!(status.split(", ").nth(1), Some(&*expected.state.revision.to_string()));
+    if is_exempt {
+        assert_backups_open();
     }
 }
