@@ -31,20 +31,23 @@ scripts/setup.sh $(1)
 . scripts/rocksdb.sh "$(CARGO_TARGET_DIR)"
 endef
 
-.PHONY: help setup demo test conformance machines vm network opensearch patroni lint compat store build pgo dist distcheck verify fix proof fuzz
+.PHONY: help setup demo test test-all conformance machines vm network opensearch patroni lint compat store build pgo dist distcheck verify fix proof fuzz
 
 help: ## this list
-	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 20
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 20
 
 demo: ## a whole cluster and a prompt to break it with; ARGS="--keep DIR" goes through
 	@$(call prepare,build,debug,30)
 	cargo build $(DEV_BINARY)
 	exec "$(BINARY)" demo $(ARGS)
 
-test: ## all tests; TEST=words runs those whose names hold them, ARGS="--only cli:tidy" one binary
+test: ## the tests of CI; TEST=words runs those whose names hold them, ARGS="--only cli:tidy" one binary
 	@$(call prepare,test,debug)
 	[ ! -x "$(KUBERNETES_BIN)/kube-apiserver" ] || export FAIRLEAD_KUBERNETES_BIN=$${FAIRLEAD_KUBERNETES_BIN:-$(KUBERNETES_BIN)}
 	exec scripts/test.py --cargo='$(DEV)' $(ARGS) -- $(TEST)
+
+test-all: ## `make test` with further seeds, and the long comparisons with other programs
+	@$(MAKE) --no-print-directory test ARGS="--all $(ARGS)"
 
 conformance: ## one kubectl script on every mix of our components and upstream's, as root; MIXES=names runs some
 	@FAIRLEAD_MIXES=$(or $(MIXES),all) $(MAKE) --no-print-directory test ARGS=--only=cli:integration TEST=the_script_gives_upstream_s_results

@@ -42,6 +42,20 @@ LONG = [
     r"^\S+$",
     r" (conformance|etcdctl|informers|power|demo|chaos)::",
 ]
+# Left to `make test-all`: long comparisons with other programs. Each names the test that covers its feature in every run.
+EXTENDED = {
+    "kubernetes::kube_rs_": "kubernetes::python_s_client",
+    "kubernetes::client_go_": "kubernetes::python_s_client",
+    "chaos_controller::a_kubebuilder_project": "chaos_controller::a_built_in_controller",
+    "chaos_controller::the_example_operators": "chaos_controller::a_built_in_controller",
+    "upstream::upstream_s_controllers": "swap::the_script",
+    "dev::federation::upstreams_control_plane": "dev::federation::nine_replicas",
+    "etcdctl::etcdctl_check_perf": "etcdctl::etcdctl_says_the_same_of_keys",
+    "etcdctl::etcd_can_play": "etcdctl::etcdctl_says_the_same_of_keys",
+    "conformance::etcd_answers": "conformance::fairlead_answers",
+    "chaos_endpoints::etcd_passes": "chaos_endpoints::our_store_passes",
+    "migration::kubernetes::": "migration::directories::",
+}
 
 
 class Job:
@@ -186,7 +200,7 @@ class Run:
         metadata = json.loads(subprocess.check_output(["cargo", "metadata", "--no-deps", "--format-version=1"]))
         self.options, self.root, self.started = options, metadata["workspace_root"], time.monotonic()
         self.logs = new_log_directory(Path(metadata["target_directory"], "test-logs"))
-        self.unbuilt = set()
+        self.unbuilt, self.left_out = set(), []
         self.step, self.steps = None, list(self.plan(metadata["packages"]))
         self.waiting, self.running, self.finished = [], [], []
         self.load = Load()
@@ -231,10 +245,19 @@ class Run:
         if re.search(SPLIT, name):
             listed = subprocess.check_output([program, "--list", *self.options.filter], cwd=directory, text=True)
             flags = [word for word in self.options.filter if word in ("--nocapture", "--ignored", "--include-ignored")]
-            jobs = {f"{name} {test}": [*flags, "--exact", test] for test in re.findall(r"^(.*): test$", listed, re.M)}
+            tests = self.choose(re.findall(r"^(.*): test$", listed, re.M))
+            jobs = {f"{name} {test}": [*flags, "--exact", test] for test in tests}
         for job, arguments in jobs.items():
             self.waiting.append(Tests(job, [program, "--show-output", *arguments], directory))
         self.waiting.sort(key=lambda job: [not re.search(pattern, job.name) for pattern in LONG])
+
+    def choose(self, tests):
+        """Leaves out a binary's extended tests, but none whose substitute has gone."""
+        if not self.options.is_quick:
+            return tests
+        covered = tuple(name for name, other in EXTENDED.items() if any(test.startswith(other) for test in tests))
+        self.left_out += [test for test in tests if test.startswith(covered)]
+        return [test for test in tests if not test.startswith(covered)]
 
     def advance_steps(self):
         if not self.step and self.steps:
@@ -319,6 +342,8 @@ class Run:
         is_empty = not (passed or skipped or errors)
         if is_empty:
             print("FAILED: no test matches the selection")
+        if self.options.is_quick:
+            print(f"`make test-all` runs further seeds and {len(self.left_out)} more tests")
         print(*skipped, f"tests: {passed} passed, {failed} failed, {len(skipped)} skipped", sep="\n")
         return not (errors or is_empty or self.unbuilt)
 
@@ -354,17 +379,30 @@ def print_times(title, rows):
         print(f"{sum(job.wall for job in jobs):7.0f} {sum(job.cpu for job in jobs):7.0f}  {name}")
 
 
+def set_environment(options):
+    if options.is_quick:
+        os.environ["FAIRLEAD_QUICK"] = "1"
+    # Incremental state pays only where a few tests are built again and again.
+    if not (options.only or options.filter):
+        os.environ["FAIRLEAD_BUILD_ONCE"] = "1"
+    os.environ.setdefault("FAIRLEAD_RUSTC_WRAPPER", os.environ.get("RUSTC_WRAPPER", ""))
+    os.environ["RUSTC_WRAPPER"] = str(Path(__file__).resolve().with_name("rustc-for-tests.sh"))
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--cargo", type=shlex.split, default="--workspace", help="cargo's package and feature flags")
     parser.add_argument("--only", action="append", metavar="REGEX", help="binaries to run, such as cli:tidy, store:lib or doc")
     parser.add_argument("--jobs", type=int, default=2 * CORES, help="the most test processes at once (%(default)s)")
     parser.add_argument("--timeout", type=float, default="inf", metavar="SECONDS", help="the time limit of a test process")
+    parser.add_argument("--all", action="store_true", help="also the extended tests and further seeds; a filter implies it")
     parser.add_argument("--lint", action="store_true", help="run scripts/lint.sh beside the last tests")
     parser.add_argument("filter", nargs="*", help="libtest's filters, after --")
     options = parser.parse_args()
     if options.jobs < 1:
         parser.error("--jobs must be at least 1")
+    options.is_quick = not (options.all or options.filter)
+    set_environment(options)
     sys.stdout.reconfigure(line_buffering=True)
     run = Run(options)
     interrupted = run.execute()

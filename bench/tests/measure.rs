@@ -44,8 +44,12 @@ async fn a_short_run_has_sane_figures_of_both_targets() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_short_run_has_sane_figures_of_an_apiserver_and_leaves_none_behind() -> anyhow::Result<()> {
     let targets = vec![Target::find("kube", Path::new("no cache is needed"))?];
+    let mut workloads = workload::chosen(&[], &targets)?;
+    if std::env::var_os("FAIRLEAD_QUICK").is_some() {
+        workloads.drain(1..workloads.len() - 1);
+    }
     let options = Options {
-        workloads: workload::chosen(&[], &targets)?,
+        workloads,
         repetitions: 1,
         // More pods than a page has.
         settings: Settings { length: Duration::from_millis(500), members: 1, keys: 600 },

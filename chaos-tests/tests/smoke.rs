@@ -1,7 +1,7 @@
 //! The chaos suite itself, on our store: all that the profile `smoke` does, recorded, judged, and replayable.
 //!
 //! Without a floor for the traffic's rate, so that it says the same on a busy machine. The real thing is
-//! `fairlead chaos run smoke`.
+//! `fairlead chaos run smoke`. `make test` plays only `mixed`; the simulation has the other scenarios' faults.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,7 +19,8 @@ const SEED: u64 = 7;
 async fn every_scenario_of_the_smoke_profile_is_survived_recorded_and_leaves_nothing() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     let smoke = PROFILES.iter().find(|profile| profile.name == "smoke").expect("there is one");
-    for name in smoke.scenarios {
+    let is_quick = std::env::var_os("FAIRLEAD_QUICK").is_some();
+    for name in smoke.scenarios.iter().filter(|name| !is_quick || **name == "mixed") {
         play(name, folder.path(), None).await?;
     }
     Ok(())

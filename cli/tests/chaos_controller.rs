@@ -64,6 +64,11 @@ fn a_subject_that_stops_working_is_reported_with_the_step() {
     assert_subject(&subject, &workload, 3, &["step 2 (wait for ConfigMap a) timed out", "data.done of a is not set"]);
 }
 
+#[test]
+fn a_built_in_controller_survives_a_crash_and_a_relist() {
+    assert_run(&["--builtin=replicaset", "--only=crash:1:create:pods:1,relist:1"], 0, &["2 passed, 0 failed"]);
+}
+
 /// Builds a Go program; `None` if the test has to be skipped.
 fn build(source: &str, name: &str) -> Option<PathBuf> {
     let operator = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);

@@ -50,10 +50,12 @@ fn every_guarantee_is_looked_at_in_a_generated_history() {
 #[test]
 fn every_mutation_is_caught_by_its_checker() {
     let mut missed = Vec::new();
+    let histories = [1, 2, 3].map(|seed| (seed, generate(&Plan::mixed(seed))));
+    let mutants_max = if std::env::var_os("FAIRLEAD_QUICK").is_some() { 1 } else { histories.len() };
     for mutation in MUTATIONS {
         let mut spoiled = 0;
-        for seed in 1..=3 {
-            let Some(history) = mutation.apply(&generate(&Plan::mixed(seed)), seed) else { continue };
+        let mutants = histories.iter().filter_map(|(seed, history)| Some((seed, mutation.apply(history, *seed)?)));
+        for (seed, history) in mutants.take(mutants_max) {
             spoiled += 1;
             let judged = judge(&history);
             let own = judged

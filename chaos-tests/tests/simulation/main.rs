@@ -1,4 +1,5 @@
-//! Simulated runs: ten seeds of 20,000 steps here, two thousand for `make proof`, and every seed that once failed.
+//! Simulated runs: two seeds of 20,000 steps for `make test`, ten for `make test-all`,
+//! two thousand for `make proof`, and every seed that once failed.
 //!
 //! A seed that fails says how to repeat it; `FAIRLEAD_SEEDS=17` or `17..20` chooses seeds, and `FAIRLEAD_KEEP=folder` keeps
 //! their histories for `fairlead chaos check`. A failure that was understood becomes a file in `seeds/`: its whole plan, so that
@@ -21,6 +22,7 @@ use fairlead_chaos_tests::simulation::{Plan, STEPS, run};
 use serde::Deserialize;
 use tempfile::TempDir;
 
+const SEEDS_QUICK: Range<u64> = 1..3;
 const SEEDS_TEST: Range<u64> = 1..11;
 const SEEDS_PROOF: Range<u64> = 1..2_001;
 /// Long enough for elections, snapshots, cuts of power and what comes after them.
@@ -52,6 +54,11 @@ impl Folder {
     }
 }
 
+/// Whether this is `make test`, which runs a sample.
+fn is_quick() -> bool {
+    std::env::var_os("FAIRLEAD_QUICK").is_some()
+}
+
 fn seeds() -> Range<u64> {
     let number =
         |text: &str| text.trim().parse::<u64>().expect("FAIRLEAD_SEEDS is a seed, or two with .. between them");
@@ -61,6 +68,7 @@ fn seeds() -> Range<u64> {
             None => number(&wanted)..number(&wanted) + 1,
         },
         Err(_) if std::env::var_os("FAIRLEAD_PROOF").is_some() => SEEDS_PROOF,
+        Err(_) if is_quick() => SEEDS_QUICK,
         Err(_) => SEEDS_TEST,
     }
 }

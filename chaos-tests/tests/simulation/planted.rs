@@ -6,7 +6,7 @@ use fairlead_chaos_tests::check::InvariantId;
 use fairlead_chaos_tests::simulation::{Blow, Plan, Strike, Whom, run, run_with_bug};
 use fairlead_store::planted::AnyBug;
 
-use super::{Folder, complaint, operations, uneven};
+use super::{Folder, complaint, is_quick, operations, uneven};
 
 /// A bug and how it is looked for.
 struct Hunt {
@@ -16,6 +16,8 @@ struct Hunt {
     plan: fn(u64) -> Plan,
 }
 
+/// `make test` looks for one bug each in durability, reads and watches.
+const QUICK: [&str; 3] = ["M-01", "M-03", "M-05"];
 const SEEDS_MAX: u64 = 8;
 const STEPS: u64 = 12_000;
 
@@ -102,7 +104,8 @@ fn every_planted_bug_is_found() {
     let only = std::env::var("FAIRLEAD_PLANTED").ok();
     let mut missed = Vec::new();
     let mut took = Vec::new();
-    for it in HUNTS.iter().filter(|it| only.as_deref().is_none_or(|only| only == it.name)) {
+    let is_chosen = |name| only.as_deref().map_or(!is_quick() || QUICK.contains(&name), |only| only == name);
+    for it in HUNTS.iter().filter(|it| is_chosen(it.name)) {
         match hunt(it, &folder) {
             Some((seed, found, seconds)) => {
                 println!("simulation: {} is found by {found} after {seed} seeds, {seconds:.1} s", it.name);

@@ -23,6 +23,12 @@ use cluster::Cluster;
 use player::Player;
 
 const TRANSCRIPTS: [&str; 9] = ["apply", "change", "cluster", "create", "custom", "delete", "describe", "get", "pond"];
+/// `make test` plays these, on our store only.
+const QUICK: &str = "apply,custom,delete,get";
+
+fn is_quick() -> bool {
+    std::env::var_os("FAIRLEAD_QUICK").is_some()
+}
 
 fn path(name: &str) -> PathBuf {
     // Not the folder of the build: clones share their target folder. Cargo runs tests in the folder of their crate.
@@ -32,6 +38,7 @@ fn path(name: &str) -> PathBuf {
 /// Plays all on a new cluster.
 fn play_all(store: Option<&str>, update: bool) {
     let (begun, chosen) = (Instant::now(), std::env::var("PLAY").ok());
+    let chosen = chosen.or_else(|| (is_quick() && !update).then(|| QUICK.to_owned()));
     let is_chosen = |name: &&str| chosen.as_ref().is_none_or(|chosen| chosen.split(',').any(|each| each == *name));
     let cluster = Cluster::start(store);
     println!("on {} after {:?}", store.unwrap_or("our own store"), begun.elapsed());
@@ -55,6 +62,9 @@ fn kubectl_says_what_it_says_of_upstreams_server_whatever_the_store() {
         return play_all(None, true);
     }
     play_all(None, false);
+    if is_quick() {
+        return;
+    }
     let etcd = std::env::var("FAIRLEAD_ETCD_BIN").unwrap_or_else(|_| "etcd".to_owned());
     play_all(Some(&etcd), false);
 }
