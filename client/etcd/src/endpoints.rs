@@ -8,13 +8,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use tokio::sync::watch;
+use futures::future::BoxFuture;
+use tokio::sync::{OnceCell, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::channel::Channel;
 use super::health::{Endpoint, Health};
-use super::probe;
+use super::{cluster_check, probe};
 
 #[derive(Debug)]
 pub(crate) struct Endpoints {
@@ -24,6 +25,8 @@ pub(crate) struct Endpoints {
     changes: watch::Sender<()>,
     /// One task per member, started by the first request and aborted on drop. None for a lone member: there is no choice.
     probes: OnceLock<JoinSet<()>>,
+    /// Present if cluster ids are checked; set after the first check.
+    identified: Option<OnceCell<()>>,
 }
 
 impl Endpoints {
@@ -36,7 +39,18 @@ impl Endpoints {
     }
 
     fn of(all: Vec<Arc<Endpoint>>, changes: watch::Sender<()>) -> Self {
-        Endpoints { all, turn: AtomicUsize::new(0), changes, probes: OnceLock::new() }
+        Endpoints { all, turn: AtomicUsize::new(0), changes, probes: OnceLock::new(), identified: None }
+    }
+
+    pub(crate) fn with_cluster_check(&self) -> Self {
+        let identified = (self.all.len() > 1).then(OnceCell::new);
+        Endpoints { identified, ..Endpoints::of(self.all.clone(), self.changes.clone()) }
+    }
+
+    /// The first check of the cluster ids, if a request has to wait for it.
+    pub(crate) fn first_check(&self) -> Option<BoxFuture<'_, &()>> {
+        let identified = self.identified.as_ref().filter(|it| !it.initialized())?;
+        Some(Box::pin(identified.get_or_init(|| cluster_check::identify(&self.all))))
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -59,7 +73,8 @@ impl Endpoints {
     /// Outside a tokio runtime.
     pub(crate) fn next(&self) -> &Arc<Endpoint> {
         if self.all.len() > 1 {
-            self.probes.get_or_init(|| self.all.iter().cloned().map(probe::run).collect());
+            let cluster = || if self.identified.is_some() { self.all.clone() } else { Vec::new() };
+            self.probes.get_or_init(|| self.all.iter().map(|it| probe::run(Arc::clone(it), cluster())).collect());
         }
         let first = self.turn.fetch_add(1, Ordering::Relaxed);
         let in_order = (0..self.all.len()).map(|step| &self.all[first.wrapping_add(step) % self.all.len()]);
@@ -73,7 +88,7 @@ impl Endpoints {
             return std::future::pending().await;
         }
         let is_bypassed = || {
-            endpoint.health() == Health::Unresponsive && self.iter().any(|other| other.health() != Health::Unresponsive)
+            endpoint.health() >= Health::Unresponsive && self.iter().any(|other| other.health() < Health::Unresponsive)
         };
         let mut changes = self.changes.subscribe();
         loop {

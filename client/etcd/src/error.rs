@@ -210,6 +210,10 @@ const BEFORE_PROPOSAL: [&str; 6] = [
 const AFTER_APPLY: &str = "etcdserver: mvcc: database space exceeded";
 
 fn answered(code: Code, message: &str) -> Fate {
+    // From a member that cannot follow its leader. etcd's Go client reads it in the same way.
+    if (code, message) == (Code::Unavailable, "there is no connection available") {
+        return Fate::NotSent;
+    }
     if BEFORE_PROPOSAL.contains(&message) || STALE_TOKEN.contains(&message) {
         return Fate::Refused;
     }
@@ -242,6 +246,7 @@ mod tests {
             (Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded", Fate::Unknown),
             (Code::Unknown, "etcdserver: too many requests", Fate::Refused),
             (Code::Unavailable, "etcdserver: no leader", Fate::Refused),
+            (Code::Unavailable, "there is no connection available", Fate::NotSent),
             (Code::Unavailable, "etcdserver: leader changed", Fate::Unknown),
             (Code::Unavailable, "etcdserver: request timed out", Fate::Unknown),
             (Code::Unavailable, "etcdserver: rpc not supported for learner", Fate::Refused),

@@ -17,6 +17,8 @@ pub(crate) enum Health {
     Failing,
     /// A probe got no response, and neither did any request.
     Unresponsive,
+    /// It belongs to another cluster.
+    Foreign,
 }
 
 #[derive(Debug)]
@@ -26,6 +28,8 @@ pub(crate) struct Endpoint {
     /// A [`Health`].
     health: AtomicU8,
     last_response: Mutex<Instant>,
+    /// The cluster id in its last probe, and since when it has reported that.
+    cluster: Mutex<Option<(u64, Instant)>>,
     /// Wakes the probe task when a request fails.
     failure: Notify,
     /// Signals changes of `health`; shared by all members of a client.
@@ -35,11 +39,12 @@ pub(crate) struct Endpoint {
 impl Endpoint {
     pub(super) fn new(name: String, channel: Channel, changes: watch::Sender<()>) -> Self {
         let (health, last_response) = (AtomicU8::new(Health::Serving as u8), Mutex::new(Instant::now()));
-        Endpoint { name, channel, health, last_response, failure: Notify::new(), changes }
+        Endpoint { name, channel, health, last_response, cluster: Mutex::default(), failure: Notify::new(), changes }
     }
 
     pub(super) fn health(&self) -> Health {
-        [Health::Serving, Health::Failing, Health::Unresponsive][usize::from(self.health.load(Ordering::Acquire))]
+        [Health::Serving, Health::Failing, Health::Unresponsive, Health::Foreign]
+            [usize::from(self.health.load(Ordering::Acquire))]
     }
 
     /// Records the result of a probe.
@@ -54,6 +59,15 @@ impl Endpoint {
         if self.health.fetch_max(Health::Failing as u8, Ordering::AcqRel) == Health::Serving as u8 {
             self.failure.notify_one();
         }
+    }
+
+    pub(super) fn cluster(&self) -> Option<(u64, Instant)> {
+        *self.cluster.lock().expect("nothing panics under this lock")
+    }
+
+    pub(super) fn set_cluster(&self, id: u64) {
+        let mut cluster = self.cluster.lock().expect("nothing panics under this lock");
+        *cluster = cluster.filter(|(known, _)| *known == id).or(Some((id, Instant::now())));
     }
 
     /// Records a response.

@@ -34,6 +34,7 @@
 
 mod auth;
 mod channel;
+mod cluster_check;
 mod endpoints;
 mod error;
 mod health;
@@ -139,6 +140,13 @@ impl Client {
         Ok(Client { endpoints: Arc::new(endpoints), options: Arc::new(options), login: None })
     }
 
+    /// Sends no requests to an endpoint that belongs to another cluster than most. The first request waits until a majority
+    /// has responded, for up to two seconds. Call before the client is used.
+    #[must_use]
+    pub fn with_cluster_check(self) -> Client {
+        Client { endpoints: Arc::new(self.endpoints.with_cluster_check()), ..self }
+    }
+
     /// The end-points' names, in order.
     pub fn endpoints(&self) -> impl Iterator<Item = &str> {
         self.endpoints.iter().map(|endpoint| endpoint.name.as_str())
@@ -173,6 +181,9 @@ impl Client {
         Sent: Future<Output = Result<Response<T>, Status>>,
     {
         let deadline = Instant::now() + self.options.request_timeout;
+        if let Some(check) = self.endpoints.first_check() {
+            check.await;
+        }
         let mut sessions = 0;
         loop {
             sessions += 1;

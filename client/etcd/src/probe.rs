@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
 use fairlead_proto::etcd::etcdserverpb::kv_client::KvClient;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::metadata::MetadataValue;
@@ -14,7 +15,7 @@ use tonic::{Code, Request};
 
 use super::error::{Effect, Error};
 use super::health::{Endpoint, Health};
-use super::{Channel, kv, pb};
+use super::{Channel, cluster_check, kv, pb};
 
 /// Time without a response after which a serving member is probed.
 pub(super) const QUIET: Duration = Duration::from_millis(500);
@@ -22,23 +23,30 @@ pub(super) const QUIET: Duration = Duration::from_millis(500);
 pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause between probes of a member that is not serving.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// How often a busy member's cluster id is checked.
+const CLUSTER_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// The key that is read, as by `etcdctl endpoint health`.
 pub(super) const KEY: &str = "health";
 
-/// Keeps a member's health up to date; never returns.
-pub(super) async fn run(endpoint: Arc<Endpoint>) {
+/// Keeps a member's health up to date; never returns. `cluster` has the endpoints whose cluster ids must agree, if any.
+pub(super) async fn run(endpoint: Arc<Endpoint>, cluster: Vec<Arc<Endpoint>>) {
     let mut is_reported = false;
     loop {
         if endpoint.health() == Health::Serving {
-            until_probe_is_due(&endpoint).await;
+            let limit = if cluster.is_empty() { Duration::MAX } else { CLUSTER_CHECK_INTERVAL };
+            timeout(limit, until_probe_is_due(&endpoint)).await.ok();
         } else {
             sleep(RETRY_PAUSE).await;
         }
         let started = Instant::now();
-        let mut found = probe(&endpoint, Read::Serializable).await;
+        let mut found =
+            if cluster.is_empty() { probe(&endpoint, Read::Serializable).await.0 } else { identify(&endpoint).await };
+        if cluster_check::exclude_if_foreign(&endpoint, &cluster) {
+            continue;
+        }
         if found == Health::Serving && endpoint.health() != Health::Serving {
             endpoint.set_health(Health::Failing);
-            found = probe(&endpoint, Read::Linearizable).await.min(Health::Failing);
+            found = probe(&endpoint, Read::Linearizable).await.0.min(Health::Failing);
         }
         if found == Health::Unresponsive && endpoint.last_response() > started {
             // Slow, but it has responded to other requests meanwhile.
@@ -68,23 +76,38 @@ enum Read {
     Linearizable,
 }
 
-async fn probe(endpoint: &Endpoint, read: Read) -> Health {
+/// A serializable probe that also records the member's cluster id.
+pub(super) async fn identify(endpoint: &Endpoint) -> Health {
+    let (health, mut header) = probe(endpoint, Read::Serializable).await;
+    if health != Health::Unresponsive && header.is_none() {
+        // This needs neither a permission nor a leader.
+        let mut stub = ClusterClient::<Channel>::new(endpoint.channel.clone());
+        let listed = timeout(TIMEOUT, stub.member_list(pb::MemberListRequest::default())).await;
+        header = listed.ok().and_then(|listed| listed.ok()?.into_inner().header);
+    }
+    if let Some(header) = header {
+        endpoint.set_cluster(header.cluster_id);
+    }
+    health
+}
+
+async fn probe(endpoint: &Endpoint, read: Read) -> (Health, Option<pb::ResponseHeader>) {
     let range = pb::RangeRequest { serializable: read == Read::Serializable, count_only: true, ..kv::key(KEY) };
     let mut request = Request::new(range);
     request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
     let mut stub = KvClient::<Channel>::new(endpoint.channel.clone());
-    let health = match timeout(TIMEOUT, stub.range(request)).await {
-        Ok(Ok(_)) => Health::Serving,
+    let found = match timeout(TIMEOUT, stub.range(request)).await {
+        Ok(Ok(response)) => (Health::Serving, response.into_inner().header),
         Ok(Err(status)) => match Error::from_status(Effect::Read, &endpoint.name, status) {
-            Error::Refused { code: Code::Unavailable, .. } => Health::Failing,
+            Error::Refused { code: Code::Unavailable, .. } => (Health::Failing, None),
             // For example, this client may not read the key.
-            Error::Refused { .. } => Health::Serving,
-            _ => return Health::Unresponsive,
+            Error::Refused { .. } => (Health::Serving, None),
+            _ => return (Health::Unresponsive, None),
         },
-        Err(_) => return Health::Unresponsive,
+        Err(_) => return (Health::Unresponsive, None),
     };
     endpoint.answered();
-    health
+    found
 }
 
 #[cfg(test)]

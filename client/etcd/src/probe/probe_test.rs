@@ -23,6 +23,7 @@ enum Mode {
     /// Serves local reads only, as when its disk hangs.
     Stuck,
     Slow(Duration),
+    OfOtherCluster,
 }
 
 struct Member {
@@ -58,7 +59,10 @@ impl Member {
             Body::new(StreamBody::new(frames.chain(stream::pending())))
         } else {
             let ok = http::HeaderMap::from_iter([(Status::GRPC_STATUS, http::HeaderValue::from_static("0"))]);
-            Body::new(StreamBody::new(stream::iter([frame(&()), Ok(Frame::trailers(ok))])))
+            let header =
+                pb::ResponseHeader { cluster_id: u64::from(mode == Mode::OfOtherCluster), ..Default::default() };
+            let response = pb::PutResponse { header: Some(header), ..Default::default() };
+            Body::new(StreamBody::new(stream::iter([frame(&response), Ok(Frame::trailers(ok))])))
         };
         Ok(http::Response::new(body))
     }
@@ -103,6 +107,21 @@ async fn idle_client_avoids_a_paused_or_leaderless_member_until_a_probe_succeeds
         sleep(Duration::from_secs(2)).await;
         assert_eq!(puts(&members, &client, 3).await, [1, 1, 1]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn member_of_another_cluster_gets_no_write_unless_most_are_restored_into_that() {
+    let (members, client) = cluster().await;
+    members[0].set(Mode::OfOtherCluster);
+    let client = client.with_cluster_check();
+    assert_eq!(puts(&members, &client, 6).await[0], 0);
+    members[1..].iter().for_each(|member| member.set(Mode::Paused));
+    sleep(Duration::from_secs(5)).await;
+    assert!(client.put(kv::put("a", "1")).await.is_err());
+    members[1].set(Mode::OfOtherCluster);
+    members[2].set(Mode::Healthy);
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(puts(&members, &client, 6).await.map(|count| count > 0), [true, true, false]);
 }
 
 #[tokio::test(start_paused = true)]
