@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use fairlead_client::rest::{self, Client, Login, Source};
 use fairlead_client::typed::Api;
+use fairlead_pki::Subject;
 use fairlead_typed::core_v1::{ConfigMap, Endpoints, Node, Secret};
 
+use crate::certificates::MASTERS;
 use crate::error::{During as _, Error, Result, retry};
 use crate::objects::{CIDR_KEY, CLUSTER_INFO, KEYS, PUBLIC, SYSTEM, proof_key};
-use crate::secrets::Secrets;
+use crate::secrets::{Ca, Secrets};
 use crate::state::DataDir;
 use crate::token::Token;
 use crate::trust::Authorities;
@@ -46,6 +48,17 @@ pub(crate) async fn list_servers(client: &Client) -> std::result::Result<Vec<IpA
     let endpoints = Api::<Endpoints>::new(client).within("default").get("kubernetes").await?;
     let addresses = endpoints.iter().flat_map(|it| it.subsets()).flat_map(|subset| subset.addresses());
     Ok(addresses.filter_map(|address| address.ip().parse().ok()).collect())
+}
+
+/// The present revision of the store that `server` uses.
+pub(crate) async fn store_revision(server: &str, secrets: &Secrets) -> Result<i64> {
+    const NAMESPACES: rest::Resource = rest::Resource::cluster("", "v1", "namespaces", "Namespace");
+    let subject = Subject::client("kubernetes-admin", MASTERS);
+    let pair = secrets.authority(Ca::Kubernetes)?.issue(&subject, Duration::from_secs(3600))?;
+    let identity = Some((Source::Inline(pair.certificate.into()), Source::Inline(pair.key.into())));
+    let client = connect(rest::Config { identity, ..config(server, &secrets.trusted(Ca::Kubernetes)) })?;
+    let list = client.api(&NAMESPACES).list(&rest::ListOptions { limit: 1, ..rest::ListOptions::default() }).await;
+    list.during("list the namespaces")?.resource_version.parse().during("read a resource version")
 }
 
 /// A verified cluster that has accepted the token.

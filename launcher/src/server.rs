@@ -43,6 +43,7 @@ pub async fn run_server(
         datastore::server::check_flags(options)?;
     }
     let data = DataDir::open(&options.data_dir, Role::Server)?;
+    datastore::check_unbound(&data)?;
     if datastore.is_none() {
         setup::check_embedded(&data)?;
     }

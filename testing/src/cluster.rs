@@ -29,6 +29,7 @@ pub struct Builder {
     pub(crate) nodes: usize,
     pub(crate) data_dir: Option<PathBuf>,
     pub(crate) datastore: Option<Datastore>,
+    pub(crate) compacts_datastore: bool,
     pub(crate) is_durable: bool,
     pub(crate) waits: bool,
     pub(crate) is_like_server: bool,
@@ -62,6 +63,12 @@ impl Builder {
     #[must_use]
     pub fn datastore(self, datastore: Datastore) -> Builder {
         Builder { datastore: Some(datastore), ..self }
+    }
+
+    /// Whether the apiserver compacts the whole history of the [`Builder::datastore`]. Default `true`.
+    #[must_use]
+    pub fn compact_datastore(self, compacts_datastore: bool) -> Builder {
+        Builder { compacts_datastore, ..self }
     }
 
     /// Uses the rate limits and the controllers' separate identities of `fairlead server`. By default, and with more than ten
@@ -208,6 +215,7 @@ impl TestCluster {
             nodes: 1,
             data_dir: None,
             datastore: None,
+            compacts_datastore: true,
             is_durable: false,
             waits: true,
             is_like_server: false,

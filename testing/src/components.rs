@@ -119,7 +119,13 @@ impl Components {
     ) -> Result<Started, Error> {
         // Not interrupted: a store that is dropped half open aborts the process. Its lock guards the whole directory.
         let store = match &builder.datastore {
-            Some(datastore) => (datastore.apiserver_flags(), StoreAccess::default()),
+            Some(datastore) => {
+                let mut flags = datastore.apiserver_flags();
+                if !builder.compacts_datastore {
+                    flags.set("etcd-compaction-interval", "0");
+                }
+                (flags, StoreAccess::default())
+            }
             None => self.start_store(directory, builder.is_durable).await?,
         };
         let started = stop.run_until_cancelled(self.start_kubernetes(builder, directory, store)).await;

@@ -17,9 +17,9 @@ resume_member() {
 }
 
 restore_members() {
-    local machine
+    local machine token=restored-$EPOCHSECONDS
     for machine in 1 2 3; do kill_member $machine; done
-    for machine in 1 2 3; do on $machine "$(manual backup.md 'snapshot restore')"; done
+    for machine in 1 2 3; do on $machine "$(manual backup.md 'snapshot restore' | sed "s/restored-1/$token/")"; done
     for machine in 1 2 3; do start_member $machine; done
 }
 

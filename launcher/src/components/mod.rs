@@ -1,6 +1,6 @@
 //! `fairlead components`: writes a directory for each component of a cluster, with its own identity and flags.
 //!
-//! Only `keys.json` and `admin.kubeconfig` give an administrator's rights, and no component has them. Running the command again keeps
+//! No component gets an administrator's identity or the key of a CA. Running the command again keeps
 //! the CAs, and issues every certificate anew. It deletes nothing.
 
 mod bundles;

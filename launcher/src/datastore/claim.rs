@@ -62,7 +62,8 @@ impl Datastore {
         let advice = if has(&["invalid peer certificate"]) {
             "the store's certificate must be current, be issued by --datastore-cafile, and name the host in --datastore-endpoint"
         } else if has(&["received fatal alert"]) {
-            "the store needs a current client certificate of a CA that it trusts, in --datastore-certfile and --datastore-keyfile"
+            "the store needs a current client certificate of a CA that it trusts, in --datastore-certfile and --datastore-keyfile, \
+             and --datastore-endpoint must have its client port"
         } else if has(&["permission denied", "user name is empty"]) && matches!(error, etcd::Error::Refused { .. }) {
             "the common name of --datastore-certfile must be a user of the store who may read and write /registry/ and /fairlead/"
         } else {
@@ -74,7 +75,7 @@ impl Datastore {
         Error::permanent(format_args!("cannot use the store: {cause}; {advice}"))
     }
 
-    /// Reads from every endpoint. One response suffices, and all responses must agree.
+    /// Reads from every endpoint. One response suffices, and all responses must agree, unless most endpoints hold one claim.
     pub(super) async fn inspect(&self, limit: Duration) -> Result<Content> {
         retry("the store", limit, async || {
             let client = self.connect()?;
@@ -86,13 +87,22 @@ impl Datastore {
                     Err(error) => errors.push(self.explain(&error)),
                 }
             }
-            let Some((url, id, content)) = responses.pop() else {
+            let copies =
+                |id: u64, content: &Content| responses.iter().filter(|it| (it.1, &it.2) == (id, content)).count();
+            let Some((url, id, content)) = responses.iter().max_by_key(|it| copies(it.1, &it.2)).cloned() else {
                 let worst = errors.into_iter().min_by_key(Error::is_transient);
                 return Err(worst.unwrap_or_else(|| Error::permanent("--datastore-endpoint is empty")));
             };
             if let Some((other, other_id, _)) = responses.iter().find(|other| (other.1, &other.2) != (id, &content)) {
                 let message = format!("--datastore-endpoint has {other} and {url}, which belong to different stores");
-                return Err(if *other_id == id { Error::transient(message) } else { Error::permanent(message) });
+                // The clients tell stores apart by their IDs.
+                if *other_id == id {
+                    return Err(Error::transient(message));
+                }
+                if !matches!(content, Content::Claimed(_)) || 2 * copies(id, &content) <= self.endpoints.len() {
+                    return Err(Error::permanent(message));
+                }
+                tracing::error!("{message}; the first is not used");
             }
             errors.iter().for_each(|error| tracing::warn!(%error, "one of the store's endpoints fails"));
             Ok(content)
@@ -106,12 +116,32 @@ impl Datastore {
         let request = if_unchanged(CLAIM, 0, puts.map(Request::RequestPut).collect());
         retry("the store", limit, async || match self.inspect(limit).await? {
             Content::Empty => {
+                self.check_writable().await?;
                 self.connect()?.txn(request.clone()).await.map_err(|error| self.explain(&error))?;
                 self.inspect(limit).await
             }
             content => Ok(content),
         })
         .await
+    }
+
+    /// Changes nothing: the store checks the permissions of both branches, also of one that is never taken.
+    pub(super) async fn check_writable(&self) -> Result<()> {
+        let puts = [OBJECTS, CLAIM].map(|key| Request::RequestPut(kv::put(key, "")));
+        let never = if_unchanged(CLAIM, -1, puts.into());
+        self.connect()?.txn(never).await.map(drop).map_err(|error| self.explain(&error))
+    }
+
+    pub(super) async fn revision(&self) -> Result<i64> {
+        let response = self.connect()?.range(kv::key(CLAIM)).await.map_err(|error| self.explain(&error))?;
+        Ok(response.header.unwrap_or_default().revision)
+    }
+
+    /// Whether most endpoints respond, and none with this claim.
+    async fn has_lost(&self, client: &Client, claim: &str) -> bool {
+        let clients: Vec<_> = self.endpoints.iter().filter_map(|url| client.only(url)).collect();
+        let responses: Vec<_> = join_all(clients.iter().map(read)).await.into_iter().flatten().collect();
+        2 * responses.len() > clients.len() && responses.iter().all(|(_, content)| self.verify(content, claim).is_err())
     }
 
     /// Why a new cluster cannot be created in a store with this content.
@@ -154,6 +184,9 @@ impl Datastore {
             let Ok(client) = self.connect() else { continue };
             while let Ok((_, content)) = read(&client).await {
                 if self.verify(&content, claim).is_err() {
+                    if !self.has_lost(&client, claim).await {
+                        break;
+                    }
                     return Error::permanent(format_args!("{self} no longer holds this cluster; restore its backup"));
                 }
                 match check(&client).await {

@@ -54,6 +54,12 @@ fn open_existing(directory: &Path) -> Result<Option<DataDir>> {
     (!is_absent).then(|| DataDir::unlocked(directory, Role::Server)).transpose()
 }
 
+/// Fails if the directory is that of `fairlead dev` or `fairlead components`.
+pub(crate) fn check_unbound(data: &DataDir) -> Result<()> {
+    let Some(Binding { claim, .. }) = data.read_json(FILE)? else { return Ok(()) };
+    Err(data.error(format_args!("belongs to `fairlead {}`", claim.split(' ').next().unwrap_or_default())))
+}
+
 fn read_binding(data: &DataDir, owner: Owner) -> Result<Option<Binding>> {
     let binding = data.read_json::<Binding>(FILE)?;
     let command = binding.as_ref().and_then(|binding| binding.claim.split(' ').next());

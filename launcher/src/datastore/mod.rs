@@ -11,5 +11,5 @@ pub(crate) mod server;
 
 pub(crate) use claim::if_unchanged;
 pub use directory::Attachment;
-pub(crate) use directory::Owner;
+pub(crate) use directory::{Owner, check_unbound};
 pub use options::{Datastore, DatastoreOptions};

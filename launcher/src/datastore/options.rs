@@ -20,16 +20,16 @@ const DATABASES: [&str; 6] = ["mysql", "postgres", "postgresql", "sqlite", "nats
 /// The flags that name an external store.
 #[derive(Clone, Debug, clap::Args)]
 pub struct DatastoreOptions {
-    /// Client URLs of a store that you run, Fairlead's or etcd, separated by commas.
+    /// Client URLs of a store that you run, Fairlead's or etcd, separated by commas [env: FAIRLEAD_DATASTORE_ENDPOINT].
     #[arg(long, value_name = "URLS", value_delimiter = ',', help_heading = HEADING)]
     datastore_endpoint: Vec<String>,
-    /// CA that verifies that store [default: the system's CAs].
+    /// CA that verifies that store [default: the system's CAs] [env: FAIRLEAD_DATASTORE_CAFILE].
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     datastore_cafile: Option<PathBuf>,
-    /// Client certificate for that store.
+    /// Client certificate for that store [env: FAIRLEAD_DATASTORE_CERTFILE].
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     datastore_certfile: Option<PathBuf>,
-    /// Key of --datastore-certfile.
+    /// Key of --datastore-certfile [env: FAIRLEAD_DATASTORE_KEYFILE].
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     datastore_keyfile: Option<PathBuf>,
 }
@@ -68,7 +68,20 @@ pub(crate) fn endpoint(text: &str, default_scheme: &str) -> std::result::Result<
 
 impl DatastoreOptions {
     pub(crate) fn is_given(&self) -> bool {
-        !self.datastore_endpoint.is_empty()
+        !self.with_environment().datastore_endpoint.is_empty()
+    }
+
+    fn with_environment(&self) -> DatastoreOptions {
+        let value = |name: &str| crate::options::variable(&format!("FAIRLEAD_DATASTORE_{name}"));
+        let file = |flag: &Option<PathBuf>, name| flag.clone().or_else(|| value(name).map(PathBuf::from));
+        let endpoints = value("ENDPOINT").filter(|_| self.datastore_endpoint.is_empty());
+        let endpoints = endpoints.map(|urls| urls.split(',').map(str::to_owned).collect());
+        DatastoreOptions {
+            datastore_endpoint: endpoints.unwrap_or_else(|| self.datastore_endpoint.clone()),
+            datastore_cafile: file(&self.datastore_cafile, "CAFILE"),
+            datastore_certfile: file(&self.datastore_certfile, "CERTFILE"),
+            datastore_keyfile: file(&self.datastore_keyfile, "KEYFILE"),
+        }
     }
 
     /// The store that the flags name, if any, with absolute paths. It is not contacted.
@@ -76,6 +89,10 @@ impl DatastoreOptions {
     /// # Errors
     /// If a URL or a file cannot be used, or the flags do not fit together.
     pub fn resolve(&self) -> Result<Option<Datastore>> {
+        self.with_environment().resolve_flags()
+    }
+
+    fn resolve_flags(&self) -> Result<Option<Datastore>> {
         let absolute = |path: &PathBuf| std::path::absolute(path).during(format_args!("resolve {}", path.display()));
         let invalid = |problem: &str| Error::permanent(format_args!("--datastore-endpoint {problem}"));
         let identity = match (&self.datastore_certfile, &self.datastore_keyfile) {
@@ -154,7 +171,7 @@ impl Datastore {
     /// A client that connects on first use, with the files as they are now.
     pub(crate) fn connect(&self) -> Result<Client> {
         let options = etcd::Options { tls: self.tls()?, ..etcd::Options::default() };
-        Client::connect(&self.endpoints, options).during("create a client of the store")
+        Client::connect(&self.endpoints, options).map(Client::with_cluster_check).during("create a client of the store")
     }
 
     /// The flags with which an apiserver reaches the store.

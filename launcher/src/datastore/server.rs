@@ -11,7 +11,7 @@ use super::Datastore;
 use super::claim::Content;
 use super::registration::{self, Registration};
 use crate::error::{Error, Result, retry};
-use crate::join::Cluster;
+use crate::join::{self, Cluster};
 use crate::options::ServerOptions;
 use crate::rotation::Record;
 use crate::secrets::{Secrets, random};
@@ -148,7 +148,14 @@ impl Start<'_> {
                 "the cluster at {server} has an embedded store; join it without the --datastore flags"
             )));
         }
-        if self.datastore.inspect(self.limit()).await? != Content::Claimed(claim_of(&secrets)) {
+        // A restored copy of the store has the claim too, but not its present revision.
+        let is_same_store = async || {
+            let (before, theirs) = (self.datastore.revision().await?, join::store_revision(server, &secrets).await?);
+            Ok((before..=self.datastore.revision().await?).contains(&theirs))
+        };
+        if self.datastore.inspect(self.limit()).await? != Content::Claimed(claim_of(&secrets))
+            || !retry("the store", self.limit(), is_same_store).await?
+        {
             return Err(Error::permanent(format_args!(
                 "{} does not hold the cluster at {server}; give all servers the same --datastore-endpoint",
                 self.datastore
@@ -162,7 +169,12 @@ impl Start<'_> {
         let (name, address) = (host::name(common.node_name.as_deref())?, host::address(common.node_ip, peer)?);
         setup::check_joining(&secrets, address, self.options)?;
         setup::check_ports(address, self.options).await?;
-        let check = async || registration::check_name(&self.datastore.connect()?, &name, address).await;
+        let check = async || {
+            let client = self.datastore.connect()?;
+            self.datastore.check_writable().await?;
+            Record::check_keys(&client, &secrets).await?;
+            registration::check_name(&client, &name, address).await
+        };
         retry("the store", self.limit(), check).await?;
         tracing::info!(name, %address, "joining the cluster in {}", self.datastore);
         self.save(ServerState { name, address, stage: Stage::Member }, secrets, false)

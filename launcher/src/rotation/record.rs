@@ -90,6 +90,13 @@ impl Record {
         Ok(encrypted_keys(response.kvs.first()).to_vec())
     }
 
+    /// Fails if the store has newer keys than `own`, under another token.
+    pub(crate) async fn check_keys(client: &Client, own: &Secrets) -> Result<()> {
+        let entries = client.range(kv::key(KEYS)).await.during("read the cluster's keys")?.kvs;
+        let record = Record { client: client.clone(), own_id: 0, servers: Vec::new(), entries };
+        if record.generation() > own.generation { record.secrets(&own.token()).map(drop) } else { Ok(()) }
+    }
+
     fn entry(&self, key: &str) -> Option<&mvccpb::KeyValue> {
         self.entries.iter().find(|entry| entry.key == key.as_bytes())
     }

@@ -70,6 +70,9 @@ pub(crate) struct Args {
     network: NetworkArgs,
     #[command(flatten)]
     datastore: DatastoreOptions,
+    /// Do not compact the history of the store at --datastore-endpoint.
+    #[arg(long, help_heading = "External store")]
+    datastore_keep_history: bool,
 }
 
 /// Runs the cluster until a signal.
@@ -113,6 +116,7 @@ fn prepare_and_serve(args: &Args) -> anyhow::Result<()> {
     let signals = tasks.block_on(async { Signals::listen() })?;
     tasks.spawn(obey_signals(signals, shutdown.clone()));
     let datastore = args.datastore.resolve()?;
+    ensure!(datastore.is_none() || args.clusters.is_none(), "--clusters cannot be used with an external store");
     let data_dir = args.data_dir.clone().or_else(|| datastore.as_ref().map(|_| LASTING_DATA_DIR.into()));
     let args = &Args { data_dir, ..args.clone() };
     let Some(attachment) =
@@ -227,7 +231,7 @@ impl Run<'_> {
         let [pods, services] = site.ranges().map(|range| range.to_string());
         let mut builder = self.stored(builder, &self.directory).ranges(&pods, &services).port(site.member_port);
         if let Some(datastore) = &self.datastore {
-            builder = builder.datastore(datastore.clone());
+            builder = builder.datastore(datastore.clone()).compact_datastore(!self.args.datastore_keep_history);
         }
         let dialer = Dialer::install(site)?;
         let cluster = builder.like_server().start().await?;

@@ -44,6 +44,20 @@ rejects 2 "$SERVER --server https://10.0.0.3 --token-file server-token" 'has an 
 rejects 2 "$SERVER --server https://10.0.0.3 --token-file server-token $OURS" 'does not hold the cluster'
 rejects 2 "$SERVER $ETCD --token-file server-token --node-name n3" 'already has a server named n3'
 
+step 'a copy of the store, and outdated keys'
+on 1 'etcdctl snapshot save copy.db' &>/dev/null
+boot 5
+start 5 'fairlead snapshot restore copy.db --data-dir copy; exec fairlead store --data-dir copy --{listen,advertise}-client-urls=http://$IP:2379'
+logs 5 'ready to serve client requests'
+mkdir outdated
+cp n3/var/lib/fairlead/server/cluster.json outdated
+on 3 'fairlead token rotate --timeout 3m' >>rotation.log
+cp n3/var/lib/fairlead/server/server-token .
+rejects 2 "FAIRLEAD_DATASTORE_ENDPOINT=10.0.0.5:2379 $SERVER --server https://10.0.0.3 --token-file server-token" 'does not hold the cluster'
+rejects 2 "$SERVER $ETCD --data-dir outdated" 'the store has newer keys'
+prints 1 'etcdctl get /fairlead/names/n2 | wc -l' 0
+stop 5
+
 step 'a removed server exits'
 on 3 'fairlead remove-server n4' >/dev/null
 exits_with 4 1
@@ -69,6 +83,7 @@ rejects 3 "$SERVER --restore backup.db" 'was made for the store at'
 rejects 3 "$SERVER $OURS" 'was made for another store'
 rejects 3 "$SERVER $ETCD --data-dir new --token another-token-that-was-chosen" 'the token does not fit'
 rejects 3 "$DEV --data-dir fairlead-dev" 'was made for an external store'
+rejects 3 "$SERVER --data-dir fairlead-dev" 'belongs to `fairlead dev`'
 rejects 3 "$DEV $ETCD" 'was made for another store'
 for command in "$SERVER" "$DEV"; do
     rejects 3 "$command $ETCD --data-dir new" "holds another cluster's data"
@@ -81,6 +96,13 @@ rm -r n3/var/lib/fairlead
 start 3 "$SERVER $ETCD --token-file server-token"
 logs 3 'the server is ready'
 prints 3 'kubectl get secret precious -o jsonpath={.data.key} | base64 -d' value
+
+step 'a user who may not write the objects'
+on 1 'etcdctl user add root:secret; etcdctl role add root; etcdctl user grant-role root root; etcdctl user add kubernetes --no-password
+    etcdctl role add some; etcdctl user grant-role kubernetes some; etcdctl role grant-permission some --prefix read /
+    etcdctl role grant-permission some --prefix readwrite /fairlead/; etcdctl auth enable' >/dev/null
+rejects 2 "$SERVER $ETCD --token-file server-token" 'who may read and write /registry/'
+on 1 'etcdctl --user root:secret auth disable' >/dev/null
 
 step 'a server exits when its store is emptied'
 on 1 "$(manual external-store.md 'etcdctl del')" >/dev/null
