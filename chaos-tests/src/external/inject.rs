@@ -95,8 +95,14 @@ async fn inject(context: &Context, probes: &Probes, id: u64, fault: &Fault, targ
         Ok(()) => context.stop.run_until_cancelled(sleep(fault.length)).await.unwrap_or_default(),
         Err(error) => recorder.fault(id, FaultStep::Missed { why: format!("its start command {error}") }),
     }
+    let witness = || {
+        let (figures, was_noticed) = probes.window();
+        if was_noticed || fault.may_go_unnoticed {
+            recorder.fault(id, FaultStep::Witnessed { figures });
+        }
+    };
     if let Some(end) = &fault.end {
-        let ended = command::run(end, &variables, fault.timeout, &log).await;
+        let ended = command::run(end, &variables, fault.timeout, &log).await.inspect_err(|_| witness());
         ended
             .map_err(|why| format!("its end command {why}, so it may still be active{label}; see {}", log.display()))?;
     }
@@ -104,9 +110,6 @@ async fn inject(context: &Context, probes: &Probes, id: u64, fault: &Fault, targ
     context.show(&format!("fault {:?} has ended", fault.name));
     started.map_err(|why| format!("its start command {why}; see {}", log.display()))?;
     let recovered = recovery(context, probes).await;
-    let (figures, was_noticed) = probes.window();
-    if was_noticed || fault.may_go_unnoticed {
-        recorder.fault(id, FaultStep::Witnessed { figures });
-    }
+    witness();
     recovered
 }

@@ -60,7 +60,31 @@ pub(super) async fn connect(settings: &Settings, prefix: &str) -> Result<Vec<End
     if endpoints.iter().any(|it| it.version.is_none()) && settings.faults.0.iter().any(|it| it.target.is_some()) {
         problems.push("a fault has a `target`, but this user may not call Status to find the leader".to_owned());
     }
-    if problems.is_empty() { Ok(endpoints) } else { Err(problems.join("\n")) }
+    if !problems.is_empty() {
+        return Err(problems.join("\n"));
+    }
+    check_members(settings, &endpoints).await.map(|()| endpoints)
+}
+
+/// A voter without an endpoint could stay down unnoticed, and the next fault would then take the quorum.
+async fn check_members(settings: &Settings, endpoints: &[Endpoint]) -> Result<(), String> {
+    let why = match endpoints[0].client.member_list(false).await {
+        Ok(list) => {
+            let is_listed = |id| endpoints.iter().any(|endpoint| endpoint.header.member_id == id);
+            let unlisted = list.members.iter().filter(|member| !member.is_learner && !is_listed(member.id));
+            let names: Vec<_> = unlisted.map(|member| format!("{:?}", member.name)).collect();
+            if names.is_empty() {
+                return Ok(());
+            }
+            format!("--endpoints lacks the members {}", names.join(", "))
+        }
+        Err(error) => format!("cannot list the members: {error}"),
+    };
+    if settings.faults.0.iter().any(|fault| fault.target.is_some()) {
+        return Err(format!("{why}; a fault with a `target` needs the client URL of every voting member"));
+    }
+    (settings.show)(&format!("{why}; only members that respond at an endpoint are checked"));
+    Ok(())
 }
 
 /// The endpoint, and why its member should get no load. Like etcdctl, it waits for a member that is starting.
@@ -149,7 +173,8 @@ fn explain(operation: &str, url: &str, error: &Error, settings: &Settings) -> St
     } else if cause.contains("user name is empty") || cause.contains("authentication failed") {
         "check --user and its password".to_owned()
     } else {
-        "check the URL, --cacert, --cert and --key, and that the cluster has a leader".to_owned()
+        "check that the URL has the client port, --cacert, --cert and --key, and that the cluster has a leader"
+            .to_owned()
     };
     format!("cannot {operation} {url}: {cause}; {advice}")
 }

@@ -10,6 +10,7 @@ use super::Faults;
 const ENDPOINTS_MAX: usize = 16;
 /// Leaves room for the run's keys within [`crate::history::TEXT_BYTES_MAX`].
 const PREFIX_BYTES_MAX: usize = 128;
+const CLUSTER_PREFIXES: [&str; 3] = ["/registry/", "/fairlead/", "/kubernetes.io/"];
 const RATE_MIN: u32 = 20;
 const RATE_MAX: u32 = 2_000;
 /// Bounds the history, the memory for checking it, and the revisions that the store gains.
@@ -79,6 +80,8 @@ impl Settings {
             "--endpoints must not contain a user or a password; use --user".to_owned()
         } else if !(1..=PREFIX_BYTES_MAX).contains(&self.prefix.len()) || self.prefix.contains(char::is_control) {
             format!("--prefix must have 1 to {PREFIX_BYTES_MAX} bytes, and no control characters")
+        } else if let Some(taken) = CLUSTER_PREFIXES.iter().find(|taken| self.prefix.starts_with(**taken)) {
+            format!("--prefix must not be below {taken}, where a cluster keeps its objects")
         } else if !(RATE_MIN..=RATE_MAX).contains(&self.rate) {
             format!("--rate must be between {RATE_MIN} and {RATE_MAX}")
         } else if length.is_zero() || length > self.load_max() {

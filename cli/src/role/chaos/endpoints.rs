@@ -103,12 +103,16 @@ pub(super) fn run(settings: &Settings) -> anyhow::Result<u8> {
     }
 }
 
-/// SIGINT, SIGTERM and, unless `nohup` has set it to be ignored, SIGHUP.
+/// SIGINT, SIGTERM, SIGQUIT and, unless `nohup` has set it to be ignored, SIGHUP.
 fn signals() -> io::Result<Vec<Signal>> {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
     let hangup = ignored.is_none_or(|mask| mask & 1 == 0).then(SignalKind::hangup);
-    [SignalKind::interrupt(), SignalKind::terminate()].into_iter().chain(hangup).map(signal).collect()
+    [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::quit()]
+        .into_iter()
+        .chain(hangup)
+        .map(signal)
+        .collect()
 }
 
 /// Cancels `interrupt` at the first signal, and returns at the second.

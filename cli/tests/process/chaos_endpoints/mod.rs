@@ -148,6 +148,7 @@ async fn wrong_endpoints_and_flags_are_named_before_any_write() {
         ("--for=2h", "at most 360000 requests"),
         ("--for=18446744073709551615h", "too long"),
         ("--prefix=", "--prefix must"),
+        ("--prefix=/registry/pods/", "must not be below /registry/"),
         ("--target=etcd", "takes no --target"),
         ("--faults=/dev/zero", "larger than"),
     ] {
@@ -174,6 +175,13 @@ async fn wrong_endpoints_and_flags_are_named_before_any_write() {
         );
     }
     assert_eq!(client.status().await.unwrap().header.unwrap().revision, 1);
+}
+
+#[tokio::test]
+async fn fault_with_a_target_needs_every_member() {
+    let (_cluster, endpoints, _) = start(config(3)).await;
+    let (first, faults) = (endpoints.split(',').next().unwrap(), "faults: [{name: a, target: leader, start: ':'}]");
+    Run::start(first, Some(faults), &[]).finish(4, &[r#"lacks the members "n"#]).await;
 }
 
 #[tokio::test]
