@@ -60,7 +60,8 @@ struct Cluster {
 
 /// Runs a test on a new cluster for each seed. The seed belongs to the thread, so each run has its own.
 fn simulate(test: impl Fn(&mut Cluster) + Sync) {
-    for seed in SEEDS {
+    let count = if std::env::var_os("FAIRLEAD_QUICK").is_some() { 1 } else { SEEDS.len() };
+    for seed in SEEDS.into_iter().take(count) {
         let run = || {
             println!("seed {seed}");
             fairlead_store::simulated::this_thread(seed);

@@ -22,9 +22,13 @@ pub(super) fn auth_over_snapshot(seed: u64) -> Plan {
     plan(seed, &[(100, 2_600, Whom::Follower(0), Blow::Lag), at(200, 1_200, Operation::Auth)])
 }
 
-/// Runs a plan twice, and returns the first run.
+/// Runs a plan twice, or once for `make test`, and returns the first run.
 pub(super) fn passes_twice_alike(plan: &Plan, folder: &Folder, name: &str) -> fairlead_chaos_tests::run::Ran {
-    let (ran, again) = (passes(plan, folder, name), passes(plan, folder, &format!("{name}-again")));
+    let ran = passes(plan, folder, name);
+    if super::is_quick() {
+        return ran;
+    }
+    let again = passes(plan, folder, &format!("{name}-again"));
     let read = |path| std::fs::read(path).expect("it was written");
     assert!(read(&ran.history) == read(&again.history), "two runs of one plan differ");
     ran

@@ -76,9 +76,7 @@ fn deposed_leader_serves_no_read_on_stale_replies() {
 #[test]
 fn backups_beside_compactions_restore_to_the_history_and_are_deterministic() {
     let folder = Folder::new();
-    let (ran, again) = (passes(&backups(1), &folder, "backups"), passes(&backups(1), &folder, "backups-again"));
+    let ran = super::operations::passes_twice_alike(&backups(1), &folder, "backups");
     assert_eq!(witnessed(&ran, "saved"), 3);
     assert!(checked(&ran, "backup") > 15);
-    let read = |ran: &Ran| std::fs::read(&ran.history).expect("it was written");
-    assert!(read(&ran) == read(&again), "two runs of one plan differ");
 }
