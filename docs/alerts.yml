@@ -30,6 +30,11 @@ groups:
         expr: etcd_debugging_server_alarms{job=~".*fairlead.*"} > 0
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} reports a NOSPACE or CORRUPT alarm; writes are rejected."}
+      - alert: FairleadMemberUnfit
+        expr: etcd_server_healthcheck{job=~".*fairlead.*",name="fitness"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} is not fit to lead; its /readyz has the reason."}
       - alert: FairleadBackupOverdue
         # Twice the default --backup-interval.
         expr: time() - fairlead_backup_last_success_timestamp_seconds > 24 * 3600

@@ -79,7 +79,7 @@ impl Reserve {
     /// Where the device cannot be asked; nothing has changed then.
     pub fn check(&self) -> io::Result<(bool, bool)> {
         let stat = rustix::fs::statvfs(&self.shared.folder)?;
-        Ok(self.judge(stat.f_bavail * stat.f_frsize, stat.f_blocks * stat.f_frsize))
+        Ok(self.judge(simulated::free_bytes(stat.f_bavail * stat.f_frsize), stat.f_blocks * stat.f_frsize))
     }
 
     pub(crate) fn judge(&self, free: u64, size: u64) -> (bool, bool) {
@@ -105,7 +105,7 @@ pub async fn run(reserve: Reserve, shutdown: CancellationToken) {
         let asked = reserve.clone();
         match simulated::blocking(move || asked.check()).await {
             Ok(Ok((true, true))) => {
-                tracing::error!(folder = %reserve.shared.folder.display(), "the disk is nearly full: rejecting writes that need more space");
+                tracing::error!(folder = %reserve.shared.folder.display(), "the disk is nearly full: writes that need more space are rejected unless a majority has it");
             }
             Ok(Ok((false, true))) => {
                 tracing::info!(folder = %reserve.shared.folder.display(), "the disk has free space again: accepting writes")

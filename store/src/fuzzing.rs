@@ -17,7 +17,7 @@ use crate::auth::Auth;
 use crate::engine::mem::MemEngine;
 use crate::engine::{Batch, Engine as _, Family, schema};
 use crate::member::Members;
-use crate::raft::wire;
+use crate::raft::{Lineage, wire};
 use crate::rpc::validate;
 use crate::{lease, log, mvcc, snapshot_file};
 
@@ -63,6 +63,7 @@ pub fn peer(data: &[u8]) {
         6 => stable(frame, wire::decode_transfer_response, wire::encode_transfer_response),
         7 => stable(frame, wire::decode_stored_membership, wire::encode_stored_membership),
         8 => stable(frame, wire::decode_vote, wire::encode_vote),
+        9 => stable(frame, |bytes| Ok::<_, ()>(Lineage::decode(&bytes)), Lineage::encode),
         _ => {}
     }
 }

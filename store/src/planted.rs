@@ -48,6 +48,12 @@ pub enum NamedBug {
     LearnerCounted,
     /// auth-not-reloaded: a member that installs a snapshot keeps the users and permissions that it had before.
     AuthNotReloaded,
+    /// leases-age-unserved: leases age while their leader cannot renew them.
+    LeasesAgeUnserved,
+    /// sick-leader-stays: a leader never hands over because of its disk or its apply.
+    SickLeaderStays,
+    /// one-disk-alarms: any member with a full disk raises the NOSPACE alarm.
+    OneDiskAlarms,
 }
 
 impl NamedBug {
@@ -57,6 +63,9 @@ impl NamedBug {
         ("backup-without-hold", NamedBug::BackupWithoutHold),
         ("learner-counted", NamedBug::LearnerCounted),
         ("auth-not-reloaded", NamedBug::AuthNotReloaded),
+        ("leases-age-unserved", NamedBug::LeasesAgeUnserved),
+        ("sick-leader-stays", NamedBug::SickLeaderStays),
+        ("one-disk-alarms", NamedBug::OneDiskAlarms),
     ];
 }
 

@@ -212,6 +212,8 @@ fn fill(snapshot: &Path, form: Form, config: &Config, engine: OpenEngine, option
     // Term 0 is below every term that the new cluster will elect.
     batch.put(Family::Meta, Bytes::from_static(meta::APPLIED), meta::encode_applied(0, index));
     batch.put(Family::Meta, Bytes::from_static(meta::MEMBERSHIP), raft::restored_membership(index, members));
+    let content = format!("{} {} {}", summary.hash, summary.header.revision, options.bump_revision);
+    batch.put(Family::Meta, meta::LINEAGE, raft::Lineage::restored(index, content.as_bytes()).encode());
     engine.write(batch)?;
     engine.flush()?;
     found_log(&dir.log, index)?;

@@ -18,6 +18,51 @@ use tokio::task::JoinError;
 thread_local! {
     static CHANCE: RefCell<Option<StdRng>> = const { RefCell::new(None) };
     static SYNC_DELAY: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    static DISK_FAULTS: Cell<DiskFaults> = Cell::default();
+}
+
+/// How often an operation that hangs checks whether its fault has ended.
+const HANG_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The faults of one simulated machine that its disk and engine cannot show themselves, because they must not block.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct DiskFaults {
+    /// No sync of the log returns.
+    pub syncs_hang: bool,
+    /// The device reports no free space.
+    pub is_full: bool,
+    /// Apply stalls after this many writes, like RocksDB's when its memtables cannot be flushed.
+    pub engine_writes_left: Option<u32>,
+    /// Set once a sync has hung, or the device has reported that it is full.
+    pub was_hit: bool,
+}
+
+/// Sets the faults of the machine that runs next on this thread, and returns those of the last one.
+pub fn replace_disk_faults(faults: DiskFaults) -> DiskFaults {
+    DISK_FAULTS.replace(faults)
+}
+
+fn hits(is_active: fn(DiskFaults) -> bool) -> bool {
+    let faults = DISK_FAULTS.get();
+    if is_active(faults) {
+        DISK_FAULTS.set(DiskFaults { was_hit: true, ..faults });
+    }
+    is_active(faults)
+}
+
+/// The free bytes of a device that really has `free`.
+pub(crate) fn free_bytes(free: u64) -> u64 {
+    if hits(|faults| faults.is_full) { 0 } else { free }
+}
+
+/// Waits until the engine takes a write.
+pub(crate) async fn write_stall() {
+    while DISK_FAULTS.get().engine_writes_left == Some(0) {
+        tokio::time::sleep(HANG_POLL_INTERVAL).await;
+    }
+    let faults = DISK_FAULTS.get();
+    DISK_FAULTS.set(DiskFaults { engine_writes_left: faults.engine_writes_left.map(|left| left - 1), ..faults });
 }
 
 /// From now on what runs on this thread is simulated, with chance from `seed`.
@@ -30,8 +75,11 @@ pub fn set_sync_delay(delay: Duration) {
     SYNC_DELAY.set(delay);
 }
 
-/// Waits for the time of [`set_sync_delay`]. A simulated disk cannot block, because all members share its thread.
+/// Waits while syncs hang, and for the time of [`set_sync_delay`]. A simulated disk cannot block: all members share its thread.
 pub(crate) async fn sync_delay() {
+    while hits(|faults| faults.syncs_hang) {
+        tokio::time::sleep(HANG_POLL_INTERVAL).await;
+    }
     if !SYNC_DELAY.get().is_zero() {
         tokio::time::sleep(SYNC_DELAY.get()).await;
     }

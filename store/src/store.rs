@@ -189,10 +189,11 @@ impl Store {
         let log = open_log(&dir, (&config, log), disk, &reserve, &metrics).await?;
         let opened = raft::open(log, dir.state.clone(), engine).await?;
         dir.finish_creation()?;
-        if options.cluster.force_new_cluster {
+        if options.cluster.force_new_cluster && dir.may_force_new_cluster() {
             let urls = config.initial_advertise_peer_urls.iter().map(ToString::to_string).collect();
             opened.force_new_cluster(dir.identity.member, urls).await?;
         }
+        dir.record_forced(options.cluster.force_new_cluster)?;
         let (mvcc, writer) = Mvcc::open(opened.engine(), mvcc_config(&config, &metrics))?;
         let tables = Tables::load(&*opened.engine(), Lessor::default())?;
         let hub = Hub::new(Arc::new(mvcc.clone()), watch_config(&config), StdRng::from_rng(&mut rng));
@@ -207,8 +208,8 @@ impl Store {
         let dial_with = |channel| dial(&config, &options, &network, channel);
         let outside = raft::Outside { dial: dial_with(net::Connector::channel)?, boot: rng.random(), end };
         let outside = (outside, dial_with(net::Connector::snapshot_channel)?);
-        let running =
-            raft::start_with(&config, &membership, opened, (rooms, auth.clone()), outside, stop.clone()).await?;
+        let rooms = (rooms, auth.clone(), reserve.clone());
+        let running = raft::start_with(&config, &membership, opened, rooms, outside, stop.clone()).await?;
         let extras = rpc::Extras { options, auth, node: Some(running.handle.clone()) };
         let rooms = Rooms { compactor: mvcc.compactor(), mvcc, hub, tables, reserve };
         let context = context(&config, &running, &rooms, metrics, StdRng::from_rng(&mut rng), &stop, extras);

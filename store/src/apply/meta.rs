@@ -14,6 +14,9 @@ pub(crate) const APPLIED: &[u8] = b"applied";
 /// Key of the membership, in `raft::wire`'s form.
 pub(crate) const MEMBERSHIP: &[u8] = b"membership";
 
+/// Key of the history that the state belongs to: a `raft::Lineage`.
+pub(crate) const LINEAGE: &[u8] = b"lineage";
+
 /// Key of the cluster version: u32, big-endian.
 pub(crate) const CLUSTER_VERSION: &[u8] = b"cluster-version";
 

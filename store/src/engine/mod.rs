@@ -245,6 +245,11 @@ pub trait Engine: Send + Sync + 'static {
     /// without files has nothing to do.
     fn discard(&self) {}
 
+    /// Whether a read has met damage, or has recently failed on the device. Never blocks.
+    fn is_unreadable(&self) -> bool {
+        false
+    }
+
     /// An error that the engine met in the background and that ends the process, if any.
     fn background_error(&self) -> Option<Error>;
 }

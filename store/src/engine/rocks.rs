@@ -67,6 +67,7 @@ struct Folder {
     path: PathBuf,
     discarded: AtomicBool,
     is_writable: bool,
+    failed_reads: directory::FailedReads,
 }
 
 impl Drop for Folder {
@@ -116,7 +117,7 @@ impl RocksEngine {
             .name("engine-compact".to_owned())
             .spawn(move || compact_on_wish(&for_wishes, &received))
             .map_err(|e| refused(format!("cannot start the compaction thread: {e}")))?;
-        let folder = Folder { path: folder.to_path_buf(), discarded: AtomicBool::new(false), is_writable: true };
+        let folder = Folder::new(folder, true);
         let deferred = wishes.clone();
         let holds = Holds::new(move |wish| send_wish(&deferred, wish));
         let engine = RocksEngine { db, no_log, wishes: Some(wishes), holds, compactor: Some(compactor), folder };
@@ -268,6 +269,10 @@ impl Engine for RocksEngine {
 
     fn discard(&self) {
         self.folder.discarded.store(true, Ordering::Release);
+    }
+
+    fn is_unreadable(&self) -> bool {
+        self.folder.failed_reads.are_present()
     }
 
     fn background_error(&self) -> Option<Error> {

@@ -37,7 +37,7 @@ pub(super) async fn show(State(ctx): State<Context>, method: Method, Query(query
 
 /// Why this member is not healthy.
 async fn reason(ctx: &Context, excluded: &[&str], serializable: bool) -> Option<String> {
-    for alarm in ctx.alarms.list() {
+    for alarm in ctx.active_alarms() {
         let name = pb::AlarmType::try_from(alarm.alarm).map_or("UNKNOWN", |alarm| alarm.as_str_name());
         if !excluded.contains(&name) {
             return Some(format!("ALARM {name}"));

@@ -50,8 +50,10 @@ fn refresh(ctx: &Context) {
         server.feature_enabled.with_label_values(&[name, "ALPHA"]).set(i64::from(is_on));
     }
     server.quota_backend_bytes.set(ctx.quota.bytes().unwrap_or(-1));
+    let is_fit = ctx.extras().node.as_ref().is_none_or(|node| node.problem().is_none());
+    server.healthcheck.with_label_values(&["readyz", "fitness"]).set(i64::from(is_fit));
     server.alarms.reset();
-    for alarm in ctx.alarms.list() {
+    for alarm in ctx.active_alarms() {
         let name = pb::AlarmType::try_from(alarm.alarm).map_or("UNKNOWN", |alarm| alarm.as_str_name());
         server.alarms.with_label_values(&[&format!("{:x}", alarm.member_id), name]).set(1);
     }

@@ -4,6 +4,7 @@
 //! exist is no error. Source: etcd `server/etcdserver/api/etcdhttp/health.go`.
 
 use std::fmt::Write;
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Query, State};
@@ -14,11 +15,16 @@ use http::{Method, StatusCode, header};
 
 use super::health::{Queries, values};
 use super::only_get;
+use crate::raft::Unserved;
 use crate::rpc::Context;
+
+const PATIENCE_AFTER_FAILURE: Duration = Duration::from_millis(500);
 
 /// A check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Check {
+    /// Not one of etcd's, and so listed only if it fails.
+    Fitness,
     DataCorruption,
     SerializableRead,
     LinearizableRead,
@@ -28,6 +34,7 @@ enum Check {
 impl Check {
     fn name(self) -> &'static str {
         match self {
+            Check::Fitness => "fitness",
             Check::DataCorruption => "data_corruption",
             Check::SerializableRead => "serializable_read",
             Check::LinearizableRead => "linearizable_read",
@@ -37,6 +44,10 @@ impl Check {
 
     async fn run(self, ctx: &Context) -> Result<(), String> {
         match self {
+            Check::Fitness => {
+                let problem = ctx.extras().node.as_ref().and_then(|node| node.problem());
+                problem.map_or(Ok(()), |problem| Err(problem.to_string()))
+            }
             Check::DataCorruption if ctx.alarms.corrupt() => Err("alarm activated: CORRUPT".into()),
             Check::NonLearner if ctx.consensus.status().learner => Err("not supported for learner".into()),
             Check::DataCorruption | Check::NonLearner => Ok(()),
@@ -58,7 +69,13 @@ pub(super) static LIVEZ: Probe = Probe { name: "livez", checks: &[Check::Seriali
 /// Whether to send it clients.
 pub(super) static READYZ: Probe = Probe {
     name: "readyz",
-    checks: &[Check::DataCorruption, Check::SerializableRead, Check::LinearizableRead, Check::NonLearner],
+    checks: &[
+        Check::Fitness,
+        Check::DataCorruption,
+        Check::SerializableRead,
+        Check::LinearizableRead,
+        Check::NonLearner,
+    ],
 };
 
 /// The probe's page, and one for each check.
@@ -91,9 +108,13 @@ async fn page(
     let mut report = String::new();
     let mut failed = false;
     for check in checks {
-        let result = check.run(ctx).await;
+        // The reason must not wait for a read that hangs because of it.
+        let patience = if failed { PATIENCE_AFTER_FAILURE } else { Duration::MAX };
+        let result = tokio::time::timeout(patience, check.run(ctx)).await;
+        let result = result.unwrap_or_else(|_| Err(tonic::Status::from(Unserved::Timeout).message().to_owned()));
         record(ctx, probe, check, result.is_ok());
         let line = match &result {
+            Ok(()) if check == Check::Fitness => continue,
             Ok(()) => format!("[+]{} ok\n", check.name()),
             Err(reason) => format!("[-]{} failed: {reason}\n", check.name()),
         };

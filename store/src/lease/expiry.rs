@@ -35,6 +35,15 @@ pub trait Leadership: Send + Sync + 'static {
     /// # Errors
     /// [`Unserved`]: it may still be applied.
     async fn propose(&self, command: Command) -> Result<Applied, Unserved>;
+
+    /// Replicates checkpoints, and returns when this member has applied them or will not in this term. They must not be
+    /// forwarded: another leader may have renewed their leases.
+    ///
+    /// # Errors
+    /// [`Unserved`].
+    async fn checkpoint(&self, checkpoints: Command) -> Result<(), Unserved> {
+        self.propose(checkpoints).await.map(drop)
+    }
 }
 
 /// No timer sleeps longer: some leases last for centuries.
@@ -105,7 +114,7 @@ impl Expiry {
             let now = Instant::now();
             let (next_expiry, next_checkpoint) = self.next();
             if next_checkpoint.is_some_and(|due| due <= now) && checkpointing.is_empty() {
-                checkpointing.spawn_boxed(self.checkpoint());
+                checkpointing.spawn_boxed(self.checkpoint(term));
             }
             let room = self.config.revokes_inflight_max - inflight.len();
             if next_expiry.is_some_and(|due| due <= now) && room > 0 && pause <= now && budget.left(now) > 0 {
@@ -151,13 +160,20 @@ impl Expiry {
 
     fn next(&self) -> (Option<Instant>, Option<Instant>) {
         let lessor = self.lessor();
-        (lessor.next_expiry(), lessor.next_checkpoint())
+        if lessor.is_ageing(Instant::now()) { (lessor.next_expiry(), lessor.next_checkpoint()) } else { (None, None) }
     }
 
-    fn checkpoint(&self) -> impl Future<Output = ()> + Send + 'static {
+    fn checkpoint(&self, term: u64) -> impl Future<Output = ()> + Send + 'static {
         let (lessor, leadership) = (Arc::clone(&self.lessor), Arc::clone(&self.leadership));
-        let per_entry_max = self.config.checkpoints_per_entry_max;
-        async move { checkpoint::propose_due(&lessor, &leadership, per_entry_max).await }
+        let (per_entry_max, retry_after) = (self.config.checkpoints_per_entry_max, self.config.retry_after);
+        async move {
+            // Until then, an earlier leader's renewal may be missing here.
+            if leadership.confirm(term).await {
+                checkpoint::propose_due(&lessor, &leadership, per_entry_max).await;
+            } else {
+                tokio::time::sleep(retry_after).await;
+            }
+        }
     }
 
     fn lessor(&self) -> MutexGuard<'_, Lessor> {

@@ -7,6 +7,7 @@
 //! Promises: a lease does not expire before its TTL has passed since the last renewal that was answered, on any leader: a
 //! new one starts every lease anew (or with the checkpointed rest, which a renewal clears first) and adds the time of an
 //! election. A lease whose end was reached is never renewed again within the term; it waits for its end to be applied.
+//! Leases age by a [`Clock`] that stops while they cannot be renewed, and start anew when they can again.
 //! Does not: know keys (`mvcc` does), prove leadership, propose. Pure: time is an argument; the one signal that leaves is
 //! [`Lessor::sooner`]. Source: etcd `server/lease/lessor.go`.
 
@@ -14,21 +15,29 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, RwLock};
 use tokio::time::Instant;
 
+use super::clock::Clock;
 use super::record::Record;
 
 /// Leases with more than this left are checkpointed this often. Source: etcd `server/lease/lessor.go`.
 pub(super) const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
 
-#[derive(Debug)]
+/// Under frequent elections, a lease that is not renewed is checkpointed at this age, and whenever its age has doubled.
+const FIRST_IDLE_CHECKPOINT: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
 struct Lease {
     granted: i64,
     /// At the last checkpoint; 0 none.
     remaining: i64,
     /// Leader only. Before promotion: when the last renewal runs out.
     expiry: Option<Instant>,
+    /// Leader only: when its last renewal here runs out.
+    renewed_until: Option<Instant>,
+    /// Leader only, while it is checkpointed as idle: its expiry without the extension.
+    idle_until: Option<Instant>,
     /// Leader only: when it is checkpointed next.
     checkpoint: Option<Instant>,
     /// Leader only: a checkpoint of it was proposed, and no cleared one has been applied since.
@@ -49,6 +58,13 @@ pub struct Lessor {
     checkpoints: BTreeSet<(Instant, i64)>,
     sooner: Arc<Notify>,
     settled: Arc<Notify>,
+    /// All instants here and in the leases are its readings.
+    clock: Clock,
+    /// When the leases last started anew, and with which extension.
+    restarted: Option<(Instant, Duration)>,
+    /// For how long leases had aged without interruption before that.
+    previous_period: Option<Duration>,
+    checkpointing: Arc<RwLock<()>>,
 }
 
 /// A lease renewed.
@@ -80,6 +96,33 @@ impl Lessor {
         Arc::clone(&self.settled)
     }
 
+    /// Locked for writing from [`Lessor::due_checkpoints`] until these are applied or never will be.
+    pub(crate) fn checkpointing(&self) -> Arc<RwLock<()>> {
+        Arc::clone(&self.checkpointing)
+    }
+
+    /// Leases age for `time` from now, and then stop.
+    pub(crate) fn age_for(&mut self, now: Instant, time: Duration) {
+        if !self.is_ageing(now) {
+            self.sooner.notify_one();
+        }
+        self.clock.run_for(now, time);
+    }
+
+    /// While this is false, no lease reaches its end.
+    pub(crate) fn is_ageing(&self, now: Instant) -> bool {
+        self.clock.is_running(now)
+    }
+
+    /// Renewals are possible again, so the leases start anew, as at a promotion. Those that could not have run out within
+    /// `previous_period`, the last time of service, are checkpointed early: further interruptions must not keep them for ever.
+    pub(crate) fn resume(&mut self, now: Instant, previous_period: Duration) {
+        self.previous_period = Some(previous_period);
+        if let Some((_, extension)) = self.restarted {
+            self.restart(self.clock.read(now), extension);
+        }
+    }
+
     /// Replaces all leases by those of the state. Nothing expires until the next promotion.
     pub fn load(&mut self, records: impl IntoIterator<Item = Record>) {
         self.demote();
@@ -93,6 +136,7 @@ impl Lessor {
         }
         self.leases.insert(id, Lease::new(ttl, 0));
         if self.leading {
+            let now = self.clock.read(now);
             self.schedule(id, now + seconds(ttl), now);
             self.sooner.notify_one();
         }
@@ -137,31 +181,53 @@ impl Lessor {
     pub fn checkpointed(&mut self, id: i64, remaining: i64) -> Option<i64> {
         let lease = self.leases.get_mut(&id)?;
         lease.remaining = remaining.clamp(0, lease.granted);
+        let granted = lease.granted;
         if remaining == 0 {
-            lease.checkpoint_proposed = false;
+            lease.checkpoint_proposed &= self.checkpointing.try_read().is_err();
+            // An earlier leader's renewal, which was not applied here when the lease started from its checkpoint.
+            if let Some((at, extension)) = self.restarted.filter(|_| lease.renewed_until.is_none() && !lease.ending) {
+                let given = at + seconds(granted) + extension;
+                let expiry = lease.expiry.map_or(given, |expiry| expiry.max(given));
+                lease.idle_until = None;
+                self.schedule(id, expiry, at);
+            }
         }
-        Some(lease.granted)
+        Some(granted)
     }
 
     /// Leadership was gained: every lease gets its full TTL, or what a checkpoint has left of it, and `extension`.
     pub fn promote(&mut self, now: Instant, extension: Duration) {
         // What was renewed here after the election and before this call keeps that.
-        let renewed: HashMap<i64, Instant> =
-            self.leases.iter().filter_map(|(id, lease)| Some((*id, lease.expiry?))).collect();
+        let renewed: Vec<Option<Instant>> = self.leases.values().map(|lease| lease.renewed_until).collect();
         self.demote();
+        self.leases.values_mut().zip(renewed).for_each(|(lease, until)| lease.renewed_until = until);
         self.leading = true;
-        let ids: Vec<i64> = self.leases.keys().copied().collect();
-        for id in ids {
-            let given = now + seconds(self.leases[&id].left()) + extension;
-            let expiry = renewed.get(&id).map_or(given, |renewed| given.max(*renewed));
+        self.restart(self.clock.read(now), extension);
+    }
+
+    /// A lease whose end is proposed stays as it is: within the term, that entry can still be applied.
+    fn restart(&mut self, now: Instant, extension: Duration) {
+        self.restarted = Some((now, extension));
+        let mut expiries = Vec::with_capacity(self.leases.len());
+        for (id, lease) in self.leases.iter_mut().filter(|(_, lease)| !lease.ending) {
+            let (left, renewed) = (seconds(lease.left()), lease.renewed_until.unwrap_or(now));
+            // No checkpoint is lower than this one, so it has to run out within one short term.
+            let given = if lease.remaining == 1 { left.max(extension) } else { left + extension };
+            let is_hurried = self.previous_period.is_some_and(|period| period <= given);
+            lease.idle_until = is_hurried.then(|| renewed.max(now + left));
+            expiries.push((*id, renewed.max(now + given)));
+        }
+        for (id, expiry) in expiries {
             self.schedule(id, expiry, now);
         }
+        self.settled.notify_waiters();
         self.sooner.notify_one();
     }
 
     /// Leadership was lost: nothing expires here.
     pub fn demote(&mut self) {
         self.leading = false;
+        self.restarted = None;
         self.expiries.clear();
         self.checkpoints.clear();
         for lease in self.leases.values_mut() {
@@ -173,7 +239,7 @@ impl Lessor {
     /// Whether there is such a lease and its end was reached. It is not gone before that is applied: another leader lets it live.
     #[must_use]
     pub fn is_ending(&self, id: i64, now: Instant) -> bool {
-        let past = |expiry| self.leading && expiry <= now;
+        let past = |expiry| self.leading && self.is_ageing(now) && expiry <= self.clock.read(now);
         self.leases.get(&id).is_some_and(|lease| lease.ending || lease.expiry.is_some_and(past))
     }
 
@@ -182,12 +248,13 @@ impl Lessor {
         if self.is_ending(id, now) {
             return None;
         }
-        let leading = self.leading;
+        let (leading, now) = (self.leading, self.clock.read(now));
         let lease = self.leases.get_mut(&id)?;
         let ttl = lease.granted;
         let clears_checkpoint = lease.remaining != 0 || lease.checkpoint_proposed;
         // A new leader's extension is not taken back.
         let expiry = lease.expiry.map_or(now + seconds(ttl), |expiry| expiry.max(now + seconds(ttl)));
+        (lease.renewed_until, lease.idle_until) = (Some(now + seconds(ttl)), None);
         if leading {
             self.schedule(id, expiry, now);
         } else {
@@ -202,7 +269,7 @@ impl Lessor {
         let lease = self.leases.get(&id)?;
         let left = match lease.expiry {
             _ if lease.ending => 0,
-            Some(expiry) => whole_seconds(expiry.saturating_duration_since(now)),
+            Some(expiry) => whole_seconds(expiry.saturating_duration_since(self.clock.read(now))),
             None => lease.left(),
         };
         Some((left, lease.granted))
@@ -211,6 +278,7 @@ impl Lessor {
     /// Up to `max` leases whose end is reached, those first that reached it first. They are not given again, and not
     /// renewed, unless [`Lessor::not_ended`] puts them back.
     pub fn expired(&mut self, now: Instant, max: usize) -> Vec<i64> {
+        let (max, now) = (if self.is_ageing(now) { max } else { 0 }, self.clock.read(now));
         let ids: Vec<i64> = self.expiries.range(..=(now, i64::MAX)).take(max).map(|(_, id)| *id).collect();
         for id in &ids {
             self.unschedule(*id);
@@ -221,6 +289,7 @@ impl Lessor {
 
     /// The end of a lease could not be proposed, or nobody knows: it is given again at `retry`.
     pub fn not_ended(&mut self, id: i64, retry: Instant) {
+        let retry = self.clock.read(retry);
         if let Some(lease) = self.leases.get_mut(&id).filter(|lease| lease.ending && lease.queued.is_none()) {
             lease.queued = Some(retry);
             self.expiries.insert((retry, id));
@@ -230,13 +299,13 @@ impl Lessor {
     /// When the next lease expires.
     #[must_use]
     pub fn next_expiry(&self) -> Option<Instant> {
-        self.expiries.first().map(|(expiry, _)| *expiry)
+        self.expiries.first().map(|(expiry, _)| self.clock.real(*expiry))
     }
 
     /// When the next lease is to be checkpointed.
     #[must_use]
     pub fn next_checkpoint(&self) -> Option<Instant> {
-        self.checkpoints.first().map(|(due, _)| *due)
+        self.checkpoints.first().map(|(due, _)| self.clock.real(*due))
     }
 
     /// When there is next something to do.
@@ -245,16 +314,17 @@ impl Lessor {
         self.next_expiry().into_iter().chain(self.next_checkpoint()).min()
     }
 
-    /// Up to `max` leases to checkpoint now, with the seconds left of them. They must be proposed at once: what a renewal
-    /// from here on clears has to come after them in the log. Where it does not, the next renewal clears it.
+    /// Up to `max` leases to checkpoint now, with the seconds left of them. What a renewal from here on clears has to come
+    /// after them in the log.
     pub fn due_checkpoints(&mut self, now: Instant, max: usize) -> Vec<(i64, i64)> {
+        let now = self.clock.read(now);
         let ids: Vec<i64> = self.checkpoints.range(..=(now, i64::MAX)).take(max).map(|(_, id)| *id).collect();
         let mut due = Vec::new();
         for id in ids {
             let expiry = self.leases[&id].expiry.expect("what is scheduled has an expiry");
             self.schedule(id, expiry, now);
             let lease = self.leases.get_mut(&id).expect("a scheduled lease exists");
-            let remaining = whole_seconds(expiry.saturating_duration_since(now));
+            let remaining = whole_seconds(lease.idle_until.unwrap_or(expiry).saturating_duration_since(now));
             // A lease that has an extension may still have more than its TTL.
             if remaining > 0 && remaining < lease.granted {
                 lease.checkpoint_proposed = true;
@@ -270,8 +340,14 @@ impl Lessor {
         let lease = self.leases.get_mut(&id).expect("the caller has seen it");
         (lease.expiry, lease.queued) = (Some(expiry), Some(expiry));
         self.expiries.insert((expiry, id));
-        if expiry.saturating_duration_since(now) > CHECKPOINT_INTERVAL {
-            let due = now + CHECKPOINT_INTERVAL;
+        let due = match lease.idle_until.zip(self.restarted) {
+            Some((until, (at, _))) => {
+                let doubled = now + (now - at).clamp(FIRST_IDLE_CHECKPOINT, CHECKPOINT_INTERVAL);
+                doubled.min(until - FIRST_IDLE_CHECKPOINT)
+            }
+            None => now + CHECKPOINT_INTERVAL,
+        };
+        if now < due && due < expiry {
             lease.checkpoint = Some(due);
             self.checkpoints.insert((due, id));
         }
@@ -290,8 +366,7 @@ impl Lessor {
 
 impl Lease {
     fn new(granted: i64, remaining: i64) -> Lease {
-        let (expiry, checkpoint, queued) = (None, None, None);
-        Lease { granted, remaining, expiry, checkpoint, queued, checkpoint_proposed: false, ending: false }
+        Lease { granted, remaining, ..Lease::default() }
     }
 
     /// Seconds that a new leader gives it.

@@ -257,3 +257,27 @@ async fn a_renewal_while_a_checkpoint_is_on_its_way_clears_it() {
     assert!(lessor.renew(1, due).is_some_and(|renewed| !renewed.clears_checkpoint));
     assert_eq!(lessor.checkpointed(2, 5), None);
 }
+
+#[test]
+fn an_earlier_leaders_renewal_counts_when_it_is_applied_after_the_promotion() {
+    let (mut lessor, now) = (Lessor::new(), Instant::now());
+    lessor.load([Record { id: 1, granted: 60, remaining: 5 }]);
+    lessor.promote(now, EXTENSION);
+    lessor.checkpointed(1, 0);
+    assert_eq!(lessor.next_expiry(), Some(now + 60 * SECOND + EXTENSION));
+}
+
+#[test]
+fn an_interruption_restarts_leases_except_those_whose_end_is_proposed() {
+    let (mut lessor, now) = (Lessor::new(), Instant::now());
+    lessor.promote(now, EXTENSION);
+    assert!(lessor.grant(1, 2, now) && lessor.grant(2, 2, now));
+    lessor.age_for(now, 3 * SECOND);
+    assert_eq!(lessor.expired(now + 2 * SECOND, 1), [1]);
+    let later = now + 60 * SECOND;
+    assert!(lessor.expired(later, 1).is_empty());
+    lessor.resume(later, 3 * SECOND);
+    lessor.age_for(later, SECOND);
+    assert_eq!(lessor.renew(1, later), None);
+    assert_eq!(lessor.next_expiry(), Some(later + 2 * SECOND + EXTENSION));
+}

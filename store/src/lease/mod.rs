@@ -4,6 +4,7 @@
 //! (`lessor`), who proposes their end (`expiry`). A renewal is not replicated. See `lessor` for the rules.
 
 mod checkpoint;
+mod clock;
 mod config;
 mod expiry;
 #[cfg(test)]

@@ -203,6 +203,12 @@ impl Log {
         self.inner.shared.lock().state.clone()
     }
 
+    /// The index after the durable entries; and the number of finished syncs, if something waits for another.
+    pub(crate) fn sync_progress(&self) -> (u64, Option<u64>) {
+        let tail = self.inner.shared.lock();
+        (tail.located_end, (tail.pending_bytes > 0).then_some(tail.groups))
+    }
+
     /// Appends entries, which must follow the last one. They can be read at once; `done` is called when they are durable.
     /// Never blocks: whoever proposes waits for [`Log::room`] first.
     pub fn append(&self, mut entries: Vec<Entry>, done: Done) {

@@ -88,7 +88,9 @@ pub(super) struct Tail {
     cache: VecDeque<Entry>,
     cache_bytes: usize,
     /// Indices below it are durable and found through the table.
-    located_end: u64,
+    pub(super) located_end: u64,
+    /// How many groups have become durable.
+    pub(super) groups: u64,
     /// How often the end has been cut; entries queued before the newest cut may be gone already.
     pub(super) cuts: u64,
     queue: VecDeque<Queued>,
@@ -110,6 +112,7 @@ impl Shared {
             cache: VecDeque::new(),
             cache_bytes: 0,
             located_end,
+            groups: 0,
             cuts: 0,
             queue: VecDeque::new(),
             pending_bytes: 0,
@@ -179,6 +182,7 @@ impl Shared {
             }
         }
         tail.pending_bytes -= bytes;
+        tail.groups += 1;
         tail.evict(self.cache_bytes_max);
         drop(tail);
         self.room.notify_waiters();

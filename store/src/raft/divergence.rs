@@ -1,7 +1,8 @@
 //! Ends a member whose committed entries the leader lacks.
 //!
 //! That happens only if other members have lost entries that they acknowledged. openraft takes any entry up to the commit
-//! index to match, so this member would go on and serve other data than its peers.
+//! index to match, so this member would go on and serve other data than its peers. Terms alone do not show every such
+//! case; `lineage` shows the others.
 
 use openraft::async_runtime::watch::WatchReceiver;
 
@@ -19,15 +20,28 @@ impl Node {
         if request.vote.leader_id.term < position.term || !ids.any(|id| contradicts(id, &committed)) {
             return false;
         }
-        self.end(format!(
-            "the leader lacks entries that this member has committed, up to index {} of term {}: other members have lost \
-             acknowledged writes, probably by starting from an old copy of a disk. This data directory may hold their only copy; \
-             see docs/recovery.md",
-            committed.index(),
-            term_of(&committed)
-        ));
+        self.end_as_diverged(term_of(&committed));
         true
     }
+
+    /// Ends the member, whose history differs from the leader's in `term`.
+    pub(super) fn end_as_diverged(&self, term: u64) {
+        self.end(format!(
+            "the leader lacks entries that this member has committed: {}. This data directory may hold their only copy; see \
+             docs/recovery.md",
+            cause(term)
+        ));
+    }
+}
+
+/// How two histories come to differ in `term`.
+pub(super) fn cause(term: u64) -> String {
+    if term == 0 {
+        return "the members were not all restored from the same backup with the same --bump-revision".to_owned();
+    }
+    format!(
+        "acknowledged writes were lost around term {term}, probably by members that started from old copies of their disks"
+    )
 }
 
 /// Whether no log can hold both entries.

@@ -46,7 +46,7 @@ pub(super) async fn force_new_cluster(log: &Log, roster: Roster, me: u64, urls: 
     tracing::warn!(
         target: "raft",
         removed = seats.len(),
-        "forcing a new cluster of this member alone; remove --force-new-cluster before the next start"
+        "forcing a new cluster of this member alone; if it lacks writes that clients have seen, restart those that watch or cache"
     );
     Ok(())
 }

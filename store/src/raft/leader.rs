@@ -1,7 +1,8 @@
 //! Who leads, as this member may believe: a leader that has not been heard within its lease is none.
 //!
 //! openraft names the last leader for ever; etcd's health and `hasleader` rules want to know that it is gone. A follower
-//! counts from the last message of the leader, the leader from its last quorum.
+//! counts from the last message of the leader, the leader from its last quorum. While its disk hangs, openraft cannot take
+//! up a later term, so the leader's messages are noted before they reach it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::consensus::MemberId;
 use super::node::Node;
 use super::silence::silence;
+use super::types::Vote;
 
 /// When the leader was last heard.
 pub(crate) struct Heard {
@@ -25,11 +27,14 @@ pub(crate) struct Heard {
     /// Set while nobody is believed to lead: the next message wakes the follower of leadership.
     silent: AtomicBool,
     news: Notify,
+    /// The highest term in a leader's message, and that leader.
+    newest: watch::Sender<(u64, u64)>,
 }
 
 impl Heard {
     pub(crate) fn new() -> Self {
-        Self { start: Instant::now(), at: AtomicU64::new(0), silent: AtomicBool::new(true), news: Notify::new() }
+        let (at, news, newest) = Default::default();
+        Self { start: Instant::now(), at, silent: AtomicBool::new(true), news, newest }
     }
 
     /// A message of a leader has come.
@@ -52,6 +57,78 @@ impl Heard {
     }
 }
 
+impl Node {
+    pub(super) fn heard_leader(&self, vote: &Vote) {
+        if !vote.committed {
+            return;
+        }
+        let (heard, sender) = (self.heard(), (vote.leader_id.term, vote.leader_id.voted_for));
+        heard.now();
+        if heard.newest.send_if_modified(|newest| std::mem::replace(newest, sender.max(*newest)) < sender) {
+            heard.news.notify_one();
+        }
+    }
+
+    /// The leader of a term that openraft has not taken up yet.
+    fn later_leader(&self) -> Option<u64> {
+        let (term, leader) = *self.heard().newest.borrow();
+        (term > self.raft().server_metrics().borrow_watched().vote.leader_id.term).then_some(leader)
+    }
+
+    /// The last known leader, heard or not.
+    pub(super) fn named_leader(&self) -> Option<u64> {
+        self.later_leader().or_else(|| self.raft().server_metrics().borrow_watched().current_leader)
+    }
+
+    /// The leader for a reply's hint; 0 where none is known.
+    pub(super) fn leader_hint(&self) -> u64 {
+        self.named_leader().unwrap_or(0)
+    }
+
+    /// Whether this member leads by its own account; only a round proves it.
+    pub(super) fn leads(&self) -> bool {
+        self.later_leader().is_none() && self.raft().server_metrics().borrow_watched().state == ServerState::Leader
+    }
+
+    /// Whether this member leads, and a quorum has responded within its lease. Exact also just after a pause of the process.
+    pub(super) fn leads_quorum(&self) -> bool {
+        let me = Some(self.identity().member);
+        self.live_leader() == me && believe(self).leader == me
+    }
+
+    /// Waits until a leader is named.
+    pub(super) async fn wait_for_leader(&self) -> u64 {
+        self.wait_for_leader_except(None).await
+    }
+
+    /// Waits until a leader is named that is not `leader`.
+    pub(super) async fn wait_for_leader_other_than(&self, leader: u64) -> u64 {
+        self.wait_for_leader_except(Some(leader)).await
+    }
+
+    async fn wait_for_leader_except(&self, except: Option<u64>) -> u64 {
+        let (mut changes, mut heard) = (self.raft().server_metrics(), self.heard().newest.subscribe());
+        loop {
+            if let Some(leader) = self.named_leader().filter(|leader| Some(*leader) != except) {
+                return leader;
+            }
+            tokio::select! {
+                biased;
+                changed = changes.changed() => if changed.is_err() { return std::future::pending().await },
+                _ = heard.changed() => {}
+            }
+        }
+    }
+
+    /// Waits for a change of leader, but no longer than `most`.
+    pub(super) async fn wait_for_news(&self, most: Duration) {
+        let mut changes = self.raft().server_metrics();
+        changes.borrow_and_update();
+        // Either way it is time to try again.
+        tokio::time::timeout(most, changes.changed()).await.ok();
+    }
+}
+
 /// What is believed, and until when without further news.
 struct Belief {
     leader: Option<u64>,
@@ -59,10 +136,12 @@ struct Belief {
 }
 
 fn believe(node: &Node) -> Belief {
-    let metrics = node.raft().metrics().borrow_watched().clone();
+    let (later, metrics) = (node.later_leader(), node.raft().metrics());
+    let metrics = metrics.borrow_watched();
     let lease = node.timing().lease();
     let me = node.identity().member;
     let proof = match metrics.state {
+        _ if later.is_some() => node.heard().at(),
         // A lone voter needs no quorum but its own.
         ServerState::Leader if metrics.membership_config.voter_ids().all(|voter| voter == me) => {
             return Belief { leader: Some(me), until: None };
@@ -72,7 +151,7 @@ fn believe(node: &Node) -> Belief {
     };
     let until = proof.map(|at| at + lease);
     match until.filter(|until| *until > Instant::now()) {
-        Some(until) => Belief { leader: metrics.current_leader, until: Some(until) },
+        Some(until) => Belief { leader: later.or(metrics.current_leader), until: Some(until) },
         None => Belief { leader: None, until: None },
     }
 }
@@ -124,6 +203,7 @@ pub(crate) async fn follow(node: Arc<Node>, followed: Followed, shutdown: Cancel
             let metrics = metrics.borrow_watched();
             (metrics.state == ServerState::Leader).then_some(metrics.current_term)
         };
+        let leads = leads.filter(|_| node.later_leader().is_none());
         if leading.send_if_modified(|known| std::mem::replace(known, leads) != leads) {
             led_since = leads.map(|_| Instant::now());
         }

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fairlead_proto::peer::{ProposeReply, propose_reply::Outcome};
+use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::{Raft, ServerState};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{OnceCell, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::answers::Answers;
 use super::consensus::{Consensus, LeaseTime, MemberId, RaftStatus, Unserved};
+use super::fitness::Fitness;
 use super::leader::Heard;
 use super::network::{Forwarded, Identity, Incarnations, Peers};
 use super::proposer::{self, NotProposed, Pending, Queue};
@@ -64,6 +65,9 @@ pub struct Node {
     queue: Queue,
     reads: reads::Queue,
     heard: Heard,
+    fitness: Fitness,
+    /// Set once this member has tried to found its cluster at this binary's version.
+    pub(super) founded: OnceCell<()>,
     /// One incoming snapshot at a time: each fills a whole state.
     incoming: Arc<Semaphore>,
     /// Why the member must end, once it must.
@@ -74,7 +78,8 @@ impl Node {
     pub(super) fn new(parts: Parts) -> Arc<Self> {
         let queue = Queue::new(parts.inflight_bytes_max);
         let (reads, incoming) = (reads::Queue::default(), Arc::new(Semaphore::new(1)));
-        Arc::new(Self { parts, queue, reads, heard: Heard::new(), incoming, fatal: Mutex::new(None) })
+        let (fitness, founded, fatal) = Default::default();
+        Arc::new(Self { parts, queue, reads, heard: Heard::new(), fitness, founded, incoming, fatal })
     }
 
     pub(super) fn raft(&self) -> &Raft<TypeConfig, StateMachine> {
@@ -145,6 +150,14 @@ impl Node {
         self.parts.leader.borrow().map(|leader| leader.0)
     }
 
+    pub(super) fn watch_live_leader(&self) -> watch::Receiver<Option<MemberId>> {
+        self.parts.leader.clone()
+    }
+
+    pub(super) fn fitness(&self) -> &Fitness {
+        &self.fitness
+    }
+
     /// `--strict-reconfig-check`.
     pub(crate) fn strict_reconfig_check(&self) -> bool {
         self.parts.strict_reconfig_check
@@ -186,12 +199,6 @@ impl Node {
         self.parts.shutdown.cancel();
     }
 
-    pub(super) fn heard_leader(&self, vote: &Vote) {
-        if vote.committed {
-            self.heard.now();
-        }
-    }
-
     pub(super) fn note_leader(&self, leader: Option<MemberId>) {
         let term = self.raft().metrics().borrow_watched().current_term;
         match leader {
@@ -203,54 +210,9 @@ impl Node {
         server.is_leader.set(i64::from(leader == Some(MemberId(self.identity().member))));
     }
 
-    /// The leader that openraft names, heard or not.
-    fn named_leader(&self) -> Option<u64> {
-        self.raft().server_metrics().borrow_watched().current_leader
-    }
-
-    /// The leader for a reply's hint; 0 where none is known.
-    pub(super) fn leader_hint(&self) -> u64 {
-        self.named_leader().unwrap_or(0)
-    }
-
     /// Follows the term that this member leads, by its own account.
     pub(super) fn leading(&self) -> watch::Receiver<Option<u64>> {
         self.parts.leading.clone()
-    }
-
-    /// Whether this member leads by its own account; only a round proves it.
-    pub(super) fn leads(&self) -> bool {
-        self.raft().server_metrics().borrow_watched().state == ServerState::Leader
-    }
-
-    /// Waits until a leader is named.
-    pub(super) async fn wait_for_leader(&self) -> u64 {
-        self.wait_for_leader_that(|_| true).await
-    }
-
-    /// Waits until a leader is named that is not `leader`.
-    pub(super) async fn wait_for_leader_other_than(&self, leader: u64) {
-        self.wait_for_leader_that(|named| named != leader).await;
-    }
-
-    async fn wait_for_leader_that(&self, wanted: impl Fn(u64) -> bool) -> u64 {
-        let mut changes = self.raft().server_metrics();
-        loop {
-            if let Some(leader) = self.named_leader().filter(|leader| wanted(*leader)) {
-                return leader;
-            }
-            if changes.changed().await.is_err() {
-                return std::future::pending().await;
-            }
-        }
-    }
-
-    /// Waits for a change of leader, but no longer than `most`.
-    pub(super) async fn wait_for_news(&self, most: Duration) {
-        let mut changes = self.raft().server_metrics();
-        changes.borrow_and_update();
-        // Either way it is time to try again.
-        tokio::time::timeout(most, changes.changed()).await.ok();
     }
 
     async fn wait_applied(&self, next: u64) -> Result<(), Unserved> {
@@ -448,7 +410,12 @@ impl Node {
         let ask = async {
             loop {
                 let leader = self.wait_for_leader().await;
-                let answer = if leader == self.identity().member { here().await } else { there(leader).await };
+                let asked = async { if leader == self.identity().member { here().await } else { there(leader).await } };
+                let answer = tokio::select! {
+                    biased;
+                    answer = asked => answer,
+                    _ = self.wait_for_leader_other_than(leader) => continue,
+                };
                 match answer {
                     Some(answer) => return answer,
                     None => self.wait_for_news(READ_RETRY_MAX).await,

@@ -205,7 +205,7 @@ async fn submit(node: &Node, entry: Bytes, mut applied: oneshot::Receiver<()>) -
             tokio::select! {
                 biased;
                 forwarded = node.peers().propose(leader, entry.clone(), node.budget()) => forwarded,
-                () = node.wait_for_leader_other_than(leader) => Forwarded::Unknown,
+                _ = node.wait_for_leader_other_than(leader) => Forwarded::Unknown,
             }
         };
         match forwarded {
@@ -232,6 +232,7 @@ pub(super) enum NotProposed {
 
 /// Appends a batch as the leader, if every member can receive and apply it.
 pub(super) async fn append(node: &Node, entry: Bytes) -> Result<Forwarded, NotProposed> {
+    node.found_at_current_version().await;
     let cluster_version = node.tables().members.cluster_version();
     if let Err(error) = entry::validate(entry.clone(), cluster_version, LARGEST_ENTRY_BYTES) {
         tracing::warn!(target: "raft", %error, "rejected a proposal");

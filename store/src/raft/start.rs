@@ -24,10 +24,11 @@ use super::state_machine::StateMachine;
 use super::timing::{Timing, openraft_config};
 use super::types::{Peer, StoredMembership, log_id};
 use super::voting::Voting;
-use super::{first_election, force, leader, proposer, reachability, reconfigure, transfer, upgrade, watchdog, wire};
+use super::{first_election, fitness, force, leader, proposer, reconfigure, transfer, upgrade, watchdog, wire};
 use crate::apply::{Applier, Tables, meta};
 use crate::auth::Auth;
 use crate::config::Config;
+use crate::disk::Reserve;
 use crate::engine::{self, Family};
 use crate::log::{self, Log};
 use crate::member::Members;
@@ -197,15 +198,16 @@ pub async fn start(
     shutdown: CancellationToken,
 ) -> Result<Running, Error> {
     let snapshot_dial = Arc::clone(&outside.dial);
-    start_with(config, membership, opened, (rooms, Auth::default()), (outside, snapshot_dial), shutdown).await
+    let rooms = (rooms, Auth::default(), Reserve::new(&config.data_dir, 0));
+    start_with(config, membership, opened, rooms, (outside, snapshot_dial), shutdown).await
 }
 
-/// As [`start`], with the auth state that apply keeps, and separate settings for the connections of snapshots.
+/// As [`start`], with the auth state that apply keeps, the disk's reserve, and separate settings for the connections of snapshots.
 pub(crate) async fn start_with(
     config: &Config,
     membership: &Membership,
     opened: Opened,
-    (rooms, auth): (Rooms, Auth),
+    (rooms, auth, reserve): (Rooms, Auth, Reserve),
     (outside, snapshot_dial): (Outside, Dial),
     shutdown: CancellationToken,
 ) -> Result<Running, Error> {
@@ -239,6 +241,7 @@ pub(crate) async fn start_with(
         StateMachine::new(applier, Arc::clone(&opened.state), Arc::clone(&answers), metrics.clone())
             .map_err(|error| Error::State(error.to_string()))?;
     let machine = machine.until(shutdown.clone());
+    let peers = peers.with_lineage(machine.lineage());
     let incoming = config.data_dir.join("member").join("snap");
     let (state, folder) = (Arc::clone(&opened.state), incoming.clone());
     let exporter = Exporter { state, folder, cluster, member, metrics: metrics.clone() };
@@ -295,7 +298,9 @@ pub(crate) async fn start_with(
     tasks.spawn_boxed(network::members::follow(node.peers().clone(), members, node.raft().clone(), shutdown.clone()));
     tasks.spawn_boxed(network::probe::run(node.peers().clone(), shutdown.clone()));
     tasks.spawn_boxed(proposer::run(Arc::clone(&node), shutdown.clone()));
-    tasks.spawn_boxed(reachability::run(Arc::clone(&node), shutdown.clone()));
+    let sources = fitness::monitor::Sources { log: opened.log.clone(), state: Arc::clone(&engine), reserve };
+    tasks.spawn_boxed(fitness::monitor::run(Arc::clone(&node), sources));
+    tasks.spawn_boxed(fitness::survey::run(Arc::clone(&node)));
     tasks.spawn_boxed(reads::run(Arc::clone(&node), shutdown.clone()));
     tasks.spawn_boxed(upgrade::run(Arc::clone(&node), shutdown.clone()));
     tasks.spawn_boxed(Retention::new(config, opened.log.clone(), catch_up).run(Arc::clone(&node), shutdown.clone()));

@@ -15,11 +15,13 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::answers::Answers;
+use super::lineage::{self, Lineage};
 use super::snapshot::{Builder, SnapshotData};
 use super::state_dir::StateDir;
 use super::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig, log_id, term_of};
 use super::wire;
 use crate::apply::{self, Applier, meta};
+use crate::engine::Family;
 use crate::metrics::Metrics;
 use crate::watch::{Hub, RevisionEvents};
 use crate::{member, simulated};
@@ -42,6 +44,7 @@ pub(crate) struct StateMachine {
     applied: watch::Sender<u64>,
     last_applied: Option<LogId>,
     membership: StoredMembership,
+    lineage: Arc<lineage::Shared>,
     built: Arc<Mutex<Option<SnapshotMeta>>>,
     metrics: Metrics,
 }
@@ -62,7 +65,13 @@ struct Written {
 
 impl GroupWriter {
     /// Applies entries up to `last` in one batch. While the disk is full, waits for space or for shutdown.
-    fn write(&mut self, entries: Vec<Entry>, last: LogId, begun: Instant) -> Result<Written, apply::Error> {
+    fn write(
+        &mut self,
+        entries: Vec<Entry>,
+        last: LogId,
+        lineage: Option<Lineage>,
+        begun: Instant,
+    ) -> Result<Written, apply::Error> {
         fail::fail_point!("beforeApplyGroup");
         let mut applying = self.applier.begin();
         let (mut answers, mut changed) = (Vec::with_capacity(entries.len()), None);
@@ -83,6 +92,9 @@ impl GroupWriter {
                     member::membership_applied(id, seats, members, batch);
                 }
             }
+        }
+        if let Some(lineage) = lineage {
+            applying.members().1.put(Family::Meta, meta::LINEAGE, lineage.encode());
         }
         let mut waited = false;
         let events = applying.write(term_of(&last), last.index(), &mut || {
@@ -118,7 +130,9 @@ impl StateMachine {
         let hub = applier.hub().clone();
         let writer = GroupWriter { applier, answers: Arc::clone(&answers), shutdown: CancellationToken::new() };
         let writer = Arc::new(Mutex::new(writer));
-        let machine = Self { writer, hub, state, answers, applied, last_applied, membership, built, metrics };
+        let lineage = Arc::default();
+        load_lineage(&state, &lineage)?;
+        let machine = Self { writer, hub, state, answers, applied, last_applied, membership, lineage, built, metrics };
         Ok((machine, follow))
     }
 
@@ -128,12 +142,31 @@ impl StateMachine {
         self
     }
 
+    pub(crate) fn lineage(&self) -> Arc<lineage::Shared> {
+        Arc::clone(&self.lineage)
+    }
+
+    /// Returns the lineage if these entries change it. Fails if they are not the leader's although their ids are.
+    fn extend_lineage(&self, entries: &[Entry]) -> io::Result<Option<Lineage>> {
+        let (mut known, mut has_changed) = (self.lineage.lock(), false);
+        for entry in entries {
+            let previous = known.applied.replace(entry.log_id);
+            has_changed |= known.own.apply(previous, entry);
+        }
+        if has_changed && let Some(term) = known.own.conflict(known.applied, &known.leader) {
+            let cause = super::divergence::cause(term);
+            return Err(io::Error::other(format!("the log differs from the leader's: {cause}; see docs/recovery.md")));
+        }
+        Ok(has_changed.then(|| known.own.clone()))
+    }
+
     /// Runs `work` on a blocking thread.
     async fn with_writer<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut GroupWriter) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let writer = Arc::clone(&self.writer);
+        simulated::write_stall().await;
         let done = simulated::blocking(move || work(&mut writer.lock().expect("apply ends with its first panic")));
         done.await.map_err(io::Error::other)?
     }
@@ -143,8 +176,9 @@ impl StateMachine {
         let Some((last, _)) = group.last() else { return Ok(()) };
         let (last, begun) = (last.log_id, Instant::now());
         let (entries, responders): (Vec<_>, Vec<_>) = group.drain(..).unzip();
+        let lineage = self.extend_lineage(&entries)?;
         let Written { answers, events, membership } =
-            self.with_writer(move |writer| writer.write(entries, last, begun).map_err(fatal)).await?;
+            self.with_writer(move |writer| writer.write(entries, last, lineage, begun).map_err(fatal)).await?;
         if !events.is_empty() {
             self.hub.publish(events);
         }
@@ -176,6 +210,14 @@ fn read_state(state: &StateDir) -> io::Result<(Option<LogId>, StoredMembership)>
     let membership = meta::membership(&*snapshot).map_err(io::Error::other)?;
     let membership = membership.map(wire::decode_stored_membership).transpose().map_err(io::Error::other)?;
     Ok((applied, membership.unwrap_or_default()))
+}
+
+fn load_lineage(state: &StateDir, lineage: &lineage::Shared) -> io::Result<()> {
+    let record = state.engine().get(Family::Meta, meta::LINEAGE).map_err(io::Error::other)?;
+    let (applied, _) = read_state(state)?;
+    let mut known = lineage.lock();
+    (known.own, known.applied) = (Lineage::decode(&record.unwrap_or_default()), applied);
+    Ok(())
 }
 
 /// An error that ends the member: said once, with its causes; openraft would only say that apply failed.
@@ -231,6 +273,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         };
         self.metrics.server.snapshot_apply_in_progress_total.set(1);
         let (state, syncs) = (Arc::clone(&self.state), self.metrics.disk.snap_db_fsync_duration_seconds.clone());
+        let lineage = self.lineage();
         let install = move |writer: &mut GroupWriter| {
             fail::fail_point!("raftBeforeApplySnap");
             let timer = syncs.start_timer();
@@ -239,6 +282,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             fail::fail_point!("raftAfterApplySnap");
             fail::fail_point!("applyBeforeOpenSnapshot");
             writer.applier.replace_engine(engine).map_err(fatal)?;
+            load_lineage(&state, &lineage)?;
             read_state(&state)
         };
         (self.last_applied, self.membership) = self.with_writer(install).await?;

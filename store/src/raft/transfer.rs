@@ -5,13 +5,16 @@ use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::consensus::{MemberId, Unserved};
 use super::node::Node;
 
 /// Once a voter has responded, a stopping leader waits this long for one that has more of the log.
 const BETTER_VOTER_WAIT: Duration = Duration::from_millis(50);
+
+/// Between two questions whether the target of a transfer leads.
+const STATUS_POLL: Duration = Duration::from_millis(5);
 
 /// Hands leadership to `target` and waits until it leads.
 pub(super) async fn move_leader(node: &Node, target: MemberId) -> Result<(), Unserved> {
@@ -26,15 +29,29 @@ pub(super) async fn move_leader(node: &Node, target: MemberId) -> Result<(), Uns
         return Ok(());
     }
     // openraft cannot cancel a transfer: one to a member that is down leaves the cluster without a leader for an election.
-    if node.peers().probe(target.0, node.timing().election).await.is_none() {
-        return Err(Unserved::TransferTimeout);
+    let election = node.timing().election;
+    let bulletin = node.peers().bulletin_of(target.0, election).await.ok_or(Unserved::TransferTimeout)?;
+    if let Some(reason) = bulletin.and_then(|it| it.vitals.problem(election)).filter(|it| Some(*it) > node.problem()) {
+        tracing::warn!(target: "raft", to = %target, %reason, "rejected a leadership transfer to a member that is less fit");
+        return Err(Unserved::BadTransferee);
     }
     tracing::info!(target: "raft", to = %target, "starting leadership transfer");
     node.raft().trigger().transfer_leader(target.0).await.map_err(|_| Unserved::Stopped)?;
-    match wait_until_led_by(node, node.budget(), |leader| leader != node.identity().member).await {
-        true if node.leader_hint() == target.0 => Ok(()),
-        _ => Err(Unserved::TransferTimeout),
-    }
+    let moved = async {
+        if node.wait_for_leader_other_than(node.identity().member).await != target.0 {
+            return Err(Unserved::TransferTimeout);
+        }
+        // Clients expect the status of both members to name the new leader from now on.
+        let is_reported = async || {
+            node.live_leader() == Some(target.0)
+                && node.peers().bulletin_of(target.0, election).await.flatten().is_none_or(|it| it.leads)
+        };
+        while node.named_leader().is_none_or(|leader| leader == target.0) && !is_reported().await {
+            sleep(STATUS_POLL).await;
+        }
+        Ok(())
+    };
+    timeout(node.budget(), moved).await.map_err(|_| Unserved::TransferTimeout)?
 }
 
 /// Hands leadership to the voter in contact that has the most of the log, if this member leads and there is another. Bounded.
@@ -49,7 +66,7 @@ pub(super) async fn step_down(node: &Node, most: Duration) {
     if node.raft().trigger().transfer_leader(target).await.is_err() {
         return;
     }
-    let moved = wait_until_led_by(node, most, |leader| leader != me).await;
+    let moved = timeout(most, node.wait_for_leader_other_than(me)).await.is_ok();
     tracing::info!(target: "raft", to = %MemberId(target), moved, "transferred leadership before stopping");
 }
 
@@ -80,18 +97,4 @@ fn last_heard(node: &Node, voters: Vec<u64>) -> Option<u64> {
     let acknowledged = node.raft().metrics().borrow_watched().heartbeat.clone()?;
     let ages = voters.into_iter().filter_map(|id| Some((acknowledged.get(&id)?.as_ref()?.elapsed(), id)));
     ages.filter(|(age, _)| *age < node.timing().lease()).min().map(|(_, id)| id)
-}
-
-async fn wait_until_led_by(node: &Node, most: Duration, wanted: impl Fn(u64) -> bool) -> bool {
-    let mut changes = node.raft().server_metrics();
-    let deadline = Instant::now() + most;
-    loop {
-        if changes.borrow_and_update().current_leader.is_some_and(&wanted) {
-            return true;
-        }
-        match timeout_at(deadline, changes.changed()).await {
-            Ok(Ok(())) => {}
-            Ok(Err(_)) | Err(_) => return false,
-        }
-    }
 }

@@ -25,7 +25,10 @@ pub(super) async fn run(node: Arc<Node>, shutdown: CancellationToken) {
             if node.tables().members.cluster_version() >= version::CURRENT {
                 return;
             }
-            raise(&node, None).await;
+            node.found_at_current_version().await;
+            if node.cluster_version() < version::CURRENT {
+                raise(&node, None).await;
+            }
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     };
@@ -33,6 +36,14 @@ pub(super) async fn run(node: Arc<Node>, shutdown: CancellationToken) {
 }
 
 impl Node {
+    /// On the leader of a new cluster: raises the version before any member publishes itself and so has to be waited for.
+    pub(super) async fn found_at_current_version(&self) {
+        if self.cluster_version() < version::CURRENT && self.incarnations().is_empty() && self.leads() {
+            // Boxed, so that this does not enlarge the future of every proposal.
+            Box::pin(self.founded.get_or_init(|| raise(self, None))).await;
+        }
+    }
+
     /// On the leader: raises the cluster version without waiting for `member`, if that is down. It is about to be removed.
     pub(crate) async fn upgrade_without(&self, member: u64) {
         if self.cluster_version() < version::CURRENT
@@ -44,6 +55,9 @@ impl Node {
 }
 
 async fn raise(node: &Node, except: Option<u64>) {
+    // openraft takes no entry from a leader that a quorum has not acknowledged yet.
+    let mut leader = node.watch_live_leader();
+    tokio::time::timeout(node.timing().election, leader.wait_for(Option::is_some)).await.ok();
     if all_members_are_current(node, except).await {
         // Batches of clients are numbered from 1.
         let entry = entry::with_cluster_version(node.answers().id(0), version::CURRENT);

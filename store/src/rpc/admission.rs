@@ -30,7 +30,7 @@ pub async fn growth(ctx: &Context, cost: i64) -> Result<(), Status> {
         raise_no_space(ctx).await;
         return Err(NO_SPACE.into());
     }
-    if ctx.disk.low() {
+    if ctx.lacks_space() {
         return Err(NO_SPACE.into());
     }
     if ctx.alarms.no_space() {

@@ -1,7 +1,7 @@
-//! The alarm that follows the disk.
+//! The alarm that follows the disk of a cluster's only voter. With several, their leader decides (`raft::fitness`).
 //!
-//! Promises: while the disk is low, the NOSPACE alarm of this member is active, so that no other member lets grow what
-//! this one must store; it is taken back when there is room again, but only if it was raised here for the disk and the
+//! Promises: while that disk is low, the NOSPACE alarm of this member is active. It is taken back when there is room again
+//! or another voter, but only if it was raised here for the disk and the
 //! quota is not the reason too: what a person must decide stays a person's.
 //! An empty file records that the disk was the reason, so that this also holds after a restart. The leader clears the NOSPACE
 //! alarms of removed members; if the quota was their reason, the next write raises another.
@@ -18,6 +18,7 @@ use tokio::sync::watch;
 
 use super::Context;
 use crate::apply::Command;
+use crate::planted::{self, NamedBug};
 use crate::{disk, simulated};
 
 /// Exists in the member's directory while its alarm may be active because of the disk. Empty, so it needs no free block.
@@ -43,12 +44,16 @@ async fn follow_disk(ctx: &Context, directory: Option<&Path>) {
     // `None` is unknown: after a restart with the marker, and after a proposal that failed.
     let mut raised = (!directory.is_some_and(|directory| directory.join(MARKER).exists())).then_some(false);
     loop {
-        let wanted = *low.borrow_and_update();
+        let is_low = *low.borrow_and_update();
+        let wanted = is_low && is_only_voter(ctx);
         let settled =
             raised == Some(wanted) || if wanted { raise(ctx, directory).await } else { clear(ctx, directory).await };
         raised = settled.then_some(wanted);
         let retry = async {
-            if settled {
+            if settled && is_low {
+                // The voters may change.
+                tokio::time::sleep(disk::CHECK_INTERVAL).await;
+            } else if settled {
                 std::future::pending().await
             } else {
                 changed_or_timeout(&mut leader).await;
@@ -60,6 +65,12 @@ async fn follow_disk(ctx: &Context, directory: Option<&Path>) {
             () = retry => {}
         }
     }
+}
+
+fn is_only_voter(ctx: &Context) -> bool {
+    let (me, seats) = (ctx.consensus.status().member, ctx.members.roster().seats);
+    let voters = seats.iter().filter(|(_, seat)| !seat.learner).map(|(id, _)| *id);
+    ctx.extras().node.is_none() || voters.eq([me]) || planted::is(NamedBug::OneDiskAlarms)
 }
 
 /// Raises the alarm even if the marker cannot be written yet. Returns whether both are done.
@@ -77,7 +88,7 @@ async fn clear(ctx: &Context, directory: Option<&Path>) -> bool {
     let reserve = ctx.disk.clone();
     let has_space =
         directory.is_none() || matches!(simulated::blocking(move || reserve.check()).await, Ok(Ok((false, _))));
-    has_space && set(ctx, false).await && mark(directory, false).await
+    (has_space || !is_only_voter(ctx)) && set(ctx, false).await && mark(directory, false).await
 }
 
 /// Creates or removes the marker durably, and returns whether that succeeded.

@@ -63,13 +63,13 @@ impl Hold {
 }
 
 impl Context {
-    /// Waits until calls are no longer held. Fails if the member stops first.
+    /// Waits until calls are no longer held. Fails if the member stops first, or cannot follow its leader.
     pub(super) async fn joined(&self) -> Result<(), Status> {
         if self.hold().is_on() {
             // Boxed, so that the rare wait does not enlarge the future of every read.
             Box::pin(self.shutdown.run_until_cancelled(self.hold().released.cancelled())).await.ok_or(STOPPED)?;
         }
-        Ok(())
+        self.require_progress()
     }
 
     /// Like [`Context::joined`], but returns at once if this member has applied `revision`.

@@ -216,7 +216,9 @@ impl CallLayer {
         if needs_leader(headers) && status.leader.is_none() {
             return Err(NO_LEADER.into());
         }
-        Ok(())
+        self.ctx
+            .require_progress()
+            .or_else(|status| if super::fitness::needs_apply(request.uri().path()) { Err(status) } else { Ok(()) })
     }
 }
 

@@ -50,7 +50,7 @@ impl Maintenance for MaintenanceService {
         let alarms = match AlarmAction::try_from(r.action) {
             Ok(AlarmAction::Get) => {
                 self.ctx.consensus.read_barrier().await?;
-                let mut alarms = self.ctx.alarms.list();
+                let mut alarms = self.ctx.active_alarms();
                 alarms.retain(|alarm| r.alarm == pb::AlarmType::None as i32 || alarm.alarm == r.alarm);
                 alarms
             }
@@ -72,7 +72,7 @@ impl Maintenance for MaintenanceService {
         let ctx = &self.ctx;
         let (raft, sizes) = (ctx.consensus.status(), ctx.mvcc.sizes());
         let no_leader = raft.leader.is_none().then(|| NO_LEADER.text.to_owned());
-        let alarms = ctx.alarms.list().into_iter().map(|alarm| {
+        let alarms = ctx.active_alarms().into_iter().map(|alarm| {
             let name = pb::AlarmType::try_from(alarm.alarm).map_or("UNKNOWN", |alarm| alarm.as_str_name());
             format!("memberID:{} alarm:{name}", alarm.member_id)
         });

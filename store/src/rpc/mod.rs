@@ -13,6 +13,7 @@ mod deadline;
 pub mod disk_alarm;
 mod durations;
 mod election;
+mod fitness;
 mod gzip;
 mod header;
 mod health;

@@ -26,6 +26,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::Context;
+use super::fitness::TRY_ANOTHER_MEMBER;
 use super::leaderless::leaderless;
 use super::status::{NO_LEADER, STOPPED, WATCH_CANCELED};
 use crate::planted::{self, Bug};
@@ -83,6 +84,7 @@ struct Session {
     unchecked: BTreeMap<i64, (Bytes, Bytes)>,
     ticks: Interval,
     leaderless: BoxFuture<'static, ()>,
+    left_behind: BoxFuture<'static, ()>,
     /// Made and not yet taken.
     ready: VecDeque<pb::WatchResponse>,
     /// What `ready` was last filled with, and when that work began.
@@ -113,6 +115,7 @@ impl Session {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let watchers = ctx.hub.open();
         Session {
+            left_behind: Box::pin(ctx.clone().left_behind()),
             ctx,
             requests,
             half_closed: false,
@@ -144,6 +147,7 @@ impl Session {
                 biased;
                 () = self.ctx.shutdown.cancelled() => return Err(STOPPED.into()),
                 () = &mut self.leaderless => return Err(NO_LEADER.into()),
+                () = &mut self.left_behind => return Err(TRY_ANOTHER_MEMBER.into()),
                 request = self.requests.next(), if !self.half_closed => Happened::Requested(request),
                 output = self.watchers.next() => Happened::Came(output),
                 _ = self.ticks.tick() => Happened::Ticked,

@@ -5,6 +5,7 @@ mod flags;
 mod harness;
 mod joining;
 mod requests;
+mod sick;
 
 crate::flags::scenarios! {
     joining::without_a_quorum => "wait-cluster-ready-timeout";

@@ -169,9 +169,10 @@ async fn alerts_fire_when_the_leader_is_lost_and_not_before() {
     members.0[second] = None;
     let leaderless = members.scrape_when(|scrape| count(scrape, "etcd_server_has_leader", "0") == 1).await;
 
-    // A loaded machine may really have had several elections by then, which another rule reports.
+    // A loaded machine may really have had several elections or a slow sync by then, which other rules report.
     let mut named = metrics([std::fs::read_to_string(RULES).unwrap().as_str()]);
     named.retain(|name| name != "etcd_server_leader_changes_seen_total" && !name.contains("fsync"));
+    named.remove("etcd_server_healthcheck");
     let (down, no_leader, last) = ("FairleadMemberDown", "FairleadNoLeader", 3 - first - second);
     let expected = [
         alerts(PHASE_MINUTES - 1, "pending|firing", &[]),

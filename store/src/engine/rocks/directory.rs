@@ -1,6 +1,9 @@
 //! What the files in a database's directory show before it is opened: whether it is new, and which table is damaged.
 
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use super::{Folder, error};
@@ -35,16 +38,41 @@ pub(crate) fn table_that_fails_with(directory: &Path, message: &str) -> Option<P
     tables(directory).ok()?.into_iter().find(fails)
 }
 
+/// An I/O error may pass, so it counts only for this long. Damage counts until the database is closed.
+const IO_ERROR_MEMORY: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Default)]
+pub(super) struct FailedReads {
+    has_damage: AtomicBool,
+    last_io_error: Mutex<Option<Instant>>,
+}
+
+impl FailedReads {
+    pub(super) fn are_present(&self) -> bool {
+        let last_io_error = *self.last_io_error.lock().expect("no holder panics");
+        self.has_damage.load(Ordering::Relaxed) || last_io_error.is_some_and(|at| at.elapsed() < IO_ERROR_MEMORY)
+    }
+}
+
 impl Folder {
+    pub(super) fn new(path: &Path, is_writable: bool) -> Folder {
+        Folder { path: path.to_owned(), discarded: false.into(), is_writable, failed_reads: FailedReads::default() }
+    }
+
     /// Converts the error of a read, and records damage for the next start.
     pub(super) fn read_error(&self, operation: &'static str, cause: rocksdb::Error) -> Error {
-        let path = self.path.join(DAMAGE_NOTE);
+        let (path, kind) = (self.path.join(DAMAGE_NOTE), cause.kind());
+        self.failed_reads.has_damage.fetch_or(kind == rocksdb::ErrorKind::Corruption, Ordering::Relaxed);
         if self.is_writable
-            && cause.kind() == rocksdb::ErrorKind::Corruption
+            && kind == rocksdb::ErrorKind::Corruption
             && let Err(error) = fs::write(&path, format!("{cause}\n"))
         {
             tracing::warn!(path = %path.display(), %error, "engine: failed to record that a table is damaged");
         }
-        error(operation, cause)
+        let error = error(operation, cause);
+        if kind == rocksdb::ErrorKind::IOError && !matches!(error, Error::NoSpace { .. }) {
+            *self.failed_reads.last_io_error.lock().expect("no holder panics") = Some(Instant::now());
+        }
+        error
     }
 }

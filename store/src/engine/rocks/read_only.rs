@@ -35,7 +35,7 @@ impl RocksEngine {
             wishes: None,
             holds: Holds::new(drop),
             compactor: None,
-            folder: Folder { path: directory.to_owned(), discarded: false.into(), is_writable: false },
+            folder: Folder::new(directory, false),
         })
     }
 

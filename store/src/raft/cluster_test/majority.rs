@@ -6,6 +6,8 @@ use tokio::time::{sleep, timeout};
 
 use super::MS;
 use super::harness::Cluster;
+use crate::apply::meta;
+use crate::member::version;
 
 const SNAPSHOT_PATH: &str = "/fairlead.peer.v1.Snapshot/Install";
 
@@ -157,4 +159,81 @@ async fn a_member_ends_if_the_others_have_lost_what_it_committed() {
         let error = cluster.exit(0).await.unwrap_err().to_string();
         assert!(error.contains("the leader lacks entries that this member has committed"), "{error}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_ends_if_a_rolled_back_majority_has_used_its_term_again() {
+    for purges in [false, true] {
+        let mut cluster = Cluster::simulated(3);
+        let leader = cluster.start(0..3).await;
+        cluster.move_leader(leader, 0).await.unwrap();
+        for member in [2, 1, 0] {
+            cluster.stop(member).await;
+        }
+        let copies = [0, 1].map(|member| cluster.members[member].copy_log());
+        cluster.start(0..2).await;
+        cluster.start(2..3).await;
+        let (leader, term) = cluster.leader(0..2).await;
+        cluster.put(2, "k", "lost").await.unwrap();
+        for member in [2, 1 - leader, leader] {
+            cluster.stop(member).await;
+        }
+        for (member, copy) in cluster.members.iter_mut().zip(copies) {
+            member.roll_back(copy);
+            if purges {
+                (member.config.snapshot_count, member.config.snapshot_catchup_entries) = (2, 1);
+            }
+        }
+        cluster.start(0..2).await;
+        for _ in 0..20 {
+            cluster.put(0, "k", "new").await.unwrap();
+            sleep(100 * MS).await;
+        }
+        cluster.launch(2).await.unwrap();
+        let error = cluster.exit(2).await.unwrap_err().to_string();
+        assert!(error.contains(&format!("writes were lost around term {term}")), "{error}");
+        assert_eq!(cluster.leader(0..2).await, (leader, term));
+        for member in 0..2 {
+            cluster.stop(member).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_cluster_has_this_binarys_version_before_a_member_is_ready() {
+    let mut cluster = Cluster::simulated(5);
+    cluster.links().delay = 20 * MS;
+    for member in 0..5 {
+        cluster.launch(member).await.unwrap();
+    }
+    let first_state = async || {
+        let state = cluster.members[0].engine.snapshot();
+        let has_member = !meta::incarnations(&*state).unwrap().is_empty();
+        has_member.then(|| meta::cluster_version(&*state).unwrap())
+    };
+    assert_eq!(cluster.until("a published member", first_state).await, Some(version::CURRENT));
+}
+
+#[tokio::test(start_paused = true)]
+async fn both_members_name_the_new_leader_when_a_transfer_returns() {
+    let mut cluster = Cluster::simulated(3);
+    let from = cluster.start(0..3).await;
+    let to = (from + 1) % 3;
+    cluster.links().delay = 20 * MS;
+    cluster.move_leader(from, to).await.unwrap();
+    for member in [to, from] {
+        assert_eq!(cluster.status(member).await.unwrap().leader, cluster.id(to));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn equally_slow_disks_depose_nobody() {
+    let mut cluster = Cluster::simulated(3);
+    cluster.start(0..3).await;
+    let first = cluster.leader(0..3).await;
+    crate::simulated::set_sync_delay(1_800 * MS);
+    for member in 0..6 {
+        cluster.put(member % 3, "k", "v").await.unwrap();
+    }
+    assert_eq!(cluster.leader(0..3).await, first);
 }

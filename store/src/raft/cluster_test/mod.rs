@@ -4,6 +4,7 @@ mod apply;
 mod checks;
 mod harness;
 mod joining;
+mod leases;
 mod majority;
 mod membership;
 

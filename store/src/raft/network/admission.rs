@@ -13,6 +13,7 @@ use tonic::server::NamedService;
 use tower::Service;
 
 use super::super::node::Node;
+use super::callback;
 use super::hello::{self, Refused, Standing};
 use crate::member::version;
 
@@ -40,6 +41,7 @@ impl Node {
             let too_old = cluster >= version::OPERATIONS && theirs < cluster;
             if too_old { Err(Refused::TooOld { member, theirs, cluster }) } else { Ok(member) }
         });
+        let admitted = admitted.and_then(|caller| self.check_lineage(caller, headers));
         admitted.inspect_err(|refused| {
             tracing::warn!(target: "raft", reason = %refused, "rejected a peer request");
             // A majority has recorded this directory, so the caller has another history, as after a restore.
@@ -48,6 +50,17 @@ impl Node {
                 self.replaced(&refused.to_string());
             }
         })
+    }
+
+    /// Rejects a caller from another history. If that leads a majority, this member ends.
+    fn check_lineage(&self, caller: u64, headers: &HeaderMap) -> Result<u64, Refused> {
+        let (theirs, known) = (hello::lineage(headers), self.peers().lineage().lock());
+        let Some(term) = known.own.conflict(known.applied, &theirs) else { return Ok(caller) };
+        drop(known);
+        if callback::bulletin(headers).is_some_and(|it| it.leads) {
+            self.end_as_diverged(term);
+        }
+        Err(Refused::Diverged { caller, term })
     }
 
     /// Whether its membership is still the first entry of a cluster of one. A restored one has a later index.

@@ -1,6 +1,6 @@
-//! A probe that asks the peer to call back: it shows whether connections can be opened in the other direction too.
+//! A survey's probe: both sides report their fitness, and the peer calls back to show that it can open connections too.
 //!
-//! Both parts are headers of `Forward.Probe`. A release that does not know them appears to reach everyone.
+//! All parts are headers of `Forward.Probe`. A release that does not know them appears to reach everyone.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -8,37 +8,77 @@ use std::time::Duration;
 
 use fairlead_proto::peer::{ProbeReply, ProbeRequest};
 use futures::future::{join_all, try_join_all};
+use http::HeaderMap;
 use tokio::time::{sleep, timeout};
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Response};
 
-use super::Peers;
+use super::super::fitness::Bulletin;
+use super::super::node::Node;
+use super::{Peers, hello};
 
 /// In the request: the milliseconds that the peer may take.
 const CALL_BACK_KEY: &str = "fairlead-call-back";
 /// In the response, if the call back failed: the ids of all members that the peer cannot dial.
 const UNREACHABLE_KEY: &str = "fairlead-unreachable";
+/// In the request, and then in the response: a [`Bulletin`] as JSON.
+const BULLETIN_KEY: &str = "fairlead-bulletin";
 const DEADLINE_MAX: Duration = Duration::from_secs(60);
 const RETRY: Duration = Duration::from_millis(100);
 
-impl Peers {
-    /// The members that `peer` cannot dial within `deadline`; empty if it can dial this one. `None`: it did not respond.
-    pub(crate) async fn unreachable_from(&self, peer: u64, deadline: Duration) -> Option<BTreeSet<u64>> {
-        let mut request = Request::new(ProbeRequest {});
-        request.metadata_mut().insert(CALL_BACK_KEY, u64::try_from(deadline.as_millis()).ok()?.into());
-        let response = timeout(2 * deadline, self.forward(peer)?.probe(request)).await.ok()?.ok()?;
-        let ids = response.metadata().get_all(UNREACHABLE_KEY);
-        Some(ids.iter().filter_map(|id| id.to_str().ok()?.parse().ok()).collect())
-    }
+/// The sender's bulletin among the headers of a probe or of its response.
+pub(super) fn bulletin(headers: &HeaderMap) -> Option<Bulletin> {
+    serde_json::from_slice(headers.get(BULLETIN_KEY)?.as_bytes()).ok()
+}
 
+fn put_bulletin(metadata: &mut MetadataMap, bulletin: &Bulletin) {
+    let text = serde_json::to_string(bulletin).expect("numbers have a JSON form");
+    metadata.insert(BULLETIN_KEY, text.parse().expect("the JSON is ASCII"));
+}
+
+impl Node {
     pub(super) async fn respond_to_probe(&self, caller: u64, request: Request<ProbeRequest>) -> Response<ProbeReply> {
-        let mut response = Response::new(ProbeReply {});
+        let (mut response, theirs) = (Response::new(ProbeReply {}), bulletin(request.metadata().as_ref()));
+        let wants_bulletin = theirs.is_some();
         let millis = request.metadata().get(CALL_BACK_KEY).and_then(|millis| millis.to_str().ok()?.parse().ok());
         if let Some(deadline) = millis.map(Duration::from_millis) {
-            for id in self.call_back(caller, deadline.min(DEADLINE_MAX)).await {
+            self.fitness().surveyed(theirs);
+            for id in self.peers().call_back(caller, deadline.min(DEADLINE_MAX)).await {
                 response.metadata_mut().append(UNREACHABLE_KEY, id.into());
             }
         }
+        if wants_bulletin {
+            put_bulletin(response.metadata_mut(), &self.bulletin());
+        }
         response
+    }
+}
+
+impl Peers {
+    /// The members that `peer` cannot dial within `deadline`, none if it can dial this one; and its bulletin, if its release
+    /// has one. `None`: it did not respond.
+    pub(crate) async fn survey(
+        &self,
+        peer: u64,
+        own: &Bulletin,
+        deadline: Duration,
+    ) -> Option<(BTreeSet<u64>, Option<Bulletin>)> {
+        let mut request = Request::new(ProbeRequest {});
+        request.metadata_mut().insert(CALL_BACK_KEY, u64::try_from(deadline.as_millis()).ok()?.into());
+        put_bulletin(request.metadata_mut(), own);
+        hello::put_lineage(request.metadata_mut(), self.lineage());
+        let response = timeout(2 * deadline, self.forward(peer)?.probe(request)).await.ok()?.ok()?;
+        let ids = response.metadata().get_all(UNREACHABLE_KEY);
+        let unreachable = ids.iter().filter_map(|id| id.to_str().ok()?.parse().ok()).collect();
+        Some((unreachable, bulletin(response.metadata().as_ref())))
+    }
+
+    /// Like [`Peers::survey`], without the call back.
+    pub(crate) async fn bulletin_of(&self, peer: u64, deadline: Duration) -> Option<Option<Bulletin>> {
+        let mut request = Request::new(ProbeRequest {});
+        put_bulletin(request.metadata_mut(), &Bulletin::default());
+        let response = timeout(deadline, self.forward(peer)?.probe(request)).await.ok()?.ok()?;
+        Some(bulletin(response.metadata().as_ref()))
     }
 
     /// The other members are tried only once the caller is late.

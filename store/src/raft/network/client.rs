@@ -19,6 +19,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Status};
 
 use super::super::catch_up::CatchUp;
+use super::super::lineage;
 use super::super::reads::Observed;
 use super::super::silence::Gate;
 use super::super::snapshot::{Exporter, SnapshotData};
@@ -51,6 +52,7 @@ pub(crate) struct Greeter {
     incarnations: Incarnations,
     membership: Announced,
     contact: Arc<Contact>,
+    lineage: Option<Arc<lineage::Shared>>,
 }
 
 /// The log id of this member's effective membership, as calls carry it.
@@ -63,6 +65,9 @@ impl tonic::service::Interceptor for Greeter {
             request.metadata_mut().insert(hello::MEMBERSHIP_KEY, membership);
         }
         hello::put_acknowledged(request.metadata_mut(), self.contact.acknowledged());
+        if let Some(lineage) = &self.lineage {
+            hello::put_lineage(request.metadata_mut(), lineage);
+        }
         Ok(request)
     }
 }
@@ -88,6 +93,7 @@ pub(crate) struct Peers {
     me: Identity,
     incarnations: Incarnations,
     membership: Announced,
+    lineage: Arc<lineage::Shared>,
     dial: Dial,
     snapshot_dial: Dial,
     channels: Arc<Mutex<BTreeMap<u64, Arc<Channels>>>>,
@@ -105,11 +111,12 @@ impl Peers {
         contacts: Contacts,
         message_bytes_max: usize,
     ) -> Self {
-        let (membership, channels, added) = Default::default();
+        let (membership, lineage, channels, added) = Default::default();
         Self {
             me,
             incarnations,
             membership,
+            lineage,
             snapshot_dial: Arc::clone(&dial),
             dial,
             channels,
@@ -121,6 +128,14 @@ impl Peers {
 
     pub(crate) fn with_snapshot_dial(self, snapshot_dial: Dial) -> Self {
         Self { snapshot_dial, ..self }
+    }
+
+    pub(crate) fn with_lineage(self, lineage: Arc<lineage::Shared>) -> Self {
+        Self { lineage, ..self }
+    }
+
+    pub(super) fn lineage(&self) -> &lineage::Shared {
+        &self.lineage
     }
 
     pub(super) fn contacts(&self) -> &Contacts {
@@ -162,10 +177,19 @@ impl Peers {
         self.channels.lock().expect("no holder panics").get(&target).cloned()
     }
 
+    /// For forwarded requests and probes. They are many, and change nothing in the caller's state.
     fn greet(&self, target: u64, ways: &Ways) -> Greeted {
+        self.greet_with(target, ways, None)
+    }
+
+    fn greet_with_lineage(&self, target: u64, ways: &Ways) -> Greeted {
+        self.greet_with(target, ways, Some(Arc::clone(&self.lineage)))
+    }
+
+    fn greet_with(&self, target: u64, ways: &Ways, lineage: Option<Arc<lineage::Shared>>) -> Greeted {
         let (incarnations, membership) = (self.incarnations.clone(), Arc::clone(&self.membership));
         let contact = self.contacts.to(target);
-        let greeter = Greeter { me: self.me, target, incarnations, membership, contact: Arc::clone(&contact) };
+        let greeter = Greeter { me: self.me, target, incarnations, membership, contact: Arc::clone(&contact), lineage };
         InterceptedService::new(Called::new(ways.subscribe(), contact), greeter)
     }
 
@@ -196,7 +220,7 @@ impl Peers {
 
     /// The client for the stream of read rounds.
     pub(super) fn reads(&self, target: u64) -> Option<ReadsClient<Greeted>> {
-        Some(ReadsClient::new(self.greet(target, &self.known_channels(target)?.reads)))
+        Some(ReadsClient::new(self.greet_with_lineage(target, &self.known_channels(target)?.reads)))
     }
 
     /// A client for small raft calls, on the channel of read rounds.
@@ -232,10 +256,10 @@ impl Peers {
 
     pub(super) fn client(&self, target: u64, peer: &Peer, unary: bool) -> Client {
         let channels = self.channels(target, &peer.urls);
-        let raft = RaftClient::new(self.greet(target, &channels.raft));
+        let raft = RaftClient::new(self.greet_with_lineage(target, &channels.raft));
         let raft = raft.max_decoding_message_size(self.message_bytes_max);
         let raft = raft.max_encoding_message_size(self.message_bytes_max);
-        let snapshot = snapshot_client::SnapshotClient::new(self.greet(target, &channels.snapshot));
+        let snapshot = snapshot_client::SnapshotClient::new(self.greet_with_lineage(target, &channels.snapshot));
         Client { target, unary, raft, snapshot, contact: self.contacts.to(target) }
     }
 }

@@ -16,6 +16,7 @@ use prost::Message;
 use tonic::metadata::{AsciiMetadataValue, BinaryMetadataValue, MetadataMap};
 use tonic::{Code, Status};
 
+use super::super::lineage::{self, Lineage};
 use super::super::types::{LogId, log_id, term_of};
 use crate::member::version;
 
@@ -27,6 +28,8 @@ const ACKNOWLEDGED_KEY: &str = "fairlead-acknowledged";
 /// The ids and incarnations that the caller knows, 8 bytes each, big-endian. Sent only to a callee whose own it does not know.
 const HISTORY_KEY: &str = "fairlead-history-bin";
 const HISTORY_MEMBERS_MAX: usize = 64;
+/// The caller's [`Lineage`].
+const LINEAGE_KEY: &str = "fairlead-lineage-bin";
 /// In the response to a caller that has been removed.
 pub(super) const REMOVED_KEY: &str = "fairlead-removed";
 
@@ -56,6 +59,10 @@ impl Incarnations {
     /// The one of `member`, where it has published one.
     pub(crate) fn of(&self, member: u64) -> Option<u64> {
         self.0.read().expect("no holder panics").get(&member).copied()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.read().expect("no holder panics").is_empty()
     }
 
     fn encode(&self) -> Vec<u8> {
@@ -118,6 +125,18 @@ pub(super) fn acknowledged(headers: &HeaderMap) -> Option<LogId> {
     term_and_index(headers, ACKNOWLEDGED_KEY).map(|(term, index)| log_id(term, index))
 }
 
+pub(super) fn put_lineage(metadata: &mut MetadataMap, lineage: &lineage::Shared) {
+    metadata.insert_bin(LINEAGE_KEY, BinaryMetadataValue::from_bytes(&lineage.lock().own.encode()));
+}
+
+/// Empty if the call has none.
+pub(super) fn lineage(headers: &HeaderMap) -> Lineage {
+    let Some(value) = headers.get(LINEAGE_KEY) else { return Lineage::default() };
+    let metadata =
+        MetadataMap::from_headers([(HeaderName::from_static(LINEAGE_KEY), value.clone())].into_iter().collect());
+    Lineage::decode(&metadata.get_bin(LINEAGE_KEY).and_then(|value| value.to_bytes().ok()).unwrap_or_default())
+}
+
 fn term_and_index(headers: &HeaderMap, key: &str) -> Option<(u64, u64)> {
     let (term, index) = headers.get(key)?.to_str().ok()?.split_once('.')?;
     Some((term.parse().ok()?, index.parse().ok()?))
@@ -164,6 +183,8 @@ pub(crate) enum Refused {
         "caller {caller:x} has another history, with a different data directory of member {member:x}: run `fairlead member recover`"
     )]
     OtherHistory { caller: u64, member: u64 },
+    #[error("caller {caller:x} has another history: {}; see docs/recovery.md", super::super::divergence::cause(*term))]
+    Diverged { caller: u64, term: u64 },
 }
 
 impl From<Refused> for Status {

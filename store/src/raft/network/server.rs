@@ -20,18 +20,17 @@ use super::admission::{Admitting, Caller};
 use super::metered::Serving;
 use super::read_links::REQUESTS_MAX;
 use super::snapshot::next_frame;
-use super::syncing::Syncing;
+use super::{hello, syncing};
 
 /// All peer services of one member.
 #[derive(Clone)]
 pub(crate) struct PeerService {
     pub(crate) node: Arc<Node>,
-    syncing: Arc<Syncing>,
 }
 
 /// The peer services as routes for the peer listener.
 pub(crate) fn services(node: Arc<Node>, message_bytes_max: usize) -> tonic::service::Routes {
-    let service = PeerService { node: Arc::clone(&node), syncing: Arc::default() };
+    let service = PeerService { node: Arc::clone(&node) };
     let raft = RaftServer::new(service.clone());
     let raft = raft.max_decoding_message_size(message_bytes_max).max_encoding_message_size(message_bytes_max);
     let forward = ForwardServer::new(service.clone());
@@ -70,6 +69,7 @@ impl raft_server::Raft for PeerService {
         request: Request<Streaming<Frame>>,
     ) -> Result<Response<Self::StreamAppendStream>, Status> {
         let node = Arc::clone(&self.node);
+        node.peers().lineage().lock().leader = hello::lineage(request.metadata().as_ref());
         let frames = request.into_inner();
         // A frame that does not decode ends the stream, as a broken connection would.
         let requests = frames.scan((), move |(), frame| {
@@ -92,13 +92,14 @@ impl raft_server::Raft for PeerService {
     }
 
     async fn append(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
+        self.node.peers().lineage().lock().leader = hello::lineage(request.metadata().as_ref());
         let append = wire::decode_append(request.into_inner().body).map_err(bad)?;
         if self.node.end_if_diverged(&append) {
             return Err(dead("the member has committed entries that the leader lacks"));
         }
         self.node.heard_leader(&append.vote);
         let response = match append.entries.is_empty() {
-            true => self.syncing.respond(&self.node, append).await.map_err(dead)?,
+            true => syncing::respond(&self.node, append).await.map_err(dead)?,
             false => self.node.raft().append_entries(append).await.map_err(dead)?,
         };
         Ok(Response::new(Frame { body: wire::encode_append_response(&response) }))
@@ -170,7 +171,7 @@ impl Forward for PeerService {
     }
 
     async fn probe(&self, request: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
-        Ok(self.node.peers().respond_to_probe(caller(&request)?, request).await)
+        Ok(self.node.respond_to_probe(caller(&request)?, request).await)
     }
 
     async fn read_index(&self, _: Request<ReadIndexRequest>) -> Result<Response<ReadIndexReply>, Status> {

@@ -1,0 +1,79 @@
+//! A lease ages while it can be renewed, and only then.
+
+use fairlead_proto::etcd::etcdserverpb as pb;
+use pb::lease_client::LeaseClient;
+use tokio::time::{Instant, advance, sleep};
+
+use super::MS;
+use super::harness::Cluster;
+
+impl Cluster {
+    async fn grant(&self, member: usize, id: i64, ttl: i64) {
+        LeaseClient::new(self.client(member)).lease_grant(pb::LeaseGrantRequest { id, ttl }).await.unwrap();
+    }
+
+    /// Returns the TTL; 0 if the lease is gone.
+    async fn renew(&self, member: usize, id: i64) -> i64 {
+        let requests = futures::stream::iter([pb::LeaseKeepAliveRequest { id }]);
+        let responses = LeaseClient::new(self.client(member)).lease_keep_alive(requests).await.unwrap();
+        responses.into_inner().message().await.unwrap().unwrap().ttl
+    }
+
+    async fn has_lease(&self, member: usize, id: i64) -> bool {
+        let request = pb::LeaseTimeToLiveRequest { id, keys: false };
+        LeaseClient::new(self.client(member)).lease_time_to_live(request).await.unwrap().into_inner().ttl >= 0
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_outlives_a_lost_quorum_within_one_term_and_then_expires() {
+    let mut cluster = Cluster::simulated(3);
+    cluster.start(0..3).await;
+    let (leader, term) = cluster.leader(0..3).await;
+    cluster.grant(leader, 1, 5).await;
+    cluster.stop((leader + 1) % 3).await;
+    cluster.stop((leader + 2) % 3).await;
+    sleep(7_000 * MS).await;
+    cluster.launch((leader + 1) % 3).await.unwrap();
+    sleep(4_500 * MS).await;
+    assert_eq!(cluster.leader([leader]).await, (leader, term));
+    assert_eq!(cluster.renew(leader, 1).await, 5);
+    sleep(5_100 * MS).await;
+    assert!(!cluster.has_lease(leader, 1).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_outlives_a_pause_of_the_only_member() {
+    let mut cluster = Cluster::simulated(1);
+    cluster.start(0..1).await;
+    cluster.grant(0, 1, 5).await;
+    advance(60_000 * MS).await;
+    sleep(4_900 * MS).await;
+    assert_eq!(cluster.renew(0, 1).await, 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn under_frequent_elections_an_abandoned_lease_expires_and_a_renewed_one_stays() {
+    for term_ms in [1_200, 3_000, 7_000] {
+        let mut cluster = Cluster::simulated(3);
+        let mut leader = cluster.start(0..3).await;
+        let granted = Instant::now();
+        cluster.grant(leader, 1, 10).await;
+        cluster.grant(leader, 2, 10).await;
+        let mut renewed = granted;
+        while cluster.has_lease(leader, 1).await {
+            assert!(granted.elapsed() < 30_000 * MS, "terms of {term_ms} ms keep the lease");
+            cluster.move_leader(leader, (leader + 1) % 3).await.unwrap();
+            leader = (leader + 1) % 3;
+            sleep(term_ms * MS).await;
+            if renewed.elapsed() + term_ms * MS > 9_500 * MS {
+                assert_eq!(cluster.renew(leader, 2).await, 10, "terms of {term_ms} ms");
+                renewed = Instant::now();
+            }
+        }
+        assert!(granted.elapsed() >= 10_000 * MS && cluster.has_lease(leader, 2).await);
+        for member in 0..3 {
+            cluster.stop(member).await;
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Members that respond but cannot work. Each member measures itself (`monitor`), the leader collects the measurements
+//! (`survey`), and `rule` decides. Measuring and collecting wait neither for a disk nor for openraft's core.
+
+pub(super) mod monitor;
+mod rule;
+#[cfg(test)]
+mod rule_test;
+pub(super) mod survey;
+
+use std::sync::{Mutex, MutexGuard};
+
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+use super::node::Node;
+use rule::{Problem, Vitals};
+
+/// What a leader and a follower tell each other in a survey.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Bulletin {
+    pub(super) vitals: Vitals,
+    /// The sender leads, and hears a quorum.
+    pub(super) leads: bool,
+    full_voters: Option<Vec<u64>>,
+}
+
+/// The latest findings.
+#[derive(Default)]
+pub(super) struct Fitness {
+    state: Mutex<State>,
+    problem: watch::Sender<Option<Problem>>,
+    is_left_behind: watch::Sender<bool>,
+}
+
+#[derive(Default)]
+struct State {
+    vitals: Vitals,
+    /// Only while this member leads.
+    is_unreachable: bool,
+    /// The entries that a leader last reported as applied.
+    leader_applied: u64,
+    full_voters: Option<Vec<u64>>,
+}
+
+impl Fitness {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("no holder panics")
+    }
+
+    pub(super) fn vitals(&self) -> Vitals {
+        self.state().vitals
+    }
+
+    /// Records a survey's request. `None`: the leader is of a release that sends no bulletin.
+    pub(super) fn surveyed(&self, bulletin: Option<Bulletin>) {
+        if bulletin.as_ref().is_none_or(|it| it.leads) {
+            let (Bulletin { vitals, full_voters, .. }, mut state) = (bulletin.unwrap_or_default(), self.state());
+            (state.leader_applied, state.full_voters) = (vitals.apply.position, full_voters);
+        }
+    }
+}
+
+impl Node {
+    pub(super) fn bulletin(&self) -> Bulletin {
+        let leads = self.leads_quorum();
+        let state = self.fitness().state();
+        Bulletin { vitals: state.vitals, leads, full_voters: state.full_voters.clone() }
+    }
+
+    /// Why this member should not lead, if there is a reason.
+    pub(crate) fn problem(&self) -> Option<Problem> {
+        *self.fitness().problem.borrow()
+    }
+
+    /// The voters because of whose disks nothing may grow. `None`: no leader has decided, and this member's own disk counts.
+    pub(crate) fn full_voters(&self) -> Option<Vec<u64>> {
+        self.fitness().state().full_voters.clone()
+    }
+
+    /// Whether this member's disk or apply holds it back while the leader goes on. Its clients are better off elsewhere.
+    pub(crate) fn is_left_behind(&self) -> bool {
+        *self.fitness().is_left_behind.borrow()
+    }
+
+    /// Resolves once [`Node::is_left_behind`].
+    pub(crate) async fn left_behind(&self) {
+        self.fitness().is_left_behind.subscribe().wait_for(|is| *is).await.expect("the sender lives in the node");
+    }
+}

@@ -1,0 +1,148 @@
+//! Who may lead. No I/O and no clock.
+//!
+//! A member leads only while it hears a quorum, can be dialled by one, finishes its syncs, advances apply, has space and can
+//! read its database. Otherwise it hands over, but only to a member that is known to be fitter, and that could be elected.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+/// How the log's syncs, or apply, advance.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    /// The number of entries that are done.
+    pub(super) position: u64,
+    /// For how long work has waited without progress.
+    pub(super) stalled: Duration,
+    /// The longest recent stall, the present one included.
+    pub(super) slowest: Duration,
+}
+
+/// What a member measures of itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Vitals {
+    pub(super) sync: Progress,
+    pub(super) apply: Progress,
+    pub(super) lacks_space: bool,
+    pub(super) is_unreadable: bool,
+}
+
+/// Why a member should not lead, the least serious first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub(crate) enum Problem {
+    #[error("the disk is nearly full")]
+    Space,
+    #[error("the database cannot be read; see docs/recovery.md")]
+    Unreadable,
+    #[error("no majority can connect to this member's peer URLs")]
+    Unreachable,
+    #[error("a sync of the raft log has not finished within the election timeout")]
+    Sync,
+    #[error("apply has not advanced within the election timeout")]
+    Apply,
+    #[error("this member leads, but hears no quorum")]
+    NoQuorum,
+}
+
+impl Vitals {
+    /// Stands in for a release that reports none. It counts as fitter after a stall of three election timeouts.
+    pub(super) fn assumed(election: Duration) -> Vitals {
+        let progress = Progress { position: u64::MAX, stalled: Duration::ZERO, slowest: election * 3 / 2 };
+        Vitals { sync: progress, apply: progress, ..Vitals::default() }
+    }
+
+    /// The most serious problem that shows in these measurements.
+    pub(crate) fn problem(&self, election: Duration) -> Option<Problem> {
+        let found = [
+            (self.apply.stalled > election, Problem::Apply),
+            (self.sync.stalled > election, Problem::Sync),
+            (self.is_unreadable, Problem::Unreadable),
+            (self.lacks_space, Problem::Space),
+        ];
+        found.into_iter().find_map(|(is_present, problem)| is_present.then_some(problem))
+    }
+
+    /// The longer of the present stalls.
+    pub(crate) fn stalled(&self) -> Duration {
+        self.sync.stalled.max(self.apply.stalled)
+    }
+
+    /// Whether this member has done the work that `other` is stuck at, and is at least twice as fast.
+    fn outpaces(&self, other: &Vitals, election: Duration) -> bool {
+        let slowest = self.sync.slowest.max(self.apply.slowest);
+        [(self.sync, other.sync), (self.apply, other.apply)]
+            .iter()
+            .any(|(own, other)| own.position > other.position && other.stalled > election.max(2 * slowest))
+    }
+}
+
+/// What the leader knows of a voter that responds.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Report {
+    pub(super) vitals: Vitals,
+    /// The members that it cannot dial. It tries the others only if it cannot dial the leader.
+    pub(super) unreachable: BTreeSet<u64>,
+    /// It has applied what the leader had one survey earlier.
+    pub(super) keeps_up: bool,
+}
+
+/// The voters as their leader sees them.
+pub(super) struct Survey {
+    pub(super) leader: u64,
+    pub(super) hears_quorum: bool,
+    pub(super) election: Duration,
+    /// The leader is among them, unless it is being removed. `None`: it did not respond.
+    pub(super) voters: BTreeMap<u64, Option<Report>>,
+}
+
+impl Survey {
+    fn reports(&self) -> impl Iterator<Item = (u64, &Report)> {
+        self.voters.iter().filter_map(|(id, report)| Some((*id, report.as_ref()?)))
+    }
+
+    fn is_majority(&self, counts: &dyn Fn(u64, &Report) -> bool) -> bool {
+        2 * self.reports().filter(|(id, report)| counts(*id, report)).count() > self.voters.len()
+    }
+
+    /// Whether `id` and a majority of those that `count` can dial each other.
+    fn is_connected(&self, id: u64, counts: &dyn Fn(&Report) -> bool) -> bool {
+        let Some(Some(own)) = self.voters.get(&id) else { return false };
+        self.is_majority(&|other, it| counts(it) && !it.unreachable.contains(&id) && !own.unreachable.contains(&other))
+    }
+
+    /// Whether a voter cannot dial the leader, and those that can are no majority.
+    pub(super) fn is_unreachable(&self) -> bool {
+        self.reports().any(|(_, it)| it.unreachable.contains(&self.leader))
+            && !self.is_connected(self.leader, &|_| true)
+    }
+
+    /// The member to hand over to, and why. A leader without a quorum cannot hand over: it falls silent (`silence`).
+    pub(super) fn successor(&self) -> Option<(u64, Problem)> {
+        let own = &self.voters.get(&self.leader)?.as_ref().filter(|_| self.hears_quorum)?.vitals;
+        let unreachable = self.is_unreachable().then_some(Problem::Unreachable);
+        let problem = own.problem(self.election).max(unreachable)?;
+        let is_fitter = |it: &Report| match (problem, it.vitals.problem(self.election)) {
+            (Problem::Sync | Problem::Apply, theirs) => {
+                theirs < Some(Problem::Sync) && it.vitals.outpaces(own, self.election)
+            }
+            (Problem::Unreachable, theirs) => theirs < Some(problem) && it.unreachable.contains(&self.leader),
+            (_, theirs) => theirs < Some(problem),
+        };
+        // A vote needs a sync.
+        let can_vote = |it: &Report| it.vitals.sync.stalled <= self.election;
+        self.reports()
+            .filter(|(id, it)| *id != self.leader && it.keeps_up && is_fitter(it) && self.is_connected(*id, &can_vote))
+            .min_by_key(|(_, it)| (it.vitals.problem(self.election), u64::MAX - it.vitals.sync.position))
+            .map(|(id, _)| (id, problem))
+    }
+
+    /// The voters that lack space, if there is no quorum without them. Their reserve is then kept for deletes and compaction.
+    pub(super) fn full_voters(&self) -> Vec<u64> {
+        if self.is_majority(&|_, it| !it.vitals.lacks_space) {
+            return Vec::new();
+        }
+        self.reports().filter(|(_, it)| it.vitals.lacks_space).map(|(id, _)| id).collect()
+    }
+}

@@ -1,0 +1,107 @@
+//! The leader asks every member for its vitals, twice per election timeout, and does what `rule` decides.
+//!
+//! Appends use the leader's connections, and forwarded requests the followers'. So each member also calls back.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::stream::{FuturesUnordered, StreamExt};
+use openraft::async_runtime::watch::WatchReceiver;
+use tokio::time::timeout;
+
+use super::super::consensus::MemberId;
+use super::super::node::Node;
+use super::rule::{Problem, Report, Survey, Vitals};
+use crate::planted::{self, NamedBug};
+
+/// Runs until shutdown.
+pub(crate) async fn run(node: Arc<Node>) {
+    let mut changes = node.raft().server_metrics();
+    loop {
+        changes.borrow_and_update();
+        node.fitness().state().is_unreachable = false;
+        let leading = async {
+            keep_surveying(&node).await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            () = node.shutdown().cancelled() => return,
+            changed = changes.changed() => if changed.is_err() { return },
+            () = leading, if node.leads() => {}
+        }
+    }
+}
+
+/// Returns after a hand-over, and at once if there is no other member.
+async fn keep_surveying(node: &Node) {
+    let (me, election) = (node.identity().member, node.timing().election);
+    let membership = Arc::clone(&node.raft().server_metrics().borrow_watched().membership_config);
+    let voters = membership.voter_ids().map(|id| (id, Some(Report::default()))).collect();
+    let mut survey = Survey { leader: me, hears_quorum: false, election, voters };
+    let mut unheard: BTreeSet<u64> = membership.voter_ids().filter(|id| *id != me).collect();
+    if unheard.is_empty() {
+        node.fitness().state().full_voters = None;
+    }
+    let others = membership.nodes().map(|(id, _)| *id).filter(|id| *id != me);
+    let mut asking: FuturesUnordered<_> = others.map(|id| ask(node, id, node.timing().heartbeat)).collect();
+    while let Some((id, report)) = asking.next().await.filter(|_| node.leads()) {
+        asking.push(ask(node, id, election / 2));
+        let Some(known) = survey.voters.get_mut(&id) else { continue };
+        let complains = |report: &Option<Report>| report.as_ref().is_some_and(|it| it.unreachable.contains(&me));
+        if complains(&report) && !complains(known) {
+            tracing::warn!(target: "raft", peer = %MemberId(id), "the peer cannot connect to this member's peer URLs; check the firewall");
+        }
+        *known = report;
+        unheard.remove(&id);
+        let own = Report { vitals: node.fitness().vitals(), ..Report::default() };
+        survey.voters.entry(me).and_modify(|known| *known = Some(own));
+        survey.hears_quorum = node.leads_quorum();
+        publish(node, &survey, unheard.is_empty());
+        if hand_over(node, &survey).await {
+            return;
+        }
+    }
+}
+
+/// Asks a member after `pause`, or as soon as this member's own fitness changes.
+async fn ask(node: &Node, id: u64, pause: Duration) -> (u64, Option<Report>) {
+    let (election, applied) = (node.timing().election, node.fitness().vitals().apply.position);
+    timeout(pause, node.fitness().problem.subscribe().changed()).await.ok();
+    let response = node.peers().survey(id, &node.bulletin(), election).await;
+    let report = response.map(|(unreachable, bulletin)| {
+        let vitals = bulletin.map_or(Vitals::assumed(election), |it| it.vitals);
+        Report { vitals, unreachable, keeps_up: vitals.apply.position >= applied }
+    });
+    (id, report)
+}
+
+fn publish(node: &Node, survey: &Survey, is_complete: bool) {
+    let (mut state, full) = (node.fitness().state(), survey.full_voters());
+    state.is_unreachable = survey.is_unreachable();
+    // A voter that has not been heard yet may be full too.
+    if full.is_empty() && !is_complete {
+        return;
+    }
+    match (state.full_voters.as_ref().is_none_or(Vec::is_empty), full.is_empty()) {
+        (true, false) => tracing::error!(target: "raft", "no majority has disk space: rejecting writes that need more"),
+        (false, true) => tracing::info!(target: "raft", "no full disk holds the cluster back: accepting writes"),
+        _ => {}
+    }
+    state.full_voters = Some(full);
+}
+
+/// Returns whether a transfer has begun.
+async fn hand_over(node: &Node, survey: &Survey) -> bool {
+    let Some((successor, reason)) = survey.successor() else { return false };
+    if reason != Problem::Unreachable && planted::is(NamedBug::SickLeaderStays) {
+        return false;
+    }
+    // Its report may be older than its failure, and openraft cannot cancel a transfer.
+    if node.peers().probe(successor, survey.election).await.is_none() {
+        return false;
+    }
+    tracing::warn!(target: "raft", to = %MemberId(successor), %reason, "transferring leadership to a fitter member");
+    node.raft().trigger().transfer_leader(successor).await.is_ok()
+}
