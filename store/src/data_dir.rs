@@ -4,6 +4,7 @@
 //! <data-dir>/member/LOCK       held while the process lives
 //!                   IDENTITY   cluster, member, name, token and the incarnation of this directory (JSON)
 //!                   CREATING   until the first start has created log and state; RESTORING, while a restore does
+//!                   FORCED     from a start with --force-new-cluster until one without
 //!                   log/       the raft log, unless --wal-dir moves it
 //!                   state/     the applied state
 //!                   snap/      a snapshot while it is received
@@ -13,6 +14,7 @@
 //! with the reason. What is on disk wins over the bootstrap flags; a difference is logged.
 
 pub(crate) mod identity;
+pub(crate) mod log_dir;
 
 use std::fs::{self, File};
 use std::io;
@@ -36,7 +38,10 @@ pub(crate) const INCOMING_PREFIX: &str = "incoming-";
 pub(crate) const CREATING: &str = "CREATING";
 
 /// Marks a member that a restore has not finished.
-const RESTORING: &str = "RESTORING";
+pub(crate) const RESTORING: &str = "RESTORING";
+
+/// Marks a member whose last start had `--force-new-cluster`.
+const FORCED: &str = "FORCED";
 
 /// etcd exits if its data directory has both `member` and an entry of this name (`server/etcdmain/etcd.go`). Otherwise it would
 /// find no log of its own here, and serve an empty store.
@@ -106,8 +111,8 @@ pub struct DataDir {
     member: PathBuf,
     has_checksum: bool,
     _lock: File,
-    /// On `--wal-dir`, so that the offline tools see that it is in use. Some file systems cannot lock a directory.
-    _wal_lock: Option<File>,
+    /// Two data directories can name the same log, by `--wal-dir` or a link.
+    log_lock: Option<File>,
 }
 
 /// Whether `data_dir` already belongs to a member, so that a start on it founds no cluster.
@@ -142,7 +147,7 @@ impl DataDir {
     /// # Errors
     /// [`Error`]; nothing on disk has changed but, at most, empty folders.
     pub fn open(config: &Config, incarnation: u64) -> Result<DataDir, Error> {
-        let dir = DataDir::open_joined(config, incarnation, None)?;
+        let mut dir = DataDir::open_joined(config, incarnation, None)?;
         dir.prepare(config)?;
         Ok(dir)
     }
@@ -180,6 +185,7 @@ impl DataDir {
         let lock = make_and_lock(root, &member)?;
         let log = config.wal_dir.clone().unwrap_or_else(|| member.join("log"));
         let (state, snap) = (member.join("state"), member.join("snap"));
+        let log_lock = lock_log(root, &log)?;
         let damaged = |problem: Problem| problem.refusal(root, config.wal_dir.as_deref());
         let known = identity::read(&member, &log).map_err(damaged)?;
         let (fresh, has_checksum) = (known.is_none(), known.as_ref().is_none_or(|known| known.has_checksum));
@@ -203,7 +209,7 @@ impl DataDir {
                 identity
             }
         };
-        Ok(DataDir { identity, fresh, log, state, snap, member, has_checksum, _lock: lock, _wal_lock: None })
+        Ok(DataDir { identity, fresh, log, state, snap, member, has_checksum, _lock: lock, log_lock })
     }
 
     /// Locks the directory for a start, and writes to an existing one only once [`integrity`] has accepted it. Blocks.
@@ -213,15 +219,18 @@ impl DataDir {
         joined: Option<Joined>,
         reading: &Reading,
     ) -> Result<DataDir, Error> {
-        let (dir, wal_dir) = (DataDir::open_joined(config, incarnation, joined)?, config.wal_dir.as_deref());
+        let (mut dir, wal_dir) = (DataDir::open_joined(config, incarnation, joined)?, config.wal_dir.as_deref());
         let report = integrity::check_with(&config.data_dir, wal_dir, reading);
         if let Some(problem) = report.problems.first() {
             return Err(problem.refusal(&config.data_dir, wal_dir));
         }
         report.generation.iter().try_for_each(|generation| unmark(generation, DAMAGE_NOTE))?;
         dir.prepare(config)?;
-        let wal_lock = wal_dir.and_then(|path| File::open(path).ok()).filter(|file| file.try_lock().is_ok());
-        Ok(DataDir { _wal_lock: wal_lock, ..dir })
+        // A simulated disk keeps no log in that directory.
+        if reading.disk.is_none() {
+            log_dir::claim(&dir.log, &dir.identity);
+        }
+        Ok(dir)
     }
 
     /// Creates the member that a restore fills. No start accepts it before [`DataDir::finish_creation`].
@@ -233,7 +242,7 @@ impl DataDir {
         claim(&member, &identity)?;
         let log = config.wal_dir.clone().unwrap_or_else(|| member.join("log"));
         let (state, snap) = (member.join("state"), member.join("snap"));
-        let dir = DataDir {
+        let mut dir = DataDir {
             identity,
             fresh: true,
             log,
@@ -242,14 +251,18 @@ impl DataDir {
             member,
             has_checksum: true,
             _lock: lock,
-            _wal_lock: None,
+            log_lock: None,
         };
         dir.prepare(config)?;
+        log_dir::claim(&dir.log, &dir.identity);
         Ok(dir)
     }
 
-    fn prepare(&self, config: &Config) -> Result<(), Error> {
+    fn prepare(&mut self, config: &Config) -> Result<(), Error> {
         make(&self.log)?;
+        if self.log_lock.is_none() {
+            self.log_lock = lock_log(&config.data_dir, &self.log)?;
+        }
         make(&self.snap)?;
         remove_incoming(&self.snap)?;
         guard_against_etcd(&config.data_dir);
@@ -262,6 +275,21 @@ impl DataDir {
             identity::write(&self.member, &self.identity)?;
         }
         [CREATING, RESTORING].into_iter().try_for_each(|name| unmark(&self.member, name))
+    }
+
+    /// Whether `--force-new-cluster` may act. Left in the flags, it would remove the members that were added since.
+    pub(crate) fn may_force_new_cluster(&self) -> bool {
+        let marker = self.member.join(FORCED);
+        let has_acted = is_present(&marker);
+        if has_acted {
+            tracing::warn!(target: "store", marker = %marker.display(), "ignoring --force-new-cluster, which the last start had too; to force a new cluster again, delete the marker file or start once without the flag");
+        }
+        !has_acted
+    }
+
+    /// Records whether this start has `--force-new-cluster`. Call after it has acted, and before the member serves.
+    pub(crate) fn record_forced(&self, is_forced: bool) -> Result<(), Error> {
+        if is_forced { mark(&self.member, FORCED) } else { unmark(&self.member, FORCED) }
     }
 
     /// Like [`initial_ids`], with the token that this directory was created with.
@@ -296,7 +324,7 @@ fn remove_incoming(snap: &Path) -> Result<(), Error> {
 }
 
 /// Best effort: a member that may write only below `member` still starts.
-fn guard_against_etcd(root: &Path) {
+pub(crate) fn guard_against_etcd(root: &Path) {
     let path = root.join(ETCD_GUARD);
     if path.symlink_metadata().is_err()
         && let Err(error) = fs::write(&path, ETCD_GUARD_TEXT)
@@ -312,14 +340,14 @@ pub(crate) fn claim(member: &Path, identity: &Identity) -> Result<(), Error> {
     sync_directory(&member.join(".."))
 }
 
-fn mark(directory: &Path, name: &str) -> Result<(), Error> {
+pub(crate) fn mark(directory: &Path, name: &str) -> Result<(), Error> {
     let path = directory.join(name);
     File::create(&path).map_err(|source| Error::Io { operation: "create", path, source })?;
     sync_directory(directory)
 }
 
 /// Removes a marker file durably, after the other entries of its directory are durable.
-fn unmark(directory: &Path, name: &str) -> Result<(), Error> {
+pub(crate) fn unmark(directory: &Path, name: &str) -> Result<(), Error> {
     let path = directory.join(name);
     if !is_present(&path) {
         return Ok(());
@@ -334,7 +362,7 @@ fn sync_directory(path: &Path) -> Result<(), Error> {
     synced.map_err(|source| Error::Io { operation: "sync", path: path.to_owned(), source })
 }
 
-fn make(path: &Path) -> Result<(), Error> {
+pub(crate) fn make(path: &Path) -> Result<(), Error> {
     use std::os::unix::fs::DirBuilderExt;
     let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
     made.map_err(|source| Error::Io { operation: "create", path: path.to_owned(), source })
@@ -351,13 +379,23 @@ pub(crate) fn is_ours(member: &Path) -> bool {
     is_present(&member.join(identity::NAME)) || is_present(&member.join("state"))
 }
 
-/// Subdirectories, such as `lost+found`, are no part of a log.
+/// OWNER and subdirectories, such as `lost+found`, are no part of a log.
 fn has_files(log: &Path) -> Result<bool, Problem> {
     match fs::read_dir(log).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
-        Ok(entries) => Ok(entries.iter().any(|entry| !entry.path().is_dir())),
+        Ok(entries) => Ok(entries
+            .iter()
+            .any(|entry| !entry.path().is_dir() && !log_dir::is_owner_file(&entry.file_name().to_string_lossy()))),
         Err(_) if !is_present(log) => Ok(false),
         Err(error) => Err(Problem::io(Part::Log, log, &error)),
     }
+}
+
+fn lock_log(root: &Path, log: &Path) -> Result<Option<File>, Error> {
+    log_dir::lock(log).map_err(|log_dir::InUse| Error::Refused {
+        path: root.into(),
+        reason: format!("its raft log {} is locked by another process", log.display()),
+        remedy: "stop that process, or specify another --wal-dir",
+    })
 }
 
 fn make_and_lock(root: &Path, member: &Path) -> Result<File, Error> {

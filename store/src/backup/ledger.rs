@@ -48,6 +48,13 @@ impl Ledger {
         }
     }
 
+    /// The backups by descending revision.
+    pub(crate) fn newest_first(&self) -> Vec<(&String, &Written)> {
+        let mut backups = Vec::from_iter(self.backups.iter().rev());
+        backups.sort_by_key(|(_, written)| std::cmp::Reverse(written.revision));
+        backups
+    }
+
     /// A failure is only logged, because a backup matters most when the data's disk is failing.
     pub(super) fn save(&self, data_dir: &Path) {
         let path = path(data_dir);

@@ -136,6 +136,8 @@ fn age(backup: &Backup) -> Duration {
 }
 
 async fn write(ctx: &Context, directory: Directory) -> io::Result<Backup> {
+    let stale = |error| io::Error::other(format!("cannot confirm with a quorum that this member is current: {error}"));
+    ctx.consensus.read_barrier().await.map_err(stale)?;
     if ctx.alarms.corrupt() {
         return Err(io::Error::other("the CORRUPT alarm is active, and this backup would replace a good one"));
     }

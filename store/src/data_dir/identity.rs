@@ -28,10 +28,14 @@ fn checksum(identity: &Identity) -> u32 {
     crc32c::crc32c(format!("{format} {cluster} {member} {incarnation} {name} {token}").as_bytes())
 }
 
+pub(super) fn encode(identity: &Identity) -> Vec<u8> {
+    let content = Content { identity: identity.clone(), checksum: Some(checksum(identity)) };
+    serde_json::to_vec_pretty(&content).expect("numbers and strings are JSON")
+}
+
 /// Replaces the file in `member` atomically and durably.
 pub(crate) fn write(member: &Path, identity: &Identity) -> Result<(), Error> {
-    let content = Content { identity: identity.clone(), checksum: Some(checksum(identity)) };
-    let (path, text) = (member.join(NAME), serde_json::to_vec_pretty(&content).expect("numbers and strings are JSON"));
+    let (path, text) = (member.join(NAME), encode(identity));
     crate::raft::replace_file(&path, &text).map_err(|source| Error::Io { operation: "write", path, source })
 }
 
@@ -53,7 +57,12 @@ pub(crate) fn read(member: &Path, log: &Path) -> Result<Option<Stored>, Problem>
         }
         Err(_) => return Ok(None),
     };
-    let content: Content = serde_json::from_slice(&text)
+    parse(&path, &text).map(Some)
+}
+
+pub(super) fn parse(path: &Path, text: &[u8]) -> Result<Stored, Problem> {
+    let problem = |kind, reason: String| Problem::new(Part::Identity, kind, path, reason);
+    let content: Content = serde_json::from_slice(text)
         .map_err(|error| problem(Kind::Corrupt, format!("the file is corrupt ({error})")))?;
     let matches = |identity: &Identity| content.checksum.map(|stored| stored == checksum(identity));
     let format = content.identity.format;
@@ -67,5 +76,5 @@ pub(crate) fn read(member: &Path, log: &Path) -> Result<Option<Stored>, Problem>
     if matches(&content.identity) == Some(false) {
         return Err(problem(Kind::Corrupt, "the file does not match its checksum".to_owned()));
     }
-    Ok(Some(Stored { identity: content.identity, has_checksum: content.checksum.is_some() }))
+    Ok(Stored { identity: content.identity, has_checksum: content.checksum.is_some() })
 }

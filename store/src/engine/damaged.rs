@@ -73,6 +73,13 @@ impl Damaged {
         Ok((Damaged::open(scratch)?, left_out))
     }
 
+    /// Whether `directory` has a table file that is newer than all in the manifest, as when that has lost its end.
+    pub(crate) fn lacks_newest_table(&self, directory: &Path) -> io::Result<bool> {
+        let number = |name: &str| name.trim_start_matches('/').strip_suffix(".sst")?.parse::<u64>().ok();
+        let listed = self.0.live_files().map_err(io::Error::other)?.iter().filter_map(|file| number(&file.name)).max();
+        Ok(names(directory)?.iter().any(|name| number(name) > listed))
+    }
+
     /// Visits each readable row of `family` once, in no particular order. Fails only if `visit` does.
     pub(crate) fn scan(&self, family: Family, visit: &mut Row<'_>) -> io::Result<Vec<Gap>> {
         let Some(handle) = self.0.cf_handle(family.name()) else { return Ok(Vec::new()) };

@@ -159,6 +159,7 @@ async fn an_identity_without_a_checksum_is_compared_with_the_state_and_gets_one(
     let own = member.start().unwrap().identity;
     let write =
         |identity: &Identity| fs::write(member.path("IDENTITY"), serde_json::to_vec(identity).unwrap()).unwrap();
+    fs::remove_file(member.path("log/OWNER")).unwrap();
     write(&Identity { member: 1, ..own.clone() });
     member.assert_refused("another member id or incarnation");
     write(&own);

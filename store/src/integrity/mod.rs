@@ -60,7 +60,8 @@ pub(crate) fn check_with(data_dir: &Path, wal_dir: Option<&Path>, reading: &Read
     report.identity = stored.as_ref().map(|stored| stored.identity.clone());
     let unchecked = stored.filter(|stored| !stored.has_checksum);
 
-    let log = read_log(&log_dir, reading);
+    let owned = report.identity.iter().try_for_each(|own| data_dir::log_dir::check(&log_dir, &member, own));
+    let log = owned.and_then(|()| read_log(&log_dir, reading));
     // The releases that wrote no checksum did not mark an unfinished first start either.
     let is_bare = !is_present(&member.join("snap")) && !is_present(&data_dir.join(data_dir::ETCD_GUARD));
     let may_be_new =

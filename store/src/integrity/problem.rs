@@ -31,6 +31,8 @@ pub enum Kind {
     Unreadable,
     /// A newer release wrote the file.
     NewerFormat,
+    /// The log belongs to another data directory.
+    Foreign,
 }
 
 /// A reason why a member must not start on its data directory.
@@ -89,11 +91,11 @@ impl Problem {
 
     /// The error of a start that has found this problem.
     pub(crate) fn refusal(&self, data_dir: &Path, wal_dir: Option<&Path>) -> data_dir::Error {
-        let wal_flag = wal_dir.map(|path| format!(" --wal-dir {}", path.display())).unwrap_or_default();
-        let flags = format!("--data-dir {}{wal_flag}", data_dir.display());
+        let flags = crate::recovery::directory_flags(data_dir, wal_dir);
         let repair = format!("run `fairlead doctor {flags}` and then `fairlead member repair {flags}`");
         let advice = match self.kind {
             Kind::NewerFormat => "start the newer binary that wrote it".to_owned(),
+            Kind::Foreign => "correct --data-dir or --wal-dir".to_owned(),
             Kind::Unreadable => format!("correct the permissions or the mount; if the disk is failing, {repair}"),
             Kind::Missing | Kind::Corrupt | Kind::Mismatch => format!("put the original back, or {repair}"),
         };

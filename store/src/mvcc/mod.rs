@@ -70,7 +70,7 @@ pub use hash::Hashed;
 pub(crate) use import::{ImportError, Importer};
 pub use metrics::Metrics;
 pub use range::{Ranged, Spliced};
-pub(crate) use rebuild::rebuild;
+pub(crate) use rebuild::{has_history_after, rebuild};
 pub use revision::{Revision, revision_of};
 pub use size::Sizes;
 pub use store::{Config, Mvcc};

@@ -58,6 +58,13 @@ pub(crate) fn rebuild(
     Ok(Rebuilt { revision, is_ahead: revision > state.revision, keys, keys_expected: state.keys })
 }
 
+/// Whether [`rebuild`] finds every change after `revision` in the history.
+pub(crate) fn has_history_after(rows: &dyn Engine, history_from: Option<&[u8]>, revision: i64) -> Result<bool, Error> {
+    let state = read_state(|key| rows.get(Family::Meta, key))?;
+    let is_readable = history_from.is_some_and(|from| from <= &schema::revision(revision + 1, 0)[..]);
+    Ok(state.revision == revision || (is_readable && state.compaction.revision <= revision))
+}
+
 /// Applies a row of History to Latest, unless that is newer. Returns its revision.
 fn redo(rows: &dyn Engine, row: &[u8], value: &[u8]) -> Result<i64, Error> {
     let damaged = || Error::undecodable(Family::History, row);

@@ -10,9 +10,9 @@ use tempfile::TempDir;
 
 use super::failed;
 use crate::apply::meta;
-use crate::backup::{self, Written};
+use crate::backup::{self, Ledger, Written};
 use crate::engine::damaged::{Damaged, Gap};
-use crate::engine::{Batch, Direction, Engine, Family, schema};
+use crate::engine::{self, Batch, Direction, Engine, Family, schema};
 use crate::mvcc::{self, Consistency};
 use crate::{migration, raft, rocks_engine};
 
@@ -60,8 +60,21 @@ impl Base {
         Ok(base)
     }
 
-    /// All of `state` if it is readable and consistent, and otherwise the live keys that are readable.
-    pub(super) fn of_state(scratch: &Path, state: &Damaged, accepts_doubt: bool) -> io::Result<Base> {
+    /// The newest usable backup that is not ahead of `rows`, and its revision.
+    fn newest_backup_before(scratch: &Path, ledger: &Ledger, rows: &dyn Engine) -> io::Result<Option<(Base, i64)>> {
+        let revision = mvcc::revision_of(&*rows.snapshot()).map_err(failed)?;
+        for (name, written) in ledger.newest_first().into_iter().filter(|(_, it)| it.revision <= revision) {
+            match Base::of_backup(scratch, &ledger.directory.join(name), written) {
+                Ok(backup) => return Ok(Some((backup, written.revision))),
+                Err(error) if error.kind() == io::ErrorKind::StorageFull => return Err(error),
+                Err(_) => {}
+            }
+        }
+        Ok(None)
+    }
+
+    /// All of `state` if it is readable and consistent, and otherwise the live keys that are readable or in a backup.
+    pub(super) fn of_state(scratch: &Path, state: &Damaged, ledger: &Ledger, accepts_doubt: bool) -> io::Result<Base> {
         let copy = Base::empty(scratch, "the database".to_owned())?;
         let mut gaps = BTreeMap::new();
         for family in Family::ALL {
@@ -80,7 +93,7 @@ impl Base {
         if let Some(doubt) = doubt.as_ref().filter(|_| !accepts_doubt) {
             return Err(io::Error::other(doubt.clone()));
         }
-        let mut base = Base::rebuilt(scratch, &*copy.engine, &gaps)?;
+        let mut base = Base::rebuilt(scratch, &*copy.engine, &gaps, ledger, accepts_doubt)?;
         let is_mvcc = |key: &[u8]| Consistency::RECORDS.contains(&key) || key == schema::META_COMPACTED_HASH;
         copy_rows(state, Family::Meta, &*base.engine, |key| !is_mvcc(key))?;
         for family in [Family::Leases, Family::Members, Family::Alarms] {
@@ -107,18 +120,42 @@ impl Base {
         }
     }
 
-    fn rebuilt(scratch: &Path, rows: &dyn Engine, gaps: &BTreeMap<Family, Vec<Gap>>) -> io::Result<Base> {
+    fn rebuilt(
+        scratch: &Path,
+        rows: &dyn Engine,
+        gaps: &BTreeMap<Family, Vec<Gap>>,
+        ledger: &Ledger,
+        accepts_doubt: bool,
+    ) -> io::Result<Base> {
         let mut base = Base::empty(scratch, "the readable part of the database".to_owned())?;
         let gaps_of = |family| gaps.get(&family).map_or(&[][..], Vec::as_slice);
         let history_from = gaps_of(Family::History).last().map_or(Some(&[][..]), |gap| gap.before.as_deref());
+        let (unreadable, mut hint) = (gaps_of(Family::Latest), String::new());
+        if !unreadable.is_empty()
+            && let Some((backup, revision)) = Base::newest_backup_before(scratch, ledger, rows)?
+        {
+            // The rebuild applies the history to these keys too, which replaces those that have changed since the backup.
+            let is_exact = mvcc::has_history_after(rows, history_from, revision).map_err(failed)?;
+            if is_exact || accepts_doubt {
+                let count = fill_gaps(rows, unreadable, &*backup.engine).map_err(failed)?;
+                base.source += &format!(", {count} keys of {}", backup.source);
+                if !is_exact && count > 0 {
+                    let ranges: String = unreadable.iter().map(describe).collect();
+                    base.lose(format!(
+                        "any compacted or unreadable changes after revision {revision} to {count} keys{ranges}"
+                    ));
+                }
+            } else {
+                hint = format!("; --best-effort takes that range from {}, where it may be outdated", backup.source);
+            }
+        }
         let rebuilt = mvcc::rebuild(rows, history_from, &*base.engine).map_err(failed)?;
         base.losses.push(format!("the history before revision {}, as after a compaction", rebuilt.revision));
-        let unreadable = gaps_of(Family::Latest);
         base.keys_lost = rebuilt.keys_expected.map_or(unreadable.len() as i64, |all| (all - rebuilt.keys).max(0));
         if base.keys_lost > 0 {
             let ranges: String = unreadable.iter().map(describe).collect();
             let count = rebuilt.keys_expected.map_or("some".to_owned(), |all| format!("{} of {all}", base.keys_lost));
-            base.lose(format!("{count} keys{ranges}"));
+            base.lose(format!("{count} keys{ranges}{hint}"));
         }
         if gaps.contains_key(&Family::Leases) {
             base.lose("some leases; their keys no longer expire".to_owned());
@@ -131,6 +168,29 @@ impl Base {
         }
         Ok(base)
     }
+}
+
+/// Copies the live keys that `backup` has within `gaps`, and returns their number.
+fn fill_gaps(rows: &dyn Engine, gaps: &[Gap], backup: &dyn Engine) -> Result<usize, engine::Error> {
+    let mut count = 0;
+    for gap in gaps {
+        let from = [gap.after.as_deref().unwrap_or(&[schema::KEY_PREFIX]), &[0]].concat();
+        let mut written = Ok(());
+        backup.snapshot().scan(
+            Family::Latest,
+            &from,
+            gap.before.as_deref(),
+            Direction::Ascending,
+            &mut |key, value| {
+                let mut batch = Batch::default();
+                batch.put(Family::Latest, key.to_vec(), value.to_vec());
+                (written, count) = (rows.write(batch), count + 1);
+                if written.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            },
+        )?;
+        written?;
+    }
+    Ok(count)
 }
 
 fn describe(gap: &Gap) -> String {

@@ -4,19 +4,23 @@
 //! Stopped ─▶ report, members, position
 //!         ─▶ salvage:   a base (the state, a backup, or nothing) + the log after it ─▶ a new backup
 //!         ─▶ set_aside: the directory of an empty successor takes its place
+//!         ─▶ replace:   a restored backup takes its place
 //! ```
 
 mod base;
 mod position;
+mod replace;
 mod replay;
 mod salvage;
 mod set_aside;
+mod shell;
 mod stopped;
 
 use std::io;
 
 pub use position::{POSITION_PATH, Position};
 pub use salvage::{Salvage, Salvaged};
+pub use shell::{directory_flags, quoted, quoted_path};
 pub use stopped::Stopped;
 
 fn failed(error: impl std::error::Error) -> io::Error {

@@ -14,7 +14,7 @@ use super::{Stopped, failed, replay};
 use crate::apply::meta;
 use crate::backup::{self, Ledger};
 use crate::engine::damaged::Damaged;
-use crate::integrity::Part;
+use crate::integrity::{Kind, Part};
 use crate::log::salvage::after;
 use crate::log::{Entry, LogId};
 use crate::member::Members;
@@ -67,6 +67,7 @@ impl Stopped {
     /// # Errors
     /// If nothing can be read, or the file cannot be written.
     pub fn salvage(&self, file: &Path, how: Salvage) -> io::Result<Salvaged> {
+        self.require_own_log()?;
         let file = std::path::absolute(file)?;
         let directory = file.parent().unwrap_or(&file);
         let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);
@@ -117,7 +118,13 @@ impl Search<'_> {
             self.failures.push(format!("member/state: {error}"));
             Vec::new()
         });
-        let mut damaged = self.member.report.problems.iter().filter_map(|problem| problem.path.file_name()?.to_str());
+        let ledger = Ledger::load(&self.member.data_dir).unwrap_or_else(|error| {
+            self.failures.push(format!("member/BACKUPS: {error}"));
+            Ledger::default()
+        });
+        let problems = &self.member.report.problems;
+        let lacks_file = problems.iter().any(|it| (it.part, it.kind) == (Part::State, Kind::Missing));
+        let mut damaged = problems.iter().filter_map(|problem| problem.path.file_name()?.to_str());
         let mut lacks_manifest = damaged.any(|name| name.starts_with("MANIFEST"));
         for generation in &generations {
             self.consider("the database", &mut || {
@@ -125,16 +132,19 @@ impl Search<'_> {
                 let state =
                     Damaged::open(generation).or_else(|_| Damaged::open_newest_manifest(generation, links.path()));
                 lacks_manifest |= state.is_err();
-                Base::of_state(scratch, &state?, is_best_effort)
+                let state = state?;
+                // A manifest that has lost its end lists tables that a compaction has since replaced.
+                lacks_manifest |= lacks_file && state.lacks_newest_table(generation)?;
+                Base::of_state(scratch, &state, &ledger, is_best_effort)
             })?;
         }
         self.consider("the log", &mut || Base::empty(scratch, "an empty store".to_owned()))?;
-        self.consider_backups()?;
+        self.consider_backups(&ledger)?;
         for generation in generations.iter().filter(|_| lacks_manifest || is_best_effort) {
             self.consider("the table files", &mut || {
                 let copies = tempfile::tempdir_in(scratch)?;
                 let (state, left_out) = Damaged::open_without_manifest(generation, copies.path())?;
-                let mut base = Base::of_state(scratch, &state, is_best_effort)?;
+                let mut base = Base::of_state(scratch, &state, &ledger, is_best_effort)?;
                 if !left_out.is_empty() || !lacks_manifest {
                     if !is_best_effort {
                         return Err(io::Error::other("some of them are damaged"));
@@ -148,14 +158,9 @@ impl Search<'_> {
     }
 
     /// Tries the newest usable one of the backups that were taken of this directory.
-    fn consider_backups(&mut self) -> io::Result<()> {
-        let ledger = Ledger::load(&self.member.data_dir).unwrap_or_else(|error| {
-            self.failures.push(format!("member/BACKUPS: {error}"));
-            Ledger::default()
-        });
-        let (mut backups, scratch) = (Vec::from_iter(&ledger.backups), self.scratch);
-        backups.sort_by_key(|(_, written)| written.revision);
-        for (name, written) in backups.into_iter().rev() {
+    fn consider_backups(&mut self, ledger: &Ledger) -> io::Result<()> {
+        let scratch = self.scratch;
+        for (name, written) in ledger.newest_first() {
             if self.consider(name, &mut || Base::of_backup(scratch, &ledger.directory.join(name), written))? {
                 break;
             }

@@ -1,4 +1,4 @@
-//! Exchanges a member's data for the empty directory of its successor.
+//! Exchanges a member's data for that of its successor, on the same disk.
 //!
 //! The successor has its ids on disk, so it joins with the old member's flags. An empty directory would found a cluster with them.
 
@@ -8,11 +8,11 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::fs::{AtFlags, CWD, RenameFlags, StatxAttributes, StatxFlags, renameat_with, statx};
 use rustix::io::Errno;
 
 use super::{Stopped, failed};
-use crate::data_dir::{self, Identity, is_present};
+use crate::data_dir::{self, Identity, RESTORING, is_present, log_dir};
 use crate::log::salvage::is_log_file;
 
 impl Stopped {
@@ -22,52 +22,86 @@ impl Stopped {
     /// # Errors
     /// Of the file system. The call can be repeated.
     pub fn set_aside(self, cluster: u64, member: u64, name: &str) -> io::Result<Vec<PathBuf>> {
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-        let (current, aside) = (self.data_dir.join("member"), self.data_dir.join(format!("member.damaged-{now}")));
-        let mut moved = Vec::new();
+        self.require_own_log()?;
+        let suffix = format!("damaged-{}", unix_millis());
         // First, so that the successor never finds the old log.
-        if let Some(wal_dir) = self.wal_dir.as_deref().filter(|directory| is_present(directory)) {
-            moved.extend(move_log(wal_dir, wal_dir.join(format!("log.damaged-{now}")))?);
-        }
+        let log = self.set_log_aside(&suffix)?;
         let token = self.report.identity.as_ref().map(|old| old.token.clone()).unwrap_or_default();
         let (format, incarnation, name) = (data_dir::FORMAT, rand::random(), name.to_owned());
-        fs::DirBuilder::new().mode(0o700).create(&aside)?;
-        data_dir::claim(&aside, &Identity { format, cluster, member, incarnation, name, token }).map_err(failed)?;
-        let had_member = is_present(&current);
-        give_to_owner(&aside, if current.exists() { &current } else { &self.data_dir })?;
-        if had_member {
+        let new = self.workplace().join(format!("member.new-{}", unix_millis()));
+        fs::DirBuilder::new().mode(0o700).create(&new)?;
+        data_dir::claim(&new, &Identity { format, cluster, member, incarnation, name, token }).map_err(failed)?;
+        Ok(log.into_iter().chain(self.install(&new, &suffix)?).collect())
+    }
+
+    /// Where new and old copies of `member` are kept: beside it, or in it if it is a link or a mount point.
+    pub(super) fn workplace(&self) -> PathBuf {
+        let member = self.data_dir.join("member");
+        let status = statx(CWD, &member, AtFlags::empty(), StatxFlags::empty());
+        let is_mounted = status.is_ok_and(|it| it.stx_attributes.contains(StatxAttributes::MOUNT_ROOT));
+        if is_mounted || (member.is_symlink() && member.is_dir()) { member } else { self.data_dir.clone() }
+    }
+
+    /// Moves the log in `--wal-dir` to a subdirectory, and returns that.
+    pub(super) fn set_log_aside(&self, suffix: &str) -> io::Result<Option<PathBuf>> {
+        let Some(wal_dir) = self.wal_dir.as_deref().filter(|it| is_present(it)) else { return Ok(None) };
+        let aside = wal_dir.join(format!("log.{suffix}"));
+        move_entries(wal_dir, &aside, &is_log_file)?;
+        move_entries(wal_dir, &aside, &log_dir::is_owner_file)?;
+        Ok(is_present(&aside).then_some(aside))
+    }
+
+    /// Makes `new` the member. Returns the directory with the old one's files.
+    pub(super) fn install(&self, new: &Path, suffix: &str) -> io::Result<Option<PathBuf>> {
+        let (current, workplace) = (self.data_dir.join("member"), self.workplace());
+        let aside = workplace.join(format!("member.{suffix}"));
+        self.give_to_owner(new)?;
+        if workplace == current {
+            // No start accepts the directory while it has files of both.
+            data_dir::mark(&current, RESTORING).map_err(failed)?;
+            let is_data =
+                |name: &str| !["LOCK", "lost+found", RESTORING].contains(&name) && !name.starts_with("member.");
+            move_entries(&current, &aside, &is_data)?;
+            move_entries(new, &current, &is_data)?;
+            data_dir::unmark(&current, RESTORING).map_err(failed)?;
+            fs::remove_dir_all(new)?;
+        } else if is_present(&current) {
+            fs::rename(new, &aside)?;
             exchange(&aside, &current)?;
-            moved.push(aside);
         } else {
-            fs::rename(&aside, &current)?;
+            fs::rename(new, &current)?;
         }
-        File::open(&self.data_dir)?.sync_all()?;
-        Ok(moved)
+        File::open(workplace)?.sync_all()?;
+        Ok(is_present(&aside).then_some(aside))
+    }
+
+    /// Lets the member's user start on what root has created.
+    pub(super) fn give_to_owner(&self, path: &Path) -> io::Result<()> {
+        if !rustix::process::geteuid().is_root() {
+            return Ok(());
+        }
+        if path.symlink_metadata()?.is_dir() {
+            fs::read_dir(path)?.try_for_each(|entry| self.give_to_owner(&entry?.path()))?;
+        }
+        let owner = self.data_dir.join("member").metadata().or_else(|_| self.data_dir.metadata())?;
+        lchown(path, Some(owner.uid()), Some(owner.gid()))
     }
 }
 
-/// Moves file by file, because `wal_dir` may be a mount point.
-fn move_log(wal_dir: &Path, aside: PathBuf) -> io::Result<Option<PathBuf>> {
-    let mut names = fs::read_dir(wal_dir)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
-    names.retain(|name| is_log_file(&name.to_string_lossy()));
+pub(super) fn unix_millis() -> u128 {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()
+}
+
+/// Moves entries one by one, because either directory may be a link or a mount point. Creates `to` if there are any.
+pub(super) fn move_entries(from: &Path, to: &Path, is_moved: &dyn Fn(&str) -> bool) -> io::Result<()> {
+    let mut names = fs::read_dir(from)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
+    names.retain(|name| is_moved(&name.to_string_lossy()));
     if names.is_empty() {
-        return Ok(None);
-    }
-    fs::DirBuilder::new().mode(0o700).create(&aside)?;
-    names.iter().try_for_each(|name| fs::rename(wal_dir.join(name), aside.join(name)))?;
-    [&aside, wal_dir].iter().try_for_each(|directory| File::open(directory)?.sync_all())?;
-    Ok(Some(aside))
-}
-
-/// Lets the member's user start on what root has created.
-fn give_to_owner(directory: &Path, like: &Path) -> io::Result<()> {
-    if !rustix::process::geteuid().is_root() {
         return Ok(());
     }
-    let owner = like.metadata()?;
-    let give = |path: &Path| lchown(path, Some(owner.uid()), Some(owner.gid()));
-    fs::read_dir(directory)?.try_for_each(|entry| give(&entry?.path()))?;
-    give(directory)
+    data_dir::make(to).map_err(failed)?;
+    names.iter().try_for_each(|name| fs::rename(from.join(name), to.join(name)))?;
+    [to, from].iter().try_for_each(|directory| File::open(directory)?.sync_all())
 }
 
 fn exchange(new: &Path, current: &Path) -> io::Result<()> {

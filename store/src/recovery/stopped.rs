@@ -12,9 +12,10 @@ use prost::Message as _;
 
 use super::{Position, failed};
 use crate::apply::{Command, LogReader, Logged, meta};
+use crate::data_dir::log_dir;
 use crate::engine::Family;
 use crate::engine::damaged::Damaged;
-use crate::integrity::{self, Report};
+use crate::integrity::{self, Kind, Report};
 use crate::log::RealDisk;
 use crate::log::salvage::{Remains, after};
 use crate::member::Seats;
@@ -28,7 +29,7 @@ pub struct Stopped {
     pub(super) data_dir: PathBuf,
     pub(super) wal_dir: Option<PathBuf>,
     log: OnceCell<Remains>,
-    _lock: Option<File>,
+    _locks: [Option<File>; 2],
 }
 
 /// The newest membership so far, and what the members have published.
@@ -46,7 +47,7 @@ impl Stopped {
     /// [`io::ErrorKind::WouldBlock`] if a member runs on the directory; any other if it cannot be locked.
     pub fn open(data_dir: &Path, wal_dir: Option<&Path>) -> io::Result<Stopped> {
         let path = data_dir.join("member/LOCK");
-        let _lock = match File::open(&path).and_then(|file| Ok(file.try_lock().map(|()| file)?)) {
+        let lock = match File::open(&path).and_then(|file| Ok(file.try_lock().map(|()| file)?)) {
             Ok(file) => Some(file),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
@@ -54,13 +55,29 @@ impl Stopped {
             }
             Err(error) => return Err(io::Error::new(error.kind(), format!("cannot lock {}: {error}", path.display()))),
         };
-        if let Some(path) = wal_dir
-            && let Ok(Err(fs::TryLockError::WouldBlock)) = File::open(path).map(|directory| directory.try_lock())
-        {
-            return Err(io::Error::other(format!("another member is running on --wal-dir {}", path.display())));
-        }
-        let report = integrity::check(data_dir, wal_dir);
-        Ok(Stopped { report, data_dir: data_dir.into(), wal_dir: wal_dir.map(Into::into), log: OnceCell::new(), _lock })
+        let log = wal_dir.map_or_else(|| data_dir.join("member/log"), Path::to_owned);
+        let log_lock = log_dir::lock(&log).map_err(|log_dir::InUse| {
+            let message = format!("another member is running on --wal-dir {}", log.display());
+            io::Error::new(io::ErrorKind::ResourceBusy, message)
+        })?;
+        let (report, _locks) = (integrity::check(data_dir, wal_dir), [lock, log_lock]);
+        Ok(Stopped {
+            report,
+            data_dir: data_dir.into(),
+            wal_dir: wal_dir.map(Into::into),
+            log: OnceCell::new(),
+            _locks,
+        })
+    }
+
+    /// Checks that the log may be replayed, compared or moved as this member's.
+    ///
+    /// # Errors
+    /// If it belongs to another data directory.
+    pub fn require_own_log(&self) -> io::Result<()> {
+        let Some(problem) = self.report.problems.iter().find(|it| it.kind == Kind::Foreign) else { return Ok(()) };
+        let advice = "correct --data-dir or --wal-dir; if the member's own log is lost, move this one away";
+        Err(io::Error::other(format!("{problem}; {advice}")))
     }
 
     pub(super) fn log(&self) -> &Remains {

@@ -72,9 +72,16 @@ async fn a_running_cluster_with_mutual_tls_passes_from_inside_and_outside() {
         nodes[0].client_port, pki.ca, pair.cert, pair.key
     );
     let (_, levels) = doctor(&nodes[0], &format!("{access} {}", nodes[0].args.join(" "))).await;
-    for (name, count) in
-        [("member", 2), ("port", 4), ("clock", 3), ("cert-key", 2), ("cert-chain", 2), ("cert-name", 2)]
-    {
+    for (name, count) in [
+        ("member", 2),
+        ("ready", 2),
+        ("hash", 2),
+        ("port", 4),
+        ("clock", 3),
+        ("cert-key", 2),
+        ("cert-chain", 2),
+        ("cert-name", 2),
+    ] {
         assert_eq!(levels(name), vec!["ok"; count], "{name}");
     }
 }

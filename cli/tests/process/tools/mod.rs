@@ -1,9 +1,11 @@
 //! Discovery, `member`, `snapshot save`, `doctor`, `--memory-mlock`, and the start under Debian's systemd unit.
 
+mod directories;
 mod discovery;
 mod doctor;
 mod memory;
 mod monitoring;
+mod quorum;
 mod recover;
 mod reference;
 mod replace;
@@ -49,6 +51,19 @@ fn fairlead(node: &Node, line: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_fairlead"));
     command.args(line.split_whitespace()).env_clear().current_dir(node.path("")).kill_on_drop(true);
     command
+}
+
+/// Runs a command that must end with `status` and print `expected`, and returns its standard output.
+async fn run(node: &Node, line: &str, status: i32, expected: &str) -> String {
+    let finished = finish(&mut fairlead(node, line)).await;
+    let is_printed = finished.stdout.contains(expected) || finished.stderr.contains(expected);
+    assert!(finished.status == Some(status) && is_printed, "{line}: {finished:?}");
+    finished.stdout
+}
+
+/// The first line of `output` that contains `part`.
+fn line_with<'a>(output: &'a str, part: &str) -> &'a str {
+    output.lines().find(|line| line.contains(part)).expect(output)
 }
 
 /// Runs a script that must succeed in the directory of `node`, with the binary on its path, and returns its output.

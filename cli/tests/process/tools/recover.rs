@@ -3,18 +3,10 @@
 use fairlead_client::etcd::{Credentials, kv};
 use serde_json::Value;
 
-use super::{cluster, etcdctl, fairlead, finish, shell, url};
-use crate::node::{Node, READY};
+use super::{cluster, etcdctl, run, shell, url};
+use crate::node::READY;
 
 const DIRECTORIES: &str = "--data-dir=d --wal-dir=w";
-
-/// Runs a command that must end with `status` and print `expected`, and returns its standard output.
-async fn run(node: &Node, line: &str, status: i32, expected: &str) -> String {
-    let finished = finish(&mut fairlead(node, line)).await;
-    let is_printed = finished.stdout.contains(expected) || finished.stderr.contains(expected);
-    assert!(finished.status == Some(status) && is_printed, "{line}: {finished:?}");
-    finished.stdout
-}
 
 #[tokio::test]
 async fn a_cluster_continues_from_its_intact_survivor_and_the_damaged_one_rejoins() {

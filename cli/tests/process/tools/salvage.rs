@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use fairlead_client::etcd::{kv, pb};
 use rand::distr::{Alphanumeric, SampleString as _};
 
-use super::{fairlead, finish, shell};
+use super::{fairlead, finish, line_with, run, shell};
 use crate::node::Node;
 use crate::released::keys;
 
@@ -90,7 +90,7 @@ async fn a_lone_member_is_saved_as_far_as_it_is_readable_and_the_loss_is_stated(
         let listing = async || shell(&node, "find d -printf '%p %s %T@\n'").await;
         let before = listing().await;
         let doctor = finish(&mut fairlead(&node, "doctor --data-dir d")).await;
-        assert!(doctor.status == Some(1) && doctor.stdout.contains("member repair --data-dir d"), "{doctor:?}");
+        assert!(doctor.status == Some(1) && doctor.stdout.contains("member repair --data-dir /"), "{doctor:?}");
         let repair =
             finish(&mut fairlead(&node, &format!("member repair --data-dir=d --output=saved.db {flags}"))).await;
         assert!(repair.status == Some(0) && repair.stdout.contains(expected), "{damages}: {repair:?}");
@@ -102,4 +102,72 @@ async fn a_lone_member_is_saved_as_far_as_it_is_readable_and_the_loss_is_stated(
     shell(&node, printed.split_once("as usual:\n").unwrap().1).await;
     node.start().await;
     assert_eq!(keys(&node.client(), 0).await.unwrap(), all[..65]);
+}
+
+/// Puts the keys `/000`, `/001`, …, and returns their values.
+async fn fill(node: &Node, count: usize) -> Vec<String> {
+    let values: Vec<_> = (0..count).map(|_| Alphanumeric.sample_string(&mut rand::rng(), 1_000)).collect();
+    let client = node.client();
+    for (at, value) in values.iter().enumerate() {
+        client.put(kv::put(format!("/{at:03}"), value.clone())).await.unwrap();
+    }
+    values
+}
+
+/// Compacts, which also flushes.
+async fn compact(node: &Node, revision: i64) {
+    node.client().compact(pb::CompactionRequest { revision, physical: true }).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_manifest_that_lists_replaced_tables_loses_nothing() {
+    let mut node = Node::new("http", "--data-dir=d --log-segment-bytes=1MiB");
+    node.start().await;
+    let (values, member) = (fill(&node, 3).await, node.path("d/member"));
+    compact(&node, 4).await;
+    let (early, tables) = (fs::read(&files(&member, "MANIFEST")[0]).unwrap(), files(&member, ".sst"));
+    for round in 2..=12 {
+        fill(&node, 3).await;
+        compact(&node, 1 + 3 * round).await;
+    }
+    assert!(crate::node::eventually(async || tables.iter().any(|table| !table.exists())).await);
+    node.kill().await;
+    damage(&member, "entry:0", &values);
+    // Removes the inputs of a compaction that the kill has interrupted. Only the manifest tells them from live tables.
+    drop(fairlead_store::raft::open_state(&member.join("state"), fairlead_store::rocks_engine()).unwrap());
+    fs::write(&files(&member, "MANIFEST")[0], early).unwrap();
+    run(&node, "doctor --data-dir d", 1, "either this table is lost").await;
+    let printed = run(&node, "member repair --data-dir=d", 0, "nothing that this member had is lost").await;
+    assert!(printed.contains("saved revision 37 "), "{printed}");
+}
+
+#[tokio::test]
+async fn the_keys_of_a_damaged_block_come_from_a_backup_if_the_history_shows_them_unchanged() {
+    let mut node = Node::new("http", "--data-dir=d --log-segment-bytes=1MiB --backup-dir=b --backup-interval=1s");
+    node.start().await;
+    let mut values = fill(&node, 60).await;
+    assert!(node.logs(&["wrote a backup", "-rev61.db"]).await);
+    node.add("--backup-dir=");
+    node.start().await;
+    // Without the log entry of this put, the backup alone ends at revision 61.
+    values.extend(fill(&node, 1).await);
+    node.client().delete_range(pb::DeleteRangeRequest { key: "/021".into(), ..Default::default() }).await.unwrap();
+    for _ in 0..20 {
+        node.client().put(kv::put("/022", "changed")).await.unwrap();
+    }
+    let all = keys(&node.client(), 0).await.unwrap();
+    for (revision, copy) in [(61, "with-history"), (83, "compacted")] {
+        node.start().await;
+        compact(&node, revision).await;
+        node.kill().await;
+        shell(&node, &format!("cp -r d {copy}")).await;
+        ["entry:60", "block:20"].iter().for_each(|what| damage(&node.path(copy).join("member"), what, &values));
+    }
+    run(&node, "member repair --data-dir=compacted", 0, "--best-effort takes that range from the backup").await;
+    run(&node, "member repair --data-dir=compacted --best-effort", 0, "changes after revision 61 to ").await;
+    let printed = run(&node, "member repair --data-dir=with-history", 0, "saved revision 83 ").await;
+    shell(&node, line_with(&printed, "snapshot restore")).await;
+    node.add("--data-dir=with-history");
+    node.start().await;
+    assert_eq!(keys(&node.client(), 0).await.unwrap(), all, "{printed}");
 }

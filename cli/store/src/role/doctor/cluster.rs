@@ -5,7 +5,7 @@ use futures::future::join_all;
 use tokio::net::TcpStream;
 
 use super::report::{Check, Level};
-use super::{network, sampling};
+use super::{network, replicas, sampling};
 use crate::etcd_flags::Connection;
 use crate::program;
 use crate::role::member::survey::{Surveyed, label, survey};
@@ -32,7 +32,8 @@ pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check
     )
     .raise_if(all % 2 == 0, Level::Warn, "an odd number of voting members: one fewer tolerates as many failures");
     let members = join_all(survey.members.iter().map(|each| check_member(each, connection, config))).await;
-    std::iter::once(quorum).chain(members.into_iter().flatten()).collect()
+    let replicas = replicas::check(&survey, connection).await;
+    std::iter::once(quorum).chain(members.into_iter().flatten()).chain(replicas).collect()
 }
 
 async fn check_member(each: &Surveyed, connection: &Connection, config: &Config) -> Vec<Check> {

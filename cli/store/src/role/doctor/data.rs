@@ -22,7 +22,10 @@ pub(super) fn check(location: &Location) -> Result<Vec<Check>, Check> {
             return Err(unchecked(error.to_string(), "`snapshot status` on its member/snap/db"));
         }
         Err(error) => {
-            return Ok(vec![Check::new("data", directory, error).raise(Level::Fail, "running as the member's user")]);
+            let is_shared = error.kind() == ErrorKind::ResourceBusy;
+            let advice =
+                if is_shared { "a separate --wal-dir for each member" } else { "running as the member's user" };
+            return Ok(vec![Check::new("data", directory, error).raise(Level::Fail, advice)]);
         }
     };
     let report = &stopped.report;
@@ -60,6 +63,7 @@ fn failure(name: &'static str, problem: &Problem, location: &Location) -> Check 
     let repair = format!("`{} member repair {}`", program::name(), location.flags());
     let advice = match problem.kind {
         Kind::NewerFormat => "the newer binary that wrote it".to_owned(),
+        Kind::Foreign => "correcting --data-dir or --wal-dir".to_owned(),
         Kind::Unreadable => format!("checking the permissions and the mount; if the disk is failing, {repair}"),
         _ => format!("putting the original back, or {repair}"),
     };

@@ -8,6 +8,7 @@ mod cluster;
 mod data;
 mod machine;
 mod network;
+mod replicas;
 mod report;
 pub(super) mod sampling;
 

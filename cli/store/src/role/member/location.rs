@@ -3,9 +3,12 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use fairlead_store::recovery::Stopped;
+use fairlead_store::recovery::{Stopped, directory_flags};
 
 use crate::etcd_flags::Connection;
+
+/// The file in a data directory that records an unfinished `member repair`.
+pub(crate) const JOURNAL: &str = "repair.json";
 
 pub(crate) struct Location {
     /// The store's own data directory.
@@ -37,8 +40,7 @@ impl Location {
 
     /// The flags that name this location in a command.
     pub(crate) fn flags(&self) -> String {
-        let wal_dir = self.wal_dir.as_ref().map(|path| format!(" --wal-dir {}", quoted(path.display())));
-        format!("--data-dir {}{}", quoted(self.data_dir.display()), wal_dir.unwrap_or_default())
+        directory_flags(&self.data_dir, self.wal_dir.as_deref())
     }
 
     /// Uses a server's certificates where `connection` has none.
@@ -48,11 +50,4 @@ impl Location {
             connection.pair.get_or_insert((pki.join("store-client.crt"), pki.join("store-client.key")));
         }
     }
-}
-
-/// `text` as one word of a shell command.
-pub(crate) fn quoted(text: impl ToString) -> String {
-    let text = text.to_string();
-    let is_plain = !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-:=,".contains(c));
-    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }

@@ -1,5 +1,6 @@
 //! `fairlead member`: replacing, repairing and recovering members. Exit status: 0 on success, 1 on failure, 2 for a wrong command line.
 
+mod alarms;
 pub(super) mod etcdctl;
 pub(super) mod location;
 mod plan;

@@ -65,6 +65,7 @@ pub(super) async fn run(args: &Args) -> Result<()> {
 /// Also returns the client URLs of its peers.
 fn stopped(location: &Location) -> Result<(Survivor, Vec<String>)> {
     let stopped = location.open().context("--data-dir takes a stopped member, and --endpoints a running one")?;
+    stopped.require_own_log()?;
     let position = stopped.position().with_context(|| {
         format!(
             "{} has no readable IDENTITY file; `member repair --salvage` saves its data, if any",

@@ -14,7 +14,7 @@ use fairlead_store::recovery::Stopped;
 use serde::{Deserialize, Serialize};
 
 use super::etcdctl::{Flags, time_limit};
-use super::location::Location;
+use super::location::{JOURNAL, Location};
 use super::plan::{self, Plan};
 use super::replace::{self, Goal};
 use super::survey::{Survey, label, survey};
@@ -22,8 +22,8 @@ use super::{recover, salvage};
 use crate::etcd_flags::Connection;
 use crate::program;
 
-const JOURNAL: &str = "repair.json";
-const GIVE_UP: &str = "To give up this directory's data, move its contents away and repair with --name";
+const GIVE_UP: &str = "To give up this directory's data, add --rejoin if the cluster was restored; otherwise move its \
+    contents away and repair with --name";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -42,6 +42,9 @@ pub(crate) struct Args {
     /// Continue although no damage is found, or files are inaccessible.
     #[arg(long)]
     force: bool,
+    /// Give up the member's data, and join the new cluster that one of its peers was restored as.
+    #[arg(long, conflicts_with = "is_requested")]
+    rejoin: bool,
     /// Exit once the member can be started. Run the command again to promote it.
     #[arg(long)]
     no_wait: bool,
@@ -93,6 +96,7 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     let path = location.data_dir.join(JOURNAL);
     if args.salvage.is_requested {
         let stopped = location.open()?;
+        stopped.require_own_log()?;
         check_damage(&stopped, &location, true)?;
         return salvage::run(&stopped, &location, &args.salvage);
     }
@@ -106,6 +110,7 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock && journal.is_some() => None,
         opened => Some(opened.context("nothing was changed")?),
     };
+    stopped.iter().try_for_each(Stopped::require_own_log).context("nothing was changed")?;
     let mut connection = args.connection.settings()?;
     location.add_certificates(&mut connection);
     // A successor that is damaged in its turn needs a repair of its own.
@@ -119,14 +124,19 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         (journal, survey(&connection).await?)
     } else {
         let stopped = stopped.as_ref().context("the member is running")?;
-        if !check_damage(stopped, &location, args.force)? {
+        if !check_damage(stopped, &location, args.force)? && !args.rejoin {
             eprintln!("no damage found: nothing to do. To replace the member anyway, add --force.");
             return Ok(());
         }
         let Some(cluster) = find_peers(stopped, &mut connection).await? else {
+            ensure!(!args.rejoin, "nothing was changed: this member knows no peer to rejoin; set --endpoints");
             return salvage::run(stopped, &location, &args.salvage);
         };
-        check_history(stopped, &cluster, &connection).await?;
+        if args.rejoin {
+            check_rejoin(stopped, &cluster).context("nothing was changed")?;
+        } else {
+            check_history(stopped, &cluster, &connection).await?;
+        }
         let mut journal = identify(args, stopped, &cluster).context("nothing was changed")?;
         journal.is_learner &= !was_voter;
         (journal, cluster)
@@ -197,6 +207,17 @@ async fn check_history(stopped: &Stopped, cluster: &Survey, connection: &Connect
     Ok(())
 }
 
+/// Fails unless `cluster` is a new one at the address of a former peer.
+fn check_rejoin(stopped: &Stopped, cluster: &Survey) -> Result<()> {
+    let id = cluster.cluster_id;
+    let is_new = stopped.report.identity.as_ref().is_none_or(|own| own.cluster != id);
+    ensure!(is_new, "the directory already belongs to cluster {id:x}; --rejoin is for one that was restored since");
+    let known: Vec<_> = stopped.members().into_iter().flat_map(|it| it.peer_ur_ls).collect();
+    let has_peer = cluster.members.iter().flat_map(|it| &it.member.peer_ur_ls).any(|url| known.contains(url));
+    ensure!(has_peer || known.is_empty(), "cluster {id:x} has none of this member's peers; check --endpoints");
+    Ok(())
+}
+
 /// Finds out which member the directory belongs to.
 fn identify(args: &Args, stopped: &Stopped, cluster: &Survey) -> Result<Journal> {
     let (identity, remembered) = (stopped.report.identity.as_ref(), stopped.members());
@@ -214,7 +235,7 @@ fn identify(args: &Args, stopped: &Stopped, cluster: &Survey) -> Result<Journal>
     let given = args.peer_urls.as_deref().map(replace::peer_urls).transpose()?;
     let names = [args.name.as_ref(), own.map(|it| it.1), own_name];
     Ok(Journal {
-        cluster: identity.map_or(cluster.cluster_id, |it| it.cluster),
+        cluster: identity.filter(|_| !args.rejoin).map_or(cluster.cluster_id, |it| it.cluster),
         old: identity.map(|it| it.member).or(own.map(|it| it.0)).unwrap_or_default(),
         name: names.into_iter().flatten().find(|name| !name.is_empty()).context("set --name")?.clone(),
         peer_urls: given

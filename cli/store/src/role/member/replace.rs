@@ -178,7 +178,10 @@ impl Replacement<'_> {
     async fn finish(&mut self) -> anyhow::Result<()> {
         loop {
             match self.step().await {
-                Ok(true) => return Ok(()),
+                Ok(true) => {
+                    super::alarms::disarm_removed(&self.client).await;
+                    return Ok(());
+                }
                 Ok(false) => {}
                 Err(error) if error.downcast_ref().is_some_and(is_passing) => {
                     self.report(format!("retrying: {error:#}"))

@@ -6,9 +6,9 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use fairlead_store::recovery::{Salvage, Salvaged, Stopped};
+use fairlead_store::recovery::{Salvage, Salvaged, Stopped, quoted, quoted_path};
 
-use super::location::{Location, quoted};
+use super::location::Location;
 use crate::program;
 
 #[derive(Debug, clap::Args)]
@@ -49,25 +49,26 @@ pub(super) fn run(stopped: &Stopped, location: &Location, options: &Options) -> 
     }
     if saved.members.len() > 1 {
         let urls: Vec<_> = saved.members.iter().flat_map(|member| member.client_ur_ls.iter().cloned()).collect();
-        let endpoints = quoted(urls.join(","));
+        let endpoints = quoted(&urls.join(","));
         writeln!(
             out,
-            "other members may have newer data: if any is left, repair with --endpoints {endpoints} instead"
+            "other members may have newer data: if a majority is left, repair with --endpoints {endpoints} instead"
         )?;
     }
     writeln!(out, "the data directory is unchanged. To continue from the backup, run this and start as usual:")?;
-    restore_commands(stopped, location, &saved, &file, now).iter().try_for_each(|line| writeln!(out, "  {line}"))?;
-    Ok(())
+    Ok(writeln!(out, "  {}", restore_command(stopped, location, &saved, &file, now))?)
 }
 
-fn restore_commands(stopped: &Stopped, location: &Location, saved: &Salvaged, file: &Path, now: i64) -> Vec<String> {
-    let file = quoted(file.display());
-    if let Some(server) = &location.server {
-        return vec![format!("fairlead server --data-dir {} --restore {file}", quoted(server.display()))];
-    }
+/// One command, so that no step runs after another has failed. Its token makes a second run fail.
+fn restore_command(stopped: &Stopped, location: &Location, saved: &Salvaged, file: &Path, now: i64) -> String {
+    let file = quoted_path(file);
     let (identity, remembered) = (stopped.report.identity.as_ref(), stopped.members());
     let members = if remembered.is_empty() { &saved.members } else { &remembered };
     let own = members.iter().find(|it| identity.map_or(members.len() == 1, |own| own.member == it.id));
+    if let Some(server) = location.server.as_ref().filter(|_| own.is_none()) {
+        // The server knows its name and address.
+        return format!("fairlead server --data-dir {} --restore {file}", quoted_path(server));
+    }
     let name =
         own.map(|it| &*it.name).filter(|name| !name.is_empty()).or(identity.map(|it| &*it.name)).unwrap_or("NAME");
     let urls = own.map_or(vec!["PEER_URL".to_owned()], |it| it.peer_ur_ls.clone());
@@ -75,20 +76,13 @@ fn restore_commands(stopped: &Stopped, location: &Location, saved: &Salvaged, fi
     // Clients must not keep what they have seen of lost writes.
     let is_whole = saved.losses.is_empty() && members.len() == 1;
     let bump = if is_whole { "" } else { " --bump-revision 1000000000 --mark-compacted" };
-    let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
-    let separate_log = location.wal_dir.iter().filter(|it| !real(it).starts_with(real(&location.data_dir)));
-    let directories = separate_log.chain([&location.data_dir]).filter(|it| it.exists());
-    let directories: Vec<_> = directories.map(|it| quoted(it.components().as_path().display())).collect();
-    let moves = directories.iter().map(|it| format!("mv {it} {it}.damaged-{now}"));
-    let owners = directories.iter().map(|it| format!("chown -R --reference {it}.damaged-{now} {it}"));
-    let restore = format!(
-        "{} snapshot restore {file} {} --name {} --initial-advertise-peer-urls {} --initial-cluster {} \
+    format!(
+        "{} snapshot restore {file} --replace {} --name {} --initial-advertise-peer-urls {} --initial-cluster {} \
          --initial-cluster-token salvaged-{now}{bump}",
         program::name(),
         location.flags(),
         quoted(name),
-        quoted(urls.join(",")),
-        quoted(cluster.join(",")),
-    );
-    moves.chain([restore]).chain(owners).collect()
+        quoted(&urls.join(",")),
+        quoted(&cluster.join(",")),
+    )
 }

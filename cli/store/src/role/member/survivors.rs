@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 
 use anyhow::{Context as _, Result, ensure};
-use fairlead_store::recovery::Position;
+use fairlead_store::recovery::{Position, quoted};
 use serde::{Deserialize, Serialize};
 
 use crate::program;
@@ -41,7 +41,7 @@ impl Survivor {
 
     fn repair(&self, flag: &str) -> String {
         let directory = self.directory_flags.as_deref().unwrap_or("--data-dir DIR");
-        format!("     on {}: {} member repair {flag} {directory}", self.label(), program::name())
+        format!("     # on {}\n     {} member repair {flag} {directory}", self.label(), program::name())
     }
 }
 
@@ -109,20 +109,21 @@ fn steps(survivors: &[Survivor], first: &Survivor) -> Vec<String> {
         lines.push(format!("{} is damaged but ahead of it. See first whether its backup is newer:", first.label()));
         lines.push(first.repair("--salvage"));
     }
+    // Unlike --force-new-cluster, a restore can bump the revision, so that no client sees one number used for two writes.
     lines.extend([
         "\n1. Stop all members, and keep the lost ones from starting.".to_owned(),
-        format!("2. Start {} with its usual flags and one more; remove that again once it serves:", best.label()),
-        format!("     {} ... --force-new-cluster", program::member_command()),
-        "     or, on a server: fairlead server ... --store-arg=--force-new-cluster".to_owned(),
-        "3. Bring back the others one at a time, and start each when its command says so:".to_owned(),
+        "2. Run this, then the restore that it prints, which bumps the revision. Start that member as usual."
+            .to_owned(),
+        best.repair("--salvage"),
+        "3. Bring back the others one at a time, and start each when its command says so.".to_owned(),
     ]);
     lines.extend(
-        survivors.iter().filter(|it| it.position.member != best.position.member).map(|it| it.repair("--force")),
+        survivors.iter().filter(|it| it.position.member != best.position.member).map(|it| it.repair("--rejoin")),
     );
     lines.push(format!(
-        "     for a lost disk: {} member repair --data-dir DIR --name NAME --peer-urls URLS --endpoints {}",
+        "     # for a lost disk\n     {} member repair --data-dir DIR --name NAME --peer-urls URLS --endpoints {}",
         program::name(),
-        best.url.as_deref().unwrap_or("URL")
+        quoted(best.url.as_deref().unwrap_or("URL"))
     ));
     lines
 }
@@ -158,8 +159,8 @@ mod tests {
     }
 
     #[test]
-    fn a_new_cluster_is_forced_only_without_a_quorum_and_from_the_newest_intact_log() {
-        for (survivors, expected, is_forced) in [
+    fn a_new_cluster_is_founded_only_without_a_quorum_and_from_the_newest_intact_log() {
+        for (survivors, expected, is_founded) in [
             ("1.2.8 2.2.9", "Continue from m (2).\nNot compared: 3, 4, 5.", true),
             ("1.2.90 2.3.9", "Continue from m (2)", true),
             ("1.2.8 2.2.8 9.2.9", "Continue from m (9)", true),
@@ -172,7 +173,7 @@ mod tests {
             ("1.2.8 2.2.8?", "different clusters", false),
         ] {
             let advice = advice(survivors);
-            assert!(advice.contains(expected) && advice.contains("--force-new-cluster") == is_forced, "{advice}");
+            assert!(advice.contains(expected) && advice.contains("bumps the revision") == is_founded, "{advice}");
         }
     }
 }

@@ -1,19 +1,21 @@
 //! `fairlead snapshot restore FILE --data-dir …`: a new member's data dir out of a snapshot, under a new cluster's membership.
 //!
 //! Run it once for each member of the new cluster, from the same file and with the same `--initial-cluster`. Flags and
-//! defaults are etcdutl's. Does not: touch a data dir that is not empty, or fetch the file.
+//! defaults are etcdutl's. Does not: touch a data dir that is not empty without `--replace`, or fetch the file.
 
 use std::io::Write;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use fairlead_store::config::{Config, InitialCluster, Invalid, Url};
 use fairlead_store::data_dir::initial_ids;
-use fairlead_store::engine::Engine;
-use fairlead_store::engine::rocks::{self, RocksEngine};
+use fairlead_store::recovery::{directory_flags, quoted};
 use fairlead_store::restore::{Options, restore_with};
+use fairlead_store::rocks_engine;
+use fairlead_store::snapshot_file::Summary;
 use serde_json::json;
+
+use crate::role::member::location::{JOURNAL, Location};
 
 /// Flags.
 #[derive(Debug, clap::Args)]
@@ -27,6 +29,9 @@ pub(crate) struct Restore {
     /// A separate directory for the Raft log; start the member with the same --wal-dir.
     #[arg(long)]
     wal_dir: Option<PathBuf>,
+    /// Replace a stopped member's data, and keep it as member.old-TIME. Requires a token that the directory has not had.
+    #[arg(long)]
+    replace: bool,
     /// This member's name.
     #[arg(long, default_value = "default")]
     name: String,
@@ -78,8 +83,8 @@ pub(crate) fn run(flags: &Restore, out: &mut impl Write) -> Result<()> {
     let mut options = Options::default();
     (options.bump_revision, options.skip_hash_check) = (flags.bump_revision, flags.skip_hash_check);
     options.progress = Some(super::report_progress);
-    let summary = restore_with(&flags.file, &config, Arc::new(open_engine), options)
-        .with_context(|| format!("cannot restore {}", flags.file.display()))?;
+    let summary =
+        restore(flags, &config, options).with_context(|| format!("cannot restore {}", flags.file.display()))?;
     let ids = initial_ids(&config);
     for (_, id, urls) in &ids {
         super::log("added member", &json!({"added-peer-id": format!("{id:x}"), "added-peer-peer-urls": urls}));
@@ -98,16 +103,18 @@ pub(crate) fn run(flags: &Restore, out: &mut impl Write) -> Result<()> {
         let bumped = summary.header.revision.saturating_add_unsigned(flags.bump_revision);
         writeln!(out, "bumped the revision to {bumped} and marked it as compacted")?;
     }
-    let wal_dir = flags.wal_dir.as_ref().map(|dir| format!(" --wal-dir {}", dir.display())).unwrap_or_default();
+    if flags.replace {
+        return Ok(writeln!(out, "next, once every member of --initial-cluster is restored, start this one as usual")?);
+    }
     writeln!(
         out,
-        "next, once every member of the cluster is restored:\n  {} --name {} --data-dir {}{wal_dir} \\\n    \
+        "next, once every member of the cluster is restored:\n  {} --name {} {} \\\n    \
          --initial-cluster {} --initial-cluster-token {} …",
         crate::program::member_command(),
-        config.name,
-        config.data_dir.display(),
-        config.initial_cluster,
-        config.initial_cluster_token
+        quoted(&config.name),
+        directory_flags(&config.data_dir, config.wal_dir.as_deref()),
+        quoted(&config.initial_cluster.to_string()),
+        quoted(&config.initial_cluster_token)
     )?;
     Ok(())
 }
@@ -124,6 +131,17 @@ fn config(flags: &Restore) -> Config {
     }
 }
 
-fn open_engine(folder: &Path) -> Result<Arc<dyn Engine>, fairlead_store::engine::Error> {
-    Ok(Arc::new(RocksEngine::open(folder, &rocks::Config::default())?))
+fn restore(flags: &Restore, config: &Config, options: Options) -> Result<Summary> {
+    if !flags.replace {
+        return Ok(restore_with(&flags.file, config, rocks_engine(), options)?);
+    }
+    let location = Location::new(&config.data_dir, config.wal_dir.as_deref());
+    let (summary, moved) = location.open()?.replace(&flags.file, config, options)?;
+    moved.iter().for_each(|path| eprintln!("moved the old files to {}", path.display()));
+    // A repair in the old cluster cannot be continued.
+    let journal = location.data_dir.join(JOURNAL);
+    if journal.exists() {
+        std::fs::remove_file(journal)?;
+    }
+    Ok(summary)
 }
