@@ -9,6 +9,7 @@ mod data;
 mod flags;
 mod gateway;
 mod guards;
+mod http2;
 mod manual;
 mod member;
 mod membership;

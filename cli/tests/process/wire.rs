@@ -28,7 +28,7 @@ pub(crate) fn get(port: u16, host: &str, path: &str) -> Option<u16> {
     get_over(&mut connect(port), host, path)
 }
 
-/// An HTTP/2 connection without streams.
+/// An HTTP/2 connection.
 pub(crate) struct Http2 {
     stream: TcpStream,
     /// The server's SETTINGS_MAX_CONCURRENT_STREAMS.
@@ -49,6 +49,12 @@ impl Http2 {
     pub(crate) fn send(&mut self, kind: u8, payload: &[u8]) {
         let header = [0, 0, u8::try_from(payload.len()).unwrap(), kind, 0, 0, 0, 0, 0];
         self.stream.write_all(&[&header, payload].concat()).unwrap();
+    }
+
+    /// Sends a request that has only the header block `block`.
+    pub(crate) fn request(&mut self, stream: u8, block: &[u8]) {
+        let [high, low] = u16::try_from(block.len()).unwrap().to_be_bytes();
+        self.stream.write_all(&[&[0, high, low, 1, 5, 0, 0, 0, stream], block].concat()).unwrap();
     }
 
     /// The payload of the next frame of `kind`, or `None` if the connection ends or stays silent.

@@ -4,17 +4,19 @@ use futures::FutureExt as _;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use super::Remote;
-use super::authority::Repaired;
 use super::frame::{DATA, HEADER_BYTES, Header, PREFACE};
 use super::held::has_request;
 use super::ping_limit::PingLimit;
+use super::repaired::Repaired;
+use super::resets::Resets;
 
 /// Reads `frames`, after the preface, through the wrappers. Each stream's data and the other bytes must survive.
 pub(crate) fn http2(frames: &[u8]) {
     let sent = [PREFACE, frames].concat();
-    let repaired = read_all(Repaired::new(&sent[..])).expect("a slice does not fail");
+    let repaired = read_all(Repaired::new(&sent[..], Remote::Unix)).expect("a slice does not fail");
     assert_eq!(data(&repaired[PREFACE.len()..]), data(frames));
     assert!(has_request(&sent) || !has_request(&sent[..sent.len() / 2]), "more input took a request back");
+    Resets::new(Remote::Unix).sent(&[std::io::IoSlice::new(frames)], frames.len());
 
     let socket = tokio::io::join(&sent[..], tokio::io::sink());
     if let Ok(limited) = read_all(PingLimit::new(socket, Remote::Unix, std::time::Duration::MAX)) {

@@ -33,7 +33,10 @@ pub(super) async fn hold(
     tokio::select! {
         biased;
         () = released.cancelled() => {}
-        requested = tokio::time::timeout(HOLD_MAX, requested) => requested.ok()??,
+        requested = tokio::time::timeout(HOLD_MAX, requested) => {
+            let warn = |_: &_| tracing::warn!(reason = "the member has not joined a quorum", "closing connection");
+            requested.inspect_err(warn).ok()??;
+        }
     }
     Some(input)
 }

@@ -14,10 +14,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
 use super::connection::Remote;
-use super::frame::{DATA, GOAWAY, HEADER_BYTES, HEADERS, Header, PING, PREFACE};
+use super::frame::{ACK, DATA, GOAWAY, HEADER_BYTES, HEADERS, Header, PING, PREFACE};
 
 const STRIKES_ALLOWED: u32 = 2;
-const ACK: u8 = 1;
 const ENHANCE_YOUR_CALM: u32 = 0xb;
 
 /// A server's side of a connection, with its client's pings counted.

@@ -31,11 +31,11 @@ use tower::Service as _;
 
 use crate::config::{ClientPolicy, Config, Limits};
 
-use super::authority::Repaired;
 use super::connection::{Connection, Remote, Stream};
 use super::listener::{Bound, BoundSocket, Speaks};
 use super::ping_limit::PingLimit;
-use super::{Listener, Metrics, handshake_error, held, host_whitelist, tls};
+use super::repaired::Repaired;
+use super::{Listener, Metrics, handshake_error, held, host_whitelist, resets, tls};
 
 /// Pause after an accept that failed for want of something (open files), so as not to spin.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
@@ -368,7 +368,7 @@ async fn serve_http(shared: &Arc<Shared>, stream: Stream, connection: Connection
         None => Some(bytes::BytesMut::new()),
     };
     let Some(input) = input else { return };
-    let stream = Box::new(Repaired::new(stream).after(input).opening_within(opening_max));
+    let stream = Box::new(Repaired::new(stream, remote).after(input).opening_within(opening_max));
     let mut serving = shared.http.serve(stream, service);
     let ended = tokio::select! {
         biased;
@@ -379,7 +379,7 @@ async fn serve_http(shared: &Arc<Shared>, stream: Stream, connection: Connection
         }
     };
     if let Err(error) = ended {
-        tracing::debug!(listener = shared.options.name, "remote-addr" = %remote, error = %error, "connection ended");
+        resets::ended(remote, &*error);
     }
 }
 
