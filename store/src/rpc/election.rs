@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status};
 
 use super::Context;
 use super::observe::Observing;
-use super::queue::{self, Abandon, Place};
+use super::queue::{self, Place, Waiter};
 
 /// The service.
 #[derive(Clone)]
@@ -61,27 +61,10 @@ impl Election for ElectionService {
         let ctx = &self.ctx.for_caller(&request);
         let r = request.into_inner();
         let lease = queue::session(ctx, r.lease).await?;
-        let (prefix, key) = (queue::prefix(&r.name), queue::key(&r.name, lease));
-        let txn = pb::TxnRequest {
-            compare: vec![queue::created_at(&key, 0)],
-            success: vec![queue::put(&key, r.value.clone(), lease)],
-            failure: vec![queue::get(queue::one(&key))],
-        };
-        let placed = queue::run(ctx, txn).await?;
-        let earlier = placed.ranges.first().and_then(|kvs| kvs.first());
-        let created = earlier.map_or(placed.revision, |own| own.create_revision);
-        let place = Place { key: key.clone(), created };
-        let abandon = placed.succeeded.then(|| Abandon::new(ctx, place.clone()));
-        if earlier.is_some_and(|own| own.value != r.value) {
-            Self::proclaimed(ctx, &place, r.value, lease).await?;
-        }
-        let turn = queue::wait_for_turn(ctx, &prefix, &place).await?;
-        if let Some(abandon) = abandon {
-            abandon.keep();
-        }
-        turn.ok_or_else(not_leader)?;
-        let leader = epb::LeaderKey { name: r.name, key, rev: created, lease };
-        let header = Some(ctx.header(placed.revision));
+        let mut waiter = Waiter::join(ctx, &r.name, lease, Some(r.value)).await?;
+        waiter.wait().await?.ok_or_else(not_leader)?;
+        let leader = epb::LeaderKey { name: r.name, key: waiter.place.key.clone(), rev: waiter.place.created, lease };
+        let header = Some(ctx.header(waiter.revision));
         Ok(Response::new(epb::CampaignResponse { header, leader: Some(leader) }))
     }
 

@@ -10,7 +10,7 @@ use lockpb::lock_server::Lock;
 use tonic::{Request, Response, Status};
 
 use super::kv::mismatched;
-use super::queue::{self, Abandon, Place};
+use super::queue::{self, Waiter};
 use super::{Context, validate};
 use crate::apply::{Command, Outcome};
 
@@ -45,32 +45,9 @@ impl Lock for LockService {
         let ctx = &self.ctx.for_caller(&request);
         let r = request.into_inner();
         let lease = queue::session(ctx, r.lease).await?;
-        let (prefix, key) = (queue::prefix(&r.name), queue::key(&r.name, lease));
-        let owner = || queue::get(queue::first(&prefix));
-        let placed = queue::run(
-            ctx,
-            pb::TxnRequest {
-                compare: vec![queue::created_at(&key, 0)],
-                success: vec![queue::put(&key, "".into(), lease), owner()],
-                failure: vec![queue::get(queue::one(&key)), owner()],
-            },
-        )
-        .await?;
-        let first = |range: Option<&Vec<_>>| range.and_then(|kvs| kvs.first()).map_or(0, created);
-        let created = if placed.succeeded { placed.revision } else { first(placed.ranges.first()) };
-        let owner_created = first(placed.ranges.last());
-        let answer =
-            |revision| Ok(Response::new(lockpb::LockResponse { header: Some(ctx.header(revision)), key: key.clone() }));
-        if owner_created == 0 || owner_created == created {
-            return answer(placed.revision);
-        }
-        let place = Place { key: key.clone(), created };
-        let abandon = placed.succeeded.then(|| Abandon::new(ctx, place.clone()));
-        let turn = queue::wait_for_turn(ctx, &prefix, &place).await?;
-        if let Some(abandon) = abandon {
-            abandon.keep();
-        }
-        answer(turn.ok_or_else(|| Status::unknown("mutex: session is expired"))?)
+        let mut waiter = Waiter::join(ctx, &r.name, lease, None).await?;
+        let revision = waiter.wait().await?.ok_or_else(|| Status::unknown("mutex: session is expired"))?;
+        Ok(Response::new(lockpb::LockResponse { header: Some(ctx.header(revision)), key: waiter.place.key.clone() }))
     }
 
     async fn unlock(
@@ -81,10 +58,6 @@ impl Lock for LockService {
         let revision = Self::deleted(&ctx, request.into_inner().key).await.map_err(queue::of_a_client)?;
         Ok(Response::new(lockpb::UnlockResponse { header: Some(self.ctx.header(revision)) }))
     }
-}
-
-fn created(kv: &fairlead_proto::etcd::mvccpb::KeyValue) -> i64 {
-    kv.create_revision
 }
 
 #[cfg(test)]

@@ -2,14 +2,14 @@
 //!
 //! Each waiter has a key under `name/`, attached to its lease; the one created first is the owner. A waiter waits until
 //! every key created before its own is gone, watching only the last of those, so that one release wakes one waiter.
-//! Promises: waiting is a watch on this member's hub, and no polling; a waiter whose client gives up takes its key back,
-//! so that nobody waits behind a ghost until its lease ends.
+//! Promises: waiting is a watch on this member's hub, and no polling.
 //! Source: etcd `client/v3/concurrency/{key,mutex,election}.go`, which runs the same against the server itself.
+
+mod waiter;
 
 use bytes::Bytes;
 use fairlead_proto::etcd::mvccpb;
 use fairlead_proto::served::etcdserverpb as pb;
-use fairlead_task::SpawnBoxed as _;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::range_request::{SortOrder, SortTarget};
 use pb::request_op::Request as Op;
@@ -24,6 +24,7 @@ use crate::apply::{Command, Outcome};
 use crate::quota;
 use crate::raft::Trace;
 use crate::watch::{Delivery, Filters, KeyRange, Output, Spec, Stream};
+pub(super) use waiter::Waiter;
 
 /// TTL of the lease that is granted to a caller without one, in seconds: etcd's default for a session. Nobody renews it.
 const SESSION_TTL: i64 = 60;
@@ -169,7 +170,7 @@ fn decode(kv: &Bytes) -> Result<mvccpb::KeyValue, Status> {
 /// Waits until no key under `prefix` is older than `place`, then until the place is known to be still there.
 ///
 /// The revision at which it was seen; `None` where the place was lost, with its lease.
-pub(super) async fn wait_for_turn(ctx: &Context, prefix: &Bytes, place: &Place) -> Result<Option<i64>, Status> {
+async fn wait_for_turn(ctx: &Context, prefix: &Bytes, place: &Place) -> Result<Option<i64>, Status> {
     loop {
         let older = by_creation(prefix, SortOrder::Descend, place.created - 1);
         let (revision, Some(before)) = read(ctx, older).await? else { break };
@@ -216,40 +217,4 @@ pub(super) async fn events(ctx: &Context, delivery: &Delivery) -> Result<Vec<mvc
     let events = events.map_err(|error| Status::internal(error.to_string()))?;
     let decoded = events.into_iter().map(|event| mvccpb::Event::decode(event.0));
     decoded.collect::<Result<_, _>>().map_err(|error| Status::internal(format!("a stored event is malformed: {error}")))
-}
-
-/// Takes a place back unless it is kept: for callers that give up while they wait.
-pub(super) struct Abandon {
-    ctx: Context,
-    place: Option<Place>,
-}
-
-impl Abandon {
-    /// Of a place that this call has made.
-    pub(super) fn new(ctx: &Context, place: Place) -> Abandon {
-        Abandon { ctx: ctx.clone(), place: Some(place) }
-    }
-
-    /// The place is wanted.
-    pub(super) fn keep(mut self) {
-        self.place = None;
-    }
-}
-
-impl Drop for Abandon {
-    fn drop(&mut self) {
-        let Some(place) = self.place.take() else { return };
-        let ctx = self.ctx.clone();
-        self.ctx.tasks().spawn_boxed(async move {
-            let txn = pb::TxnRequest {
-                compare: vec![created_at(&place.key, place.created)],
-                success: vec![delete(&place.key)],
-                failure: Vec::new(),
-            };
-            if let Err(status) = run(&ctx, txn).await {
-                let key = place.key.escape_ascii();
-                tracing::warn!(%key, %status, "failed to delete a waiter's key; it remains until its lease expires");
-            }
-        });
-    }
 }

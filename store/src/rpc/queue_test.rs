@@ -273,3 +273,33 @@ async fn an_observer_sees_each_leader_and_each_of_its_values() {
     assert_eq!(end.message(), "etcdserver: server stopped");
     assert!(room.single.proposed() > 0);
 }
+
+#[tokio::test]
+async fn a_late_clean_up_deletes_only_a_key_that_no_other_call_holds() {
+    // Calls `a` and `b` have one lease. They join (+), get the lock (!) or are cancelled (-).
+    for (steps, is_kept) in [
+        ("a+ unlock b+ b! a-", true),
+        ("a+ b+ unlock b! a-", true),
+        ("a+ b+ a- unlock b!", true),
+        ("a+ b+ unlock a! b-", true),
+        ("a+ unlock a-", false),
+        ("a+ b+ a- b-", false),
+    ] {
+        let (room, mut calls) = (room(), [None, None]);
+        room.lock(room.lease(1).await).await.unwrap();
+        room.lease(2).await;
+        room.ctx.tasks().close();
+        for step in steps.split(' ') {
+            let call = &mut calls[usize::from(step.starts_with('b'))];
+            match &step[1..] {
+                "+" => *call = Some(Waiter::join(&room.ctx, b"l", 2, None).await.unwrap()),
+                "!" => assert!(call.as_mut().unwrap().wait().await.unwrap().is_some(), "{steps}"),
+                "-" => *call = None,
+                _ => room.unlock("l/1").await,
+            }
+            room.ctx.tasks().wait().await;
+        }
+        let (_, own) = queue::read(&room.ctx, queue::one(&"l/2".into())).await.unwrap();
+        assert_eq!(own.is_some(), is_kept, "{steps}");
+    }
+}
