@@ -1,7 +1,7 @@
 //! Compaction by the server itself: the leader proposes it, by age or by count of revisions.
 //!
-//! Promises: only the leader proposes; a member that gains leadership starts sampling anew, so that it never removes what
-//! is younger than the retention. Source: etcd `server/etcdserver/api/v3compactor/{periodic,revision}.go`.
+//! Every member samples its revision, so a change of leader delays nothing. One that lags samples lower revisions, and so never
+//! removes what is younger than the retention. Source: etcd `server/etcdserver/api/v3compactor/{periodic,revision}.go`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -45,22 +45,29 @@ pub async fn run(mode: AutoCompaction, consensus: Arc<dyn Consensus>, mvcc: Mvcc
         }
         let status = consensus.status();
         let leads = status.leader == Some(status.member);
-        if let Some(revision) = plan.next(leads, Instant::now(), mvcc.revision()) {
-            compact(&*consensus, revision).await;
+        if let Some(revision) = plan.next(leads, Instant::now(), mvcc.revision())
+            && compact(&*consensus, revision).await
+        {
+            plan.compacted = revision;
         }
     }
 }
 
-async fn compact(consensus: &dyn Consensus, revision: i64) {
+/// Returns whether the store is now compacted up to `revision`.
+async fn compact(consensus: &dyn Consensus, revision: i64) -> bool {
     let request = CompactionRequest { revision, physical: false };
     match consensus.propose(Command::Compact(request)).await {
         Ok(applied) => match applied.outcome {
-            Ok(_) => tracing::info!(target: "compaction", revision, "completed auto compaction"),
-            Err(Refusal::Compacted) => {}
+            Ok(_) => {
+                tracing::info!(target: "compaction", revision, "completed auto compaction");
+                return true;
+            }
+            Err(Refusal::Compacted) => return true,
             Err(refusal) => tracing::warn!(target: "compaction", revision, %refusal, "auto compaction was rejected"),
         },
         Err(error) => tracing::warn!(target: "compaction", revision, %error, "auto compaction failed"),
     }
+    false
 }
 
 /// What to compact to, and when: pure.
@@ -68,35 +75,30 @@ struct Plan {
     mode: AutoCompaction,
     /// (when, revision), oldest first; never more than a retention's worth.
     samples: VecDeque<(Instant, i64)>,
-    last: i64,
+    /// The newest sample that is older than the retention.
+    expired: i64,
+    compacted: i64,
 }
 
 impl Plan {
     fn new(mode: AutoCompaction) -> Self {
-        Self { mode, samples: VecDeque::new(), last: 0 }
+        Self { mode, samples: VecDeque::new(), expired: 0, compacted: 0 }
     }
 
     fn next(&mut self, leads: bool, now: Instant, revision: i64) -> Option<i64> {
-        if !leads {
-            self.samples.clear();
-            return None;
-        }
         let target = match self.mode {
-            AutoCompaction::Off => None,
-            AutoCompaction::Revision(keep) => Some(revision - keep).filter(|target| *target > 0),
+            AutoCompaction::Off => return None,
+            AutoCompaction::Revision(keep) => revision - keep,
             AutoCompaction::Periodic(retention) => {
                 self.samples.push_back((now, revision));
-                let mut old = None;
                 while let Some((_, revision)) = self.samples.front().filter(|(at, _)| *at + retention <= now) {
-                    old = Some(*revision);
+                    self.expired = *revision;
                     self.samples.pop_front();
                 }
-                old
+                self.expired
             }
         };
-        let target = target.filter(|target| *target > self.last)?;
-        self.last = target;
-        Some(target)
+        (leads && target > self.compacted).then_some(target)
     }
 }
 
@@ -117,22 +119,24 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_new_leader_samples_anew() {
+    async fn a_new_leader_uses_the_samples_that_it_took_as_a_follower() {
         let hour = Duration::from_secs(3600);
         let mut plan = Plan::new(AutoCompaction::Periodic(hour));
         let start = Instant::now();
-        assert_eq!(plan.next(true, start, 100), None);
+        assert_eq!(plan.next(false, start, 100), None);
         assert_eq!(plan.next(false, start + hour, 110), None);
-        assert_eq!(plan.next(true, start + hour + hour / 10, 120), None);
+        assert_eq!(plan.next(true, start + hour + hour / 10, 120), Some(100));
         assert_eq!(plan.next(true, start + 2 * hour + hour / 10, 130), Some(120));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn by_count_the_last_revisions_are_kept_and_nothing_is_asked_twice() {
+    async fn by_count_the_last_revisions_are_kept_and_only_a_failure_is_repeated() {
         let mut plan = Plan::new(AutoCompaction::Revision(1000));
         let now = Instant::now();
         assert_eq!(plan.next(true, now, 900), None);
         assert_eq!(plan.next(true, now, 1500), Some(500));
+        assert_eq!(plan.next(true, now, 1500), Some(500));
+        plan.compacted = 500;
         assert_eq!(plan.next(true, now, 1500), None);
         assert_eq!(plan.next(true, now, 1600), Some(600));
     }
