@@ -56,7 +56,7 @@ cp n3/var/lib/fairlead/server/server-token .
 rejects 2 "FAIRLEAD_DATASTORE_ENDPOINT=10.0.0.5:2379 $SERVER --server https://10.0.0.3 --token-file server-token" 'does not hold the cluster'
 rejects 2 "$SERVER $ETCD --data-dir outdated" 'the store has newer keys'
 prints 1 'etcdctl get /fairlead/names/n2 | wc -l' 0
-stop 5
+signal TERM 5
 
 step 'a removed server exits'
 on 3 'fairlead remove-server n4' >/dev/null
