@@ -1,4 +1,4 @@
-//! I-19 and I-36 to I-39: the guarantees under incidents.
+//! I-19 and I-36 to I-40: the guarantees under incidents.
 //!
 //! Each checks the [`Deadline`]s of its faults against the requests of all clients. A deadline that another fault overlaps is
 //! not checked, since a majority may then be unable to communicate.
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::evidence::{Evidence, Injected, Mark, Op};
 use super::verdict::{Findings, Verdict};
-use crate::fault::incident::{DAMAGED_FILE, DIALLING, LONE_START, ROLLBACK, SLOW_SNAPSHOT, SLOW_SYNCS};
+use crate::fault::incident::{DAMAGED_FILE, DIALLING, LONE_START, ROLLBACK, SICK, SLOW_SNAPSHOT, SLOW_SYNCS};
 use crate::history::admin::{self, register};
 use crate::history::incident::{ANY_ENDPOINT, DEADLINE, Deadline, KEYS, ROLLED_BACK, WATCHED_KEY};
 use crate::history::{Answer, MemberStep, Outcome, Request, WatchStep};
@@ -100,6 +100,21 @@ pub(super) fn one_snapshot(evidence: &Evidence<'_>) -> Verdict {
     findings.verdict()
 }
 
+/// I-40.
+pub(super) fn healthy_majority(evidence: &Evidence<'_>) -> Verdict {
+    deadlines(evidence, &[SICK]).verdict()
+}
+
+/// Whether another fault was active between `from` and the time `to`.
+pub(super) fn is_overlapped(evidence: &Evidence<'_>, fault: &Injected<'_>, from: Mark, to: u64) -> bool {
+    evidence.faults.iter().any(|other| {
+        // The script waits out the deadline, so a later fault is no excuse.
+        let has_begun =
+            other.applied.is_some_and(|mark| mark.at < to && fault.healed.is_none_or(|healed| mark < healed));
+        other.id != fault.id && has_begun && other.healed.is_none_or(|mark| mark > from)
+    })
+}
+
 /// Whether the harness rolled a member's data directory back between two moments.
 pub(super) fn was_rolled_back(evidence: &Evidence<'_>, member: u64, from: Mark, to: Mark) -> bool {
     let key = register(ROLLED_BACK, member);
@@ -130,41 +145,44 @@ fn check_deadline(
     findings: &mut Findings,
 ) {
     let due = from.at.saturating_add(deadline.within_ms.saturating_mul(1_000_000));
-    let met = |member: &u64| met_at(evidence, *member, from, deadline.may_exit).filter(|at| *at <= due);
+    let met = |member: &u64| met_at(evidence, *member, from, deadline).filter(|at| *at <= due);
     let mut times: Vec<u64> = deadline.members.iter().filter_map(met).collect();
     times.sort_unstable();
     let to = times.get(deadline.needed.saturating_sub(1)).copied().unwrap_or(due);
-    let overlaps = |other: &Injected<'_>| {
-        // The script waits out the deadline, so a later fault is no excuse.
-        let has_begun =
-            other.applied.is_some_and(|mark| mark.at < to && fault.healed.is_none_or(|healed| mark < healed));
-        other.id != fault.id && has_begun && other.healed.is_none_or(|mark| mark > from)
-    };
     // A script that ran out of time has stopped its requests early, which makes the run inconclusive.
     let is_cut_short = fault.missed.is_some() && fault.healed.is_some_and(|healed| healed.at < to);
-    if is_cut_short || evidence.faults.iter().any(overlaps) {
+    if is_cut_short || is_overlapped(evidence, fault, from, to) {
         return;
     }
     findings.judged();
     if times.len() < deadline.needed {
         findings.broken(from, &[], || {
-            let Deadline { members, needed, within_ms, may_exit, when } = deadline;
-            let what = if *may_exit { "served or exited" } else { "served a write and a linearizable read" };
+            let Deadline { members, needed, within_ms, may_exit, lease, when } = deadline;
+            let what = match (may_exit, lease) {
+                (true, _) => "served or exited",
+                (false, None) => "served a write and a linearizable read",
+                (false, Some(_)) => "served a write, a linearizable read and a lease renewal",
+            };
             format!("{} of the members {members:?} {what} within {within_ms} ms {when}; {needed} must", times.len())
         });
     }
 }
 
-/// When a member had served a write and a linearizable read that were sent after `from`, or had exited if it may.
-fn met_at(evidence: &Evidence<'_>, member: u64, from: Mark, may_exit: bool) -> Option<u64> {
+/// When a member had served each kind of the deadline's requests, sent after `from`, or had exited if it may.
+fn met_at(evidence: &Evidence<'_>, member: u64, from: Mark, deadline: &Deadline) -> Option<u64> {
     let later = &evidence.ops[evidence.ops.partition_point(|op| op.invoked < from)..];
     let first = |is_wanted: fn(&Op<'_>) -> bool| {
         later.iter().filter(|op| op.member == member && is_wanted(op)).filter_map(|op| Some(op.ok()?.0.at)).min()
     };
     let served = first(|op| matches!(op.request, Request::Put(_))).zip(first(|op| op.is_linearizable_read()));
-    let exit = evidence
-        .members
-        .iter()
-        .find(|(mark, it)| may_exit && *mark > from && it.id == member && matches!(it.step, MemberStep::Ended { .. }));
-    served.map(|(write, read)| write.max(read)).into_iter().chain(exit.map(|(mark, _)| mark.at)).min()
+    let renewed = if deadline.lease.is_some() { first(is_renewal) } else { Some(from.at) };
+    let served = served.zip(renewed).map(|((write, read), renewal)| write.max(read).max(renewal));
+    let exit = evidence.members.iter().find(|(mark, it)| {
+        deadline.may_exit && *mark > from && it.id == member && matches!(it.step, MemberStep::Ended { .. })
+    });
+    served.into_iter().chain(exit.map(|(mark, _)| mark.at)).min()
+}
+
+fn is_renewal(op: &Op<'_>) -> bool {
+    op.ok().is_some_and(|(_, response)| matches!(&response.answer, Answer::KeptAlive(kept) if kept.ttl > 0))
 }

@@ -201,6 +201,18 @@ const CHECKERS: &[Checker] = &[
         incident::majority_serves,
     ),
     checker(39, "one snapshot", "a member behind a slow link catches up with one snapshot", incident::one_snapshot),
+    checker(
+        40,
+        "healthy majority",
+        "a healthy majority serves writes, reads and lease renewals, however sick the other members are",
+        incident::healthy_majority,
+    ),
+    checker(
+        41,
+        "lease survives",
+        "a lease and its lock survive sick members while the client keeps trying to renew it",
+        lease::survives::check,
+    ),
     checker(44, "learner", "a learner does not count toward a quorum", membership::learner),
     checker(47, "terms", "a member's term never decreases, even across restarts and power cuts", terms::check),
     checker(

@@ -1,7 +1,7 @@
 //! F-52: a member's disk is full to the last blocks; space returns when its time is over.
 //!
-//! Needs a disk for each member. The member may end, refuse or raise an alarm; it is started again if it has ended, and an
-//! alarm is taken back once there is space.
+//! Needs a disk for each member. The member may exit or reject writes, and a lone voter raises an alarm. Once there is
+//! space, the member is started again if it has exited, and any alarm is disarmed.
 
 use fairlead_proto::etcd::etcdserverpb as pb;
 use pb::alarm_request::AlarmAction;

@@ -43,7 +43,7 @@ pub(crate) struct Ground {
     pub(crate) operator: Operator,
     /// The committed entries that were read so far; `None` if the run does without them.
     pub(crate) logs: Mutex<Option<Logs>>,
-    /// The tracers that delay syncs for an incident.
+    /// The tracers that delay or fail syncs for an incident.
     pub(super) tracers: tokio::sync::Mutex<Vec<Tracer>>,
     /// All members past their proxies, spares included.
     seats: Vec<Seat>,
@@ -87,7 +87,8 @@ impl Ground {
         let operator =
             Operator::new(Arc::clone(&recorder), seats.clone(), lull.clone(), plan.seed, cluster.dir().to_owned());
         // A put that is refused for want of space is in the log all the same: what it says there is not what happened.
-        let logged = matches!(program, Target::Fairlead(_)) && !plan.may_run_full();
+        // The load on sick members is purged from the log before the run could read it.
+        let logged = matches!(program, Target::Fairlead(_)) && !plan.may_run_full() && plan.sicknesses().is_empty();
         Ok(Ground {
             cluster,
             recorder,

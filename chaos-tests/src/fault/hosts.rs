@@ -9,9 +9,10 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::Ground;
+use super::disk_full::disks;
 use super::ground::EXIT_WITHIN;
 use super::tracer::Tracer;
+use super::{Ground, Sickness};
 use crate::cluster::process::State;
 use crate::cluster::proxy::{Flow, LinkState};
 use crate::history::MemberStep;
@@ -21,6 +22,14 @@ use crate::page::Page;
 /// The client's connection preface, with an empty SETTINGS frame (RFC 9113, section 3.4).
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 const HANDSHAKE_WITHIN: Duration = Duration::from_millis(500);
+/// Ten minutes, longer than any script.
+const HANG: &str = "delay_enter=600000000";
+/// The threads that flush memtables and compact tables.
+const ENGINE_THREADS: &str = "rocksdb:";
+/// More than the 64 MiB of unsynced entries, the 64 MiB of proposals in flight, and the 48 MiB of memtables.
+const BALLAST_MIB: u64 = 72;
+/// A disk counts as full with less free space than one segment of the log.
+const FULL_BELOW_KIB: u64 = 8 << 10;
 
 impl Ground {
     fn name_at(&self, member: usize) -> &str {
@@ -130,5 +139,50 @@ impl Hosts for Ground {
             tracer.detach(self).await?;
         }
         Ok(())
+    }
+
+    fn ballast(&self) -> (u64, usize) {
+        (BALLAST_MIB, 1 << 20)
+    }
+
+    async fn sicken(&self, member: usize, sickness: Sickness) -> Result<()> {
+        let name = self.name_at(member);
+        let (threads, inject) = match sickness {
+            Sickness::Down => return self.take_down(member, false).await,
+            Sickness::FullDisk => return self.keep_full(member),
+            Sickness::HungDisk => ("", HANG),
+            Sickness::StalledApply => (ENGINE_THREADS, HANG),
+            Sickness::FailingDisk => {
+                self.tell(name);
+                ("", "error=EIO")
+            }
+        };
+        let tracer = Tracer::attach_to_threads(self, name, threads, inject).await?;
+        self.tracers.lock().await.push(tracer);
+        Ok(())
+    }
+
+    fn keep_full(&self, member: usize) -> Result<()> {
+        disks(self, "disk full")?.exhaust(self.name_at(member)).context("cannot fill the disk")
+    }
+
+    async fn is_sick(&self, member: usize, sickness: Sickness) -> Result<bool> {
+        let name = self.name_at(member);
+        Ok(match sickness {
+            Sickness::Down => self.member_at(member).state() == State::Stopped,
+            Sickness::FullDisk => disks(self, "disk full")?.free_kib(name)? < FULL_BELOW_KIB,
+            _ => self.tracers.lock().await.iter().any(|tracer| tracer.saw_sync_of(name)),
+        })
+    }
+
+    async fn cure(&self, member: usize, sickness: Sickness) -> Result<()> {
+        let name = self.name_at(member);
+        match (sickness, self.member_at(member).exit_status()) {
+            (Sickness::FullDisk, _) => disks(self, "disk full")?.free(name)?,
+            (Sickness::FailingDisk, Some(status)) => self.ended(name, &status.to_string()),
+            (Sickness::FailingDisk, None) => self.kill(name).await?,
+            _ => {}
+        }
+        if sickness.stays_up() { Ok(()) } else { self.bring_up(member).await }
     }
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::figures;
+use super::{Sickness, Victims, figures};
 use crate::history::Figures;
 
 pub(crate) const DIALLING: &str = "F-23";
@@ -11,6 +11,7 @@ pub(crate) const ROLLBACK: &str = "F-63";
 pub(crate) const DAMAGED_FILE: &str = "F-66";
 pub(crate) const SLOW_SYNCS: &str = "F-67";
 pub(crate) const LONE_START: &str = "F-68";
+pub(crate) const SICK: &str = "F-69";
 
 /// An incident. It begins when every voter serves. No other fault may overlap one that stops members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -46,6 +47,13 @@ pub enum Incident {
     StaggeredStart,
     /// A follower restarts while it is cut off from its peers, and clients with all endpoints read for the fault's time.
     IsolatedStart,
+    /// Members are sick until writes have filled their buffers, and then for more than a lease's TTL plus the fault's time.
+    Sick {
+        /// Which members.
+        victims: Victims,
+        /// What is wrong with them.
+        sickness: Sickness,
+    },
 }
 
 /// A file of a data directory. The simulation has no files of RocksDB.
@@ -98,6 +106,7 @@ impl Incident {
             Incident::SlowSyncs { .. } => SLOW_SYNCS,
             Incident::SlowSnapshot => SLOW_SNAPSHOT,
             Incident::StaggeredStart | Incident::IsolatedStart => LONE_START,
+            Incident::Sick { .. } => SICK,
         }
     }
 
@@ -107,6 +116,10 @@ impl Incident {
             Incident::SlowSyncs { delay_ms, restart } => figures([("delay_ms", delay_ms), ("restart", restart.into())]),
             _ => Figures::new(),
         }
+    }
+
+    pub(crate) fn needs_learner(self) -> bool {
+        matches!(self, Incident::Sick { victims: Victims::Learner, .. })
     }
 
     pub(crate) fn stops_members(self) -> bool {

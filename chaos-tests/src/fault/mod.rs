@@ -37,6 +37,7 @@ mod proc;
 mod reset;
 mod ring;
 mod round_trip;
+mod sickness;
 mod slow_fsync;
 mod spec;
 pub(crate) mod stale_replies;
@@ -54,6 +55,7 @@ pub use flags::MemberFlags;
 pub(crate) use ground::Ground;
 pub use incident::{DataFile, FileDamage, Incident};
 pub use operation::Operation;
+pub use sickness::{Sickness, Victims};
 pub use spec::{Damage, NAMES, Spec};
 
 use crate::history::Figures;

@@ -67,10 +67,11 @@ impl Operation {
 
     /// How many spare members it uses up.
     pub(crate) fn spares(self) -> usize {
-        usize::from(matches!(
-            self,
-            Operation::AddVoter | Operation::AddLearner { .. } | Operation::ReplaceMember { .. }
-        ))
+        match self {
+            Operation::AddVoter | Operation::AddLearner { .. } | Operation::ReplaceMember { .. } => 1,
+            Operation::Incident(incident) => incident.needs_learner().into(),
+            _ => 0,
+        }
     }
 
     /// Whether [`crate::operate`] carries it out.

@@ -155,6 +155,7 @@ pub const NAMES: &[(&str, &str)] = &[
     ("F-66", "damaged file at a restart"),
     ("F-67", "slow syncs on all members"),
     ("F-68", "start without a quorum"),
+    ("F-69", "sick members"),
     ("F-70", "leader transfers"),
     ("F-71", "membership change"),
     ("F-72", "compactions"),

@@ -31,16 +31,33 @@ pub(super) struct Tracer {
 impl Tracer {
     /// Attaches to a member; `inject` is what happens to fsync and fdatasync.
     pub(super) async fn attach(ground: &Ground, name: &str, inject: &str) -> Result<Tracer, Error> {
+        Tracer::attach_to_threads(ground, name, "", inject).await
+    }
+
+    /// Attaches to the threads whose names start with `prefix`. Only the empty prefix includes threads that start later.
+    pub(super) async fn attach_to_threads(
+        ground: &Ground,
+        name: &str,
+        prefix: &str,
+        inject: &str,
+    ) -> Result<Tracer, Error> {
         let member = ground.cluster.member(name)?;
         let unavailable = |why: String| Error::Unavailable { fault: "tracing", why };
         let pid = member.pid().ok_or_else(|| Error::NoEffect(format!("{name} has no process")))?;
         let output = ground.cluster.dir().join(format!("{name}.strace"));
+        let targets: Vec<String> = match prefix {
+            "" => vec!["-f".to_owned(), format!("-p{pid}")],
+            _ => threads(pid, prefix).iter().map(|(id, _)| format!("-p{id}")).collect(),
+        };
+        if targets.is_empty() {
+            return Err(Error::NoEffect(format!("{name} has no thread named {prefix}*")));
+        }
         let mut strace = Command::new("strace")
-            .args(["-f", "-qq", "-e", "trace=fsync,fdatasync", "-e"])
+            .args(["-qq", "-e", "trace=fsync,fdatasync", "-e"])
             .arg(format!("inject=fsync,fdatasync:{inject}"))
             .arg("-o")
             .arg(&output)
-            .args(["-p", &pid.to_string()])
+            .args(targets)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
@@ -49,7 +66,7 @@ impl Tracer {
         let process = Process::of(strace.id()).ok_or_else(|| unavailable("strace ended at once".to_owned()))?;
         let entry = ground.enter(Undo::Detach(process))?;
         let until = Instant::now() + ATTACH_WITHIN;
-        while !all_threads_traced_by(pid, strace.id()) {
+        while !all_threads_traced_by(pid, prefix, strace.id()) {
             if let Ok(Some(status)) = strace.try_wait() {
                 let tracer = Tracer { member: name.to_owned(), strace, process, output, entry };
                 // A member may be gone before all of its threads are traced: it has met the first call that failed.
@@ -73,6 +90,11 @@ impl Tracer {
         lines.lines().filter(|line| line.contains("(DELAYED)") || line.contains("(INJECTED)")).count() as u64
     }
 
+    /// Whether it is attached to this member, and has seen a sync begin.
+    pub(super) fn saw_sync_of(&self, name: &str) -> bool {
+        self.member == name && fs::read_to_string(&self.output).is_ok_and(|calls| calls.contains("sync("))
+    }
+
     /// Lets go of the member.
     pub(super) async fn detach(mut self, ground: &Ground) -> Result<(), Error> {
         self.process.signal(Signal::TERM);
@@ -94,13 +116,17 @@ impl Tracer {
     }
 }
 
-/// Whether every thread of a process has this tracer (`TracerPid` of proc(5)).
-fn all_threads_traced_by(pid: u32, tracer: u32) -> bool {
-    let wanted = format!("TracerPid:\t{tracer}");
-    let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else { return false };
-    threads.flatten().all(|thread| {
-        // A thread that has ended meanwhile needs no tracer.
-        let status = fs::read_to_string(thread.path().join("status"));
-        status.map_or(true, |status| status.lines().any(|line| line == wanted))
-    })
+/// The id and the status (proc(5)) of each thread whose name starts with `prefix`.
+fn threads(pid: u32, prefix: &str) -> Vec<(String, String)> {
+    let name = format!("Name:\t{prefix}");
+    let read = |thread: fs::DirEntry| {
+        let status = fs::read_to_string(thread.path().join("status")).ok().filter(|it| it.starts_with(&name))?;
+        Some((thread.file_name().into_string().ok()?, status))
+    };
+    fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().filter_map(read).collect()
+}
+
+fn all_threads_traced_by(pid: u32, prefix: &str, tracer: u32) -> bool {
+    let (wanted, threads) = (format!("TracerPid:\t{tracer}"), threads(pid, prefix));
+    !threads.is_empty() && threads.iter().all(|(_, status)| status.lines().any(|line| line == wanted))
 }

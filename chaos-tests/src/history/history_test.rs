@@ -167,3 +167,8 @@ fn a_record_above_the_bound_of_a_line_is_refused() {
     let error = writer.write(1, &Event::Panic(Panic { member: 1, expected: false, text })).unwrap_err();
     assert!(matches!(error, WriteError::TooLong { bytes } if bytes > LINE_BYTES_MAX));
 }
+
+#[test]
+fn digest_of_a_value_with_zeros_is_its_fnv_1a() {
+    assert_eq!(super::text(format!("a{}b", "\0".repeat(1_000)).as_bytes()), "#1002:4cfed69542eef348f781d6a0bd6deee2");
+}

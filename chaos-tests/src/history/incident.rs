@@ -13,6 +13,8 @@ pub(crate) const WATCHED_KEY: &str = "watched/";
 
 /// By fault: a [`Deadline`] as JSON.
 pub(crate) const DEADLINE: &str = "deadline/";
+/// By fault: a [`KeptLease`] as JSON.
+pub(crate) const KEPT_LEASE: &str = "kept-lease/";
 /// By member: set when its data directory was replaced by an old copy.
 pub(crate) const ROLLED_BACK: &str = "rolled-back/";
 /// Read by clients that have all endpoints, and choose one themselves.
@@ -26,6 +28,20 @@ pub(crate) struct Deadline {
     pub(crate) within_ms: u64,
     /// Whether a member may exit instead.
     pub(crate) may_exit: bool,
+    /// A lease that each member also has to renew.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) lease: Option<i64>,
     /// The circumstances, as the end of a sentence.
+    pub(crate) when: String,
+}
+
+/// A lease that its client tries to renew until it revokes it, and the lock that the client holds with it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct KeptLease {
+    pub(crate) lease: i64,
+    pub(crate) ttl_ms: u64,
+    /// The owner key of the lock.
+    pub(crate) key: String,
+    /// Where the client renews and what the fault is, as the end of a sentence.
     pub(crate) when: String,
 }

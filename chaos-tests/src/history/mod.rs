@@ -202,9 +202,16 @@ pub fn text(bytes: &[u8]) -> String {
 
 /// FNV-1a of 128 bits (RFC 9923): no adversary writes these values.
 fn fnv1a_128(bytes: &[u8]) -> u128 {
-    let offset = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
-    bytes.iter().fold(offset, |hash: u128, byte| {
-        (hash ^ u128::from(*byte)).wrapping_mul(0x0000_0000_0100_0000_0000_0000_0000_013b)
+    const OFFSET: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
+    const PRIME: u128 = 0x0000_0000_0100_0000_0000_0000_0000_013b;
+    const ZEROS: &[u8] = &[0; 256];
+    const PRIME_OF_ZEROS: u128 = PRIME.wrapping_pow(ZEROS.len() as u32);
+    bytes.chunks(ZEROS.len()).fold(OFFSET, |hash, chunk| {
+        // A zero byte only multiplies. Large values are padded with zeros, so that hashing them does not delay the clients.
+        if chunk == ZEROS {
+            return hash.wrapping_mul(PRIME_OF_ZEROS);
+        }
+        chunk.iter().fold(hash, |hash, byte| (hash ^ u128::from(*byte)).wrapping_mul(PRIME))
     })
 }
 

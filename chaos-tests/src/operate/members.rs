@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use fairlead_client::etcd::Channel;
 use fairlead_proto::etcd::etcdserverpb as pb;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use pb::cluster_client::ClusterClient;
 use pb::maintenance_client::MaintenanceClient;
 use tokio::time::{Instant, sleep, timeout};
@@ -99,9 +99,9 @@ enum Call {
     Remove,
 }
 
-struct Script<'a, M> {
+struct Script<'a> {
     operator: &'a Operator,
-    machines: &'a M,
+    machines: &'a dyn Machines,
     state: &'a mut State,
     fault: u64,
     /// Calls that were sent.
@@ -115,13 +115,12 @@ struct Script<'a, M> {
 /// Carries out a membership change.
 pub(super) async fn change(
     operator: &Operator,
-    machines: &impl Machines,
+    machines: &dyn Machines,
     state: &mut State,
     fault: u64,
     operation: Operation,
 ) -> anyhow::Result<Figures> {
-    state.urls = (0..operator.seats.len()).map(|address| machines.peer_urls(address)).collect();
-    let mut script = Script { operator, machines, state, fault, calls: 0, probes: 0, exits: 0 };
+    let mut script = Script::new(operator, machines, state, fault);
     let member = match operation {
         Operation::AddVoter => {
             let member = script.add(false, None).await?;
@@ -154,9 +153,27 @@ pub(super) async fn change(
     ]))
 }
 
+/// Adds a learner for the time of `work`.
+pub(super) async fn with_learner(
+    operator: &Operator,
+    machines: &dyn Machines,
+    state: &mut State,
+    fault: u64,
+    work: BoxFuture<'_, anyhow::Result<Figures>>,
+) -> anyhow::Result<Figures> {
+    let mut script = Script::new(operator, machines, state, fault);
+    let member = script.add(true, None).await?;
+    keep_running(machines, member, script.until_caught_up(member)).await?;
+    let figures = work.await?;
+    script.send(member, Call::Remove).await?;
+    script.seat(member).standing.set(Stage::Gone);
+    machines.stop(member).await?;
+    Ok(figures)
+}
+
 /// Restarts a joining member whenever it has exited, until `work` is done.
 async fn keep_running<T>(
-    machines: &impl Machines,
+    machines: &dyn Machines,
     member: usize,
     work: impl Future<Output = anyhow::Result<T>>,
 ) -> anyhow::Result<T> {
@@ -190,7 +207,12 @@ pub(super) async fn leader(operator: &Operator) -> (usize, u64) {
     }
 }
 
-impl<M: Machines> Script<'_, M> {
+impl<'a> Script<'a> {
+    fn new(operator: &'a Operator, machines: &'a dyn Machines, state: &'a mut State, fault: u64) -> Script<'a> {
+        state.urls = (0..operator.seats.len()).map(|address| machines.peer_urls(address)).collect();
+        Script { operator, machines, state, fault, calls: 0, probes: 0, exits: 0 }
+    }
+
     fn seat(&self, member: usize) -> &Seat {
         &self.operator.seats[member]
     }

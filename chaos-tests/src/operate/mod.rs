@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use futures::FutureExt as _;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
@@ -139,9 +140,13 @@ impl Operator {
         ensure!(!*failed, "an earlier incident was not completed");
         *failed = true;
         drop(self.auth.lock().await);
-        let _membership = self.membership.lock().await;
+        let mut membership = self.membership.lock().await;
         incident::settle(self).await?;
-        let played = self.script(number, time, Box::pin(incident::play(self, hosts, number, incident, time))).await;
+        let mut play = incident::play(self, hosts, number, incident, time).boxed();
+        if incident.needs_learner() {
+            play = members::with_learner(self, hosts, &mut membership, number, play).boxed();
+        }
+        let played = self.script(number, time, play).await;
         hosts.lift(number).await?;
         *failed = played.is_err();
         played

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::fault::{Incident, Operation, Sickness};
 use crate::history::Limits;
 use crate::nemesis::Planned;
 use crate::traffic::etcd::Crowd;
@@ -45,7 +46,16 @@ impl Plan {
         let ends = |planned: &Planned| {
             matches!(planned.fault, Spec::FailFsync | Spec::DiskFull | Spec::PowerCut | Spec::Corrupt { .. })
         };
-        self.schedule.iter().any(ends)
+        self.schedule.iter().any(ends) || self.sicknesses().contains(&Sickness::FailingDisk)
+    }
+
+    /// The sickness of each [`Incident::Sick`].
+    pub(crate) fn sicknesses(&self) -> Vec<Sickness> {
+        let sickness = |operation| match operation {
+            Operation::Incident(Incident::Sick { sickness, .. }) => Some(sickness),
+            _ => None,
+        };
+        self.operations().filter_map(sickness).collect()
     }
 
     /// The older binary that the members start on, if the plan has an upgrade.
@@ -57,7 +67,7 @@ impl Plan {
     }
 
     /// The operator's work in it.
-    pub(crate) fn operations(&self) -> impl Iterator<Item = crate::fault::Operation> {
+    pub(crate) fn operations(&self) -> impl Iterator<Item = Operation> {
         self.schedule.iter().filter_map(|planned| planned.fault.operation())
     }
 

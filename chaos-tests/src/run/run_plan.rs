@@ -14,7 +14,7 @@ use super::target::Candidate;
 use super::{Error, Plan, Ran, finals, left, liveness, logs, restore, watcher};
 use crate::cluster::process::{Cluster, Config, State, Target};
 use crate::fault::ledger::{Ledger, Process, Undo, undo_abandoned};
-use crate::fault::{self, Ground, Incident, Operation};
+use crate::fault::{self, Ground, Incident, Operation, Sickness};
 use crate::history::external::External;
 use crate::history::{Event, Header, MemberStep, Phase, SCHEMA};
 use crate::nemesis::{Done, Planned, execute};
@@ -144,6 +144,9 @@ fn first_program(plan: &Plan, candidate: &Candidate) -> Result<Target, Error> {
     let missing = |what: String| Err(Error::Precondition { what: format!("{}: {what}", plan.scenario) });
     if !candidate.is_ours() && plan.operations().any(|operation| matches!(operation, Operation::Backup { .. })) {
         return missing("only backups of fairlead can be compared with the history".to_owned());
+    }
+    if !candidate.is_ours() && plan.sicknesses().contains(&Sickness::StalledApply) {
+        return missing("it depends on fairlead's threads".to_owned());
     }
     let tool = restore::restore_tool(&candidate.program);
     for operation in plan.operations() {

@@ -1,9 +1,11 @@
-//! Scenarios of incidents: damaged files, a rollback, one-way dialling, slow syncs, a slow snapshot, and starts without a quorum.
+//! Scenarios of incidents: damaged files, a rollback, one-way dialling, slow syncs, a slow snapshot, starts without a quorum,
+//! and sick members.
 //!
 //! The members have the default timeouts. The traffic is light, because the scripts send the requests that matter.
 
 use super::build::{Setting, crowd, plan, schedule, snapshots_often};
-use crate::fault::{DataFile, FileDamage, Incident, Operation, Spec};
+use super::table::DISK_MIB;
+use crate::fault::{DataFile, FileDamage, Incident, Operation, Sickness, Spec, Victims};
 use crate::nemesis::Role;
 use crate::run::Plan;
 use crate::traffic::etcd::Kind;
@@ -80,4 +82,14 @@ pub(super) fn lone_start(setting: &Setting) -> Plan {
 
 pub(super) fn single_restart(setting: &Setting) -> Plan {
     Plan { members: 1, ..incidents("single-restart", setting, [(0, Incident::StaggeredStart); 3]) }
+}
+
+/// One column of the matrix, at the default flags. The seed decides which victims come first.
+pub(super) fn sick(name: &str, setting: &Setting, sickness: Sickness) -> Plan {
+    let mut rows = Victims::ALL.map(|victims| (0, Incident::Sick { victims, sickness }));
+    rows.rotate_left(setting.seed as usize % Victims::ALL.len());
+    let disk_mib = (sickness == Sickness::FullDisk).then_some(DISK_MIB);
+    let mut plan = Plan { flags: Vec::new(), disk_mib, ..incidents(name, setting, rows) };
+    plan.limits.about = vec![40, 41];
+    plan
 }

@@ -81,6 +81,12 @@ pub static PROFILES: &[Profile] = &[
         is_control: false,
     },
     Profile {
+        name: "sick-members",
+        about: "before a release: bad disks, stalled apply and long outages in every role; at most 10 minutes",
+        scenarios: &["hung-disk", "filled-disk", "failing-disk", "stalled-apply", "long-outage"],
+        is_control: false,
+    },
+    Profile {
         name: "control",
         about: "runs on etcd, whose known bugs must be detected; at most 10 minutes",
         scenarios: &["short", "S-01", "S-08", "S-12", "S-17"],

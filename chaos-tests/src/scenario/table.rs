@@ -4,14 +4,14 @@ use std::path::Path;
 
 use super::build::{Setting, crowd, everybody, lag, plan, schedule, snapshots_often, some};
 use super::{How, Scenario, incidents, operations, uneven};
-use crate::fault::{Damage, Spec};
+use crate::fault::{Damage, Sickness, Spec};
 use crate::model::random::Random;
 use crate::nemesis::{Menu, Planned, Role, expand};
 use crate::run::Plan;
 use crate::traffic::etcd::Kind;
 
 /// A disk that ours fits on with its preallocated log, and etcd with its own.
-const DISK_MIB: u32 = 1_024;
+pub(super) const DISK_MIB: u32 = 1_024;
 
 /// Milliseconds that each fdatasync is held where the floor of an acknowledgement is measured.
 const HELD_MS: u64 = 300;
@@ -123,6 +123,23 @@ pub static ALL: &[Scenario] = &[
         "single-restart",
         "watches that require a leader are opened while a single member restarts",
         incidents::single_restart,
+    ),
+    planned("hung-disk", "no sync returns: at the leader, a follower, a learner and a majority", |setting| {
+        incidents::sick("hung-disk", setting, Sickness::HungDisk)
+    }),
+    planned("filled-disk", "the disk is full: at the leader, a follower, a learner and a majority", |setting| {
+        incidents::sick("filled-disk", setting, Sickness::FullDisk)
+    }),
+    planned("failing-disk", "every sync fails: at the leader, a follower, a learner and a majority", |setting| {
+        incidents::sick("failing-disk", setting, Sickness::FailingDisk)
+    }),
+    planned("stalled-apply", "apply stalls: at the leader, a follower, a learner and a majority", |setting| {
+        incidents::sick("stalled-apply", setting, Sickness::StalledApply)
+    }),
+    planned(
+        "long-outage",
+        "no process runs for longer than a TTL: at the leader, a follower, a learner and a majority",
+        |setting| incidents::sick("long-outage", setting, Sickness::Down),
     ),
 ];
 

@@ -15,7 +15,9 @@ use super::call::Caller;
 use super::machines::{Order, Simulated};
 use super::member::client_url;
 use super::network::Host;
+use super::sickness::{BALLAST, cure, is_sick, sicken};
 use super::stage::Stage;
+use crate::fault::Sickness;
 use crate::operate::hosts::Hosts;
 use crate::page::Page;
 
@@ -121,5 +123,29 @@ impl Hosts for Simulated {
         simulated::set_sync_delay(Duration::ZERO);
         self.network.lift_shaping();
         Ok(())
+    }
+
+    fn ballast(&self) -> (u64, usize) {
+        BALLAST
+    }
+
+    async fn sicken(&self, member: usize, sickness: Sickness) -> Result<()> {
+        let begin = move |stage: &mut Stage| {
+            sicken(stage, member, sickness);
+            Ok(())
+        };
+        self.on_stage(member, begin).await
+    }
+
+    fn keep_full(&self, _: usize) -> Result<()> {
+        Ok(())
+    }
+
+    async fn is_sick(&self, member: usize, sickness: Sickness) -> Result<bool> {
+        self.on_stage(member, move |stage| Ok(is_sick(stage, member, sickness))).await
+    }
+
+    async fn cure(&self, member: usize, sickness: Sickness) -> Result<()> {
+        self.on_stage(member, move |stage| cure(stage, member, sickness)).await
     }
 }

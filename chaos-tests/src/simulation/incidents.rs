@@ -34,7 +34,9 @@ pub(super) fn draw_incidents(seed: u64, length_ms: u64) -> Vec<(u64, u64, Incide
         14 => Incident::StaggeredStart,
         _ => Incident::IsolatedStart,
     };
-    drawn.push((length_ms - 1, random.between(500, 2_500), incident));
+    let for_ms = random.between(500, 2_500);
+    let cell = random.pick(&Incident::matrix()).copied().filter(|_| random.chance(330));
+    drawn.push((length_ms - 1, for_ms, cell.unwrap_or(incident)));
     drawn
 }
 

@@ -28,6 +28,9 @@ use crate::cluster::sim::power::{Engines, Plug};
 use crate::cluster::sim::seams::{self, Matter, Tell};
 use crate::fault::MemberFlags;
 
+/// The log's cache, and its limit of unsynced entries. Small, so that a short run fills them.
+const LOG_BUFFER_BYTES: usize = 64 << 10;
+
 /// How a member ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
@@ -156,7 +159,12 @@ impl Member {
 
     fn seams(&mut self, network: &Network, plug: &Arc<Plug>, tell: Tell) -> Seams {
         let matter = Matter { disk: self.disk.clone(), engines: self.engines.clone(), plug: Arc::clone(plug) };
-        let log = log::Config { drive: log::Drive::Task, ..log::Config::default() };
+        let log = log::Config {
+            drive: log::Drive::Task,
+            log_cache_bytes_max: LOG_BUFFER_BYTES,
+            log_pending_bytes_max: LOG_BUFFER_BYTES,
+            ..log::Config::default()
+        };
         let addresses = Addresses { network: network.clone(), sender: network.sender(self.host) };
         seams::seams(
             matter,

@@ -18,6 +18,7 @@ mod restore;
 mod run;
 mod schedule;
 mod scripted;
+mod sickness;
 mod stage;
 mod strike;
 #[cfg(test)]

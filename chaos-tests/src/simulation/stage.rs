@@ -39,6 +39,7 @@ struct Looked {
 /// The stage.
 pub(super) struct Stage {
     pub(super) world: World,
+    pub(super) seed: u64,
     pub(super) recorder: Arc<Recorder>,
     /// The directory of the run's files.
     pub(super) folder: PathBuf,
@@ -85,6 +86,7 @@ impl Stage {
             seats,
             logs: Logs::default(),
             world,
+            seed,
             recorder,
             folder: folder.to_owned(),
             lull,

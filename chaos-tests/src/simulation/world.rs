@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use fairlead_store::simulated::{DiskFaults, replace_disk_faults};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{Rng, SeedableRng};
@@ -28,6 +29,7 @@ struct Machine {
     clock_stops: bool,
     /// Its process would have ended: what is left of it may go on for ever without time passing.
     halt: CancellationToken,
+    disk_faults: DiskFaults,
 }
 
 /// All machines, and what connects them.
@@ -89,6 +91,11 @@ impl World {
         machine.clock_stops = clock_stops;
     }
 
+    /// The faults of a machine's disk, until its next start.
+    pub(crate) fn disk_faults(&mut self, host: Host) -> &mut DiskFaults {
+        &mut self.machines[host].disk_faults
+    }
+
     /// A machine goes on.
     pub(crate) fn release(&mut self, host: Host) {
         let machine = &mut self.machines[host];
@@ -125,8 +132,10 @@ impl Machine {
             }
             tokio::time::sleep(STEP).await;
         };
+        replace_disk_faults(self.disk_faults);
         // `None`: it has ended.
         runtime.block_on(self.halt.run_until_cancelled(running)).unwrap_or_default();
+        self.disk_faults = replace_disk_faults(DiskFaults::default());
     }
 }
 

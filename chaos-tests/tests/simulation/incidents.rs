@@ -21,7 +21,7 @@ fn incidents(members: usize, for_ms: u64, incidents: &[Incident]) -> Plan {
 
 /// Asserts that a checker reports `expected` once `change` was applied to every event.
 #[track_caller]
-fn assert_violated(ran: &Ran, checker: &str, expected: &str, mut change: impl FnMut(&mut Event)) {
+pub(super) fn assert_violated(ran: &Ran, checker: &str, expected: &str, mut change: impl FnMut(&mut Event)) {
     let (history, _) = judge_history(&ran.history).expect("it was written");
     let mut records = history.records().to_vec();
     records.iter_mut().for_each(|record| change(&mut record.event));
@@ -121,7 +121,10 @@ fn member_that_starts_without_a_quorum_fails_no_client() {
 fn fifty_seeds_draw_every_kind_of_incident() {
     let plans: Vec<Plan> = (1..=50).map(|seed| Plan::of(seed, STEPS)).collect();
     let kinds: BTreeSet<&str> = plans.iter().flat_map(|plan| &plan.schedule).map(|it| it.blow.kind()).collect();
-    assert!(["F-23", "F-38", "F-63", "F-66", "F-67", "F-68"].iter().all(|kind| kinds.contains(kind)), "{kinds:?}");
+    assert!(
+        ["F-23", "F-38", "F-63", "F-66", "F-67", "F-68", "F-69"].iter().all(|kind| kinds.contains(kind)),
+        "{kinds:?}"
+    );
     let stored = serde_json::to_value(&plans).expect("they serialize");
     assert_eq!(serde_json::from_value::<Vec<Plan>>(stored).ok(), Some(plans));
 }

@@ -6,6 +6,7 @@
 //! it stays what it was when plans are drawn otherwise.
 
 mod incidents;
+mod matrix;
 mod operations;
 mod planted;
 mod released;
@@ -59,7 +60,8 @@ fn is_quick() -> bool {
     std::env::var_os("FAIRLEAD_QUICK").is_some()
 }
 
-fn seeds() -> Range<u64> {
+/// The seeds that the environment chooses: its own, or those for `make test`, `make test-all` or `make proof`.
+fn seeds(quick: Range<u64>, all: Range<u64>, proof: Range<u64>) -> Range<u64> {
     let number =
         |text: &str| text.trim().parse::<u64>().expect("FAIRLEAD_SEEDS is a seed, or two with .. between them");
     match std::env::var("FAIRLEAD_SEEDS") {
@@ -67,9 +69,9 @@ fn seeds() -> Range<u64> {
             Some((from, to)) => number(from)..number(to),
             None => number(&wanted)..number(&wanted) + 1,
         },
-        Err(_) if std::env::var_os("FAIRLEAD_PROOF").is_some() => SEEDS_PROOF,
-        Err(_) if is_quick() => SEEDS_QUICK,
-        Err(_) => SEEDS_TEST,
+        Err(_) if std::env::var_os("FAIRLEAD_PROOF").is_some() => proof,
+        Err(_) if is_quick() => quick,
+        Err(_) => all,
     }
 }
 
@@ -98,7 +100,12 @@ fn one_seed_gives_one_history_byte_for_byte() {
 
 #[test]
 fn every_seed_keeps_all_promises() {
-    let (folder, seeds, begun) = (Folder::new(), seeds(), Instant::now());
+    all_pass("every_seed", seeds(SEEDS_QUICK, SEEDS_TEST, SEEDS_PROOF), |seed| Plan::of(seed, STEPS));
+}
+
+/// Runs the plan of each seed, on all cores. `test` is the filter that selects the caller.
+fn all_pass(test: &str, seeds: Range<u64>, plan: fn(u64) -> Plan) {
+    let (folder, begun) = (Folder::new(), Instant::now());
     let next = AtomicU64::new(seeds.start);
     let work = || {
         let (mut failed, mut operations, mut faults) = (Vec::new(), 0, 0);
@@ -107,8 +114,8 @@ fn every_seed_keeps_all_promises() {
             if seed >= seeds.end {
                 return (failed, operations, faults);
             }
-            let file = folder.file(&format!("seed-{seed}"));
-            let wrong = match run(&Plan::of(seed, STEPS), &file) {
+            let file = folder.file(&format!("{test}-{seed}"));
+            let wrong = match run(&plan(seed), &file) {
                 Ok(ran) => {
                     (operations, faults) = (operations + ran.counted.all(), faults + ran.faults);
                     complaint(&ran)
@@ -121,7 +128,7 @@ fn every_seed_keeps_all_promises() {
             }
             if let Some(wrong) = wrong {
                 println!(
-                    "simulation: seed {seed} fails; FAIRLEAD_SEEDS={seed} FAIRLEAD_KEEP=/tmp/seeds make test TEST=every_seed\n    {wrong}"
+                    "simulation: seed {seed} fails; FAIRLEAD_SEEDS={seed} FAIRLEAD_KEEP=/tmp/seeds make test TEST={test}\n    {wrong}"
                 );
                 failed.push(seed);
             }
@@ -135,7 +142,7 @@ fn every_seed_keeps_all_promises() {
     let failed: Vec<u64> = done.iter().flat_map(|(failed, ..)| failed.iter().copied()).collect();
     let (operations, faults): (u64, u64) = done.iter().fold((0, 0), |sum, it| (sum.0 + it.1, sum.1 + it.2));
     println!(
-        "simulation: {} seeds × {STEPS} steps, {} failed, {operations} operations, {faults} faults, {:.0} s on {threads} threads",
+        "simulation: {test}: {} seeds, {} failed, {operations} operations, {faults} faults, {:.0} s on {threads} threads",
         seeds.end - seeds.start,
         failed.len(),
         begun.elapsed().as_secs_f64()

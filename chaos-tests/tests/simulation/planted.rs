@@ -3,10 +3,11 @@
 use std::time::Instant;
 
 use fairlead_chaos_tests::check::InvariantId;
+use fairlead_chaos_tests::fault::{Sickness, Victims};
 use fairlead_chaos_tests::simulation::{Blow, Plan, Strike, Whom, run, run_with_bug};
 use fairlead_store::planted::AnyBug;
 
-use super::{Folder, complaint, is_quick, operations, uneven};
+use super::{Folder, complaint, is_quick, matrix, operations, uneven};
 
 /// A bug and how it is looked for.
 struct Hunt {
@@ -16,8 +17,8 @@ struct Hunt {
     plan: fn(u64) -> Plan,
 }
 
-/// `make test` looks for one bug each in durability, reads and watches.
-const QUICK: [&str; 3] = ["M-01", "M-03", "M-05"];
+/// `make test` looks for one bug each in durability, reads, watches and leadership.
+const QUICK: [&str; 4] = ["M-01", "M-03", "M-05", "sick-leader-stays"];
 const SEEDS_MAX: u64 = 8;
 const STEPS: u64 = 12_000;
 
@@ -36,7 +37,7 @@ const LEADER: Whom = Whom::Leader;
 const FOLLOWER: Whom = Whom::Follower(0);
 const OTHER: Whom = Whom::Follower(1);
 
-const HUNTS: [Hunt; 17] = [
+const HUNTS: [Hunt; 20] = [
     Hunt { name: "M-01", breaks: &[1, 4, 9], plan: |seed| often(seed, 1_500, 200, &[(LEADER, Blow::PowerCutOfAll)]) },
     Hunt { name: "M-02", breaks: &[1, 4, 9], plan: |seed| often(seed, 1_500, 400, &[(LEADER, Blow::SyncsFail)]) },
     Hunt { name: "M-03", breaks: &[1], plan: |seed| often(seed, 2_500, 1_500, &[(LEADER, Blow::Partition)]) },
@@ -70,6 +71,21 @@ const HUNTS: [Hunt; 17] = [
     Hunt { name: "backup-without-hold", breaks: &[14], plan: uneven::backups },
     Hunt { name: "learner-counted", breaks: &[44], plan: operations::isolated_learner },
     Hunt { name: "auth-not-reloaded", breaks: &[16], plan: operations::auth_over_snapshot },
+    Hunt {
+        name: "leases-age-unserved",
+        breaks: &[41],
+        plan: |seed| matrix::cell(seed, Victims::MajorityOfFollowers, Sickness::Down),
+    },
+    Hunt {
+        name: "sick-leader-stays",
+        breaks: &[40],
+        plan: |seed| matrix::cell(seed, Victims::Leader, Sickness::HungDisk),
+    },
+    Hunt {
+        name: "one-disk-alarms",
+        breaks: &[40],
+        plan: |seed| matrix::cell(seed, Victims::Follower, Sickness::FullDisk),
+    },
 ];
 
 fn bug(name: &str) -> AnyBug {

@@ -126,6 +126,18 @@ impl Disks {
         Ok(free << 10)
     }
 
+    /// As [`fill`](Self::fill), but also takes the blocks that are reserved for root. A further call takes what was freed since.
+    pub(crate) fn exhaust(&self, name: &str) -> io::Result<()> {
+        let path = self.from_outside(&self.mount_point(name).join(FILLER));
+        let filler = fs::File::options().create(true).append(true).open(path)?;
+        // ext4 keeps the blocks that it allocated before it ran out.
+        match rustix::fs::fallocate(filler, rustix::fs::FallocateFlags::empty(), 0, self.image(name).metadata()?.len())
+        {
+            Err(rustix::io::Errno::NOSPC) => Ok(()),
+            other => Ok(other?),
+        }
+    }
+
     /// Gives back what [`fill`](Self::fill) took.
     ///
     /// # Errors

@@ -6,6 +6,7 @@ use std::{fs, io};
 
 use anyhow::Result;
 
+use crate::fault::Sickness;
 use crate::operate::Machines;
 use crate::page::Page;
 
@@ -48,6 +49,17 @@ pub(crate) trait Hosts: Machines {
     async fn delay_syncs(&self, member: usize, delay: Duration) -> Result<()>;
     /// Undoes [`Hosts::block_dialling`], [`Hosts::throttle`] and [`Hosts::delay_syncs`].
     async fn lift(&self, fault: u64) -> Result<()>;
+
+    /// How many puts, of how many bytes, overflow a member's log buffers and memtables.
+    fn ballast(&self) -> (u64, usize);
+    /// Makes a running member sick.
+    async fn sicken(&self, member: usize, sickness: Sickness) -> Result<()>;
+    /// Takes the space that a member has freed on its full disk. A simulated disk gives none back.
+    fn keep_full(&self, member: usize) -> Result<()>;
+    /// Whether the member's machine shows the effect of [`Hosts::sicken`].
+    async fn is_sick(&self, member: usize, sickness: Sickness) -> Result<bool>;
+    /// Undoes [`Hosts::sicken`], after [`Hosts::lift`]. Restarts the member if the sickness may have stopped it.
+    async fn cure(&self, member: usize, sickness: Sickness) -> Result<()>;
 }
 
 /// Everything below a directory, relative to it and sorted. What a running member removes meanwhile is left out.

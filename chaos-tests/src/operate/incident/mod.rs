@@ -4,10 +4,12 @@
 //! checkers decide what is a violation.
 
 mod damage;
+mod holder;
 pub(crate) mod hosts;
 mod lone_start;
 mod majority;
 mod rollback;
+mod sick;
 mod snapshot;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,7 +28,7 @@ use crate::check::ELECTIONS_MAX;
 use crate::fault::Incident;
 use crate::history::admin::{self, register};
 use crate::history::incident::{DEADLINE, Deadline, KEYS};
-use crate::history::{Answered, Figures, Put, Range, Request};
+use crate::history::{Answered, Figures, KeepAlive, Put, Range, Request};
 use crate::model::random::Random;
 use crate::traffic::etcd::{Seat, Session};
 use hosts::Hosts;
@@ -92,6 +94,7 @@ pub(super) async fn play(
         Incident::SlowSnapshot => snapshot::play(&script).await,
         Incident::StaggeredStart => lone_start::staggered(&script).await,
         Incident::IsolatedStart => lone_start::isolated(&script).await,
+        Incident::Sick { victims, sickness } => sick::play(&script, victims, sickness).await,
     }
 }
 
@@ -169,6 +172,7 @@ impl Script<'_> {
             needed: members.len(),
             within_ms: within.as_millis() as u64,
             may_exit: false,
+            lease: None,
             when: when.to_owned(),
         }
     }
@@ -179,7 +183,7 @@ impl Script<'_> {
         Ok(())
     }
 
-    /// Sends reads and writes until enough members have served both. Returns whether that was in time.
+    /// Sends the requests of a deadline until enough members have served them. Returns whether that was in time.
     async fn probe(&self, deadline: &Deadline) -> Result<bool> {
         let probes = FuturesUnordered::new();
         for member in &deadline.members {
@@ -188,6 +192,9 @@ impl Script<'_> {
                 // The read comes first, because a read that fails leaves no unknown outcome.
                 until_ok(&mut session, || Request::Range(Range { key: KEYS.to_owned(), ..Range::default() })).await;
                 until_ok(&mut session, || self.put(0)).await;
+                if let Some(lease) = deadline.lease {
+                    until_ok(&mut session, || Request::KeepAlive(KeepAlive { lease })).await;
+                }
             });
         }
         Ok(timeout(Duration::from_millis(deadline.within_ms), probes.take(deadline.needed).count()).await.is_ok())
