@@ -85,6 +85,9 @@ say() {
     chaos) seeds smoke && seeds pr && "${chaos[@]}" operator && "${chaos[@]}" rest ;;
     incidents) CHAOS_SEEDS=${CHAOS_SEEDS:-5} CHAOS_JOBS=${CHAOS_JOBS:-2} seeds incidents ;;
     incidents-control) known_bugs ;;
+    sick-members) CHAOS_SEEDS=${CHAOS_SEEDS:-3} CHAOS_JOBS=${CHAOS_JOBS:-1} seeds sick-members ;;
+    sick-simulation) simulated every_cell ;;
+    hung-leader) scripts/hung-leader.py "$FAIRLEAD_BIN" "$out/$1" ;;
     bounds) bounds ;;
     controller) scripts/operator-proof.sh "$FAIRLEAD_BIN" "$out/controller" ;;
     extremes) cargo test --workspace --features failpoints --locked --lib -- extremes_test --nocapture 2>/dev/null | grep -E '^extremes' ;;
@@ -131,7 +134,7 @@ say() {
 proofs=("$@")
 if [ ${#proofs[@]} = 0 ]; then
     proofs=(durability power damage failover bounds simulation planted capacity informers extremes checkers mutation fuzz performance apiserver chaos control soak plane
-        endurance plane-simulation federation controller layers incidents)
+        endurance plane-simulation federation controller layers incidents sick-members sick-simulation hung-leader)
     [ -z "${RELEASE_BIN:-}" ] || proofs+=(incidents-control)
     [ -z "${FAIRLEAD_KUBERNETES_BIN:-}" ] || proofs+=(upstream differential)
 fi
