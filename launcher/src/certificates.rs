@@ -201,6 +201,15 @@ pub(crate) fn apiserver_subject(secrets: &Secrets, name: &str, address: IpAddr, 
     Ok(Subject::server("kube-apiserver", &Vec::from_iter(names.chain(addresses).chain(more.iter().cloned()))))
 }
 
+/// Fails if no certificate can name these hosts.
+pub(crate) fn check_hosts(secrets: &Secrets, hosts: &[String]) -> Result<()> {
+    let subject = apiserver_subject(secrets, "localhost", LOOPBACK, hosts)?;
+    let issued = secrets.authority(Ca::Kubernetes)?.issue(&subject, std::time::Duration::from_secs(3600));
+    issued
+        .map(drop)
+        .map_err(|error| crate::Error::permanent(format_args!("--tls-san: {}", fairlead_client::rest::chain(&error))))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

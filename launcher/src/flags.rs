@@ -80,6 +80,9 @@ pub(crate) fn apiserver(
     options: &ServerOptions,
 ) -> Vec<OsString> {
     let mut flags = common_apiserver(&data.file("pki"), state.address, secrets, &state.datastore(data));
+    if state.external().is_some() {
+        flags.set("etcd-require-majority", "true");
+    }
     if encryption::is_configured(secrets, options) {
         flags
             .file(encryption::FLAG, &data.file(encryption::CONFIG))

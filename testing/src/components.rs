@@ -121,6 +121,7 @@ impl Components {
         let store = match &builder.datastore {
             Some(datastore) => {
                 let mut flags = datastore.apiserver_flags();
+                flags.set("etcd-require-majority", "true");
                 if !builder.compacts_datastore {
                     flags.set("etcd-compaction-interval", "0");
                 }

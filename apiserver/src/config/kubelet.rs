@@ -64,7 +64,7 @@ pub(super) fn has_flag(name: &str) -> bool {
     let prefixes = ["kubelet-", "journal-", "peer-advertise-", "tracing-"];
     is_working
         && (prefixes.iter().any(|prefix| name.starts_with(prefix))
-            || matches!(name, "etcd-username" | "etcd-password-file"))
+            || matches!(name, "etcd-username" | "etcd-password-file" | "etcd-require-majority"))
 }
 
 /// Everything that the flags of an apiserver set.
@@ -77,6 +77,8 @@ pub struct Settings {
     pub kubelet: Kubelet,
     /// The user that logs in to the store, and the file with its password.
     pub etcd_login: Option<(String, PathBuf)>,
+    /// Whether it starts only with a store that accounts for most of its endpoints.
+    pub etcd_requires_majority: bool,
     /// The change journal.
     pub journal: Journal,
     /// The TracingConfiguration file.
@@ -85,7 +87,14 @@ pub struct Settings {
 
 impl From<Config> for Settings {
     fn from(config: Config) -> Settings {
-        Settings { config, kubelet: Kubelet::default(), etcd_login: None, journal: Journal::default(), tracing: None }
+        Settings {
+            config,
+            kubelet: Kubelet::default(),
+            etcd_login: None,
+            etcd_requires_majority: false,
+            journal: Journal::default(),
+            tracing: None,
+        }
     }
 }
 
@@ -113,6 +122,7 @@ impl Settings {
         if let Asked::Settings(given) = Given::parse(args)? {
             settings.kubelet = kubelet(&given)?;
             settings.etcd_login = etcd_login(&given)?;
+            settings.etcd_requires_majority = given.boolean("etcd-require-majority");
             settings.journal = super::journal::journal(&given)?;
             settings.tracing = given.path("tracing-config-file");
             settings.config.without_effect.retain(|name| !has_flag(name));

@@ -128,6 +128,13 @@ pub(super) const SECTIONS: &[Section] = &[
                 Full,
                 "file with the password of --etcd-username (not in kube-apiserver)",
             ),
+            f(
+                "etcd-require-majority",
+                Bool,
+                "false",
+                Full,
+                "start only with a store that has a member for most --etcd-servers (not in kube-apiserver)",
+            ),
             f("etcd-compaction-interval", Duration, "5m0s", Full, "interval between compactions; 0 is off"),
             f("etcd-healthcheck-timeout", Duration, "2s", Full, "time limit of the store check in /livez"),
             f("etcd-readycheck-timeout", Duration, "2s", Full, "time limit of the store check in /readyz"),

@@ -23,7 +23,6 @@ pub(super) fn connect(config: &Etcd, login: Option<(String, PathBuf)>, tasks: &m
     }
     let tls = config.servers.iter().any(|server| is_https(server)).then(|| reloaded_tls(config, tasks)).transpose()?;
     let client = Client::connect(config.servers.clone(), etcd::Options { tls, ..etcd::Options::default() })?;
-    let client = client.with_cluster_check();
     match login {
         Some((user, file)) => Ok(client.with_credentials(Credentials::new(user, password(&file)?))),
         None => Ok(client),

@@ -29,6 +29,7 @@ use std::time::Duration;
 
 use fairlead_apiserver_journal::Journal;
 use fairlead_client::etcd::Client;
+use fairlead_client::etcd::FirstCluster;
 use http::HeaderValue;
 use prometheus::Registry;
 use prometheus::process_collector::ProcessCollector;
@@ -145,7 +146,7 @@ impl Process {
     /// # Errors
     /// [`Error`] names the setting that cannot be honoured.
     pub fn with_settings(settings: Settings) -> Result<Process, Error> {
-        let Settings { mut config, kubelet, etcd_login, journal, tracing } = settings;
+        let Settings { mut config, kubelet, etcd_login, etcd_requires_majority, journal, tracing } = settings;
         config::warn_of_ineffective(&config.without_effect);
         let (listener, address, advertised) = listen(&config.serving)?;
         let files = Files::ensure(&mut config, advertised)?;
@@ -155,6 +156,8 @@ impl Process {
         let metrics = Metrics::new(&registry)?;
         let mut tasks = Tasks::default();
         let client = etcd_client::connect(&config.etcd, etcd_login, &mut tasks)?;
+        let client =
+            client.with_cluster_check(if etcd_requires_majority { FirstCluster::Majority } else { FirstCluster::Any });
         let encryption = encryption(&config.etcd, &metrics, &mut tasks)?;
         let stores = stores(&config, &client, &metrics, encryption.clone());
         registry.register(Box::new(Gauges::new(Arc::clone(&stores))))?;

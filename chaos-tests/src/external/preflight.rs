@@ -80,8 +80,8 @@ async fn check_members(settings: &Settings, endpoints: &[Endpoint]) -> Result<()
         }
         Err(error) => format!("cannot list the members: {error}"),
     };
-    if settings.faults.0.iter().any(|fault| fault.target.is_some()) {
-        return Err(format!("{why}; a fault with a `target` needs the client URL of every voting member"));
+    if !settings.faults.0.is_empty() {
+        return Err(format!("{why}; --faults needs the client URL of every voting member"));
     }
     (settings.show)(&format!("{why}; only members that respond at an endpoint are checked"));
     Ok(())

@@ -1,46 +1,131 @@
 //! Keeps requests away from an endpoint that belongs to another cluster than the rest, such as a wrongly rebuilt member.
 //!
-//! The cluster that most endpoints have reported counts, or of equally many the one that was seen first. A restore can give all
-//! members a new cluster id, so an endpoint becomes foreign only while one of that cluster serves.
+//! A client uses one cluster id, and changes it only when most of its endpoints report another, as after a restore. Whether the
+//! others serve does not matter, so an outage never turns a stray member into the store.
 
-use std::cmp::Reverse;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
+use fairlead_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
+use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
+use tokio::sync::OnceCell;
+use tokio::time::{Instant, timeout, timeout_at};
 
+use super::error::{Effect, Error};
 use super::health::{Endpoint, Health};
-use super::probe;
+use super::{Channel, kv, pb, probe};
 
-fn size(all: &[Arc<Endpoint>], cluster: u64) -> usize {
-    all.iter().filter(|it| it.cluster().is_some_and(|(id, _)| id == cluster)).count()
+const FOREIGN: &str =
+    "its cluster is not that of most endpoints; if the store has shrunk to it, restart with its endpoints only";
+
+/// Which cluster a client starts with, if most endpoints do not respond.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FirstCluster {
+    /// The largest one that responds.
+    Any,
+    /// Only one with enough members to account for most endpoints.
+    Majority,
 }
 
-/// Marks the endpoint if it is foreign, and returns whether it is.
-pub(super) fn exclude_if_foreign(endpoint: &Endpoint, all: &[Arc<Endpoint>]) -> bool {
-    let Some((own, since)) = endpoint.cluster() else { return false };
-    let was_foreign = endpoint.health() == Health::Foreign;
-    let outranks = |(id, seen)| id != own && (size(all, id), Reverse(seen)) > (size(all, own), Reverse(since));
-    let mut rivals = all.iter().filter(|it| was_foreign || it.health() == Health::Serving);
-    let Some(other) = rivals.find(|it| it.cluster().is_some_and(outranks)) else { return false };
-    if !was_foreign {
-        tracing::error!(
-            endpoint = endpoint.name,
-            other = other.name,
-            "etcd endpoint belongs to another cluster than the others, and is not used"
-        );
+/// The cluster that an endpoint last reported.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Reported {
+    id: u64,
+    /// 0 if the client may not list them.
+    members: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct ClusterCheck {
+    all: Vec<Arc<Endpoint>>,
+    first: FirstCluster,
+    accepted: Mutex<Option<u64>>,
+    surveyed: OnceCell<()>,
+}
+
+/// Records the endpoint's cluster, if it tells. The list of members needs no leader.
+async fn identify(endpoint: &Endpoint) -> Result<(), Error> {
+    let mut stub = ClusterClient::<Channel>::new(endpoint.channel.clone());
+    let (header, members) = match stub.member_list(pb::MemberListRequest::default()).await {
+        Ok(list) => (list.get_ref().header, list.get_ref().members.len()),
+        Err(status) => match Error::from_status(Effect::Read, &endpoint.name, status) {
+            Error::Refused { .. } => {
+                let range = pb::RangeRequest { serializable: true, count_only: true, ..kv::key(probe::KEY) };
+                (kv::stub(endpoint.channel.clone()).range(range).await.ok().and_then(|it| it.get_ref().header), 0)
+            }
+            error => return Err(error),
+        },
+    };
+    *endpoint.cluster() = header.map(|header| Reported { id: header.cluster_id, members });
+    Ok(())
+}
+
+impl ClusterCheck {
+    pub(super) fn new(all: Vec<Arc<Endpoint>>, first: FirstCluster) -> ClusterCheck {
+        ClusterCheck { all, first, accepted: Mutex::default(), surveyed: OnceCell::new() }
     }
-    endpoint.set_health(Health::Foreign);
-    true
-}
 
-/// Probes all endpoints until a majority agrees. The others get requests only after a later probe.
-pub(super) async fn identify(all: &[Arc<Endpoint>]) {
-    let mut probes: FuturesUnordered<_> = all.iter().map(|endpoint| probe::identify(endpoint)).collect();
-    let is_agreed = || all.iter().filter_map(|it| it.cluster()).any(|(id, _)| 2 * size(all, id) > all.len());
-    while !is_agreed() && probes.next().await.is_some() {}
-    for endpoint in all {
-        if !exclude_if_foreign(endpoint, all) && endpoint.cluster().is_none() {
-            endpoint.failed();
+    /// Brings the accepted cluster id up to date with the endpoints' reports, and returns it.
+    fn accepted(&self) -> Option<u64> {
+        let reports: Vec<Reported> = self.all.iter().filter_map(|endpoint| *endpoint.cluster()).collect();
+        let is_most = |count: usize| 2 * count > self.all.len();
+        let agreed = reports.iter().find(|one| is_most(reports.iter().filter(|it| it.id == one.id).count()));
+        let may_be_first = |it: &&Reported| self.first == FirstCluster::Any || is_most(it.members);
+        let first =
+            reports.iter().filter(may_be_first).max_by_key(|it| it.members).filter(|_| self.surveyed.initialized());
+        let mut accepted = self.accepted.lock().expect("nothing panics under this lock");
+        *accepted = agreed.map(|it| it.id).or(*accepted).or(first.map(|it| it.id));
+        *accepted
+    }
+
+    /// Marks the endpoint if it is foreign, and returns whether it is.
+    fn exclude_if_foreign(&self, endpoint: &Endpoint) -> bool {
+        let reported = *endpoint.cluster();
+        let is_foreign = reported.is_some_and(|it| Some(it.id) != self.accepted());
+        if is_foreign && endpoint.health() != Health::Foreign {
+            tracing::error!(endpoint = endpoint.name, "etcd endpoint is not used: {FOREIGN}");
+            endpoint.set_health(Health::Foreign);
         }
+        is_foreign
+    }
+
+    /// For the probes: asks the endpoint, and returns whether it may be used. `None`: it did not respond.
+    pub(super) async fn admits(&self, endpoint: &Endpoint) -> Option<bool> {
+        if let Some(survey) = self.first_survey() {
+            survey.await;
+        }
+        let has_responded = matches!(timeout(probe::TIMEOUT, identify(endpoint)).await, Ok(Ok(())));
+        if self.exclude_if_foreign(endpoint) { Some(false) } else { has_responded.then_some(true) }
+    }
+
+    /// Asks all endpoints until most agree, unless that is done.
+    pub(super) fn first_survey(&self) -> Option<BoxFuture<'_, ()>> {
+        if self.surveyed.initialized() {
+            return None;
+        }
+        let survey = async {
+            let mut asking: FuturesUnordered<_> = self.all.iter().map(|endpoint| identify(endpoint)).collect();
+            let deadline = Instant::now() + probe::TIMEOUT;
+            while self.accepted().is_none() && matches!(timeout_at(deadline, asking.next()).await, Ok(Some(_))) {}
+            let accepted = self.accepted();
+            let unconfirmed = self.all.iter().filter(|it| it.cluster().is_none_or(|it| Some(it.id) != accepted));
+            unconfirmed.for_each(|endpoint| endpoint.failed());
+        };
+        Some(Box::pin(async move { *self.surveyed.get_or_init(|| survey).await }))
+    }
+
+    /// Before a request to an endpoint that has failed: another process may have its address by now.
+    pub(super) fn confirm<'a>(&'a self, endpoint: &'a Endpoint, limit: Instant) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let unreachable =
+                |reason: String| Error::Unreachable { endpoint: endpoint.name.clone(), source: reason.into() };
+            match timeout_at(limit, identify(endpoint)).await {
+                Ok(Ok(())) if self.exclude_if_foreign(endpoint) => Err(unreachable(FOREIGN.to_owned())),
+                Ok(Err(Error::Unanswered { message, .. })) => Err(unreachable(message)),
+                Ok(result) => result,
+                Err(_) => Err(unreachable("timed out waiting for its cluster id".to_owned())),
+            }
+        })
     }
 }

@@ -8,14 +8,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
-use tokio::sync::{OnceCell, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::channel::Channel;
+use super::cluster_check::{ClusterCheck, FirstCluster};
 use super::health::{Endpoint, Health};
-use super::{cluster_check, probe};
+use super::probe;
 
 #[derive(Debug)]
 pub(crate) struct Endpoints {
@@ -25,8 +25,7 @@ pub(crate) struct Endpoints {
     changes: watch::Sender<()>,
     /// One task per member, started by the first request and aborted on drop. None for a lone member: there is no choice.
     probes: OnceLock<JoinSet<()>>,
-    /// Present if cluster ids are checked; set after the first check.
-    identified: Option<OnceCell<()>>,
+    pub(crate) check: Option<Arc<ClusterCheck>>,
 }
 
 impl Endpoints {
@@ -39,18 +38,12 @@ impl Endpoints {
     }
 
     fn of(all: Vec<Arc<Endpoint>>, changes: watch::Sender<()>) -> Self {
-        Endpoints { all, turn: AtomicUsize::new(0), changes, probes: OnceLock::new(), identified: None }
+        Endpoints { all, turn: AtomicUsize::new(0), changes, probes: OnceLock::new(), check: None }
     }
 
-    pub(crate) fn with_cluster_check(&self) -> Self {
-        let identified = (self.all.len() > 1).then(OnceCell::new);
-        Endpoints { identified, ..Endpoints::of(self.all.clone(), self.changes.clone()) }
-    }
-
-    /// The first check of the cluster ids, if a request has to wait for it.
-    pub(crate) fn first_check(&self) -> Option<BoxFuture<'_, &()>> {
-        let identified = self.identified.as_ref().filter(|it| !it.initialized())?;
-        Some(Box::pin(identified.get_or_init(|| cluster_check::identify(&self.all))))
+    pub(crate) fn with_cluster_check(&self, first: FirstCluster) -> Self {
+        let check = (self.all.len() > 1).then(|| Arc::new(ClusterCheck::new(self.all.clone(), first)));
+        Endpoints { check, ..Endpoints::of(self.all.clone(), self.changes.clone()) }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -73,8 +66,8 @@ impl Endpoints {
     /// Outside a tokio runtime.
     pub(crate) fn next(&self) -> &Arc<Endpoint> {
         if self.all.len() > 1 {
-            let cluster = || if self.identified.is_some() { self.all.clone() } else { Vec::new() };
-            self.probes.get_or_init(|| self.all.iter().map(|it| probe::run(Arc::clone(it), cluster())).collect());
+            self.probes
+                .get_or_init(|| self.all.iter().map(|it| probe::run(Arc::clone(it), self.check.clone())).collect());
         }
         let first = self.turn.fetch_add(1, Ordering::Relaxed);
         let in_order = (0..self.all.len()).map(|step| &self.all[first.wrapping_add(step) % self.all.len()]);

@@ -1,12 +1,13 @@
 //! One member of the cluster, and what requests and probes have shown of its health.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Mutex, MutexGuard};
 
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::channel::Channel;
+use super::cluster_check::Reported;
 
 /// How well a member serves, best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,8 +29,7 @@ pub(crate) struct Endpoint {
     /// A [`Health`].
     health: AtomicU8,
     last_response: Mutex<Instant>,
-    /// The cluster id in its last probe, and since when it has reported that.
-    cluster: Mutex<Option<(u64, Instant)>>,
+    cluster: Mutex<Option<Reported>>,
     /// Wakes the probe task when a request fails.
     failure: Notify,
     /// Signals changes of `health`; shared by all members of a client.
@@ -61,13 +61,8 @@ impl Endpoint {
         }
     }
 
-    pub(super) fn cluster(&self) -> Option<(u64, Instant)> {
-        *self.cluster.lock().expect("nothing panics under this lock")
-    }
-
-    pub(super) fn set_cluster(&self, id: u64) {
-        let mut cluster = self.cluster.lock().expect("nothing panics under this lock");
-        *cluster = cluster.filter(|(known, _)| *known == id).or(Some((id, Instant::now())));
+    pub(super) fn cluster(&self) -> MutexGuard<'_, Option<Reported>> {
+        self.cluster.lock().expect("nothing panics under this lock")
     }
 
     /// Records a response.

@@ -68,7 +68,7 @@ fn span(prefix: Bytes) -> (Bytes, Bytes) {
     if prefix.is_empty() { (Bytes::from_static(b"\0"), end) } else { (prefix, end) }
 }
 
-fn stub(channel: Channel) -> KvClient<Channel> {
+pub(crate) fn stub(channel: Channel) -> KvClient<Channel> {
     KvClient::new(channel).max_decoding_message_size(usize::MAX)
 }
 

@@ -56,6 +56,7 @@ use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Response, Status};
 
 pub use channel::{Channel, ConnectOptions};
+pub use cluster_check::FirstCluster;
 pub use error::{BoxError, Error};
 pub use fairlead_proto::etcd::{authpb, etcdserverpb as pb, mvccpb};
 pub use kv::RangeStream;
@@ -68,7 +69,7 @@ pub use watch::{Update, Watch, WatchOptions};
 
 use endpoints::Endpoints;
 use error::Effect;
-use health::Endpoint;
+use health::{Endpoint, Health};
 use login::{Login, Session};
 
 /// How long a write waits for a member that has failed a probe. It cannot be sent again, so a short pause should not fail it.
@@ -141,10 +142,10 @@ impl Client {
     }
 
     /// Sends no requests to an endpoint that belongs to another cluster than most. The first request waits until a majority
-    /// has responded, for up to two seconds. Call before the client is used.
+    /// has responded, for up to a second. Call before the client is used.
     #[must_use]
-    pub fn with_cluster_check(self) -> Client {
-        Client { endpoints: Arc::new(self.endpoints.with_cluster_check()), ..self }
+    pub fn with_cluster_check(self, first: FirstCluster) -> Client {
+        Client { endpoints: Arc::new(self.endpoints.with_cluster_check(first)), ..self }
     }
 
     /// The end-points' names, in order.
@@ -181,8 +182,8 @@ impl Client {
         Sent: Future<Output = Result<Response<T>, Status>>,
     {
         let deadline = Instant::now() + self.options.request_timeout;
-        if let Some(check) = self.endpoints.first_check() {
-            check.await;
+        if let Some(survey) = self.endpoints.check.as_ref().and_then(|check| check.first_survey()) {
+            survey.await;
         }
         let mut sessions = 0;
         loop {
@@ -218,6 +219,13 @@ impl Client {
         loop {
             attempts += 1;
             let endpoint = self.endpoints.next();
+            if let Some(check) = self.endpoints.check.as_ref().filter(|_| endpoint.health() != Health::Serving) {
+                match check.confirm(endpoint, deadline.min(Instant::now() + self.options.read_attempt_timeout)).await {
+                    Ok(()) => {}
+                    Err(error) if attempts == attempts_max || Instant::now() >= deadline => return Err(error),
+                    Err(_) => continue,
+                }
+            }
             let limit = match effect {
                 Effect::Write => deadline,
                 Effect::Read => deadline.min(Instant::now() + self.options.read_attempt_timeout),

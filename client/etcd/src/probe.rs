@@ -7,15 +7,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairlead_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
 use fairlead_proto::etcd::etcdserverpb::kv_client::KvClient;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request};
 
+use super::cluster_check::ClusterCheck;
 use super::error::{Effect, Error};
 use super::health::{Endpoint, Health};
-use super::{Channel, cluster_check, kv, pb};
+use super::{Channel, kv, pb};
 
 /// Time without a response after which a serving member is probed.
 pub(super) const QUIET: Duration = Duration::from_millis(500);
@@ -28,25 +28,26 @@ const CLUSTER_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// The key that is read, as by `etcdctl endpoint health`.
 pub(super) const KEY: &str = "health";
 
-/// Keeps a member's health up to date; never returns. `cluster` has the endpoints whose cluster ids must agree, if any.
-pub(super) async fn run(endpoint: Arc<Endpoint>, cluster: Vec<Arc<Endpoint>>) {
+/// Keeps a member's health up to date; never returns.
+pub(super) async fn run(endpoint: Arc<Endpoint>, check: Option<Arc<ClusterCheck>>) {
     let mut is_reported = false;
     loop {
         if endpoint.health() == Health::Serving {
-            let limit = if cluster.is_empty() { Duration::MAX } else { CLUSTER_CHECK_INTERVAL };
+            let limit = if check.is_some() { CLUSTER_CHECK_INTERVAL } else { Duration::MAX };
             timeout(limit, until_probe_is_due(&endpoint)).await.ok();
         } else {
             sleep(RETRY_PAUSE).await;
         }
         let started = Instant::now();
-        let mut found =
-            if cluster.is_empty() { probe(&endpoint, Read::Serializable).await.0 } else { identify(&endpoint).await };
-        if cluster_check::exclude_if_foreign(&endpoint, &cluster) {
-            continue;
-        }
+        let is_admitted = if let Some(check) = &check { check.admits(&endpoint).await } else { Some(true) };
+        let mut found = match is_admitted {
+            Some(true) => probe(&endpoint, Read::Serializable).await,
+            Some(false) => continue,
+            None => Health::Unresponsive,
+        };
         if found == Health::Serving && endpoint.health() != Health::Serving {
             endpoint.set_health(Health::Failing);
-            found = probe(&endpoint, Read::Linearizable).await.0.min(Health::Failing);
+            found = probe(&endpoint, Read::Linearizable).await.min(Health::Failing);
         }
         if found == Health::Unresponsive && endpoint.last_response() > started {
             // Slow, but it has responded to other requests meanwhile.
@@ -76,38 +77,23 @@ enum Read {
     Linearizable,
 }
 
-/// A serializable probe that also records the member's cluster id.
-pub(super) async fn identify(endpoint: &Endpoint) -> Health {
-    let (health, mut header) = probe(endpoint, Read::Serializable).await;
-    if health != Health::Unresponsive && header.is_none() {
-        // This needs neither a permission nor a leader.
-        let mut stub = ClusterClient::<Channel>::new(endpoint.channel.clone());
-        let listed = timeout(TIMEOUT, stub.member_list(pb::MemberListRequest::default())).await;
-        header = listed.ok().and_then(|listed| listed.ok()?.into_inner().header);
-    }
-    if let Some(header) = header {
-        endpoint.set_cluster(header.cluster_id);
-    }
-    health
-}
-
-async fn probe(endpoint: &Endpoint, read: Read) -> (Health, Option<pb::ResponseHeader>) {
+async fn probe(endpoint: &Endpoint, read: Read) -> Health {
     let range = pb::RangeRequest { serializable: read == Read::Serializable, count_only: true, ..kv::key(KEY) };
     let mut request = Request::new(range);
     request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
     let mut stub = KvClient::<Channel>::new(endpoint.channel.clone());
-    let found = match timeout(TIMEOUT, stub.range(request)).await {
-        Ok(Ok(response)) => (Health::Serving, response.into_inner().header),
+    let health = match timeout(TIMEOUT, stub.range(request)).await {
+        Ok(Ok(_)) => Health::Serving,
         Ok(Err(status)) => match Error::from_status(Effect::Read, &endpoint.name, status) {
-            Error::Refused { code: Code::Unavailable, .. } => (Health::Failing, None),
+            Error::Refused { code: Code::Unavailable, .. } => Health::Failing,
             // For example, this client may not read the key.
-            Error::Refused { .. } => (Health::Serving, None),
-            _ => return (Health::Unresponsive, None),
+            Error::Refused { .. } => Health::Serving,
+            _ => return Health::Unresponsive,
         },
-        Err(_) => return (Health::Unresponsive, None),
+        Err(_) => return Health::Unresponsive,
     };
     endpoint.answered();
-    found
+    health
 }
 
 #[cfg(test)]

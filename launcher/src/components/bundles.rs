@@ -87,7 +87,7 @@ impl Bundles<'_> {
             *key = bundle.write("store-client.key", &Datastore::read("keyfile", key)?)?;
         }
         let common = flags::common_apiserver(Path::new(PKI), machine.address, self.secrets, &datastore);
-        bundle.finish(&common.strings(), &["--journal-dir=journal"], UPSTREAM_APISERVER)
+        bundle.finish(&common.strings(), &["--journal-dir=journal", "--etcd-require-majority=true"], UPSTREAM_APISERVER)
     }
 
     /// The controllers get no key of a CA, with which they could issue an administrator's certificate.

@@ -135,7 +135,9 @@ pub async fn write_components(options: &ComponentsOptions) -> Result<()> {
         server.as_ref().and_then(|server| Some(server.rsplit_once(':')?.0.trim_matches(['[', ']']).to_owned()));
     let hosts: Vec<_> = options.tls_san.iter().cloned().chain(balancer).collect();
     let server = server.map_or_else(|| https(first.address, APISERVER_PORT), |server| format!("https://{server}"));
-    options.check_machines(&options.secrets(first)?)?;
+    let secrets = options.secrets(first)?;
+    options.check_machines(&secrets)?;
+    crate::certificates::check_hosts(&secrets, &hosts)?;
     datastore.check_directory(&options.directory, Owner::Components).await?;
 
     files::create_directory(&options.directory)?;

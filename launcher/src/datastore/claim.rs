@@ -7,7 +7,7 @@ use fairlead_client::etcd::pb::request_op::Request;
 use fairlead_client::etcd::{self, Client, kv, pb};
 use fairlead_client::rest::chain;
 use futures::future::join_all;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::Datastore;
 use crate::error::{Error, Result, retry};
@@ -15,6 +15,8 @@ use crate::error::{Error, Result, retry};
 /// The command that has created the cluster, a space, and the cluster's ID.
 const CLAIM: &str = "/fairlead/cluster";
 const OBJECTS: &str = "/registry/";
+/// An endpoint that takes longer is not compared with the others.
+const COMPARISON_WITHIN: Duration = Duration::from_secs(2);
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What a store holds. The keys of other applications do not count.
@@ -75,37 +77,39 @@ impl Datastore {
         Error::permanent(format_args!("cannot use the store: {cause}; {advice}"))
     }
 
-    /// Reads from every endpoint. One response suffices, and all responses must agree, unless most endpoints hold one claim.
+    /// Reads from the store that accounts for most endpoints. An empty one is about to be claimed, so no endpoint may disagree.
     pub(super) async fn inspect(&self, limit: Duration) -> Result<Content> {
         retry("the store", limit, async || {
             let client = self.connect()?;
+            let found = read(&client).await;
+            if let Ok((_, content @ Content::Claimed(_))) = found {
+                return Ok(content);
+            }
             let clients: Vec<_> = self.endpoints.iter().filter_map(|url| client.only(url)).collect();
+            let each = join_all(clients.iter().map(|client| timeout(COMPARISON_WITHIN, read(client)))).await;
             let (mut responses, mut errors) = (Vec::new(), Vec::new());
-            for (url, result) in self.endpoints.iter().zip(join_all(clients.iter().map(read)).await) {
+            for (url, result) in self.endpoints.iter().zip(each) {
                 match result {
-                    Ok((id, content)) => responses.push((url, id, content)),
-                    Err(error) => errors.push(self.explain(&error)),
+                    Ok(Ok(response)) => responses.push((url, response)),
+                    Ok(Err(error)) => errors.push(self.explain(&error)),
+                    Err(_) => errors.push(Error::transient(format_args!("{url} does not respond"))),
                 }
             }
-            let copies =
-                |id: u64, content: &Content| responses.iter().filter(|it| (it.1, &it.2) == (id, content)).count();
-            let Some((url, id, content)) = responses.iter().max_by_key(|it| copies(it.1, &it.2)).cloned() else {
-                let worst = errors.into_iter().min_by_key(Error::is_transient);
-                return Err(worst.unwrap_or_else(|| Error::permanent("--datastore-endpoint is empty")));
-            };
-            if let Some((other, other_id, _)) = responses.iter().find(|other| (other.1, &other.2) != (id, &content)) {
-                let message = format!("--datastore-endpoint has {other} and {url}, which belong to different stores");
-                // The clients tell stores apart by their IDs.
-                if *other_id == id {
-                    return Err(Error::transient(message));
-                }
-                if !matches!(content, Content::Claimed(_)) || 2 * copies(id, &content) <= self.endpoints.len() {
-                    return Err(Error::permanent(message));
-                }
-                tracing::error!("{message}; the first is not used");
+            if let Some([(one, (id, _)), (other, (other_id, _))]) = responses.windows(2).find(|pair| pair[0].1 != pair[1].1) {
+                let message = format!("--datastore-endpoint has {one} and {other}, which belong to different stores");
+                let is_final = id != other_id && errors.is_empty() && (found.is_ok() || responses.iter().all(|it| it.1.1 == Content::Empty));
+                return Err(if is_final { Error::permanent(message) } else { Error::transient(message) });
             }
-            errors.iter().for_each(|error| tracing::warn!(%error, "one of the store's endpoints fails"));
-            Ok(content)
+            match (found, responses.first()) {
+                (Ok((_, content)), _) => {
+                    errors.iter().for_each(|error| tracing::warn!(%error, "one of the store's endpoints fails"));
+                    Ok(content)
+                }
+                (Err(_), Some((url, _))) => Err(Error::transient(format_args!(
+                    "{url} responds, but most of --datastore-endpoint do not confirm its cluster; start them, or list only the store's members"
+                ))),
+                (Err(error), None) => Err(errors.into_iter().find(|it| !it.is_transient()).unwrap_or_else(|| self.explain(&error))),
+            }
         })
         .await
     }

@@ -171,7 +171,9 @@ impl Datastore {
     /// A client that connects on first use, with the files as they are now.
     pub(crate) fn connect(&self) -> Result<Client> {
         let options = etcd::Options { tls: self.tls()?, ..etcd::Options::default() };
-        Client::connect(&self.endpoints, options).map(Client::with_cluster_check).during("create a client of the store")
+        Client::connect(&self.endpoints, options)
+            .map(|client| client.with_cluster_check(etcd::FirstCluster::Majority))
+            .during("create a client of the store")
     }
 
     /// The flags with which an apiserver reaches the store.

@@ -17,7 +17,7 @@ use crate::rotation::Record;
 use crate::secrets::{Secrets, random};
 use crate::state::{CLUSTER, DataDir, External, STATE, STORE, ServerState, Stage};
 use crate::token::{Role, Token, hex};
-use crate::{clock, host, setup};
+use crate::{certificates, clock, host, setup};
 
 /// The apiserver's flags that would put the objects elsewhere than the claim.
 const RESERVED_FLAGS: [&str; 2] = ["etcd-servers", "etcd-prefix"];
@@ -119,9 +119,11 @@ impl Start<'_> {
                 )));
             }
             let (state, secrets) = setup::found(token.clone(), options).await?;
+            certificates::check_hosts(&secrets, &options.tls_san)?;
             let (state, secrets) = self.save(state, Secrets { has_external_store: true, ..secrets }, true)?;
             content = self.claim(&secrets).await?;
             if content == Content::Claimed(claim_of(&secrets)) {
+                tracing::info!("created a cluster in {datastore}; keep this data directory, also if the start fails");
                 return Ok((state, secrets));
             }
             // Another server was faster, and nothing has used these keys.
@@ -167,6 +169,7 @@ impl Start<'_> {
     async fn join(&self, secrets: Secrets, peer: Option<std::net::IpAddr>) -> Result<(ServerState, Secrets)> {
         let common = &self.options.common;
         let (name, address) = (host::name(common.node_name.as_deref())?, host::address(common.node_ip, peer)?);
+        certificates::check_hosts(&secrets, &self.options.tls_san)?;
         setup::check_joining(&secrets, address, self.options)?;
         setup::check_ports(address, self.options).await?;
         let check = async || {

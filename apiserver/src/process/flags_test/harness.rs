@@ -36,7 +36,7 @@ pub(super) struct Checks {
     /// The certificate that apiservers serve unless a scenario says otherwise.
     pub(super) serving: Leaf,
     pub(super) store: etcd::Client,
-    etcd: Etcd,
+    pub(super) etcd: Etcd,
     directory: tempfile::TempDir,
     given: Mutex<BTreeSet<String>>,
     checked: Mutex<BTreeSet<&'static str>>,

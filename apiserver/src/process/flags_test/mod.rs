@@ -43,6 +43,7 @@ scenarios! {
         request-timeout cert-dir",
     storage::etcd_connection_flags: "etcd-cafile etcd-certfile etcd-keyfile livez-grace-period etcd-healthcheck-timeout
         etcd-readycheck-timeout",
+    storage::etcd_majority_flag: "etcd-require-majority",
     storage::etcd_login_flags: "etcd-username etcd-password-file",
     storage::storage_flags: "etcd-servers etcd-prefix etcd-compaction-interval event-ttl encryption-provider-config
         encryption-provider-config-automatic-reload min-request-timeout",

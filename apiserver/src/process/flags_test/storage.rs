@@ -48,6 +48,13 @@ pub(super) async fn etcd_connection_flags(checks: &Checks) {
     }
 }
 
+pub(super) async fn etcd_majority_flag(checks: &Checks) {
+    let one_of_three = format!("--etcd-servers=http://127.0.0.1:1,http://127.0.0.1:2,{}", checks.etcd.url);
+    let strict = checks.spawn(&format!("{one_of_three} --etcd-require-majority"));
+    let _default = checks.start(&one_of_three).await;
+    checks.equal("etcd-require-majority", strict.get("admin", "/readyz/etcd").await.code, 500);
+}
+
 /// An apiserver whose user is not root, and may use nothing but the prefix, works by password and by certificate.
 pub(super) async fn etcd_login_flags(checks: &Checks) {
     let port = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();

@@ -23,6 +23,8 @@ step 'a first start with wrong flags'
 on 2 'etcdctl put /registry/namespaces/default foreign' >/dev/null
 before=$(everything)
 rejects 3 "$SERVER --datastore-endpoint 10.0.0.1:1 --join-timeout 1s" 'cannot reach http://10.0.0.1:1'
+rejects 3 "$SERVER $ETCD --tls-san 'bad näme'" 'tls-san: '
+rejects 3 "$SERVER ${ETCD/2379/2379,https://10.0.0.1:1,https://10.0.0.1:2} --join-timeout 1s" 'do not confirm its cluster'
 rejects 3 "$SERVER $ETCD --restore backup.db" 'restore that store itself'
 for command in "$SERVER" "$DEV"; do
     rejects 3 "$command ${ETCD/ca.crt/other/ca.crt}" 'be issued by --datastore-cafile'

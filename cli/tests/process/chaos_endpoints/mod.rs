@@ -178,9 +178,9 @@ async fn wrong_endpoints_and_flags_are_named_before_any_write() {
 }
 
 #[tokio::test]
-async fn fault_with_a_target_needs_every_member() {
+async fn fault_file_needs_every_member() {
     let (_cluster, endpoints, _) = start(config(3)).await;
-    let (first, faults) = (endpoints.split(',').next().unwrap(), "faults: [{name: a, target: leader, start: ':'}]");
+    let (first, faults) = (endpoints.split(',').next().unwrap(), "faults: [{name: a, start: ':'}]");
     Run::start(first, Some(faults), &[]).finish(4, &[r#"lacks the members "n"#]).await;
 }
 

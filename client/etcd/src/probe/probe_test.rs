@@ -13,9 +13,9 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::*;
-use crate::{Client, Options, Update};
+use crate::{Client, FirstCluster, Options, Update};
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
     Healthy,
     Paused,
@@ -48,7 +48,9 @@ impl Member {
         let runs = |mode: &Mode| *mode != Mode::Paused && (*mode != Mode::Stuck || is_local);
         let mode = *self.mode.subscribe().wait_for(runs).await.unwrap();
         match mode {
-            Mode::Leaderless => return Ok(Status::unavailable("etcdserver: no leader").into_http()),
+            Mode::Leaderless if method != "MemberList" => {
+                return Ok(Status::unavailable("etcdserver: no leader").into_http());
+            }
             Mode::Slow(delay) => sleep(delay).await,
             _ => {}
         }
@@ -61,7 +63,9 @@ impl Member {
             let ok = http::HeaderMap::from_iter([(Status::GRPC_STATUS, http::HeaderValue::from_static("0"))]);
             let header =
                 pb::ResponseHeader { cluster_id: u64::from(mode == Mode::OfOtherCluster), ..Default::default() };
-            let response = pb::PutResponse { header: Some(header), ..Default::default() };
+            let size = if mode == Mode::OfOtherCluster { 1 } else { 3 };
+            let members = vec![pb::Member::default(); if method == "MemberList" { size } else { 0 }];
+            let response = pb::MemberListResponse { header: Some(header), members };
             Body::new(StreamBody::new(stream::iter([frame(&response), Ok(Frame::trailers(ok))])))
         };
         Ok(http::Response::new(body))
@@ -110,18 +114,34 @@ async fn idle_client_avoids_a_paused_or_leaderless_member_until_a_probe_succeeds
 }
 
 #[tokio::test(start_paused = true)]
-async fn member_of_another_cluster_gets_no_write_unless_most_are_restored_into_that() {
-    let (members, client) = cluster().await;
-    members[0].set(Mode::OfOtherCluster);
-    let client = client.with_cluster_check();
-    assert_eq!(puts(&members, &client, 6).await[0], 0);
-    members[1..].iter().for_each(|member| member.set(Mode::Paused));
-    sleep(Duration::from_secs(5)).await;
-    assert!(client.put(kv::put("a", "1")).await.is_err());
-    members[1].set(Mode::OfOtherCluster);
-    members[2].set(Mode::Healthy);
-    sleep(Duration::from_secs(5)).await;
-    assert_eq!(puts(&members, &client, 6).await.map(|count| count > 0), [true, true, false]);
+async fn writes_reach_another_cluster_only_if_most_endpoints_belong_to_it() {
+    const MODES: [Mode; 4] = [Mode::Healthy, Mode::Leaderless, Mode::Paused, Mode::OfOtherCluster];
+    for (case, has_run) in (0..64).flat_map(|case| [(case, false), (case, true)]) {
+        let modes = [1, 4, 16].map(|digit| MODES[case / digit % 4]);
+        let (members, client) = cluster().await;
+        let client = client.with_cluster_check(if has_run { FirstCluster::Any } else { FirstCluster::Majority });
+        if has_run {
+            puts(&members, &client, 3).await;
+            members.iter().for_each(|member| member.set(Mode::Paused));
+            sleep(Duration::from_secs(3)).await;
+        }
+        let is_restored = modes.iter().filter(|mode| **mode == Mode::OfOtherCluster).count() > 1;
+        let (store, stray) =
+            if is_restored { (Mode::OfOtherCluster, Mode::Healthy) } else { (Mode::Healthy, Mode::OfOtherCluster) };
+        members.iter().zip(modes).for_each(|(member, mode)| member.set(mode));
+        if is_restored {
+            sleep(Duration::from_secs(3)).await;
+        }
+        puts(&members, &client, 0).await;
+        let mut serves = false;
+        for _ in 0..6 {
+            serves = client.put(kv::put("a", "1")).await.is_ok();
+            sleep(Duration::from_secs(1)).await;
+        }
+        let mut strays = members.iter().zip(modes).filter(|(_, mode)| *mode == stray);
+        assert!(strays.all(|(member, _)| member.puts.load(Ordering::Relaxed) == 0), "{modes:?} {has_run}");
+        assert_eq!(serves, modes.contains(&store), "{modes:?} {has_run}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
