@@ -41,7 +41,7 @@ fn owner(log: &Path) -> Result<Option<Identity>, Problem> {
     }
 }
 
-/// Best effort: a member with a full disk still starts.
+/// Best effort: a member also starts without it.
 pub(super) fn claim(log: &Path, identity: &Identity) {
     if !matches!(owner(log), Ok(Some(owner)) if owner == *identity)
         && let Err(error) = crate::raft::replace_file(&log.join(OWNER), &identity::encode(identity))

@@ -12,6 +12,7 @@
 //! [`Lessor::sooner`]. Source: etcd `server/lease/lessor.go`.
 
 use std::collections::{BTreeSet, HashMap};
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -64,7 +65,8 @@ pub struct Lessor {
     restarted: Option<(Instant, Duration)>,
     /// For how long leases had aged without interruption before that.
     previous_period: Option<Duration>,
-    checkpointing: Arc<RwLock<()>>,
+    /// It guards no data, so a lessor stays unwind safe.
+    checkpointing: AssertUnwindSafe<Arc<RwLock<()>>>,
 }
 
 /// A lease renewed.

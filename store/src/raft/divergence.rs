@@ -10,8 +10,8 @@ use super::node::Node;
 use super::types::{AppendRequest, LogId, term_of};
 
 impl Node {
-    /// Returns whether the member ends. The request must then not reach openraft.
-    pub(super) fn end_if_diverged(&self, request: &AppendRequest) -> bool {
+    /// Returns whether the request must not reach openraft. The member then ends, unless the sender `is_outdated`.
+    pub(super) fn end_if_diverged(&self, request: &AppendRequest, is_outdated: bool) -> bool {
         let applied = self.raft().metrics().borrow_watched().last_applied;
         let position = self.observed().position();
         let Some(committed) = position.committed.max(applied) else { return false };
@@ -20,7 +20,9 @@ impl Node {
         if request.vote.leader_id.term < position.term || !ids.any(|id| contradicts(id, &committed)) {
             return false;
         }
-        self.end_as_diverged(term_of(&committed));
+        if !is_outdated {
+            self.end_as_diverged(term_of(&committed));
+        }
         true
     }
 

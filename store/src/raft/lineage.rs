@@ -75,6 +75,11 @@ impl Lineage {
         true
     }
 
+    /// Whether this entry is the first of a leader's term.
+    pub(super) fn begins_term(&self, term: u64, index: u64) -> bool {
+        term > 0 && self.0.iter().any(|it| (it.term, it.first_index) == (term, index))
+    }
+
     /// A term of `other` that cannot be in the history of this lineage, which reaches `applied`.
     pub(super) fn conflict(&self, applied: Option<LogId>, other: &Lineage) -> Option<u64> {
         let differs = |theirs: &Term| {

@@ -237,3 +237,42 @@ async fn equally_slow_disks_depose_nobody() {
     }
     assert_eq!(cluster.leader(0..3).await, first);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_from_before_the_cluster_grew_ends_and_the_others_go_on() {
+    for knows_a_learner in [false, true] {
+        let mut cluster = Cluster::simulated(1);
+        cluster.start(0..1).await;
+        let mut copy = None;
+        for member in 1..3 {
+            if member == 1 && knows_a_learner {
+                cluster.add(0, true).await.unwrap();
+            }
+            if member == 1 {
+                cluster.stop(0).await;
+                copy = Some(cluster.members[0].copy_log());
+                cluster.start(0..1).await;
+            }
+            if cluster.members.len() == member {
+                cluster.add(0, true).await.unwrap();
+            }
+            cluster.launch(member).await.unwrap();
+            sleep(6_000 * MS).await;
+            cluster.admin(0).member_promote(pb::MemberPromoteRequest { id: cluster.id(member) }).await.unwrap();
+        }
+        cluster.put(0, "k", "v").await.unwrap();
+        cluster.stop(0).await;
+        cluster.members[0].roll_back(copy.unwrap());
+        cluster.links().closed_ports.insert(0);
+        cluster.launch(0).await.unwrap();
+        sleep(3_000 * MS).await;
+        cluster.links().closed_ports.clear();
+        assert!(cluster.exit(0).await.unwrap_err().to_string().contains("old copies of their disks"));
+        for member in 1..3 {
+            assert_eq!(cluster.get(member, "k").await.unwrap(), "v");
+        }
+        for member in 1..3 {
+            cluster.stop(member).await;
+        }
+    }
+}

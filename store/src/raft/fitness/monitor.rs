@@ -17,7 +17,7 @@ const SAMPLES_PER_ELECTION: u32 = 10;
 const LATE_INTERVALS: u32 = 3;
 /// For how many election timeouts a stall that has ended counts as recent.
 const RECENT_ELECTIONS: u32 = 5;
-/// After a stall of this many election timeouts, a follower sends its clients away.
+/// After a stall of this many election timeouts, a follower sends its clients away until it has caught up.
 const LEFT_BEHIND_ELECTIONS: u32 = 2;
 
 /// What is sampled.
@@ -94,10 +94,11 @@ async fn keep_sampling(node: &Node, sources: &Sources) {
         let trails = node.live_leader().is_some() && node.fitness().state().leader_applied > applied;
         // A member whose log takes no more entries does not learn that they are committed.
         let has_work = node.observed().position().committed.is_some_and(|id| id.index() >= applied)
-            || (trails && (lacks_space || sync.stalled > election));
+            || (trails && (node.is_left_behind() || lacks_space || sync.stalled > election));
         let apply = applies.sample(applied, has_work.then_some(applied), passed, election);
         let vitals = Vitals { sync, apply, lacks_space, is_unreadable: sources.state.engine().is_unreadable() };
-        let problem = publish(node, vitals, trails && apply.stalled > LEFT_BEHIND_ELECTIONS * election);
+        let is_left_behind = trails && (node.is_left_behind() || apply.stalled > LEFT_BEHIND_ELECTIONS * election);
+        let problem = publish(node, vitals, is_left_behind);
         age_leases(node, problem, &mut periods, LATE_INTERVALS * interval);
         sampled = Instant::now();
         if let Ok(Err(_)) = timeout(interval, leader.changed()).await {

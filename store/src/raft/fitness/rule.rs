@@ -25,7 +25,7 @@ pub(crate) struct Progress {
 pub(crate) struct Vitals {
     pub(super) sync: Progress,
     pub(super) apply: Progress,
-    pub(super) lacks_space: bool,
+    pub(crate) lacks_space: bool,
     pub(super) is_unreadable: bool,
 }
 

@@ -26,6 +26,9 @@ impl Node {
     pub(crate) fn admit(&self, headers: &HeaderMap) -> Result<u64, Refused> {
         let standing = |id| self.standing(id, headers);
         let caller = hello::check(&hello::of(headers), self.identity(), self.incarnations(), standing);
+        if matches!(caller, Err(Refused::NotMember(_))) {
+            self.end_if_outgrown(headers);
+        }
         // An emptied member that founded its cluster alone has founded it again, and knows none of those that joined.
         let caller = caller.map_err(|refused| match refused {
             Refused::NotMember(_) if self.is_lone_founder() => {
@@ -52,15 +55,34 @@ impl Node {
         })
     }
 
-    /// Rejects a caller from another history. If that leads a majority, this member ends.
+    /// Rejects a caller from another history. If that leads a majority of the present members, this member ends.
     fn check_lineage(&self, caller: u64, headers: &HeaderMap) -> Result<u64, Refused> {
         let (theirs, known) = (hello::lineage(headers), self.peers().lineage().lock());
         let Some(term) = known.own.conflict(known.applied, &theirs) else { return Ok(caller) };
         drop(known);
-        if callback::bulletin(headers).is_some_and(|it| it.leads) {
+        if callback::bulletin(headers).is_some_and(|it| it.leads) && !self.is_outdated(headers) {
             self.end_as_diverged(term);
         }
         Err(Refused::Diverged { caller, term })
+    }
+
+    /// Whether the caller's membership is older than this member's. Its majority, perhaps itself alone, then proves nothing.
+    pub(super) fn is_outdated(&self, headers: &HeaderMap) -> bool {
+        hello::membership(headers).is_some_and(|theirs| Some(theirs) < self.effective_log_id())
+    }
+
+    /// A copy from before the cluster grew leads itself, and knows none of the later members. It ends when their leader calls,
+    /// unless `--force-new-cluster` has set its membership.
+    fn end_if_outgrown(&self, headers: &HeaderMap) {
+        let own = self.effective_log_id();
+        let is_forced = own.is_some_and(|(term, index)| self.peers().lineage().lock().own.begins_term(term, index));
+        if !is_forced
+            && hello::membership(headers) > own
+            && let Ok(caller) =
+                hello::check(&hello::of(headers), self.identity(), self.incarnations(), |_| Standing::Member)
+        {
+            self.check_lineage(caller, headers).ok();
+        }
     }
 
     /// Whether its membership is still the first entry of a cluster of one. A restored one has a later index.

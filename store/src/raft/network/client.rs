@@ -291,6 +291,7 @@ impl Factory {
     fn network(&self, target: u64, node: &Peer, unary: bool) -> Network {
         Network {
             client: self.peers.client(target, node, unary),
+            peers: self.peers.clone(),
             exporter: self.exporter.clone(),
             timing: self.timing,
             voting: Arc::clone(&self.voting),
@@ -315,6 +316,7 @@ pub(super) struct Client {
 /// openraft's client to one peer.
 pub(crate) struct Network {
     client: Client,
+    peers: Peers,
     exporter: Exporter,
     timing: Timing,
     voting: Arc<Voting>,
@@ -425,6 +427,12 @@ impl RaftNetworkV2<TypeConfig> for Network {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         // openraft resumes after its own snapshot, although the state that is sent is newer.
         let transfer = self.catch_up.sending(self.client.target, snapshot.meta.last_log_id.map_or(0, |id| id.index()));
+        let mut cancel = Box::pin(cancel);
+        tokio::select! {
+            biased;
+            closed = &mut cancel => return Err(StreamingError::Closed(closed)),
+            ready = snapshot::wait_for_receiver(&self.peers, self.client.target, self.timing.sync_deadline()) => ready?,
+        }
         let response =
             snapshot::send(&mut self.client.snapshot, self.client.target, vote, &self.exporter, cancel).await?;
         self.catch_up.installed(&transfer);

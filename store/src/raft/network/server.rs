@@ -52,6 +52,15 @@ fn caller<T>(request: &Request<T>) -> Result<u64, Status> {
     request.extensions().get().map(|Caller(id)| *id).ok_or_else(|| Status::internal("the call was not admitted"))
 }
 
+/// Keeps the lineage of a caller that appends. Returns whether its membership is outdated instead.
+fn note_leader(node: &Node, headers: &http::HeaderMap) -> bool {
+    let is_outdated = node.is_outdated(headers);
+    if !is_outdated {
+        node.peers().lineage().lock().leader = hello::lineage(headers);
+    }
+    is_outdated
+}
+
 fn bad(error: wire::Error) -> Status {
     Status::invalid_argument(error.to_string())
 }
@@ -69,12 +78,12 @@ impl raft_server::Raft for PeerService {
         request: Request<Streaming<Frame>>,
     ) -> Result<Response<Self::StreamAppendStream>, Status> {
         let node = Arc::clone(&self.node);
-        node.peers().lineage().lock().leader = hello::lineage(request.metadata().as_ref());
+        let is_outdated = note_leader(&node, request.metadata().as_ref());
         let frames = request.into_inner();
         // A frame that does not decode ends the stream, as a broken connection would.
         let requests = frames.scan((), move |(), frame| {
             let request = frame.ok().and_then(|frame| wire::decode_append(frame.body).ok());
-            let request = request.filter(|request| !node.end_if_diverged(request));
+            let request = request.filter(|request| !node.end_if_diverged(request, is_outdated));
             if let Some(request) = &request {
                 node.heard_leader(&request.vote);
             }
@@ -92,9 +101,9 @@ impl raft_server::Raft for PeerService {
     }
 
     async fn append(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
-        self.node.peers().lineage().lock().leader = hello::lineage(request.metadata().as_ref());
+        let is_outdated = note_leader(&self.node, request.metadata().as_ref());
         let append = wire::decode_append(request.into_inner().body).map_err(bad)?;
-        if self.node.end_if_diverged(&append) {
+        if self.node.end_if_diverged(&append, is_outdated) {
             return Err(dead("the member has committed entries that the leader lacks"));
         }
         self.node.heard_leader(&append.vote);

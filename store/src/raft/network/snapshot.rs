@@ -20,7 +20,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::super::snapshot::Exporter;
 use super::super::types::{TypeConfig, Vote};
 use super::super::wire;
-use super::client::Greeted;
+use super::client::{Greeted, Peers};
 use crate::simulated;
 
 /// Bytes of one piece.
@@ -29,6 +29,25 @@ const SNAPSHOT_CHUNK_BYTES: usize = 256 * 1024;
 const SNAPSHOT_CHUNKS_MAX: usize = 4;
 /// The longest time without a piece taken by the transport, and the longest wait for the install to be confirmed.
 const SNAPSHOT_STALL_MAX: Duration = Duration::from_secs(60);
+
+/// A peer with little space is asked this often, a quarter of a second apart, before a snapshot is tried anyway: it may be small enough.
+const SPACE_CHECKS_MAX: usize = 60;
+
+/// Spares this member an export that the peer could not take. Fails if it does not respond within `deadline`.
+pub(super) async fn wait_for_receiver(
+    peers: &Peers,
+    target: u64,
+    deadline: Duration,
+) -> Result<(), StreamingError<TypeConfig>> {
+    for _ in 0..SPACE_CHECKS_MAX {
+        let bulletin = peers.bulletin_of(target, deadline).await.ok_or_else(|| failed("the peer does not respond"))?;
+        if bulletin.is_none_or(|it| !it.vitals.lacks_space) {
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(250)).await;
+    }
+    Ok(())
+}
 
 /// Sends the state as of now to a peer, and waits until it is installed there.
 pub(super) async fn send(
