@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 
 use fairlead_chaos_tests::cluster::process::{Cluster, PATIENT, Target};
 use fairlead_chaos_tests::page::Page;
+use fairlead_store::log;
 
 use super::message::{base64, fields, grant_permission, key, message, name, password, range, role};
 use super::session::{
@@ -111,11 +112,14 @@ async fn auth_survives_a_snapshot_install_and_a_restart() {
     lagging.kill().await.unwrap();
     root.must("Auth/RoleGrantPermission", grant_permission("app", 0, "app/", "app0")).await;
     // The log is purged in steps, some time after it has grown. From then on the leader has only a snapshot to offer.
+    let scratch = tempfile::tempdir().unwrap();
+    let disk = log::RealDisk::new(scratch.path(), false).unwrap();
+    let directory = cluster.member(&leader).unwrap().data_dir().join("member/log");
     let is_purged = eventually(async || {
         for _ in 0..100 {
             root.must("KV/Put", key("filler")).await;
         }
-        cluster.members().iter().any(|member| contains(member.log_path(), "sending a snapshot"))
+        matches!(log::inspect(&disk, &directory), Ok(Some(log)) if log.state.purged.is_some())
     });
     assert!(is_purged.await, "the leader's log still reaches back to the member");
     lagging.start().await.unwrap();

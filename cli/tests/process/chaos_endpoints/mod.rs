@@ -21,7 +21,7 @@ async fn passes_while_in_use(mut config: Config) -> Run {
     let leader = cluster.wait_leader(std::time::Duration::from_secs(60)).await.unwrap();
     let follower = cluster.members().iter().find(|member| member.name() != leader).unwrap();
     let (port, leader) = (Port::reserve().unwrap(), cluster.member(&leader).unwrap().client_url());
-    let balancer = port.address().to_string();
+    let balancer = format!("{},{endpoints}", port.address());
     tokio::spawn(write_and_compact(client.only(&leader).unwrap()));
     tokio::spawn(balance(port, follower.client_url(), leader));
 
