@@ -30,8 +30,9 @@ const SNAPSHOT_CHUNKS_MAX: usize = 4;
 /// The longest time without a piece taken by the transport, and the longest wait for the install to be confirmed.
 const SNAPSHOT_STALL_MAX: Duration = Duration::from_secs(60);
 
-/// A peer with little space is asked this often, a quarter of a second apart, before a snapshot is tried anyway: it may be small enough.
+/// A peer with little space is asked so many times before a snapshot is tried anyway: it may be small enough.
 const SPACE_CHECKS_MAX: usize = 60;
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Spares this member an export that the peer could not take. Fails if it does not respond within `deadline`.
 pub(super) async fn wait_for_receiver(
@@ -44,7 +45,7 @@ pub(super) async fn wait_for_receiver(
         if bulletin.is_none_or(|it| !it.vitals.lacks_space) {
             break;
         }
-        tokio::time::sleep(Duration::from_millis(250)).await;
+        tokio::time::sleep(SPACE_CHECK_INTERVAL).await;
     }
     Ok(())
 }
