@@ -31,6 +31,9 @@ const STREAMED_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The stream that begins with the state lasts between this and twice as long, so that clients that start together renew apart.
 const STREAM_TIME: Duration = Duration::from_secs(300);
 
+/// After a state that was slow to arrive, or did not arrive in time, the next stream is longer, up to this.
+const STREAM_TIME_MAX: Duration = Duration::from_secs(24 * 3600);
+
 /// A list that stayed usable for this long, and for [`LIST_COST_FACTOR`] times as long as it took, resets the back-off.
 const LIST_USABLE_MIN: Duration = Duration::from_secs(5);
 const LIST_COST_FACTOR: u32 = 20;
@@ -54,6 +57,7 @@ pub struct Reflector {
     last: String,
     /// Whether the server streams states.
     streams: bool,
+    stream_time: Duration,
     backoff: Backoff,
     not_before: Option<Instant>,
     /// A gap after this moment is not part of a series.
@@ -67,7 +71,17 @@ impl Reflector {
         let api = api.salvaging();
         let backoff = Backoff::of_informers(api.client().chance().clone());
         let (last, stable_at) = (String::new(), Instant::now());
-        Reflector { api, selection, watch: None, last, streams: true, backoff, not_before: None, stable_at }
+        Reflector {
+            api,
+            selection,
+            watch: None,
+            last,
+            streams: true,
+            stream_time: STREAM_TIME,
+            backoff,
+            not_before: None,
+            stable_at,
+        }
     }
 
     /// The next change, waiting as long as it takes.
@@ -160,13 +174,16 @@ impl Reflector {
     }
 
     /// The same in one request. `None` when it did not come to an end.
-    async fn streamed(&self, as_of: AsOf) -> Result<Option<(Vec<Object>, Watch)>, Error> {
+    async fn streamed(&mut self, as_of: AsOf) -> Result<Option<(Vec<Object>, Watch)>, Error> {
         let selection = self.selection.clone();
         let initial = Some(as_of);
-        let seconds_max = self.api.client().chance().between(STREAM_TIME, 2 * STREAM_TIME).as_secs();
+        let seconds_max = self.api.client().chance().between(self.stream_time, 2 * self.stream_time).as_secs();
         let options = WatchOptions { selection, initial, seconds_max, ..WatchOptions::default() };
+        let opened = Instant::now();
         let mut events = self.api.watch(&options).await?;
-        let Some((objects, after)) = collected(&mut events).await? else { return Ok(None) };
+        let state = collected(&mut events).await;
+        self.stream_time = (4 * opened.elapsed()).clamp(self.stream_time, STREAM_TIME_MAX);
+        let Some((objects, after)) = state? else { return Ok(None) };
         Ok(Some((objects, Watch::resumed(self.api.clone(), self.selection.clone(), after, events))))
     }
 }
@@ -174,19 +191,19 @@ impl Reflector {
 async fn collected(events: &mut Events) -> Result<Option<(Vec<Object>, String)>, Error> {
     let mut objects = HashMap::new();
     loop {
-        match tokio::time::timeout(STREAMED_PAUSE_MAX, events.next()).await {
-            Ok(Some(Ok(Event::Added(object) | Event::Modified(object)))) => {
+        match events.next_unless_stalled(STREAMED_PAUSE_MAX).await {
+            Some(Ok(Event::Added(object) | Event::Modified(object))) => {
                 objects.insert(Key::of(&object), object);
             }
-            Ok(Some(Ok(Event::Deleted(object)))) => {
+            Some(Ok(Event::Deleted(object))) => {
                 objects.remove(&Key::of(&object));
             }
-            Ok(Some(Ok(Event::Bookmark { resource_version, initial_end: true }))) => {
+            Some(Ok(Event::Bookmark { resource_version, initial_end: true })) => {
                 return Ok(Some((objects.into_values().collect(), resource_version)));
             }
-            Ok(Some(Ok(Event::Bookmark { .. }))) => {}
-            Ok(Some(Err(error))) => return Err(error),
-            Ok(None) | Err(_) => return Ok(None),
+            Some(Ok(Event::Bookmark { .. })) => {}
+            Some(Err(error)) => return Err(error),
+            None => return Ok(None),
         }
     }
 }

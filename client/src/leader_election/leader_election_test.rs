@@ -180,3 +180,45 @@ async fn a_lease_that_changed_since_the_last_renewal_is_released() {
     term.release().await.unwrap();
     assert_eq!(record::Record::of(&server.get(&LEASES, &key).unwrap()).holder, "");
 }
+
+fn set_transitions(server: &Server, transitions: i64) {
+    let mut lease = server.get(&LEASES, &Key::new("kube-system", "test")).unwrap();
+    let mut record = record::Record::of(&lease);
+    record.transitions = transitions;
+    record.write(&mut lease);
+    server.put(lease);
+}
+
+#[tokio::test(start_paused = true)]
+async fn fenced_leader_ends_its_term_when_the_transitions_change_and_begins_another_at_once() {
+    let server = Server::new([LEASES]);
+    let election = Election { fenced: true, ..Election::new("test", "a/ü") };
+    let mut elector = Elector::new(&server.client(1), election.clone());
+    let (mut term, started) = (elector.acquire().await, Instant::now());
+    set_transitions(&server, 7);
+    let loss = tokio::time::timeout(election.lease_duration, term.keep()).await.unwrap();
+    assert_eq!((loss, term.permit().is_valid()), (Loss::Replaced(election.identity), false));
+    let next = elector.acquire().await;
+    assert_eq!(next.permit().ask().unwrap().unwrap(), "kube-system/test/7");
+    assert_eq!(next.permit().holder().unwrap(), "a%2F%C3%BC");
+    assert_eq!(started.elapsed(), election.retry_period);
+}
+
+#[tokio::test(start_paused = true)]
+async fn unfenced_leader_ignores_the_transitions_and_the_largest_number_has_a_successor() {
+    let server = Server::new([LEASES]);
+    let mut term = elector(&server.link(), "a").acquire().await;
+    set_transitions(&server, i32::MAX.into());
+    assert!(tokio::time::timeout(Duration::from_secs(30), term.keep()).await.is_err());
+    assert_eq!(record::Record::of(elector(&server.link(), "bb").acquire().await.lease()).transitions, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn fractional_lease_duration_outlasts_the_renew_deadline() {
+    let server = Server::new([LEASES]);
+    let [lease_duration, renew_deadline, retry_period] = [2_900, 2_500, 100].map(Duration::from_millis);
+    let election = |name| Election { lease_duration, renew_deadline, retry_period, ..Election::new("test", name) };
+    let first = Elector::new(&server.client(1), election("a")).acquire().await;
+    Elector::new(&server.client(2), election("b")).acquire().await;
+    assert!(!first.permit().is_valid());
+}

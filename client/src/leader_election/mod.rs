@@ -33,14 +33,14 @@ pub struct Election {
     pub name: String,
     /// Who we are: no other process may ever have the same name, nor this one after a restart.
     pub identity: String,
-    /// How long the others wait after they have last seen a renewal. Default 15 s.
+    /// How long the others wait after they have last seen a renewal, rounded up to whole seconds. Default 15 s.
     pub lease_duration: Duration,
     /// How long a leader acts after it has last sent a renewal that went well. Default 10 s; less than `lease_duration`.
     pub renew_deadline: Duration,
     /// How often a leader renews and a candidate looks. Default 2 s.
     pub retry_period: Duration,
-    /// Whether writes carry the Lease and its transitions: our apiserver then refuses those of former leaders, with a conflict.
-    /// Others overlook it. Default no.
+    /// Whether writes carry the Lease, its transitions and its holder: our apiserver then refuses those of former leaders, with a
+    /// conflict. Others overlook it. A change of the transitions then ends the term. Default no.
     pub fenced: bool,
 }
 

@@ -44,7 +44,8 @@ impl Record {
         Record {
             holder: election.identity.clone(),
             duration: election.lease_duration,
-            transitions: if ours { self.transitions } else { self.transitions + 1 },
+            // The field is a non-negative 32-bit number.
+            transitions: if ours { self.transitions } else { (self.transitions + 1) % (1 << 31) },
             acquired: if ours { self.acquired.clone() } else { now.clone() },
             renewed: now,
         }
@@ -71,9 +72,9 @@ impl Record {
     pub(super) fn write(&self, lease: &mut Object) {
         let spec = lease.fields.map_entry("spec");
         spec.insert("holderIdentity", self.holder.as_str());
-        // The API takes whole seconds, and at least one.
-        let seconds = i64::try_from(self.duration.as_secs()).unwrap_or(i64::MAX);
-        spec.insert("leaseDurationSeconds", seconds.max(1));
+        // The API takes whole seconds, and at least one. Rounded down, the others could begin before the renew deadline.
+        let seconds = i32::try_from(self.duration.as_nanos().div_ceil(1_000_000_000)).unwrap_or(i32::MAX);
+        spec.insert("leaseDurationSeconds", i64::from(seconds.max(1)));
         spec.insert("leaseTransitions", self.transitions);
         spec.insert("acquireTime", self.acquired.as_str());
         spec.insert("renewTime", self.renewed.as_str());

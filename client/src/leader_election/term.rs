@@ -24,6 +24,7 @@ struct Right {
     /// When a write last ended with an unknown outcome.
     abandoned: Mutex<Option<Instant>>,
     fence: Option<HeaderValue>,
+    holder: Option<HeaderValue>,
 }
 
 impl Leadership {
@@ -49,6 +50,10 @@ impl Permit for Leadership {
         }
     }
 
+    fn holder(&self) -> Option<HeaderValue> {
+        self.0.holder.clone()
+    }
+
     fn write_abandoned(&self) {
         *self.0.abandoned.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
@@ -57,8 +62,8 @@ impl Permit for Leadership {
 /// How a term has ended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Loss {
-    /// Another one has the Lease.
-    #[error("{0:?} is now the leader")]
+    /// The Lease is in another term, with this holder. That is our own identity if only its transitions were changed.
+    #[error("a new term has begun, in which {0:?} is the leader")]
     Replaced(String),
     /// No renewal went well in time.
     #[error("the lease could not be renewed in time")]
@@ -71,6 +76,8 @@ pub struct Term {
     leases: Api,
     election: Election,
     lease: Object,
+    /// The Lease's transitions when the term began.
+    transitions: i64,
     next_renewal: Instant,
     leadership: Leadership,
 }
@@ -79,14 +86,16 @@ impl Term {
     pub(super) fn new(leases: Api, election: Election, lease: Object, asked: Instant) -> Term {
         let transitions = Record::of(&lease).transitions;
         let fence = format!("{}/{}/{transitions}", election.namespace, election.name);
+        let holder: String = form_urlencoded::byte_serialize(election.identity.as_bytes()).collect();
         let right = Right {
             until: Mutex::new(asked + election.renew_deadline),
             given_up: AtomicBool::new(false),
             abandoned: Mutex::default(),
             fence: election.fenced.then(|| HeaderValue::from_str(&fence).ok()).flatten(),
+            holder: HeaderValue::try_from(holder).ok(),
         };
         let next_renewal = asked + election.retry_period;
-        Term { leases, election, lease, next_renewal, leadership: Leadership(Arc::new(right)) }
+        Term { leases, election, lease, transitions, next_renewal, leadership: Leadership(Arc::new(right)) }
     }
 
     /// The right that goes with it.
@@ -134,7 +143,14 @@ impl Term {
         loss
     }
 
-    /// `Some` is another who has the Lease.
+    /// The holder of `lease`, if this term is over by it. Compares what the server's fence compares.
+    fn successor(&self, lease: &Object) -> Option<String> {
+        let record = Record::of(lease);
+        let is_fenced_off = self.election.fenced && record.transitions != self.transitions;
+        (record.holder != self.election.identity || is_fenced_off).then_some(record.holder)
+    }
+
+    /// `Some` is the holder of a later term.
     async fn renew(&mut self) -> Result<Option<String>, Error> {
         match self.leases.update(&self.renewed()).await {
             Ok(lease) => self.lease = lease,
@@ -142,15 +158,14 @@ impl Term {
             Err(error) if error.is_conflict() || error.is_not_found() => return self.renew_changed().await,
             Err(error) => return Err(error),
         }
-        Ok(None)
+        Ok(self.successor(&self.lease))
     }
 
-    /// Renews a Lease that was changed or deleted since our last write, unless it has another holder.
+    /// Renews a Lease that was changed or deleted since our last write, unless it is in another term.
     async fn renew_changed(&mut self) -> Result<Option<String>, Error> {
         self.lease = match self.leases.get(&self.election.name).await {
             Ok(lease) => {
-                let holder = Record::of(&lease).holder;
-                if holder != self.election.identity {
+                if let Some(holder) = self.successor(&lease) {
                     return Ok(Some(holder));
                 }
                 self.lease = lease;
@@ -162,7 +177,7 @@ impl Term {
             }
             Err(error) => return Err(error),
         };
-        Ok(None)
+        Ok(self.successor(&self.lease))
     }
 
     fn renewed(&self) -> Object {

@@ -18,8 +18,8 @@ use super::client::{Call, Client};
 use super::error::{BoxError, Error};
 use super::options::{AsOf, DeleteOptions, ListOptions, Patch, WatchOptions};
 use super::resource::Resource;
-use super::unknown_fields;
 use super::watch::Events;
+use super::{response, unknown_fields};
 
 const JSON: &str = "application/json";
 const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json;q=0.9";
@@ -194,10 +194,10 @@ impl Api {
         // A server's cache does not divide what it has at hand, and a limit would only send the request past it.
         let limit = if options.as_of == AsOf::Now { PAGE } else { 0 };
         let mut options = ListOptions { limit, continued: String::new(), ..options.clone() };
-        let mut all = self.list_repeating(&options, repeat).await?;
+        let mut all = self.page(&mut options, repeat).await?;
         while !all.continued.is_empty() {
             options.continued = std::mem::take(&mut all.continued);
-            match self.list_repeating(&options, repeat).await {
+            match self.page(&mut options, repeat).await {
                 Ok(page) => {
                     all.items.extend(page.items);
                     all.continued = page.continued;
@@ -210,6 +210,22 @@ impl Api {
             }
         }
         Ok(all)
+    }
+
+    /// Reads one page, and lowers `options.limit` until a page is small enough to arrive.
+    async fn page(&self, options: &mut ListOptions, repeat: bool) -> Result<List, Error> {
+        loop {
+            match self.list_repeating(options, repeat).await {
+                Err(error) if options.limit != 1 && response::was_too_large(&error) => {}
+                result => return result,
+            }
+            options.limit = if options.limit == 0 { PAGE / 4 } else { options.limit.div_ceil(4) };
+            // A server's cache may ignore the limit for these, and the most recent state satisfies both.
+            if matches!(options.as_of, AsOf::Any | AsOf::NotOlderThan(_)) {
+                options.as_of = AsOf::Now;
+            }
+            tracing::info!(resource = %self.resource.name, limit = options.limit, "a list broke off; using smaller pages");
+        }
     }
 
     /// Opens one watch, which ends when the server or the connection does; [`super::Watch`] goes on.

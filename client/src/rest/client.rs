@@ -1,7 +1,8 @@
 //! Requests to one API server: who asks, how fast, how often, and for how long.
 //!
 //! Promises: at most so many requests a second as [`Options::rate`] and [`Options::burst`] say, over all clones; once the rate
-//! lets it go, a request ends within [`Options::request_time_max`], tries included, whatever the server does; a write is sent only while the
+//! lets it go, a request ends within [`Options::request_time_max`], tries included, unless a large response keeps arriving;
+//! a write is sent only while the
 //! [`Permit`], if there is one, allows it, and it is asked before each try. Repeats by the rules of `retry`.
 //! Does not: know resources (see [`super::Api`]).
 
@@ -25,6 +26,7 @@ use tokio_util::task::TaskTracker;
 
 use super::config::{Config, Impersonation};
 use super::connect::{Connector, Network, Pipe};
+use super::deadline::Deadline;
 use super::error::{BoxError, Error};
 use super::lanes::{Lanes, Place};
 use super::login::Credentials;
@@ -39,6 +41,10 @@ use crate::rate::Bucket;
 /// `namespace/name/transitions`. A server that knows it refuses those of former leaders.
 pub const FENCE_HEADER: HeaderName = HeaderName::from_static("fairlead-lease-epoch");
 
+/// Accompanies [`FENCE_HEADER`] with the leader's identity, URL-encoded. It is separate because servers that do not compare the
+/// holder reject a fourth part in that header.
+pub const FENCE_HOLDER_HEADER: HeaderName = HeaderName::from_static("fairlead-lease-holder");
+
 /// What stands for the code of an answer that did not come.
 const NO_CODE: &str = "<error>";
 
@@ -49,6 +55,11 @@ pub trait Permit: Send + Sync + fmt::Debug {
     /// # Errors
     /// Why writing is over.
     fn ask(&self) -> Result<Option<HeaderValue>, String>;
+
+    /// The value of [`FENCE_HOLDER_HEADER`].
+    fn holder(&self) -> Option<HeaderValue> {
+        None
+    }
 
     /// Called when a [tracked](Client::tracking_writes) write has ended without a response, or with 502 or 504, so that it may still take effect.
     fn write_abandoned(&self) {}
@@ -70,6 +81,7 @@ pub struct Options {
     /// Requests at once. Default 30.
     pub burst: u32,
     /// Bound on a request, all tries together; a watch must begin within it. Default 60 s, as the server's own.
+    /// It starts again with every 64 KiB of a successful response.
     pub request_time_max: Duration,
     /// Where chance comes from, for all that is built on the client.
     pub chance: Chance,
@@ -223,7 +235,8 @@ impl Client {
     #[fairlead_task::compiled_once]
     pub(super) async fn call(&self, call: &Call) -> Result<Bytes, Error> {
         self.pace().await;
-        self.in_time(call, || async move {
+        let deadline = &Deadline::after(self.shared.request_time_max);
+        self.in_time(call, deadline, || async move {
             let (request, started) = (self.request(call).await?, Instant::now());
             let response = match &self.writes {
                 Some(writes) if call.method != Method::GET => {
@@ -245,8 +258,8 @@ impl Client {
                 _ => self.shared.lanes.send(request).await,
             };
             let response = self.accepted(call, started, response).await?;
-            response::read(response.into_body(), SUCCESS_MIB_MAX).await.map_err(|error| match error {
-                BodyError::Broken(source) => unanswered(call, source),
+            response::read(response.into_body(), SUCCESS_MIB_MAX, Some(deadline)).await.map_err(|error| match error {
+                BodyError::Broken { .. } => unanswered(call, error),
                 BodyError::TooLarge(_) => {
                     Error::Unreadable { method: call.method.clone(), path: call.path.clone(), source: error.into() }
                 }
@@ -257,7 +270,7 @@ impl Client {
 
     /// Sends a request whose answer goes on and on. As in client-go, it does not count against the rate.
     pub(super) async fn open(&self, call: &Call) -> Result<(Incoming, Place), Error> {
-        self.in_time(call, || async move {
+        self.in_time(call, &Deadline::after(self.shared.request_time_max), || async move {
             let (request, started) = (self.request(call).await?, Instant::now());
             let (response, place) = self.shared.lanes.open(request).await;
             Ok((self.accepted(call, started, response).await?.into_body(), place))
@@ -275,20 +288,41 @@ impl Client {
         }
     }
 
+    /// Sends another client's request once, with this client's server and credentials, and returns the response whatever its
+    /// status. The caller sets the rate and the time limit.
+    ///
+    /// # Errors
+    /// If there are no credentials, or no response.
+    #[fairlead_task::compiled_once]
+    pub async fn forward(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>, Error> {
+        let (parts, body) = request.into_parts();
+        let (path, query) = (parts.uri.path().to_owned(), parts.uri.query().unwrap_or_default().to_owned());
+        let call = Call { method: parts.method, path, query, accept: "*/*", body: None, repeat: false };
+        let mut request = self.request(&call).await?.map(|_| body);
+        request.headers_mut().extend(parts.headers);
+        let response = self.shared.lanes.send(request).await.map_err(|error| unanswered(&call, error))?;
+        if response.status() == StatusCode::UNAUTHORIZED && self.shared.credentials.refused().await {
+            self.shared.lanes.renew();
+        }
+        Ok(response)
+    }
+
     /// Tries until it goes well, may not be repeated, or the time is over.
-    async fn in_time<T, Sent>(&self, call: &Call, attempt: impl Fn() -> Sent) -> Result<T, Error>
+    async fn in_time<T, Sent>(&self, call: &Call, deadline: &Deadline, attempt: impl Fn() -> Sent) -> Result<T, Error>
     where
         Sent: Future<Output = Result<T, Error>>,
     {
-        let end = Instant::now() + self.shared.request_time_max;
         let mut attempts = 0;
         let mut renewed = false;
         loop {
             let started = Instant::now();
-            let error = match tokio::time::timeout_at(end, attempt()).await {
-                Ok(Ok(answer)) => return Ok(answer),
-                Ok(Err(error)) => error,
-                Err(_) => {
+            let error = tokio::select! {
+                biased;
+                result = attempt() => match result {
+                    Ok(answer) => return Ok(answer),
+                    Err(error) => error,
+                },
+                () = deadline.passed() => {
                     self.observe(call, started, NO_CODE);
                     return Err(unanswered(call, "the request timed out"));
                 }
@@ -298,7 +332,7 @@ impl Client {
                 self.shared.lanes.renew();
                 continue;
             }
-            let read = call.method == Method::GET;
+            let (read, end) = (call.method == Method::GET, deadline.at());
             match retry::wait(read, &error, attempts).filter(|wait| call.repeat && Instant::now() + *wait < end) {
                 Some(wait) => tokio::time::sleep(wait).await,
                 None => return Err(error),
@@ -348,6 +382,7 @@ impl Client {
             // The last thing before the request leaves.
             if let Some(fence) = permit.ask().map_err(Error::NotPermitted)? {
                 headers.insert(FENCE_HEADER, fence);
+                headers.extend(permit.holder().map(|holder| (FENCE_HOLDER_HEADER, holder)));
             }
         }
         Ok(request)
@@ -370,10 +405,10 @@ impl Client {
             return Ok(response);
         }
         let (code, headers) = (response.status(), response.headers().clone());
-        let body = match response::read(response.into_body(), ERROR_MIB_MAX).await {
+        let body = match response::read(response.into_body(), ERROR_MIB_MAX, None).await {
             Ok(body) => body,
             Err(error @ BodyError::TooLarge(_)) => error.to_string().into(),
-            Err(BodyError::Broken(source)) => return Err(unanswered(call, source)),
+            Err(BodyError::Broken { source, .. }) => return Err(unanswered(call, source)),
         };
         Err(Error::Refused(Box::new(refusal(code, &headers, &body))))
     }

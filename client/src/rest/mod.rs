@@ -29,6 +29,7 @@ mod api;
 mod client;
 mod config;
 mod connect;
+mod deadline;
 mod dials;
 pub mod discovery;
 mod error;
@@ -43,7 +44,7 @@ mod unknown_fields;
 mod watch;
 
 pub use api::{Api, List};
-pub use client::{Client, FENCE_HEADER, Observer, Options, Permit};
+pub use client::{Client, FENCE_HEADER, FENCE_HOLDER_HEADER, Observer, Options, Permit};
 pub use config::{Config, ConfigError, Impersonation, Kubeconfig, Login, Plugin, Source, TokenSource, Tokens};
 pub use connect::Pipe;
 pub use error::{BoxError, Error, chain};
@@ -54,3 +55,5 @@ pub use watch::{Event, Events, Gap, Watch};
 
 #[cfg(test)]
 mod rest_test;
+#[cfg(test)]
+mod slow_link_test;

@@ -1,39 +1,58 @@
 //! Reads the body of a response into memory, up to a limit.
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use http_body_util::BodyExt as _;
 use hyper::body::Body;
 
-use super::error::BoxError;
+use super::deadline::Deadline;
+use super::error::{BoxError, Error};
 
 /// The limit for a successful response. Without streaming lists, an informer lists again in one unpaged request, and Kubernetes'
 /// supported maximum of 150,000 pods is 1 to 3 GiB of JSON.
 pub(super) const SUCCESS_MIB_MAX: usize = 4096;
 /// The limit for an error response.
 pub(super) const ERROR_MIB_MAX: usize = 1;
+/// A response that breaks off before this has not failed for its size.
+const LARGE_BYTES: usize = 1 << 20;
 
 /// Why a body was not read.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum BodyError {
     #[error("the response body exceeds the limit of {0} MiB")]
     TooLarge(usize),
-    #[error(transparent)]
-    Broken(BoxError),
+    #[error("the response broke off after {received} bytes")]
+    Broken { received: usize, source: BoxError },
 }
 
-pub(super) async fn read<B>(body: B, mib_max: usize) -> Result<Bytes, BodyError>
+/// Reports progress to `deadline`, which the caller enforces.
+pub(super) async fn read<B>(body: B, mib_max: usize, deadline: Option<&Deadline>) -> Result<Bytes, BodyError>
 where
-    B: Body<Error: Into<BoxError>>,
+    B: Body<Data = Bytes, Error: Into<BoxError>>,
 {
     let bytes_max = mib_max.saturating_mul(1 << 20);
     if body.size_hint().lower() > bytes_max as u64 {
         return Err(BodyError::TooLarge(mib_max));
     }
-    match Limited::new(body, bytes_max).collect().await {
-        Ok(collected) => Ok(collected.to_bytes()),
-        Err(error) if error.is::<LengthLimitError>() => Err(BodyError::TooLarge(mib_max)),
-        Err(error) => Err(BodyError::Broken(error)),
+    let (mut body, mut chunks, mut received) = (std::pin::pin!(body), Vec::new(), 0);
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|error| BodyError::Broken { received, source: error.into() })?;
+        let Ok(chunk) = frame.into_data() else { continue };
+        received += chunk.len();
+        if received > bytes_max {
+            return Err(BodyError::TooLarge(mib_max));
+        }
+        if let Some(deadline) = deadline {
+            deadline.received(chunk.len());
+        }
+        chunks.push(chunk);
     }
+    Ok(if chunks.len() == 1 { chunks.remove(0) } else { chunks.concat().into() })
+}
+
+/// Whether a response may have failed for its size. kube-apiserver cuts off a list that takes more than a minute to send.
+pub(super) fn was_too_large(error: &Error) -> bool {
+    let (Error::Unanswered { source, .. } | Error::Unreadable { source, .. }) = error else { return false };
+    matches!(source.downcast_ref(), Some(BodyError::TooLarge(_) | BodyError::Broken { received: LARGE_BYTES.., .. }))
 }
 
 #[cfg(test)]
@@ -49,7 +68,7 @@ mod tests {
     use hyper::body::Frame;
 
     use super::*;
-    use crate::rest::{Client, Error, Options, Resource, chain};
+    use crate::rest::{Client, Options, Resource, chain};
 
     /// A body of unknown length. Its chunks share one MiB of memory.
     fn mebibytes(count: usize) -> impl Body<Data = Bytes, Error = Infallible> {
@@ -79,8 +98,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_body_of_unknown_length_is_read_up_to_the_limit() {
-        assert_eq!(read(mebibytes(2), 2).await.unwrap().len(), 2 << 20);
-        assert!(matches!(read(mebibytes(3), 2).await, Err(BodyError::TooLarge(2))));
+        assert_eq!(read(mebibytes(2), 2, None).await.unwrap().len(), 2 << 20);
+        assert!(matches!(read(mebibytes(3), 2, None).await, Err(BodyError::TooLarge(2))));
     }
 
     #[tokio::test(start_paused = true)]

@@ -121,6 +121,18 @@ impl Events {
         }
     }
 
+    /// Like [`Events::next`], but also `None` if not a byte arrives during one `pause`.
+    pub(crate) async fn next_unless_stalled(&mut self, pause: Duration) -> Option<Result<Event, Error>> {
+        loop {
+            let buffered = self.buffer.len();
+            match tokio::time::timeout(pause, self.next()).await {
+                Ok(next) => return next,
+                Err(_) if self.buffer.len() == buffered => return None,
+                Err(_) => {}
+            }
+        }
+    }
+
     fn line(&mut self) -> Option<BytesMut> {
         let found = memchr::memchr(b'\n', &self.buffer[self.searched..]);
         let Some(at) = found else {
