@@ -22,6 +22,7 @@ use tower::{Service, ServiceExt};
 
 use super::error::{BoxError, Error};
 use super::tls::Tls;
+use super::transfer::Transfer;
 
 /// HTTP/2 window of a stream: a large range comes without a stop for every 64 KiB.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
@@ -58,6 +59,7 @@ impl Default for ConnectOptions {
 pub struct Channel {
     service: BoxCloneSyncService<Request<Body>, Response<Body>, BoxError>,
     token: Option<HeaderValue>,
+    transfer: Option<Transfer>,
 }
 
 impl Channel {
@@ -85,7 +87,7 @@ impl Channel {
             }
             current.1.clone().oneshot(request)
         });
-        Ok(Channel { service: BoxCloneSyncService::new(service), token: None })
+        Ok(Channel { service: BoxCloneSyncService::new(service), token: None, transfer: None })
     }
 
     /// Over whatever `connect` makes: one half of a [`tokio::io::duplex`], a Unix socket, a stream with faults.
@@ -143,12 +145,17 @@ impl Channel {
         B::Error: Into<BoxError>,
     {
         let service = service.map_response(|response: Response<B>| response.map(Body::new)).map_err(Into::into);
-        Channel { service: BoxCloneSyncService::new(service), token: None }
+        Channel { service: BoxCloneSyncService::new(service), token: None, transfer: None }
     }
 
     /// The same connection, with this auth token in every request.
     pub(super) fn with_token(&self, token: Option<HeaderValue>) -> Self {
-        Channel { service: self.service.clone(), token }
+        Channel { service: self.service.clone(), token, transfer: None }
+    }
+
+    /// Reports the progress of its responses to `transfer`.
+    pub(super) fn observed(self, transfer: Option<Transfer>) -> Self {
+        Channel { transfer, ..self }
     }
 }
 
@@ -166,7 +173,11 @@ impl Service<Request<Body>> for Channel {
             request.headers_mut().insert("token", token.clone());
         }
         crate::trace_context::inject(request.headers_mut());
-        self.service.call(request)
+        let response = self.service.call(request);
+        match self.transfer.clone() {
+            Some(transfer) => Box::pin(async move { Ok(transfer.observe(response.await?)) }),
+            None => response,
+        }
     }
 }
 

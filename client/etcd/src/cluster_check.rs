@@ -6,10 +6,13 @@
 use std::sync::{Arc, Mutex};
 
 use fairlead_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
+use fairlead_proto::etcd::etcdserverpb::watch_client::WatchClient;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, mpsc};
 use tokio::time::{Instant, timeout, timeout_at};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Request};
 
 use super::error::{Effect, Error};
 use super::health::{Endpoint, Health};
@@ -52,13 +55,28 @@ async fn identify(endpoint: &Endpoint) -> Result<(), Error> {
         Err(status) => match Error::from_status(Effect::Read, &endpoint.name, status) {
             Error::Refused { .. } => {
                 let range = pb::RangeRequest { serializable: true, count_only: true, ..kv::key(probe::KEY) };
-                (kv::stub(endpoint.channel.clone()).range(range).await.ok().and_then(|it| it.get_ref().header), 0)
+                match kv::stub(endpoint.channel.clone()).range(range).await {
+                    Ok(response) => (response.get_ref().header, 0),
+                    Err(status) if status.code() == Code::Unavailable => (None, 0),
+                    Err(_) => (watch_header(endpoint).await, 0),
+                }
             }
             error => return Err(error),
         },
     };
     *endpoint.cluster() = header.map(|header| Reported { id: header.cluster_id, members });
     Ok(())
+}
+
+/// A member that requires a login denies a watch in a response that has its header.
+async fn watch_header(endpoint: &Endpoint) -> Option<pb::ResponseHeader> {
+    let create = pb::WatchCreateRequest { key: probe::KEY.into(), ..Default::default() };
+    let create = pb::WatchRequest { request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)) };
+    let (requests, outgoing) = mpsc::channel(1);
+    requests.try_send(create).ok()?;
+    let mut stub = WatchClient::<Channel>::new(endpoint.channel.clone());
+    let mut responses = stub.watch(Request::new(ReceiverStream::new(outgoing))).await.ok()?.into_inner();
+    responses.message().await.ok()??.header
 }
 
 impl ClusterCheck {

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::channel::Channel;
 use super::cluster_check::Reported;
+use super::transfer::Arrival;
 
 /// How well a member serves, best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,6 +27,8 @@ pub(crate) enum Health {
 pub(crate) struct Endpoint {
     pub(crate) name: String,
     pub(crate) channel: Channel,
+    /// When part of a large message last arrived.
+    pub(crate) bulk: Arrival,
     /// A [`Health`].
     health: AtomicU8,
     last_response: Mutex<Instant>,
@@ -39,7 +42,8 @@ pub(crate) struct Endpoint {
 impl Endpoint {
     pub(super) fn new(name: String, channel: Channel, changes: watch::Sender<()>) -> Self {
         let (health, last_response) = (AtomicU8::new(Health::Serving as u8), Mutex::new(Instant::now()));
-        Endpoint { name, channel, health, last_response, cluster: Mutex::default(), failure: Notify::new(), changes }
+        let (bulk, cluster, failure) = Default::default();
+        Endpoint { name, channel, bulk, health, last_response, cluster, failure, changes }
     }
 
     pub(super) fn health(&self) -> Health {

@@ -46,13 +46,14 @@ mod members;
 mod probe;
 mod tls;
 mod trace_context;
+mod transfer;
 mod watch;
 
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::{Code, Response, Status};
 
 pub use channel::{Channel, ConnectOptions};
@@ -71,6 +72,7 @@ use endpoints::Endpoints;
 use error::Effect;
 use health::{Endpoint, Health};
 use login::{Login, Session};
+use transfer::Transfer;
 
 /// How long a write waits for a member that has failed a probe. It cannot be sent again, so a short pause should not fail it.
 const WRITE_GRACE: Duration = Duration::from_secs(2);
@@ -108,6 +110,8 @@ pub struct Client {
     endpoints: Arc<Endpoints>,
     options: Arc<Options>,
     login: Option<Arc<Login>>,
+    /// With stall timeouts: how long a healthy member may take to begin a response.
+    patience: Option<Duration>,
 }
 
 impl Client {
@@ -138,7 +142,7 @@ impl Client {
     pub fn over(channels: impl IntoIterator<Item = (String, Channel)>, options: Options) -> Result<Self, Error> {
         let none = || Error::Endpoint { endpoint: String::new(), reason: "no endpoint was specified".to_owned() };
         let endpoints = Endpoints::new(channels).ok_or_else(none)?;
-        Ok(Client { endpoints: Arc::new(endpoints), options: Arc::new(options), login: None })
+        Ok(Client { endpoints: Arc::new(endpoints), options: Arc::new(options), login: None, patience: None })
     }
 
     /// Sends no requests to an endpoint that belongs to another cluster than most. The first request waits until a majority
@@ -146,6 +150,31 @@ impl Client {
     #[must_use]
     pub fn with_cluster_check(self, first: FirstCluster) -> Client {
         Client { endpoints: Arc::new(self.endpoints.with_cluster_check(first)), ..self }
+    }
+
+    /// Lets a call outlast its time limits while its response is arriving. It fails once nothing has arrived for
+    /// [`Options::read_attempt_timeout`]. A member that passes its probes has at least `patience`, to scan a large range.
+    #[must_use]
+    pub fn with_stall_timeouts(self, patience: Duration) -> Client {
+        Client { patience: Some(patience), ..self }
+    }
+
+    pub(crate) fn transfer(&self, endpoint: &Endpoint) -> Option<Transfer> {
+        self.patience.map(|_| Transfer::new(&endpoint.bulk))
+    }
+
+    /// Returns when an attempt has run out of time.
+    async fn timed_out(&self, endpoint: &Endpoint, transfer: Option<&Transfer>, mut limit: Instant, deadline: Instant) {
+        let Some((transfer, patience)) = transfer.zip(self.patience) else { return sleep_until(limit).await };
+        let started = Instant::now();
+        loop {
+            transfer.stalled(limit, self.options.read_attempt_timeout, deadline).await;
+            // A lone member is not probed.
+            if started.elapsed() >= patience || (self.endpoints.len() > 1 && endpoint.health() != Health::Serving) {
+                return;
+            }
+            limit = Instant::now() + probe::QUIET;
+        }
     }
 
     /// The end-points' names, in order.
@@ -232,9 +261,12 @@ impl Client {
             };
             let is_last_try = effect == Effect::Write || attempts == attempts_max;
             let grace = if is_last_try { WRITE_GRACE } else { Duration::ZERO };
+            let transfer = self.transfer(endpoint);
+            let channel = session.channel(&endpoint.channel).observed(transfer.clone());
             let sent = tokio::select! {
                 biased;
-                sent = timeout_at(limit, send(session.channel(&endpoint.channel), request.clone())) => sent.ok(),
+                sent = send(channel, request.clone()) => Some(sent),
+                () = self.timed_out(endpoint, transfer.as_ref(), limit, deadline) => None,
                 () = self.endpoints.abandoned(endpoint, grace) => None,
             };
             let error = match sent {

@@ -302,8 +302,8 @@ impl Watch {
         if self.options.require_leader {
             request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
         }
-        let mut stub =
-            WatchClient::<Channel>::new(session.channel(&endpoint.channel)).max_decoding_message_size(usize::MAX);
+        let channel = session.channel(&endpoint.channel).observed(self.client.transfer(&endpoint));
+        let mut stub = WatchClient::<Channel>::new(channel).max_decoding_message_size(usize::MAX);
         let mut responses = stub.watch(request).await?.into_inner();
         let first = responses.message().await?.ok_or_else(|| Status::unavailable("the watch stream was closed"))?;
         Ok((OpenStream { endpoint, requests, responses }, first))
