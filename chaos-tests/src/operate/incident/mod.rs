@@ -139,8 +139,12 @@ impl Script<'_> {
     }
 
     fn session(&self, member: usize) -> Result<Session> {
+        self.session_with_timeout(member, self.request_timeout)
+    }
+
+    fn session_with_timeout(&self, member: usize, timeout: Duration) -> Result<Session> {
         let seat = std::slice::from_ref(self.seat(member));
-        Ok(Session::open(&self.operator.recorder, seat, 0, true, self.request_timeout)?)
+        Ok(Session::open(&self.operator.recorder, seat, 0, true, timeout)?)
     }
 
     /// A name that is unique in the run.

@@ -123,6 +123,10 @@ impl Cell<'_> {
             }
         };
         let (witnessed, served_ms) = tokio::join!(biased; loading, self.keep_serving(lease, &over));
+        if served_ms.is_err() {
+            // A missed deadline has ended the load before its compaction.
+            self.compact_ballast().await?;
+        }
         hosts.lift(script.fault).await?;
         try_join_all(self.sick.iter().map(|member| hosts.cure(*member, self.sickness))).await?;
         script.recover(&[], &self.when("after")).await?;
@@ -160,8 +164,11 @@ impl Cell<'_> {
     /// Fills the buffers and outlasts the TTL, which a new leader extends. Fails if the sickness shows no effect by then.
     async fn fill_and_wait(&self) -> Result<()> {
         // Writers that give up early would overload a cluster that commits. At one that cannot, they must pile their puts up.
-        let can_commit = self.has_healthy_majority() || self.sickness == Sickness::StalledApply;
-        let (writers, patience) = if can_commit { (2, self.ttl / 2) } else { (4, self.election_timeout / 4) };
+        let (writers, patience) = match (self.has_healthy_majority(), self.sickness) {
+            (true, _) => (2, self.script.elections),
+            (false, Sickness::StalledApply) => (2, self.script.request_timeout.min(self.ttl / 2)),
+            (false, _) => (4, self.election_timeout / 4),
+        };
         try_join_all((0..writers).map(|writer| self.write_ballast(writer, writers, patience))).await?;
         let mut stalled = Vec::new();
         sleep(2 * self.election_timeout + self.script.time).await;
@@ -187,12 +194,12 @@ impl Cell<'_> {
     /// One writer's share of the large puts. With a healthy majority, only those count that are acknowledged.
     async fn write_ballast(&self, writer: usize, writers: usize, patience: Duration) -> Result<()> {
         let (puts, bytes) = self.script.hosts.ballast();
-        let mut session = self.script.session(self.healthy[writer % self.healthy.len()])?;
+        let mut session = self.script.session_with_timeout(self.healthy[writer % self.healthy.len()], patience)?;
         let mut left = puts.div_ceil(writers as u64);
         while left > 0 {
             let value = self.script.unique() + &"\0".repeat(bytes);
             let put = Request::Put(Put { key: BALLAST_KEY.to_owned(), value, ..Put::default() });
-            let revision = session.ask_within(put, patience).await.revision();
+            let revision = session.ask(put).await.revision();
             self.ballast_revision.fetch_max(revision.unwrap_or(0), Ordering::Relaxed);
             left -= u64::from(revision.is_some() || !self.has_healthy_majority());
             sleep(RETRY_AFTER).await;
