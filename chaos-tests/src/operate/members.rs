@@ -365,8 +365,6 @@ impl<'a> Script<'a> {
         }
         self.send(member, Call::Remove).await?;
         self.probe(member).await?;
-        // A member whose last write is still waiting calls no peer until it campaigns, and only then learns of its removal.
-        self.probe(member).await?;
         standing.set(Stage::Gone);
         self.exits += u64::from(!self.machines.stop(member).await?);
         self.run_briefly(member).await?;

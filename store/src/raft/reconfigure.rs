@@ -125,7 +125,7 @@ impl Node {
         }
     }
 
-    /// As [`Node::removed`], and keeps probing the peers: the leader sends nothing to a member that it removes.
+    /// As [`Node::removed`], and keeps probing the peers: the leader sends no entries to a member that it removes.
     pub(crate) async fn poll_removed(&self) {
         let probe = async |peer| loop {
             self.peers().probe(peer, self.timing().election).await;

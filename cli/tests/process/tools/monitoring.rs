@@ -185,6 +185,21 @@ async fn alerts_fire_when_the_leader_is_lost_and_not_before() {
 }
 
 #[tokio::test]
+async fn a_leader_without_a_quorum_fires_the_fitness_alert() {
+    if !has_promtool() {
+        return;
+    }
+    let (mut members, metric) = (Members::start().await, "etcd_server_healthcheck");
+    let fit = members.scrape_when(|scrape| count(scrape, metric, "0") == 0).await;
+    let leader = members.leader().await;
+    (1..3).for_each(|offset| members.0[(leader + offset) % 3] = None);
+    let unfit = members.scrape_when(|scrape| count(scrape, metric, "0") == 1).await;
+    let expected =
+        [alerts(PHASE_MINUTES, "firing", &[]), alerts(PHASE_MINUTES + 1, "firing", &[("FairleadMemberUnfit", leader)])];
+    evaluate(&[fit, unfit], &[metric.to_owned()].into(), &expected);
+}
+
+#[tokio::test]
 async fn every_metric_of_the_rules_is_served_and_every_panel_has_data() {
     let dashboard: Value = serde_json::from_str(&std::fs::read_to_string(DASHBOARD).unwrap()).unwrap();
     let targets = dashboard["panels"].as_array().unwrap().iter().flat_map(|panel| panel["targets"].as_array().unwrap());

@@ -8,6 +8,7 @@ use super::MS;
 use super::harness::Cluster;
 use crate::apply::meta;
 use crate::member::version;
+use crate::simulated::{DiskFaults, replace_disk_faults};
 
 const SNAPSHOT_PATH: &str = "/fairlead.peer.v1.Snapshot/Install";
 
@@ -101,6 +102,30 @@ async fn snapshots_needed(log_bytes_max: u64) -> usize {
 async fn the_log_is_kept_during_a_snapshot_transfer_up_to_a_limit() {
     assert_eq!(snapshots_needed(512 << 10).await, 1);
     assert_eq!(snapshots_needed(64 << 10).await, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_waits_until_its_receiver_has_space() {
+    let mut cluster = Cluster::simulated(3);
+    for member in &mut cluster.members {
+        (member.config.log_segment_bytes, member.config.log_retained_bytes_max) = (32 << 10, 64 << 10);
+    }
+    let leader = cluster.start(0..2).await;
+    for _ in 0..16 {
+        cluster.put(leader, "large", &"v".repeat(32 << 10)).await.unwrap();
+        sleep(30 * MS).await;
+    }
+    let healthy = replace_disk_faults(DiskFaults { is_full: true, ..DiskFaults::default() });
+    // Until it has measured its disk.
+    cluster.links().closed_ports.insert(2);
+    cluster.launch(2).await.unwrap();
+    sleep(500 * MS).await;
+    cluster.links().closed_ports.clear();
+    sleep(5_000 * MS).await;
+    assert_eq!(cluster.links().calls.get(SNAPSHOT_PATH), None);
+    replace_disk_faults(healthy);
+    cluster.until("a read", async || cluster.get(2, "large").await.ok()).await;
+    assert_eq!(cluster.links().calls[SNAPSHOT_PATH], 1);
 }
 
 /// Member 0 leads. The key `k` was committed by it and member 1, which is then stopped and rolled back. Member 2 is stopped.

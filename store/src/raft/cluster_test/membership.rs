@@ -299,3 +299,12 @@ async fn the_tick_advance_shortens_the_first_election() {
         assert_eq!(began.elapsed() < 2_000 * MS, advance, "{:?}", began.elapsed());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_follower_ends_before_it_would_campaign() {
+    let (mut cluster, leader) = Cluster::steady(3).await;
+    let follower = (leader + 1) % 3;
+    cluster.links().delay = 5 * MS;
+    cluster.remove(leader, follower).await.unwrap();
+    timeout(600 * MS, cluster.exit(follower)).await.expect("it is told").unwrap();
+}

@@ -97,7 +97,7 @@ async fn keep_sampling(node: &Node, sources: &Sources) {
             || (trails && (node.is_left_behind() || lacks_space || sync.stalled > election));
         let apply = applies.sample(applied, has_work.then_some(applied), passed, election);
         let vitals = Vitals { sync, apply, lacks_space, is_unreadable: sources.state.engine().is_unreadable() };
-        let is_left_behind = trails && (node.is_left_behind() || apply.stalled > LEFT_BEHIND_ELECTIONS * election);
+        let is_left_behind = is_left_behind(node.is_left_behind(), trails, apply, election);
         let problem = publish(node, vitals, is_left_behind);
         age_leases(node, problem, &mut periods, LATE_INTERVALS * interval);
         sampled = Instant::now();
@@ -105,6 +105,10 @@ async fn keep_sampling(node: &Node, sources: &Sources) {
             return;
         }
     }
+}
+
+fn is_left_behind(was: bool, trails: bool, apply: Progress, election: Duration) -> bool {
+    trails && (was || apply.stalled > LEFT_BEHIND_ELECTIONS * election)
 }
 
 fn publish(node: &Node, vitals: Vitals, is_left_behind: bool) -> Option<Problem> {
@@ -147,4 +151,20 @@ fn age_leases(node: &Node, problem: Option<Problem>, periods: &mut Periods, gran
         lessor.resume(Instant::now(), periods.previous);
     }
     lessor.age_for(Instant::now(), grant);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recovering_member_is_left_behind_until_it_has_caught_up() {
+        let (election, mut applies, mut is_behind) = (Duration::from_secs(1), Tracker::default(), false);
+        let seen = [1, 1, 1, 1, 2, 8, 9].map(|applied| {
+            let apply = applies.sample(applied, Some(applied), election, election);
+            is_behind = is_left_behind(is_behind, applied < 9, apply, election);
+            is_behind
+        });
+        assert_eq!(seen, [false, false, false, true, true, true, false]);
+    }
 }

@@ -24,6 +24,7 @@ const UNREACHABLE_KEY: &str = "fairlead-unreachable";
 /// In the request, and then in the response: a [`Bulletin`] as JSON.
 const BULLETIN_KEY: &str = "fairlead-bulletin";
 const DEADLINE_MAX: Duration = Duration::from_secs(60);
+const NOTICE_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(100);
 
 /// The sender's bulletin among the headers of a probe or of its response.
@@ -79,6 +80,15 @@ impl Peers {
         put_bulletin(request.metadata_mut(), &Bulletin::default());
         let response = timeout(deadline, self.forward(peer)?.probe(request)).await.ok()?.ok()?;
         Some(bulletin(response.metadata().as_ref()))
+    }
+
+    /// Asks a member that is about to be forgotten to call back. The rejection of that call tells it of its removal.
+    pub(super) fn notify_removed(&self, peer: u64) -> Option<impl Future<Output = ()> + use<>> {
+        let (mut client, mut request) = (self.forward(peer)?, Request::new(ProbeRequest {}));
+        request.metadata_mut().insert(CALL_BACK_KEY, (NOTICE_TIMEOUT.as_millis() as u64).into());
+        put_bulletin(request.metadata_mut(), &Bulletin::default());
+        // One that misses this finds out by its own probes.
+        Some(async move { drop(timeout(NOTICE_TIMEOUT, client.probe(request)).await) })
     }
 
     /// The other members are tried only once the caller is late.

@@ -2,6 +2,7 @@
 //!
 //! openraft makes channels only where it replicates, which is at the leader; a follower forwards too.
 
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio_util::sync::CancellationToken;
@@ -12,7 +13,7 @@ use super::super::wire;
 use super::Peers;
 use crate::member::Members;
 
-/// Learns the addresses of each membership that becomes effective and forgets the removed members, until shutdown.
+/// Learns the addresses of each membership that becomes effective, and notifies and forgets the removed members, until shutdown.
 pub(crate) async fn follow(
     peers: Peers,
     members: Members,
@@ -20,18 +21,22 @@ pub(crate) async fn follow(
     shutdown: CancellationToken,
 ) {
     let (mut changes, mut roster) = (raft.server_metrics(), members.watch_roster());
+    let mut notices = FuturesUnordered::new();
     loop {
         let effective = changes.borrow_and_update().membership_config.clone();
         let seats = wire::seats(effective.membership());
         peers.learn(&seats);
         peers.announce(wire::membership_log_id(&effective));
-        peers.forget(&roster.borrow_and_update().removed);
+        let removed = roster.borrow_and_update().removed.clone();
+        notices.extend(removed.iter().filter(|id| !seats.contains_key(id)).filter_map(|id| peers.notify_removed(*id)));
+        peers.forget(&removed);
         members.set_effective(seats);
         tokio::select! {
             biased;
             () = shutdown.cancelled() => return,
             changed = changes.changed() => if changed.is_err() { return },
             changed = roster.changed() => if changed.is_err() { return },
+            Some(()) = notices.next() => {}
         }
     }
 }
