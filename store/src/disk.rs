@@ -26,14 +26,14 @@ const RESERVE_DEVICE_PART_MAX: u64 = 20;
 
 #[derive(Debug)]
 struct Shared {
-    folder: PathBuf,
+    folders: Vec<PathBuf>,
     bytes: u64,
     low: watch::Sender<bool>,
     /// Somebody waits for space now, whatever the device says.
     starving: AtomicBool,
 }
 
-/// The reserve on one folder's device, shared. Cheap to clone.
+/// The reserve on a member's devices, shared. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Reserve {
     shared: Arc<Shared>,
@@ -43,9 +43,14 @@ impl Reserve {
     /// Keeps `bytes` free on the device of `folder`, or a twentieth of it where that is less. 0 keeps nothing.
     #[must_use]
     pub fn new(folder: &Path, bytes: u64) -> Reserve {
+        Reserve::on_each(vec![folder.into()], bytes)
+    }
+
+    /// Like [`Reserve::new`]; it is low if any of the devices is.
+    pub(crate) fn on_each(folders: Vec<PathBuf>, bytes: u64) -> Reserve {
         Reserve {
             shared: Arc::new(Shared {
-                folder: folder.into(),
+                folders,
                 bytes,
                 low: watch::Sender::new(false),
                 starving: AtomicBool::new(false),
@@ -78,15 +83,27 @@ impl Reserve {
     /// # Errors
     /// Where the device cannot be asked; nothing has changed then.
     pub fn check(&self) -> io::Result<(bool, bool)> {
-        let stat = rustix::fs::statvfs(&self.shared.folder)?;
-        Ok(self.judge(simulated::free_bytes(stat.f_bavail * stat.f_frsize), stat.f_blocks * stat.f_frsize))
+        let mut devices = Vec::new();
+        for folder in &self.shared.folders {
+            let stat = rustix::fs::statvfs(folder)?;
+            devices.push((simulated::free_bytes(stat.f_bavail * stat.f_frsize), stat.f_blocks * stat.f_frsize));
+        }
+        Ok(self.judge_all(&devices))
     }
 
+    #[cfg(test)]
     pub(crate) fn judge(&self, free: u64, size: u64) -> (bool, bool) {
-        let reserve = self.shared.bytes.min(size / RESERVE_DEVICE_PART_MAX);
+        self.judge_all(&[(free, size)])
+    }
+
+    /// Takes the free bytes and the size of each device.
+    fn judge_all(&self, devices: &[(u64, u64)]) -> (bool, bool) {
         let was_low = self.low();
-        let starving = self.shared.starving.load(Ordering::Acquire);
-        let low = starving || if was_low { free < reserve + reserve / 2 } else { free < reserve };
+        let is_low = |&(free, size): &(u64, u64)| {
+            let reserve = self.shared.bytes.min(size / RESERVE_DEVICE_PART_MAX);
+            free < if was_low { reserve + reserve / 2 } else { reserve }
+        };
+        let low = self.shared.starving.load(Ordering::Acquire) || devices.iter().any(is_low);
         self.shared.low.send_if_modified(|was| std::mem::replace(was, low) != low);
         (low, low != was_low)
     }
@@ -105,14 +122,14 @@ pub async fn run(reserve: Reserve, shutdown: CancellationToken) {
         let asked = reserve.clone();
         match simulated::blocking(move || asked.check()).await {
             Ok(Ok((true, true))) => {
-                tracing::error!(folder = %reserve.shared.folder.display(), "the disk is nearly full: writes that need more space are rejected unless a majority has it");
+                tracing::error!(folders = ?reserve.shared.folders, "the disk is nearly full: writes that need more space are rejected unless a majority has it");
             }
             Ok(Ok((false, true))) => {
-                tracing::info!(folder = %reserve.shared.folder.display(), "the disk has free space again: accepting writes")
+                tracing::info!(folders = ?reserve.shared.folders, "the disk has free space again: accepting writes")
             }
             Ok(Ok(_)) => {}
             Ok(Err(error)) => {
-                tracing::warn!(%error, folder = %reserve.shared.folder.display(), "failed to query the free disk space")
+                tracing::warn!(%error, folders = ?reserve.shared.folders, "failed to query the free disk space")
             }
             Err(error) => tracing::warn!(%error, "the query for free disk space was aborted"),
         }
@@ -136,5 +153,13 @@ mod tests {
     fn a_real_device_can_be_asked() {
         let (low, _) = Reserve::new(Path::new("/"), 0).check().unwrap();
         assert!(!low);
+    }
+
+    #[test]
+    fn each_device_keeps_its_own_reserve() {
+        let reserve = Reserve::new(Path::new("/"), 100);
+        let low = [(100, 50), (900, 49), (149, 900), (150, 75)]
+            .map(|(data, log)| reserve.judge_all(&[(data, 10_000), (log, 1_000)]).0);
+        assert_eq!(low, [false, true, true, false]);
     }
 }

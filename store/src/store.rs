@@ -184,7 +184,7 @@ impl Store {
         let listeners = Listeners::bind(&config, &network, &net::Metrics::new(&registry)?)?;
         let metrics = Metrics::at_level(registry, config.metrics)?;
         let stop = CancellationToken::new();
-        let reserve = Reserve::new(&config.data_dir, RESERVE_BYTES_DEFAULT);
+        let reserve = Reserve::on_each(vec![config.data_dir.join("member"), dir.log.clone()], RESERVE_BYTES_DEFAULT);
 
         let log = open_log(&dir, (&config, log), disk, &reserve, &metrics).await?;
         let opened = raft::open(log, dir.state.clone(), engine).await?;
