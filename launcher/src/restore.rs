@@ -4,6 +4,7 @@
 //! have seen, whichever backups were restored before and on whichever machine.
 
 use std::ffi::{OsStr, OsString};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::Stdio;
 
@@ -75,8 +76,9 @@ pub(crate) async fn restore(data: &DataDir, options: &Common, executable: &Path,
     let bump = bump(revision, Timestamp::now());
     let (now, peer) = (Timestamp::now().as_millisecond(), https(address, PEER_PORT));
     let (store, staged) = (data.file(STORE), format!("{STORE}.new-{now}"));
-    let flags = StoreFlags::default()
-        .data_dir(&data.file(&staged))
+    let in_place = is_on_own_disk(&store);
+    let mut flags = StoreFlags::default()
+        .data_dir(&data.file(if in_place { STORE } else { &staged }))
         .set("name", &name)
         .set("initial-advertise-peer-urls", &peer)
         .initial_cluster(&format!("{name}={peer}"))
@@ -84,22 +86,37 @@ pub(crate) async fn restore(data: &DataDir, options: &Common, executable: &Path,
         .set("bump-revision", &bump.to_string())
         .extend(&["--mark-compacted".into()])
         .args();
+    flags.extend(in_place.then(|| "--replace".into()));
     // Its output explains how to start a store by hand, which does not apply here.
     snapshot(executable, "restore", &flags, backup).await?;
     data.save(&ServerState { name, address, stage: Stage::Member })?;
+    if !in_place {
+        exchange(data, &staged, now)?;
+    }
+    tracing::info!(from = revision, to = revision + bump, "raised the revision");
+    tracing::info!("restored the backup; start the server without --restore");
+    Ok(())
+}
+
+/// Whether `store` or its `member` is a link or a mount point, so that a new directory would be on another disk.
+fn is_on_own_disk(store: &Path) -> bool {
+    let device = |path: &Path| path.metadata().ok().map(|it| it.dev());
+    let is_apart = |path: &Path| path.is_dir() && (path.is_symlink() || device(path) != device(&path.join("..")));
+    is_apart(store) || is_apart(&store.join("member"))
+}
+
+fn exchange(data: &DataDir, staged: &str, now: i64) -> Result<()> {
+    let store = data.file(STORE);
     if data.has(STORE)? {
         let aside = data.file(format!("{STORE}.old-{now}"));
         std::fs::rename(&store, &aside).during(format_args!("rename {}", store.display()))?;
         tracing::info!(directory = %aside.display(), "moved the previous store aside");
     }
     let install = || {
-        std::fs::rename(data.file(&staged), &store)?;
+        std::fs::rename(data.file(staged), &store)?;
         std::fs::File::open(data.file(""))?.sync_all()
     };
-    install().during(format_args!("rename {staged} to {}", store.display()))?;
-    tracing::info!(from = revision, to = revision + bump, "raised the revision");
-    tracing::info!("restored the backup; start the server without --restore");
-    Ok(())
+    install().during(format_args!("rename {staged} to {}", store.display()))
 }
 
 #[cfg(test)]
@@ -129,5 +146,16 @@ mod tests {
     fn a_service_cannot_restore() {
         let sockets = [None, Some(""), Some("/run/systemd/notify")];
         assert_eq!(sockets.map(|socket| check_caller(socket.map(OsStr::new)).is_ok()), [true, true, false]);
+    }
+
+    #[test]
+    fn a_linked_store_is_restored_in_place() {
+        let root = tempfile::tempdir().unwrap();
+        let [absent, plain, linked, outer] = ["a", "p", "l", "o"].map(|name| root.path().join(name));
+        for (directory, link) in [(&plain, &linked), (&outer, &outer.join("member"))] {
+            std::fs::create_dir(directory).unwrap();
+            std::os::unix::fs::symlink(&plain, link).unwrap();
+        }
+        assert_eq!([absent, plain, linked, outer].map(|store| is_on_own_disk(&store)), [false, false, true, true]);
     }
 }

@@ -41,7 +41,7 @@ pub(crate) const CREATING: &str = "CREATING";
 pub(crate) const RESTORING: &str = "RESTORING";
 
 /// Marks a member whose last start had `--force-new-cluster`.
-const FORCED: &str = "FORCED";
+pub(crate) const FORCED: &str = "FORCED";
 
 /// etcd exits if its data directory has both `member` and an entry of this name (`server/etcdmain/etcd.go`). Otherwise it would
 /// find no log of its own here, and serve an empty store.

@@ -1,12 +1,12 @@
 //! Ties a log directory to one process by a lock, and to one data directory by the file OWNER, a copy of its IDENTITY.
 //!
-//! Releases up to 0.3.0 write no OWNER and ignore it. An absent or damaged one proves nothing, and the next start replaces it.
+//! Releases up to 0.3.0 write no OWNER and ignore it. A start writes one that is absent, or damaged within `member/log`.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::Path;
 
-use super::{Identity, has_files, identity};
+use super::{Identity, has_files, identity, is_present};
 use crate::integrity::{Kind, Part, Problem};
 
 pub(crate) const OWNER: &str = "OWNER";
@@ -32,7 +32,8 @@ pub(crate) fn is_owner_file(name: &str) -> bool {
     name.strip_suffix(".part").unwrap_or(name) == OWNER
 }
 
-fn owner(log: &Path) -> Result<Option<Identity>, Problem> {
+/// `None` if OWNER is absent or damaged.
+pub(crate) fn owner(log: &Path) -> Result<Option<Identity>, Problem> {
     let path = log.join(OWNER);
     match fs::read(&path) {
         Ok(text) => Ok(identity::parse(&path, &text).ok().filter(|it| it.has_checksum).map(|it| it.identity)),
@@ -50,13 +51,17 @@ pub(super) fn claim(log: &Path, identity: &Identity) {
     }
 }
 
-/// Fails if `log` is known to belong to another directory than `member`, which has `identity`.
+/// Fails if `log` belongs to another directory than `member`, which has `identity`, or if damage hides whose it is.
 pub(crate) fn check(log: &Path, member: &Path, identity: &Identity) -> Result<(), Problem> {
     let ids = |it: &Identity| (it.cluster, it.member, it.incarnation);
     let (is_own, default) = (|owner: &Identity| ids(owner) == ids(identity), member.join("log"));
     let found = owner(log)?;
     if found.as_ref().is_some_and(is_own) || !has_files(log)? {
         return Ok(());
+    }
+    if found.is_none() && log != default && is_present(&log.join(OWNER)) {
+        let reason = "the file is damaged, so the log may be another member's; if it is this member's, delete the file";
+        return Err(Problem::new(Part::Log, Kind::Foreign, &log.join(OWNER), reason));
     }
     let mut evidence = Vec::from_iter(found.map(|Identity { name, member, cluster, .. }| {
         format!("by its {OWNER} file it belongs to another data directory, of member {name:?} ({member:x}) in cluster {cluster:x}")

@@ -19,9 +19,11 @@ impl Stopped {
     /// now hold the old files.
     ///
     /// # Errors
-    /// Those of a restore; or if the directory has had the token of `config`, so that a repeated call undoes no later write.
+    /// Those of a restore; if a directory is another member's; or if it has had the token of `config`, so that a repeated call
+    /// undoes no later write.
     pub fn replace(self, backup: &Path, config: &Config, options: Options) -> io::Result<(Summary, Vec<PathBuf>)> {
         data_dir::make(&self.data_dir).map_err(failed)?;
+        self.require_same_member(config)?;
         self.require_new_token(&config.initial_cluster_token)?;
         let now = unix_millis();
         let (staged, suffix) = (self.workplace().join(format!("member.new-{now}")), format!("old-{now}"));
@@ -54,6 +56,28 @@ impl Stopped {
         log.strip_prefix(member).ok().map(Path::to_owned)
     }
 
+    /// Compares names, because an earlier restore may have changed the ids.
+    fn require_same_member(&self, config: &Config) -> io::Result<()> {
+        let refused = |path: &Path, name: &str, flag: &str| {
+            Err(io::Error::other(format!(
+                "nothing was changed: {} belongs to member {name:?}, not to {:?}; correct --name or {flag}, or move those files away",
+                path.display(),
+                config.name
+            )))
+        };
+        if let Some(own) = self.position().filter(|own| own.name != config.name)
+            && config.initial_cluster.members().any(|(name, _)| name == own.name)
+        {
+            return refused(&self.data_dir, &own.name, "--data-dir");
+        }
+        let Some(log) = &self.wal_dir else { return Ok(()) };
+        let is_own = |name: &str| name == config.name || self.report.identity.iter().any(|own| own.name == name);
+        match log_dir::owner(log).map_err(|problem| io::Error::other(problem.to_string()))? {
+            Some(owner) if !is_own(&owner.name) => refused(log, &owner.name, "--wal-dir"),
+            _ => Ok(()),
+        }
+    }
+
     /// Looks at the member, and at those that were set aside.
     fn require_new_token(&self, token: &str) -> io::Result<()> {
         let others = fs::read_dir(self.workplace())?.map(|entry| entry.map(|entry| entry.path()));
@@ -62,7 +86,8 @@ impl Stopped {
             if matches!(identity::read(&member, &member), Ok(Some(stored)) if stored.identity.token == token) {
                 return Err(io::Error::other(format!(
                     "nothing was changed: {} already has the token {token:?}, so this command may have run before. \
-                     To replace the data anyway, choose a new --initial-cluster-token",
+                     To replace the data anyway, restore every member with a new --initial-cluster-token. \
+                     If the others serve already, use `member repair --force --endpoints` on this one",
                     member.display()
                 )));
             }

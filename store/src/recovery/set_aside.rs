@@ -12,7 +12,7 @@ use rustix::fs::{AtFlags, CWD, RenameFlags, StatxAttributes, StatxFlags, renamea
 use rustix::io::Errno;
 
 use super::{Stopped, failed};
-use crate::data_dir::{self, Identity, RESTORING, is_present, log_dir};
+use crate::data_dir::{self, FORCED, Identity, RESTORING, is_present, log_dir};
 use crate::log::salvage::is_log_file;
 
 impl Stopped {
@@ -55,6 +55,10 @@ impl Stopped {
     pub(super) fn install(&self, new: &Path, suffix: &str) -> io::Result<Option<PathBuf>> {
         let (current, workplace) = (self.data_dir.join("member"), self.workplace());
         let aside = workplace.join(format!("member.{suffix}"));
+        // The new member starts with the old one's flags.
+        if is_present(&current.join(FORCED)) {
+            data_dir::mark(new, FORCED).map_err(failed)?;
+        }
         self.give_to_owner(new)?;
         if workplace == current {
             // No start accepts the directory while it has files of both.

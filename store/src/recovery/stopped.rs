@@ -16,8 +16,8 @@ use crate::data_dir::log_dir;
 use crate::engine::Family;
 use crate::engine::damaged::Damaged;
 use crate::integrity::{self, Kind, Report};
-use crate::log::RealDisk;
 use crate::log::salvage::{Remains, after};
+use crate::log::{LogId, RealDisk};
 use crate::member::Seats;
 use crate::raft::offline::{Content, content};
 use crate::raft::wire;
@@ -129,13 +129,23 @@ impl Stopped {
         roster
     }
 
+    fn last_entry(&self) -> Option<LogId> {
+        self.report.log.as_ref().map_or_else(|| self.log().last, |log| log.last).max(self.report.applied)
+    }
+
+    /// [`Position::index`], which needs no IDENTITY file.
+    #[must_use]
+    pub fn last_index(&self) -> u64 {
+        after(self.last_entry())
+    }
+
     /// `None` without a readable IDENTITY file.
     #[must_use]
     pub fn position(&self) -> Option<Position> {
         let (identity, mut roster) = (self.report.identity.as_ref()?, self.roster());
         let members = roster.members();
         roster.incarnations.insert(identity.member, identity.incarnation);
-        let last = self.report.log.as_ref().map_or_else(|| self.log().last, |log| log.last).max(self.report.applied);
+        let last = self.last_entry();
         let own = members.iter().find(|it| it.id == identity.member && !it.name.is_empty());
         Some(Position {
             cluster: identity.cluster,

@@ -71,3 +71,40 @@ async fn the_printed_restore_stays_on_the_members_disks_and_acts_once() {
         assert_eq!(node.client().range(kv::prefix("/")).await.unwrap().count, 2);
     }
 }
+
+#[tokio::test]
+async fn a_restore_replaces_neither_newer_writes_nor_another_member() {
+    let mut node = Node::new("http", "--data-dir=d --wal-dir=w --log-segment-bytes=1MiB");
+    node.start().await;
+    node.kill().await;
+    let printed = shell(&node, "fairlead member repair --salvage --data-dir=d --wal-dir=w --output=saved.db").await;
+    node.start().await;
+    node.client().put(kv::put("newer", "")).await.unwrap();
+    node.kill().await;
+    let outdated = format!("! {} 2>&1", line_with(&printed, "snapshot restore"));
+    assert!(shell(&node, &outdated).await.contains("salvage it again"));
+
+    let restore = "snapshot restore saved.db --replace --name=other --initial-cluster-token=new \
+        --initial-cluster=other=http://localhost:2380,default=http://localhost:2381";
+    run(&node, &format!("{restore} --data-dir=d"), 1, "d belongs to member \"default\"").await;
+    run(&node, &format!("{restore} --data-dir=e --wal-dir=w"), 1, "w belongs to member \"default\"").await;
+    run(&node, &format!("{restore} --data-dir=mistyped"), 0, "had no member to replace").await;
+
+    shell(&node, "echo damage >w/OWNER").await;
+    assert!(node.fails_with("--wal-dir=w").await.contains("the log may be another member's"));
+    shell(&node, "rm w/OWNER").await;
+    node.start().await;
+    assert_eq!(node.client().range(kv::key("newer")).await.unwrap().count, 1);
+}
+
+#[tokio::test]
+async fn the_restore_that_is_printed_for_a_server_renames_its_backup() {
+    let mut node = Node::new("http", "--data-dir=server/store --log-segment-bytes=1MiB");
+    node.start().await;
+    node.client().member_add(vec![super::unused_url()], true).await.unwrap();
+    node.kill().await;
+    shell(&node, "cd server; mkdir pki; touch cluster.json; rm store/member/IDENTITY").await;
+    let printed = shell(&node, "fairlead member repair --salvage --data-dir=server --output='a b'").await;
+    let (_, after_success) = line_with(&printed, "--restore").split_once("&&").unwrap();
+    shell(&node, &format!("{after_success}; test ! -e 'a b'; fairlead snapshot status 'a b.restored'")).await;
+}

@@ -41,6 +41,8 @@ async fn the_steps_of_recover_use_no_revision_twice() {
     let ([unrelated], rejoin) = (started("").await, line_with(steps, "--rejoin"));
     let misdirected = format!("! ETCDCTL_ENDPOINTS={} {rejoin} 2>&1", url(unrelated.client_port));
     assert!(shell(&damaged, &misdirected).await.contains("none of this member's peers"));
+    let both = format!("doctor --endpoints={},{}", url(survivor.client_port), url(unrelated.client_port));
+    run(&survivor, &both, 1, "not in this cluster").await;
     bring_back(&mut damaged, rejoin).await;
     assert_eq!(damaged.client().range(kv::key("key")).await.unwrap().count, 1);
     // A client may have seen this revision at a lost member.
@@ -62,6 +64,18 @@ async fn force_new_cluster_acts_again_only_after_a_start_without_it() {
         node.start().await;
         assert_eq!(node.client().member_list(true).await.unwrap().members.len(), expected);
     }
+
+    run(&node, &format!("snapshot save saved.db --endpoints={}", url(node.client_port)), 0, "saved").await;
+    node.kill().await;
+    let (own, other) = (url(node.peer_port), super::unused_url());
+    let flags = format!("--name=m0 --initial-advertise-peer-urls={own} --initial-cluster=m0={own},m1={other}");
+    shell(
+        &node,
+        &format!("fairlead snapshot restore saved.db --replace --data-dir=d --initial-cluster-token=new {flags}"),
+    )
+    .await;
+    node.spawn().await;
+    assert!(node.logs(&["ignoring --force-new-cluster"]).await, "{}", node.log());
 }
 
 #[tokio::test]

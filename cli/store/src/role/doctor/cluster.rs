@@ -33,7 +33,12 @@ pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check
     .raise_if(all % 2 == 0, Level::Warn, "an odd number of voting members: one fewer tolerates as many failures");
     let members = join_all(survey.members.iter().map(|each| check_member(each, connection, config))).await;
     let replicas = replicas::check(&survey, connection).await;
-    std::iter::once(quorum).chain(members.into_iter().flatten()).chain(replicas).collect()
+    let outsiders = survey.outsiders.iter().map(|(url, it)| {
+        let finding = format!("not in this cluster: member {:x} of cluster {:x}", it.member_id, it.cluster_id);
+        Check::new("cluster", url, finding)
+            .raise(Level::Fail, "checking --endpoints; after a recovery, stopping the old cluster's members")
+    });
+    std::iter::once(quorum).chain(outsiders).chain(members.into_iter().flatten()).chain(replicas).collect()
 }
 
 async fn check_member(each: &Surveyed, connection: &Connection, config: &Config) -> Vec<Check> {

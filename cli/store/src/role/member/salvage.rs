@@ -59,15 +59,18 @@ pub(super) fn run(stopped: &Stopped, location: &Location, options: &Options) -> 
     Ok(writeln!(out, "  {}", restore_command(stopped, location, &saved, &file, now))?)
 }
 
-/// One command, so that no step runs after another has failed. Its token makes a second run fail.
+/// One command, so that no step runs after another has failed. It fails once the member has newer data.
 fn restore_command(stopped: &Stopped, location: &Location, saved: &Salvaged, file: &Path, now: i64) -> String {
     let file = quoted_path(file);
     let (identity, remembered) = (stopped.report.identity.as_ref(), stopped.members());
     let members = if remembered.is_empty() { &saved.members } else { &remembered };
     let own = members.iter().find(|it| identity.map_or(members.len() == 1, |own| own.member == it.id));
     if let Some(server) = location.server.as_ref().filter(|_| own.is_none()) {
-        // The server knows its name and address.
-        return format!("fairlead server --data-dir {} --restore {file}", quoted_path(server));
+        // The server knows its name and address. It takes no token, so the rename makes a second run fail.
+        return format!(
+            "fairlead server --data-dir {} --restore {file} && mv {file} {file}.restored",
+            quoted_path(server)
+        );
     }
     let name =
         own.map(|it| &*it.name).filter(|name| !name.is_empty()).or(identity.map(|it| &*it.name)).unwrap_or("NAME");
@@ -78,11 +81,12 @@ fn restore_command(stopped: &Stopped, location: &Location, saved: &Salvaged, fil
     let bump = if is_whole { "" } else { " --bump-revision 1000000000 --mark-compacted" };
     format!(
         "{} snapshot restore {file} --replace {} --name {} --initial-advertise-peer-urls {} --initial-cluster {} \
-         --initial-cluster-token salvaged-{now}{bump}",
+         --initial-cluster-token salvaged-{now} --max-index {}{bump}",
         program::name(),
         location.flags(),
         quoted(name),
         quoted(&urls.join(",")),
         quoted(&cluster.join(",")),
+        stopped.last_index(),
     )
 }

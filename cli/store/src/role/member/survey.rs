@@ -10,6 +10,8 @@ use crate::etcd_flags::Connection;
 pub(crate) struct Survey {
     pub(crate) cluster_id: u64,
     pub(crate) members: Vec<Surveyed>,
+    /// The URLs at which none of these members responds, but another one.
+    pub(crate) outsiders: Vec<(String, pb::ResponseHeader)>,
 }
 
 pub(crate) struct Surveyed {
@@ -62,7 +64,10 @@ pub(crate) async fn survey(connection: &Connection) -> anyhow::Result<Survey> {
         Err(failure)
     };
     let members = list.members.iter().map(|member| Surveyed { status: status_of(member), member: member.clone() });
-    Ok(Survey { cluster_id, members: members.collect() })
+    let headers = urls.iter().zip(&responses).filter_map(|(url, it)| Some((url.clone(), it.as_ref().ok()?.header?)));
+    let is_listed = |id| list.members.iter().any(|member| member.id == id);
+    let outsiders = headers.filter(|(_, it)| it.cluster_id != cluster_id || !is_listed(it.member_id)).collect();
+    Ok(Survey { cluster_id, members: members.collect(), outsiders })
 }
 
 /// Asks one endpoint after the other, since a learner rejects the call. Needs no quorum.

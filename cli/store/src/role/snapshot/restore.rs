@@ -32,6 +32,9 @@ pub(crate) struct Restore {
     /// Replace a stopped member's data, and keep it as member.old-TIME. Requires a token that the directory has not had.
     #[arg(long)]
     replace: bool,
+    /// Replace nothing if the member's Raft index is above this one. `member repair --salvage` prints it.
+    #[arg(long, value_name = "INDEX", requires = "replace")]
+    max_index: Option<u64>,
     /// This member's name.
     #[arg(long, default_value = "default")]
     name: String,
@@ -136,7 +139,18 @@ fn restore(flags: &Restore, config: &Config, options: Options) -> Result<Summary
         return Ok(restore_with(&flags.file, config, rocks_engine(), options)?);
     }
     let location = Location::new(&config.data_dir, config.wal_dir.as_deref());
-    let (summary, moved) = location.open()?.replace(&flags.file, config, options)?;
+    let stopped = location.open()?;
+    ensure!(
+        flags.max_index.is_none_or(|max| stopped.last_index() <= max),
+        "nothing was changed: the member is at Raft index {}, above --max-index. It has run since the backup was salvaged, \
+         and this command may have run before. To keep its newer writes, salvage it again",
+        stopped.last_index()
+    );
+    let (summary, moved) = stopped.replace(&flags.file, config, options)?;
+    if moved.is_empty() {
+        let directory = location.data_dir.display();
+        eprintln!("warning: {directory} had no member to replace; unless its disk was lost, check --data-dir");
+    }
     moved.iter().for_each(|path| eprintln!("moved the old files to {}", path.display()));
     // A repair in the old cluster cannot be continued.
     let journal = location.data_dir.join(JOURNAL);
