@@ -6,18 +6,16 @@ use std::cell::Cell;
 use std::pin::pin;
 use std::time::Duration;
 
-use tokio::sync::OwnedSemaphorePermit;
-
 /// A write that takes longer goes on without its permit. It may wait for its client, or for a failed store member.
 pub const HOLD_MAX: Duration = Duration::from_secs(1);
 
 tokio::task_local! {
-    static PERMIT: Cell<Option<OwnedSemaphorePermit>>;
+    static PERMIT: Cell<Option<Box<dyn Send>>>;
 }
 
 /// Holds a permit until `serve` finishes, calls [`release`], or has taken [`HOLD_MAX`].
-pub fn hold<F: Future>(permit: OwnedSemaphorePermit, serve: F) -> impl Future<Output = F::Output> {
-    PERMIT.scope(Cell::new(Some(permit)), async {
+pub fn hold<F: Future>(permit: impl Send + 'static, serve: F) -> impl Future<Output = F::Output> {
+    PERMIT.scope(Cell::new(Some(Box::new(permit))), async {
         let mut serve = pin!(serve);
         let early = tokio::time::timeout(HOLD_MAX, serve.as_mut()).await;
         release();

@@ -4,11 +4,12 @@
 //! send ─▶ an idle connection, or connect ─▶ TLS, verified ─▶ request ─▶ whole response      all within TIME_MAX
 //! ```
 //!
-//! Promises: no call outlives its time or grows beyond [`BODY_BYTES_MAX`]; redirects are not followed; connections are reused, and
-//! bounded in number. A request is sent again on a new connection if a reused one closes without a response.
+//! Promises: no call outlives its time or grows beyond [`BODY_BYTES_MAX`]; only [`Remote::call_webhook`] follows redirects;
+//! connections are reused, and bounded in number. A request is sent again on a new connection if a reused one closes without a response.
 //! Does not: speak HTTP/2, or plain HTTP unless a webhook's kubeconfig names an `http` URL.
 
 mod pool;
+mod redirect;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -10,7 +10,7 @@ use fairlead_api::schema::resources::Resource;
 use fairlead_api::status::{Details, Reason, Status};
 use fairlead_api::user::User;
 use fairlead_client::planted::{self, Bug};
-use fairlead_client::rest::FENCE_HEADER;
+use fairlead_client::rest::{FENCE_HEADER, FENCE_HOLDER_HEADER};
 use fairlead_kinds::Part;
 use http::header::USER_AGENT;
 use http::{HeaderMap, Method, Response, Uri};
@@ -163,7 +163,8 @@ impl Ask {
         let terms = Terms::new(user, part, subresource, gate, call);
         let fence = self.headers.get(FENCE_HEADER).filter(|_| !planted::is(Bug::EpochIgnored)).map(|fence| {
             let text = String::from_utf8_lossy(fence.as_bytes());
-            Fence::read(&self.api.stores, &text)
+            let holder = form_urlencoded::parse(header(&self.headers, FENCE_HOLDER_HEADER).as_bytes()).next();
+            Fence::read(&self.api.stores, &text).map(|fence| fence.held_by(holder.map(|(name, _)| name.into())))
         });
         let options_map = options.to_map(&self.parameters);
         Ok(Terms { dry_run: options.dry_run, fence: fence.transpose()?, options: options_map, ..terms })

@@ -10,7 +10,7 @@
 
 mod ask;
 mod create;
-mod decode;
+pub(crate) mod decode;
 mod delete;
 mod get;
 mod list;

@@ -11,10 +11,12 @@ use axum::body::Body;
 use fairlead_apiserver_base::pacing;
 use http::header::RETRY_AFTER;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
+use http_body::Body as _;
 use tokio::time::Instant;
 
 use super::{Filter, Next, answer, call, info, is_long_running, user};
-use crate::flow_control::{Admission, Class, SHED, is_read};
+use crate::endpoints::decode;
+use crate::flow_control::{Admission, Class, SHED, Urgency, is_read};
 use crate::metrics::{Labels, Metrics};
 
 /// A request waits no longer than this, whatever its deadline.
@@ -37,7 +39,7 @@ pub(super) struct Wait {
 
 #[async_trait]
 impl Filter for Wait {
-    async fn pass(&self, request: Request<Body>, next: Next<'_>) -> Response<Body> {
+    async fn pass(&self, mut request: Request<Body>, next: Next<'_>) -> Response<Body> {
         let (call, info, user) = (call(&request), info(&request), user(&request));
         if is_long_running(&info) && info.verb != "watch" {
             return next.serve(request).await;
@@ -49,11 +51,18 @@ impl Filter for Wait {
                 None => self.refuse(&request),
             },
             Admission::Fair(control) => {
+                let mut urgency = Urgency::of(&info, &user);
+                if urgency.depends_on_body(&info, request.body().size_hint().upper()) {
+                    match decode::read(std::mem::take(request.body_mut())).await {
+                        Ok(body) => (urgency, *request.body_mut()) = (Urgency::of_body(&body), body.into()),
+                        Err(status) => return answer::refuse(&request, &status),
+                    }
+                }
                 let (begun, in_queue) = (Instant::now(), self.metrics.requests.in_queue.of(kind));
                 in_queue.inc();
                 let leave = Leave(in_queue);
                 let deadline = call.started + self.longest.min(WAIT_MAX);
-                let (class, seat) = control.enter(&info, &user, deadline).await;
+                let (class, seat) = control.enter_as(urgency, &info, &user, deadline).await;
                 drop(leave);
                 let waited = crate::timeline::step("flow control", begun);
                 call.add_waited(waited);

@@ -19,16 +19,16 @@ impl Sizes for Nothing {
     }
 }
 
-fn control(total: u32) -> Arc<FlowControl> {
+pub(super) fn control(total: u32) -> Arc<FlowControl> {
     Arc::new(FlowControl::new(total, &defaults(), Arc::new(Nothing), metrics::Flow::default()))
 }
 
-fn info(method: &Method, url: &str) -> Info {
+pub(super) fn info(method: &Method, url: &str) -> Info {
     let (path, query) = url.split_once('?').unwrap_or((url, ""));
     Info::read(method, path, query).unwrap()
 }
 
-fn user(name: &str, groups: &[&str]) -> User {
+pub(super) fn user(name: &str, groups: &[&str]) -> User {
     User { name: name.into(), groups: groups.iter().map(|group| (*group).to_owned()).collect(), ..User::default() }
 }
 
@@ -187,7 +187,10 @@ fn only_the_routine_writes_of_programs_are_paced() {
     let manager = user("system:kube-controller-manager", &["system:masters"]);
     let account = user("system:serviceaccount:a:b", &["system:serviceaccounts"]);
     for (user, method, url, expected) in [
-        (&node, Method::PUT, "/apis/coordination.k8s.io/v1/namespaces/a/leases/a", Urgency::Prompt),
+        (&node, Method::PUT, "/apis/coordination.k8s.io/v1/namespaces/a/leases/a", Urgency::Election),
+        (&account, Method::GET, "/api/v1/namespaces/a/endpoints/a", Urgency::Election),
+        (&account, Method::GET, "/apis/coordination.k8s.io/v1/leases", Urgency::Prompt),
+        (&node, Method::POST, "/api/v1/namespaces/a/serviceaccounts/a/token", Urgency::Prompt),
         (&node, Method::PATCH, "/api/v1/nodes/a/status", Urgency::Prompt),
         (&node, Method::POST, "/apis/authorization.k8s.io/v1/subjectaccessreviews", Urgency::Prompt),
         (&node, Method::GET, "/api/v1/pods", Urgency::Prompt),
@@ -199,28 +202,6 @@ fn only_the_routine_writes_of_programs_are_paced() {
     ] {
         assert_eq!(Urgency::of(&info(&method, url), user), expected, "{method} {url}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_full_pacer_delays_its_level_and_sheds_the_events_of_all() {
-    let control = control(600);
-    let manager = user("system:kube-controller-manager", &["system:masters"]);
-    let node = user("system:node:a", &["system:nodes"]);
-    let post = async |user: &User, resource: &str, wait_ms| {
-        let info = info(&Method::POST, &format!("/api/v1/namespaces/a/{resource}"));
-        let deadline = Instant::now() + Duration::from_millis(wait_ms);
-        control.enter(&info, user, deadline).await.1
-    };
-    let mut executing = join_all((0..pacer::WRITES_MAX).map(|_| post(&manager, "pods", 0))).await;
-    assert!(executing.iter().all(Result::is_ok));
-    assert_eq!(post(&manager, "pods", 600).await.unwrap_err(), Refused::NoTime);
-    post(&node, "events", 0).await.expect("a burst is no overload");
-    post(&manager, "pods", 600).await.unwrap_err();
-    assert_eq!(post(&node, "events", 0).await.unwrap_err(), SHED);
-    post(&node, "pods", 0).await.unwrap();
-    post(&user("admin", &["system:masters"]), "pods", 0).await.unwrap();
-    executing.pop();
-    post(&node, "events", 0).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

@@ -20,7 +20,9 @@ mod pacer;
 mod queues;
 mod schema;
 mod seat;
+mod urgency;
 mod width;
+mod window;
 
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -28,13 +30,14 @@ use std::time::Duration;
 
 use fairlead_api::object::Object;
 use fairlead_api::user::User;
-use tokio::time::Instant;
+use fairlead_apiserver_base::pacing::HOLD_MAX;
+use tokio::time::{Instant, timeout};
 
 use crate::metrics;
 use crate::request::Info;
 use counts::Counts;
 use level::{Level, Seats, divide};
-use pacer::{Pacer, Urgency};
+use pacer::{Pacer, QueueLimits};
 use schema::Schema;
 use seat::{Caller, Hall};
 
@@ -42,6 +45,7 @@ pub use feed::Feed;
 pub use in_flight::InFlight;
 pub(crate) use in_flight::is_read;
 pub use seat::{Refused, Seat};
+pub(crate) use urgency::Urgency;
 pub use width::{Sizes, Stored};
 
 /// How many requests are let through at a time.
@@ -59,6 +63,8 @@ struct Entry {
     level: Level,
     seats: Seats,
     hall: Arc<Hall>,
+    /// As many seats again, for leader elections while `hall` is full.
+    spare: Arc<Hall>,
     pacer: Arc<Pacer>,
 }
 
@@ -92,8 +98,11 @@ pub struct FlowControl {
 /// The catch-all schema and its level: there is always one that fits.
 const CATCH_ALL: &str = "catch-all";
 
-/// The rejection of an Event under overload.
+/// The rejection of an Event whose client floods.
 pub(crate) const SHED: Refused = Refused::NoRoom("overload");
+
+/// The paced writes that may wait in a level without queues.
+const PACED_WAITING_MAX: usize = 10_000;
 
 impl FlowControl {
     /// Configured by `defaults`, FlowSchemas and PriorityLevelConfigurations, until [`Feed`] has read what is stored.
@@ -118,17 +127,19 @@ impl FlowControl {
         let seats = divide(&levels.iter().collect::<Vec<_>>(), self.total);
         let (now, before) = (Instant::now(), self.config());
         let entries = levels.into_iter().zip(seats).map(|(level, seats)| {
-            let hall = match before.levels.get(&level.name) {
-                Some(entry) => Arc::clone(&entry.hall),
-                None => Arc::new(Hall::new(&level, seats.nominal, now)),
+            let new_hall = || Arc::new(Hall::new(&level, seats.nominal, now));
+            let (hall, spare, pacer) = match before.levels.get(&level.name).cloned() {
+                Some(entry) => (entry.hall, entry.spare, entry.pacer),
+                None => (new_hall(), new_hall(), Pacer::new(window::runtime_busy_time)),
             };
             hall.set(level.response, now);
+            spare.set(level.response, now);
+            spare.set_limit(seats.nominal, now);
             let name = [level.name.as_str()];
             self.metrics.nominal_seats.with_label_values(&name).set(seats.nominal.into());
             self.metrics.lower_seats.with_label_values(&name).set(seats.lower.into());
             self.metrics.upper_seats.with_label_values(&name).set(seats.upper.into());
-            let pacer = before.levels.get(&level.name).map_or_else(|| Pacer::new().into(), |it| Arc::clone(&it.pacer));
-            (level.name.clone(), Entry { level, seats, hall, pacer })
+            (level.name.clone(), Entry { level, seats, hall, spare, pacer })
         });
         let levels = entries.collect();
         let counted = schemas.into_iter().map(|schema| {
@@ -171,6 +182,17 @@ impl FlowControl {
     /// # Cancel safety
     /// Dropped, it leaves its queue.
     pub async fn enter(&self, info: &Info, user: &User, deadline: Instant) -> (Class, Result<Seat, Refused>) {
+        self.enter_as(Urgency::of(info, user), info, user, deadline).await
+    }
+
+    /// Like [`FlowControl::enter`], for a caller that has seen the request's body.
+    pub(crate) async fn enter_as(
+        &self,
+        urgency: Urgency,
+        info: &Info,
+        user: &User,
+        deadline: Instant,
+    ) -> (Class, Result<Seat, Refused>) {
         let config = self.config();
         let fits = config.schemas.iter().find(|(schema, _)| schema.fits(info, user));
         let schema = fits.or_else(|| config.schemas.iter().find(|(schema, _)| schema.name == CATCH_ALL));
@@ -180,24 +202,50 @@ impl FlowControl {
             return (Class::default(), Err(Refused::NoSchema));
         };
         let class = Class { schema_uid: schema.uid.clone(), level_uid: entry.level.uid.clone() };
-        let urgency = Urgency::of(info, user);
-        // A tenant that fills its own level does not silence the others.
-        let components = ["exempt", "system", "workload-high"].into_iter().filter_map(|name| config.levels.get(name));
-        if urgency == Urgency::Dispensable && components.chain([entry]).any(|level| level.pacer.is_overloaded()) {
+        let (caller, client) = (Caller { schema, info, user }, (user.name.as_str(), schema.distinguished(info, user)));
+        if urgency == Urgency::Dispensable && entry.pacer.is_flooded_by(client) {
             counts.refuse(&SHED.to_string(), Duration::ZERO);
             return (class, Err(SHED));
         }
         let seats = width::seats(info, &*self.sizes).min(entry.widest());
         counts.estimated_seats.observe(seats.into());
-        let seat = entry.hall.enter(counts, Caller { schema, info, user }, seats, deadline).await;
-        match seat {
-            Ok(seat) if urgency != Urgency::Prompt => (class, seat.paced(&entry.pacer, deadline).await),
-            seat => (class, seat),
+        let needs_spare = urgency == Urgency::Election && entry.hall.look(queues::Queues::is_full);
+        let hall = if needs_spare { &entry.spare } else { &entry.hall };
+        let mut seat = std::pin::pin!(hall.enter(counts, caller, seats, deadline));
+        if matches!(urgency, Urgency::Election | Urgency::Prompt) {
+            return (class, seat.await);
         }
+        let came = Instant::now();
+        let mut permit = match entry.pacer.acquire(client, entry.queue_limits(), deadline).await {
+            Ok(permit) => permit,
+            Err(refused) => {
+                counts.refuse(&refused.to_string(), came.elapsed());
+                return (class, Err(refused));
+            }
+        };
+        let Ok(mut seated) = timeout(HOLD_MAX, seat.as_mut()).await else {
+            // A client whose reads fill its queues must not keep the permits from others.
+            drop(permit);
+            return (class, seat.await);
+        };
+        if let Ok(seat) = &mut seated {
+            permit.started = Some(Instant::now());
+            seat.permit = Some(permit);
+        }
+        (class, seated)
     }
 }
 
 impl Entry {
+    /// As many as the level's seats and queues hold, so that pacing rejects no burst that they would take.
+    fn queue_limits(&self) -> QueueLimits {
+        let level::Response::Queue(shape) = self.level.response else {
+            return QueueLimits { client: PACED_WAITING_MAX, level: PACED_WAITING_MAX };
+        };
+        let room = |queues: usize| queues * shape.length_max + self.seats.nominal.max(1) as usize;
+        QueueLimits { client: room(shape.hand), level: room(shape.queues) }
+    }
+
     /// Seats of its widest request: so few that others of the level, and a flow's other queues, are not held up.
     fn widest(&self) -> u32 {
         match self.level.response {
@@ -214,3 +262,5 @@ impl Entry {
 
 #[cfg(test)]
 mod flow_control_test;
+#[cfg(test)]
+mod pacing_test;

@@ -179,6 +179,11 @@ impl<T> Queues<T> {
         }
     }
 
+    /// Whether a request of one seat would have to wait.
+    pub(super) fn is_full(&self) -> bool {
+        matches!(self.response, Response::Queue(_)) && (self.waiting > 0 || !self.has_room(1))
+    }
+
     fn has_room(&self, seats: u32) -> bool {
         self.used + seats <= self.limit || seats > self.limit && self.executing == 0
     }

@@ -4,13 +4,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use fairlead_api::time;
 use fairlead_api::user::User;
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::borrow::Demand;
 use super::counts::Counts;
 use super::level::{Level, Response};
-use super::pacer::Pacer;
+use super::pacer::Permit;
 use super::queues::{Arrival, Place, Queues, Ticket};
 use super::schema::Schema;
 use crate::registry::world::{Real, World as _};
@@ -39,19 +39,7 @@ pub struct Seat {
     seats: u32,
     since: Instant,
     /// The permit of a paced write.
-    pub(crate) permit: Option<OwnedSemaphorePermit>,
-}
-
-impl Seat {
-    /// Waits for a permit of `pacer` too.
-    pub(super) async fn paced(mut self, pacer: &Pacer, deadline: Instant) -> Result<Seat, Refused> {
-        self.permit = pacer.acquire(deadline).await;
-        if self.permit.is_none() {
-            self.counts.refuse(&Refused::NoTime.to_string(), self.since.elapsed());
-            return Err(Refused::NoTime);
-        }
-        Ok(self)
-    }
+    pub(crate) permit: Option<Permit>,
 }
 
 /// Who waits: whom to tell, and whose request it is, for people who wonder.

@@ -62,3 +62,14 @@ async fn nobody_leads_by_a_lease_that_is_not_there() {
         assert_eq!(found, code, "{epoch}: {text}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn another_holder_fences_a_leader_although_the_transitions_match() {
+    let (server, post, body) = (Server::new(), format!("POST {MAPS}"), "{metadata: {generateName: a}}");
+    assert_eq!(server.yaml(&format!("POST {LEASES}"), "{metadata: {name: boss}}").await.code, 201);
+    for (holder, code) in [("a/ü =&", 201), ("b", 409), ("", 409), ("a/ü =&", 201)] {
+        lead(&server, holder, 3).await;
+        let (found, text) = write(&server, &post, &[THIRD, "fairlead-lease-holder: a%2F%C3%BC+%3D%26"], body).await;
+        assert_eq!((found, text.contains("no longer the leader")), (code, code == 409), "{holder}: {text}");
+    }
+}

@@ -103,7 +103,7 @@ impl Webhooks {
         for name in [header::CONTENT_TYPE, header::ACCEPT] {
             request.headers_mut().insert(name, HeaderValue::from_static("application/json"));
         }
-        let asked = remote.send_to(request, place.address.as_ref().map(|(host, port)| (host.as_str(), *port)));
+        let asked = remote.call_webhook(request, place.address.as_ref().map(|(host, port)| (host.as_str(), *port)));
         let answered = tokio::time::timeout(Duration::from_secs(seconds.unsigned_abs()), asked).await;
         let answer = answered.map_err(|_| unanswered("context deadline exceeded"))?;
         let answer = answer.map_err(unanswered)?;

@@ -112,7 +112,7 @@ impl Webhook {
         for name in [header::CONTENT_TYPE, header::ACCEPT] {
             request.headers_mut().insert(name, HeaderValue::from_static("application/json"));
         }
-        let answer = remote.send_to(request, address.as_ref().map(|(host, port)| (host.as_str(), *port))).await;
+        let answer = remote.call_webhook(request, address.as_ref().map(|(host, port)| (host.as_str(), *port))).await;
         let answer = answer.map_err(|error| match error.source() {
             Some(source) => said(&format!("{error}: {source}")),
             None => said(&error),

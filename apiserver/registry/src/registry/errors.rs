@@ -78,6 +78,10 @@ impl About<'_> {
                 );
                 Status::conflict(resource, name, &why)
             }
+            Error::Deposed { lease } => {
+                let why = format!("the client is no longer the leader: it does not hold Lease {}", lease.as_str());
+                Status::conflict(resource, name, &why)
+            }
             Error::Expired { continue_token: Some(token), .. } => {
                 Status { continue_token: token, ..Status::expired(CONTINUE_EXPIRED) }
             }

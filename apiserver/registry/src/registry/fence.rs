@@ -2,13 +2,14 @@
 //!
 //! ```text
 //! fairlead-lease-epoch: kube-system/kube-controller-manager/4
-//!      ╰─ the Lease has changed hands four times? ─▶ one transaction: is it unchanged since? and the object? then write
+//! fairlead-lease-holder: host_1f3a
+//!      ╰─ the Lease has changed hands four times, to this holder? ─▶ one transaction: is it unchanged since? and the object? then write
 //! ```
 //! A permit that ends by the leader's own clock cannot stop what has left already, or what a paused machine sends before it
 //! looks at the clock. This does, since the Lease is compared where the write happens.
 //! Promises: nothing that a former leader sends is written after somebody else has the Lease. A renewal meanwhile costs one more
 //! try, no refusal.
-//! Does not: ask whether the client may read the Lease: it learns at most that a number is not the right one.
+//! Does not: ask whether the client may read the Lease: it learns at most that a number or a holder is not the right one.
 
 use std::sync::Arc;
 
@@ -29,6 +30,8 @@ pub struct Fence {
     lease: Key,
     /// How often the Lease had changed hands when it was elected.
     transitions: i64,
+    /// Its identity. Leaders of earlier releases send none.
+    holder: Option<Arc<str>>,
 }
 
 impl Fence {
@@ -47,23 +50,36 @@ impl Fence {
         };
         let (leases, place) = stores.find(&LEASES, namespace, name)?;
         let lease = leases.key(&place)?;
-        Ok(Fence { leases, lease, transitions })
+        Ok(Fence { leases, lease, transitions, holder: None })
     }
 
-    /// How often the Lease has changed hands, and since when it is as it is.
-    async fn look(&self, at: At) -> Result<(i64, Option<Unchanged>), Error> {
-        let Some(lease) = self.leases.0.storage.get(&self.lease, at).await?.object else { return Ok((0, None)) };
+    /// Also compares the Lease's holder, since the transitions start again when a Lease is deleted.
+    #[must_use]
+    pub fn held_by(self, holder: Option<Arc<str>>) -> Fence {
+        Fence { holder, ..self }
+    }
+
+    /// The revision of the Lease, if the leader leads by it.
+    async fn check(&self, at: At) -> Result<Unchanged, Error> {
+        let fenced = |found| Error::Fenced { lease: self.lease.clone(), expected: self.transitions, found };
+        let stored = self.leases.0.storage.get(&self.lease, at).await?.object.ok_or_else(|| fenced(0))?;
         // What cannot be read names no leader.
-        let decoded = self.leases.decoded(&lease).ok();
-        let transitions = decoded.as_ref().and_then(|lease| lease.fields.get("spec")?.at(&["leaseTransitions"]));
-        let transitions = transitions.and_then(Value::as_int).unwrap_or_default();
-        Ok((transitions, decoded.map(|_| Unchanged { key: self.lease.clone(), revision: lease.revision })))
+        let lease = self.leases.decoded(&stored).map_err(|_| fenced(0))?;
+        let spec = |field| lease.fields.map("spec")?.get(field);
+        let transitions = spec("leaseTransitions").and_then(Value::as_int).unwrap_or_default();
+        if transitions != self.transitions {
+            return Err(fenced(transitions));
+        }
+        if self.holder.is_some() && self.holder.as_deref() != spec("holderIdentity").and_then(Value::as_str) {
+            return Err(Error::Deposed { lease: self.lease.clone() });
+        }
+        Ok(Unchanged { key: self.lease.clone(), revision: stored.revision })
     }
 
     /// Writes as [`Storage::swap`] does, if the leader still leads.
     ///
     /// # Errors
-    /// [`Error::Fenced`] when it does not.
+    /// [`Error::Fenced`] or [`Error::Deposed`] when it does not.
     pub(super) async fn swap(
         &self,
         storage: &dyn Storage,
@@ -74,16 +90,14 @@ impl Fence {
         // The cache may be behind, which the transaction notices; only the store itself can say no.
         let mut at = At::Any;
         loop {
-            match self.look(at).await? {
-                (transitions, Some(lease)) if transitions == self.transitions => {
+            match self.check(at).await {
+                Ok(lease) => {
                     if let Some(swapped) = storage.swap_while(&lease, key, expected, write.clone()).await? {
                         return Ok(swapped);
                     }
                 }
-                (found, _) if at == At::MostRecent => {
-                    return Err(Error::Fenced { lease: self.lease.clone(), expected: self.transitions, found });
-                }
-                _ => {}
+                Err(Error::Fenced { .. } | Error::Deposed { .. }) if at != At::MostRecent => {}
+                Err(error) => return Err(error),
             }
             at = At::MostRecent;
         }

@@ -45,6 +45,12 @@ pub enum Error {
         /// How often it has now; 0 also when it is gone.
         found: i64,
     },
+    /// The leader that writes no longer holds its Lease, although the transitions match.
+    #[error("write is fenced: Lease {lease} has another holder")]
+    Deposed {
+        /// Its Lease.
+        lease: Key,
+    },
     /// That revision is gone.
     #[error("revision {requested} has been compacted")]
     Expired {
