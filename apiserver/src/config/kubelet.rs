@@ -8,6 +8,7 @@ use super::build::{pair, port};
 use super::flags::{Asked, Given, Invalid};
 use super::table::{self, Effect};
 use super::{Config, Journal, Request};
+use crate::registry::Uncached;
 
 const ADDRESS_TYPES: [&str; 5] = ["Hostname", "InternalDNS", "InternalIP", "ExternalDNS", "ExternalIP"];
 
@@ -61,7 +62,7 @@ fn etcd_login(given: &Given) -> Result<Option<(String, PathBuf)>, Invalid> {
 /// Whether a flag sets a field that [`Settings`] has and [`Config`] lacks.
 pub(super) fn has_flag(name: &str) -> bool {
     let is_working = table::find(name).is_some_and(|flag| flag.effect == Effect::Full);
-    let prefixes = ["kubelet-", "journal-", "peer-advertise-", "tracing-"];
+    let prefixes = ["kubelet-", "journal-", "peer-advertise-", "tracing-", "watch-cache"];
     is_working
         && (prefixes.iter().any(|prefix| name.starts_with(prefix))
             || matches!(name, "etcd-username" | "etcd-password-file" | "etcd-require-majority"))
@@ -79,6 +80,7 @@ pub struct Settings {
     pub etcd_login: Option<(String, PathBuf)>,
     /// Whether it starts only with a store that accounts for most of its endpoints.
     pub etcd_requires_majority: bool,
+    pub(crate) uncached: Uncached,
     /// The change journal.
     pub journal: Journal,
     /// The TracingConfiguration file.
@@ -92,6 +94,7 @@ impl From<Config> for Settings {
             kubelet: Kubelet::default(),
             etcd_login: None,
             etcd_requires_majority: false,
+            uncached: Uncached::Only(Vec::new()),
             journal: Journal::default(),
             tracing: None,
         }
@@ -123,6 +126,7 @@ impl Settings {
             settings.kubelet = kubelet(&given)?;
             settings.etcd_login = etcd_login(&given)?;
             settings.etcd_requires_majority = given.boolean("etcd-require-majority");
+            settings.uncached = super::watch_cache::uncached(&given)?;
             settings.journal = super::journal::journal(&given)?;
             settings.tracing = given.path("tracing-config-file");
             settings.config.without_effect.retain(|name| !has_flag(name));

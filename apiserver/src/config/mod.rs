@@ -16,6 +16,7 @@ mod journal;
 mod kubelet;
 mod table;
 mod values;
+mod watch_cache;
 
 use std::ffi::OsString;
 use std::net::IpAddr;

@@ -11,6 +11,8 @@ use super::{Ask, respond};
 pub(crate) async fn list(ask: &Ask, definition: &Definition) -> Result<Response<Body>, Status> {
     let showing = ask.showing(definition, false)?;
     let options = ReadOptions::read(&ask.parameters, false, &**showing.store.model(), &showing.kind)?;
-    let list = showing.store.list(&ask.place(&showing.kind), options.listing()?).await?;
+    let place = ask.place(&showing.kind);
+    showing.store.keep_converted(&place).await;
+    let list = showing.store.list(&place, options.listing()?).await?;
     respond::list(&showing, &ask.parameters, &list).await
 }

@@ -24,7 +24,8 @@ use super::parameters::Parameters;
 use super::pieces::Pieces;
 use super::show::{Held, Showing};
 use super::table::{self, Frame};
-use crate::registry::{Output, conversions};
+use crate::registry::Output;
+use crate::server::SendLimit;
 use crate::storage::List;
 
 /// From this size on answers are compressed.
@@ -64,6 +65,7 @@ fn send(code: u16, pieces: Pieces, wish: Wish) -> Response<Body> {
         return answer(code, media_type, pieces.into_body());
     }
     let mut response = answer(code, media_type, pieces.into_gzip());
+    response.extensions_mut().insert(SendLimit::IN_MEMORY);
     response.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     response.headers_mut().append(VARY, HeaderValue::from_static("Accept-Encoding"));
     response
@@ -113,7 +115,8 @@ pub(crate) async fn output(
         return Ok(made(code, &status.to_object(), Wish { shown: Shown::Object, ..showing.wish }));
     }
     let object = showing.held(output)?;
-    conversions::run(&**showing.store.model(), || object_of(showing, parameters, code, &object)).await
+    let converted = showing.by_webhook(std::slice::from_ref(&object)).await?.and_then(|mut one| one.pop());
+    object_of(showing, parameters, code, &converted.unwrap_or(object))
 }
 
 fn object_of(showing: &Showing, parameters: &Parameters, code: u16, object: &Held) -> Result<Response<Body>, Status> {
@@ -162,11 +165,12 @@ fn list_metadata_json(list: &List) -> String {
 /// # Errors
 /// When an object cannot be shown so.
 pub(crate) async fn list(showing: &Showing, parameters: &Parameters, list: &List) -> Result<Response<Body>, Status> {
-    let work = || {
-        showing.foresee(&list.objects);
-        list_of(showing, parameters, list)
-    };
-    conversions::run(&**showing.store.model(), work).await
+    match showing.by_webhook(&list.objects).await? {
+        Some(objects) => {
+            list_of(showing, parameters, &List { objects, continue_token: list.continue_token.clone(), ..*list })
+        }
+        None => list_of(showing, parameters, list),
+    }
 }
 
 fn list_of(showing: &Showing, parameters: &Parameters, list: &List) -> Result<Response<Body>, Status> {

@@ -75,12 +75,19 @@ impl Showing {
         self.store.view(object, views::Form::Json, &self.version(), make).map(bytes)
     }
 
-    /// Has webhooks asked for all objects at once that they have to convert, and not for one after the other.
-    pub(crate) fn foresee(&self, objects: &[Held]) {
-        if self.store.model().converter().is_some() && !matches!(self.wish.shown, Shown::Metadata(_)) {
-            let others = objects.iter().filter(|object| !self.store.holds(object, &self.kind));
-            // What is missing is told when the object is shown.
-            others.for_each(|object| drop(self.converted(object)));
+    /// Whether the stored version serves if the webhook fails. So garbage collection and the deletion of a namespace go on.
+    pub(crate) fn is_conversion_optional(&self) -> bool {
+        matches!(self.wish.shown, Shown::Metadata(_))
+    }
+
+    /// The objects as a webhook converts them; `None` where they are shown as they are.
+    pub(crate) async fn by_webhook(&self, objects: &[Held]) -> Result<Option<Vec<Held>>, Status> {
+        if self.store.model().converter().is_none() {
+            return Ok(None);
+        }
+        match self.store.in_version(objects, &self.kind).await {
+            Err(_) if self.is_conversion_optional() => Ok(None),
+            converted => converted.map(Some),
         }
     }
 

@@ -32,7 +32,6 @@ use super::sent::Sent;
 use super::show::{Held, Showing};
 use super::table::{self, Frame, Include};
 use crate::metrics::Labels;
-use crate::registry::conversions;
 use crate::registry::views::{self, View};
 use crate::server::SendLimit;
 use crate::storage::{Error, Event, Revision, Watch, WatchFrom, WatchOptions};
@@ -71,7 +70,7 @@ pub(crate) async fn watch(ask: &Ask, definition: &Definition) -> Result<Response
         initial_events: options.initial_events == Some(true),
         deadline: Some(deadline),
     };
-    let watch = showing.store.watch(&place, how).await?;
+    let watch = showing.store.watch_converted(&place, how, showing.is_conversion_optional()).await?;
     let has_end = options.initial_events == Some(true);
     let labels = Labels::of(&ask.method, &ask.info, "");
     let watching = Watching {
@@ -130,7 +129,7 @@ impl Watching {
         while !self.is_over {
             match self.event().await? {
                 Ok(Event::Bookmark { .. }) if !self.has_bookmarks => {}
-                Ok(event) => match self.converted(&event).await {
+                Ok(event) => match self.encode(&event) {
                     Ok(bytes) => {
                         let is_end = matches!(event, Event::Bookmark { initial_events_end: true, .. });
                         self.sent.count(bytes.len(), is_end);
@@ -176,15 +175,6 @@ impl Watching {
 
     fn is_protobuf(&self) -> bool {
         self.showing.wish.form == Form::Protobuf
-    }
-
-    async fn converted(&mut self, event: &Event) -> Result<Bytes, Status> {
-        // Each event of each watcher comes this way: without a converter it takes a share of nothing.
-        if self.showing.store.model().converter().is_none() {
-            return self.encode(event);
-        }
-        let model = Arc::clone(self.showing.store.model());
-        Box::pin(conversions::run(&*model, || self.encode(event))).await
     }
 
     fn encode(&mut self, event: &Event) -> Result<Bytes, Status> {
@@ -255,6 +245,10 @@ fn explain(error: &Error, asked: u64) -> Status {
         Error::NotReady { .. } | Error::Unavailable { .. } => {
             Status::too_many_requests("storage is (re)initializing", 1)
         }
+        Error::TooLargeRevision { requested, current } => {
+            Status::too_large_resource_version(requested.get(), current.get(), 1)
+        }
+        Error::Undecodable(cause) if let Some(of_webhook) = cause.source.downcast_ref::<Status>() => of_webhook.clone(),
         error => Status::internal(&error.to_string()),
     }
 }

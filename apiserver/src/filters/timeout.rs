@@ -61,6 +61,7 @@ impl Filter for Deadline {
         match timeout_at(deadline, next.serve(request)).await {
             // What is in memory goes out at the client's pace; only what is still being made is bounded.
             Ok(response) if response.body().size_hint().exact().is_some() => response,
+            Ok(response) if response.extensions().get::<SendLimit>().is_some() => response,
             Ok(mut response) => {
                 response.extensions_mut().insert(SendLimit::Stall(self.longest));
                 response.map(|body| until(body, sleep_until(deadline), Stop::Cut))

@@ -146,7 +146,7 @@ impl Process {
     /// # Errors
     /// [`Error`] names the setting that cannot be honoured.
     pub fn with_settings(settings: Settings) -> Result<Process, Error> {
-        let Settings { mut config, kubelet, etcd_login, etcd_requires_majority, journal, tracing } = settings;
+        let Settings { mut config, kubelet, etcd_login, etcd_requires_majority, uncached, journal, tracing } = settings;
         config::warn_of_ineffective(&config.without_effect);
         let (listener, address, advertised) = listen(&config.serving)?;
         let files = Files::ensure(&mut config, advertised)?;
@@ -156,10 +156,12 @@ impl Process {
         let metrics = Metrics::new(&registry)?;
         let mut tasks = Tasks::default();
         let client = etcd_client::connect(&config.etcd, etcd_login, &mut tasks)?;
+        let client = client.with_stall_timeouts(Duration::ZERO);
         let client =
             client.with_cluster_check(if etcd_requires_majority { FirstCluster::Majority } else { FirstCluster::Any });
         let encryption = encryption(&config.etcd, &metrics, &mut tasks)?;
         let stores = stores(&config, &client, &metrics, encryption.clone());
+        stores.bypass_cache(uncached);
         registry.register(Box::new(Gauges::new(Arc::clone(&stores))))?;
         let objects = Arc::clone(&stores) as Arc<dyn Objects>;
         let allocation = allocation(&config, &stores);

@@ -1,6 +1,6 @@
-//! Whether the process has read what it follows: upstream's check `informer-sync`.
+//! Whether the process has loaded the caches of all built-in resources: upstream's check `informer-sync`.
 //!
-//! Promises: what was true once stays true, so that a resource which is asked for later, or defined later, makes nobody unready.
+//! Promises: what was true once stays true, so that a resource which is defined later makes nobody unready.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +18,11 @@ pub(super) struct Synced {
 }
 
 impl Synced {
+    /// Starts the caches.
     pub(super) fn new(stores: Arc<Stores>) -> Synced {
+        for definition in stores.resources().tables().iter() {
+            stores.of(&definition.resource);
+        }
         Synced { stores, has_been: AtomicBool::new(false) }
     }
 }
@@ -36,8 +40,7 @@ impl Check for Synced {
         let caches = self.stores.caches();
         let unread = caches.iter().filter(|(_, cacher)| !cacher.is_ready()).map(|(name, _)| name.to_string());
         let unread: Vec<String> = unread.collect();
-        // Roles are followed from the start: as long as there is no cache, nothing has begun.
-        if caches.is_empty() || !unread.is_empty() {
+        if !unread.is_empty() {
             return Err(format!("caches are not synced: {}", unread.join(", ")));
         }
         self.has_been.store(true, Ordering::Release);
@@ -54,17 +57,10 @@ mod tests {
     async fn it_is_in_sync_once_all_caches_were_read_and_stays_so() {
         let server = Server::new();
         let synced = Synced::new(Arc::clone(&server.stores));
-        let open = |name: &str| {
-            let tables = server.stores.resources().tables();
-            let found = tables.iter().find(|each| each.resource.name == name).unwrap();
-            server.stores.of(&found.resource).unwrap();
-        };
-        assert!(synced.check().await.is_err(), "nothing has begun");
-        open("configmaps");
-        assert_eq!(synced.check().await.unwrap_err(), "caches are not synced: configmaps");
-        server.send("GET /api/v1/configmaps", &[], "").await;
+        assert!(synced.check().await.unwrap_err().contains(" secrets,"));
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         assert_eq!(synced.check().await, Ok(()));
-        open("secrets");
+        server.stores.close().await;
         assert_eq!(synced.check().await, Ok(()));
     }
 }

@@ -20,6 +20,7 @@ fn definition(hook: &Hook, stored: &str) -> String {
         format!(
             "{{name: {name}, served: true, storage: {}, schema: {{openAPIV3Schema: {{type: object, properties: {{
               spec: {{type: object, properties: {{{fields}}}}}}}}}}},
+              selectableFields: [{{jsonPath: .spec.{first}}}],
               additionalPrinterColumns: [{{name: First, type: string, jsonPath: .spec.{first}}}]}}",
             name == stored
         )
@@ -99,6 +100,23 @@ impl Setting {
         Setting { server, hook, asked, _definitions: definitions }
     }
 
+    /// Creates or changes an object in the stored version, which needs no conversion.
+    async fn store(&self, name: &str, host: &str) {
+        let body = format!(
+            "{{apiVersion: a.b/v1, kind: Host, metadata: {{name: {name}}}, spec: {{host: {host}, port: '1'}}}}"
+        );
+        let apply = ["content-type: application/apply-patch+yaml"];
+        spec(&self.server.send(&format!("PATCH {NEW}/{name}?fieldManager=me"), &apply, &body).await);
+    }
+
+    /// The names in a list, and its token.
+    async fn names(&self, request: &str) -> (String, String) {
+        let list = self.server.send(request, &[], "").await.json();
+        let names: Vec<_> =
+            list["items"].as_array().unwrap().iter().filter_map(|it| it["metadata"]["name"].as_str()).collect();
+        (names.join(" "), list["metadata"]["continue"].as_str().unwrap().to_owned())
+    }
+
     fn asked(&self) -> Vec<String> {
         std::mem::take(&mut self.asked.lock().unwrap())
     }
@@ -134,7 +152,7 @@ async fn a_list_is_converted_in_one_question_and_bad_objects_are_judged_in_their
     let setting = Setting::new().await;
     let server = &setting.server;
     for name in ["x", "w", "z"] {
-        assert_eq!(server.yaml(&format!("POST {OLD}"), &host(name, "a:1")).await.code, 201);
+        setting.store(name, "a").await;
     }
     setting.asked();
     let list = server.send(&format!("GET {OLD}"), &[], "").await.json();
@@ -185,7 +203,8 @@ async fn a_list_may_be_longer_than_an_answer_of_the_webhook() {
     let long = format!("metadata: {{annotations: {{long: {}}}, ", "a".repeat(250 << 10));
     for number in 0..20 {
         let body = host(&format!("x{number}"), "a:1").replace("metadata: {", &long);
-        assert_eq!(setting.server.yaml(&format!("POST {OLD}"), &body).await.code, 201);
+        let body = body.replace("v1beta1", "v1").replace("hostPort", "host");
+        assert_eq!(setting.server.yaml(&format!("POST {NEW}"), &body).await.code, 201);
     }
     let list = setting.server.send(&format!("GET {OLD}"), &[], "").await;
     assert_eq!((list.code, list.json()["items"].as_array().map(Vec::len)), (200, Some(20)));
@@ -210,4 +229,79 @@ async fn a_table_in_the_version_in_which_objects_lie_asks_nobody() {
     let table = server.send(&format!("GET {NEW}"), &table, "").await;
     assert_eq!((table.code, table.json()["rows"].as_array().map(Vec::len)), (200, Some(20)));
     assert!(setting.asked().is_empty());
+}
+
+#[tokio::test]
+async fn selectors_see_the_requested_version() {
+    let setting = Setting::new().await;
+    for (name, host) in [("a", "dev"), ("b", "prod"), ("c", "dev"), ("d", "prod")] {
+        setting.store(name, host).await;
+    }
+    let prod = format!("{OLD}?fieldSelector=spec.hostPort%3Dprod:1");
+    let (first, token) = setting.names(&format!("GET {prod}&limit=1")).await;
+    let second = setting.names(&format!("GET {prod}&limit=1&continue={token}")).await;
+    assert_eq!((&*first, &*second.0, &*second.1), ("b", "d", ""));
+
+    let mut watch = setting.server.watch(&format!("{prod}&watch=1")).await;
+    for (name, host) in [("c", "test"), ("a", "prod"), ("d", "dev")] {
+        setting.store(name, host).await;
+    }
+    for expected in ["ADDED b", "ADDED d", "ADDED a", "DELETED d"] {
+        assert_eq!(watch.short().await, expected);
+    }
+    assert_eq!(setting.names(&format!("DELETE {}", prod.replace("%3D", "!%3D"))).await.0, "c d");
+    assert_eq!(setting.names(&format!("GET {NEW}")).await.0, "a b");
+}
+
+#[tokio::test]
+async fn readers_share_one_conversion_of_each_revision_also_across_a_new_ca() {
+    let setting = Setting::new().await;
+    let (server, mut watches) = (&setting.server, Vec::new());
+    setting.store("a", "one").await;
+    setting.store("b", "one").await;
+    for _ in 0..10 {
+        watches.push(server.watch(&format!("{OLD}?watch=1")).await);
+    }
+    let mut all_see = async |expected: &str| {
+        assert_eq!(futures::future::join_all(watches.iter_mut().map(|watch| watch.short())).await, [expected; 10]);
+    };
+    all_see("ADDED a").await;
+    all_see("ADDED b").await;
+    let bundle = STANDARD.encode(setting.hook.authority.repeat(2));
+    let patch = json!({"spec": {"conversion": {"webhook": {"clientConfig": {"caBundle": bundle}}}}});
+    assert_eq!(server.send(&format!("PATCH {DEFINITION}"), &MERGE, &patch.to_string()).await.code, 200);
+    // Definitions take effect in order.
+    server.define(&definition(&setting.hook, "v1").replace("a.b", "c.d")).await;
+    setting.store("a", "two").await;
+    all_see("MODIFIED a").await;
+    server.send(&format!("DELETE {NEW}/b"), &[], "").await;
+    all_see("DELETED b").await;
+    assert_eq!(setting.names(&format!("GET {OLD}")).await.0, "a");
+    assert_eq!(setting.asked(), ["2 to a.b/v1beta1", "1 to a.b/v1beta1"]);
+}
+
+#[tokio::test]
+async fn failed_conversion_deletes_nothing_and_leaves_metadata_readable() {
+    let setting = Setting::new().await;
+    let server = &setting.server;
+    setting.store("broken", "a").await;
+    assert_eq!(server.send(&format!("DELETE {OLD}?fieldSelector=spec.hostPort!%3Da:1"), &[], "").await.code, 500);
+    let event = server.watch(&format!("{OLD}?watch=1")).await.next().await.unwrap();
+    assert_eq!(event["object"]["message"], "conversion webhook for a.b/v1, Kind=Host failed: no way");
+    let metadata = ["accept: application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io"];
+    assert_eq!(
+        server.send(&format!("GET {OLD}"), &metadata, "").await.json()["items"][0]["metadata"]["name"],
+        "broken"
+    );
+}
+
+#[tokio::test]
+async fn events_are_selected_by_the_fields_of_the_requested_group() {
+    let server = Server::new();
+    let event = "{apiVersion: v1, kind: Event, metadata: {name: e}, involvedObject: {name: x}, reportingComponent: c}";
+    assert_eq!(server.yaml("POST /api/v1/namespaces/default/events", event).await.code, 201);
+    for (selector, count) in [("regarding.name%3Dx,reportingController%3Dc", 1), ("regarding.name!%3Dx", 0)] {
+        let list = server.send(&format!("GET /apis/events.k8s.io/v1/events?fieldSelector={selector}"), &[], "").await;
+        assert_eq!(list.json()["items"].as_array().unwrap().len(), count, "{selector}");
+    }
 }

@@ -40,6 +40,9 @@ pub(crate) enum SendLimit {
 }
 
 impl SendLimit {
+    /// For a response that is complete, and goes out at its client's pace.
+    pub(crate) const IN_MEMORY: SendLimit = SendLimit::Stall(STALL_MAX);
+
     /// Applies the limit to the current task, from now on.
     pub(super) fn start(self) {
         set(Some(match self {
@@ -90,7 +93,7 @@ pub(super) struct Limited {
 
 /// Starts a response's limit in the current task.
 pub(super) fn limited(response: Response<Body>, request: InFlight) -> Response<Limited> {
-    let default = response.body().size_hint().exact().map(|_| SendLimit::Stall(STALL_MAX));
+    let default = response.body().size_hint().exact().map(|_| SendLimit::IN_MEMORY);
     let limit = response.extensions().get::<SendLimit>().copied().or(default);
     limit.into_iter().for_each(SendLimit::start);
     let (unwritten, written) = matches!(limit, Some(SendLimit::Until(_))).then(oneshot::channel).unzip();

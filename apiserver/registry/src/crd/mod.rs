@@ -81,6 +81,17 @@ fn nature(definition: &Object) -> [Option<&Value>; 2] {
     [definition.fields.get("spec"), status.and_then(|status| status.at(&["acceptedNames"]))]
 }
 
+/// Whether a CRD has only a new CA for its conversion webhook. Its cache, conversions and watches then stay.
+fn has_only_new_ca(old: &Object, new: &Object) -> bool {
+    let [old, new] = [old, new].map(|definition| {
+        let mut definition = definition.clone();
+        // CRDs are stored as v1beta1, which has no generated type.
+        definition.fields.map_entry("spec").map_entry("conversion").map_entry("webhookClientConfig").remove("caBundle");
+        definition
+    });
+    nature(&old) == nature(&new)
+}
+
 impl Definitions {
     /// For the definitions that `stores` hold; `served` hears when all of them have been seen.
     pub fn new(stores: Arc<Stores>, served: Option<Done>) -> Definitions {
@@ -241,6 +252,11 @@ impl Definitions {
             return;
         };
         let webhook = definition.webhook.clone().map(|webhook| Webhook::new(&self.stores, webhook));
+        if let Some(serving) = known.serving.as_mut().filter(|serving| has_only_new_ca(&serving.object, object)) {
+            webhook.into_iter().for_each(|webhook| serving.resources.reconnect(webhook));
+            serving.object = Arc::clone(object);
+            return;
+        }
         let resources = Arc::new(Resources::new(definition, webhook));
         if is_ending {
             resources.end();

@@ -5,8 +5,8 @@
 //! Source: apiextensions-apiserver `pkg/apiserver/customresource_handler.go`, `pkg/apiserver/conversion/converter.go`.
 
 use std::borrow::Cow;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
 use base64::Engine as _;
@@ -40,7 +40,7 @@ pub(super) struct Resources {
     /// What selectors look at, in any version: the label, and the names that lead there.
     labels: Vec<(Arc<str>, Vec<String>)>,
     /// Who converts between versions.
-    webhook: Option<Webhook>,
+    webhook: Option<Mutex<Arc<Webhook>>>,
     /// Whether the definition is being deleted.
     is_ending: AtomicBool,
 }
@@ -57,7 +57,15 @@ impl Resources {
                 labels.push((field.names.join(".").into(), field.names.clone()));
             }
         }
+        let webhook = webhook.map(|webhook| Mutex::new(Arc::new(webhook)));
         Resources { definition, labels, webhook, is_ending: AtomicBool::new(false) }
+    }
+
+    /// Calls the same webhook with other settings from now on.
+    pub(super) fn reconnect(&self, webhook: Webhook) {
+        if let Some(current) = &self.webhook {
+            *current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(webhook);
+        }
     }
 
     /// From now on nothing new is taken.
@@ -136,6 +144,7 @@ impl Converter for Resources {
             .webhook
             .as_ref()
             .ok_or_else(|| Status::internal("no conversion webhook is configured for this resource"))?;
+        let webhook = Arc::clone(&webhook.lock().unwrap_or_else(PoisonError::into_inner));
         let mut converted = webhook.convert(objects, to).await?;
         if let Some(version) = self.version(&to.version) {
             converted.iter_mut().for_each(|object| drop(version.prune(object)));

@@ -137,6 +137,15 @@ impl Codec {
         Some(object)
     }
 
+    /// A stored object in the version to which a webhook has converted it.
+    pub(super) fn converted(&self, stored: &storage::Object, converted: &Object) -> Arc<storage::Object> {
+        let encoded = Bytes::copy_from_slice(&json::encode(converted, None));
+        let json = String::from_utf8_lossy(&encoded);
+        let attributes = self.attributes_of(&json, Outline::read(&json, self.model.attributes()));
+        let (key, memo) = (stored.key.clone(), storage::Memo::default());
+        Arc::new(storage::Object { key, encoded, attributes, memo, ..*stored })
+    }
+
     /// The JSON of a stored object.
     fn json<'s>(&self, stored: &'s [u8]) -> Result<Cow<'s, str>, BoxError> {
         if stored.starts_with(self.head.as_bytes()) {
@@ -195,6 +204,15 @@ fn spliced(json: &str, seams: Option<&Seams>, revision: Revision) -> Result<Byte
     let mut out = Vec::new();
     seams.write(&mut out, json, version, true);
     Ok(out.into())
+}
+
+/// An object with another resourceVersion, and nothing else changed.
+pub(super) fn at_revision(object: &storage::Object, revision: Revision) -> Result<Arc<storage::Object>, Status> {
+    let json = String::from_utf8_lossy(&object.encoded);
+    let encoded = spliced(&json, Seams::find(&json).as_ref(), revision);
+    let encoded = encoded.map_err(|error| Status::internal(&error.to_string()))?;
+    let (key, attributes, memo) = (object.key.clone(), object.attributes.clone(), storage::Memo::default());
+    Ok(Arc::new(storage::Object { key, revision, encoded, attributes, seal: object.seal, memo }))
 }
 
 impl storage::Codec for Codec {

@@ -72,7 +72,7 @@ fn key(object: &Object, to: &GroupVersion) -> Key {
 }
 
 /// A converted object with the metadata of the one that it was made from, but for labels and annotations.
-fn restored(converted: &Object, original: &Object) -> Object {
+pub(super) fn restored(converted: &Object, original: &Object) -> Object {
     let (mut object, mut metadata) = (converted.clone(), original.metadata().cloned().unwrap_or_default());
     for name in &SEEN[2..] {
         match converted.metadata().and_then(|metadata| metadata.get(name)) {

@@ -34,13 +34,14 @@ pub mod selector;
 pub mod store;
 pub mod terms;
 pub mod update;
+mod versioned;
 pub mod views;
 mod writing;
 
 pub use fairlead_apiserver_base::world;
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use fairlead_api::gvk::{GroupResource, GroupVersion};
@@ -100,6 +101,16 @@ impl Default for Config {
     }
 }
 
+/// The resources that are read without a watch cache, besides Events.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Uncached {
+    /// These.
+    Only(Vec<GroupResource>),
+    /// Every resource.
+    All,
+}
+
 /// What a write, or a read, comes to.
 #[derive(Clone, Debug)]
 pub enum Output {
@@ -136,6 +147,7 @@ pub struct Stores {
     /// What gives Services their addresses and ports.
     allocation: Allocating,
     recorder: SharedRecorder,
+    uncached: OnceLock<Uncached>,
     /// Those of kinds that are defined at run time.
     models: RwLock<HashMap<GroupResource, Arc<dyn Model>>>,
     /// Tells that there is another one.
@@ -162,6 +174,7 @@ impl Stores {
             open: RwLock::default(),
             allocation: Allocating::default(),
             recorder: SharedRecorder::default(),
+            uncached: OnceLock::new(),
             models: RwLock::default(),
             defined: watch::Sender::default(),
             shutdown: CancellationToken::new(),
@@ -189,6 +202,12 @@ impl Stores {
     #[doc(hidden)]
     pub fn record_with(&self, recorder: Arc<dyn Recorder>) {
         let _ = self.recorder.set(recorder);
+    }
+
+    /// Opens these resources without a watch cache. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn bypass_cache(&self, resources: Uncached) {
+        let _ = self.uncached.set(resources);
     }
 
     /// Time and chance.
@@ -321,7 +340,12 @@ impl Stores {
         let is_service = kind.group.is_empty() && kind.kind == "Service";
         let direct = Direct::sharing(backend, Arc::new(codec.clone()), Arc::clone(&self.backlogs));
         let end = self.shutdown.child_token();
-        let cacher = (!is_event).then(|| Cacher::over(direct.clone(), collection.clone(), self.config.cacher.clone()));
+        let is_uncached = self.uncached.get().is_some_and(|uncached| match uncached {
+            Uncached::Only(resources) => resources.contains(&lies_as),
+            Uncached::All => true,
+        });
+        let cacher = (!is_event && !is_uncached)
+            .then(|| Cacher::over(direct.clone(), collection.clone(), self.config.cacher.clone()));
         let cacher = cacher.map(|(cacher, feed)| {
             self.feeds.spawn(feed.run(end.clone()));
             cacher
@@ -343,6 +367,7 @@ impl Stores {
             world: Arc::clone(&self.world),
             allocation: is_service.then(|| Arc::clone(&self.allocation)),
             recorder: Arc::clone(&self.recorder),
+            followed: cacher.is_some().then(Default::default),
         }));
         Open { store, collection, cacher, end }
     }

@@ -198,7 +198,13 @@ impl Model for Builtin {
     }
 
     fn field_label(&self, kind: &GroupVersionKind, label: &str) -> Result<String, String> {
-        attributes::rename(kind, label)
+        let label = attributes::rename(kind, label)?;
+        // These Events are stored as those of the core group.
+        Ok(match &*kind.group {
+            "events.k8s.io" if label == "reportingController" => "reportingComponent".to_owned(),
+            "events.k8s.io" => label.replacen("regarding.", "involvedObject.", 1),
+            _ => label,
+        })
     }
 
     fn types(&self, kind: &GroupVersionKind) -> Option<Types> {

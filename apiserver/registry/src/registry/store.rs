@@ -20,6 +20,7 @@ use super::model::Model;
 use super::recording::{Recording, SharedRecorder};
 use super::reserve::Allocating;
 use super::terms::{Place, Terms};
+use super::versioned::Followed;
 use super::views::{Budget, Form, View};
 use super::world::World;
 use super::writing::Writing;
@@ -52,6 +53,8 @@ pub(crate) struct Parts {
     pub(crate) allocation: Option<Allocating>,
     /// The change journal.
     pub(crate) recorder: SharedRecorder,
+    /// `None` without a cache, which would keep the conversions.
+    pub(crate) followed: Option<Followed>,
 }
 
 /// One resource's objects.
@@ -158,6 +161,9 @@ impl Store {
         let Listing { at, limit, continue_token, predicate } = how;
         let options = ListOptions { scope: self.scope(place)?, at, limit, continue_token, predicate };
         let about = About { name: "", ..self.about(place, "list") };
+        if self.0.model.converter().is_some() && !options.predicate.is_everything() {
+            return Box::pin(self.list_converted(about, &place.kind, options)).await;
+        }
         self.0.storage.list(&options).await.map_err(|error| about.explain(error))
     }
 

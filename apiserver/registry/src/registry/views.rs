@@ -12,6 +12,7 @@ use fairlead_api::gvk::GroupVersion;
 use fairlead_api::object;
 use fairlead_kinds::Cell;
 
+use super::versioned::Versions;
 use crate::storage::Object;
 
 /// What a view takes beside its own size: its slot, its place in the order, and what is left of an object that is gone.
@@ -87,7 +88,12 @@ type Slot = Arc<OnceLock<View>>;
 
 /// The views of one object.
 #[derive(Debug, Default)]
-struct Views(Mutex<Vec<(Form, GroupVersion, Slot)>>);
+struct Views(Mutex<Vec<(Form, GroupVersion, Slot)>>, OnceLock<Box<Versions>>);
+
+/// What a webhook has made of an object. No budget drops that: it cannot be made again at will.
+pub(super) fn versions(object: &Object) -> &Versions {
+    object.memo.of::<Views>().1.get_or_init(Box::default)
+}
 
 impl Views {
     fn slots(&self) -> MutexGuard<'_, Vec<(Form, GroupVersion, Slot)>> {

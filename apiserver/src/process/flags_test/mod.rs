@@ -44,6 +44,7 @@ scenarios! {
     storage::etcd_connection_flags: "etcd-cafile etcd-certfile etcd-keyfile livez-grace-period etcd-healthcheck-timeout
         etcd-readycheck-timeout",
     storage::etcd_majority_flag: "etcd-require-majority",
+    storage::watch_cache_flags: "watch-cache watch-cache-sizes",
     storage::etcd_login_flags: "etcd-username etcd-password-file",
     storage::storage_flags: "etcd-servers etcd-prefix etcd-compaction-interval event-ttl encryption-provider-config
         encryption-provider-config-automatic-reload min-request-timeout",

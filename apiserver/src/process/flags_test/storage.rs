@@ -55,6 +55,22 @@ pub(super) async fn etcd_majority_flag(checks: &Checks) {
     checks.equal("etcd-require-majority", strict.get("admin", "/readyz/etcd").await.code, 500);
 }
 
+pub(super) async fn watch_cache_flags(checks: &Checks) {
+    for (flag, value, expected) in [
+        ("watch-cache", "false", [true, true]),
+        ("watch-cache-sizes", "namespaces#0,priorityclasses.scheduling.k8s.io#5", [true, false]),
+    ] {
+        let server = checks.start(&format!("--{flag}={value}")).await;
+        // Only a cache ignores the limit of a list at any version.
+        let is_paged = async |path| {
+            server.get("admin", &format!("{path}?resourceVersion=0&limit=1")).await.text.contains("\"continue\"")
+        };
+        let paged =
+            [is_paged("/api/v1/namespaces").await, is_paged("/apis/scheduling.k8s.io/v1/priorityclasses").await];
+        checks.equal(flag, paged, expected);
+    }
+}
+
 /// An apiserver whose user is not root, and may use nothing but the prefix, works by password and by certificate.
 pub(super) async fn etcd_login_flags(checks: &Checks) {
     let port = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();

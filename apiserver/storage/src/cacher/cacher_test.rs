@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 use crate::storage::conformance::{Fault, Faulty, Fixture, ThingCodec, assert_conforms, failures, thing};
 use crate::storage::memory::Memory;
-use crate::storage::{Event, update};
+use crate::storage::{Event, WatchFrom, update};
 
 /// The suite's fixture: each collection's cache runs until the fixture goes.
 struct Cached {
@@ -157,7 +157,7 @@ async fn however_many_read_and_watch_the_store_sees_one_list_and_one_watch() {
         assert_eq!(revisions(watch, 1).await, [second.get()]);
     }
     let stats = running.cacher.stats();
-    assert_eq!((stats.watchers, stats.lists, stats.objects, stats.history_events), (50, 1, 1, 2));
+    assert_eq!((stats.watchers, stats.lists, stats.objects, stats.history_events), (50, 1, 1, 1));
     drop(all);
     assert_eq!(running.cacher.stats().watchers, 0);
 }
@@ -260,11 +260,7 @@ async fn a_new_cache_knows_what_happened_before_it_was_there() {
     assert_eq!(revisions(&mut watch, 10).await, written[10..]);
     let mut gone = new.watch(new.options(WatchFrom::After(Revision::new(written[1])))).await;
     assert!(matches!(gone.next().await, Err(Error::Expired { .. })), "the store has it no more");
-    assert_eq!(
-        (store.ranges(), store.watches()),
-        (ranges, watches + 1),
-        "nobody lists again; one asks the store what is gone"
-    );
+    assert_eq!((store.ranges(), store.watches()), (ranges, watches + 2), "nobody lists again");
 }
 
 #[tokio::test(start_paused = true)]
@@ -275,7 +271,6 @@ async fn changes_that_are_lost_end_the_watchers_and_cost_one_list() {
     let first = running.put("a", 1).await;
     running.list(At::NotOlderThan(first)).await.unwrap();
     let mut watch = running.watch(running.options(WatchFrom::After(first))).await;
-    // History from before the list has come.
     sleep(Duration::from_secs(5)).await;
     running.put("a", 2).await;
     sleep(Duration::from_millis(500)).await;
@@ -458,6 +453,7 @@ async fn the_caches_digest_is_the_stores_at_its_revision() {
 #[tokio::test(start_paused = true)]
 async fn memory_is_bounded_by_the_state_and_the_historys_bounds() {
     let running = Running::new(Config { history_bytes_max: 4_000, ..Config::default() });
+    running.list(At::Any).await.unwrap();
     for n in 0..200 {
         running.put("a", n).await;
     }
@@ -485,25 +481,6 @@ async fn history_stays_flat_under_steady_writes_and_expired_changes_come_from_th
     running.put("a", 0).await;
     sleep(Duration::from_secs(1)).await;
     assert_eq!(running.cacher.stats().history_events, 100);
-}
-
-#[tokio::test(start_paused = true)]
-async fn who_catches_up_waits_for_a_turn_and_is_told_when_there_is_none() {
-    let config = Config { history_events_max: 1, catch_up_watches_max: 1, ..Config::default() };
-    let running = Running::new(config);
-    running.list(At::Any).await.unwrap();
-    let first = running.put("a", 0).await;
-    for n in 1..=5 {
-        running.put("a", n).await;
-    }
-    running.list(At::MostRecent).await.unwrap();
-    let mut one = running.watch(running.options(WatchFrom::After(first))).await;
-    let mut other = running.watch(running.options(WatchFrom::After(first))).await;
-    assert_eq!(revisions(&mut one, 1).await.len(), 1, "its turn is over though it has not read all");
-    assert_eq!(revisions(&mut other, 5).await.len(), 5);
-    let _turn = running.cacher.shared.catch_ups().clone().acquire_owned().await.unwrap();
-    let mut late = running.watch(running.options(WatchFrom::After(first))).await;
-    assert!(matches!(late.next().await, Err(Error::NotReady { .. })));
 }
 
 #[tokio::test(start_paused = true)]
@@ -549,7 +526,7 @@ async fn follow(running: &Running, at: At, end: &Key) -> (u64, Vec<u64>, Known) 
                     seen.push(last.get());
                 }
                 Ok(Event::Bookmark { .. }) => {}
-                Err(Error::TooSlow | Error::NotReady { .. }) => break,
+                Err(Error::TooSlow) => break,
                 Err(error) => panic!("nothing is lost: {error}"),
             }
         }

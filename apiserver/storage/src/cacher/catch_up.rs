@@ -1,137 +1,114 @@
-//! A watcher that begins before the cache's history: a watch of the store's own, until history takes over.
-//!
-//! So "gone" means that the store has it no more, and an apiserver that has just started, or has a short history, sends nobody to
-//! list again. Such watches are few at a time (`catch_up_watches_max`); who finds no room waits, and is told so after a while.
-//! The store is read ahead of the watcher, so one that stalls holds neither a stream nor a turn.
-//! Bookmarks come once history has taken over.
-//!
-//! Of the narrow watchers, those of one node's objects or of one object, only one reads the store at a time, and the others get 410.
-//! There are thousands, and each would scan all changes, while its list comes from an index.
+//! A watcher that begins before the cache's history, or before the cache has loaded. It reads a shared
+//! [replay](super::replay) until the cache can take over, so it gets 410 only if the store has lost its revision.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::{Instant, sleep, timeout};
 
+use super::replay::{Batch, Replay};
 use super::shared::Shared;
 use super::watcher::CacheWatch;
-use crate::storage::backend::Update;
-use crate::storage::read_ahead::{Handover, Next, ReadAhead, Source};
+use crate::storage::bookmark::{self, Bookmarks};
 use crate::storage::restore::Restore;
-use crate::storage::{Change, Error, Event, Revision, Scope, Watch, WatchOptions};
-
-const FILL_POLL_INTERVAL: Duration = Duration::from_millis(100);
+use crate::storage::{Error, Event, Object, Revision, Watch, WatchOptions};
 
 pub(crate) struct CatchUp {
     shared: Arc<Shared>,
     options: WatchOptions,
     /// The latest restore when the watch began.
     restore: Restore,
-    ready: VecDeque<Event>,
+    /// Events of the current revision, with the states that they replace.
+    ready: VecDeque<(Event, Option<Arc<Object>>)>,
+    batch: Option<Batch>,
+    /// Everything up to this revision has been delivered, or is in `ready`.
+    position: Revision,
+    /// The client's revision, which the store may not have reached. No bookmark repeats it.
+    start: Revision,
+    bookmarks: Option<Bookmarks>,
     stage: Stage,
 }
 
 enum Stage {
-    /// With the store's help.
-    Following(ReadAhead),
-    /// History has taken over.
+    Replaying(Arc<Replay>),
     Joined(Box<CacheWatch>),
 }
 
-fn is_narrow(shared: &Shared, options: &WatchOptions) -> bool {
-    match options.scope {
-        // Without progress, the watcher of an object that does not change would keep the permit.
-        Scope::Object(_) => shared.is_progress_trusted(),
-        _ => options.predicate.node_name().is_some(),
-    }
-}
-
-/// Lets a narrow watcher wait a little for a history that is still being loaded, instead of getting 410.
-pub(super) async fn wait_for_history(shared: &Shared, options: &WatchOptions, after: Revision) {
-    let deadline = Instant::now() + shared.config().fresh_within;
-    let is_coming = || shared.is_progress_trusted() && !shared.covers(after) && shared.cache().history().is_filling();
-    while is_narrow(shared, options) && is_coming() && Instant::now() < deadline {
-        sleep(FILL_POLL_INTERVAL).await;
-    }
-}
-
 impl CatchUp {
-    pub(crate) fn new(shared: Arc<Shared>, options: WatchOptions, after: Revision, restore: Restore) -> Self {
-        let handover = match is_narrow(&shared, &options) {
-            true => Arc::new(Narrow(Arc::clone(&shared))) as Arc<dyn Handover>,
-            false => Arc::clone(&shared) as Arc<dyn Handover>,
-        };
-        let source = Source {
-            backend: shared.direct().shared_backend(),
-            scope: options.scope.clone(),
+    /// Delivers `initial`, then the changes after the revision `after`.
+    pub(crate) fn new(
+        shared: &Arc<Shared>,
+        options: WatchOptions,
+        initial: Vec<Event>,
+        after: Revision,
+        restore: Restore,
+    ) -> Self {
+        CatchUp {
+            stage: Stage::Replaying(shared.replays().of(shared, &options.scope, restore)),
+            shared: Arc::clone(shared),
+            ready: initial.into_iter().map(|event| (event, None)).collect(),
+            batch: None,
+            position: after,
+            start: after,
+            bookmarks: options.bookmarks.then(|| Bookmarks::new(options.deadline)),
+            options,
             restore,
-            is_progress_trusted: shared.is_progress_trusted(),
-            handover: Some(handover),
+        }
+    }
+
+    /// Takes the batch's next revision as a whole, because the rest is read again if its segment is dropped.
+    fn advance(&mut self, mut batch: Batch) -> Result<(), Error> {
+        let Some(revision) = batch.changes.front().map(|queued| queued.revision) else {
+            self.position = batch.upto;
+            return Ok(());
         };
-        let stage = Stage::Following(ReadAhead::new(source, shared.direct().backlogs(), Vec::new(), after));
-        CatchUp { shared, options, restore, ready: VecDeque::new(), stage }
-    }
-}
-
-/// The cache as a narrow watcher uses it.
-struct Narrow(Arc<Shared>);
-
-#[async_trait]
-impl Handover for Narrow {
-    async fn permit(&self, after: Revision) -> Result<Option<OwnedSemaphorePermit>, Error> {
-        Arc::clone(self.0.narrow_catch_up()).try_acquire_owned().map(Some).map_err(|_| Error::Expired {
-            requested: after,
-            compacted: Some(self.0.cache().history().low()),
-            continue_token: None,
-        })
-    }
-
-    fn covers(&self, after: Revision) -> bool {
-        self.0.covers(after)
-    }
-}
-
-#[async_trait]
-impl Handover for Shared {
-    /// One of the few places; none is needed where the end of a quiet past cannot be told, since it could be kept for ever.
-    async fn permit(&self, _: Revision) -> Result<Option<OwnedSemaphorePermit>, Error> {
-        if !self.is_progress_trusted() {
-            return Ok(None);
+        let codec = self.shared.codec();
+        while let Some(queued) = batch.changes.pop_front_if(|queued| queued.revision == revision) {
+            let Some(change) = queued.change.upgrade() else {
+                self.ready.clear();
+                return Ok(());
+            };
+            let event = change.seen_through(&*self.options.predicate, &*codec)?;
+            self.ready.extend(event.map(|event| (event, change.replaced())));
         }
-        let turn = Arc::clone(self.catch_ups()).acquire_owned();
-        match timeout(self.config().ready_within, turn).await {
-            Ok(turn) => turn.map(Some).map_err(|_| Error::Ended),
-            Err(_) => Err(Error::NotReady { prefix: Arc::clone(self.collection().prefix()) }),
-        }
-    }
-
-    fn covers(&self, after: Revision) -> bool {
-        self.cache().history().after(after).is_some()
+        (self.position, self.batch) = (revision, Some(batch));
+        Ok(())
     }
 }
 
 #[async_trait]
 impl Watch for CatchUp {
     async fn next(&mut self) -> Result<Event, Error> {
+        match &mut self.stage {
+            Stage::Joined(watch) => watch.next().await,
+            Stage::Replaying(_) => Ok(self.next_with_previous().await?.0),
+        }
+    }
+
+    async fn next_with_previous(&mut self) -> Result<(Event, Option<Arc<Object>>), Error> {
         loop {
             if let Some(event) = self.ready.pop_front() {
                 return Ok(event);
             }
-            let changes = match &mut self.stage {
-                Stage::Joined(watch) => return watch.next().await,
-                Stage::Following(changes) => changes,
-            };
-            if let Next::Update(Update::Changes(raws)) = changes.next().await? {
-                let codec = self.shared.codec();
-                for raw in &raws {
-                    self.ready.extend(Change::read(&*codec, raw)?.seen_through(&*self.options.predicate, &*codec)?);
-                }
+            if let Some(batch) = self.batch.take() {
+                self.advance(batch)?;
+                continue;
             }
-            if let Some(watch) = self.shared.join(changes.position(), &self.options, self.restore)? {
+            let replay = match &mut self.stage {
+                Stage::Joined(watch) => return watch.next_with_previous().await,
+                Stage::Replaying(replay) => replay,
+            };
+            if let Some(watch) = self.shared.join(self.position, &self.options, self.restore)? {
                 self.stage = Stage::Joined(Box::new(watch));
+                continue;
+            }
+            tokio::select! {
+                biased;
+                () = bookmark::due(self.bookmarks.as_mut()), if self.position > self.start => {
+                    self.bookmarks.iter_mut().for_each(Bookmarks::sent);
+                    return Ok((Event::Bookmark { revision: self.position, initial_events_end: false }, None));
+                }
+                batch = replay.read(self.position, &self.options) => self.batch = batch?,
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The one task that keeps a cache: lists the resource once, watches it from then on, and dispatches what comes.
 //!
 //! ```text
-//! list at R ─▶ watch from R − window ─▶ changes ≤ R: history only │ changes > R: state, history, watchers
+//! load at R ─▶ watch from R + 1 ─▶ state, history, watchers
 //!    ▲                  │ connection lost: resumes by itself
 //!    │                  │ compacted, nothing lost: watch from where it goes on
 //!    └── compacted, changes lost, or the store restored: watchers end, list again
@@ -21,16 +21,13 @@ use tokio_util::sync::CancellationToken;
 use super::budget::Budget;
 use super::dispatch::dispatch;
 use super::freshness::ProgressSchedule;
+use super::load::{Loaded, load};
 use super::shared::Shared;
-use super::watch_cache::{Incoming, Recovery, size};
-use crate::storage::backend::{BackendWatch, Range, RawChange, Update};
+use super::watch_cache::{Incoming, Recovery};
+use crate::storage::backend::{BackendWatch, RawChange, Update};
 use crate::storage::restore::Restore;
-use crate::storage::{Codec, Decoded, Error, Key, Revision, current, decode};
+use crate::storage::{Codec, Decoded, Error, Revision, current};
 
-/// Records of a list that are read at a time.
-const LIST_RECORDS_MAX: usize = 10_000;
-/// Previous states are needed only for the changes before the list. After so many later changes, it pays to reconnect without them.
-const CHANGES_WITH_PREVIOUS: usize = 100;
 /// How often a store whose progress is not trusted is asked for its version again.
 const TRUST_INTERVAL: Duration = Duration::from_secs(30);
 /// First pause after the store could not be asked; it doubles up to [`PAUSE_MAX`].
@@ -41,12 +38,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct Feed {
     shared: Arc<Shared>,
-}
-
-/// A list under one revision.
-struct Listed {
-    objects: Vec<(Key, Decoded)>,
-    revision: Revision,
 }
 
 impl Feed {
@@ -64,6 +55,9 @@ impl Feed {
             () = self.learn_trust() => {}
         }
         self.shared.ready().stop();
+        self.shared.replays().wake();
+        // No watcher is joining while this is held.
+        let _cache = self.shared.cache_mut();
         self.shared.outlets().end_all(&Error::Ended);
     }
 
@@ -73,7 +67,12 @@ impl Feed {
             // From before the list, so that no change of keys is missed.
             let keys = self.shared.codec().seal().map(|seal| seal.changes());
             let restore = self.shared.restores().latest();
-            match self.list().await {
+            let loaded = tokio::select! {
+                biased;
+                () = self.shared.restores().after(restore) => continue,
+                loaded = load(&self.shared) => loaded,
+            };
+            match loaded {
                 // The pages may be from two histories, or the list itself has shown the restore.
                 Ok(_) if self.shared.restores().latest() != restore => {}
                 Ok(listed) => {
@@ -86,6 +85,7 @@ impl Feed {
                     }
                 }
                 Err(error) => {
+                    let error = fairlead_client::rest::chain(&error);
                     tracing::warn!(collection = %self.shared.collection().prefix(), %error, "watch cache failed to list from the store; retrying");
                     pause.wait().await;
                 }
@@ -102,29 +102,9 @@ impl Feed {
         std::future::pending().await
     }
 
-    /// Reads the whole resource at one revision; what cannot be decoded is kept as that.
-    async fn list(&self) -> Result<Listed, Error> {
-        let (backend, codec) = (self.shared.backend(), self.shared.codec());
-        self.shared.listed();
-        let scope = self.shared.collection().everything();
-        let (mut objects, mut revision, mut start) = (Vec::new(), None, None::<String>);
-        loop {
-            let range = Range { scope: &scope, start: start.as_deref(), limit: Some(LIST_RECORDS_MAX), revision };
-            let ranged = backend.range(range).await?;
-            let at = *revision.get_or_insert(ranged.revision);
-            let (read, count) = (ranged.records.len(), ranged.count);
-            objects.extend(ranged.records.into_iter().map(|record| (record.key.clone(), decode(&*codec, &record))));
-            match objects.last() {
-                Some((last, _)) if count > read => start = Some(format!("{last}\0")),
-                _ => return Ok(Listed { objects, revision: at }),
-            }
-        }
-    }
-
-    /// Takes what was listed as the new state; returns from where to watch.
-    fn begin(&self, listed: Listed, restore: Restore) -> Revision {
-        let Listed { objects, revision } = listed;
-        let from = revision.back(self.shared.config().history_revisions_max).min(revision.next());
+    /// Takes what was loaded as the new state; returns from where to watch.
+    fn begin(&self, loaded: Loaded, restore: Restore) -> Revision {
+        let Loaded { objects, revision } = loaded;
         {
             let mut cache = self.shared.cache_mut();
             let (cached, is_reported) = (cache.revision(), *self.shared.listed_after().borrow() != restore);
@@ -137,26 +117,27 @@ impl Feed {
                 self.shared.written().clear();
             }
             self.shared.snapshots().replaced(cache.bytes());
-            cache.replace(objects, revision, from);
+            cache.replace(objects, revision);
             // Those who watched have a gap now, which only their next watch can tell. After a restore they must not resume at all.
             let end = if is_restored { self.shared.restores().expired(cached) } else { Error::Ended };
             self.shared.outlets().end_all(&end);
         }
         self.shared.freshness().reached(revision);
         self.shared.dispatched(revision);
-        self.shared.listed_after().send_replace(restore);
         self.shared.ready().set();
-        from
+        self.shared.listed_after().send_replace(restore);
+        self.shared.replays().wake();
+        revision.next()
     }
 
     /// Follows the store until changes are lost, or what was closed can be opened.
     async fn watch(&self, from: Revision, mut keys: Option<watch::Receiver<()>>) {
         let scope = self.shared.collection().everything();
         let mut watch = self.shared.backend().watch(&scope, from);
+        watch.omit_previous();
         let mut progress = ProgressSchedule::new(Instant::now());
         let mut budget = Budget::full(Instant::now());
         let mut pause = Pause::default();
-        let mut with_previous = Some(CHANGES_WITH_PREVIOUS);
         loop {
             let update = tokio::select! {
                 biased;
@@ -166,24 +147,20 @@ impl Feed {
             match update {
                 Ok(update) => {
                     pause = Pause::default();
-                    let new = self.take(update, &mut budget).await;
-                    with_previous = with_previous.map(|left| left.saturating_sub(new));
-                    if with_previous.take_if(|left| *left == 0).is_some() {
-                        watch.omit_previous();
-                    }
+                    self.take(update, &mut budget).await;
                     if self.shared.is_progress_trusted() {
                         progress.answered(Instant::now(), self.wants_progress());
                     }
                 }
                 Err(_) if self.shared.is_stale() => return,
                 Err(Error::Expired { compacted, .. }) => {
-                    let recovery = self.shared.cache_mut().recover(compacted);
+                    let recovery = self.shared.cache().recover(compacted);
                     let Recovery::Watch(from) = recovery else {
                         tracing::info!(collection = %self.shared.collection().prefix(), "watch cache missed events; relisting");
                         return;
                     };
                     watch = self.shared.backend().watch(&scope, from);
-                    with_previous = Some(CHANGES_WITH_PREVIOUS);
+                    watch.omit_previous();
                 }
                 Err(error) => {
                     tracing::warn!(collection = %self.shared.collection().prefix(), %error, "watch cache failed to watch the store; retrying");
@@ -221,11 +198,10 @@ impl Feed {
     }
 
     fn wants_progress(&self) -> bool {
-        self.shared.freshness().is_awaited() || self.shared.cache().history().is_filling()
+        self.shared.freshness().is_awaited()
     }
 
-    /// Returns how many changes were new.
-    async fn take(&self, update: Update, budget: &mut Budget) -> usize {
+    async fn take(&self, update: Update, budget: &mut Budget) {
         let changes = match update {
             Update::Changes(mut raws) => {
                 if planted::is(Bug::CacheDropsDelete) {
@@ -233,8 +209,7 @@ impl Feed {
                 }
                 self.shared.counts().received.add(raws.len());
                 let codec = self.shared.codec();
-                let listed = self.shared.freshness().cached();
-                let incoming = raws.iter().map(|raw| incoming(&self.shared, &*codec, raw, listed)).collect();
+                let incoming = raws.iter().map(|raw| incoming(&self.shared, &*codec, raw)).collect();
                 self.shared.cache_mut().apply(incoming)
             }
             Update::Progress(revision) => {
@@ -244,21 +219,18 @@ impl Feed {
                 Vec::new()
             }
         };
-        self.shared.snapshots().replaced(changes.iter().filter_map(|change| change.previous.as_ref()).map(size).sum());
+        self.shared.snapshots().changed(&changes);
         let revision = self.shared.cache().revision();
         self.shared.freshness().reached(revision);
         dispatch(self.shared.outlets_lock(), &changes, budget).await;
         self.shared.counts().dispatched.add(changes.len());
         self.shared.dispatched(revision);
         self.shared.cache_mut().expire_history(Instant::now());
-        changes.len()
     }
 }
 
-/// Decodes a change, unless it was written here. The state before it is decoded only where the cache does not know it: before
-/// what it has.
-fn incoming(shared: &Shared, codec: &dyn Codec, raw: &RawChange, cached: Revision) -> Incoming {
-    let previous = raw.previous.as_ref().filter(|_| raw.revision <= cached);
+/// Decodes a change, unless it was written here.
+fn incoming(shared: &Shared, codec: &dyn Codec, raw: &RawChange) -> Incoming {
     Incoming {
         key: raw.key.clone(),
         revision: raw.revision,
@@ -266,8 +238,6 @@ fn incoming(shared: &Shared, codec: &dyn Codec, raw: &RawChange, cached: Revisio
             Some(object) => Some(Ok(object)),
             None => read(shared, codec, raw),
         },
-        previous: previous.map(|record| decode(codec, record)),
-        is_previous_lost: raw.previous.is_none() && !raw.created,
     }
 }
 
@@ -282,10 +252,10 @@ fn read(shared: &Shared, codec: &dyn Codec, raw: &RawChange) -> Option<Decoded> 
 
 /// Pauses that grow.
 #[derive(Default)]
-struct Pause(u32);
+pub(super) struct Pause(u32);
 
 impl Pause {
-    async fn wait(&mut self) {
+    pub(super) async fn wait(&mut self) {
         sleep(PAUSE_MAX.min(PAUSE_MIN * 2_u32.saturating_pow(self.0))).await;
         self.0 = (self.0 + 1).min(16);
     }

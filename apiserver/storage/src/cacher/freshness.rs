@@ -106,7 +106,7 @@ pub(crate) struct ProgressSchedule {
 }
 
 impl ProgressSchedule {
-    /// For a watch that begins now: its first answer tells that what lies before the list has come.
+    /// For a watch that begins now.
     pub(crate) fn new(now: Instant) -> Self {
         ProgressSchedule { due: now, asked: None }
     }

@@ -5,8 +5,7 @@
 //!   gone ─────┼── every change is here ──────┼──▶
 //! ```
 //!
-//! Bounded by events, by bytes and by age; what is pushed out moves `low` up. At the start it is filled backwards in time: the changes
-//! before the list count only once it is certain that all of them have come.
+//! Bounded by events, by bytes and by age; what is pushed out moves `low` up.
 //! Watchers refer to changes weakly, so one that stalls keeps none in memory: what is pushed out while a watcher still needs it is
 //! retained, up to [`RETAINED_BYTES_MAX`] for all watchers together.
 //! Pure. Source: apiserver `storage/cacher/watch_cache.go` (the cyclic buffer).
@@ -38,8 +37,6 @@ pub(crate) struct History {
     bytes_max: usize,
     /// Every change from this revision on is here.
     low: Revision,
-    /// What `low` becomes when the changes before the list have all come.
-    filling: Option<Revision>,
     /// The revision of the newest change at past moments, oldest first.
     marks: VecDeque<(Instant, Revision)>,
 }
@@ -48,13 +45,13 @@ impl History {
     /// Empty, and complete from `low` on.
     pub(crate) fn new(low: Revision, events_max: usize, bytes_max: usize) -> Self {
         let (changes, retained, marks) = (VecDeque::new(), VecDeque::new(), VecDeque::new());
-        History { retained, retained_bytes: 0, changes, bytes: 0, events_max, bytes_max, low, filling: None, marks }
+        History { retained, retained_bytes: 0, changes, bytes: 0, events_max, bytes_max, low, marks }
     }
 
     /// Empties it; it is complete from `low` on.
     pub(crate) fn restart(&mut self, low: Revision) {
         std::mem::take(&mut self.changes).into_iter().for_each(|change| self.retain(change));
-        (self.bytes, self.low, self.filling) = (0, low, None);
+        (self.bytes, self.low) = (0, low);
         self.marks.clear();
     }
 
@@ -73,33 +70,6 @@ impl History {
         }
     }
 
-    /// Changes from this revision on are about to come, in order.
-    pub(crate) fn fill_from(&mut self, revision: Revision) {
-        self.filling = (revision < self.low).then_some(revision);
-    }
-
-    /// Changes come from this later revision on only.
-    pub(crate) fn refill_from(&mut self, revision: Revision) {
-        self.filling = self.filling.map(|filling| filling.max(revision)).filter(|filling| *filling < self.low);
-    }
-
-    /// The changes before the list will never all come.
-    pub(crate) fn give_up_filling(&mut self) {
-        self.filling = None;
-    }
-
-    /// All changes that lie before the list have come.
-    pub(crate) fn filled(&mut self) {
-        if let Some(revision) = self.filling.take() {
-            self.low = self.low.min(revision);
-        }
-    }
-
-    /// Whether changes that lie before the list are still to come.
-    pub(crate) fn is_filling(&self) -> bool {
-        self.filling.is_some()
-    }
-
     /// Adds the newest change.
     pub(crate) fn push(&mut self, change: Arc<Change>) {
         self.bytes += change.bytes();
@@ -112,7 +82,7 @@ impl History {
     fn drop_oldest(&mut self) {
         let Some(oldest) = self.changes.pop_front() else { return };
         self.bytes -= oldest.bytes();
-        self.forget_before(oldest.revision.next());
+        self.low = self.low.max(oldest.revision.next());
         self.retain(oldest);
     }
 
@@ -127,15 +97,6 @@ impl History {
             while self.changes.len() > EVENTS_MIN && self.changes.front().is_some_and(|it| it.revision <= old) {
                 self.drop_oldest();
             }
-        }
-    }
-
-    /// Nothing before this revision can be told any more.
-    pub(crate) fn forget_before(&mut self, revision: Revision) {
-        // While filling, `low` is the list's: it stays until what is missing before it has come.
-        match self.filling {
-            Some(_) => self.refill_from(revision),
-            None => self.low = self.low.max(revision),
         }
     }
 
@@ -201,30 +162,5 @@ mod tests {
         let mut none = History::new(Revision::new(1), usize::MAX, 0);
         none.push(change(1));
         assert_eq!((none.len(), none.bytes(), none.low()), (0, 0, Revision::new(2)));
-    }
-
-    #[test]
-    fn changes_before_the_list_count_once_all_have_come() {
-        let mut history = History::new(Revision::new(10), 3, usize::MAX);
-        history.fill_from(Revision::new(4));
-        history.push(change(5));
-        history.push(change(8));
-        assert_eq!(after(&history, 3), None);
-        assert_eq!(after(&history, 9), Some(vec![]));
-        history.filled();
-        assert_eq!(after(&history, 3), Some(vec![5, 8]));
-        assert!(!history.is_filling());
-    }
-
-    #[test]
-    fn what_is_pushed_out_while_filling_stays_out() {
-        let mut history = History::new(Revision::new(10), 2, usize::MAX);
-        history.fill_from(Revision::new(1));
-        for revision in [2, 3, 4] {
-            history.push(change(revision));
-        }
-        history.filled();
-        assert_eq!(after(&history, 1), None);
-        assert_eq!(after(&history, 2), Some(vec![3, 4]));
     }
 }

@@ -6,10 +6,7 @@
 //!             shutdown ──▶ Stopped
 //! ```
 
-use std::time::Duration;
-
 use tokio::sync::watch;
-use tokio::time::timeout;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
@@ -40,30 +37,11 @@ impl Ready {
         *self.0.borrow() == State::Ready
     }
 
-    /// Waits until it can answer, but not for longer than this.
-    pub(crate) async fn within(&self, wait: Duration) -> State {
-        let mut state = self.0.subscribe();
-        let decided = timeout(wait, state.wait_for(|state| *state != State::Pending)).await;
-        match decided {
-            Ok(Ok(state)) => *state,
-            // The sender is ours, so only time can have run out.
-            Ok(Err(_)) | Err(_) => State::Pending,
-        }
+    pub(crate) fn is_stopped(&self) -> bool {
+        *self.0.borrow() == State::Stopped
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn whoever_waits_is_told_or_gives_up() {
-        let ready = Ready::pending();
-        assert_eq!(ready.within(Duration::from_secs(3)).await, State::Pending);
-        let (state, ()) = tokio::join!(ready.within(Duration::from_secs(3)), async { ready.set() });
-        assert_eq!((state, ready.is_ready()), (State::Ready, true));
-        ready.set();
-        ready.stop();
-        assert_eq!(ready.within(Duration::from_secs(3)).await, State::Stopped);
+    pub(crate) async fn stopped(&self) {
+        self.0.subscribe().wait_for(|state| *state == State::Stopped).await.expect("the sender is ours");
     }
 }

@@ -5,20 +5,28 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::Duration;
 
 use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::time::Instant;
 
 use super::Config;
 use super::counts::Counts;
 use super::dispatch::{End, Outlets, Queued};
 use super::freshness::Freshness;
 use super::ready::Ready;
+use super::replay::Replays;
 use super::snapshots::Snapshots;
 use super::watch_cache::{Bounds, WatchCache};
 use super::watcher::{Beginning, CacheWatch, Registration};
 use super::written::Written;
 use crate::storage::restore::Restore;
-use crate::storage::{Backend, Codec, Collection, Direct, Error, Foretold, Restores, Revision, WatchOptions};
+use crate::storage::{Backend, Codec, Collection, Direct, Error, Foretold, Restores, Revision, Scope, WatchOptions};
+
+/// How long after its start a cache is waited for, before reads go to the store.
+const QUICK_LOAD: Duration = Duration::from_millis(250);
+/// Lists that may scan the store at a time while the cache loads.
+const SCANS_MAX: usize = 4;
 
 #[derive(Debug)]
 pub(crate) struct Shared {
@@ -32,8 +40,9 @@ pub(crate) struct Shared {
     /// Everything up to this revision lies in the watchers' buffers.
     dispatched: watch::Sender<Revision>,
     is_progress_trusted: AtomicBool,
-    catch_ups: Arc<Semaphore>,
-    narrow_catch_up: Arc<Semaphore>,
+    replays: Replays,
+    scans: Semaphore,
+    created: Instant,
     lists: AtomicUsize,
     counts: Counts,
     written: Written,
@@ -52,8 +61,9 @@ impl Shared {
             freshness: Arc::new(Freshness::new()),
             dispatched: watch::channel(Revision::ZERO).0,
             is_progress_trusted: AtomicBool::new(false),
-            narrow_catch_up: Arc::new(Semaphore::new(1)),
-            catch_ups: Arc::new(Semaphore::new(config.catch_up_watches_max)),
+            replays: Replays::default(),
+            scans: Semaphore::new(SCANS_MAX),
+            created: Instant::now(),
             lists: AtomicUsize::new(0),
             counts: Counts::default(),
             written: Written::default(),
@@ -102,12 +112,34 @@ impl Shared {
         &self.foretold
     }
 
-    pub(crate) fn catch_ups(&self) -> &Arc<Semaphore> {
-        &self.catch_ups
+    pub(super) fn replays(&self) -> &Replays {
+        &self.replays
     }
 
-    pub(crate) fn narrow_catch_up(&self) -> &Arc<Semaphore> {
-        &self.narrow_catch_up
+    pub(super) fn scans(&self) -> &Semaphore {
+        &self.scans
+    }
+
+    /// When a small resource has loaded.
+    pub(super) fn expected_by(&self) -> Instant {
+        self.created + QUICK_LOAD
+    }
+
+    /// Whether the cache holds a state of the store's current history.
+    pub(super) fn is_loaded(&self) -> bool {
+        self.ready.is_ready() && !self.is_stale()
+    }
+
+    pub(super) async fn loaded(&self) {
+        let mut loads = self.listed_after.subscribe();
+        while !self.is_loaded() {
+            loads.changed().await.expect("the sender is ours");
+        }
+    }
+
+    /// Whether the cache has all changes after this revision.
+    pub(super) fn covers(&self, after: Revision) -> bool {
+        self.is_loaded() && self.cache().history().after(after).is_some()
     }
 
     pub(crate) fn cache(&self) -> RwLockReadGuard<'_, WatchCache> {
@@ -198,22 +230,33 @@ impl Shared {
         if self.restores().latest() != restore {
             return Err(self.restores().expired(after));
         }
-        let Some(changes) = cache.after(after, &options.scope) else { return Ok(None) };
+        if !self.is_loaded() {
+            return if self.ready.is_stopped() { Err(Error::Ended) } else { Ok(None) };
+        }
+        let is_unchanged = |key| matches!(cache.get(key), Some(Ok(object)) if object.revision <= after);
+        let changes = match &options.scope {
+            Scope::Object(key) if is_unchanged(key) => Some(Vec::new()),
+            scope => cache.after(after, scope),
+        };
+        let Some(changes) = changes else { return Ok(None) };
         let upto = cache.revision().max(after);
         self.counts.initial.add(changes.len());
         let changes = changes.iter().map(Queued::of).collect();
-        let beginning = Beginning { state: None, changes, upto, end_from: None };
+        let beginning = Beginning { state: None, changes, upto };
         Ok(Some(CacheWatch::new(self.register(options), beginning, options.clone())))
     }
 
     /// A watcher that begins with the state.
-    pub(crate) fn join_with_state(self: &Arc<Self>, options: &WatchOptions, end_from: Option<Revision>) -> CacheWatch {
+    pub(crate) fn join_with_state(self: &Arc<Self>, options: &WatchOptions) -> Result<CacheWatch, Error> {
         let cache = self.cache();
+        if self.ready.is_stopped() {
+            return Err(Error::Ended);
+        }
         let objects = cache.list(&options.scope, options.predicate.node_name());
         self.counts.initial.add(objects.len());
         let state = Some(self.snapshots.take(objects, cache.revision(), cache.bytes()));
-        let beginning = Beginning { state, changes: Vec::new(), upto: cache.revision(), end_from };
-        CacheWatch::new(self.register(options), beginning, options.clone())
+        let beginning = Beginning { state, changes: Vec::new(), upto: cache.revision() };
+        Ok(CacheWatch::new(self.register(options), beginning, options.clone()))
     }
 
     /// To be called with the cache locked.

@@ -1,12 +1,13 @@
 //! Initial states that watchers have not finished reading, and a bound on the replaced objects that they keep in memory.
 //!
 //! A snapshot shares its objects with the cache until they are replaced. It is dropped once twice the cache's size and
-//! [`SLACK_BYTES`] have been replaced since it was taken, so all snapshots together keep no more than that alive.
+//! [`SLACK_BYTES`] of objects that some snapshot may hold have been replaced since it was taken,
+//! so all snapshots together keep no more than that alive.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::storage::{Decoded, Error, Revision};
+use crate::storage::{Change, Decoded, Error, Revision};
 
 /// Replaced bytes that a snapshot outlives even if the cache is small.
 pub(super) const SLACK_BYTES: usize = 16 << 20;
@@ -24,6 +25,8 @@ struct Open {
     /// Bytes of all objects that have been replaced or deleted so far.
     replaced: u64,
     taken: u64,
+    /// The revision of the newest snapshot.
+    newest: Revision,
     by_expiry: BTreeMap<Expiry, Arc<Objects>>,
 }
 
@@ -44,10 +47,17 @@ impl Snapshots {
     pub(super) fn take(&self, objects: Vec<Decoded>, revision: Revision, cache_bytes: usize) -> Snapshot {
         let objects = Arc::new(Mutex::new(Some(objects.into_iter())));
         let mut open = lock(&self.0);
-        open.taken += 1;
+        (open.taken, open.newest) = (open.taken + 1, revision);
         let expiry = (open.replaced + (2 * cache_bytes + SLACK_BYTES) as u64, open.taken);
         open.by_expiry.insert(expiry, Arc::clone(&objects));
         Snapshot { all: self.clone(), expiry, objects, revision }
+    }
+
+    /// Records changes of the cache. A state that is newer than all snapshots is in none.
+    pub(super) fn changed(&self, changes: &[Arc<Change>]) {
+        let newest = lock(&self.0).newest;
+        let replaced = changes.iter().filter_map(|change| change.previous.as_ref()?.as_ref().ok());
+        self.replaced(replaced.filter(|object| object.revision <= newest).map(|object| object.bytes()).sum());
     }
 
     /// Records that the cache has replaced or deleted objects of this size.

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 use crate::storage::backend::{BackendWatch, Range, Ranged, Update};
 use crate::storage::memory::Memory;
-use crate::storage::{Attributes, Backlogs, BoxError, Event, Predicate, Record, read_ahead};
+use crate::storage::{Attributes, Backlogs, BoxError, Event, Record, WatchFrom, read_ahead};
 
 const MIB: usize = 1 << 20;
 
@@ -182,14 +182,14 @@ async fn end(watch: &mut dyn Watch, mut last: Revision) -> Error {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stalled_watchers_of_the_store_hold_no_stream_and_no_turn_and_go_on_without_a_gap() {
+async fn stalled_watchers_of_the_store_hold_no_stream_and_go_on_without_a_gap() {
     let world = World::new(1 << 30).await;
     let states = world.put("a", 40).await;
     let mut watches = Vec::new();
     for storage in [&world.cacher as &dyn Storage, &world.direct].repeat(3) {
         watches.push(stalled(storage, WatchFrom::After(states[0].0)).await);
     }
-    assert_eq!((world.streams(), world.cacher.shared.catch_ups().available_permits()), (0, 2));
+    assert_eq!(world.streams(), 0);
     assert!(world.backlogs.bytes() <= watches.len() * (read_ahead::BYTES_MAX + 3 * MIB), "{}", world.backlogs.bytes());
     for watch in &mut watches {
         for (revision, _) in &states[2..] {
@@ -253,38 +253,4 @@ async fn panic_while_reading_ahead_ends_only_that_watch() {
     assert!(matches!(failing.next().await, Err(Error::Unavailable { .. })));
     world.store.panics.store(false, Ordering::Relaxed);
     stalled(&world.direct, WatchFrom::After(states[0].0)).await;
-}
-
-/// Selects a node, on which all objects are.
-#[derive(Debug)]
-struct OnNode;
-
-impl Predicate for OnNode {
-    fn matches(&self, _: &Attributes) -> bool {
-        true
-    }
-
-    fn node_name(&self) -> Option<&str> {
-        Some("node")
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn one_node_at_a_time_catches_up_from_the_store_and_the_others_list() {
-    let world = World::new(256 * MIB).await;
-    let states = world.put("a", 20).await;
-    let after = |index: usize| WatchOptions::new(things().everything(), WatchFrom::After(states[index].0));
-    let node =
-        async |index| world.cacher.watch(WatchOptions { predicate: Arc::new(OnNode), ..after(index) }).await.unwrap();
-    let reading = world.cacher.shared.narrow_catch_up().try_acquire().unwrap();
-    assert!(matches!(node(0).await.next().await, Err(Error::Expired { .. })));
-    let one = WatchOptions { scope: Scope::Object(things().object(None, "a").unwrap()), ..after(0) };
-    assert!(matches!(world.cacher.watch(one).await.unwrap().next().await, Err(Error::Expired { .. })));
-    node(18).await.next().await.expect("the history serves any number of nodes");
-    world.cacher.watch(after(0)).await.unwrap().next().await.expect("other watchers still catch up");
-    drop(reading);
-    let mut stalled = node(0).await;
-    stalled.next().await.unwrap();
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    node(0).await.next().await.expect("a stalled watcher holds no permit");
 }

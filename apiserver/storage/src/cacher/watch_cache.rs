@@ -24,10 +24,6 @@ pub(crate) struct Incoming {
     pub(crate) key: Key,
     pub(crate) revision: Revision,
     pub(crate) current: Option<Decoded>,
-    /// What the store says was there before. Only for changes before the list: for later ones the cache knows.
-    pub(crate) previous: Option<Decoded>,
-    /// Whether the store could not say what was there before, though something was.
-    pub(crate) is_previous_lost: bool,
 }
 
 #[derive(Debug)]
@@ -36,8 +32,6 @@ pub(crate) struct WatchCache {
     by_node: ByNode,
     bytes: usize,
     history: History,
-    /// The list's revision: earlier changes are history only.
-    listed: Revision,
     revision: Revision,
     /// States before it are not told any more, though the history may know them.
     given_up: Revision,
@@ -59,21 +53,19 @@ impl WatchCache {
             by_node: ByNode::default(),
             bytes: 0,
             history: History::new(Revision::ZERO, bounds.events_max, bounds.bytes_max),
-            listed: Revision::ZERO,
             revision: Revision::ZERO,
             given_up: Revision::ZERO,
         }
     }
 
-    /// Begins anew with what was listed. The store's watch is to begin at `from`, at the latest just after the list.
-    pub(crate) fn replace(&mut self, objects: Vec<(Key, Decoded)>, revision: Revision, from: Revision) {
-        self.bytes = objects.iter().map(|(_, object)| size(object)).sum();
-        self.objects = objects.into_iter().collect();
+    /// Begins anew with what was listed.
+    pub(crate) fn replace(&mut self, objects: BTreeMap<Key, Decoded>, revision: Revision) {
+        self.bytes = objects.values().map(size).sum();
+        self.objects = objects;
         self.by_node = ByNode::default();
         self.objects.iter().for_each(|(key, object)| self.by_node.update(key, None, Some(object)));
         self.history.restart(revision.next());
-        self.history.fill_from(from);
-        (self.listed, self.revision) = (revision, revision);
+        self.revision = revision;
     }
 
     /// Takes changes; returns those that are new, for those who watch.
@@ -84,19 +76,10 @@ impl WatchCache {
     }
 
     fn apply_one(&mut self, incoming: Incoming, known: Revision) -> Option<Arc<Change>> {
-        let Incoming { key, revision, current, previous, is_previous_lost } = incoming;
-        if revision <= self.listed {
-            if is_previous_lost {
-                self.history.forget_before(revision.next());
-            } else if self.history.is_filling() {
-                self.history.push(Arc::new(Change::new(key, revision, current, previous)));
-            }
-            return None;
-        }
+        let Incoming { key, revision, current } = incoming;
         if revision <= known {
             return None;
         }
-        self.history.filled();
         let previous = match &current {
             Some(object) => {
                 self.bytes += size(object);
@@ -114,9 +97,6 @@ impl WatchCache {
 
     /// Everything up to this revision has come.
     pub(crate) fn progress(&mut self, revision: Revision) {
-        if revision >= self.listed {
-            self.history.filled();
-        }
         self.revision = self.revision.max(revision);
     }
 
@@ -125,21 +105,9 @@ impl WatchCache {
     }
 
     /// What to do now that the store has given up everything up to `compacted`.
-    pub(crate) fn recover(&mut self, compacted: Option<Revision>) -> Recovery {
+    pub(crate) fn recover(&self, compacted: Option<Revision>) -> Recovery {
         match compacted {
-            // Only history from before the list was asked for.
-            Some(compacted) if compacted < self.listed && self.history.is_filling() => {
-                self.history.refill_from(compacted.next());
-                Recovery::Watch(compacted.next())
-            }
-            Some(compacted) if compacted <= self.revision => {
-                self.history.give_up_filling();
-                Recovery::Watch(self.revision.next())
-            }
-            None if self.history.is_filling() => {
-                self.history.give_up_filling();
-                Recovery::Watch(self.revision.next())
-            }
+            Some(compacted) if compacted <= self.revision => Recovery::Watch(self.revision.next()),
             _ => Recovery::List,
         }
     }
@@ -224,7 +192,7 @@ impl WatchCache {
     }
 }
 
-pub(super) fn size(object: &Decoded) -> usize {
+fn size(object: &Decoded) -> usize {
     match object {
         Ok(object) => object.bytes(),
         Err(undecodable) => undecodable.key.as_str().len(),

@@ -16,11 +16,10 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TryRecvError;
 
 use super::dispatch::{End, Queued};
-use super::freshness::{Freshness, Waiting};
 use super::shared::Shared;
 use super::snapshots::Snapshot;
 use crate::storage::bookmark::{self, Bookmarks};
-use crate::storage::{Codec, Error, Event, Predicate, Revision, Scope, Watch, WatchOptions};
+use crate::storage::{Codec, Error, Event, Object, Predicate, Revision, Scope, Watch, WatchOptions};
 
 /// What a watcher begins with.
 pub(crate) struct Beginning {
@@ -30,8 +29,6 @@ pub(crate) struct Beginning {
     pub(crate) changes: Vec<Queued>,
     /// What is dispatched up to this revision is in the above, or not wanted.
     pub(crate) upto: Revision,
-    /// The revision that the bookmark after the initial state has to have, if there is to be one.
-    pub(crate) end_from: Option<Revision>,
 }
 
 pub(crate) struct CacheWatch {
@@ -44,20 +41,22 @@ pub(crate) struct CacheWatch {
     codec: Arc<dyn Codec>,
     bookmarks: Option<Bookmarks>,
     wanted: Option<Wanted>,
+    /// Whether a bookmark follows the state.
+    marks_end: bool,
     /// The next change, taken from the buffer already.
     held: Option<Queued>,
     /// The last change that was seen, delivered or not.
     position: Revision,
 }
 
+/// Where to put the state that an event replaces, for a caller that wants it.
+type Previous<'p> = Option<&'p mut Option<Arc<Object>>>;
+
 /// A bookmark that is due as soon as it is true.
 struct Wanted {
     from: Revision,
-    is_end: bool,
     /// What had been dispatched when it was looked at: as soon as all of that is delivered, the bookmark is true.
     dispatched: Option<Revision>,
-    /// For the initial state's end the store is asked how far it is.
-    _waiting: Option<Waiting<Arc<Freshness>>>,
 }
 
 /// A place among the watchers that changes are dispatched to.
@@ -84,12 +83,6 @@ impl Registration {
 impl CacheWatch {
     pub(crate) fn new(registration: Registration, beginning: Beginning, options: WatchOptions) -> Self {
         let shared = &registration.shared;
-        let wanted = beginning.end_from.map(|from| {
-            let waiting = Some(Waiting::begin(Arc::clone(shared.freshness())));
-            // Not before the state itself, which may be newer than what has been dispatched.
-            let from = from.max(beginning.upto);
-            Wanted { from, is_end: true, dispatched: None, _waiting: waiting }
-        });
         CacheWatch {
             state: beginning.state,
             changes: beginning.changes.into_iter(),
@@ -98,7 +91,8 @@ impl CacheWatch {
             predicate: options.predicate,
             codec: shared.codec(),
             bookmarks: options.bookmarks.then(|| Bookmarks::new(options.deadline)),
-            wanted,
+            wanted: None,
+            marks_end: options.initial_events,
             held: None,
             // Only the state's end, not the future that a watch may wait for, is a place to make bookmarks from.
             position: Revision::ZERO,
@@ -107,10 +101,14 @@ impl CacheWatch {
     }
 
     /// What there is without waiting.
-    fn at_hand(&mut self) -> Result<Option<Event>, Error> {
+    fn at_hand(&mut self, mut previous: Previous<'_>) -> Result<Option<Event>, Error> {
         while let Some(state) = &self.state {
             let Some(object) = state.next()? else {
                 self.state = None;
+                // Before any change, so that a client whose buffer has overflowed meanwhile can resume.
+                if self.marks_end {
+                    return Ok(Some(Event::Bookmark { revision: self.upto, initial_events_end: true }));
+                }
                 break;
             };
             let object = object.map_err(Error::Undecodable)?;
@@ -119,7 +117,7 @@ impl CacheWatch {
             }
         }
         while let Some(change) = self.changes.next() {
-            if let Some(event) = self.see(&change)? {
+            if let Some(event) = self.see(&change, &mut previous)? {
                 return Ok(Some(event));
             }
         }
@@ -137,20 +135,24 @@ impl CacheWatch {
                 self.held = Some(change);
                 return Ok(Some(bookmark));
             }
-            if let Some(event) = self.see(&change)? {
+            if let Some(event) = self.see(&change, &mut previous)? {
                 return Ok(Some(event));
             }
         }
     }
 
-    fn see(&mut self, queued: &Queued) -> Result<Option<Event>, Error> {
+    fn see(&mut self, queued: &Queued, previous: &mut Previous<'_>) -> Result<Option<Event>, Error> {
         let dropped = || self.registration.end.get().cloned().unwrap_or(Error::TooSlow);
         let change = queued.change.upgrade().ok_or_else(dropped)?;
         if !self.scope.contains(change.key.as_str()) {
             return Ok(None);
         }
         self.position = change.revision;
-        change.seen_through(&*self.predicate, &*self.codec)
+        let event = change.seen_through(&*self.predicate, &*self.codec)?;
+        if let Some(previous) = previous.as_mut().filter(|_| event.is_some()) {
+            **previous = change.replaced();
+        }
+        Ok(event)
     }
 
     /// For a bookmark that is wanted: how far has been dispatched.
@@ -167,19 +169,16 @@ impl CacheWatch {
         if next.is_some_and(|next| next <= revision) {
             return None;
         }
-        let initial_events_end = self.wanted.take()?.is_end;
+        self.wanted = None;
         if let Some(bookmarks) = &mut self.bookmarks {
             bookmarks.sent();
         }
-        Some(Event::Bookmark { revision, initial_events_end })
+        Some(Event::Bookmark { revision, initial_events_end: false })
     }
-}
 
-#[async_trait]
-impl Watch for CacheWatch {
-    async fn next(&mut self) -> Result<Event, Error> {
+    async fn receive(&mut self, mut previous: Previous<'_>) -> Result<Event, Error> {
         loop {
-            if let Some(event) = self.at_hand()? {
+            if let Some(event) = self.at_hand(previous.as_deref_mut())? {
                 return Ok(event);
             }
             let least = self.wanted.as_ref().map(|wanted| wanted.from.max(self.position));
@@ -194,9 +193,21 @@ impl Watch for CacheWatch {
                 _ = shared.dispatched_from(least.unwrap_or_default()), if least.is_some() => {}
                 () = bookmark::due(bookmarks) => {
                     let from = self.position.max(self.upto);
-                    self.wanted = Some(Wanted { from, is_end: false, dispatched: None, _waiting: None });
+                    self.wanted = Some(Wanted { from, dispatched: None });
                 }
             }
         }
+    }
+}
+
+#[async_trait]
+impl Watch for CacheWatch {
+    async fn next(&mut self) -> Result<Event, Error> {
+        self.receive(None).await
+    }
+
+    async fn next_with_previous(&mut self) -> Result<(Event, Option<Arc<Object>>), Error> {
+        let mut previous = None;
+        Ok((self.receive(Some(&mut previous)).await?, previous))
     }
 }

@@ -11,11 +11,13 @@ use async_trait::async_trait;
 
 use super::backend::Update;
 use super::bookmark::{self, Bookmarks};
+use super::page_size::PageSize;
 use super::read_ahead::{Next, ReadAhead, Source};
 use super::restore::expire_in_stream;
 use super::{
-    At, Backend, Backlogs, Change, Codec, Decoded, Error, Event, Key, List, ListOptions, Predicate, Read, Record,
-    Restores, Revision, Scope, Storage, Swapped, Unchanged, Watch, WatchFrom, WatchOptions, Write, decode, paging,
+    At, Backend, Backlogs, Change, Codec, Decoded, Error, Event, Key, List, ListOptions, Object, Predicate, Read,
+    Record, Restores, Revision, Scope, Storage, Swapped, Unchanged, Watch, WatchFrom, WatchOptions, Write, decode,
+    paging,
 };
 
 /// Storage of one resource, straight from the store.
@@ -25,6 +27,7 @@ pub struct Direct {
     codec: Arc<dyn Codec>,
     restores: Restores,
     backlogs: Arc<Backlogs>,
+    page_size: Arc<PageSize>,
 }
 
 impl Direct {
@@ -37,7 +40,7 @@ impl Direct {
     /// Like [`Direct::new`], with one bound on memory for its watchers and all others that use `backlogs`.
     #[doc(hidden)]
     pub fn sharing(backend: Arc<dyn Backend>, codec: Arc<dyn Codec>, backlogs: Arc<Backlogs>) -> Self {
-        Direct { restores: backend.restores(), backend, codec, backlogs }
+        Direct { restores: backend.restores(), backend, codec, backlogs, page_size: Arc::default() }
     }
 
     pub(crate) fn shared_backend(&self) -> Arc<dyn Backend> {
@@ -48,8 +51,8 @@ impl Direct {
         &self.restores
     }
 
-    pub(crate) fn backlogs(&self) -> &Arc<Backlogs> {
-        &self.backlogs
+    pub(crate) fn page_size(&self) -> &PageSize {
+        &self.page_size
     }
 
     /// The store.
@@ -71,7 +74,7 @@ impl Storage for Direct {
     }
 
     async fn list(&self, options: &ListOptions) -> Result<List, Error> {
-        let list = paging::list(&*self.backend, &*self.codec, options).await;
+        let list = paging::list(self, options).await;
         if let Err(Error::TooLargeRevision { requested, current }) = &list {
             self.restores.check_reached(&*self.backend, *requested, *current).await?;
         }
@@ -143,7 +146,7 @@ impl Direct {
         };
         let is_marked = options.bookmarks && self.backend.is_progress_trusted().await;
         let (backend, scope) = (self.shared_backend(), options.scope);
-        let source = Source { backend, scope, restore, is_progress_trusted: is_marked, handover: None };
+        let source = Source { backend, scope, restore, is_progress_trusted: is_marked };
         Ok(Box::new(DirectWatch {
             changes: ReadAhead::new(source, &self.backlogs, initial, after),
             bookmarks: is_marked.then(|| Bookmarks::new(options.deadline)),
@@ -154,7 +157,7 @@ impl Direct {
     }
 
     /// Queues the current state; returns its revision.
-    async fn initial(&self, options: &WatchOptions, ready: &mut Vec<Event>) -> Result<Revision, Error> {
+    pub(crate) async fn initial(&self, options: &WatchOptions, ready: &mut Vec<Event>) -> Result<Revision, Error> {
         let at = match options.from {
             WatchFrom::After(revision) => At::NotOlderThan(revision),
             WatchFrom::Any | WatchFrom::MostRecent => At::MostRecent,
@@ -178,12 +181,16 @@ struct DirectWatch {
     /// `None` when none are wanted, or none can be had.
     bookmarks: Option<Bookmarks>,
     /// What has come and was not taken yet.
-    ready: VecDeque<Event>,
+    ready: VecDeque<(Event, Option<Arc<Object>>)>,
 }
 
 #[async_trait]
 impl Watch for DirectWatch {
     async fn next(&mut self) -> Result<Event, Error> {
+        Ok(self.next_with_previous().await?.0)
+    }
+
+    async fn next_with_previous(&mut self) -> Result<(Event, Option<Arc<Object>>), Error> {
         loop {
             if let Some(event) = self.ready.pop_front() {
                 return Ok(event);
@@ -191,7 +198,7 @@ impl Watch for DirectWatch {
             tokio::select! {
                 biased;
                 next = self.changes.next() => match next? {
-                    Next::Initial(event) => return Ok(event),
+                    Next::Initial(event) => return Ok((event, None)),
                     Next::Update(update) => self.take(update)?,
                 },
                 () = bookmark::due(self.bookmarks.as_mut()) => {
@@ -210,11 +217,12 @@ impl DirectWatch {
             Update::Changes(changes) => {
                 for raw in &changes {
                     let change = Change::read(&*self.codec, raw)?;
-                    self.ready.extend(change.seen_through(&*self.predicate, &*self.codec)?);
+                    let event = change.seen_through(&*self.predicate, &*self.codec)?;
+                    self.ready.extend(event.map(|event| (event, change.replaced())));
                 }
             }
             Update::Progress(revision) if self.bookmarks.is_some() => {
-                self.ready.push_back(Event::Bookmark { revision, initial_events_end: false });
+                self.ready.push_back((Event::Bookmark { revision, initial_events_end: false }, None));
             }
             Update::Progress(_) => {}
         }

@@ -35,10 +35,15 @@ const TOO_LARGE: &str = "etcdserver: request is too large";
 /// A lease may expire, or be revoked by somebody, between its grant and its use.
 const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
 
+/// How long a healthy member may take to scan a range, before it begins its response.
+const SCAN_PATIENCE: Duration = Duration::from_secs(60);
+
 /// An etcd v3 store.
 #[derive(Debug)]
 pub struct Etcd {
     client: Client,
+    /// For ranges of many keys.
+    scanning: Client,
     leases: Mutex<LeasePool>,
     /// Who asks when a key was last changed.
     rounds: Rounds<Bytes, Latest>,
@@ -54,7 +59,8 @@ impl Etcd {
     #[must_use]
     pub fn new(client: Client) -> Self {
         Etcd {
-            client,
+            scanning: client.clone().with_stall_timeouts(SCAN_PATIENCE),
+            client: client.with_stall_timeouts(Duration::ZERO),
             leases: Mutex::default(),
             rounds: Rounds::default(),
             is_progress_trusted: OnceLock::new(),
@@ -166,7 +172,8 @@ impl Backend for Etcd {
         };
         let requested = range.revision.unwrap_or_default();
         let sent = self.timeline.sent();
-        let response = match self.client.range(request).await {
+        let client = if matches!(range.scope, Scope::Object(_)) { &self.client } else { &self.scanning };
+        let response = match client.range(request).await {
             Ok(response) => response,
             Err(error) if error.message() == FUTURE => return Err(self.too_large(requested).await),
             Err(error) => return Err(read_error(error, requested)),

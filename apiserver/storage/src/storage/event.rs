@@ -92,6 +92,11 @@ impl Change {
         }
     }
 
+    /// The previous state, if there was one that can be decoded.
+    pub(crate) fn replaced(&self) -> Option<Arc<Object>> {
+        self.previous.clone()?.ok()
+    }
+
     /// About how much memory it keeps alive; the previous state counts, since only the change may still hold it.
     #[must_use]
     pub fn bytes(&self) -> usize {

@@ -32,6 +32,7 @@ mod lease;
 pub mod memory;
 mod object;
 mod options;
+mod page_size;
 mod paging;
 pub(crate) mod read_ahead;
 pub(crate) mod restore;
@@ -183,4 +184,10 @@ pub trait Watch: Send {
     /// # Cancel safety
     /// Nothing is lost.
     async fn next(&mut self) -> Result<Event, Error>;
+
+    /// Like [`Watch::next`], with the state that the event replaces, where the watch knows it.
+    #[doc(hidden)]
+    async fn next_with_previous(&mut self) -> Result<(Event, Option<Arc<Object>>), Error> {
+        Ok((self.next().await?, None))
+    }
 }

@@ -6,22 +6,19 @@
 
 use std::sync::Arc;
 
-use super::backend::{Backend, Range, Ranged};
-use super::{At, Codec, ContinueToken, Error, List, ListOptions, Object, Revision, decode};
-
-/// Records asked for at a time at most, as upstream's.
-const PAGE_RECORDS_MAX: usize = 10_000;
+use super::backend::{Range, Ranged};
+use super::{At, Codec, ContinueToken, Direct, Error, List, ListOptions, Object, Revision, Storage as _, decode};
 
 /// Lists as the options say.
 ///
 /// # Errors
 /// As [`super::Storage::list`].
-pub(crate) async fn list(backend: &dyn Backend, codec: &dyn Codec, options: &ListOptions) -> Result<List, Error> {
+pub(crate) async fn list(direct: &Direct, options: &ListOptions) -> Result<List, Error> {
     let mut paging = Paging::begin(options)?;
     loop {
-        let ranged = backend.range(paging.range()).await;
+        let ranged = direct.page_size().read(direct.backend(), paging.range()).await;
         let ranged = ranged.map_err(|error| paging.with_token(error))?;
-        if let Some(list) = paging.take(codec, &ranged)? {
+        if let Some(list) = paging.take(direct.codec(), &ranged)? {
             return Ok(list);
         }
     }
@@ -53,7 +50,7 @@ impl<'a> Paging<'a> {
         Ok(Paging {
             options,
             limit,
-            page: limit.min(PAGE_RECORDS_MAX),
+            page: limit,
             has_token: token.is_some(),
             start: token.map(|token| token.start),
             revision,
@@ -93,7 +90,10 @@ impl<'a> Paging<'a> {
                 let token = ContinueToken::after(last, Some(revision));
                 if self.objects.len() < self.limit {
                     self.start = Some(token.start);
-                    self.page = (self.page * 2).min(PAGE_RECORDS_MAX);
+                    self.page = match self.options.predicate.is_everything() {
+                        true => self.limit - self.objects.len(),
+                        false => self.page.saturating_mul(2),
+                    };
                     return Ok(None);
                 }
                 let token = token.encode(&self.options.scope);

@@ -8,11 +8,8 @@
 //! [`BYTES_MAX`] of changes and one more response of the store at most.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use async_trait::async_trait;
-use tokio::sync::{Notify, OwnedSemaphorePermit};
-use tokio::time::sleep;
+use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::backend::{Backend, RawChange, Update};
@@ -23,18 +20,6 @@ use crate::recover;
 
 /// Queued bytes at which the store's stream is closed.
 pub(crate) const BYTES_MAX: usize = 4 << 20;
-/// How often a silent catch-up asks for progress: etcd drops the request while it is still sending past events.
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
-
-/// A cache that takes over from the store once its history reaches back far enough.
-#[async_trait]
-pub(crate) trait Handover: Send + Sync {
-    /// Waits for the right to open a stream after this revision, which lasts until that is closed.
-    async fn permit(&self, after: Revision) -> Result<Option<OwnedSemaphorePermit>, Error>;
-
-    /// Whether the cache has all changes after this revision.
-    fn covers(&self, after: Revision) -> bool;
-}
 
 /// Which changes to read.
 pub(crate) struct Source {
@@ -44,7 +29,6 @@ pub(crate) struct Source {
     pub(crate) restore: Restore,
     /// Progress is passed on only if it can be trusted.
     pub(crate) is_progress_trusted: bool,
-    pub(crate) handover: Option<Arc<dyn Handover>>,
 }
 
 /// What a [`ReadAhead`] delivers.
@@ -75,11 +59,6 @@ impl ReadAhead {
         backlog.push(initial.into_iter().map(Item::Initial));
         let reader = Arc::new(Reader { source, restores, backlog, progress_wanted: Notify::new() });
         ReadAhead { reader, task: None, position: after }
-    }
-
-    /// Everything up to this revision has been delivered.
-    pub(crate) fn position(&self) -> Revision {
-        self.position
     }
 
     /// Asks for an [`Update::Progress`].
@@ -129,25 +108,15 @@ impl Reader {
         self.backlog.push([read.map_or_else(Item::Failed, |()| Item::Paused)]);
     }
 
-    /// Reads one stream until the backlog is full or the cache can take over.
+    /// Reads one stream until the backlog is full.
     async fn read(&self, mut position: Revision) -> Result<(), Error> {
-        let Source { backend, scope, restore, is_progress_trusted, handover } = &self.source;
-        let _permit = match handover {
-            Some(handover) => handover.permit(position).await?,
-            None => None,
-        };
+        let Source { backend, scope, restore, is_progress_trusted } = &self.source;
         let mut watch = backend.watch(scope, position.next());
-        // Progress shows where a quiet past ends.
-        let polls_progress = handover.is_some() && *is_progress_trusted;
-        if polls_progress {
-            watch.request_progress().await?;
-        }
         loop {
             let update = tokio::select! {
                 biased;
                 update = watch.next() => Some(update?),
                 () = self.progress_wanted.notified() => None,
-                () = async { sleep(PROGRESS_INTERVAL).await }, if polls_progress => None,
             };
             if self.restores.latest() != *restore {
                 return Err(self.restores.expired(position));
@@ -162,7 +131,7 @@ impl Reader {
             };
             position = position.max(last_revision(&update));
             let has_space = self.backlog.push(by_revision(update)).is_some_and(|bytes| bytes < BYTES_MAX);
-            if !has_space || handover.as_ref().is_some_and(|handover| handover.covers(position)) {
+            if !has_space {
                 return Ok(());
             }
         }

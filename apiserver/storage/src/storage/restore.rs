@@ -77,10 +77,10 @@ impl Restores {
     }
 }
 
-/// Moves [`Error::Expired`] from the start of a watch into its stream, where clients expect it.
+/// Moves [`Error::Expired`] and [`Error::TooLargeRevision`] from the start of a watch into its stream, where clients expect them.
 pub(crate) fn expire_in_stream(watch: Result<Box<dyn Watch>, Error>) -> Result<Box<dyn Watch>, Error> {
     match watch {
-        Err(error @ Error::Expired { .. }) => Ok(Box::new(Failed(error))),
+        Err(error @ (Error::Expired { .. } | Error::TooLargeRevision { .. })) => Ok(Box::new(Failed(error))),
         watch => watch,
     }
 }

@@ -27,7 +27,7 @@ impl Revision {
     /// The one after it.
     #[must_use]
     pub const fn next(self) -> Self {
-        Revision(self.0 + 1)
+        Revision(self.0.saturating_add(1))
     }
 
     /// The one that lies `count` before it; the first one if there are not so many.

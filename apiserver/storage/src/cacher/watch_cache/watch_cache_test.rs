@@ -25,18 +25,18 @@ fn object(name: &str, revision: u64) -> Decoded {
 
 fn put(name: &str, revision: u64) -> Incoming {
     let current = Some(object(name, revision));
-    Incoming { key: key(name), revision: Revision::new(revision), current, previous: None, is_previous_lost: false }
+    Incoming { key: key(name), revision: Revision::new(revision), current }
 }
 
 fn delete(name: &str, revision: u64) -> Incoming {
     Incoming { current: None, ..put(name, revision) }
 }
 
-/// Listed at 10 with a and b, watched from `from` on.
-fn listed(from: u64) -> WatchCache {
+/// Listed at 10 with a and b.
+fn listed() -> WatchCache {
     let mut cache = WatchCache::new(BOUNDS);
     let objects = [("a", 3), ("b", 8)].map(|(name, revision)| (key(name), object(name, revision)));
-    cache.replace(objects.into(), Revision::new(10), Revision::new(from));
+    cache.replace(objects.into(), Revision::new(10));
     cache
 }
 
@@ -52,7 +52,7 @@ fn after(cache: &WatchCache, revision: u64) -> Option<Vec<u64>> {
 
 #[test]
 fn changes_after_the_list_move_the_state_and_know_what_was_before() {
-    let mut cache = listed(11);
+    let mut cache = listed();
     let changes = cache.apply(vec![put("a", 11), put("c", 12), delete("b", 12), delete("c", 14)]);
     assert_eq!((state(&cache).as_str(), cache.revision().get()), ("a@11", 14));
     let before = |at: usize| match &changes[at].previous {
@@ -65,36 +65,8 @@ fn changes_after_the_list_move_the_state_and_know_what_was_before() {
 }
 
 #[test]
-fn changes_before_the_list_are_history_only_and_only_once_all_have_come() {
-    let mut cache = listed(5);
-    assert!(cache.apply(vec![put("b", 6), put("x", 7), delete("x", 9)]).is_empty());
-    assert_eq!((state(&cache).as_str(), cache.revision().get()), ("a@3 b@8", 10));
-    assert_eq!(after(&cache, 4), None, "more may still come");
-    assert_eq!(after(&cache, 10), Some(vec![]));
-    let mut proved = cache;
-    assert_eq!(proved.apply(vec![put("c", 13)]).len(), 1);
-    assert_eq!(after(&proved, 4), Some(vec![6, 7, 9, 13]));
-
-    let mut cache = listed(5);
-    cache.apply(vec![put("b", 6)]);
-    cache.progress(Revision::new(9));
-    assert_eq!(after(&cache, 4), None, "the store has not said that it is past the list");
-    cache.progress(Revision::new(10));
-    assert_eq!(after(&cache, 4), Some(vec![6]));
-}
-
-#[test]
-fn a_change_whose_previous_state_is_lost_begins_history_anew() {
-    let mut cache = listed(5);
-    cache.apply(vec![put("b", 6), Incoming { is_previous_lost: true, ..put("a", 7) }, put("b", 8)]);
-    cache.progress(Revision::new(10));
-    assert_eq!(after(&cache, 6), None);
-    assert_eq!(after(&cache, 7), Some(vec![8]));
-}
-
-#[test]
 fn what_is_told_again_changes_nothing() {
-    let mut cache = listed(11);
+    let mut cache = listed();
     cache.apply(vec![put("a", 12), put("c", 12)]);
     assert!(cache.apply(vec![put("a", 12), put("c", 12)]).is_empty());
     assert_eq!(after(&cache, 10), Some(vec![12, 12]));
@@ -103,7 +75,7 @@ fn what_is_told_again_changes_nothing() {
 
 #[test]
 fn bytes_follow_the_objects() {
-    let mut cache = listed(11);
+    let mut cache = listed();
     let one = cache.bytes() / 2;
     cache.apply(vec![put("a", 11), put("a", 12), put("c", 13)]);
     assert_eq!((cache.len(), cache.bytes()), (3, 3 * one));
@@ -119,7 +91,7 @@ fn a_scope_is_listed_in_key_order_and_nothing_beside_it() {
     let objects = [("b", "x"), ("a", "y"), ("ab", "z"), ("a", "x")].map(|(namespace, name)| {
         (collection.object(Some(namespace), name).unwrap(), object(&format!("{namespace}.{name}"), 1))
     });
-    cache.replace(objects.into(), Revision::new(2), Revision::new(3));
+    cache.replace(objects.into(), Revision::new(2));
     let names = |scope: &Scope| {
         let name = |object: Decoded| object.unwrap().key.as_str().rsplit('/').next().unwrap().to_owned();
         cache.list(scope, None).into_iter().map(name).collect::<Vec<_>>().join(" ")
@@ -133,33 +105,21 @@ fn a_scope_is_listed_in_key_order_and_nothing_beside_it() {
 fn only_lost_changes_cost_a_list() {
     let compacted = |revision| Some(Revision::new(revision));
     let watch = |revision| Recovery::Watch(Revision::new(revision));
-    // (watched from, then changes up to, compacted) → what to do
-    for (from, upto, at, expected) in [
-        (5, 0, compacted(7), watch(8)),
-        (5, 0, compacted(9), watch(10)),
-        (5, 0, compacted(10), watch(11)),
-        (5, 0, None, watch(11)),
-        (5, 0, compacted(11), Recovery::List),
-        (11, 0, compacted(10), watch(11)),
-        (11, 0, compacted(12), Recovery::List),
-        (5, 15, compacted(12), watch(16)),
-        (5, 15, compacted(15), watch(16)),
-        (5, 15, compacted(16), Recovery::List),
-        (5, 15, None, Recovery::List),
+    // (changes up to, compacted) → what to do
+    for (upto, at, expected) in [
+        (0, compacted(10), watch(11)),
+        (0, compacted(12), Recovery::List),
+        (15, compacted(12), watch(16)),
+        (15, compacted(15), watch(16)),
+        (15, compacted(16), Recovery::List),
+        (15, None, Recovery::List),
     ] {
-        let mut cache = listed(from);
+        let mut cache = listed();
         if upto > 0 {
             cache.apply(vec![put("a", upto)]);
         }
-        assert_eq!(cache.recover(at), expected, "from {from}, up to {upto}, compacted {at:?}");
+        assert_eq!(cache.recover(at), expected, "up to {upto}, compacted {at:?}");
     }
-    // History goes on from where it can.
-    let mut cache = listed(5);
-    cache.apply(vec![put("b", 6)]);
-    cache.recover(compacted(7));
-    cache.apply(vec![put("b", 8), put("c", 11)]);
-    assert_eq!(after(&cache, 6), None);
-    assert_eq!(after(&cache, 7), Some(vec![8, 11]));
 }
 
 #[test]
@@ -172,13 +132,13 @@ fn a_node_s_list_follows_bindings_deletions_and_a_new_list() {
     let revisions = |cache: &WatchCache, node| -> Vec<u64> {
         cache.list(&everything(), Some(node)).iter().flatten().map(|object| object.revision.get()).collect()
     };
-    let mut cache = listed(11);
+    let mut cache = listed();
     cache.apply(vec![bound("c", 11, "one"), bound("a", 12, "one"), bound("d", 13, "two"), bound("c", 14, "one")]);
     assert_eq!((revisions(&cache, "one"), revisions(&cache, "two")), (vec![12, 14], vec![13]));
     assert!(cache.list(&Collection::new("/registry", "others").everything(), Some("one")).is_empty());
     cache.apply(vec![delete("d", 15), bound("a", 16, "two")]);
     assert_eq!((revisions(&cache, "one"), revisions(&cache, "two")), (vec![14], vec![16]));
-    cache.replace(vec![(key("c"), bound("c", 5, "two").current.unwrap())], Revision::new(5), Revision::new(6));
+    cache.replace([(key("c"), bound("c", 5, "two").current.unwrap())].into(), Revision::new(5));
     assert_eq!((revisions(&cache, "one"), revisions(&cache, "two")), (vec![], vec![5]));
 }
 
@@ -188,7 +148,7 @@ fn later_pages_show_and_count_the_old_state_whatever_has_changed_since() {
     let old = [("a", 1), ("b", 2), ("d", 3), ("e", 4)];
     for (case, limit) in (0..3_u32.pow(6)).flat_map(|case| [(case, 1), (case, 2), (case, 5)]) {
         let mut cache = WatchCache::new(BOUNDS);
-        cache.replace(old.map(|(name, at)| (key(name), object(name, at))).into(), Revision::new(10), Revision::new(11));
+        cache.replace(old.map(|(name, at)| (key(name), object(name, at))).into(), Revision::new(10));
         for (digit, name) in (0..).zip(NAMES) {
             match case / 3_u32.pow(digit) % 3 {
                 0 => continue,

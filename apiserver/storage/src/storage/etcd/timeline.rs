@@ -23,16 +23,22 @@ pub(super) struct Witness {
     pub(super) revision: Revision,
     /// A hash of the value that was put; `None` for a deletion.
     value: Option<u64>,
+    pub(super) bytes: usize,
 }
 
 impl Witness {
     fn put(kv: &mvccpb::KeyValue) -> Self {
-        Witness { value: Some(hash(&kv.value)), ..Witness::deletion(kv) }
+        Witness { value: Some(hash(&kv.value)), bytes: kv.value.len(), ..Witness::deletion(kv) }
     }
 
     pub(super) fn deletion(kv: &mvccpb::KeyValue) -> Self {
         // A copy, since the key shares the buffer of a whole response.
-        Witness { key: Bytes::copy_from_slice(&kv.key), revision: Revision::from_wire(kv.mod_revision), value: None }
+        Witness {
+            key: Bytes::copy_from_slice(&kv.key),
+            revision: Revision::from_wire(kv.mod_revision),
+            value: None,
+            bytes: 0,
+        }
     }
 
     /// Whether the change is in the history of a store that has `found` for the key at the witness's revision.

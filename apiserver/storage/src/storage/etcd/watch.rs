@@ -20,6 +20,8 @@ use crate::storage::{Error, Revision, Scope};
 
 /// Pause before the witnesses are read again when the store is unavailable.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// A larger witness outside the watch's scope is checked by key and revision only, or every watch would download it.
+const FOREIGN_WITNESS_BYTES_MAX: usize = 32 << 10;
 
 pub(super) struct EtcdWatch {
     watch: etcd::Watch,
@@ -134,17 +136,20 @@ async fn verify(
     client: &Client,
     timeline: &Timeline,
     restore: Restore,
-    any_key: Bytes,
+    scope: Bytes,
     witnesses: [Option<&Witness>; 2],
 ) -> Result<(), etcd::Error> {
     let sent = timeline.sent();
-    let header = client.range(pb::RangeRequest { count_only: true, ..kv::key(any_key) }).await?.header;
+    let header = client.range(pb::RangeRequest { count_only: true, ..kv::key(scope.clone()) }).await?.header;
     timeline.check(sent, header.as_ref());
     let current = header_revision(header);
     for witness in witnesses.into_iter().flatten() {
-        let request = pb::RangeRequest { revision: witness.revision.to_wire(), ..kv::key(witness.key.clone()) };
+        let keys_only = witness.bytes > FOREIGN_WITNESS_BYTES_MAX && !witness.key.starts_with(&scope);
+        let revision = witness.revision.to_wire();
+        let request = pb::RangeRequest { revision, keys_only, ..kv::key(witness.key.clone()) };
         let holds = witness.revision <= current
             && match client.range(request).await {
+                Ok(found) if keys_only => found.kvs.first().is_some_and(|kv| kv.mod_revision == revision),
                 Ok(found) => witness.holds(found.kvs.first()),
                 Err(error) if error.message() == COMPACTED => true,
                 Err(error) => return Err(error),
