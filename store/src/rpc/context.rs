@@ -39,7 +39,7 @@ pub struct Limits {
     pub request_bytes_max: usize,
     /// Operations of a transaction (`--max-txn-ops`; etcd's default 128).
     pub txn_ops_max: usize,
-    /// Keys that a read may touch on the runtime's own threads; a larger one goes to the blocking threads.
+    /// Keys that a later chunk of a RangeStream may read on the runtime's own threads; a larger one goes to the blocking threads.
     pub read_inline_keys_max: i64,
     /// Such larger reads at once; more of them wait their turn.
     pub reads_large_inflight_max: usize,

@@ -54,7 +54,7 @@ impl KvService {
         }
         phases.enter(Phase::Read);
         let begun = Instant::now();
-        let ranged = if is_large(&r, self.ctx.limits.read_inline_keys_max) {
+        let ranged = if is_large(&r) {
             let read = self.ctx.read_as_caller(true, move |view, access| {
                 access.read(&r.key, &r.range_end)?;
                 Ok((view.revision(), view.range_spliced(&r)?))
@@ -81,8 +81,7 @@ impl KvService {
             self.ctx.consensus.read_barrier().await?;
         }
         phases.enter(Phase::Read);
-        let keys_max = self.ctx.limits.read_inline_keys_max;
-        let large = ranges(&r).any(|range| range.is_some_and(|range| is_large(range, keys_max)))
+        let large = ranges(&r).any(|range| range.is_some_and(is_large))
             || r.compare.iter().any(|compare| !compare.range_end.is_empty());
         let read = self.ctx.read_as_caller(large, move |view, access| {
             access.txn(&r)?;
@@ -282,12 +281,9 @@ fn is_serializable(r: &pb::TxnRequest) -> bool {
     ranges(r).all(|range| range.is_some_and(|range| range.serializable))
 }
 
-/// Whether a range may touch more than `keys_max` keys.
-fn is_large(r: &pb::RangeRequest, keys_max: i64) -> bool {
-    let one_key = r.range_end.is_empty();
-    let filtered = [r.min_mod_revision, r.max_mod_revision, r.min_create_revision, r.max_create_revision];
-    let pushed_down = (1..=keys_max).contains(&r.limit) && !r.count_only && is_natural(r) && filtered == [0; 4];
-    !one_key && !pushed_down
+/// Whether a range may touch many keys. A limit does not bound that: the rest is counted, which can take seconds.
+fn is_large(r: &pb::RangeRequest) -> bool {
+    !r.range_end.is_empty()
 }
 
 /// Whether the keys' own order is asked for.

@@ -114,15 +114,14 @@ fn only_reads_that_may_touch_many_keys_leave_the_runtime() {
     let rows = [
         ("one key", pb::RangeRequest { key: "a".into(), ..Default::default() }, false),
         ("a prefix", prefix.clone(), true),
-        ("a page", pb::RangeRequest { limit: 64, ..prefix.clone() }, false),
-        ("a large page", pb::RangeRequest { limit: 65, ..prefix.clone() }, true),
+        ("a page", pb::RangeRequest { limit: 1, ..prefix.clone() }, true),
         ("a count", pb::RangeRequest { limit: 1, count_only: true, ..prefix.clone() }, true),
         ("a filter", pb::RangeRequest { limit: 1, max_create_revision: 9, ..prefix.clone() }, true),
         ("a sort", pb::RangeRequest { limit: 1, sort_target: 2, ..prefix.clone() }, true),
         ("a reverse", pb::RangeRequest { limit: 1, sort_order: 2, ..prefix }, true),
     ];
     for (name, range, large) in rows {
-        assert_eq!(is_large(&range, 64), large, "{name}");
+        assert_eq!(is_large(&range), large, "{name}");
     }
 }
 
