@@ -146,9 +146,9 @@ pub(super) async fn read(ctx: &Context, serializable: bool) -> Result<(), String
     if !serializable {
         ctx.consensus.read_barrier().await.map_err(|error| tonic::Status::from(error).message().to_owned())?;
     }
-    let everything =
-        pb::RangeRequest { key: "\0".into(), range_end: "\0".into(), limit: 1, keys_only: true, ..Default::default() };
-    let ranged = ctx.read(false, move |view| view.range(&everything).map(|_| ())).await;
+    // A range would count all keys, whatever its limit.
+    let one = pb::RangeRequest { key: "\0".into(), keys_only: true, ..Default::default() };
+    let ranged = ctx.read(false, move |view| view.range(&one).map(|_| ())).await;
     match ranged {
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) => Err(tonic::Status::from(error).message().to_owned()),
