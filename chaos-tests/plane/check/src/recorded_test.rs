@@ -78,7 +78,7 @@ fn with_responses(edit: impl Fn(&mut Request, &mut Response)) -> Vec<&'static st
 #[test]
 fn stored_rejection_lost_delete_and_gap_between_pages_are_found() {
     let rejected = with_responses(|_, response| response.code = if response.code == 201 { 403 } else { response.code });
-    assert_eq!(rejected, ["changes-are-requested", "errors-are-true"]);
+    assert_eq!(rejected, ["changes-are-requested", "errors-are-true", "requests-succeed"]);
     let lost =
         with_responses(|request, _| request.verb = if request.verb == Verb::Get { Verb::Delete } else { request.verb });
     assert!(lost.contains(&"writes-are-stored"), "{lost:?}");

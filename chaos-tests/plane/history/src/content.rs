@@ -24,7 +24,13 @@ impl Digest {
         (self.0 == stored.0 || self.0.starts_with(METADATA_ONLY)) && self.1 != stored.1
     }
 
-    /// The same for everything but the metadata.
+    /// Whether it has another API group than a stored object, and not because it was reduced to its metadata.
+    pub fn group_differs(&self, stored: &Digest) -> bool {
+        let [own, stored] = [self, stored].map(|it| it.0.split_once('/').unwrap_or_default().0);
+        own != stored && !self.0.starts_with(METADATA_ONLY)
+    }
+
+    /// Like [`Digest::metadata_differs`], for everything but the metadata.
     pub fn body_differs(&self, stored: &Digest) -> bool {
         self.0 == stored.0 && self.2 != stored.2
     }

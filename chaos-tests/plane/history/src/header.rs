@@ -7,6 +7,10 @@ use serde::{Deserialize, Serialize};
 /// The value of [`Header::format`]. It distinguishes these histories from the store's.
 pub const FORMAT: &str = "fairlead-plane-history/1";
 
+/// The scenario of a run on a cluster that the suite has not started. Its changes are those of one namespace, as the
+/// apiserver reported them, and its one apiserver may be a load balancer.
+pub const EXTERNAL: &str = "kubeconfig";
+
 /// Describes a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Header {

@@ -20,10 +20,10 @@ pub use event::{
     Informer, InformerStep, Memory, Phase, Process, ProcessInfo, ProcessStep, Record, Restore, Role, SANDBOX,
 };
 pub use file::{History, LINE_BYTES_MAX, RECORDS_MAX, ReadError, Recorder};
-pub use header::{FORMAT, Header, Limits};
+pub use header::{EXTERNAL, FORMAT, Header, Limits};
 pub use object::{
     CronJob, DaemonSet, Deployment, Facts, Item, Job, Key, Lease, Node, ONCE_LABEL, Object, Owner, Pod, PodPhase,
-    ReplicaSet, ReplicaStatus, Resources, StatefulSet, Taint, resource_name,
+    ReplicaSet, ReplicaStatus, Resources, SIDE_LABEL, StatefulSet, Taint, WIDGETS, resource_name,
 };
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

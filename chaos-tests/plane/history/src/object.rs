@@ -18,6 +18,12 @@ pub fn resource_name(group: &str, plural: &str) -> String {
 /// A label whose value is unique to one create call. Two objects with one value mean that the call was applied twice.
 pub const ONCE_LABEL: &str = "chaos.fairlead.io/once";
 
+/// Writers change this label, so that objects enter and leave a selection.
+pub const SIDE_LABEL: &str = "chaos.fairlead.io/side";
+
+/// The suite's custom resource. In each version, the one selectable field of its spec has the value of [`SIDE_LABEL`].
+pub const WIDGETS: &str = "widgets.chaos.fairlead.io";
+
 /// Names an object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(default)]

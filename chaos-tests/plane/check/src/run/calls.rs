@@ -69,6 +69,17 @@ impl<'h> Call<'h> {
         self.steps.iter().copied().filter(|step| step.side.is_sent())
     }
 
+    /// The position, code and reason of the apiserver's error, in its response or in its stream.
+    pub(crate) fn error(&self) -> Option<(usize, u16, &'h str)> {
+        let rejected = self.sent.filter(|reply| !reply.response.is_success());
+        rejected.map(|reply| (reply.pos, reply.response.code, reply.response.reason.as_str())).or_else(|| {
+            self.sent_steps().find_map(|step| match step.step {
+                WatchStep::Error { code, reason } => Some((step.pos, *code, reason.as_str())),
+                _ => None,
+            })
+        })
+    }
+
     /// The step with which a watch ended on either side.
     pub(crate) fn end(&self) -> Option<Step<'h>> {
         self.steps.iter().copied().find(|step| matches!(step.step, WatchStep::End | WatchStep::Error { .. }))

@@ -31,13 +31,14 @@ impl Run<'_> {
     /// Whether a copy contains something else than a version. False if the history has no digests of them.
     pub(crate) fn differs(&self, seen: Seen<'_>, version: &Version<'_>) -> bool {
         let both = self.digest(seen.pos, seen.index).zip(self.digest(version.pos, 0));
-        both.is_some_and(|(copy, stored)| copy.metadata_differs(stored) || copy.body_differs(stored))
+        both.is_some_and(|(copy, stored)| copy.metadata_differs(stored)) || self.body_differs(seen, version)
     }
 
     /// The same, apart from the metadata.
     pub(crate) fn body_differs(&self, seen: Seen<'_>, version: &Version<'_>) -> bool {
         let both = self.digest(seen.pos, seen.index).zip(self.digest(version.pos, 0));
-        both.is_some_and(|(copy, stored)| copy.body_differs(stored))
+        let has_one_group = version.object.key.resource != "events";
+        both.is_some_and(|(copy, stored)| copy.body_differs(stored) || has_one_group && copy.group_differs(stored))
     }
 
     /// What is wrong with a copy that claims to be a stored version, and the version if there is one. A copy that reports

@@ -15,7 +15,7 @@ mod world;
 use std::collections::BTreeMap;
 
 use fairlead_plane_history::{
-    Contents, Event, History, Impact, Limits, Phase, ProcessInfo, Request, Role, Verb, Version as Wanted,
+    Contents, EXTERNAL, Event, History, Impact, Limits, Phase, ProcessInfo, Request, Role, Verb, Version as Wanted,
 };
 
 pub(crate) use calls::{Call, Reply, Step};
@@ -183,6 +183,16 @@ impl<'h> Run<'h> {
     /// Whether a controller, scheduler or node agent sent a request.
     pub(crate) fn is_from_component(&self, call: &Call<'_>) -> bool {
         self.sender(call).is_some_and(|info| matches!(info.role, Role::Controller | Role::Scheduler | Role::Node))
+    }
+
+    /// Whether the cluster is one that the suite has not started.
+    pub(crate) fn is_external(&self) -> bool {
+        self.history.header.scenario == EXTERNAL
+    }
+
+    /// Whether a request went to an apiserver that is not Fairlead's.
+    pub(crate) fn has_foreign_server(&self, call: &Call<'_>) -> bool {
+        self.life(&call.request.server, call.pos).is_some_and(|life| life.info.foreign)
     }
 
     /// Whether a change is known to be a user's.

@@ -1,6 +1,6 @@
 //! Replays label and field selectors on object summaries.
 
-use fairlead_plane_history::{Facts, Object, PodPhase, Request, Scope};
+use fairlead_plane_history::{Facts, Object, PodPhase, Request, SIDE_LABEL, Scope, WIDGETS};
 
 enum Subject<'h> {
     Label(&'h str),
@@ -39,11 +39,12 @@ impl<'h> Selector<'h> {
     }
 
     fn parse(resource: &'h str, namespace: &'h str, labels: &'h str, fields: &'h str) -> Option<Selector<'h>> {
-        let field = |name| match (resource, name) {
+        let field = |name: &str| match (resource, name) {
             (_, "metadata.name") => Some(Subject::Name),
             (_, "metadata.namespace") => Some(Subject::Namespace),
             ("pods", "spec.nodeName") => Some(Subject::Node),
             ("pods", "status.phase") => Some(Subject::Phase),
+            (WIDGETS, _) if name.starts_with("spec.") => Some(Subject::Label(SIDE_LABEL)),
             _ => None,
         };
         let labels = split(labels).map(|text| term(text, |name| Some(Subject::Label(name))));

@@ -56,7 +56,8 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         let presupposes = |it: &Open<'_>| it.call.request.verb != Verb::Create && epoch.prev(version).is_none();
         let is_unrequested = open.get(&key).is_none_or(|open| !open.is_empty() && open.iter().all(presupposes))
             && !rejected.contains_key(&key);
-        if is_unrequested && version.known < setup_ends {
+        // In a cluster of the user's, other clients have objects of their own.
+        if is_unrequested && (version.known < setup_ends || run.is_external()) {
             continue;
         }
         let changes_owners = version.old.is_some_and(|old| old.owners != version.object.owners);

@@ -1,10 +1,13 @@
-//! Compares what errors claim with the store. A history does not show compaction, so 410 is not checked.
+//! Compares what errors claim with the store.
+
+use std::collections::HashMap;
 
 use fairlead_plane_history::{Request, Response, Verb, Version, WatchStep};
 
 use crate::Guarantee;
 use crate::findings::Findings;
-use crate::run::{Call, Epoch, Reply, Run, key_ref, ms};
+use crate::guarantees::{identities, lease_facts};
+use crate::run::{Call, Epoch, Reply, Run, key_ref, ms, pod_facts};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-56",
@@ -15,9 +18,12 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
     check,
 };
 
-const TOO_LARGE: &str = "ResourceVersionTooLarge";
+pub(super) const TOO_LARGE: &str = "ResourceVersionTooLarge";
+/// In the message of a conflict that the fence causes.
+const FENCED: &str = "no longer the leader";
 
 fn check(run: &Run<'_>, found: &mut Findings) {
+    let identities = identities(run);
     for (call, reply, epoch) in run.answered() {
         let (request, response) = (call.request, reply.response);
         if !has_fitting_code(request, response) {
@@ -25,11 +31,11 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 format!("{} sent the status {} with a response that has another", request.server, response.code);
             found.violation(reply.pos, [], summary);
         }
-        if let Some(is_true) = is_true_of_store(call, reply, epoch) {
+        if let Some(is_true) = is_true_of_store(run, call, reply, epoch, &identities) {
             found.case();
             if !is_true {
                 let (server, key, reason) = (&request.server, &request.key, &response.reason);
-                found.violation(reply.pos, [], format!("{server} rejected a write to {key} with a false {reason}"));
+                found.violation(reply.pos, [], format!("{server} rejected a request for {key} with a false {reason}"));
             }
         }
         // An eviction gets 429 from a disruption budget.
@@ -63,6 +69,7 @@ fn has_fitting_code(request: &Request, response: &Response) -> bool {
     match (response.reason.as_str(), request.verb) {
         ("NotFound", _) => response.code == 404,
         ("AlreadyExists" | "Conflict", _) => response.code == 409,
+        (_, _) if response.code == 409 => false,
         ("", _) if !has_objects && !response.is_success() => true,
         ("", Verb::Get | Verb::List | Verb::Watch) => response.code == 200,
         ("", Verb::Delete | Verb::DeleteCollection) => matches!(response.code, 200 | 202),
@@ -72,21 +79,74 @@ fn has_fitting_code(request: &Request, response: &Response) -> bool {
 }
 
 /// Whether the object was as a rejected write says at some time during the request. `None` if the history cannot tell.
-fn is_true_of_store(call: &Call<'_>, reply: Reply<'_>, epoch: &Epoch<'_>) -> Option<bool> {
-    let (request, key) = (call.request, &call.request.key);
-    let is_about_it = reply.response.object.as_ref().is_some_and(|about| about.name == key.name);
-    if reply.response.is_success() || !is_about_it || reply.pos >= epoch.complete_before || !epoch.stores(&key.resource)
-    {
+fn is_true_of_store(
+    run: &Run<'_>,
+    call: &Call<'_>,
+    reply: Reply<'_>,
+    epoch: &Epoch<'_>,
+    identities: &HashMap<&str, &str>,
+) -> Option<bool> {
+    let (request, key, response) = (call.request, &call.request.key, reply.response);
+    if response.is_success() || reply.pos >= epoch.complete_before {
         return None;
     }
-    let mut states = epoch.states(key_ref(key), call.pos, reply.pos).into_iter().map(|it| it.filter(|it| !it.deleted));
-    match (request.verb, reply.response.reason.as_str()) {
+    // A generated name is known only from the response.
+    let about = response.object.as_ref().map_or(&key.name, |about| &about.name);
+    let name = if key.name.is_empty() { about } else { &key.name };
+    let states = epoch.states((&key.resource, &key.namespace, name), call.pos, reply.pos);
+    let mut states = states.into_iter().map(|it| it.filter(|it| !it.deleted));
+    match (request.verb, response.reason.as_str()) {
+        (verb, "AlreadyExists" | "Conflict") if !verb.is_write() => Some(false),
+        (_, "Conflict") if may_be_deposed(call, reply, epoch, identities) => Some(true),
+        (_, "Conflict") if response.message.contains(FENCED) => Some(false),
+        _ if !epoch.stores(&key.resource) => None,
+        (_, "Conflict") => has_conflict(run, call, reply, epoch),
         (Verb::Create, "AlreadyExists") => Some(states.any(|it| it.is_some())),
-        (Verb::Update | Verb::Patch | Verb::Delete, "NotFound") => Some(states.any(|it| it.is_none())),
-        // A deposed leader gets a conflict too.
-        (Verb::Update, "Conflict") if request.fence.is_none() && request.if_rv.is_some() => Some(states.any(|it| {
-            it.is_none_or(|it| Some(it.revision) != request.if_rv || !["", &it.object.uid].contains(&&*request.if_uid))
-        })),
+        (Verb::Create, "NotFound") if request.subresource.is_empty() && *about == key.namespace => {
+            let namespaces = epoch.states(("namespaces", "", about), call.pos, reply.pos);
+            Some(namespaces.iter().any(|it| it.is_none_or(|it| it.deleted)))
+        }
+        (_, "NotFound") if response.object.is_none() => None,
+        // A token may be bound to an object that is gone.
+        (Verb::Create, "NotFound") if request.subresource == "token" => None,
+        (Verb::Create, "NotFound") if request.subresource.is_empty() => Some(false),
+        (verb, "NotFound") if verb.is_write() => Some(states.any(|it| it.is_none())),
+        _ => None,
+    }
+}
+
+/// Whether the Lease of a fenced write had another epoch or holder at some time during the request.
+fn may_be_deposed(call: &Call<'_>, reply: Reply<'_>, epoch: &Epoch<'_>, identities: &HashMap<&str, &str>) -> bool {
+    let Some((key, transitions)) = &call.request.fence else { return false };
+    epoch.states(key_ref(key), call.pos, reply.pos).into_iter().any(|state| {
+        state.filter(|it| !it.deleted).and_then(|it| lease_facts(it.object)).is_none_or(|lease| {
+            lease.transitions != *transitions || identities.get(&*lease.holder) != Some(&&*call.request.client)
+        })
+    })
+}
+
+/// Whether a precondition failed at some time during the request, or another write raced with it.
+fn has_conflict(run: &Run<'_>, call: &Call<'_>, reply: Reply<'_>, epoch: &Epoch<'_>) -> Option<bool> {
+    let request = call.request;
+    let states = epoch.states(key_ref(&request.key), call.pos, reply.pos);
+    let is_unmet = states.len() > 1
+        || states.iter().any(|state| {
+            state.filter(|it| !it.deleted).is_none_or(|it| {
+                request.if_rv.is_some_and(|rv| rv != it.revision) || !["", &it.object.uid].contains(&&*request.if_uid)
+            })
+        });
+    let objects = || states.iter().flatten().map(|it| it.object);
+    let is_terminating = objects().any(|it| it.deleted_at.is_some());
+    match (request.verb, request.subresource.as_str()) {
+        // Admission may lose a race for a quota.
+        (Verb::Create, "") => (!epoch.stores("resourcequotas") && !run.is_external()).then_some(false),
+        (Verb::Create, "binding") => {
+            Some(is_unmet || is_terminating || objects().filter_map(pod_facts).any(|pod| !pod.node.is_empty()))
+        }
+        // The history has no field managers.
+        (Verb::Patch, _) if reply.response.message.starts_with("Apply failed") => None,
+        (Verb::Delete, _) => Some(is_unmet || is_terminating && request.key.resource == "namespaces"),
+        (Verb::Update | Verb::Patch, _) => Some(is_unmet),
         _ => None,
     }
 }
@@ -129,5 +189,21 @@ mod tests {
             h.put(map(if bad { "b" } else { "a" }));
             h.respond(id, 409, |it| (it.reason, it.object) = ("Conflict".into(), Some(map("a").item())));
         });
+    }
+
+    #[test]
+    fn only_a_deposed_leader_is_fenced() {
+        for (verb, message) in [(Verb::Create, ""), (Verb::Update, FENCED), (Verb::Patch, ""), (Verb::Delete, "")] {
+            for (holder, transitions) in [("a", 1), ("", 0)] {
+                detects(&GUARANTEE, |h, bad| {
+                    h.candidate("a", false);
+                    h.put(map("x"));
+                    h.write("a", lease("a", 0));
+                    h.put(if bad { lease("a", 0) } else { lease(holder, transitions) });
+                    let id = h.request("a", verb, &map("x").key, |it| it.fence = Some((lease("", 0).key, 0)));
+                    h.respond(id, 409, |it| (it.reason, it.message) = ("Conflict".into(), message.into()));
+                });
+            }
+        }
     }
 }

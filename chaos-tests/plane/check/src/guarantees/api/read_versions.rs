@@ -44,6 +44,8 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                     found.violation(reply.pos, [], format!("{server} listed at revision {rv} when asked for {wanted}"));
                 }
             }
+            // A load balancer may hide several caches.
+            Version::Any if run.is_external() => {}
             // Upstream serves such lists from the store until its cache is ready, and then from an older cache.
             Version::Any => {
                 let Some(life) = run.life(server, call.pos).filter(|it| !it.info.foreign && reply.pos < it.end) else {

@@ -3,9 +3,11 @@
 //! The replay starts at the watch's resource version, at the end of its initial events, or, if it has neither, at the
 //! first step that cannot be a synthetic `ADDED`. It ends at the first flaw, the end of the stream, or a restore.
 
+use std::collections::BTreeMap;
+
 use fairlead_plane_history::{EventType, Item, Version as Wanted, WatchStep};
 
-use crate::run::{Call, Epoch, Selector, Step, Version, item_key, key_ref};
+use crate::run::{Call, Cursor, Epoch, Selector, Step, Version, item_key, key_ref};
 
 pub(super) enum Flaw<'a> {
     Skipped(&'a Version<'a>),
@@ -21,6 +23,36 @@ pub(super) struct Replayed<'a> {
     pub(super) unsent: Option<&'a Version<'a>>,
 }
 
+/// The revision after which the replay starts, and the position from which the steps belong to it.
+pub(super) fn start(call: &Call<'_>) -> Option<(u64, usize)> {
+    match call.request.version {
+        _ if call.request.initial_events => call.initial_events_end(),
+        Wanted::AtLeast(rv) => Some((rv, call.pos)),
+        _ => call.sent_steps().find_map(|step| match *step.step {
+            WatchStep::Bookmark { rv, .. } => Some((rv, step.pos)),
+            WatchStep::Event(kind, ref item) if kind != EventType::Added => Some((item.rv.saturating_sub(1), step.pos)),
+            _ => None,
+        }),
+    }
+}
+
+/// Whether the additions that a watch sent before a position are the selected objects at `revision` or at a later one.
+pub(super) fn has_sent_state(call: &Call<'_>, epoch: &Epoch<'_>, revision: u64, before: usize) -> Option<bool> {
+    let (selector, mut cursor) = (Selector::of_request(call.request)?, Cursor::new(epoch));
+    let sent = call.sent_steps().take_while(|step| step.pos < before).filter_map(|step| match step.step {
+        WatchStep::Event(_, item) => Some((item_key(selector.resource, item), item.rv)),
+        _ => None,
+    });
+    let sent: BTreeMap<_, _> = sent.collect();
+    let later = epoch.since(selector.resource, revision).take_while(|it| it.not_before < before);
+    let is_state = [revision].into_iter().chain(later.map(|it| it.revision)).any(|revision| {
+        cursor.advance(revision);
+        let state = cursor.select(&selector);
+        state.len() == sent.len() && state.iter().all(|it| sent.get(&key_ref(&it.object.key)) == Some(&it.revision))
+    });
+    Some(is_state || sent.values().any(|&rv| rv > epoch.last_revision()))
+}
+
 /// Calls `matched` for each event that is the expected one.
 pub(super) fn replay<'a>(
     call: &'a Call<'a>,
@@ -29,16 +61,11 @@ pub(super) fn replay<'a>(
 ) -> Replayed<'a> {
     let (request, mut replayed) = (call.request, Replayed::default());
     let (resource, Some(selector)) = (&request.key.resource, Selector::of_request(request)) else { return replayed };
-    let mut steps = call.sent_steps().take_while(|step| step.pos < epoch.end);
-    let start = match request.version {
-        Wanted::AtLeast(rv) if !request.initial_events => Some(rv),
-        _ => steps.find_map(|step| match *step.step {
-            WatchStep::Bookmark { rv, initial_events_end } if initial_events_end || !request.initial_events => Some(rv),
-            WatchStep::Event(kind, ref item) if kind != EventType::Added && !request.initial_events => Some(item.rv),
-            _ => None,
-        }),
-    };
-    let Some(start) = start.filter(|_| epoch.stores(resource)) else { return replayed };
+    let Some((start, from)) = start(call) else { return replayed };
+    let steps = call.sent_steps().skip_while(|step| step.pos < from).take_while(|step| step.pos < epoch.end);
+    if !epoch.stores(resource) || from >= epoch.end {
+        return replayed;
+    }
     let closed = call.end().and(call.steps.last()).map_or(usize::MAX, |step| step.pos);
     let changes = epoch.since(resource, start).take_while(|version| version.not_before < closed);
     let mut expected = changes.filter(|version| version.concerns(&selector)).peekable();

@@ -20,6 +20,9 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     for (call, _, epoch) in run.answered().filter(|(call, ..)| call.is_watch() && call.is_accepted()) {
         let replayed = replay(call, epoch, |_, _| found.case());
         let (server, client) = (&call.request.server, &call.request.client);
+        if let Some(step) = call.sent_steps().find(|step| *step.step == WatchStep::Undecodable) {
+            found.violation(step.pos, [], format!("{server} sent {client} an event that cannot be decoded"));
+        }
         match replayed.flaw {
             None => {
                 let resource = &call.request.key.resource;
@@ -103,6 +106,16 @@ mod tests {
             let changes = [h.put(map("a")), h.put(map("b")), h.put(map("a"))];
             h.event(id, Modified, &changes[0]);
             h.event(id, Modified, &changes[if bad { 2 } else { 1 }]);
+        });
+    }
+
+    #[test]
+    fn only_the_proxy_may_corrupt_an_event() {
+        detects(&GUARANTEE, |h, bad| {
+            let id = h.watch(|_| {});
+            let a = h.put(map("a"));
+            h.event(id, Added, &a);
+            h.step(id, if bad { Side::Both } else { Side::Client }, WatchStep::Undecodable);
         });
     }
 }

@@ -1,6 +1,8 @@
 //! Measures how long after a change an open watch sends it.
 
-use super::stream::replay;
+use fairlead_plane_history::Request;
+
+use super::stream::{has_sent_state, replay, start};
 use crate::Guarantee;
 use crate::findings::Findings;
 use crate::run::{Run, Version, ms, seconds};
@@ -8,7 +10,7 @@ use crate::run::{Run, Version, ms, seconds};
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-52",
     name: "watch-keeps-up",
-    statement: "Without a fault, an open watch sends each change within the catch-up time.",
+    statement: "Without a fault, an open watch sends its initial state and each change within the catch-up time.",
     check,
 };
 
@@ -18,6 +20,21 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         let due = |version: &Version<'_>, until| run.calm.overdue(version.at.max(reply.at), until, bound);
         let closed_at = call.end().map_or(u64::MAX, |end| end.at).min(epoch.end_at);
         let gone_at = run.life(&call.request.client, call.pos).map_or(u64::MAX, |life| run.at(life.stop));
+        // Until the replay starts, a watch without a version has sent only additions.
+        let before = start(call).map_or(usize::MAX, |(_, pos)| pos);
+        let until = run.at(before).min(closed_at).min(gone_at);
+        if !call.request.initial_events
+            && let Some(settled) = run.calm.settled(until, bound).filter(|&at| at >= reply.at)
+            && let Some(has_sent) = has_sent_state(call, epoch, epoch.floor(run.pos_at(settled)), before)
+        {
+            found.case();
+            if !has_sent {
+                let Request { server, client, key, .. } = call.request;
+                let summary =
+                    format!("{server} did not send {client} in time the {key} that existed at {}", seconds(settled));
+                found.violation(reply.pos, [call.pos], summary);
+            }
+        }
         let mut late = None;
         let replayed = replay(call, epoch, |version, step| {
             // The event counts only if the watch lived long enough to be late with it.
@@ -67,5 +84,18 @@ mod tests {
             }
             h.wait(6_000);
         });
+    }
+
+    #[test]
+    fn watch_without_a_version_owes_its_state_and_later_changes() {
+        for sent in [0, 1] {
+            detects(&GUARANTEE, |h, bad| {
+                let a = h.put(map("a"));
+                let id = h.watch(|it| it.version = fairlead_plane_history::Version::Latest);
+                let all = [a, h.put(map("b"))];
+                all.iter().take(if bad { sent } else { 2 }).for_each(|it| h.event(id, EventType::Added, it));
+                h.wait(6_000);
+            });
+        }
     }
 }

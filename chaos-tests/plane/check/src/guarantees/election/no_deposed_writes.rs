@@ -18,6 +18,10 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 fn check(run: &Run<'_>, found: &mut Findings) {
     let (identities, mut rejected) = (identities(run), 0);
     for call in run.calls.iter().filter(|call| call.request.fence.is_some() || is_leader_write(run, call)) {
+        // Only Fairlead's apiserver promises fencing, so its lack is no fault of the user's cluster.
+        if run.is_external() && run.has_foreign_server(call) {
+            continue;
+        }
         let request = call.request;
         let key =
             request.fence.as_ref().map(|(key, _)| key).or_else(|| Some(&run.sender(call)?.election.as_ref()?.lease));

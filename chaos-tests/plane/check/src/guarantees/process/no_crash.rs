@@ -16,6 +16,10 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 };
 
 fn check(run: &Run<'_>, found: &mut Findings) {
+    // Its processes are not observed.
+    if run.is_external() {
+        return;
+    }
     for (pos, _, event) in run.events() {
         let Event::Process(process) = event else { continue };
         let (name, Some(life)) = (&process.name, run.life(&process.name, pos)) else { continue };

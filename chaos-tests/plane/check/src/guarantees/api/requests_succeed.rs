@@ -1,0 +1,205 @@
+//! Looks for valid requests that fail or get no response while their apiserver is healthy.
+//!
+//! An apiserver is healthy from the catch-up time after the last fault on it or on the store. A fault on clients excuses only
+//! their waiting. Whether a 404, 409 or 410 is true is left to other guarantees.
+
+use std::collections::HashMap;
+
+use fairlead_plane_history::{Impact, Phase, Request, Role, Side, Verb, Version, WatchStep};
+
+use super::errors_are_true::TOO_LARGE;
+use crate::Guarantee;
+use crate::describe::action;
+use crate::findings::Findings;
+use crate::run::{Call, Calm, FaultSpan, Run, ms, seconds};
+
+pub(crate) static GUARANTEE: Guarantee = Guarantee {
+    id: "I-59",
+    name: "requests-succeed",
+    statement: "Without a fault on its apiserver or the store, a valid request succeeds, and no client waits for a \
+                response for longer than the catch-up time.",
+    check,
+};
+
+/// So many failures in a row, over more than the catch-up time, are a lasting failure.
+const FAILURES_MIN: usize = 3;
+
+/// Consecutive requests of one kind by one client that were not served.
+struct Streak {
+    first: usize,
+    /// The healthy time that they took.
+    waited: u64,
+    /// When they failed although the apiserver was healthy.
+    failures: Vec<u64>,
+}
+
+fn check(run: &Run<'_>, found: &mut Findings) {
+    let (bound, mut healthy, mut streaks) = (ms(run.limits.catch_up_ms), HashMap::new(), HashMap::new());
+    for call in &run.calls {
+        let Request { client, server, verb, key, .. } = call.request;
+        let healthy = &*healthy.entry(server).or_insert_with(|| healthy_periods(run, server));
+        let is_healthy =
+            |from: u64, to: u64| healthy.within(from, to.saturating_add(1)).eq([(from, to.saturating_add(1))]);
+        let (failure, kind) = (failure(run, call), (client, verb, &key.resource));
+        if failure.is_none() && call.sent.is_some() {
+            found.cases += u64::from(is_healthy(call.at, call.at));
+        }
+        let streak = streaks.entry(kind).or_insert(Streak { first: call.pos, waited: 0, failures: Vec::new() });
+        let gone = run.life(client, call.pos).map_or(usize::MAX, |life| life.stop);
+        let ended = call.sent.or(call.delivered).map_or(gone, |reply| reply.pos);
+        let calm = run.calm.within(call.at, run.at(ended)).flat_map(|(from, to)| healthy.within(from, to));
+        streak.waited = calm.fold(streak.waited, |sum, (from, to)| sum.saturating_add(to - from));
+        let first = streak.first;
+        let failed_at = failure.as_ref().map(|(pos, _)| run.at(*pos)).filter(|&at| is_healthy(at, at));
+        streak.failures.extend(failed_at);
+        let is_lasting = failed_at.is_some()
+            && streak.failures.len() >= FAILURES_MIN
+            && healthy.overdue(streak.failures[0], call.at, bound).is_some();
+        let problem = match &failure {
+            _ if streak.waited > bound => Some((call.pos, format!("no response within {}", seconds(bound)))),
+            // Not even an overloaded machine explains this.
+            Some(_) if is_lasting => failure.clone(),
+            // The user may inject faults that the history lacks, so only a lasting failure counts.
+            Some(_) if run.is_external() => None,
+            Some((pos, _)) => {
+                let (from, to) = (if *pos > ended { run.at(*pos) } else { call.at }, run.at(*pos));
+                failure.clone().filter(|_| is_healthy(from, to) && !run.is_overloaded(from, to))
+            }
+            None => None,
+        };
+        let has_delivered = call.sent_steps().any(|step| matches!(step.step, WatchStep::Event(..)));
+        if problem.is_some() || has_delivered || failure.is_none() && call.sent.is_some() {
+            streaks.remove(&kind);
+        }
+        if let Some((pos, problem)) = problem {
+            let summary =
+                format!("without a fault, {client} asked {server} to {} and got {problem}", action(call.request));
+            found.violation(pos, [first], summary);
+        }
+    }
+}
+
+fn healthy_periods(run: &Run<'_>, server: &str) -> Calm {
+    let spares_it = |fault: &FaultSpan<'_>| {
+        let mut targets = run.processes.iter().filter(|(name, _)| fault.targets(name)).peekable();
+        // A target that is no process of the history is the store, or a flood.
+        fault.impact == Impact::Targets
+            && targets.peek().is_some()
+            && targets.all(|(name, log)| *name != server && log.lives.iter().all(|it| it.info.role != Role::Store))
+    };
+    let faults = run.faults.iter().filter(|fault| !spares_it(fault));
+    let disturbed = faults.map(|fault| (fault.at, fault.end_at.saturating_add(ms(run.limits.catch_up_ms))));
+    Calm::between(disturbed.collect(), run.phase(Phase::Faults).map_or(u64::MAX, |pos| run.at(pos)), run.final_at)
+}
+
+/// The position and the description of a failure that the request itself does not explain.
+fn failure(run: &Run<'_>, call: &Call<'_>) -> Option<(usize, String)> {
+    let (request, epoch) = (call.request, run.epoch_at(call.pos));
+    let Some(reply) = call.sent else {
+        let broken = call.delivered.filter(|reply| reply.response.side == Side::Both);
+        return broken.map(|reply| (reply.pos, format!("a broken connection: {}", reply.response.message)));
+    };
+    let (response, is_foreign) = (reply.response, run.has_foreign_server(call));
+    let is_stored = request.subresource.is_empty() && epoch.stores(&request.key.resource);
+    let Some((pos, code, reason)) = call.error() else {
+        let has_body = response.list.is_some() || response.object.is_some() || call.is_watch() || call.is_removal();
+        return (is_stored && !has_body).then(|| (reply.pos, "a response that cannot be decoded".to_owned()));
+    };
+    let is_explained = match code {
+        409 | 410 => true,
+        404 => !is_stored || response.object.is_some() && !matches!(request.verb, Verb::List | Verb::Watch),
+        // Upstream has streamed lists only with a feature gate and a recent etcd.
+        _ if is_foreign && request.initial_events => true,
+        // A disruption budget, or upstream's cache of a kind that is read for the first time.
+        429 => request.subresource == "eviction" || is_foreign && !run.is_external(),
+        _ if reason == TOO_LARGE => match request.version {
+            Version::AtLeast(rv) | Version::Exact(rv) => is_foreign || rv > epoch.floor(call.pos),
+            _ => false,
+        },
+        401 | 500.. => false,
+        // A component acts on its cache and has limited rights, and admission checks pods against other objects.
+        _ if request.verb.is_write() => {
+            run.is_from_component(call)
+                || request.key.resource == "pods"
+                || response.message.contains("being terminated")
+        }
+        _ => code == 403 && run.sender(call).is_some_and(|info| info.role == Role::Node),
+    };
+    (!is_explained).then(|| (pos, format!("{code} {reason} {}", response.message).trim_end().to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_plane_history::EXTERNAL;
+
+    use super::*;
+    use crate::script::*;
+
+    fn list(h: &mut Script, took_ms: u64, code: u16, side: Side) {
+        let id = h.request("user", Verb::List, &map("").key, |_| {});
+        h.wait(took_ms);
+        h.respond(id, code, |it| it.side = side);
+    }
+
+    #[test]
+    fn only_a_recent_fault_on_the_server_excuses_a_failure() {
+        for code in [0, 200, 400, 403, 404, 429, 500, 504] {
+            for (target, later_ms) in [("api", 6_000), ("ctl", 0)] {
+                detects(&GUARANTEE, |h, bad| {
+                    h.write("user", map("a"));
+                    let fault = h.fault(if bad { target } else { "api" }, Impact::Targets);
+                    h.heal(fault);
+                    h.wait(if bad { later_ms } else { 4_000 });
+                    list(h, 0, code, Side::Both);
+                    h.wait(1);
+                });
+            }
+        }
+    }
+
+    #[test]
+    fn error_in_a_stream_is_a_failure_unless_it_was_injected() {
+        detects(&GUARANTEE, |h, bad| {
+            let id = h.watch(|_| {});
+            h.outage(10);
+            h.wait(6_000);
+            h.step(
+                id,
+                if bad { Side::Both } else { Side::Client },
+                WatchStep::Error { code: 429, reason: String::new() },
+            );
+        });
+    }
+
+    #[test]
+    fn waits_of_a_client_that_gives_up_are_added() {
+        detects(&GUARANTEE, |h, bad| {
+            h.write("user", map("a"));
+            (0..=u8::from(bad)).for_each(|_| list(h, 3_000, 0, Side::Client));
+        });
+    }
+
+    #[test]
+    fn external_cluster_may_fail_briefly() {
+        detects(&GUARANTEE, |h, bad| {
+            h.history.header.scenario = EXTERNAL.into();
+            for _ in 0..if bad { 7 } else { 4 } {
+                list(h, 0, 500, Side::Both);
+                h.write("user", map("a"));
+                h.wait(1_000);
+            }
+        });
+    }
+
+    #[test]
+    fn slow_failures_do_not_excuse_themselves_as_overload() {
+        let history = history(|h| {
+            for _ in 0..4 {
+                let id = h.send("user", &map("a"), |_| {});
+                h.wait(3_000);
+                h.respond(id, 500, |_| {});
+            }
+        });
+        assert_eq!(crate::check(&history).violated(), [GUARANTEE.name]);
+    }
+}
