@@ -170,6 +170,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "plane-run",
         &[
+            "api",
             "journal",
             "image",
             "pki",

@@ -39,10 +39,14 @@ pub(crate) struct Fault {
     pub(crate) may_go_unnoticed: bool,
 }
 
+/// The member of a store that a fault is aimed at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Role {
+#[non_exhaustive]
+pub enum Role {
+    /// The current leader.
     Leader,
+    /// Each other voter in turn.
     Follower,
 }
 
@@ -67,6 +71,12 @@ impl Faults {
         let list = list.ok_or_else(|| format!("expected only the key `faults`, with a list of 1 to {FAULTS_MAX}"))?;
         let each = list.iter().zip(1..).map(|(it, number)| fault(it).map_err(|why| format!("fault {number}: {why}")));
         each.collect::<Result<_, _>>().map(Faults)
+    }
+
+    /// Whether any fault is aimed at a member of the store.
+    #[must_use]
+    pub fn has_targets(&self) -> bool {
+        self.0.iter().any(|fault| fault.target.is_some())
     }
 
     /// The time that all faults take once, without their commands and the recoveries.

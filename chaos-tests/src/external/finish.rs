@@ -6,6 +6,7 @@ use fairlead_client::etcd::{Client, Error, kv};
 use futures::future::{join_all, select_ok};
 use tokio::time::{Instant, sleep};
 
+use super::Subject as _;
 use super::preflight::Endpoint;
 use super::run::Context;
 use crate::history::{Answer, Put, Range, Request};

@@ -6,6 +6,8 @@
 //! Guarantees: the run reads and writes only below a new prefix and its own leases, at a bounded rate, and removes both. It
 //! records no password and no command of a fault. A fault that was started is ended, also after an interruption.
 //! Non-goals: compacting, changing members or users, and injecting faults by itself.
+//!
+//! The schedule, the fault file and the probes work on any [`Subject`], and also serve runs on a Kubernetes cluster.
 
 mod command;
 mod faults;
@@ -15,8 +17,15 @@ mod inject;
 mod preflight;
 mod probes;
 mod run;
+mod schedule;
 mod settings;
+mod status;
+mod subject;
 
-pub use faults::Faults;
+pub use faults::{Faults, Role};
+pub use inject::{inject_faults, recovery};
+pub use probes::Probes;
 pub use run::run;
+pub use schedule::Schedule;
 pub use settings::Settings;
+pub use subject::{Probe, Subject, Target};

@@ -46,7 +46,7 @@ pub(super) async fn connect(settings: &Settings, prefix: &str) -> Result<Vec<End
             Ok((_, Some(problem))) => problems.push(format!("{url} {problem}")),
             Ok((endpoint, None)) => endpoints.push(endpoint),
             Err(error) if error.message().contains("not supported for learner") => {
-                (settings.show)(&format!("{url} is a learner: it gets no load and is not checked"));
+                (settings.schedule.show)(&format!("{url} is a learner: it gets no load and is not checked"));
             }
             Err(error) => problems.push(explain("read from", url, &error, settings)),
         }
@@ -57,7 +57,7 @@ pub(super) async fn connect(settings: &Settings, prefix: &str) -> Result<Vec<End
     if endpoints.is_empty() && problems.is_empty() {
         problems.push("--endpoints has no voting member".to_owned());
     }
-    if endpoints.iter().any(|it| it.version.is_none()) && settings.faults.0.iter().any(|it| it.target.is_some()) {
+    if endpoints.iter().any(|it| it.version.is_none()) && settings.schedule.faults.has_targets() {
         problems.push("a fault has a `target`, but this user may not call Status to find the leader".to_owned());
     }
     if !problems.is_empty() {
@@ -80,10 +80,10 @@ async fn check_members(settings: &Settings, endpoints: &[Endpoint]) -> Result<()
         }
         Err(error) => format!("cannot list the members: {error}"),
     };
-    if !settings.faults.0.is_empty() {
+    if !settings.schedule.faults.0.is_empty() {
         return Err(format!("{why}; --faults needs the client URL of every voting member"));
     }
-    (settings.show)(&format!("{why}; only members that respond at an endpoint are checked"));
+    (settings.schedule.show)(&format!("{why}; only members that respond at an endpoint are checked"));
     Ok(())
 }
 

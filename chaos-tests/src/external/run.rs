@@ -1,19 +1,20 @@
 //! The phases of a run on an external store, from the preflight to the reports.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_client::etcd::{self, kv};
+use fairlead_task::SpawnBoxed as _;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::preflight::{self, Endpoint};
-use super::probes::{Probes, RATE_SHARE};
-use super::{Settings, finish, inject};
+use super::{Probe, Probes, Role, Schedule, Settings, Subject, Target, finish, inject_faults, recovery, status};
 use crate::history::admin::{self, ADMIN_FROM, SET};
 use crate::history::external::{External, SCENARIO, SEVERAL_MEMBERS};
-use crate::history::{Answer, Answered, Event, Header, Limits, MemberStep, Outcome, Phase, SCHEMA};
-use crate::record::Recorder;
+use crate::history::{Answer, Answered, Event, FaultStep, Header, Limits, MemberStep, Outcome, Phase, SCHEMA};
+use crate::record::{Counted, Recorder};
 use crate::report::{self, Files};
 use crate::run::{Error, Ran, judge_history};
 use crate::traffic::etcd::{Crowd, Kind, Lull, Rate, Scope, Scribes, Traffic};
@@ -37,6 +38,8 @@ const REQUIRED: [u8; 3] = [1, 4, 23];
 const WATCHES_WITHIN: Duration = Duration::from_secs(30);
 /// The store's election timeout is not known, so the checkers assume twice the largest that etcd accepts.
 const ELECTION_MS: u64 = 100_000;
+/// Of the probes' lease.
+const LEASE_TTL_SECONDS: i64 = 60;
 
 /// What the parts of a run share.
 pub(super) struct Context {
@@ -61,10 +64,11 @@ impl Context {
             start_revision: endpoints.iter().map(|it| it.header.revision).max().unwrap_or(0),
             progress: endpoints.iter().all(Endpoint::has_reliable_progress),
         };
-        let history = settings.out.join(format!("{SCENARIO}-{id:x}.jsonl"));
-        std::fs::create_dir_all(&settings.out).map_err(|source| Error::File { path: settings.out.clone(), source })?;
+        let history = settings.schedule.out.join(format!("{SCENARIO}-{id:x}.jsonl"));
+        std::fs::create_dir_all(&settings.schedule.out)
+            .map_err(|source| Error::File { path: settings.schedule.out.clone(), source })?;
         let recorder = Arc::new(Recorder::create(&history, &header(settings, &endpoints, &external))?);
-        let rate = Rate::per_second(settings.rate - settings.rate.div_ceil(RATE_SHARE));
+        let rate = Rate::per_second(settings.schedule.load_rate());
         let scope = Arc::new(Scope::new(external.prefix, id, external.start_revision, external.progress, rate));
         for endpoint in &mut endpoints {
             endpoint.seat.scope = Some(Arc::clone(&scope));
@@ -74,24 +78,63 @@ impl Context {
         Ok(Context { settings: settings.clone(), endpoints, prefix, probe_lease: id, scope, history, recorder, stop })
     }
 
-    /// The time since the start.
-    pub(super) fn now(&self) -> Duration {
-        Duration::from_nanos(self.recorder.now())
-    }
-
-    pub(super) fn show(&self, line: &str) {
-        (self.settings.show)(&format!("{:6.1} s  {line}", self.now().as_secs_f64()));
-    }
-
-    /// Shows and records why the run cannot pass.
-    pub(super) fn doubt(&self, why: String) {
-        self.show(&why);
-        self.recorder.record(&Event::Doubt(why));
-    }
-
     pub(super) fn endpoint_of(&self, member_id: u64) -> Option<&Endpoint> {
         let number = self.scope.endpoint_of(member_id)?;
         self.endpoints.iter().find(|endpoint| endpoint.seat.member == number)
+    }
+}
+
+#[tonic::async_trait]
+impl Subject for Context {
+    fn schedule(&self) -> &Schedule {
+        &self.settings.schedule
+    }
+
+    fn stop(&self) -> &CancellationToken {
+        &self.stop
+    }
+
+    fn history(&self) -> &Path {
+        &self.history
+    }
+
+    fn now(&self) -> Duration {
+        Duration::from_nanos(self.recorder.now())
+    }
+
+    fn endpoints(&self) -> Vec<(u64, String)> {
+        self.endpoints.iter().map(|it| (it.seat.member, it.seat.url.clone())).collect()
+    }
+
+    fn counted(&self) -> Counted {
+        self.recorder.counted()
+    }
+
+    fn record_fault(&self, id: u64, step: FaultStep) {
+        self.recorder.fault(id, step);
+    }
+
+    fn record_doubt(&self, why: String) {
+        self.recorder.record(&Event::Doubt(why));
+    }
+
+    async fn probe(&self, index: usize, kind: Probe) -> bool {
+        let (client, lease) = (&self.endpoints[index].client, self.probe_lease);
+        match kind {
+            Probe::Write => client.put(kv::put(format!("{}probe", self.prefix), "")).await.is_ok(),
+            Probe::Renewal => match client.lease_renew(lease).await {
+                // At the start, after a long outage, and after a restore. Another probe may grant it first.
+                Err(etcd::Error::LeaseNotFound { .. }) => match client.lease_grant(LEASE_TTL_SECONDS, lease).await {
+                    Ok(_) => true,
+                    Err(error) => error.message().contains("lease already exists"),
+                },
+                renewed => renewed.is_ok(),
+            },
+        }
+    }
+
+    async fn find(&self, role: Role, round: usize) -> Result<Target, String> {
+        status::find(self, role, round).await
     }
 }
 
@@ -103,7 +146,7 @@ fn header(settings: &Settings, endpoints: &[Endpoint], external: &External) -> H
     let watch_ms = WATCHES_WITHIN.as_secs() * 1_000;
     Header {
         schema: SCHEMA,
-        seed: settings.seed,
+        seed: settings.schedule.seed,
         target: "store".to_owned(),
         version: endpoints.iter().find_map(|it| it.version.clone()).unwrap_or_default(),
         argv: settings.argv(),
@@ -136,14 +179,14 @@ pub async fn run(settings: &Settings, interrupt: &CancellationToken) -> Result<R
         for endpoint in endpoints.chunks(1) {
             finish::clean_up(endpoint, &prefix, Vec::new(), Duration::ZERO)
                 .await
-                .unwrap_or_else(|left| (settings.show)(&left));
+                .unwrap_or_else(|left| (settings.schedule.show)(&left));
         }
     }
     let context = Arc::new(context?);
-    context.show(&format!("sending at most {} requests a second, below {prefix}", settings.rate));
+    context.show(&format!("sending at most {} requests a second, below {prefix}", settings.schedule.rate));
     let recorded = record(&context, interrupt).await;
     let leases = [context.scope.leases(), vec![context.probe_lease]].concat();
-    let left = finish::clean_up(&endpoints, &prefix, leases, settings.recovery_timeout).await.err();
+    let left = finish::clean_up(&endpoints, &prefix, leases, settings.schedule.recovery_timeout).await.err();
     context.show(left.as_deref().unwrap_or("removed the run's keys and leases"));
     recorded?;
     let path = context.history.clone();
@@ -160,23 +203,27 @@ async fn record(context: &Arc<Context>, interrupt: &CancellationToken) -> Result
     let crowds = CLIENTS.map(|(kind, clients)| Crowd { kind, clients: clients.max(least(kind)), pause_ms: 1 });
     recorder.phase(Phase::Safety);
     let watches = Scribes::start(recorder, &seats)?;
-    let traffic = Traffic::start(&crowds, 0, settings.seed, settings.load_timeout, &seats, recorder, &Lull::default())?;
-    let (probes, mut probing) = Probes::start(context);
+    let traffic =
+        Traffic::start(&crowds, 0, settings.schedule.seed, settings.load_timeout, &seats, recorder, &Lull::default())?;
+    let (probes, mut probing) = Probes::start(context.clone());
+    for index in 0..seats.len() {
+        probing.spawn_boxed(status::poll(Arc::clone(context), Arc::clone(&probes), index));
+    }
     let load_over = context.stop.child_token();
     let load = async {
-        load_over.run_until_cancelled(sleep(settings.load_max())).await;
+        load_over.run_until_cancelled(sleep(settings.schedule.load_max())).await;
         traffic.stop().await;
     };
     let faults = async {
         let _stops_load = load_over.clone().drop_guard();
-        inject::all(context, &probes).await?;
+        inject_faults(&**context, &probes).await?;
         recorder.phase(Phase::Liveness);
-        inject::recovery(context, &probes).await
+        recovery(&**context, &probes).await
     };
     let ((), recovered) = tokio::join!(load, faults);
     probing.shutdown().await;
     probes.show_longest_gaps();
-    let patience = if recovered.is_ok() { settings.recovery_timeout } else { Duration::ZERO };
+    let patience = if recovered.is_ok() { settings.schedule.recovery_timeout } else { Duration::ZERO };
     recovered.unwrap_or_else(|why| context.doubt(why));
     if interrupt.is_cancelled() {
         context.doubt("the run was interrupted".to_owned());
@@ -216,7 +263,7 @@ fn check(context: &Context, left: Option<String>) -> Result<Ran, Error> {
     let summary = report::write(&files, &context.history, &history, &judged)?;
     Ok(Ran {
         scenario: SCENARIO.to_owned(),
-        seed: context.settings.seed,
+        seed: context.settings.schedule.seed,
         history: context.history.clone(),
         counted: context.recorder.counted(),
         faults: summary.faults.len() as u64,

@@ -12,7 +12,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 readonly here namespaces=(--net --uts --mount --pid --fork --mount-proc --kill-child --propagation private)
 if [ $# = 0 ]; then
     set -- store agents failures servers changes clock dev logs monitoring features production rotation \
-        readme external components released datastore swap chaos ${RELEASE_BIN:+upgrade}
+        readme external components released datastore swap chaos listwatch ${RELEASE_BIN:+upgrade}
     [ -n "${RELEASE_BIN:-}" ] || echo 'skipped: upgrade, because RELEASE_BIN is not set'
 fi
 [ -n "${FAIRLEAD_BIN:-}${FAIRLEAD_PACKAGE:-}" ] || { echo 'set FAIRLEAD_BIN or FAIRLEAD_PACKAGE' >&2; exit 1; }
@@ -29,7 +29,7 @@ if [[ " $* " == *' monitoring '* ]]; then
     for program in prometheus prometheus-node-exporter; do command -v $program >/dev/null || cannot_run "there is no $program"; done
     grep -qaF discovery/kubernetes "$(command -v prometheus)" || cannot_run "this prometheus lacks Kubernetes discovery, as Debian's does"
 fi
-[[ " $* " != *' swap '* ]] || command -v kubelet >/dev/null || cannot_run "FAIRLEAD_KUBERNETES_BIN lacks Kubernetes' programs"
+[[ ! " $* " =~ \ (listwatch|swap)\  ]] || command -v kubelet >/dev/null || cannot_run "FAIRLEAD_KUBERNETES_BIN lacks Kubernetes' programs"
 [[ ! " $* " =~ \ (logs|swap)\  ]] || command -v containerd >/dev/null || cannot_run 'there is no containerd'
 unshare "${namespaces[@]}" true || cannot_run 'the machines need root, with the right to create namespaces'
 

@@ -4,6 +4,7 @@
 
 mod auth;
 mod chaos_endpoints;
+mod chaos_kubeconfig;
 mod damage;
 mod data;
 mod flags;

@@ -6,6 +6,7 @@
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fairlead_client::tls::{Trust, client_config};
@@ -18,6 +19,7 @@ use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, DistinguishedName, ServerConfig};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, DuplexStream};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::time::Instant;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_util::sync::CancellationToken;
 
@@ -25,15 +27,17 @@ use crate::exchange::{self, Connection};
 use crate::proxy::{Listener, Route};
 use crate::upstream::{STREAMS_MAX, Upstream};
 
-const BUFFER_BYTES: usize = 32 << 10;
+pub(crate) const BUFFER_BYTES: usize = 32 << 10;
 /// An accept fails when file descriptors have run out, and would fail again at once.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
+/// What a link with limited bandwidth passes at once. Timers are too coarse to delay each chunk by itself.
+const BURST: Duration = Duration::from_millis(10);
 const H2: &[u8] = b"h2";
 const HTTP1: &[u8] = b"http/1.1";
 
 /// A listener's TLS settings for both sides.
 pub(crate) struct Tls {
-    serving: Arc<ServerConfig>,
+    pub(crate) serving: Arc<ServerConfig>,
     certificate: Option<CertificateDer<'static>>,
     identified: ClientConfig,
     anonymous: ClientConfig,
@@ -103,12 +107,17 @@ async fn relay(mut tcp: TcpStream, inner: DuplexStream, route: Arc<Route>) -> io
 }
 
 async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, route: &Route) -> io::Result<()> {
-    let mut buffer = vec![0; BUFFER_BYTES];
+    let (mut buffer, mut busy_until) = (vec![0; BUFFER_BYTES], Instant::now());
     loop {
         let length = from.read(&mut buffer).await.unwrap_or(0);
         route.shared.rules.connected(&route.client).await;
         if length == 0 {
             return to.shutdown().await;
+        }
+        let bandwidth = route.shared.bandwidth.load(Ordering::Relaxed);
+        if let Some(takes) = Duration::from_secs(length as u64).checked_div(bandwidth) {
+            busy_until = busy_until.max(Instant::now()) + takes;
+            tokio::time::sleep_until(busy_until - BURST).await;
         }
         to.write_all(&buffer[..length]).await?;
     }

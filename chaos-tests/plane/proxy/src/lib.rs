@@ -13,6 +13,7 @@ mod digest;
 mod exchange;
 mod frames;
 mod injected;
+mod pipe;
 mod proxy;
 mod record;
 mod request;
@@ -20,6 +21,7 @@ mod rule;
 mod stale;
 mod upstream;
 mod watch;
+mod webhook;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

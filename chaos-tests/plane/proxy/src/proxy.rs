@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use fairlead_client::tls::Identity;
@@ -40,6 +41,8 @@ pub(crate) struct Shared {
     pub(crate) recorder: Arc<Recorder>,
     tap: OnceLock<Tap>,
     pub(crate) rules: Rules,
+    /// Bytes a second in each direction of a client connection, or 0 for no limit.
+    pub(crate) bandwidth: AtomicU32,
     pub(crate) requests: Arc<Semaphore>,
     /// By the name of a Lease: the revision of its last write, and the client that holds it since.
     pub(crate) holders: Mutex<BTreeMap<String, (u64, Option<String>)>>,
@@ -81,6 +84,15 @@ pub(crate) struct Route {
 }
 
 impl Route {
+    pub(crate) fn new(shared: &Arc<Shared>, client: &str, backends: Vec<String>) -> Arc<Route> {
+        Arc::new(Route {
+            shared: shared.clone(),
+            client: client.to_owned(),
+            connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            current: Mutex::new((backends, shared.stop.child_token())),
+        })
+    }
+
     pub(crate) fn backends(&self) -> Vec<(String, SocketAddr)> {
         let (names, known) = (locked(&self.current).0.clone(), locked(&self.shared.backends));
         names.into_iter().filter_map(|name| known.get(&name).map(|address| (name, *address))).collect()
@@ -95,7 +107,7 @@ impl Route {
 /// A decoding proxy. It shuts down when its last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct Proxy {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
     routes: Arc<Mutex<BTreeMap<String, Arc<Route>>>>,
     _stop: Arc<DropGuard>,
 }
@@ -108,6 +120,7 @@ impl Proxy {
             recorder,
             tap: OnceLock::new(),
             rules: Rules::default(),
+            bandwidth: AtomicU32::new(0),
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
             holders: Mutex::default(),
             backends: Mutex::default(),
@@ -135,12 +148,7 @@ impl Proxy {
             let message = format!("client {} has a listener already", listener.client);
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, message));
         }
-        let route = Arc::new(Route {
-            shared: self.shared.clone(),
-            client: listener.client.clone(),
-            connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
-            current: Mutex::new((listener.backends, self.shared.stop.child_token())),
-        });
+        let route = Route::new(&self.shared, &listener.client, listener.backends);
         routes.insert(listener.client, route.clone());
         self.shared.spawn(connection::accept(socket, route, Arc::new(tls)));
         Ok(address)
@@ -158,6 +166,11 @@ impl Proxy {
     /// Puts a rule in force. Where several rules select a request or an event, the oldest applies.
     pub fn inject(&self, rule: Rule) -> Injected {
         self.shared.rules.add(rule)
+    }
+
+    /// Limits each direction of every client connection to so many bytes a second.
+    pub fn limit_bandwidth(&self, bytes_per_second: u32) {
+        self.shared.bandwidth.store(bytes_per_second, Ordering::Relaxed);
     }
 
     /// Passes each record of the proxy to `tap` too. There is one tap; returns false if it is taken.

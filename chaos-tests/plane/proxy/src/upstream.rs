@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fairlead_client::rest;
 use fairlead_http::{Body, client, tls};
 use futures::future::Either;
 use http::header::HOST;
@@ -45,9 +46,14 @@ struct Link {
     sender: Sender,
 }
 
+enum Transport {
+    Dialed(Dialer, Mutex<Link>),
+    /// A client with the user's credentials, which has its own connections.
+    Remote(rest::Client),
+}
+
 pub(crate) struct Upstream {
-    dialer: Dialer,
-    link: Mutex<Link>,
+    transport: Transport,
     /// The name of the apiserver.
     pub(crate) backend: String,
 }
@@ -62,22 +68,34 @@ impl Upstream {
     pub(crate) async fn connect(route: Arc<Route>, tls: Arc<ClientConfig>) -> io::Result<Upstream> {
         let dialer = Dialer { route, tls, lost: CancellationToken::new() };
         let link = dialer.connect().await?;
-        Ok(Upstream { dialer, backend: link.backend.clone(), link: Mutex::new(link) })
+        Ok(Upstream { backend: link.backend.clone(), transport: Transport::Dialed(dialer, Mutex::new(link)) })
+    }
+
+    pub(crate) fn remote(backend: &str, client: rest::Client) -> Upstream {
+        Upstream { backend: backend.to_owned(), transport: Transport::Remote(client) }
     }
 
     /// Waits until the connection has closed.
     pub(crate) async fn lost(&self) {
-        self.dialer.lost.cancelled().await;
+        match &self.transport {
+            Transport::Dialed(dialer, _) => dialer.lost.cancelled().await,
+            Transport::Remote(_) => std::future::pending().await,
+        }
     }
 
     pub(crate) async fn send(&self, request: Request<Full<Bytes>>) -> io::Result<Response<Incoming>> {
-        let mut link = self.link.lock().await;
+        let (dialer, mut link) = match &self.transport {
+            Transport::Dialed(dialer, link) => (dialer, link.lock().await),
+            Transport::Remote(client) => {
+                return client.forward(request).await.map_err(|error| io::Error::other(rest::chain(&error)));
+            }
+        };
         let usable = match &mut link.sender {
             Sender::Http1(sender) => sender.ready().await.is_ok(),
             Sender::Http2(sender) => !sender.is_closed(),
         };
         if !usable {
-            *link = self.dialer.connect().await?;
+            *link = dialer.connect().await?;
         }
         let (address, request) = (link.address, request.map(Body::new));
         let response = match &mut link.sender {

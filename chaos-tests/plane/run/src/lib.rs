@@ -10,6 +10,7 @@ pub mod busybox;
 mod cluster;
 mod endurance;
 mod error;
+pub mod external;
 mod fault;
 mod index;
 pub mod minimize;

@@ -9,7 +9,7 @@ use fairlead_chaos_tests::check::Judged;
 use fairlead_chaos_tests::report::{self as store_report, Files};
 use fairlead_chaos_tests::run::{self as store, Verdict};
 use fairlead_plane_check::{self as check, Report, Status, Violation, report};
-use fairlead_plane_history::{Event, Fault, FaultStep, Recording};
+use fairlead_plane_history::{EXTERNAL, Event, Fault, FaultStep, Recording};
 
 use crate::cluster::store_history;
 use crate::error::During as _;
@@ -56,7 +56,11 @@ fn open(path: &Path) -> Result<Recording, Error> {
 /// # Errors
 /// If the history cannot be read, or has no plan.
 pub fn replay_plan(path: &Path) -> Result<Plan, Error> {
-    serde_json::from_value(open(path)?.history.header.plan).during(format_args!("read the plan in {}", path.display()))
+    let header = open(path)?.history.header;
+    if header.scenario == EXTERNAL {
+        return Err(Error::Precondition("a run with --kubeconfig has no plan to repeat".to_owned()));
+    }
+    serde_json::from_value(header.plan).during(format_args!("read the plan in {}", path.display()))
 }
 
 /// Checks a history, and the store's history beside it.

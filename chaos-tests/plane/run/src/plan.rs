@@ -183,4 +183,8 @@ pub enum Fault {
         /// Whether the controller is in `system:masters`, to which no limit on seats applies.
         is_exempt: bool,
     },
+    /// The conversion webhook of the Widgets responds with 500.
+    FailConversion,
+    /// The Widgets are stored in their second version from now on.
+    ChangeStorageVersion,
 }

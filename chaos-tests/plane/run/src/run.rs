@@ -64,7 +64,7 @@ pub async fn run(plan: &Plan, target: &Target, options: &Options) -> Result<Ran,
 }
 
 async fn play(plan: &Plan, cluster: &Cluster) -> Result<(), Error> {
-    let nemesis = Nemesis::new(cluster, &plan.steps()).await?;
+    let nemesis = Nemesis::of_plan(cluster, plan).await?;
     let mut workloads = start_workloads(&nemesis, plan).await?;
     cluster.host().recorder().phase(StorePhase::Safety);
     run_waves(&nemesis, plan).await;

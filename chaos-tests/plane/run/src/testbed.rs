@@ -8,13 +8,14 @@ use fairlead_client::rest;
 use fairlead_plane_check::unconverged;
 use fairlead_plane_history::{ChangeJournal, Container, Content, Event, Phase, Recorder};
 use fairlead_plane_proxy::Proxy;
-use fairlead_plane_workload::{Context, Running, client_names};
+use fairlead_plane_workload::{Context, Environment, Running, client_names};
 use futures::future::{LocalBoxFuture, join_all};
 use tokio::time::sleep;
 
 use crate::cluster::{Journals, Observer};
 use crate::error::During as _;
 use crate::fault::{Injection, run_track};
+use crate::scenario::{has_containers, objects};
 use crate::{Error, Layout, Plan};
 
 /// A started cluster, real or simulated, on which a plan can run.
@@ -33,6 +34,9 @@ pub trait Testbed {
     fn real_containers(&self) -> Vec<Container> {
         Vec::new()
     }
+
+    /// Called when the workloads have created their objects.
+    fn after_setup(&self, _plan: &Plan) {}
 
     /// The apiservers' change journal, if it is checked.
     fn change_journal(&self) -> LocalBoxFuture<'_, Result<Option<ChangeJournal>, Error>> {
@@ -53,11 +57,10 @@ pub async fn start_workloads(testbed: &dyn Testbed, plan: &Plan) -> Result<Runni
     }
     let nodes = testbed.layout().node_names().collect();
     let context = Context { recorder: Arc::clone(testbed.recorder()), seed: plan.seed, nodes, configs };
-    let workloads = match crate::scenario::has_containers(&plan.scenario) {
-        true => Running::start_on_containers(&plan.workloads, context).await,
-        false => Running::start(&plan.workloads, context).await,
-    };
-    let workloads = workloads.during("start the workloads")?;
+    let mut environment = Environment::default();
+    (environment.has_containers, environment.objects) = (has_containers(&plan.scenario), objects(&plan.scenario));
+    let workloads = Running::start_in(&plan.workloads, context, &environment).await.during("start the workloads")?;
+    testbed.after_setup(plan);
     testbed.recorder().record(Phase::Faults);
     sleep(Duration::from_millis(plan.warm_up_ms)).await;
     Ok(workloads)

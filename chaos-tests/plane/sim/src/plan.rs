@@ -6,7 +6,7 @@ use anyhow::{Context as _, bail};
 use fairlead_chaos_tests::fault::Spec;
 use fairlead_chaos_tests::nemesis::Role;
 use fairlead_plane_run::{Fault, Plan, scenario};
-use fairlead_plane_workload::{Informing, Kind, Watched, Workload};
+use fairlead_plane_workload::{Informing, Kind, Objects, Watched, Workload};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -25,6 +25,9 @@ pub(crate) fn of(arguments: &Arguments) -> anyhow::Result<Plan> {
     };
     if let Some(step) = plan.steps().into_iter().find(|step| !fault::is_simulated(&step.fault)) {
         bail!("the fault {:?} of {} needs real processes: use `fairlead chaos run`", step.fault.name(), plan.scenario);
+    }
+    if scenario::objects(&plan.scenario) != Objects::Small {
+        bail!("{} needs real processes: use `fairlead chaos run`", plan.scenario);
     }
     // The store's own guarantees have a simulation of their own.
     plan.layout.store_clients = false;

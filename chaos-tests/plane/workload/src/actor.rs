@@ -7,10 +7,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use fairlead_api::object::Object;
 use fairlead_client::chance::Chance;
-use fairlead_client::rest::{Client, Config, DeleteOptions, Error, ListOptions, Propagation, Selection};
+use fairlead_client::rest::{Client, DeleteOptions, Error, ListOptions, Propagation, Selection};
 use fairlead_client::typed::Api;
 use fairlead_plane_history::Recorder;
 use fairlead_typed::ResourceKind;
+
+use crate::Objects;
 
 /// The label that names the client that an object belongs to.
 pub(crate) const CLIENT_LABEL: &str = "chaos.fairlead.io/client";
@@ -36,7 +38,11 @@ pub(crate) trait Actor: Send + Sync {
 pub(crate) struct Me {
     pub(crate) name: String,
     pub(crate) client: Client,
-    pub(crate) config: Config,
+    /// The namespace of writers, listers, watchers and informers.
+    pub(crate) namespace: String,
+    /// The namespace of probes and electors.
+    pub(crate) aside: String,
+    pub(crate) objects: Objects,
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) nodes: Arc<[String]>,
     /// Whether the nodes run real containers.

@@ -5,18 +5,16 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
 use fairlead_client::rest::{
-    AsOf, DeleteOptions, Error, Event, ListOptions, Patch, Propagation, Selection, WatchOptions,
+    Api, AsOf, DeleteOptions, Error, Event, ListOptions, Patch, Propagation, Selection, WatchOptions,
 };
-use fairlead_plane_history::ONCE_LABEL;
+use fairlead_plane_history::{ONCE_LABEL, SIDE_LABEL};
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::ConfigMap;
 
 use crate::actor::{Actor, Me};
-use crate::{ASIDE, NAMESPACE, raw};
+use crate::{Objects, bulk, widgets};
 
-/// Writers change this label, so that objects enter and leave the selection.
-const SIDE_LABEL: &str = "chaos.fairlead.io/side";
-pub(crate) const SELECTED: &str = "chaos.fairlead.io/side=a";
+const SELECTED: &str = "chaos.fairlead.io/side=a";
 
 /// How many resource versions a reader remembers.
 const VERSIONS_KEPT: usize = 32;
@@ -24,7 +22,10 @@ const VERSIONS_KEPT: usize = 32;
 /// How many ConfigMaps with generated names a writer keeps.
 const GENERATED_KEPT: usize = 2;
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+/// With [`Objects::Large`], one in so many writes is large.
+const LARGE_EVERY: u32 = 12;
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -34,9 +35,16 @@ pub(crate) fn changed(me: &Me, mut map: ConfigMap) -> ConfigMap {
     map
 }
 
+pub(crate) fn some_side(me: &Me) -> &'static str {
+    if me.below(3) == 0 { "b" } else { "a" }
+}
+
 fn on_a_side(me: &Me, map: ConfigMap) -> ConfigMap {
     let mut map = changed(me, map);
-    map.meta_mut().labels_mut().insert(SIDE_LABEL, if me.below(3) == 0 { "b" } else { "a" });
+    map.meta_mut().labels_mut().insert(SIDE_LABEL, some_side(me));
+    if me.objects == Objects::Large {
+        map.data_mut().insert("padding", if me.below(LARGE_EVERY) == 0 { bulk::padding(me) } else { String::new() });
+    }
     map
 }
 
@@ -49,11 +57,11 @@ pub(crate) struct Writer {
 impl Writer {
     /// A create that is not idempotent, so that it shows when a client repeats it.
     async fn generate(me: &Me) -> Result<(), Error> {
-        let mut map: ConfigMap = me.object(NAMESPACE, "");
+        let mut map: ConfigMap = me.object(&me.namespace, "");
         map.meta_mut().set_generate_name("generated-");
         map.meta_mut().labels_mut().insert(ONCE_LABEL, me.unique());
         me.create(&on_a_side(me, map)).await?;
-        for old in me.own::<ConfigMap>(NAMESPACE).await?.iter().skip(GENERATED_KEPT) {
+        for old in me.own::<ConfigMap>(&me.namespace).await?.iter().skip(GENERATED_KEPT) {
             me.delete(old, Propagation::Background).await?;
         }
         Ok(())
@@ -63,8 +71,8 @@ impl Writer {
 #[async_trait]
 impl Actor for Writer {
     async fn step(&self, me: &Me) -> Result<(), Error> {
-        let (api, name) = (me.api::<ConfigMap>(NAMESPACE), format!("shared-{}", me.below(me.size)));
-        let (choice, fresh) = (me.below(10), on_a_side(me, ConfigMap::named(NAMESPACE, &name)));
+        let (api, name) = (me.api::<ConfigMap>(&me.namespace), format!("shared-{}", me.below(me.size)));
+        let (choice, fresh) = (me.below(10), on_a_side(me, ConfigMap::named(&me.namespace, &name)));
         if choice == 0 {
             return Writer::generate(me).await;
         }
@@ -104,8 +112,19 @@ impl Versions {
     }
 }
 
-fn some_selection(me: &Me) -> Selection {
-    Selection { labels: if me.below(4) == 0 { SELECTED.to_owned() } else { String::new() }, ..Selection::default() }
+/// The writers' objects, in some version, and with `selects` only those on one side.
+pub(crate) fn collection(me: &Me, selects: bool) -> (Api, Selection) {
+    if me.objects == Objects::Widgets {
+        return widgets::collection(me, selects);
+    }
+    let labels = if selects { SELECTED.to_owned() } else { String::new() };
+    (me.api::<ConfigMap>(&me.namespace).untyped().clone(), Selection { labels, ..Selection::default() })
+}
+
+/// The client library has no exact lists. The proxy records the response, so it is only read.
+async fn list_at(me: &Me, api: &Api, version: &str) -> Result<(), Error> {
+    let query = format!("resourceVersionMatch=Exact&resourceVersion={version}");
+    me.client.get_raw(api.resource().path(&me.namespace, "", ""), query, "application/json").await.map(drop)
 }
 
 #[derive(Default)]
@@ -114,23 +133,18 @@ pub(crate) struct Lister(Versions);
 #[async_trait]
 impl Actor for Lister {
     async fn step(&self, me: &Me) -> Result<(), Error> {
-        let mut options = ListOptions { selection: some_selection(me), ..ListOptions::default() };
+        let (api, selection) = collection(me, me.below(4) == 0);
+        let mut options = ListOptions { selection, ..ListOptions::default() };
         match (me.below(6), self.0.choose(me)) {
             (0, Some(_)) => options.as_of = AsOf::Any,
             (1, Some((latest, _))) => options.as_of = AsOf::NotOlderThan(latest),
             (2, Some(_)) => options.limit = me.size,
-            (3, Some((_, old))) => {
-                // The client library has no exact lists. The proxy records the response, so it is only read.
-                let path = format!(
-                    "/api/v1/namespaces/{NAMESPACE}/configmaps?resourceVersionMatch=Exact&resourceVersion={old}"
-                );
-                return raw::get(&me.config, &path).await;
-            }
+            (3, Some((_, old))) => return list_at(me, &api, &old).await,
             _ => {}
         }
-        let api = me.api::<ConfigMap>(NAMESPACE);
         loop {
-            let page = api.untyped().list(&options).await?;
+            let page = api.list(&options).await?;
+            page.items.iter().for_each(|object| widgets::verify(me, &api, object));
             self.0.add(&page.resource_version);
             if page.continued.is_empty() {
                 return Ok(());
@@ -146,13 +160,13 @@ pub(crate) struct Watcher(Versions);
 #[async_trait]
 impl Actor for Watcher {
     async fn step(&self, me: &Me) -> Result<(), Error> {
-        let api = me.api::<ConfigMap>(NAMESPACE);
+        let (api, selection) = collection(me, me.below(4) == 0);
         let choice = me.below(8);
         let Some((latest, old)) = self.0.choose(me).filter(|_| choice != 0) else {
-            self.0.add(&api.untyped().list(&ListOptions::default()).await?.resource_version);
+            self.0.add(&api.list(&ListOptions::default()).await?.resource_version);
             return Ok(());
         };
-        let mut options = WatchOptions { selection: some_selection(me), ..WatchOptions::default() };
+        let mut options = WatchOptions { selection, ..WatchOptions::default() };
         match choice {
             1 => {}
             2 => options.after = "0".to_owned(),
@@ -161,19 +175,32 @@ impl Actor for Watcher {
             5 => options.after = old,
             _ => options.after = latest,
         }
-        let mut events = api.untyped().watch(&options).await?;
+        let opened = api.watch(&options).await;
+        // Upstream may have streamed lists turned off. The checkers see the response.
+        if options.initial.is_some() && opened.is_err() {
+            return Ok(());
+        }
         let read = async {
+            let mut events = opened?;
             while let Some(event) = events.next().await {
                 match event? {
                     // Only initial events may be out of order, and they are all additions.
-                    Event::Added(_) => {}
-                    Event::Modified(object) | Event::Deleted(object) => self.0.add(object.resource_version()),
+                    Event::Added(object) => widgets::verify(me, &api, &object),
+                    Event::Modified(object) | Event::Deleted(object) => {
+                        widgets::verify(me, &api, &object);
+                        self.0.add(object.resource_version());
+                    }
                     Event::Bookmark { resource_version, .. } => self.0.add(&resource_version),
                 }
             }
             Ok(())
         };
-        tokio::time::timeout(me.period * (1 + me.below(me.size)), read).await.unwrap_or(Ok(()))
+        let ended = tokio::time::timeout(me.period * (1 + me.below(me.size)), read).await.unwrap_or(Ok(()));
+        if ended.as_ref().is_err_and(Error::is_expired) && !matches!(options.after.as_str(), "" | "0") {
+            // Shows the checkers whether the store has lost that revision.
+            list_at(me, &api, &options.after).await?;
+        }
+        ended
     }
 }
 
@@ -182,10 +209,10 @@ pub(crate) struct Probe;
 #[async_trait]
 impl Actor for Probe {
     async fn step(&self, me: &Me) -> Result<(), Error> {
-        let api = me.api::<ConfigMap>(ASIDE);
+        let api = me.api::<ConfigMap>(&me.aside);
         match api.get(&me.name).await? {
             Some(map) => api.update(&changed(me, map)).await.map(drop),
-            None => me.ensure(&ConfigMap::named(ASIDE, &me.name)).await,
+            None => me.ensure(&ConfigMap::named(&me.aside, &me.name)).await,
         }
     }
 }

@@ -20,7 +20,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::actor::Me;
 use crate::config_maps::changed;
-use crate::{ASIDE, Electing, Ending};
+use crate::{Electing, Ending};
 
 struct Candidate {
     me: Arc<Me>,
@@ -53,14 +53,14 @@ impl Candidate {
     /// From a start to an exit.
     async fn live(&self) {
         let Electing { lease_seconds, renew_deadline_ms, retry_period_ms, .. } = self.settings;
-        let lease = Key::new("leases", ASIDE, &self.lease);
+        let lease = Key::new("leases", &self.me.aside, &self.lease);
         let election =
             history::Election { lease, lease_duration_ms: lease_seconds * 1000, renew_deadline_ms, retry_period_ms };
         let info = ProcessInfo { role: Role::Elector, election: Some(election), ..ProcessInfo::default() };
         self.process(ProcessStep::Start(Box::new(info)));
         let identity = self.me.unique();
         let election = Election {
-            namespace: ASIDE.to_owned(),
+            namespace: self.me.aside.clone(),
             lease_duration: Duration::from_secs(lease_seconds),
             renew_deadline: Duration::from_millis(renew_deadline_ms),
             retry_period: Duration::from_millis(retry_period_ms),
@@ -131,9 +131,9 @@ impl Candidate {
     }
 
     async fn write(&self, client: &Client) {
-        let maps = Api::<ConfigMap>::new(client).within(ASIDE);
+        let maps = Api::<ConfigMap>::new(client).within(&self.me.aside);
         while !self.stop.is_cancelled() {
-            let map = changed(&self.me, ConfigMap::named(ASIDE, &self.lease));
+            let map = changed(&self.me, ConfigMap::named(&self.me.aside, &self.lease));
             let patched = maps.patch(&self.lease, &Patch::Merge(map.fields.clone())).await;
             if patched.is_err_and(|error| error.is_not_found()) {
                 drop(maps.create(&map).await);

@@ -7,18 +7,17 @@ use std::time::Duration;
 
 use fairlead_api::object::Object;
 use fairlead_client::cache::{Delta, Informer, InformerOptions, Processor};
-use fairlead_client::rest::{Client, Error, ListOptions, Selection};
-use fairlead_client::typed::resource;
-use fairlead_plane_history::{self as history, InformerStep, Item, Scope};
+use fairlead_client::rest::{Error, ListOptions, Selection};
+use fairlead_plane_history::{self as history, InformerStep, Item, Scope, resource_name};
 use fairlead_plane_proxy::content_digest;
-use fairlead_typed::core_v1::{ConfigMap, Pod};
+use fairlead_typed::core_v1::Pod;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::actor::Me;
-use crate::config_maps::SELECTED;
-use crate::{Handler, Informing, NAMESPACE, Watched};
+use crate::config_maps::collection;
+use crate::{Handler, Informing, Watched};
 
 const SLOW_HANDLER: Duration = Duration::from_millis(100);
 
@@ -35,25 +34,24 @@ fn items(informer: &Informer) -> Vec<Item> {
     informer.lister().list().iter().map(|object| item(object)).collect()
 }
 
-/// A client's current informer and its label selector, once it has one.
-pub(crate) type Current = Option<(Informer, String)>;
+/// A client's current informer and its selectors, once it has one.
+pub(crate) type Current = Option<(Informer, Selection)>;
 
-/// Reports the informers whose caches differ from a live list. `client` makes the lists, so that they do not count as relists.
-pub(crate) async fn behind(client: &Client, all: &[(String, watch::Receiver<Current>)]) -> Result<Vec<String>, Error> {
+/// Reports the informers whose caches differ from a live list. `me` makes the lists, so that they do not count as relists.
+pub(crate) async fn behind(me: &Me, all: &[(String, watch::Receiver<Current>)]) -> Result<Vec<String>, Error> {
     let (mut lists, mut behind) = (BTreeMap::new(), Vec::new());
     for (name, current) in all {
         let current = current.borrow().clone();
-        let Some((informer, labels)) = current.filter(|(informer, _)| informer.is_synced()) else {
+        let Some((informer, selection)) = current.filter(|(informer, _)| informer.is_synced()) else {
             behind.push(format!("{name}: it has not synced"));
             continue;
         };
         let resource = informer.api().resource();
-        let live = match lists.entry((resource.clone(), labels.clone())) {
+        let live = match lists.entry((resource.clone(), selection.labels.clone(), selection.fields.clone())) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
-                let options =
-                    ListOptions { selection: Selection { labels, ..Selection::default() }, ..ListOptions::default() };
-                let list = client.api(resource).within(NAMESPACE).list_all(&options).await?;
+                let options = ListOptions { selection, ..ListOptions::default() };
+                let list = me.client.api(resource).within(&me.namespace).list_all(&options).await?;
                 entry.insert(BTreeSet::from_iter(list.items.iter().map(item)))
             }
         };
@@ -84,24 +82,21 @@ pub(crate) async fn run(
 }
 
 async fn inform(me: &Me, settings: &Informing, current: &watch::Sender<Current>, until: impl Future) {
-    let resource = match settings.resource {
-        Watched::ConfigMaps => resource::<ConfigMap>(),
-        Watched::Pods => resource::<Pod>(),
-    };
-    let labels = if settings.selects { SELECTED.to_owned() } else { String::new() };
+    let (api, selection) = collection(me, settings.selects);
+    let api = if settings.resource == Watched::Pods { me.api::<Pod>(&me.namespace).untyped().clone() } else { api };
     let scope = Scope {
-        resource: resource.name.to_string(),
-        namespace: NAMESPACE.to_owned(),
-        labels: labels.clone(),
-        ..Scope::default()
+        resource: resource_name(&api.resource().group_version.group, &api.resource().name),
+        namespace: me.namespace.clone(),
+        labels: selection.labels.clone(),
+        fields: selection.fields.clone(),
     };
     let options = InformerOptions {
-        selection: Selection { labels: labels.clone(), ..Selection::default() },
+        selection: selection.clone(),
         // Whole objects, so that their content can be compared with the store's.
         trim: |_| {},
     };
-    let informer = Informer::new(me.client.api(&resource).within(NAMESPACE), options);
-    current.send_replace(Some((informer.clone(), labels)));
+    let informer = Informer::new(api, options);
+    current.send_replace(Some((informer.clone(), selection)));
     let id = me.recorder.next_id();
     let record = |step| me.recorder.record(history::Informer { id, step });
     let record_with = |step, objects: &[Arc<Object>]| {

@@ -9,6 +9,7 @@
 mod actor;
 mod apps;
 mod batch;
+mod bulk;
 mod config_maps;
 mod elector;
 mod flood;
@@ -21,12 +22,14 @@ mod raw;
 mod running;
 mod scheduling;
 mod stalled;
+mod widgets;
 
 pub use flood::{FLOOD_KEYS, Flood, Flooded};
 pub use plan::{Electing, Ending, Handler, Informing, Kind, Watched, Workload, client_names};
 pub use pods::{IMAGE, POD_VARIABLE};
-pub use running::{Context, Running};
+pub use running::{Context, Environment, Objects, Running};
 pub use stalled::{Backlog, Stalled};
+pub use widgets::WIDGET_FIELDS;
 
 /// The namespace of the pods, and of the ConfigMaps that writers change.
 pub const NAMESPACE: &str = "chaos";

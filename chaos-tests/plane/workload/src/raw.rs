@@ -2,17 +2,13 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
-use fairlead_client::rest::{Config, Error, Login};
+use fairlead_client::rest::{Config, Login};
 use fairlead_client::tls::{Identity, Trust, client_config};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpSocket;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
-
-const TIME_MAX: Duration = Duration::from_secs(5);
-const RESPONSE_BYTES_MAX: u64 = 64 << 20;
 
 pub(crate) trait Connection: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
@@ -61,14 +57,4 @@ async fn connector(config: &Config) -> io::Result<TlsConnector> {
     let trust = if config.unverified { Trust::Everybody } else { Trust::Authorities(&authorities) };
     let settings = client_config(trust, identity.as_ref(), &[b"http/1.1"]).map_err(io::Error::other)?;
     Ok(TlsConnector::from(Arc::new(settings)))
-}
-
-/// Sends a request and discards the response, whatever its status.
-pub(crate) async fn get(config: &Config, path: &str) -> Result<(), Error> {
-    let exchange = async {
-        let connection = send(config, path, None).await?;
-        tokio::io::copy(&mut connection.take(RESPONSE_BYTES_MAX), &mut tokio::io::sink()).await.map(drop)
-    };
-    let result = tokio::time::timeout(TIME_MAX, exchange).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-    result.map_err(|error| Error::Unanswered { method: http::Method::GET, path: path.to_owned(), source: error.into() })
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fairlead_api::status::Reason;
 use fairlead_client::chance::Chance;
-use fairlead_client::rest::{self, Client, Options, chain};
+use fairlead_client::rest::{self, Client, Options, Pipe, chain};
 use fairlead_plane_history::{Event, Process, ProcessInfo, ProcessStep, Recorder, Role};
 use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::apps_v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use crate::actor::{Actor, Me};
 use crate::apps::Changer;
 use crate::{ASIDE, Error, Kind, NAMESPACE, Workload};
-use crate::{batch, config_maps, elector, garbage, informer, nodes, plan, scheduling};
+use crate::{batch, bulk, config_maps, elector, garbage, informer, nodes, plan, scheduling, widgets};
 
 /// The cluster has converged after this many successful checks in a row.
 const CONVERGED_CHECKS: u32 = 3;
@@ -45,6 +45,33 @@ pub struct Context {
     pub configs: BTreeMap<String, rest::Config>,
 }
 
+/// What differs from a run of small ConfigMaps on a cluster of the suite's own.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Environment {
+    /// Whether the nodes run real containers.
+    pub has_containers: bool,
+    /// What writers, listers, watchers and informers work on.
+    pub objects: Objects,
+    /// An existing namespace for those clients, and for probes and electors.
+    pub namespace: Option<String>,
+    /// Connections in place of [`Context::configs`], by client.
+    pub pipes: BTreeMap<String, Pipe>,
+}
+
+/// The objects of writers, listers, watchers and informers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Objects {
+    /// ConfigMaps of a few hundred bytes.
+    #[default]
+    Small,
+    /// Some have up to 1 MB. The first writer keeps `size` large ones in another namespace, and resumes watches of them.
+    Large,
+    /// Custom resources in two versions, whose CRD exists. There must be only one writer.
+    Widgets,
+}
+
 /// Workloads that run. Dropping this ends them at once.
 pub struct Running {
     recorder: Arc<Recorder>,
@@ -57,9 +84,11 @@ pub struct Running {
     finish: CancellationToken,
 }
 
-fn actor(kind: &Kind) -> Option<Arc<dyn Actor>> {
+fn actor(me: &Me, kind: &Kind) -> Option<Arc<dyn Actor>> {
     Some(match kind {
         Kind::Informer(_) | Kind::Elector(_) => return None,
+        Kind::Writer if me.objects == Objects::Widgets => Arc::new(widgets::Writer),
+        Kind::Writer if me.objects == Objects::Large && me.name == "writer-1" => Arc::new(bulk::Writer::default()),
         Kind::Writer => Arc::new(config_maps::Writer::default()),
         Kind::Lister => Arc::new(config_maps::Lister::default()),
         Kind::Watcher => Arc::new(config_maps::Watcher::default()),
@@ -85,18 +114,28 @@ impl Running {
     /// # Errors
     /// If a workload is invalid, a client has no configuration, or its first step still fails after 30 s.
     pub async fn start(workloads: &[Workload], context: Context) -> Result<Running, Error> {
-        Running::start_with(workloads, context, false, &|config, options| Client::new(config.clone(), options)).await
+        Running::start_in(workloads, context, &Environment::default()).await
     }
 
     /// The same for nodes with real containers and [`crate::IMAGE`]. Their pods never finish, so Jobs do not either.
     pub async fn start_on_containers(workloads: &[Workload], context: Context) -> Result<Running, Error> {
-        Running::start_with(workloads, context, true, &|config, options| Client::new(config.clone(), options)).await
+        Running::start_in(workloads, context, &Environment { has_containers: true, ..Environment::default() }).await
+    }
+
+    /// Like [`Running::start`], with other objects, namespaces or connections.
+    pub async fn start_in(
+        workloads: &[Workload],
+        context: Context,
+        environment: &Environment,
+    ) -> Result<Running, Error> {
+        Running::start_with(workloads, context, environment, &|config, options| Client::new(config.clone(), options))
+            .await
     }
 
     pub(crate) async fn start_with(
         workloads: &[Workload],
         context: Context,
-        has_containers: bool,
+        environment: &Environment,
         connect: &(dyn Fn(&rest::Config, Options) -> Result<Client, rest::Error> + Sync),
     ) -> Result<Running, Error> {
         Workload::check(workloads)?;
@@ -108,8 +147,6 @@ impl Running {
             if nodes.is_empty() && matches!(kind, Kind::Drain | Kind::FlappingNode | Kind::Packing | Kind::Preemption) {
                 return Err(Error::Invalid(format!("{name} needs a node")));
             }
-            let config =
-                context.configs.get(&name).ok_or_else(|| Error::Invalid(format!("{name} has no configuration")))?;
             let options = Options {
                 user_agent: name.clone(),
                 rate: 0.0,
@@ -117,13 +154,20 @@ impl Running {
                 chance: seeded(),
                 ..Options::default()
             };
+            let client = match (environment.pipes.get(&name), context.configs.get(&name)) {
+                (Some(pipe), _) => Client::piped(pipe.clone(), options),
+                (None, Some(config)) => connect(config, options),
+                (None, None) => return Err(Error::Invalid(format!("{name} has no configuration"))),
+            };
             let me = Me {
-                client: connect(config, options).map_err(|error| failed(&name, &error))?,
+                client: client.map_err(|error| failed(&name, &error))?,
                 name,
-                config: config.clone(),
+                namespace: environment.namespace.as_deref().unwrap_or(NAMESPACE).to_owned(),
+                aside: environment.namespace.as_deref().unwrap_or(ASIDE).to_owned(),
+                objects: environment.objects,
                 recorder: context.recorder.clone(),
                 nodes: Arc::clone(&nodes),
-                has_containers,
+                has_containers: environment.has_containers,
                 period: Duration::from_millis(*period_ms),
                 size: *size,
                 chance: seeded(),
@@ -131,7 +175,7 @@ impl Running {
             };
             clients.push((Arc::new(me), kind, index));
         }
-        if let Some((me, ..)) = clients.first() {
+        if let Some((me, ..)) = clients.first().filter(|_| environment.namespace.is_none()) {
             for name in [NAMESPACE, ASIDE] {
                 let namespace = Namespace::named("", name);
                 insist(me, || me.ensure(&namespace)).await?;
@@ -141,7 +185,7 @@ impl Running {
         let (stop, finish) = (CancellationToken::new(), CancellationToken::new());
         let (mut changing, mut lasting) = (JoinSet::new(), JoinSet::new());
         let (actors, kinds): (Vec<_>, Vec<_>) =
-            clients.iter().filter_map(|(me, kind, _)| Some(((Arc::clone(me), actor(kind)?), *kind))).unzip();
+            clients.iter().filter_map(|(me, kind, _)| Some(((Arc::clone(me), actor(me, kind)?), *kind))).unzip();
         for ((me, _), kind) in actors.iter().zip(&kinds) {
             record_start(me, if **kind == Kind::Probe { Role::Probe } else { Role::Workload });
         }
@@ -204,9 +248,7 @@ impl Running {
         let mut unmet: Vec<String> = join_all(all).await.into_iter().flatten().collect();
         // Without a client that acts there is no change for an informer to miss.
         if let Some((me, _)) = self.actors.first() {
-            unmet.extend(
-                informer::behind(&me.client, &self.informers).await.unwrap_or_else(|error| vec![chain(&error)]),
-            );
+            unmet.extend(informer::behind(me, &self.informers).await.unwrap_or_else(|error| vec![chain(&error)]));
         }
         unmet
     }

@@ -17,7 +17,8 @@ async fn run(cluster: &Cluster, workloads: &[Workload], seed: u64) -> (Vec<Event
     let recorder = std::sync::Arc::new(recorder);
     let configs = client_names(workloads).into_iter().map(|name| (name, Config::of_server(""))).collect();
     let context = Context { recorder: recorder.clone(), seed, nodes: vec!["node".to_owned()], configs };
-    let mut running = Running::start_with(workloads, context, false, &|_, _| Ok(cluster.client())).await.unwrap();
+    let mut running =
+        Running::start_with(workloads, context, &Default::default(), &|_, _| Ok(cluster.client())).await.unwrap();
     tokio::time::sleep(Duration::from_secs(60)).await;
     running.stop().await;
     tokio::time::sleep(Duration::from_secs(5)).await;

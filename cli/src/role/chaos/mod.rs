@@ -8,7 +8,9 @@ mod control;
 mod controller;
 mod doctor;
 mod endpoints;
+mod external;
 mod federation;
+mod kubeconfig;
 mod list;
 mod minimize;
 mod minimize_plane;
@@ -56,7 +58,7 @@ pub(crate) struct Chaos {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Run scenarios or a profile against a target, or check your own store with --endpoints; each run writes a history and a report.
+    /// Run scenarios or a profile against a target, or check your own store (--endpoints) or cluster (--kubeconfig); each run writes a history and a report.
     #[command(after_help = STATUSES)]
     Run(Box<run::Args>),
     /// Check a recorded history.

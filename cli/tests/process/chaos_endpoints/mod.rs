@@ -1,6 +1,6 @@
 //! `fairlead chaos run --endpoints` on stores that the tests start: no false alarm, no missed fault, and no harm to others.
 
-mod support;
+pub(crate) mod support;
 
 use fairlead_chaos_tests::cluster::process::{Config, PATIENT, Port, Target};
 use fairlead_client::etcd::{Credentials, authpb, kv};

@@ -10,15 +10,15 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
 
-pub(super) const FAIRLEAD: &str = env!("CARGO_BIN_EXE_fairlead");
+pub(crate) const FAIRLEAD: &str = env!("CARGO_BIN_EXE_fairlead");
 /// Part of every key, value and password that must not be recorded.
-pub(super) const SECRET: &str = "s3cr3t";
+pub(crate) const SECRET: &str = "s3cr3t";
 const PATIENCE: Duration = Duration::from_secs(180);
 /// Lasts until [`Run::finish`], so that a test's steps fall into the run on a machine of any speed.
-const HOLD: &str = "faults: [{name: hold, start: 'until [ -e release ]; do sleep 0.2; done', \
+pub(crate) const HOLD: &str = "faults: [{name: hold, start: 'until [ -e release ]; do sleep 0.2; done', \
     after: 100ms, for: 100ms, timeout: 10m, may-go-unnoticed: true}]";
 
-pub(super) fn config(members: usize) -> Config {
+pub(crate) fn config(members: usize) -> Config {
     let args = vec!["--unsafe-no-fsync".to_owned()];
     Config {
         members,
@@ -29,7 +29,7 @@ pub(super) fn config(members: usize) -> Config {
     }
 }
 
-pub(super) async fn start(config: Config) -> (Cluster, String, Client) {
+pub(crate) async fn start(config: Config) -> (Cluster, String, Client) {
     let cluster = Cluster::start(config).await.unwrap();
     let options = Options { request_timeout: PATIENCE, read_attempt_timeout: PATIENCE, ..Options::default() };
     let (endpoints, client) =
@@ -38,13 +38,13 @@ pub(super) async fn start(config: Config) -> (Cluster, String, Client) {
 }
 
 /// The number of keys and of leases in the store.
-pub(super) async fn contents(client: &Client) -> (i64, usize) {
+pub(crate) async fn contents(client: &Client) -> (i64, usize) {
     let all = pb::RangeRequest { range_end: "\0".into(), ..kv::key("\0") };
     (client.range(all).await.unwrap().count, client.leases().await.unwrap().leases.len())
 }
 
 /// Writes one key and compacts up to it, until it is dropped. Requests fail while a test's fault is active.
-pub(super) async fn write_and_compact(client: Client) {
+pub(crate) async fn write_and_compact(client: Client) {
     for round in 0u64.. {
         if let (Ok(put), 0) = (client.put(kv::put(format!("/registry/pods/{SECRET}"), SECRET)).await, round % 20) {
             client
@@ -57,7 +57,7 @@ pub(super) async fn write_and_compact(client: Client) {
 }
 
 /// A load balancer that passes the first connection to one member, and all later ones to another.
-pub(super) async fn balance(port: Port, first: String, later: String) {
+pub(crate) async fn balance(port: Port, first: String, later: String) {
     let (listener, mut tasks) =
         (tokio::net::TcpListener::bind(port.address()).await.unwrap(), tokio::task::JoinSet::new());
     for url in std::iter::once(first).chain(std::iter::repeat(later)) {
@@ -70,17 +70,21 @@ pub(super) async fn balance(port: Port, first: String, later: String) {
 }
 
 /// `fairlead chaos run` in a directory of its own.
-pub(super) struct Run {
-    pub(super) process: Child,
-    pub(super) directory: TempDir,
+pub(crate) struct Run {
+    pub(crate) process: Child,
+    pub(crate) directory: TempDir,
 }
 
 impl Run {
-    pub(super) fn start(endpoints: &str, faults: Option<&str>, flags: &[&str]) -> Run {
+    pub(crate) fn start(endpoints: &str, faults: Option<&str>, flags: &[&str]) -> Run {
+        Run::of(&["--endpoints", endpoints], faults, flags)
+    }
+
+    pub(crate) fn of(subject: &[&str], faults: Option<&str>, flags: &[&str]) -> Run {
         let directory = tempfile::tempdir().unwrap();
         let output = File::create(directory.path().join("output")).unwrap();
         let mut command = Command::new(FAIRLEAD);
-        command.args(["chaos", "run", "--out=out", "--endpoints", endpoints]).args(flags);
+        command.args(["chaos", "run", "--out=out"]).args(subject).args(flags);
         if let Some(faults) = faults {
             fs::write(directory.path().join("faults.yaml"), faults).unwrap();
             command.arg("--faults=faults.yaml");
@@ -89,25 +93,25 @@ impl Run {
         Run { process: command.stdout(output.try_clone().unwrap()).stderr(output).spawn().unwrap(), directory }
     }
 
-    pub(super) fn held(endpoints: &str, flags: &[&str]) -> Run {
+    pub(crate) fn held(endpoints: &str, flags: &[&str]) -> Run {
         Run::start(endpoints, Some(HOLD), flags)
     }
 
-    pub(super) fn read(&self, file: &str) -> String {
+    pub(crate) fn read(&self, file: &str) -> String {
         fs::read_to_string(self.directory.path().join(file)).unwrap_or_default()
     }
 
     /// The history or a report.
-    pub(super) fn path(&self, extension: &str) -> Option<PathBuf> {
+    pub(crate) fn path(&self, extension: &str) -> Option<PathBuf> {
         let mut paths = fs::read_dir(self.directory.path().join("out")).ok()?.map(|entry| entry.unwrap().path());
         paths.find(|path| path.extension().unwrap() == extension)
     }
 
-    pub(super) fn saved(&self, extension: &str) -> String {
+    pub(crate) fn saved(&self, extension: &str) -> String {
         self.path(extension).map(|path| fs::read_to_string(path).unwrap()).unwrap_or_default()
     }
 
-    pub(super) async fn until(&mut self, is_reached: impl Fn(&Run) -> bool) {
+    pub(crate) async fn until(&mut self, is_reached: impl Fn(&Run) -> bool) {
         let begun = Instant::now();
         while !is_reached(self) {
             assert!(
@@ -120,14 +124,14 @@ impl Run {
     }
 
     /// Waits until the history has this many more acknowledged puts.
-    pub(super) async fn puts(&mut self, count: usize) {
+    pub(crate) async fn puts(&mut self, count: usize) {
         let puts = |run: &Run| run.saved("jsonl").matches(r#""answer":{"put""#).count();
         let goal = puts(self) + count;
         self.until(|run| puts(run) >= goal).await;
     }
 
     /// Requires the exit status and the texts, and that no secret was printed or saved.
-    pub(super) async fn finish(&mut self, status: i32, texts: &[&str]) {
+    pub(crate) async fn finish(&mut self, status: i32, texts: &[&str]) {
         fs::write(self.directory.path().join("release"), "").unwrap();
         let exited = timeout(PATIENCE, self.process.wait()).await;
         let output = self.read("output");
@@ -139,13 +143,13 @@ impl Run {
     }
 
     /// The exit status of another chaos command on the saved history.
-    pub(super) async fn again(&self, command: &str) -> i32 {
+    pub(crate) async fn again(&self, command: &str) -> i32 {
         let output = Command::new(FAIRLEAD).args(["chaos", command]).arg(self.path("jsonl").unwrap()).output().await;
         output.unwrap().status.code().unwrap()
     }
 
     /// The report's word for a checker.
-    pub(super) fn word(&self, checker: &str) -> String {
+    pub(crate) fn word(&self, checker: &str) -> String {
         let summary: serde_json::Value = serde_json::from_str(&self.saved("json")).unwrap();
         let found = summary["guarantees"].as_array().unwrap().iter().find(|it| it["checker"] == checker);
         found.unwrap()["word"].as_str().unwrap().to_owned()

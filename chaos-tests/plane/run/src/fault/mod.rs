@@ -2,6 +2,7 @@
 
 mod api;
 pub(crate) mod clock;
+mod conversion;
 mod injection;
 mod machine;
 mod names;
@@ -17,22 +18,25 @@ use std::sync::{Arc, MutexGuard};
 use fairlead_client::rest;
 use fairlead_plane_history::{ChangeJournal, Container, Recorder};
 use fairlead_plane_proxy::Proxy;
-use fairlead_plane_workload::Backlog;
+use fairlead_plane_workload::{Backlog, Objects};
 use futures::future::LocalBoxFuture;
 
+use conversion::Conversion;
 use injection::no_effect;
 pub(crate) use injection::run_track;
 pub use injection::{EFFECT_WITHIN, Injection};
 pub use names::FAULTS;
 
 use crate::cluster::{Journals, Machine, Observer, matches};
+use crate::scenario::objects;
 use crate::testbed::Testbed;
-use crate::{Cluster, Component, Error, Fault, Layout, Step};
+use crate::{Cluster, Component, Error, Fault, Layout, Plan, Step};
 
 /// What the faults of a run share.
 pub(crate) struct Nemesis<'a> {
     cluster: &'a Cluster,
     backlog: Option<Backlog>,
+    conversion: Option<Conversion>,
 }
 
 impl<'a> Nemesis<'a> {
@@ -40,7 +44,16 @@ impl<'a> Nemesis<'a> {
     pub(crate) async fn new(cluster: &'a Cluster, steps: &[&Step]) -> Result<Nemesis<'a>, Error> {
         let stalls = steps.iter().any(|step| matches!(step.fault, Fault::StalledWatchers(_)));
         let backlog = if stalls { Some(api::write_backlog(cluster).await?) } else { None };
-        Ok(Nemesis { cluster, backlog })
+        Ok(Nemesis { cluster, backlog, conversion: None })
+    }
+
+    /// Prepares what the steps and the objects of a plan need.
+    pub(crate) async fn of_plan(cluster: &'a Cluster, plan: &Plan) -> Result<Nemesis<'a>, Error> {
+        let mut nemesis = Nemesis::new(cluster, &plan.steps()).await?;
+        if objects(&plan.scenario) == Objects::Widgets {
+            nemesis.conversion = Some(Conversion::start(cluster).await?);
+        }
+        Ok(nemesis)
     }
 }
 
@@ -69,6 +82,12 @@ impl Testbed for Nemesis<'_> {
         self.cluster.machines().iter().flat_map(Machine::running).collect()
     }
 
+    fn after_setup(&self, plan: &Plan) {
+        if objects(&plan.scenario) == Objects::Large {
+            store::limit_bandwidth(self.cluster);
+        }
+    }
+
     fn change_journal(&self) -> LocalBoxFuture<'_, Result<Option<ChangeJournal>, Error>> {
         Box::pin(self.cluster.change_journal())
     }
@@ -78,9 +97,8 @@ impl Testbed for Nemesis<'_> {
     }
 
     fn inject<'a>(&'a self, injection: &'a Injection<'a>) -> LocalBoxFuture<'a, Result<String, Error>> {
-        Box::pin(
-            async move { Active { cluster: self.cluster, backlog: self.backlog.as_ref(), injection }.inject().await },
-        )
+        let (backlog, conversion) = (self.backlog.as_ref(), self.conversion.as_ref());
+        Box::pin(async move { Active { cluster: self.cluster, backlog, conversion, injection }.inject().await })
     }
 }
 
@@ -88,6 +106,7 @@ impl Testbed for Nemesis<'_> {
 struct Active<'a> {
     cluster: &'a Cluster,
     backlog: Option<&'a Backlog>,
+    conversion: Option<&'a Conversion>,
     injection: &'a Injection<'a>,
 }
 
@@ -109,6 +128,8 @@ impl Active<'_> {
             Fault::StalledWatchers(count) => api::stall_watchers(self, *count).await,
             Fault::Overload { is_exempt } => overload::overload(self, *is_exempt).await,
             Fault::SilentWebhook => api::silent_webhook(self).await,
+            Fault::FailConversion => conversion::fail(self).await,
+            Fault::ChangeStorageVersion => conversion::change_storage_version(self).await,
             Fault::TouchReplicaSet => api::touch_replica_set(self).await,
             Fault::Kill => match self.cluster.machine(&self.target) {
                 Some(machine) => machine::kill_agent(self, machine).await,

@@ -28,6 +28,7 @@ pub const FAULTS: &[(&str, &str)] = &[
     ("F-95", "pods are force-deleted while their node is unreachable"),
     ("F-96", "the process of a container is killed"),
     ("F-97", "a controller offers twice the writes that the control plane can complete"),
+    ("F-98", "a conversion webhook fails, or a CRD gets another storage version"),
 ];
 
 fn action_name(action: Action) -> &'static str {
@@ -79,6 +80,8 @@ impl Fault {
             Fault::FreezeCache => "freeze-cache",
             Fault::StalledWatchers(_) => "stalled-watchers",
             Fault::SilentWebhook => "silent-webhook",
+            Fault::FailConversion => "fail-conversion",
+            Fault::ChangeStorageVersion => "change-storage-version",
             Fault::FlipOwner => "flip-owner",
             Fault::DeleteNode => "delete-node",
             Fault::ForceDeletePods => "force-delete-pods",

@@ -20,6 +20,8 @@ use crate::{Cluster, Error};
 
 /// How often a backup is saved until no write has come between it and the recorded state.
 const BACKUP_ATTEMPTS: usize = 10;
+/// 100 Mbit/s.
+const BYTES_PER_SECOND: u32 = 12_500_000;
 
 /// Holds everything between some apiservers and the store, until it is dropped.
 struct Cut<'a> {
@@ -29,15 +31,25 @@ struct Cut<'a> {
 
 impl<'a> Cut<'a> {
     fn new(active: &Active<'a>, apiservers: &str) -> Cut<'a> {
-        let store = active.cluster.store();
-        for apiserver in active.cluster.components().iter().filter(|it| matches(apiservers, it.name())) {
-            for member in store.members() {
-                store.links().impose(active.id, apiserver.name(), member.name(), LinkState::Hold);
-                store.links().impose(active.id, member.name(), apiserver.name(), LinkState::Hold);
-            }
-        }
-        Cut { links: store.links(), fault: active.id }
+        impose(active.cluster, active.id, apiservers, LinkState::Hold);
+        Cut { links: active.cluster.store().links(), fault: active.id }
     }
+}
+
+fn impose(cluster: &Cluster, id: u64, apiservers: &str, state: LinkState) {
+    let store = cluster.store();
+    for apiserver in cluster.components().iter().filter(|it| matches(apiservers, it.name())) {
+        for member in store.members() {
+            store.links().impose(id, apiserver.name(), member.name(), state);
+            store.links().impose(id, member.name(), apiserver.name(), state);
+        }
+    }
+}
+
+/// Limits all connections of the apiservers for the rest of the run. That is no fault, so it excuses nothing.
+pub(super) fn limit_bandwidth(cluster: &Cluster) {
+    impose(cluster, cluster.recorder().next_id(), "apiserver-*", LinkState::Rate(BYTES_PER_SECOND));
+    cluster.proxy().limit_bandwidth(BYTES_PER_SECOND);
 }
 
 impl Drop for Cut<'_> {

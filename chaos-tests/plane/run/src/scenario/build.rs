@@ -51,7 +51,7 @@ pub(super) fn informer() -> Workload {
 }
 
 /// Two each of writers, listers, watchers and probes, and three informers: a plain one, one that selects, one that restarts.
-pub(super) fn list_watch() -> Vec<Workload> {
+pub(crate) fn list_watch() -> Vec<Workload> {
     let pairs = [Kind::Writer, Kind::Lister, Kind::Watcher, Kind::Probe].map(|kind| Workload::new(kind).clients(2));
     let informers = [(false, false), (true, false), (false, true)];
     let informers = informers.map(|(selects, restarts)| Informing { selects, restarts, ..Informing::default() });

@@ -129,3 +129,24 @@ pub(super) fn restore_under_apiserver() -> Plan {
 pub(super) fn restore_with_bump() -> Plan {
     Plan { waves: vec![vec![vec![Step::new(Fault::Restore(100_000), "store", 4_000)]]], ..restore_under_apiserver() }
 }
+
+pub(super) fn large_objects() -> Plan {
+    let mut workloads = vec![Workload::new(Kind::Writer).period_ms(100).size(100)];
+    workloads.extend(list_watch().into_iter().map(|it| Workload { period_ms: 2 * it.period_ms, ..it.clients(1) }));
+    let steps = [Step::new(Fault::Kill, "apiserver-1", 500).after(15_000)];
+    let mut plan = plan(apiservers(1), workloads, steps, &["requests-succeed", "expiry-is-true", "watch-keeps-up"]);
+    // The 60 MB take 5 s to load, and a request may queue behind several MB.
+    (plan.limits.catch_up_ms, plan.limits.slow_ms, plan.calm_ms) = (12_000, 3_000, 25_000);
+    plan
+}
+
+pub(super) fn converted_kinds() -> Plan {
+    let workloads = list_watch().into_iter().map(|it| if it.kind == Kind::Writer { it.clients(1) } else { it });
+    let steps = [
+        Step::new(Fault::Kill, "apiserver-2", 500).after(2_000),
+        Step::new(Fault::ChangeStorageVersion, "apiserver-*", 0).after(2_000),
+        Step::new(Fault::FailConversion, "apiserver-*", 1_500).after(7_000),
+    ];
+    let required = ["requests-succeed", "reads-match-store", "watch-complete", "informer-converges"];
+    Plan { calm_ms: 8_000, ..plan(apiservers(2), workloads.collect(), steps, &required) }
+}

@@ -3,7 +3,7 @@
 //! A scenario has a descriptive name, and aliases: `S-nn` of the catalogue, `rule-n` of `docs/design/controllers.md`, and `P-n`
 //! for faults of release 469ad0c.
 
-mod build;
+pub(crate) mod build;
 mod control;
 mod election;
 pub(crate) mod endurance;
@@ -13,6 +13,8 @@ mod random;
 mod table;
 
 use std::time::Duration;
+
+use fairlead_plane_workload::Objects;
 
 pub use endurance::ENDURANCE;
 pub use table::{ALL, PROFILES, STORE_NAMES};
@@ -75,6 +77,15 @@ pub fn find(name: &str) -> Option<&'static Scenario> {
 /// Whether the nodes of a scenario run real containers.
 pub(crate) fn has_containers(name: &str) -> bool {
     name.starts_with("containers-")
+}
+
+/// What the clients of a scenario read and write. With large objects, all links of the apiservers have limited bandwidth.
+pub fn objects(name: &str) -> Objects {
+    match name {
+        "large-objects" => Objects::Large,
+        "converted-kinds" => Objects::Widgets,
+        _ => Objects::Small,
+    }
 }
 
 /// One round of a long run.

@@ -48,6 +48,10 @@ pub static ALL: &[Scenario] = scenarios! {
         "the store is restored from a backup while the apiserver runs (kubernetes#107457)";
     "restore-with-bump", "", Fixed(list_watch::restore_with_bump),
         "the same with --bump-revision and --mark-compacted";
+    "large-objects", "", Fixed(list_watch::large_objects),
+        "an apiserver restarts and watches resume, with objects of up to 1 MB behind links of 100 Mbit/s";
+    "converted-kinds", "", Fixed(list_watch::converted_kinds),
+        "custom resources are selected in two versions, while their CRD changes and their conversion webhook fails";
     "lease-update-fails", "S-40", Fixed(election::lease_update_fails),
         "a leader's renewals fail or hang (kubernetes#23731)";
     "uneven-lease-durations", "S-41", Fixed(election::uneven_lease_durations),
@@ -132,7 +136,7 @@ pub static ALL: &[Scenario] = scenarios! {
 pub static PROFILES: &[Profile] = &[
     Profile {
         name: "listwatch",
-        about: "apiservers, watches and informers; at most 7 minutes",
+        about: "apiservers, watches and informers; at most 9 minutes",
         scenarios: &[
             "lost-delete-event",
             "watch-during-cache-reset",
@@ -146,6 +150,8 @@ pub static PROFILES: &[Profile] = &[
             "stalled-watchers",
             "restore-under-apiserver",
             "disordered-events",
+            "large-objects",
+            "converted-kinds",
             "listwatch-mixed",
         ],
     },
