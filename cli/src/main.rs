@@ -86,6 +86,8 @@ enum Role {
     Dev(role::dev::Args),
     #[command(hide = true)]
     DevNode(role::dev::node::Args),
+    /// Make a directory for KUBEBUILDER_ASSETS, so that envtest suites run on Fairlead, and print its path.
+    Envtest(role::envtest::Args),
     /// Run a store, a control plane and nodes on this machine, with a prompt for injecting faults.
     Demo(role::demo::Args),
     /// Find the root cause of a stuck object or a blocked connection.
@@ -191,6 +193,7 @@ fn run(role: Role) -> ExitCode {
         Role::FederationControllers(args) => role::federation::controllers(&args),
         Role::Dev(args) => role::dev::run(&args),
         Role::DevNode(args) => role::dev::node::run(&args),
+        Role::Envtest(args) => role::envtest::run(&args),
         Role::Demo(args) => role::demo::run(&args).unwrap_or_else(|error| {
             eprintln!("fairlead demo: {error:#}");
             ExitCode::FAILURE

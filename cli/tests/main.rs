@@ -6,6 +6,7 @@ mod dashboard;
 mod demo;
 mod dev;
 mod differential;
+mod envtest;
 mod kubectl;
 mod swap;
 mod upstream;

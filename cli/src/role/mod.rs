@@ -9,6 +9,7 @@ pub(crate) mod controllers;
 pub(crate) mod dashboard;
 pub(crate) mod demo;
 pub(crate) mod dev;
+pub(crate) mod envtest;
 pub(crate) mod federation;
 pub(crate) mod history;
 pub(crate) mod image;
