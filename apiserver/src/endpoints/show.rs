@@ -85,10 +85,7 @@ impl Showing {
         if self.store.model().converter().is_none() {
             return Ok(None);
         }
-        match self.store.in_version(objects, &self.kind).await {
-            Err(_) if self.is_conversion_optional() => Ok(None),
-            converted => converted.map(Some),
-        }
+        self.store.in_version(objects, &self.kind, self.is_conversion_optional()).await.map(Some)
     }
 
     /// The object in the version that is asked for.

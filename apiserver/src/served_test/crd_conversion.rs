@@ -305,3 +305,19 @@ async fn events_are_selected_by_the_fields_of_the_requested_group() {
         assert_eq!(list.json()["items"].as_array().unwrap().len(), count, "{selector}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn metadata_does_not_wait_for_a_webhook_that_hangs() {
+    let (setting, silent) = (Setting::new().await, std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let (server, url) = (&setting.server, format!("https://{}", silent.local_addr().unwrap()));
+    server.define(&definition(&setting.hook, "v1").replace("a.b", "c.d").replace(&setting.hook.url, &url)).await;
+    server
+        .yaml("POST /apis/c.d/v1/namespaces/default/hosts", "{apiVersion: c.d/v1, kind: Host, metadata: {name: a}}")
+        .await;
+    let metadata = ["accept: application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io"];
+    let list = tokio::time::timeout(
+        std::time::Duration::from_secs(3),
+        server.send("GET /apis/c.d/v1beta1/hosts", &metadata, ""),
+    );
+    assert_eq!(list.await.unwrap().json()["items"][0]["metadata"]["name"], "a");
+}

@@ -138,7 +138,7 @@ fn record(ctx: &Context, probe: &Probe, check: Check, passed: bool) {
     server.healthchecks_total.with_label_values(&[probe.name, check.name(), status]).inc();
 }
 
-/// The read that says whether reads work: one key, of all there are.
+/// The read that says whether reads work: one key.
 ///
 /// # Errors
 /// The text that a client would have been given.

@@ -246,9 +246,11 @@ async fn new_events_do_not_wait_for_old_history() {
     let cacher = remote.cacher(Config::default());
     sleep(SECOND).await;
     assert_eq!(remote.transferred(), 1);
-    let mut old = cacher.watch(after(Revision::new(2))).await.unwrap();
-    fairlead_task::spawn(async move { while old.next().await.is_ok() {} });
-    sleep(SECOND).await;
+    for revision in [2, 100] {
+        let mut old = cacher.watch(after(Revision::new(revision))).await.unwrap();
+        fairlead_task::spawn(async move { while old.next().await.is_ok() {} });
+        sleep(SECOND).await;
+    }
     let mut recent = cacher.watch(after(last.back(1))).await.unwrap();
     for expected in [last, remote.write(1, Some(0)).await] {
         assert_eq!(timeout(SECOND, recent.next()).await.unwrap().unwrap().revision(), expected);

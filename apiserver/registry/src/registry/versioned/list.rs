@@ -37,7 +37,7 @@ impl Store {
             // Where any state will do, a cache returns all of it at once.
             let is_whole = wanted.at == At::Any && page.continue_token.is_none();
             let limit = wanted.limit.filter(|_| !is_whole).map_or(usize::MAX, Into::into);
-            let mut rest = self.in_version(&page.objects, kind).await?.into_iter();
+            let mut rest = self.in_version(&page.objects, kind, false).await?.into_iter();
             let selected = rest.by_ref().filter(|object| wanted.predicate.matches(&object.attributes));
             objects.extend(selected.take(limit - objects.len()));
             let has_more = rest.len() > 0 || page.continue_token.is_some();

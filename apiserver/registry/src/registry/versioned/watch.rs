@@ -125,10 +125,7 @@ impl Converting {
 
     async fn convert(&mut self) -> Result<(), Status> {
         let stored: Vec<_> = self.received.iter().flat_map(Received::states).cloned().collect();
-        let mut converted = match self.store.in_version(&stored, &self.kind).await {
-            Err(_) if self.is_optional => stored.into_iter(),
-            converted => converted?.into_iter(),
-        };
+        let mut converted = self.store.in_version(&stored, &self.kind, self.is_optional).await?.into_iter();
         for Received { event, before, after } in std::mem::take(&mut self.received) {
             let [before, after] = [before, after].map(|state| {
                 state.and_then(|_| converted.next()).filter(|object| self.predicate.matches(&object.attributes))

@@ -162,8 +162,14 @@ impl Reader<'_> {
         let has_met_another = state.segments.covers(self.position);
         state.segments.shrink_to(self.replay.bytes_max);
         let woken = state.waiting.extract_if(start..self.position, |_, _| true).count();
+        // The other reader will pass this one's watchers, so a newer watcher need not wait behind both.
+        let makes_way = state.readers.iter().flatten().any(|other| *other < self.position)
+            && state.waiting.range(self.position.next()..).any(|(_, watchers)| !watchers.is_closed());
         drop(state);
         self.unasked = if woken > 0 { 0 } else { self.unasked + gathered.bytes };
-        !has_met_another && self.unasked < self.replay.bytes_max / 4 && !self.replay.shared.covers(self.position)
+        !has_met_another
+            && !makes_way
+            && self.unasked < self.replay.bytes_max / 4
+            && !self.replay.shared.covers(self.position)
     }
 }

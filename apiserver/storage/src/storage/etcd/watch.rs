@@ -11,6 +11,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use fairlead_client::etcd::mvccpb::event::EventType;
 use fairlead_client::etcd::{self, Client, WatchOptions, kv, mvccpb, pb};
+use futures::future::BoxFuture;
 
 use super::timeline::{Timeline, Witness};
 use super::{COMPACTED, change, header_revision, read_error};
@@ -44,6 +45,9 @@ pub(super) struct EtcdWatch {
     deletion: Option<Witness>,
     /// Whether the witnesses have been checked since the current stream was opened.
     is_verified: bool,
+    /// Steps that go on where a caller stopped waiting. On a slow link they might otherwise never end.
+    opening: Option<BoxFuture<'static, (etcd::Watch, Result<(), etcd::Error>)>>,
+    verifying: Option<BoxFuture<'static, Result<(), etcd::Error>>>,
 }
 
 impl EtcdWatch {
@@ -65,6 +69,8 @@ impl EtcdWatch {
             put: timeline.record(restore, Revision::ZERO, None),
             deletion: None,
             is_verified: false,
+            opening: None,
+            verifying: None,
         }
     }
 
@@ -75,15 +81,28 @@ impl EtcdWatch {
                 return Err(self.restores.expired(self.position));
             }
             if !self.watch.is_open() {
-                self.is_verified = false;
-                self.watch.restart_from(self.witnessed.next().to_wire());
-                let opened = self.watch.open().await;
+                (self.is_verified, self.verifying) = (false, None);
+                let opening = self.opening.get_or_insert_with(|| {
+                    let mut watch = std::mem::replace(&mut self.watch, self.client.watch(self.options.clone()));
+                    watch.restart_from(self.witnessed.next().to_wire());
+                    Box::pin(async move {
+                        let opened = watch.open().await;
+                        (watch, opened)
+                    })
+                });
+                let (watch, opened) = opening.await;
+                (self.watch, self.opening) = (watch, None);
                 opened.or_else(|error| self.failed(error))?;
             } else if self.is_verified {
                 return Ok(());
             } else {
-                let witnesses = [self.put.as_ref(), self.deletion.as_ref()];
-                match verify(&self.client, &self.timeline, self.restore, self.key.clone(), witnesses).await {
+                let verifying = self.verifying.get_or_insert_with(|| {
+                    let (timeline, witnesses) = (Arc::clone(&self.timeline), [self.put.clone(), self.deletion.clone()]);
+                    Box::pin(verify(self.client.clone(), timeline, self.restore, self.key.clone(), witnesses))
+                });
+                let verified = verifying.await;
+                self.verifying = None;
+                match verified {
                     Ok(()) => self.is_verified = true,
                     Err(error) if error.is_transient() => tokio::time::sleep(RETRY_PAUSE).await,
                     Err(error) => return Err(Error::unavailable(error)),
@@ -133,11 +152,11 @@ impl EtcdWatch {
 
 /// Compares the store with what was seen of it, and reports any difference to the timeline.
 async fn verify(
-    client: &Client,
-    timeline: &Timeline,
+    client: Client,
+    timeline: Arc<Timeline>,
     restore: Restore,
     scope: Bytes,
-    witnesses: [Option<&Witness>; 2],
+    witnesses: [Option<Witness>; 2],
 ) -> Result<(), etcd::Error> {
     let sent = timeline.sent();
     let header = client.range(pb::RangeRequest { count_only: true, ..kv::key(scope.clone()) }).await?.header;
@@ -181,7 +200,7 @@ impl BackendWatch for EtcdWatch {
     }
 
     fn omit_previous(&mut self) {
-        self.watch = self.client.watch(self.options.clone());
+        (self.watch, self.opening) = (self.client.watch(self.options.clone()), None);
     }
 
     async fn request_progress(&mut self) -> Result<(), Error> {
