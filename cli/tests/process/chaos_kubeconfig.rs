@@ -85,7 +85,7 @@ async fn false_410_and_lost_events_are_violations() {
     let rules = [inject("expiring", json!({ "error-event": "gone" }), 3), inject("losing", json!("drop-events"), 5)];
     let (mut expiring, mut losing) = (run(&expiring, Some(HOLD), &["--rate=150"]), run(&losing, Some(HOLD), &[]));
     records(&mut expiring, &["watcher-", "exact"], 1).await;
-    losing.until(|_| rules[1].effects() > 10).await;
+    records(&mut losing, &["modified"], 60).await;
     drop(rules);
     // A cache that has lost an object's last event would make the run wait for its whole recovery timeout.
     kill_process(Pid::from_raw(losing.process.id().unwrap().cast_signed()).unwrap(), Signal::INT).unwrap();

@@ -11,6 +11,8 @@ pub(super) struct Place {
     pub(super) kind: String,
     /// A record is swapped with the next one of its sequence: its call, its watch, the store.
     pub(super) sequence: String,
+    /// Records to put in its place, each with a name.
+    pub(super) replacements: Vec<(&'static str, Value)>,
 }
 
 pub(super) struct Mutant {
@@ -24,6 +26,7 @@ enum Change {
     Drop,
     Repeat,
     Swap(usize),
+    Replace(Value),
     /// The JSON pointer of a field, and its path without indexes.
     Field(String, String),
 }
@@ -58,6 +61,7 @@ pub(super) fn generate(records: &[Value], places: &[Place], seed: u64, each: usi
             |what: &str, change| changes.entry(format!("{} {what}", place.kind)).or_default().push((index, change));
         add("drop", Change::Drop);
         add("repeat", Change::Repeat);
+        place.replacements.iter().for_each(|(name, new)| add(name, Change::Replace(new.clone())));
         if let Some(next) = (index + 1..places.len()).find(|&next| places[next].sequence == place.sequence) {
             add(&format!("swap {}", places[next].kind), Change::Swap(next));
         }
@@ -80,6 +84,7 @@ pub(super) fn generate(records: &[Value], places: &[Place], seed: u64, each: usi
             let edits = match change {
                 Change::Drop => [(index, Vec::new())].into(),
                 Change::Repeat => [(index, vec![record; 2])].into(),
+                Change::Replace(new) => [(index, vec![new])].into(),
                 Change::Swap(next) => {
                     let mut other = records[next].clone();
                     std::mem::swap(&mut record["at"], &mut other["at"]);

@@ -1,12 +1,33 @@
 //! Mutants of a recorded run of the control plane.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use fairlead_plane_check::{Verdict, check_recording, guarantees};
 use fairlead_plane_history::{History, Recording};
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::{Outcome, Place, parse, test, unpack, variant};
+use super::plane_model::Model;
+use super::{Mutant, Outcome, Place, Truth, parse, test, unpack, variant};
+
+/// Failures in place of a response or an event.
+fn denials(record: &Value) -> Vec<(&'static str, Value)> {
+    let (name, it) = variant(&record["event"]);
+    let error = |code, reason| json!({ "code": code, "reason": reason });
+    let errors = [("fail-500", error(500, "InternalError")), ("fail-410", error(410, "Expired"))].into_iter();
+    let all: Vec<_> = match name {
+        "response" if it["side"].is_null() => errors.chain([("fail-409", error(409, "Conflict"))]).collect(),
+        "watch" if it["side"].is_null() && it["step"] != "end" => {
+            let steps = errors.map(|(label, error)| (label, json!({ "step": { "error": error } })));
+            steps.chain([("garble", json!({ "step": "undecodable" }))]).collect()
+        }
+        _ => Vec::new(),
+    };
+    let whole = |(label, mut new): (_, Value)| {
+        new["id"] = it["id"].clone();
+        (label, json!({ "at": record["at"], "event": { name: new } }))
+    };
+    all.into_iter().map(whole).collect()
+}
 
 fn places(records: &[Value]) -> Vec<Place> {
     let events = || records.iter().map(|record| variant(&record["event"]));
@@ -22,21 +43,11 @@ fn places(records: &[Value]) -> Vec<Place> {
             _ => {}
         }
     }
-    let stored = events().filter(|(name, _)| *name == "store").map(|(_, it)| &it["object"]);
-    let finalizing: HashSet<_> =
-        stored.filter(|it| it["deleted_at"].is_number() && it["finalizers"].is_array()).map(|it| &it["uid"]).collect();
-    let snapshots_after = |index, id: &Value| {
-        events().skip(index).filter(|(_, it)| it["id"] == *id && it["step"]["snapshot"].is_array()).count()
-    };
     let place = |(index, (name, it)): (usize, (&str, &Value))| {
         let (id, step) = (&it["id"], variant(&it["step"]).0);
         let is_metadata = records[index]["content"]["objects"][0][0] == "meta.k8s.io/v1";
         let detail = match name {
             "response" | "watch" if it["side"] == "client" => "proxy".to_owned(),
-            "informer" if matches!(step, "add" | "update" | "delete") && snapshots_after(index, id) <= 3 => {
-                "tail".to_owned()
-            }
-            "response" if finalizing.contains(&it["object"]["uid"]) && verbs[id] != "get" => "finalizing".to_owned(),
             "response" if is_metadata => format!("{}-metadata", verbs[id]),
             "request" | "response" => outcomes.get(id).map_or("failed", |_| verbs[id]).to_owned(),
             "watch" if step == "event" => {
@@ -50,7 +61,7 @@ fn places(records: &[Value]) -> Vec<Place> {
             _ => step.to_owned(),
         };
         let sequence = if id.is_null() { format!("{name}{}{}", it["name"], it["uid"]) } else { id.to_string() };
-        Place { kind: format!("{name}:{detail}"), sequence }
+        Place { kind: format!("{name}:{detail}"), sequence, replacements: denials(&records[index]) }
     };
     events().enumerate().map(place).collect()
 }
@@ -60,7 +71,7 @@ fn no_mutant_of_the_plane_escapes() {
     let text = unpack("../../mutation/plane.jsonl.gz");
     let ((header, records), whole) = (parse(&text), Recording::read(text.as_bytes()).unwrap());
     let names: Vec<_> = guarantees().iter().map(|it| it.name).collect();
-    test("plane", &records, &places(&records), &names, &|mutant| {
+    let apply = |mutant: &Mutant| {
         let mut changed = Recording::from(History { header: whole.history.header.clone(), records: Vec::new() });
         let mut append = |from: &Recording, index: usize| {
             changed.contents.extend(from.contents.get(&index).map(|it| (changed.history.records.len(), it.clone())));
@@ -72,12 +83,17 @@ fn no_mutant_of_the_plane_escapes() {
                 continue;
             };
             for record in replacements {
-                let Ok(one) = Recording::read(format!("{header}\n{record}\n").as_bytes()) else {
-                    return Outcome::Unreadable;
-                };
-                append(&one, 0);
+                append(&Recording::read(format!("{header}\n{record}\n").as_bytes()).ok()?, 0);
             }
         }
+        Some(changed)
+    };
+    let model = |mutant: &Mutant| {
+        let (&index, replacements) = mutant.edits.first_key_value().unwrap();
+        apply(mutant).map_or(Truth::Wrong, |changed| Model::new(&changed).judge(&whole, index, replacements.is_empty()))
+    };
+    test("plane", (&records, &places(&records)), &names, &model, &|mutant| {
+        let Some(changed) = apply(mutant) else { return Outcome::Unreadable };
         let report = check_recording(&changed);
         match report.verdict {
             Verdict::Pass => Outcome::Passed,

@@ -6,6 +6,7 @@ use fairlead_chaos_tests::check::{Verdict, guarantees, judge};
 use fairlead_chaos_tests::history::History;
 use serde_json::Value;
 
+use super::store_model::Model;
 use super::{Outcome, Place, parse, test, variant};
 
 fn places(records: &[Value]) -> Vec<Place> {
@@ -25,10 +26,12 @@ fn places(records: &[Value]) -> Vec<Place> {
         Some(&outcome) => Place {
             kind: format!("{name}:{}", if outcome == "ok" { requests[&it["op"]] } else { outcome }),
             sequence: it["op"].to_string(),
+            replacements: Vec::new(),
         },
         None => Place {
             kind: format!("{name}:{}", variant(&it["step"]).0),
             sequence: format!("{name}{}{}{}", it["watch"], it["id"], it["member"]),
+            replacements: Vec::new(),
         },
     };
     records.iter().map(variant).map(place).collect()
@@ -38,8 +41,9 @@ fn places(records: &[Value]) -> Vec<Place> {
 fn no_mutant_of_the_store_escapes() {
     let text = std::fs::read_to_string("../../histories/mixed.jsonl").unwrap();
     let (header, records) = parse(&text);
+    let model = Model::new(&records);
     let names: Vec<_> = guarantees().map(|(_, name, _)| name).collect();
-    test("store", &records, &places(&records), &names, &|mutant| {
+    test("store", (&records, &places(&records)), &names, &|mutant| model.judge(mutant), &|mutant| {
         let mut changed = format!("{header}\n");
         for (index, line) in text.lines().skip(1).enumerate() {
             match mutant.edits.get(&index) {
