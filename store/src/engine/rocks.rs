@@ -8,6 +8,8 @@
 //! Sources: RocksDB wiki "Atomic flush", "Delete A Range Of Keys"; `include/rocksdb/convenience.h` (`DeleteFilesInRange`).
 
 mod directory;
+#[cfg(test)]
+mod full_disk_test;
 mod options;
 mod read_only;
 
@@ -143,6 +145,15 @@ impl RocksEngine {
         handle(&self.db, family)
     }
 
+    /// Fails with the background error that has stopped the database, if any.
+    fn check_running(&self) -> Result<(), rocksdb::Error> {
+        if self.db.property_int_value(properties::BACKGROUND_ERRORS).ok().flatten().unwrap_or(0) == 0 {
+            return Ok(());
+        }
+        // The counter never goes down; whether the error still stands is what an empty write says.
+        self.db.write_opt(WriteBatch::default(), &self.no_log)
+    }
+
     fn freeze(&self) -> RocksSnapshot<'_> {
         let _hold = self.holds.take();
         let snapshot = self.db.snapshot();
@@ -207,6 +218,9 @@ impl Engine for RocksEngine {
     }
 
     fn flush(&self) -> Result<(), Error> {
+        // A stopped database would queue the request and spend a second on rejecting it. It resumes only once that queue is
+        // empty, so callers that retry could keep it stopped for ever.
+        self.check_running().map_err(|e| error("flush", e))?;
         let mut waiting = FlushOptions::default();
         waiting.set_wait(true);
         let handles = Family::ALL.map(|family| self.family(family));
@@ -276,16 +290,7 @@ impl Engine for RocksEngine {
     }
 
     fn background_error(&self) -> Option<Error> {
-        let met = self.db.property_int_value(properties::BACKGROUND_ERRORS).ok().flatten().unwrap_or(0);
-        if met == 0 {
-            return None;
-        }
-        // The counter never goes down; whether the error still stands is what an empty write says.
-        match self
-            .db
-            .write_opt(WriteBatch::default(), &self.no_log)
-            .map_err(|e| self.folder.read_error("background work", e))
-        {
+        match self.check_running().map_err(|e| self.folder.read_error("background work", e)) {
             Ok(()) | Err(Error::NoSpace { .. }) => None,
             Err(standing) => Some(standing),
         }
