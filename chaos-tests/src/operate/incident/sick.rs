@@ -144,14 +144,15 @@ impl Cell<'_> {
         }
     }
 
-    /// Sets deadlines until `over`, which a missed one cancels. Returns the longest wait in milliseconds.
+    /// Sets deadlines until `over`, which is cancelled if the load cannot finish. Returns the longest wait in milliseconds.
     async fn keep_serving(&self, lease: i64, over: &CancellationToken) -> Result<u64> {
         let (script, mut longest) = (self.script, Duration::ZERO);
         let deadline =
             Deadline { lease: Some(lease), ..script.deadline(&self.healthy, script.elections, &self.when("while")) };
         while self.has_healthy_majority() && !over.is_cancelled() {
-            let begun = Instant::now();
-            if !script.meets(&deadline).await? {
+            let (begun, revision) = (Instant::now(), self.ballast_revision.load(Ordering::Relaxed));
+            // The checker judges each deadline by all clients' requests, which may have met it although the probes timed out.
+            if !script.meets(&deadline).await? && self.ballast_revision.load(Ordering::Relaxed) == revision {
                 over.cancel();
                 anyhow::bail!("the healthy majority did not serve {}", deadline.when);
             }
