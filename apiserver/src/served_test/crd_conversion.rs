@@ -321,3 +321,13 @@ async fn metadata_does_not_wait_for_a_webhook_that_hangs() {
     );
     assert_eq!(list.await.unwrap().json()["items"][0]["metadata"]["name"], "a");
 }
+
+#[tokio::test]
+async fn first_call_is_short_so_that_a_slow_webhook_makes_progress() {
+    let setting = Setting::new().await;
+    for number in 0..12 {
+        setting.store(&format!("x{number}"), "a").await;
+    }
+    setting.names(&format!("GET {OLD}")).await;
+    assert_eq!(setting.asked(), ["8 to a.b/v1beta1", "4 to a.b/v1beta1"]);
+}

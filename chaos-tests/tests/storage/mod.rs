@@ -10,11 +10,13 @@ use std::time::Duration;
 use anyhow::Context;
 use async_trait::async_trait;
 use fairlead_apiserver::cacher::{Cacher, Config as CacherConfig};
+use fairlead_apiserver::storage::backend::{Range, Update};
 use fairlead_apiserver::storage::conformance::{Fixture, ThingCodec, assert_conforms};
 use fairlead_apiserver::storage::etcd::Etcd;
 use fairlead_apiserver::storage::{Backend, Collection, Direct, Storage};
 use fairlead_chaos_tests::cluster::process::{Cluster, Config, Target};
-use fairlead_client::etcd::{Client, Options};
+use fairlead_client::etcd::{Client, Credentials, FirstCluster, Options, kv};
+use futures::FutureExt as _;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -76,4 +78,48 @@ async fn storage_and_cacher_conform_over_a_real_etcd() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn storage_and_cacher_conform_over_three_members_of_ours() -> anyhow::Result<()> {
     both_conform(Target::fairlead()?, 3).await
+}
+
+/// On a slow link, a caller's time limit can be shorter than any step of opening a watch.
+#[tokio::test]
+async fn watch_opens_though_its_caller_never_waits() -> anyhow::Result<()> {
+    let (cluster, client) = start(Target::fairlead()?, 1).await?;
+    client.put(kv::put("/registry/things/a", "1")).await?;
+    let (backend, scope) = (Etcd::new(client), Collection::new("/registry", "things").everything());
+    let listed = backend.range(Range { scope: &scope, start: None, limit: None, revision: None }).await?;
+    let mut watch = backend.watch(&scope, listed.revision);
+    let polling = async {
+        while !matches!(watch.next().now_or_never(), Some(Ok(Update::Changes(_)))) {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(LEADER_WITHIN, polling).await.context("the watch did not open")?;
+    Ok(cluster.shutdown().await?)
+}
+
+#[tokio::test]
+async fn stray_member_gets_no_write_though_all_require_a_login() -> anyhow::Result<()> {
+    for target in [Target::fairlead()?, Target::etcd()?] {
+        let ((store, _), (stray, of_stray)) = (start(target.clone(), 1).await?, start(target, 1).await?);
+        let [url, stray_url] = [&store, &stray].map(|cluster| cluster.members()[0].client_url());
+        for (url, arguments) in
+            [&url, &stray_url].into_iter().flat_map(|url| [(url, "user add root:secret"), (url, "auth enable")])
+        {
+            let output = std::process::Command::new("etcdctl")
+                .arg(format!("--endpoints={url}"))
+                .args(arguments.split(' '))
+                .output()?;
+            assert!(output.status.success(), "{output:?}");
+        }
+        let root = Credentials::new("root", "secret");
+        let client = Client::connect([stray_url, url.clone(), url], Options::default())?;
+        let client = client.with_cluster_check(FirstCluster::Majority).with_credentials(root.clone());
+        for _ in 0..6 {
+            client.put(kv::put("a", "1")).await?;
+        }
+        assert_eq!(of_stray.with_credentials(root).range(kv::key("a")).await?.count, 0);
+        store.shutdown().await?;
+        stray.shutdown().await?;
+    }
+    Ok(())
 }

@@ -224,6 +224,8 @@ async fn all_watchers_share_an_objects_bytes() {
     }
     let list = running.list(At::MostRecent).await.unwrap();
     assert!(seen.iter().all(|bytes| *bytes == list.objects[0].encoded.as_ptr()));
+    let from_store = running.list(At::Exact(list.revision)).await.unwrap();
+    assert!(Arc::ptr_eq(&from_store.objects[0], &list.objects[0]));
 }
 
 #[tokio::test(start_paused = true)]

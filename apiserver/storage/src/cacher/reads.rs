@@ -15,6 +15,8 @@ use crate::storage::{
     WatchOptions,
 };
 
+const LOOKUPS_PER_LOCK: usize = 256;
+
 impl Cacher {
     /// Whether the cache can answer. Most load in an instant, so one that has just started is waited for.
     async fn is_ready_soon(&self) -> bool {
@@ -110,7 +112,7 @@ impl Cacher {
             return Ok(list);
         }
         if consistency::is_for_the_store(options.at, options.continue_token.is_some()) {
-            return direct.list(options).await;
+            return self.list_from_store(options).await;
         }
         if !self.is_ready_soon().await {
             tokio::select! {
@@ -122,7 +124,7 @@ impl Cacher {
         let source =
             consistency::for_list(options.at, self.shared.freshness().cached(), self.shared.is_progress_trusted());
         let required = match source {
-            Source::Store => return direct.list(options).await,
+            Source::Store => return self.list_from_store(options).await,
             Source::Cache => Revision::ZERO,
             Source::CacheFrom(revision) => self.check_reached(revision).await.map(|()| revision)?,
             Source::CacheUpToDate => direct.revision().await?,
@@ -132,11 +134,31 @@ impl Cacher {
         if !is_fresh {
             self.shared.counts().behind.add(1);
             tracing::warn!(%required, "watch cache is behind the store; reading from the store instead");
-            return direct.list(options).await;
+            return self.list_from_store(options).await;
         }
         self.shared.counts().consistent.add(usize::from(source == Source::CacheUpToDate));
         let range = self.shared.cache().page(options);
         range.into_list(options, self.shared.counts())
+    }
+
+    /// Objects that the cache has at the same revision are taken from there, with what readers have made of them.
+    async fn list_from_store(&self, options: &ListOptions) -> Result<List, Error> {
+        let restore = self.shared.restores().latest();
+        let mut list = self.shared.direct().list(options).await?;
+        for objects in list.objects.chunks_mut(LOOKUPS_PER_LOCK) {
+            let cache = self.shared.cache();
+            if !self.is_ready() || self.shared.restores().latest() != restore {
+                break;
+            }
+            for object in objects {
+                if let Some(Ok(cached)) = cache.get(&object.key)
+                    && cached.revision == object.revision
+                {
+                    *object = Arc::clone(cached);
+                }
+            }
+        }
+        Ok(list)
     }
 
     async fn list_while_loading(&self, options: &ListOptions) -> Result<List, Error> {

@@ -23,6 +23,8 @@ use crate::storage::Object;
 
 /// Bytes of the objects of one call, unless a single one is larger.
 const CALL_BYTES_MAX: usize = 1 << 20;
+/// Objects of a first call. Later ones have as many as the webhook has converted in a quarter of [`STALL`].
+const FIRST_CALL_OBJECTS: usize = 8;
 /// A call that has taken this long may hang. Later readers make another, and those that can do without it stop waiting.
 const STALL: Duration = Duration::from_secs(2);
 
@@ -134,18 +136,22 @@ impl Store {
     }
 
     async fn call_webhook(&self, mut rest: &[(Arc<Object>, Slot)], version: &GroupVersion) -> Result<(), Status> {
+        let mut objects_max = FIRST_CALL_OBJECTS;
         while let Some(converter) = self.model().converter().filter(|_| !rest.is_empty()) {
             let mut bytes = 0;
-            let fitting = rest.iter().take_while(|(object, _)| {
+            let fitting = rest.iter().take(objects_max).take_while(|(object, _)| {
                 bytes += object.encoded.len();
                 bytes <= CALL_BYTES_MAX
             });
             let call;
             (call, rest) = rest.split_at(fitting.count().max(1));
-            *call[0].1.called.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+            let started = Instant::now();
+            *call[0].1.called.lock().unwrap_or_else(PoisonError::into_inner) = started;
             let decoded = call.iter().map(|(object, _)| self.decoded_once(object).map(Arc::unwrap_or_clone));
             let decoded: Vec<_> = decoded.collect::<Result<_, _>>()?;
             let converted = converter.convert(&decoded, version).await?;
+            let in_time = call.len() as u128 * (STALL / 4).as_micros() / started.elapsed().as_micros().max(1);
+            objects_max = usize::try_from(in_time).unwrap_or(usize::MAX).max(FIRST_CALL_OBJECTS);
             for ((object, slot), (converted, original)) in call.iter().zip(converted.iter().zip(&decoded)) {
                 slot.result.set(Ok(self.0.codec.converted(object, &conversions::restored(converted, original)))).ok();
             }

@@ -126,7 +126,11 @@ impl Reader<'_> {
     fn gather(&mut self, gathered: &mut Gathered, raws: &[RawChange]) -> Result<(), Error> {
         for raw in raws {
             if raw.previous.is_none() && !raw.created {
-                return Err(Error::Expired { requested: raw.revision, compacted: None, continue_token: None });
+                return Err(Error::Expired {
+                    requested: self.position,
+                    compacted: Some(raw.revision),
+                    continue_token: None,
+                });
             }
             let previous = raw.previous.as_ref().map(|record| self.decode(record));
             let current = raw.value.clone().map(|value| Record { key: raw.key.clone(), revision: raw.revision, value });
