@@ -67,10 +67,19 @@ fn map(fields: &mut Map, schema: Option<&Schema>, keeps: bool, path: &str, unkno
 /// The first field that is of another type.
 pub(crate) fn coerce_resource(fields: &mut Map, schema: &Schema, unknown: &mut Vec<String>) -> Result<(), String> {
     coerce_fields(&Path::default(), fields, schema, false, unknown).map_err(|error| error.to_string())?;
-    match (fields.get_mut("metadata"), Types::builtin().by_name(METADATA)) {
-        (Some(value), Some(ty)) => metadata("metadata", value, ty, false, unknown),
-        _ => Ok(()),
+    let (Some(value), Some(ty)) = (fields.get_mut("metadata"), Types::builtin().by_name(METADATA)) else {
+        return Ok(());
+    };
+    metadata("metadata", value, ty, false, unknown)?;
+    // Empty labels, finalizers and the like are omitted, as for built-in kinds. The field manager interprets its own list.
+    if let Value::Map(fields) = value {
+        fields.retain(|name, field| match field {
+            Value::Map(map) => !map.is_empty(),
+            Value::List(list) => !list.is_empty() || name == "managedFields",
+            _ => true,
+        });
     }
+    Ok(())
 }
 
 /// The same within a value that may be a resource itself; with `drops` what is of another type is taken out.

@@ -220,6 +220,13 @@ fn metadata_must_be_what_they_are() {
 }
 
 #[test]
+fn empty_maps_and_lists_of_metadata_are_omitted() {
+    let mut object = read("{apiVersion: a.b/v1, kind: Foo, metadata: {name: x, labels: {}, finalizers: []}}");
+    version().conform(&mut object).unwrap();
+    assert_eq!(shown(object.fields.get("metadata").unwrap()), r#"{"name":"x"}"#);
+}
+
+#[test]
 fn tables_show_what_the_paths_lead_to() {
     let version = version();
     let (object, _) = foo(&version, "{color: red, l: [{k: a}], replicas: 3, when: '2020-01-01T00:00:00Z'}");

@@ -5,6 +5,7 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers below are part of tests")]
 
+mod list_watch;
 mod placement;
 mod plane;
 mod scenario;
@@ -28,15 +29,19 @@ const SETTLED_AFTER: Duration = Duration::from_millis(2500);
 const DIFFERENT_AFTER: Duration = Duration::from_secs(45);
 const STEP_TIMEOUT: Duration = Duration::from_secs(240);
 
-#[tokio::test]
-async fn generated_workloads_settle_as_on_upstream() -> Result<()> {
-    let Some(programs) = programs::folder() else { return Ok(()) };
-    let default = if std::env::var_os("FAIRLEAD_PROOF").is_some() { "0..500" } else { "0..12" };
+fn seeds(usual: &str) -> Result<std::ops::Range<u64>> {
+    let default = if std::env::var_os("FAIRLEAD_PROOF").is_some() { "0..500" } else { usual };
     let seeds = std::env::var("FAIRLEAD_SEEDS").unwrap_or_else(|_| default.to_owned());
     let (first, end) = seeds.split_once("..").context("FAIRLEAD_SEEDS is not FIRST..END")?;
     let seeds = first.parse::<u64>()?..end.parse()?;
     ensure!(!seeds.is_empty(), "FAIRLEAD_SEEDS has no seed");
+    Ok(seeds)
+}
 
+#[tokio::test]
+async fn generated_workloads_settle_as_on_upstream() -> Result<()> {
+    let Some(programs) = programs::folder() else { return Ok(()) };
+    let seeds = seeds("0..12")?;
     let (ours, upstream) =
         tokio::try_join!(Plane::start(&programs, Origin::Ours), Plane::start(&programs, Origin::Upstream))?;
     let planes = [&ours, &upstream];

@@ -54,7 +54,7 @@ static RESOURCES: [Resource; 17] = [
 
 pub(super) struct Plane {
     processes: Vec<Child>,
-    client: Client,
+    pub(super) client: Client,
     layout: Layout,
     origin: Origin,
     states: RefCell<BTreeMap<String, State>>,
@@ -63,7 +63,8 @@ pub(super) struct Plane {
 }
 
 impl Plane {
-    pub(super) async fn start(programs: &Path, origin: Origin) -> Result<Plane> {
+    /// Our store, and an apiserver of `origin`.
+    pub(super) async fn start_apiserver(programs: &Path, origin: Origin) -> Result<Plane> {
         let (directory, ports) =
             (TempDir::with_prefix("fairlead-differential-")?, [Port::reserve()?, Port::reserve()?]);
         let [url, peer] = ports.each_ref().map(|port| format!("http://{}", port.address()));
@@ -85,8 +86,19 @@ impl Plane {
             "store --unsafe-no-fsync --listen-client-urls={url} --advertise-client-urls={url} --listen-peer-urls={peer}"
         );
         plane.spawn("store", Command::new(&ours), &store)?;
-        plane.spawn("apiserver", plane.layout.command("kube-apiserver", Some((&ours, "apiserver")))?, "")?;
+        plane.spawn(
+            "apiserver",
+            plane.layout.command("kube-apiserver", (origin == Origin::Ours).then_some((&ours, "apiserver")))?,
+            "",
+        )?;
         plane.await_object("apiserver", "Service", "kubernetes").await?;
+        Ok(plane)
+    }
+
+    /// Our store and apiserver, and the controllers and scheduler of `origin`.
+    pub(super) async fn start(programs: &Path, origin: Origin) -> Result<Plane> {
+        let mut plane = Plane { origin, ..Plane::start_apiserver(programs, Origin::Ours).await? };
+        let ours = Target::fairlead()?.program().to_owned();
         for value in 0..PRIORITIES {
             plane.perform("", &Action::Create("PriorityClass", format!("p{value}"), json!({"value": value}))).await?;
         }
