@@ -249,6 +249,24 @@ async fn dependents_of_an_unserved_kind_are_collected_only_if_a_deletion_was_see
 }
 
 #[tokio::test(start_paused = true)]
+async fn orphaned_dependent_survives_though_its_resource_is_slow_to_load() {
+    const BARS: Resource = Resource::namespaced("example.com", "v1", "bars", "Bar");
+    for refused in ["GET /bars", "GET /v1/bars"] {
+        let server = Server::new([LEASES, SETS, BARS]);
+        let owner = server.put(object(&SETS, "x", "owner", &[]));
+        server.put(object(&BARS, "x", "kept", &[&owner]));
+        server.refuse(Some((refused, Status::too_many_requests("storage is (re)initializing", 1))));
+        let _running = run(server.client(1), server.client(2));
+        delete(&server.client(3), &SETS, "x", "owner", Propagation::Orphan).await;
+        sleep(Duration::from_secs(120)).await;
+        server.refuse(None);
+        sleep(Duration::from_secs(300)).await;
+        assert!(names(&server, &SETS).is_empty());
+        assert_eq!(names(&server, &BARS), ["kept"], "{refused}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn custom_events_are_collected() {
     const CUSTOM: Resource = Resource::namespaced("example.com", "v1", "events", "Event");
     let server = Server::new([LEASES, FOOS, CUSTOM]);

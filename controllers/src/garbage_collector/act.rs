@@ -4,10 +4,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use fairlead_api::object::Object;
+use fairlead_api::status::Reason;
 use fairlead_client::events::{Recorder, Severity};
 use fairlead_client::planted::{self, Bug};
 use fairlead_client::recent::Recent;
-use fairlead_client::rest::{Api, Client};
+use fairlead_client::rest::{Api, Client, ListOptions};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::Relations;
@@ -51,6 +52,7 @@ impl Reconciler for Collector {
             Some(Ending::Alone) => Ok(Next::Done),
             Some(_) if !self.monitors.is_complete() => Ok(Next::After(INCOMPLETE_WAIT)),
             Some(Ending::Last) => self.end_last(uid, &node).await,
+            Some(Ending::Forgotten) if self.may_have_unseen_dependents(uid, &node).await => Ok(Next::Retry),
             Some(Ending::Forgotten) => self.end_forgotten(uid, &node).await,
             None if is_settled => Ok(Next::Done),
             None => self.collect(uid, &node).await,
@@ -201,6 +203,24 @@ impl Collector {
         let to_do = blocking.into_iter().filter(|(_, ending)| *ending != Some(Ending::Last));
         to_do.for_each(|(uid, _)| self.relations.queue.add(uid));
         Ok(Next::Done)
+    }
+
+    /// Whether a resource that is still loading may hold a dependent. One that cannot be listed at all holds up nobody.
+    async fn may_have_unseen_dependents(&self, uid: &Uid, node: &Node) -> bool {
+        for resource in self.monitors.unsynced() {
+            let api = self.client.api(&resource).within(node.key.namespace()).metadata();
+            let may_have = match api.list_all(&ListOptions::default()).await {
+                Ok(list) => list.items.iter().flat_map(Owner::all).any(|owner| *owner.uid == **uid),
+                Err(error) => {
+                    matches!(error.reason(), Some(Reason::TooManyRequests | Reason::Timeout | Reason::ServerTimeout))
+                        || error.status().is_none()
+                }
+            };
+            if may_have {
+                return true;
+            }
+        }
+        false
     }
 
     /// An object whose dependents live on: takes it out of them, and lets it go.

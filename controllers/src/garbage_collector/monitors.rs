@@ -203,6 +203,12 @@ impl Monitors {
         }
     }
 
+    /// The resources whose first state the graph still lacks.
+    pub(super) fn unsynced(&self) -> Vec<Resource> {
+        let state = self.state();
+        state.monitors.iter().filter(|(_, monitor)| !*monitor.told.borrow()).map(|(it, _)| it.clone()).collect()
+    }
+
     /// Whether the graph knows all that there was to know a moment ago.
     pub(super) fn is_complete(&self) -> bool {
         let state = self.state();
