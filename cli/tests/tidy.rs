@@ -243,6 +243,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "store",
             "client",
             "apiserver",
+            "apiserver-base",
             "controllers",
             "scheduler",
             "nodeagent",

@@ -141,6 +141,8 @@ impl Plane {
             part.spawn()?;
         }
         try_join_all(parts[1..].iter().map(|part| part.process.ready())).await?;
+        // An apiserver listens before it has created the first namespaces and roles.
+        try_join_all(apiservers.iter().map(|(_, address)| pki.wait_for_apiserver(address.port()))).await?;
         keep_kubeconfig(&folder, "a2")?;
         let url = format!("https://{}", relays.add("demo", apiservers.clone()).await?);
         let config = rest::Config::of_component(Some(&kubeconfig), Some(&url))?;
@@ -161,8 +163,6 @@ impl Plane {
 
     /// Starts `s1` and `s2`, and returns when they stand for election.
     pub(crate) async fn start_schedulers(&mut self, cluster: &Cluster) -> anyhow::Result<()> {
-        // Schedulers and nodes need the roles that a ready apiserver has.
-        try_join_all(self.apiservers.iter().map(|(_, address)| self.pki.wait_for_apiserver(address.port()))).await?;
         for (index, name) in ["s1", "s2"].into_iter().enumerate() {
             let relay = self.relays.add(name, in_turn(&self.apiservers, index)).await?;
             let words = self.pki.scheduler_flags(name, relay.port())?;
