@@ -83,6 +83,7 @@ impl Feed {
                         () = self.shared.restores().after(restore) => {}
                         () = self.watch(from, keys) => {}
                     }
+                    self.suspend();
                 }
                 Err(error) => {
                     let error = fairlead_client::rest::chain(&error);
@@ -102,6 +103,14 @@ impl Feed {
         std::future::pending().await
     }
 
+    /// Ends the watches before another load, so that they do not wait for it. Their clients resume on a replay, or list again.
+    fn suspend(&self) {
+        let cache = self.shared.cache_mut();
+        self.shared.set_reloading(true);
+        let end = if self.shared.is_stale() { self.shared.restores().expired(cache.revision()) } else { Error::Ended };
+        self.shared.outlets().end_all(&end);
+    }
+
     /// Takes what was loaded as the new state; returns from where to watch.
     fn begin(&self, loaded: Loaded, restore: Restore) -> Revision {
         let Loaded { objects, revision } = loaded;
@@ -118,6 +127,7 @@ impl Feed {
             }
             self.shared.snapshots().replaced(cache.bytes());
             cache.replace(objects, revision);
+            self.shared.set_reloading(false);
             // Those who watched have a gap now, which only their next watch can tell. After a restore they must not resume at all.
             let end = if is_restored { self.shared.restores().expired(cached) } else { Error::Ended };
             self.shared.outlets().end_all(&end);

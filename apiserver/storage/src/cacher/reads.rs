@@ -114,7 +114,8 @@ impl Cacher {
         if consistency::is_for_the_store(options.at, options.continue_token.is_some()) {
             return self.list_from_store(options).await;
         }
-        if !self.is_ready_soon().await {
+        // The old state serves version 0 during a reload, because the store's may be newer than what is being loaded.
+        if !self.is_ready_soon().await || (self.shared.is_reloading() && options.at != At::Any) {
             tokio::select! {
                 biased;
                 () = self.shared.loaded() => {}
@@ -176,7 +177,7 @@ impl Cacher {
 
     pub(super) async fn open_watch(&self, options: WatchOptions) -> Result<Box<dyn Watch>, Error> {
         let (restore, mut initial) = (self.shared.restores().latest(), Vec::new());
-        let is_ready = self.is_ready_soon().await;
+        let is_ready = self.is_ready_soon().await && !self.shared.is_reloading();
         let after = match options.from {
             WatchFrom::After(after) if !options.initial_events => {
                 let cached = if is_ready { self.shared.freshness().cached() } else { Revision::ZERO };

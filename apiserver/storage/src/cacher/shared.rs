@@ -40,6 +40,8 @@ pub(crate) struct Shared {
     /// Everything up to this revision lies in the watchers' buffers.
     dispatched: watch::Sender<Revision>,
     is_progress_trusted: AtomicBool,
+    /// Whether the state is old and follows no changes, until the next load ends.
+    is_reloading: AtomicBool,
     replays: Replays,
     scans: Semaphore,
     created: Instant,
@@ -61,6 +63,7 @@ impl Shared {
             freshness: Arc::new(Freshness::new()),
             dispatched: watch::channel(Revision::ZERO).0,
             is_progress_trusted: AtomicBool::new(false),
+            is_reloading: AtomicBool::new(false),
             replays: Replays::default(),
             scans: Semaphore::new(SCANS_MAX),
             created: Instant::now(),
@@ -130,16 +133,31 @@ impl Shared {
         self.ready.is_ready() && !self.is_stale()
     }
 
+    pub(super) fn is_reloading(&self) -> bool {
+        self.is_reloading.load(Ordering::Acquire)
+    }
+
+    /// To be called with the cache locked for writing, so that no watcher is joining.
+    pub(super) fn set_reloading(&self, is_reloading: bool) {
+        self.is_reloading.store(is_reloading, Ordering::Release);
+    }
+
+    /// Whether the cache is loaded, and gets the store's changes.
+    fn is_following(&self) -> bool {
+        self.is_loaded() && !self.is_reloading()
+    }
+
+    /// Returns when no load is under way.
     pub(super) async fn loaded(&self) {
         let mut loads = self.listed_after.subscribe();
-        while !self.is_loaded() {
+        while !self.is_following() {
             loads.changed().await.expect("the sender is ours");
         }
     }
 
     /// Whether the cache has all changes after this revision.
     pub(super) fn covers(&self, after: Revision) -> bool {
-        self.is_loaded() && self.cache().history().after(after).is_some()
+        self.is_following() && self.cache().history().after(after).is_some()
     }
 
     pub(crate) fn cache(&self) -> RwLockReadGuard<'_, WatchCache> {
@@ -230,7 +248,7 @@ impl Shared {
         if self.restores().latest() != restore {
             return Err(self.restores().expired(after));
         }
-        if !self.is_loaded() {
+        if !self.is_following() {
             return if self.ready.is_stopped() { Err(Error::Ended) } else { Ok(None) };
         }
         let is_unchanged = |key| matches!(cache.get(key), Some(Ok(object)) if object.revision <= after);

@@ -13,7 +13,8 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 use crate::storage::backend::{BackendWatch, Range, Ranged, RawChange, Update};
 use crate::storage::memory::Memory;
-use crate::storage::{Attributes, BoxError, Event, Predicate, Record, WatchFrom};
+use crate::storage::restore::Restore;
+use crate::storage::{Attributes, BoxError, Event, Predicate, Record, Restores, WatchFrom};
 
 const OBJECT_BYTES: usize = 500_000;
 /// An object takes this long on the link.
@@ -63,6 +64,7 @@ struct Remote {
     memory: Memory,
     link: Arc<tokio::sync::Mutex<()>>,
     traffic: Arc<Mutex<Traffic>>,
+    restores: Arc<tokio::sync::watch::Sender<Restore>>,
 }
 
 impl Remote {
@@ -182,6 +184,10 @@ impl Backend for Remote {
     async fn is_progress_trusted(&self) -> bool {
         self.memory.is_progress_trusted().await
     }
+
+    fn restores(&self) -> Restores {
+        Restores::of(&self.restores)
+    }
 }
 
 fn things() -> Collection {
@@ -237,6 +243,49 @@ async fn load_outlasts_compactions_and_lost_connections() {
     let (truth, digest) = (Direct::new(Arc::new(remote.memory.clone()), Arc::new(ByLength)), cacher.digest());
     let list = truth.list(&ListOptions::new(things().everything(), At::MostRecent)).await.unwrap();
     assert_eq!((digest, cacher.stats().lists), (Digest::of_list(&list), 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn reload_holds_up_no_watch_and_is_not_repeated_by_readers() {
+    let remote = Remote::default();
+    let first = remote.put_all(0..600).await;
+    let cacher = remote.cacher(Config::default());
+    sleep(700 * TRANSFER).await;
+    let mut old = cacher.watch(after(first)).await.unwrap();
+    // The feed does not run before these changes are compacted.
+    let last = remote.put_all(0..3).await;
+    remote.compact(last).await.unwrap();
+    assert!(matches!(timeout(SECOND, old.next()).await, Ok(Err(Error::Ended))));
+
+    let mut resumed = cacher.watch(after(last)).await.unwrap();
+    let mut one = cacher.watch(WatchOptions::new(Scope::Object(key(1)), WatchFrom::Any)).await.unwrap();
+    assert_eq!(one.next().await.unwrap().revision(), last.back(1));
+    let deleted = remote.write(1, None).await;
+    for watch in [&mut resumed, &mut one] {
+        assert_eq!(timeout(SECOND, watch.next()).await.unwrap().unwrap().revision(), deleted);
+    }
+    let all = ListOptions::new(things().everything(), At::MostRecent);
+    let page = ListOptions { limit: NonZeroUsize::new(1), ..all.clone() };
+    assert_eq!(timeout(SECOND, cacher.list(&page)).await.unwrap().unwrap().remaining, Some(598));
+    assert!(matches!(cacher.list(&all).await, Err(Error::NotReady { .. })));
+    let streamed = WatchOptions { initial_events: true, ..after(deleted) };
+    assert!(matches!(cacher.watch(streamed).await.map(drop), Err(Error::NotReady { .. })));
+    assert_eq!(cacher.list(&ListOptions { at: At::Any, ..all.clone() }).await.unwrap().revision, first);
+
+    assert!(timeout(600 * TRANSFER, resumed.next()).await.is_err());
+    assert_eq!((cacher.list(&all).await.unwrap().objects.len(), cacher.stats().watchers), (599, 1));
+    assert!(remote.transferred() < 2 * 600 + 20, "{}", remote.transferred());
+}
+
+#[tokio::test(start_paused = true)]
+async fn restore_ends_watches_before_the_reload() {
+    let remote = Remote::default();
+    let revision = remote.put_all(0..100).await;
+    let cacher = remote.cacher(Config::default());
+    sleep(200 * TRANSFER).await;
+    let mut watch = cacher.watch(after(revision)).await.unwrap();
+    remote.restores.send_replace(Restore { count: 1, revision });
+    assert!(matches!(timeout(SECOND, watch.next()).await, Ok(Err(Error::Expired { .. }))));
 }
 
 #[tokio::test(start_paused = true)]
