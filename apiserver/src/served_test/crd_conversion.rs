@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use crate::endpoints::testing::{Answer, Server};
+use crate::remote::mock::{self, Ca, Call, Mock};
 use crate::remote::testing::{self, Server as Hook};
 
 const OLD: &str = "/apis/a.b/v1beta1/namespaces/default/hosts";
@@ -330,4 +331,33 @@ async fn first_call_is_short_so_that_a_slow_webhook_makes_progress() {
     }
     setting.names(&format!("GET {OLD}")).await;
     assert_eq!(setting.asked(), ["8 to a.b/v1beta1", "4 to a.b/v1beta1"]);
+}
+
+#[tokio::test]
+async fn late_response_serves_the_reader_that_has_called_again() {
+    let (setting, ca, gate) = (Setting::new().await, Ca::new(), Arc::new(tokio::sync::Semaphore::new(0)));
+    let opened = Arc::clone(&gate);
+    let slow = Mock::https(&ca, move |call: Call| {
+        let opened = Arc::clone(&opened);
+        async move {
+            opened.acquire().await.unwrap().forget();
+            mock::json(converted(call.body.as_bytes(), &Mutex::default()))
+        }
+    })
+    .await;
+    let (server, hook) = (&setting.server, &setting.hook);
+    let other = definition(hook, "v1").replace("a.b", "c.d").replace(&hook.url, &slow.url);
+    server.define(&other.replace(&STANDARD.encode(&hook.authority), &STANDARD.encode(ca.pem()))).await;
+    let object = "{apiVersion: c.d/v1, kind: Host, metadata: {name: a}}";
+    assert_eq!(server.yaml("POST /apis/c.d/v1/namespaces/default/hosts", object).await.code, 201);
+    let list = "GET /apis/c.d/v1beta1/hosts";
+    // This list stops waiting when its call has stalled.
+    let metadata = ["accept: application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io"];
+    assert_eq!(server.send(list, &metadata, "").await.code, 200);
+    let respond_to_first_call = async {
+        assert!(mock::eventually(async || slow.calls().len() == 2).await);
+        gate.add_permits(1);
+    };
+    let (second, ()) = tokio::join!(server.send(list, &[], ""), respond_to_first_call);
+    assert_eq!((second.code, server.send(list, &[], "").await.code, slow.calls().len()), (200, 200, 2));
 }

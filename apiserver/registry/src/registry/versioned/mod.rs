@@ -6,14 +6,14 @@
 mod list;
 mod watch;
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use fairlead_api::gvk::{GroupVersion, GroupVersionKind};
 use fairlead_api::status::Status;
 use fairlead_apiserver_base::recover;
 use tokio::sync::SetOnce;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until};
 
 pub(super) use watch::Followed;
 
@@ -25,28 +25,52 @@ use crate::storage::Object;
 const CALL_BYTES_MAX: usize = 1 << 20;
 /// Objects of a first call. Later ones have as many as the webhook has converted in a quarter of [`STALL`].
 const FIRST_CALL_OBJECTS: usize = 8;
-/// A call that has taken this long may hang. Later readers make another, and those that can do without it stop waiting.
+/// A call that has taken this long may hang. A later reader's task takes over, and readers that can do without it stop waiting.
 const STALL: Duration = Duration::from_secs(2);
 
-/// When a task began its current call.
-type Called = Arc<Mutex<Instant>>;
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A task that converts objects, in one call after another.
+#[derive(Debug)]
+struct Task {
+    /// When its current call began.
+    called: Mutex<Instant>,
+    /// `Ok` if each of its objects is converted, or has been taken over.
+    end: SetOnce<Result<(), Status>>,
+}
+
+impl Task {
+    fn stalls_at(&self) -> Instant {
+        *lock(&self.called) + STALL
+    }
+
+    fn is_stalled(&self) -> bool {
+        Instant::now() >= self.stalls_at()
+    }
+
+    async fn stalled(&self) {
+        while !self.is_stalled() {
+            sleep_until(self.stalls_at()).await;
+        }
+    }
+}
 
 /// The conversion of one object to one version.
 #[derive(Debug)]
 struct Conversion {
-    result: SetOnce<Result<Arc<Object>, Status>>,
-    called: Called,
+    /// From whichever call succeeds first, however late.
+    converted: SetOnce<Arc<Object>>,
+    /// The task that has claimed it last.
+    task: Mutex<Arc<Task>>,
 }
 
 type Slot = Arc<Conversion>;
 
 impl Conversion {
-    fn stalls_at(&self) -> Instant {
-        *self.called.lock().unwrap_or_else(PoisonError::into_inner) + STALL
-    }
-
-    fn is_worth_sharing(&self) -> bool {
-        self.result.get().map_or_else(|| Instant::now() < self.stalls_at(), Result::is_ok)
+    fn is_left_to(&self, task: &Arc<Task>) -> bool {
+        !self.converted.initialized() && Arc::ptr_eq(&lock(&self.task), task)
     }
 }
 
@@ -59,14 +83,18 @@ pub(super) struct Versions {
 }
 
 impl Versions {
-    /// The slot of a version, and whether the caller has to fill it. A failure is not kept for later readers.
-    fn claim(&self, version: &GroupVersion, called: &Called) -> (Slot, bool) {
-        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
-        slots.retain(|(of, slot)| of != version || slot.is_worth_sharing());
+    /// The slot of a version, and whether `own` has hereby got to fill it: it is new, or its task has failed or stalled.
+    fn claim(&self, version: &GroupVersion, own: &Arc<Task>) -> (Slot, bool) {
+        let mut slots = lock(&self.slots);
         if let Some((_, slot)) = slots.iter().find(|(of, _)| of == version) {
-            return (Arc::clone(slot), false);
+            let mut task = lock(&slot.task);
+            let takes_over = !slot.converted.initialized() && (task.end.initialized() || task.is_stalled());
+            if takes_over {
+                *task = Arc::clone(own);
+            }
+            return (Arc::clone(slot), takes_over);
         }
-        let slot = Arc::new(Conversion { result: SetOnce::new(), called: Arc::clone(called) });
+        let slot = Arc::new(Conversion { converted: SetOnce::new(), task: Mutex::new(Arc::clone(own)) });
         slots.push((version.clone(), Arc::clone(&slot)));
         (slot, true)
     }
@@ -88,54 +116,67 @@ impl Store {
     ) -> Result<Vec<Arc<Object>>, Status> {
         let (mut objects, mut may_repeat) = (objects.to_vec(), true);
         'attempt: loop {
-            for (position, slot, is_own) in self.start_conversions(&objects, kind) {
-                while is_optional && !slot.result.initialized() && slot.is_worth_sharing() {
-                    timeout_at(slot.stalls_at(), slot.result.wait()).await.ok();
-                }
-                match if is_optional { slot.result.get() } else { Some(slot.result.wait().await) } {
-                    Some(Ok(converted)) => objects[position] = Arc::clone(converted),
+            let own = Arc::new(Task { called: Mutex::new(Instant::now()), end: SetOnce::new() });
+            for (position, slot, task) in self.start_conversions(&objects, kind, &own) {
+                let end = tokio::select! {
+                    biased;
+                    converted = slot.converted.wait() => {
+                        objects[position] = Arc::clone(converted);
+                        continue;
+                    }
+                    end = task.end.wait() => end,
+                    () = task.stalled(), if is_optional => continue,
+                };
+                match end {
+                    // Another task has taken over.
+                    Ok(()) => continue 'attempt,
                     // Another reader's call may have been rejected for an object that is not ours.
-                    Some(Err(_)) if may_repeat && !is_own && Instant::now() < slot.stalls_at() => {
+                    Err(_) if may_repeat && !Arc::ptr_eq(&task, &own) && !task.is_stalled() => {
                         may_repeat = false;
                         continue 'attempt;
                     }
-                    Some(Err(status)) if !is_optional => return Err(status.clone()),
-                    _ => {}
+                    Err(_) if is_optional => {}
+                    Err(status) => return Err(status.clone()),
                 }
             }
             return Ok(objects);
         }
     }
 
-    /// For each object that is in another version: its position, its conversion, and whether this call has started that.
-    fn start_conversions(&self, objects: &[Arc<Object>], kind: &GroupVersionKind) -> Vec<(usize, Slot, bool)> {
-        let (version, called) = (kind.group_version(), Called::new(Mutex::new(Instant::now())));
-        let (mut awaited, mut claimed) = (Vec::new(), Vec::new());
+    /// For each object that is in another version: its position, its conversion, and the task that makes that.
+    fn start_conversions(
+        &self,
+        objects: &[Arc<Object>],
+        kind: &GroupVersionKind,
+        own: &Arc<Task>,
+    ) -> Vec<(usize, Slot, Arc<Task>)> {
+        let (version, mut awaited, mut claimed) = (kind.group_version(), Vec::new(), Vec::new());
         let is_due = |object: &Object| self.model().converter().is_some() && !self.holds(object, kind);
         for (position, object) in objects.iter().enumerate().filter(|(_, object)| is_due(object)) {
-            let (slot, is_own) = views::versions(object).claim(&version, &called);
-            if is_own {
+            let (slot, is_claimed) = views::versions(object).claim(&version, own);
+            if is_claimed {
                 claimed.push((Arc::clone(object), Arc::clone(&slot)));
             }
-            awaited.push((position, slot, is_own));
+            let task = Arc::clone(&lock(&slot.task));
+            awaited.push((position, slot, task));
         }
         if !claimed.is_empty() {
-            fairlead_task::spawn(Store(self.0.clone()).fill(claimed, version));
+            fairlead_task::spawn(Store(self.0.clone()).fill(Arc::clone(own), claimed, version));
         }
         awaited
     }
 
-    async fn fill(self, claimed: Vec<(Arc<Object>, Slot)>, version: GroupVersion) {
-        let failure = match recover::catching(self.call_webhook(&claimed, &version)).await {
-            Some(Err(status)) => status,
-            _ => Status::internal("the conversion did not return this object"),
-        };
-        for (_, slot) in claimed.iter().filter(|(_, slot)| !slot.result.initialized()) {
-            slot.result.set(Err(failure.clone())).ok();
-        }
+    async fn fill(self, task: Arc<Task>, claimed: Vec<(Arc<Object>, Slot)>, version: GroupVersion) {
+        let end = recover::catching(self.call_webhook(&task, claimed, &version)).await;
+        task.end.set(end.unwrap_or_else(|| Err(Status::internal("the conversion panicked")))).ok();
     }
 
-    async fn call_webhook(&self, mut rest: &[(Arc<Object>, Slot)], version: &GroupVersion) -> Result<(), Status> {
+    async fn call_webhook(
+        &self,
+        task: &Arc<Task>,
+        mut rest: Vec<(Arc<Object>, Slot)>,
+        version: &GroupVersion,
+    ) -> Result<(), Status> {
         let mut objects_max = FIRST_CALL_OBJECTS;
         while let Some(converter) = self.model().converter().filter(|_| !rest.is_empty()) {
             let mut bytes = 0;
@@ -143,18 +184,21 @@ impl Store {
                 bytes += object.encoded.len();
                 bytes <= CALL_BYTES_MAX
             });
-            let call;
-            (call, rest) = rest.split_at(fitting.count().max(1));
+            let call = &rest[..fitting.count().max(1)];
             let started = Instant::now();
-            *call[0].1.called.lock().unwrap_or_else(PoisonError::into_inner) = started;
+            *lock(&task.called) = started;
             let decoded = call.iter().map(|(object, _)| self.decoded_once(object).map(Arc::unwrap_or_clone));
             let decoded: Vec<_> = decoded.collect::<Result<_, _>>()?;
             let converted = converter.convert(&decoded, version).await?;
+            if converted.len() != call.len() {
+                return Err(Status::internal("the conversion did not return every object"));
+            }
             let in_time = call.len() as u128 * (STALL / 4).as_micros() / started.elapsed().as_micros().max(1);
             objects_max = usize::try_from(in_time).unwrap_or(usize::MAX).max(FIRST_CALL_OBJECTS);
             for ((object, slot), (converted, original)) in call.iter().zip(converted.iter().zip(&decoded)) {
-                slot.result.set(Ok(self.0.codec.converted(object, &conversions::restored(converted, original)))).ok();
+                slot.converted.set(self.0.codec.converted(object, &conversions::restored(converted, original))).ok();
             }
+            rest.retain(|(_, slot)| slot.is_left_to(task));
         }
         Ok(())
     }
