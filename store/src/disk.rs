@@ -4,10 +4,12 @@
 //! when half as much again is, so that it does not flap. Nobody tells a program about free space, so [`run`] asks.
 //! Does not: refuse anything (`rpc::admission` does).
 
+mod ballast;
+
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -31,6 +33,7 @@ struct Shared {
     low: watch::Sender<bool>,
     /// Somebody waits for space now, whatever the device says.
     starving: AtomicBool,
+    ballast: OnceLock<PathBuf>,
 }
 
 /// The reserve on a member's devices, shared. Cheap to clone.
@@ -54,8 +57,15 @@ impl Reserve {
                 bytes,
                 low: watch::Sender::new(false),
                 starving: AtomicBool::new(false),
+                ballast: OnceLock::new(),
             }),
         }
+    }
+
+    /// Frees the ballast in `member` for a start. What does not fit afterwards is taken back when the device has room again.
+    pub(crate) fn release_ballast(&self, member: &Path) -> ballast::Released {
+        let path = || self.shared.ballast.get_or_init(|| member.join(ballast::NAME)).clone();
+        ballast::Released::new((!simulated::here()).then(path))
     }
 
     /// Whether less than the reserve was free when the device was last asked.
@@ -88,7 +98,11 @@ impl Reserve {
             let stat = rustix::fs::statvfs(folder)?;
             devices.push((simulated::free_bytes(stat.f_bavail * stat.f_frsize), stat.f_blocks * stat.f_frsize));
         }
-        Ok(self.judge_all(&devices))
+        let (is_low, is_news) = self.judge_all(&devices);
+        if let Some(path) = self.shared.ballast.get().filter(|_| is_news && !is_low) {
+            ballast::fill(path);
+        }
+        Ok((is_low, is_news))
     }
 
     #[cfg(test)]
@@ -153,6 +167,18 @@ mod tests {
     fn a_real_device_can_be_asked() {
         let (low, _) = Reserve::new(Path::new("/"), 0).check().unwrap();
         assert!(!low);
+    }
+
+    #[test]
+    fn the_ballast_is_taken_back_when_there_is_room_again() {
+        let directory = tempfile::tempdir().unwrap();
+        let (reserve, path) = (Reserve::new(directory.path(), 100), directory.path().join(ballast::NAME));
+        drop(reserve.release_ballast(directory.path()));
+        let whole = path.metadata().unwrap().len();
+        std::fs::write(&path, "").unwrap();
+        reserve.judge(0, 10_000);
+        reserve.check().unwrap();
+        assert_eq!(path.metadata().unwrap().len(), whole);
     }
 
     #[test]

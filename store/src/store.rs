@@ -186,6 +186,7 @@ impl Store {
         let stop = CancellationToken::new();
         let reserve = Reserve::on_each(vec![config.data_dir.join("member"), dir.log.clone()], RESERVE_BYTES_DEFAULT);
 
+        let ballast = reserve.release_ballast(&config.data_dir.join("member"));
         let log = open_log(&dir, (&config, log), disk, &reserve, &metrics).await?;
         let opened = raft::open(log, dir.state.clone(), engine).await?;
         dir.finish_creation()?;
@@ -194,6 +195,7 @@ impl Store {
             opened.force_new_cluster(dir.identity.member, urls).await?;
         }
         dir.record_forced(options.cluster.force_new_cluster)?;
+        drop(ballast);
         let (mvcc, writer) = Mvcc::open(opened.engine(), mvcc_config(&config, &metrics))?;
         let tables = Tables::load(&*opened.engine(), Lessor::default())?;
         let hub = Hub::new(Arc::new(mvcc.clone()), watch_config(&config), StdRng::from_rng(&mut rng));

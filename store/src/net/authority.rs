@@ -81,7 +81,7 @@ impl Filter {
         let bit = field.dynamic_position().and_then(|position| 1_u128.checked_shl(position)).unwrap_or(0);
         let newer_removed = (self.removed & bit.saturating_sub(1)).count_ones();
         let index = (self.removed & bit == 0).then_some(field.index - newer_removed);
-        let Some(value) = field.value else { return index };
+        let Some(value) = field.value else { return index.filter(|_| !field.is_empty_authority()) };
         let is_authority = field.index == hpack::AUTHORITY
             || self.authorities & bit != 0
             || field.name.and_then(hpack::Text::decode).is_some_and(|name| *name == *b":authority");
@@ -128,13 +128,14 @@ mod tests {
     #[test]
     fn indexes_skip_the_removed_entries() {
         let mut filter = Filter::default();
-        let blocks: [(&str, &[u8], &[u8]); 8] = [
+        let blocks: [(&str, &[u8], &[u8]); 9] = [
             ("another field", b"\x40\x01a\x01#", b"\x40\x01a\x01#"),
             ("a literal name", b"\x40\x0a:authority\x05a%2Fb\xbf", b"\xbe"),
             ("a removed entry", b"\x83\xbe\xbf", b"\x83\xbe"),
             ("the name of a removed entry, and no value", b"\x7e\x00\xc0", b"\xbe"),
             ("that name with a valid value", b"\x7e\x01h\xbe\xc1", b"\x41\x01h\xbe\xbf"),
             ("an index of two bytes", b"\x0f\x32\x01#", b"\x0f\x30\x01#"),
+            ("the static entry, which is empty", b"\x21\x81\x83", b"\x21\x83"),
             ("a table size", b"\x3f\x20\x01\x01\xff", b"\x3f\x20"),
             ("a name in Huffman code", b"\x00\x88\xb8\x3b\x53\x39\xec\x32\x7d\x7f\x01/\x83", b"\x83"),
         ];

@@ -68,6 +68,11 @@ impl<'a> Field<'a> {
         matches!(self.first, 0x40..0x80)
     }
 
+    /// Whether it is the static table's `:authority`, whose value is empty.
+    pub(super) fn is_empty_authority(&self) -> bool {
+        self.first >= 0x80 && self.index == AUTHORITY
+    }
+
     /// The entry of the dynamic table that it refers to, counted from the newest.
     pub(super) fn dynamic_position(&self) -> Option<u32> {
         self.index.checked_sub(FIRST_DYNAMIC_INDEX).filter(|_| !matches!(self.first, 0x20..0x40))

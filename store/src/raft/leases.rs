@@ -58,6 +58,7 @@ impl Node {
         let Some(renewed) = renewed else { return lease::is_gone(&self.tables().lessor, id).await.then_some(None) };
         if renewed.clears_checkpoint {
             fail::fail_point!("beforeCheckpointInLeaseRenew");
+            let _waiting = Arc::clone(&self.fitness().waiting_renewals);
             let checkpointing = self.tables().lessor.lock().expect("no holder panics").checkpointing();
             drop(checkpointing.read().await);
             let checkpoints = vec![fairlead_proto::served::etcdserverpb::LeaseCheckpoint { id, remaining_ttl: 0 }];

@@ -147,7 +147,8 @@ impl Search<'_> {
                 let mut base = Base::of_state(scratch, &state, &ledger, is_best_effort)?;
                 if !left_out.is_empty() || !lacks_manifest {
                     if !is_best_effort {
-                        return Err(io::Error::other("some of them are damaged"));
+                        let names = left_out.join(", ");
+                        return Err(io::Error::other(format!("damaged, or unfinished after a crash: {names}")));
                     }
                     base.doubt();
                 }

@@ -14,6 +14,8 @@ const INDEX_RESTART_ENTRIES: i32 = 8;
 const BLOOM_BITS: f64 = 10.0;
 /// Info logs kept in the folder, files.
 const INFO_LOGS_MAX: usize = 4;
+/// Allocated ahead for the manifest. RocksDB's 4 MiB would take all that a start has on a full disk (`disk::ballast`).
+const MANIFEST_PREALLOCATION_BYTES: usize = 64 << 10;
 /// Flushed files that start a compaction. Each compaction rewrites the whole next level, which is many times their size.
 const LEVEL_0_FILES: i32 = 8;
 /// How persistently the blocks of a deleted file are looked up and removed from the cache. By default they stay until it is full.
@@ -33,6 +35,7 @@ pub(super) fn database_options(config: &Config) -> Options {
     options.set_keep_log_file_num(INFO_LOGS_MAX);
     // At `Info` the log grows by megabytes an hour. It is not rotated by size: RocksDB can crash if it fails to create the next file.
     options.set_log_level(LogLevel::Warn);
+    options.set_manifest_preallocation_size(MANIFEST_PREALLOCATION_BYTES);
     options.set_bytes_per_sync(1 << 20);
     options
 }

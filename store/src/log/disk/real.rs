@@ -31,7 +31,7 @@ impl RealDisk {
     /// Probes O_DIRECT in `dir`, which must exist. `fsync` `false` is `--unsafe-no-fsync`: nothing is ever synced.
     ///
     /// # Errors
-    /// What the system says about a plain file there: not writable, no space.
+    /// What the system says about a plain file there, unless that is a lack of space: a log's segments are allocated already.
     pub fn new(dir: &Path, fsync: bool) -> io::Result<RealDisk> {
         let path = dir.join(PROBE_NAME);
         remove_if_present(&path)?;
@@ -39,7 +39,12 @@ impl RealDisk {
         let usable =
             if direct { Ok(()) } else { remove_if_present(&path).and_then(|()| probe(&path, OFlags::empty())) };
         remove_if_present(&path)?;
-        usable?;
+        match usable {
+            Err(e) if matches!(e.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
+                tracing::warn!(dir = %dir.display(), "the disk of the raft log is full; using buffered writes in this run");
+            }
+            usable => usable?,
+        }
         tracing::info!(direct, fsync, dir = %dir.display(), "probed the disk of the raft log");
         Ok(RealDisk { direct, fsync, is_writable: true })
     }

@@ -6,6 +6,7 @@ use tokio::time::{Instant, advance, sleep};
 
 use super::MS;
 use super::harness::Cluster;
+use crate::simulated::{DiskFaults, replace_disk_faults};
 
 impl Cluster {
     async fn grant(&self, member: usize, id: i64, ttl: i64) {
@@ -50,6 +51,25 @@ async fn a_lease_outlives_a_pause_of_the_only_member() {
     advance(60_000 * MS).await;
     sleep(4_900 * MS).await;
     assert_eq!(cluster.renew(0, 1).await, 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_lease_ages_while_a_renewal_waits_for_a_hung_disk() {
+    let mut cluster = Cluster::simulated(1);
+    cluster.start(0..1).await;
+    cluster.grant(0, 1, 3_600).await;
+    // Its renewal now has to clear a checkpoint.
+    sleep(301_000 * MS).await;
+    cluster.grant(0, 2, 5).await;
+    let healthy = replace_disk_faults(DiskFaults { syncs_hang: true, ..DiskFaults::default() });
+    let heal = async {
+        sleep(6_000 * MS).await;
+        replace_disk_faults(healthy);
+    };
+    assert_eq!(tokio::join!(cluster.renew(0, 1), heal).0, 3_600);
+    assert_eq!(cluster.renew(0, 2).await, 5);
+    sleep(5_500 * MS).await;
+    assert!(!cluster.has_lease(0, 2).await);
 }
 
 #[tokio::test(start_paused = true)]

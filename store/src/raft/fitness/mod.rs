@@ -7,7 +7,7 @@ mod rule;
 mod rule_test;
 pub(super) mod survey;
 
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -31,6 +31,8 @@ pub(super) struct Fitness {
     state: Mutex<State>,
     problem: watch::Sender<Option<Problem>>,
     is_left_behind: watch::Sender<bool>,
+    /// Each renewal that waits for the log holds a clone.
+    pub(super) waiting_renewals: Arc<()>,
 }
 
 #[derive(Default)]

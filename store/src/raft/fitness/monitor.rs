@@ -150,7 +150,9 @@ fn age_leases(node: &Node, problem: Option<Problem>, periods: &mut Periods, gran
     if is_new {
         lessor.resume(Instant::now(), periods.previous);
     }
-    lessor.age_for(Instant::now(), grant);
+    // Such a renewal also holds up the later ones of its stream. Leases do not restart for it: a slow disk would keep them for ever.
+    let is_blocked = problem == Some(Problem::Sync) && Arc::strong_count(&node.fitness().waiting_renewals) > 1;
+    lessor.age_for(Instant::now(), if is_blocked { Duration::ZERO } else { grant });
 }
 
 #[cfg(test)]
