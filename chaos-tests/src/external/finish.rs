@@ -1,5 +1,6 @@
 //! The end of a run on an external store: the final reads, and the removal of its keys and leases.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use fairlead_client::etcd::{Client, Error, kv};
@@ -14,6 +15,8 @@ use crate::traffic::etcd::Session;
 
 /// Keys of one final read, whose response has to fit a line of the history.
 const PAGE_KEYS: i64 = 500;
+/// Of more leases than this most have expired, and one list is cheaper than revoking each.
+const REVOKED_UNLISTED_MAX: usize = 256;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Writes once and reads all of the run's keys through each endpoint. Returns the last write's revision if all served.
@@ -79,6 +82,13 @@ pub(super) async fn clean_up(
 async fn remove(endpoints: &[Endpoint], prefix: &str, leases: &mut Vec<i64>) -> Result<(), Error> {
     let each: Vec<_> = endpoints.iter().map(|it| fairlead_task::boxed(delete(&it.client, prefix))).collect();
     let (client, _) = select_ok(each).await?;
+    // The member has just applied the delete, so its list is current. The user may lack the right to ask for it.
+    if leases.len() > REVOKED_UNLISTED_MAX
+        && let Ok(listed) = client.leases().await
+    {
+        let existing: HashSet<i64> = listed.leases.iter().map(|lease| lease.id).collect();
+        leases.retain(|lease| existing.contains(lease));
+    }
     while let Some(&lease) = leases.last() {
         match client.lease_revoke(lease).await {
             Err(error) if !error.message().contains("lease not found") => return Err(error),

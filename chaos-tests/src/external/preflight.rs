@@ -16,6 +16,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Before this version etcd sends wrong progress notifications even without a fault (etcd#15220, etcd#20221).
 const PROGRESS_SINCE: [u32; 3] = [3, 6, 2];
 const QUOTA_PERCENT_MAX: i64 = 90;
+/// For requests in flight and the final writes, which a tenth of a small quota does not hold.
+const FREE_BYTES_MIN: i64 = 1 << 20;
 const DENIED: &str = "permission denied";
 
 /// An endpoint of a voting member. The load and the probes share its one connection.
@@ -112,7 +114,7 @@ async fn connect_one(settings: &Settings, index: usize, prefix: &str) -> Result<
     let token = log_in(&client, settings).await?;
     let seat = Seat { way: Some(channel), token, ..Seat::at(index as u64 + 1, url.clone()) };
     let taken = (read.count > 0).then(|| format!("already has keys below {prefix}"));
-    let problem = taken.or(status.as_ref().and_then(lacks_space));
+    let problem = taken.or(status.as_ref().and_then(|status| lacks_space(status, 0)));
     let version = status.map(|status| status.version);
     Ok((Endpoint { seat, client, header: read.header.unwrap_or_default(), version }, problem))
 }
@@ -129,10 +131,13 @@ async fn log_in(client: &Client, settings: &Settings) -> Result<Token, Error> {
 }
 
 /// Why more writes could stop the store for its other clients. etcd reports its quota from 3.6 on.
-pub(super) fn lacks_space(status: &pb::StatusResponse) -> Option<String> {
-    let is_full = status.db_size_quota > 0 && status.db_size > status.db_size_quota / 100 * QUOTA_PERCENT_MAX;
+///
+/// Deletions take space too, so the clean-up's `removal_bytes` count as used.
+pub(super) fn lacks_space(status: &pb::StatusResponse, removal_bytes: i64) -> Option<String> {
+    let (quota, used) = (status.db_size_quota, status.db_size.saturating_add(removal_bytes));
+    let is_full = quota > 0 && used > (quota / 100 * QUOTA_PERCENT_MAX).min(quota - FREE_BYTES_MIN);
     (is_full || status.errors.iter().any(|error| error.contains("NOSPACE")))
-        .then(|| format!("has used over {QUOTA_PERCENT_MAX}% of its quota; compact and defragment it"))
+        .then(|| "is too close to its quota; compact and defragment it, or raise --quota-backend-bytes".to_owned())
 }
 
 /// Writes and watches through each endpoint. On failure, also returns whether anything may have been written.
@@ -177,4 +182,25 @@ fn explain(operation: &str, url: &str, error: &Error, settings: &Settings) -> St
             .to_owned()
     };
     format!("cannot {operation} {url}: {cause}; {advice}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quota_must_leave_room_for_the_clean_up() {
+        for (quota_kib, used_kib, removal_kib, is_lacking) in [
+            (0, 900, 0, false),
+            (512, 20, 0, true),
+            (4_096, 3_000, 0, false),
+            (4_096, 3_100, 0, true),
+            (100_000, 85_000, 4_000, false),
+            (100_000, 85_000, 6_000, true),
+        ] {
+            let status =
+                pb::StatusResponse { db_size_quota: quota_kib << 10, db_size: used_kib << 10, ..Default::default() };
+            assert_eq!(lacks_space(&status, removal_kib << 10).is_some(), is_lacking, "{quota_kib} {used_kib}");
+        }
+    }
 }

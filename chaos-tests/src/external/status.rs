@@ -28,7 +28,8 @@ pub(super) async fn poll(context: Arc<Context>, probes: Arc<Probes>, index: usiz
                 context.recorder.member(endpoint.seat.member, step);
             }
             note_leader(&context, &probes, &header, &status);
-            if let Some(why) = lacks_space(&status).filter(|_| !context.stop.is_cancelled()) {
+            let lack = lacks_space(&status, context.scope.removal_bytes());
+            if let Some(why) = lack.filter(|_| !context.stop.is_cancelled()) {
                 context.doubt(format!("the run stopped early: {} {why}", endpoint.seat.url));
                 context.stop.cancel();
             }

@@ -5,11 +5,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
 use fairlead_client::rest::{
-    Api, AsOf, DeleteOptions, Error, Event, ListOptions, Patch, Propagation, Selection, WatchOptions,
+    Api, AsOf, DeleteOptions, Error, Event, Events, ListOptions, Patch, Propagation, Selection, WatchOptions,
 };
 use fairlead_plane_history::{ONCE_LABEL, SIDE_LABEL};
+use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::ConfigMap;
+use tokio::task::JoinSet;
 
 use crate::actor::{Actor, Me};
 use crate::{Objects, bulk, widgets};
@@ -21,6 +23,9 @@ const VERSIONS_KEPT: usize = 32;
 
 /// How many ConfigMaps with generated names a writer keeps.
 const GENERATED_KEPT: usize = 2;
+
+/// How many watches without an event a watcher keeps open. It closes further ones.
+const SILENT_KEPT: usize = 4;
 
 /// With [`Objects::Large`], one in so many writes is large.
 const LARGE_EVERY: u32 = 12;
@@ -155,15 +160,29 @@ impl Actor for Lister {
 }
 
 #[derive(Default)]
-pub(crate) struct Watcher(Versions);
+pub(crate) struct Watcher {
+    versions: Versions,
+    silent: Mutex<JoinSet<()>>,
+}
+
+impl Watcher {
+    /// Keeps a watch open until its first event. A step is shorter than the catch-up time, so no checker could otherwise find it late.
+    fn keep(&self, mut events: Events) {
+        let mut silent = lock(&self.silent);
+        while silent.try_join_next().is_some() {}
+        if silent.len() < SILENT_KEPT {
+            silent.spawn_boxed(async move { drop(events.next().await) });
+        }
+    }
+}
 
 #[async_trait]
 impl Actor for Watcher {
     async fn step(&self, me: &Me) -> Result<(), Error> {
         let (api, selection) = collection(me, me.below(4) == 0);
         let choice = me.below(8);
-        let Some((latest, old)) = self.0.choose(me).filter(|_| choice != 0) else {
-            self.0.add(&api.list(&ListOptions::default()).await?.resource_version);
+        let Some((latest, old)) = self.versions.choose(me).filter(|_| choice != 0) else {
+            self.versions.add(&api.list(&ListOptions::default()).await?.resource_version);
             return Ok(());
         };
         let mut options = WatchOptions { selection, ..WatchOptions::default() };
@@ -180,22 +199,28 @@ impl Actor for Watcher {
         if options.initial.is_some() && opened.is_err() {
             return Ok(());
         }
+        let mut silent = None;
         let read = async {
-            let mut events = opened?;
-            while let Some(event) = events.next().await {
+            let first = silent.insert(opened?).next().await;
+            let (mut next, mut events) = (first, silent.take().expect("it was just inserted"));
+            while let Some(event) = next {
                 match event? {
                     // Only initial events may be out of order, and they are all additions.
                     Event::Added(object) => widgets::verify(me, &api, &object),
                     Event::Modified(object) | Event::Deleted(object) => {
                         widgets::verify(me, &api, &object);
-                        self.0.add(object.resource_version());
+                        self.versions.add(object.resource_version());
                     }
-                    Event::Bookmark { resource_version, .. } => self.0.add(&resource_version),
+                    Event::Bookmark { resource_version, .. } => self.versions.add(&resource_version),
                 }
+                next = events.next().await;
             }
             Ok(())
         };
         let ended = tokio::time::timeout(me.period * (1 + me.below(me.size)), read).await.unwrap_or(Ok(()));
+        if let Some(events) = silent {
+            self.keep(events);
+        }
         if ended.as_ref().is_err_and(Error::is_expired) && !matches!(options.after.as_str(), "" | "0") {
             // Shows the checkers whether the store has lost that revision.
             list_at(me, &api, &options.after).await?;
@@ -214,5 +239,50 @@ impl Actor for Probe {
             Some(map) => api.update(&changed(me, map)).await.map(drop),
             None => me.ensure(&ConfigMap::named(&me.aside, &me.name)).await,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use fairlead_client::chance::Chance;
+    use fairlead_harness::Cluster;
+    use fairlead_plane_history::{Header, Recorder};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn silent_watches_stay_open_until_their_first_event() {
+        let (cluster, file, watcher) = (Cluster::new(), tempfile::NamedTempFile::new().unwrap(), Watcher::default());
+        let me = Me {
+            name: "watcher".into(),
+            client: cluster.client(),
+            namespace: "default".into(),
+            aside: String::new(),
+            objects: Objects::Small,
+            recorder: Arc::new(Recorder::create(file.path(), &Header::new("test", 1), || 0).unwrap()),
+            nodes: Vec::new().into(),
+            has_containers: false,
+            period: Duration::from_millis(100),
+            size: 1,
+            chance: Chance::seeded(1),
+            serial: 0.into(),
+        };
+        let open = async || {
+            tokio::time::sleep(Duration::from_secs(10)).await;
+            let mut silent = lock(&watcher.silent);
+            while silent.try_join_next().is_some() {}
+            silent.len()
+        };
+        for _ in 0..30 {
+            watcher.step(&me).await.unwrap();
+        }
+        assert_eq!(open().await, SILENT_KEPT);
+        let mut map = ConfigMap::named("default", "a");
+        map.meta_mut().labels_mut().insert(SIDE_LABEL, "a");
+        cluster.create(map);
+        assert_eq!(open().await, 0);
     }
 }

@@ -36,7 +36,7 @@ pub enum Kind {
     Writer,
     /// Lists those ConfigMaps with every kind of resource version, in pages of `size` at times.
     Lister,
-    /// Watches them from every kind of starting point, each time for up to `size` periods.
+    /// Watches them from every kind of starting point, each time for up to `size` periods, or until a first event.
     Watcher,
     /// Reads and writes a ConfigMap of its own, to show that a healthy client makes progress.
     Probe,

@@ -4,14 +4,14 @@
 //! Guarantees: no translated request reaches beyond the prefix, a compaction is not sent, and a key from outside the prefix,
 //! which only a faulty store returns, is recorded without its name and value.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::rate::Rate;
-use crate::history::{Answer, KeyValue, Outcome, Request, WatchEvent};
+use crate::history::{Answer, Code, Failure, KeyValue, Outcome, Request, WatchEvent};
 
-/// Leases that are remembered for the clean-up. Older ones have expired: none has a TTL above 5 s.
-const LEASES_MAX: usize = 256;
+/// What the record of a deletion takes beside its key, with room for a half-filled page.
+const TOMBSTONE_BYTES: usize = 128;
 const FOREIGN_KEY: &str = "(a key outside the run's prefix)";
 
 #[derive(Debug)]
@@ -29,8 +29,10 @@ pub(crate) struct Scope {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The store's IDs of leases that may exist, oldest first.
-    leases: VecDeque<i64>,
+    /// The store's IDs of leases that may exist, at most one for each request. Age proves nothing: a lease outlives its TTL
+    /// while there is no leader.
+    leases: BTreeSet<i64>,
+    removal_bytes: usize,
     /// By endpoint: the ID of the member that responded last.
     members: BTreeMap<u64, u64>,
     with_several_members: BTreeSet<u64>,
@@ -42,9 +44,14 @@ impl Scope {
         Scope { prefix, lease_base, start_revision, progress, rate, state: Mutex::default() }
     }
 
-    /// The store's IDs of the leases that were neither rejected nor revoked.
+    /// The store's IDs of the leases that are not known to be gone.
     pub(crate) fn leases(&self) -> Vec<i64> {
         self.state().leases.iter().copied().collect()
+    }
+
+    /// At most how much the database grows when all keys that were put are deleted.
+    pub(crate) fn removal_bytes(&self) -> i64 {
+        i64::try_from(self.state().removal_bytes).unwrap_or(i64::MAX)
     }
 
     /// Notes which member has responded at an endpoint.
@@ -84,11 +91,7 @@ impl Scope {
             Request::TimeToLive(it) => it.lease += self.lease_base,
             Request::Grant(it) => {
                 it.lease += self.lease_base;
-                let leases = &mut self.state().leases;
-                if leases.len() == LEASES_MAX {
-                    leases.pop_front();
-                }
-                leases.push_back(it.lease);
+                self.state().leases.insert(it.lease);
             }
             Request::Txn(it) => {
                 it.compares.iter_mut().for_each(|compare| self.key(&mut compare.key));
@@ -115,6 +118,7 @@ impl Scope {
 
     fn leased_key(&self, key: &mut String, lease: &mut i64) {
         self.key(key);
+        self.state().removal_bytes += key.len() + TOMBSTONE_BYTES;
         if *lease != 0 {
             *lease += self.lease_base;
         }
@@ -123,8 +127,10 @@ impl Scope {
     /// Translates the outcome of a translated request for the history.
     pub(super) fn outcome(&self, sent: &Request, outcome: &mut Outcome) {
         match (sent, outcome) {
-            (Request::Grant(it), Outcome::Failed(_)) => self.state().leases.retain(|id| *id != it.lease),
-            (Request::Revoke(it), Outcome::Ok(_)) => self.state().leases.retain(|id| *id != it.lease),
+            (Request::Grant(it), Outcome::Failed(_)) => _ = self.state().leases.remove(&it.lease),
+            (Request::Revoke(it), Outcome::Ok(_) | Outcome::Failed(Failure { code: Code::LeaseNotFound, .. })) => {
+                self.state().leases.remove(&it.lease);
+            }
             (_, Outcome::Ok(response)) => self.response(&mut response.answer),
             _ => {}
         }
@@ -162,5 +168,22 @@ impl Scope {
 
     fn strip(&self, key: &mut String) {
         *key = key.strip_prefix(&self.prefix).unwrap_or(FOREIGN_KEY).to_owned();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::Grant;
+
+    #[tokio::test]
+    async fn grants_during_a_long_outage_do_not_displace_earlier_leases() {
+        let scope = Scope::new("a/".to_owned(), 0, 1, false, Rate::per_second(1));
+        for lease in 1..=1_000 {
+            let mut grant = Request::Grant(Grant { lease, ttl: 2 });
+            assert!(scope.request(&mut grant));
+            scope.outcome(&grant, &mut Outcome::Unknown(String::new()));
+        }
+        assert_eq!(scope.leases(), Vec::from_iter(1..=1_000));
     }
 }

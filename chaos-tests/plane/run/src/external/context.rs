@@ -12,7 +12,8 @@ use fairlead_client::rate::Bucket;
 use fairlead_client::rest::{self, Client, Patch, Pipe};
 use fairlead_client::typed::resource;
 use fairlead_plane_history::{
-    EXTERNAL, Event, Fault, FaultStep, Header, Impact, Limits, Phase, Process, ProcessInfo, ProcessStep, Recorder, Role,
+    EXTERNAL, Event, Fault, FaultStep, Header, Impact, Limits, Phase, Process, ProcessInfo, ProcessStep, Recorder,
+    Role, Watch, WatchStep,
 };
 use fairlead_plane_proxy::Proxy;
 use fairlead_typed::Kind as _;
@@ -28,6 +29,8 @@ use crate::error::During as _;
 const APISERVER: &str = "apiserver";
 /// The name of the ConfigMap and of the Lease that the probes write.
 pub(super) const PROBE: &str = "probe";
+/// The name of the electors' Lease.
+pub(super) const ELECTION: &str = "election-1";
 pub(super) const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
 const BURST: u32 = 10;
 const REQUIRED: [&str; 4] = ["consistent-reads", "watch-complete", "writes-are-stored", "informer-converges"];
@@ -36,7 +39,7 @@ const REQUIRED: [&str; 4] = ["consistent-reads", "watch-complete", "writes-are-s
 #[derive(Default)]
 pub(super) struct Seen {
     counted: Counted,
-    /// The resource version of every returned object.
+    /// The resource version of every object in a response or an event.
     pub(super) revisions: BTreeSet<u64>,
 }
 
@@ -86,6 +89,9 @@ fn partial(history: &Path) -> PathBuf {
 
 impl Seen {
     fn note(&mut self, event: &Event) {
+        if let Event::Watch(Watch { step: WatchStep::Event(_, item), .. }) = event {
+            self.revisions.insert(item.rv);
+        }
         let Event::Response(response) = event else { return };
         let items = response.list.iter().flat_map(|list| &list.items).chain(&response.object);
         self.revisions.extend(items.map(|item| item.rv));
@@ -215,5 +221,20 @@ impl Subject for Context {
             self.remotes.iter().map(|(_, remote)| remote).chain([&self.client]).for_each(Client::reconnect);
         }
         touched.is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_plane_history::{EventType, Item, Side};
+
+    use super::*;
+
+    /// Another client's object may come and go between two lists of the observer.
+    #[test]
+    fn revision_that_only_a_watch_has_shown_is_seen() {
+        let (mut seen, step) = (Seen::default(), WatchStep::Event(EventType::Added, Item { rv: 7, ..Item::default() }));
+        seen.note(&Watch { id: 1, side: Side::Both, step }.into());
+        assert_eq!(seen.revisions, BTreeSet::from([7]));
     }
 }

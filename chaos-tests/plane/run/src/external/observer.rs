@@ -15,7 +15,7 @@ use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::context::{Context, REQUEST_TIME_MAX, lock};
+use super::context::{Context, ELECTION, REQUEST_TIME_MAX, lock};
 use crate::Error;
 use crate::error::During as _;
 
@@ -149,6 +149,7 @@ impl Follower {
         let old = state.objects.remove(name);
         state.objects.extend(new.map(|_| (name.to_owned(), object.clone())));
         if let Facts::Lease(lease) = &object.facts
+            && name == ELECTION
             && !lease.holder.is_empty()
             && old.is_none_or(|old| old.facts != object.facts)
         {
@@ -173,8 +174,8 @@ impl Follower {
 
     /// Catches up by bisecting the revisions since the last known one.
     ///
-    /// Equal states could hide an object that came and went. But the load deletes only what it has read, so the revisions in its
-    /// responses are visited too.
+    /// Equal states could hide an object that came and went. So the revisions that the load has seen in responses and
+    /// events are visited too.
     async fn search(&self) -> Result<(), rest::Error> {
         let mut pending = vec![self.list().await?];
         while let Some((revision, objects)) = pending.pop_if(|(revision, _)| *revision > self.revision()) {

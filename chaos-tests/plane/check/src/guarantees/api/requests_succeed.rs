@@ -4,6 +4,8 @@
 //! their waiting. Whether a 404, 409 or 410 is true is left to other guarantees.
 
 use std::collections::HashMap;
+use std::hash::Hash;
+use std::mem::discriminant;
 
 use fairlead_plane_history::{Impact, Phase, Request, Role, Side, Verb, Version, WatchStep};
 
@@ -34,13 +36,25 @@ struct Streak {
 }
 
 fn check(run: &Run<'_>, found: &mut Findings) {
+    check_streaks(run, found, |_| ());
+    // Only lasting failures count there, and lists that succeed would hide that all of another form fail.
+    if run.is_external() && found.violation_count == 0 {
+        found.cases = 0;
+        check_streaks(run, found, |it| {
+            (discriminant(&it.version), it.initial_events, it.labels.is_empty(), it.if_rv.is_some())
+        });
+    }
+}
+
+/// Requests are of one kind if they have the same client, verb, resource and `form`.
+fn check_streaks<F: Copy + Eq + Hash>(run: &Run<'_>, found: &mut Findings, form: impl Fn(&Request) -> F) {
     let (bound, mut healthy, mut streaks) = (ms(run.limits.catch_up_ms), HashMap::new(), HashMap::new());
     for call in &run.calls {
         let Request { client, server, verb, key, .. } = call.request;
         let healthy = &*healthy.entry(server).or_insert_with(|| healthy_periods(run, server));
         let is_healthy =
             |from: u64, to: u64| healthy.within(from, to.saturating_add(1)).eq([(from, to.saturating_add(1))]);
-        let (failure, kind) = (failure(run, call), (client, verb, &key.resource));
+        let (failure, kind) = (failure(run, call), (client, verb, &key.resource, form(call.request)));
         if failure.is_none() && call.sent.is_some() {
             found.cases += u64::from(is_healthy(call.at, call.at));
         }
@@ -106,7 +120,9 @@ fn failure(run: &Run<'_>, call: &Call<'_>) -> Option<(usize, String)> {
         return (is_stored && !has_body).then(|| (reply.pos, "a response that cannot be decoded".to_owned()));
     };
     let is_explained = match code {
-        409 | 410 => true,
+        409 => true,
+        // Only a request that names a revision can expire, and a watch that falls behind.
+        410 => call.is_watch() || !matches!(request.version, Version::Latest | Version::Any),
         404 => !is_stored || response.object.is_some() && !matches!(request.verb, Verb::List | Verb::Watch),
         // Upstream has streamed lists only with a feature gate and a recent etcd.
         _ if is_foreign && request.initial_events => true,
@@ -189,6 +205,21 @@ mod tests {
                 h.wait(1_000);
             }
         });
+    }
+
+    #[test]
+    fn successful_lists_do_not_hide_another_form_that_keeps_failing() {
+        for (failing, code) in [(Version::Continue, 500), (Version::Any, 500), (Version::Latest, 410)] {
+            detects(&GUARANTEE, |h, bad| {
+                h.history.header.scenario = EXTERNAL.into();
+                for _ in 0..if bad { 7 } else { 4 } {
+                    let id = h.request("ctl", Verb::List, &map("").key, |it| it.version = failing);
+                    h.respond(id, code, |_| {});
+                    h.list(Version::AtLeast(1), 1, &[]);
+                    h.wait(1_000);
+                }
+            });
+        }
     }
 
     #[test]
