@@ -101,7 +101,9 @@ def measure(fairlead, program, out):
         writer.start()
         stack.callback(writer.join)
         stack.callback(stop.set)
-        command = [fairlead, "chaos", "run", "--endpoints", ",".join(others), "--faults", out / "faults.json", "--out", out]
+        # A fault file needs every voter. The leader comes last, so that the first two endpoints are the measured ones.
+        endpoints = ",".join([*others, leader])
+        command = [fairlead, "chaos", "run", "--endpoints", endpoints, "--faults", out / "faults.json", "--out", out]
         with open(out / "chaos.txt", "w") as log:
             status = subprocess.run(command, stdout=log, stderr=log).returncode
     records = [line for history in out.glob("*.jsonl") for line in history.read_text().splitlines() if '"witnessed"' in line]
