@@ -54,6 +54,20 @@ pub enum NamedBug {
     SickLeaderStays,
     /// one-disk-alarms: any member with a full disk raises the NOSPACE alarm.
     OneDiskAlarms,
+    /// resend-unproven: a batch whose outcome is unknown is sent again as soon as another member leads.
+    ResendUnproven,
+    /// resend-unbound: a leader appends a batch in another term than the one that it was sent for.
+    ResendUnbound,
+    /// resend-over-snapshot: a batch is sent again although a snapshot may have contained it.
+    ResendOverSnapshot,
+    /// request-id-forgotten: a write that comes again with its request ID is applied again.
+    RequestIdForgotten,
+    /// lone-witness: one member's evidence of the leader's death starts an election.
+    LoneWitness,
+    /// stop-without-drain: a member that is told to stop drops the requests that it has accepted.
+    StopWithoutDrain,
+    /// priority-without-delay: leadership moves to a preferred member as soon as it responds.
+    PriorityWithoutDelay,
 }
 
 impl NamedBug {
@@ -66,6 +80,13 @@ impl NamedBug {
         ("leases-age-unserved", NamedBug::LeasesAgeUnserved),
         ("sick-leader-stays", NamedBug::SickLeaderStays),
         ("one-disk-alarms", NamedBug::OneDiskAlarms),
+        ("resend-unproven", NamedBug::ResendUnproven),
+        ("resend-unbound", NamedBug::ResendUnbound),
+        ("resend-over-snapshot", NamedBug::ResendOverSnapshot),
+        ("request-id-forgotten", NamedBug::RequestIdForgotten),
+        ("lone-witness", NamedBug::LoneWitness),
+        ("stop-without-drain", NamedBug::StopWithoutDrain),
+        ("priority-without-delay", NamedBug::PriorityWithoutDelay),
     ];
 }
 

@@ -19,6 +19,7 @@ thread_local! {
     static CHANCE: RefCell<Option<StdRng>> = const { RefCell::new(None) };
     static SYNC_DELAY: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     static DISK_FAULTS: Cell<DiskFaults> = Cell::default();
+    static DETECTOR_LIES: Cell<bool> = const { Cell::new(false) };
 }
 
 /// How often an operation that hangs checks whether its fault has ended.
@@ -83,6 +84,16 @@ pub(crate) async fn sync_delay() {
     if !SYNC_DELAY.get().is_zero() {
         tokio::time::sleep(SYNC_DELAY.get()).await;
     }
+}
+
+/// From now on, the members on this thread get random answers when they check whether their leader's process is gone.
+pub fn let_detector_lie() {
+    DETECTOR_LIES.set(true);
+}
+
+/// The answer of a failure detector that lies; `None` if it does not.
+pub(crate) fn detector_lie() -> Option<bool> {
+    DETECTOR_LIES.get().then(|| number() % 100 < 45)
 }
 
 /// Whether this thread is simulated.

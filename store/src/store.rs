@@ -254,6 +254,7 @@ impl Store {
                 let checked = corruption::check_at_start(&context, &handle).await;
                 checked.map_err(|reason| Error::Task { what: "the initial corruption check", reason })?;
             }
+            handle.set_leader_priority(settings.leader_priority);
             running.go(&membership).await?;
             if settings.election_tick_advance {
                 running.advance_first_election();

@@ -12,6 +12,8 @@ pub struct Settings {
     pub force_new_cluster: bool,
     /// Campaigns early after a restart (`--initial-election-tick-advance`).
     pub election_tick_advance: bool,
+    /// Of the fit voters, the one with the highest number leads (`--leader-priority`).
+    pub leader_priority: u32,
     /// Compares the key space with the peers' before serving (`--initial-corrupt-check`).
     pub initial_corrupt_check: bool,
     /// Time between comparisons of the current key space on the leader (`--corrupt-check-time`); zero is off.
@@ -32,6 +34,7 @@ impl Default for Settings {
             learners_max: 1,
             force_new_cluster: false,
             election_tick_advance: true,
+            leader_priority: 0,
             initial_corrupt_check: false,
             corrupt_check_interval: Duration::ZERO,
             compact_hash_check_interval: Duration::ZERO,

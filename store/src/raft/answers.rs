@@ -28,11 +28,13 @@ pub(crate) struct Answers {
     batches: Mutex<HashMap<u64, Batch>>,
     /// Entries below it that were not applied here came in a snapshot.
     installed: watch::Sender<u64>,
+    /// The term of the last applied entry. Set only after the batches up to that entry have been completed.
+    term: watch::Sender<u64>,
 }
 
 impl Answers {
     pub(crate) fn new(member: u64, boot: u64) -> Self {
-        Self { member, boot, batches: Mutex::default(), installed: watch::Sender::new(0) }
+        Self { member, boot, batches: Mutex::default(), installed: watch::Sender::new(0), term: watch::Sender::new(0) }
     }
 
     /// The id of this boot's batch number `batch`.
@@ -73,6 +75,26 @@ impl Answers {
     /// A snapshot has brought every entry below `next`: those that were not applied before never will be.
     pub(crate) fn installed(&self, next: u64) {
         self.installed.send_replace(next);
+    }
+
+    /// Changes with each snapshot that is installed.
+    pub(crate) fn last_installed(&self) -> u64 {
+        *self.installed.borrow()
+    }
+
+    /// Every batch up to an entry of `term` has been completed, or came in a snapshot.
+    pub(crate) fn reached(&self, term: u64) {
+        self.term.send_if_modified(|known| std::mem::replace(known, term) != term);
+    }
+
+    pub(crate) fn watch_term(&self) -> watch::Receiver<u64> {
+        self.term.subscribe()
+    }
+
+    /// Whether a client still waits for a batch.
+    pub(crate) fn is_awaited(&self, batch: u64) -> bool {
+        let batches = self.batches.lock().expect("no holder panics");
+        batches.get(&batch).is_some_and(|batch| batch.waiters.iter().any(|waiter| !waiter.is_closed()))
     }
 
     /// Waits until a snapshot has brought the entry at `index`.

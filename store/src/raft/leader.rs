@@ -19,6 +19,13 @@ use super::node::Node;
 use super::silence::silence;
 use super::types::Vote;
 
+/// A term and its leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(crate) struct Term {
+    pub(super) number: u64,
+    pub(super) leader: u64,
+}
+
 /// When the leader was last heard.
 pub(crate) struct Heard {
     start: Instant,
@@ -51,6 +58,11 @@ impl Heard {
         self.at().is_some()
     }
 
+    /// The time since a leader's last message, or since the start.
+    pub(super) fn silent_for(&self) -> Duration {
+        self.at().unwrap_or(self.start).elapsed()
+    }
+
     fn at(&self) -> Option<Instant> {
         let at = self.at.load(Ordering::Acquire);
         (at > 0).then(|| self.start + Duration::from_millis(at))
@@ -69,15 +81,28 @@ impl Node {
         }
     }
 
-    /// The leader of a term that openraft has not taken up yet.
+    /// A term that openraft has not taken up yet.
+    fn later_term(&self) -> Option<Term> {
+        let (number, leader) = *self.heard().newest.borrow();
+        (number > self.raft().server_metrics().borrow_watched().vote.leader_id.term).then_some(Term { number, leader })
+    }
+
     fn later_leader(&self) -> Option<u64> {
-        let (term, leader) = *self.heard().newest.borrow();
-        (term > self.raft().server_metrics().borrow_watched().vote.leader_id.term).then_some(leader)
+        self.later_term().map(|term| term.leader)
+    }
+
+    /// The last known term, if its leader is known, heard or not.
+    pub(super) fn named_term(&self) -> Option<Term> {
+        self.later_term().or_else(|| {
+            let metrics = self.raft().server_metrics();
+            let metrics = metrics.borrow_watched();
+            Some(Term { number: metrics.vote.leader_id.term, leader: metrics.current_leader? })
+        })
     }
 
     /// The last known leader, heard or not.
     pub(super) fn named_leader(&self) -> Option<u64> {
-        self.later_leader().or_else(|| self.raft().server_metrics().borrow_watched().current_leader)
+        self.named_term().map(|term| term.leader)
     }
 
     /// The leader for a reply's hint; 0 where none is known.
@@ -98,19 +123,20 @@ impl Node {
 
     /// Waits until a leader is named.
     pub(super) async fn wait_for_leader(&self) -> u64 {
-        self.wait_for_leader_except(None).await
+        self.wait_for_term(&|_| true).await.leader
     }
 
     /// Waits until a leader is named that is not `leader`.
     pub(super) async fn wait_for_leader_other_than(&self, leader: u64) -> u64 {
-        self.wait_for_leader_except(Some(leader)).await
+        self.wait_for_term(&|term| term.leader != leader).await.leader
     }
 
-    async fn wait_for_leader_except(&self, except: Option<u64>) -> u64 {
+    /// Waits until the named term is a wanted one.
+    pub(super) async fn wait_for_term(&self, is_wanted: &(dyn Fn(&Term) -> bool + Sync)) -> Term {
         let (mut changes, mut heard) = (self.raft().server_metrics(), self.heard().newest.subscribe());
         loop {
-            if let Some(leader) = self.named_leader().filter(|leader| Some(*leader) != except) {
-                return leader;
+            if let Some(term) = self.named_term().filter(is_wanted) {
+                return term;
             }
             tokio::select! {
                 biased;
@@ -122,10 +148,24 @@ impl Node {
 
     /// Waits for a change of leader, but no longer than `most`.
     pub(super) async fn wait_for_news(&self, most: Duration) {
-        let mut changes = self.raft().server_metrics();
+        self.news(most).await;
+    }
+
+    /// Resolves once the leader has changed since this call, or the first entry of a term has been applied: a new leader rejects
+    /// requests until a quorum has responded. It waits no longer than `most` from its first poll.
+    pub(super) fn news(&self, most: Duration) -> impl Future<Output = ()> + use<> {
+        let (mut changes, mut applied) = (self.raft().server_metrics(), self.answers().watch_term());
+        let mut heard = self.heard().newest.subscribe();
         changes.borrow_and_update();
-        // Either way it is time to try again.
-        tokio::time::timeout(most, changes.changed()).await.ok();
+        async move {
+            tokio::select! {
+                biased;
+                _ = changes.changed() => {}
+                _ = applied.changed() => {}
+                _ = heard.changed() => {}
+                () = tokio::time::sleep(most) => {}
+            }
+        }
     }
 }
 
@@ -195,7 +235,9 @@ pub(crate) async fn follow(node: Arc<Node>, followed: Followed, shutdown: Cancel
             node.note_leader(believed);
         }
         if believed.is_some() && seen != believed {
-            seen = believed;
+            if let Some(MemberId(deposed)) = std::mem::replace(&mut seen, believed) {
+                node.fitness().deposed(deposed);
+            }
             node.metrics().server.leader_changes_seen_total.inc();
         }
         let leads = {

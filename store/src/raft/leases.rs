@@ -6,10 +6,10 @@ use bytes::BytesMut;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::appender;
 use super::consensus::{LeaseTime, Unserved};
 use super::network::Forwarded;
 use super::node::{Handle, Node};
-use super::proposer;
 use super::trace::Trace;
 use crate::apply::{Applied, Command, Proposal, encode_header};
 use crate::lease::{self, Leadership};
@@ -37,7 +37,7 @@ impl Leadership for Handle {
         // Batches of clients are numbered from 1.
         encode_header(self.answers().id(0), 1, &mut entry);
         Proposal::Command(checkpoints).encode(&mut entry);
-        match proposer::append_unchecked(self, entry.freeze()).await {
+        match appender::append_unchecked(self, entry.freeze()).await {
             Ok(Forwarded::Committed(_)) => Ok(()),
             _ => Err(Unserved::NotLeader),
         }

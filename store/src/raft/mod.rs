@@ -10,9 +10,11 @@
 
 mod align;
 mod answers;
+mod appender;
 mod catch_up;
 mod consensus;
 mod divergence;
+mod failover;
 mod first_election;
 mod fitness;
 mod force;
@@ -28,6 +30,7 @@ mod proposer;
 mod reads;
 mod receiving;
 mod reconfigure;
+mod resend;
 mod retention;
 mod runtime;
 pub(crate) mod seed;

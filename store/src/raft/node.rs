@@ -4,19 +4,19 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bytes::Bytes;
-use fairlead_proto::peer::{ProposeReply, propose_reply::Outcome};
 use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::{OnceCell, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::answers::Answers;
+use super::appender::Appended;
 use super::consensus::{Consensus, LeaseTime, MemberId, RaftStatus, Unserved};
+use super::failover::Streams;
 use super::fitness::Fitness;
 use super::leader::Heard;
-use super::network::{Forwarded, Identity, Incarnations, Peers};
-use super::proposer::{self, NotProposed, Pending, Queue};
+use super::network::{Identity, Incarnations, Peers};
+use super::proposer::{Pending, Queue};
 use super::reads::{self, Observed, Proof};
 use super::receiving::{Incoming, Receiving};
 use super::snapshot::{SnapshotData, Staging};
@@ -26,7 +26,6 @@ use super::timing::Timing;
 use super::trace::Trace;
 use super::types::{TypeConfig, Vote};
 use super::voting::Voting;
-use crate::apply::entry::Invalid;
 use crate::apply::{Applied, Command, Proposal, Reply, Tables};
 use crate::metrics::Metrics;
 
@@ -66,6 +65,8 @@ pub struct Node {
     reads: reads::Queue,
     heard: Heard,
     fitness: Fitness,
+    pub(super) appended: Appended,
+    pub(super) streams: Streams,
     /// Set once this member has tried to found its cluster at this binary's version.
     pub(super) founded: OnceCell<()>,
     /// One incoming snapshot at a time: each fills a whole state.
@@ -78,8 +79,19 @@ impl Node {
     pub(super) fn new(parts: Parts) -> Arc<Self> {
         let queue = Queue::new(parts.inflight_bytes_max);
         let (reads, incoming) = (reads::Queue::default(), Arc::new(Semaphore::new(1)));
-        let (fitness, founded, fatal) = Default::default();
-        Arc::new(Self { parts, queue, reads, heard: Heard::new(), fitness, founded, incoming, fatal })
+        let (fitness, appended, streams, founded, fatal) = Default::default();
+        Arc::new(Self {
+            parts,
+            queue,
+            reads,
+            heard: Heard::new(),
+            fitness,
+            appended,
+            streams,
+            founded,
+            incoming,
+            fatal,
+        })
     }
 
     pub(super) fn raft(&self) -> &Raft<TypeConfig, StateMachine> {
@@ -183,6 +195,11 @@ impl Node {
         &self.parts.tables
     }
 
+    /// From now on this member does not campaign, and tells its peers not to choose it as a leader. It still votes.
+    pub(crate) fn begin_stop(&self) {
+        self.voting().begin_stop();
+    }
+
     /// Why the member had to end, if it had to.
     pub fn fatal_reason(&self) -> Option<String> {
         self.fatal.lock().expect("no holder panics").clone()
@@ -257,21 +274,6 @@ impl Node {
             Some(now) if leader_before.is_some_and(|before| before != now.0) => Unserved::TimeoutLeaderFailed,
             Some(_) => Unserved::Timeout,
         }
-    }
-
-    /// A batch from another member.
-    pub(super) async fn propose_forwarded(&self, payload: Bytes) -> Result<ProposeReply, Invalid> {
-        let appended = match proposer::append(self, payload).await {
-            Ok(forwarded) => forwarded,
-            Err(NotProposed::Invalid(invalid)) => return Err(invalid),
-            Err(NotProposed::Dead) => Forwarded::Unknown,
-        };
-        let (outcome, index) = match appended {
-            Forwarded::Committed(index) => (Outcome::Committed, index),
-            Forwarded::NotAppended => (Outcome::NotAppended, 0),
-            Forwarded::Unknown => (Outcome::Unknown, 0),
-        };
-        Ok(ProposeReply { outcome: outcome.into(), index, leader: self.leader_hint() })
     }
 
     /// A place for a snapshot from a peer.
@@ -410,6 +412,7 @@ impl Node {
         let ask = async {
             loop {
                 let leader = self.wait_for_leader().await;
+                let news = self.news(READ_RETRY_MAX);
                 let asked = async { if leader == self.identity().member { here().await } else { there(leader).await } };
                 let answer = tokio::select! {
                     biased;
@@ -418,7 +421,7 @@ impl Node {
                 };
                 match answer {
                     Some(answer) => return answer,
-                    None => self.wait_for_news(READ_RETRY_MAX).await,
+                    None => news.await,
                 }
             }
         };

@@ -1,27 +1,21 @@
 //! The proposer: packs waiting commands into one log entry, one batch in flight, here or at the leader.
 //!
 //! Commands are encoded into the next entry as they arrive; while a batch is in flight the next one grows, so that the
-//! batch size follows the load and no timer is needed. Bounds: [`Queue`]'s bytes. A batch is sent again only when it was
-//! surely not appended; whatever else happens, its clients wait for apply or for their own timeout.
+//! batch size follows the load and no timer is needed. Bounds: [`Queue`]'s bytes. [`Sender`] brings each batch into the log.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use openraft::errors::ClientWriteError;
-use openraft::impls::ProgressResponder;
+use bytes::BytesMut;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::answers::Waiter;
 use super::consensus::Unserved;
-use super::network::Forwarded;
 use super::node::Node;
+use super::resend::{Sender, Submitted};
 use super::trace::{Progress, Trace};
-use super::types::Payload;
-use crate::apply::entry::{self, Invalid};
 use crate::apply::{HEADER_BYTES, Proposal, Reply, encode_header};
 use crate::metrics::Server;
 
@@ -36,9 +30,6 @@ pub(super) const COMMAND_BYTES_MAX: usize = INFLIGHT_BYTES_MAX - 5;
 
 /// The largest entry that a member can propose.
 pub(super) const LARGEST_ENTRY_BYTES: usize = HEADER_BYTES + INFLIGHT_BYTES_MAX;
-
-/// A refused batch is tried again at the latest after this long, if nothing has been heard meanwhile.
-const RETRY_MAX: Duration = Duration::from_millis(100);
 
 /// An entry that is being packed: room for the header, then encoded commands.
 struct Pack {
@@ -142,6 +133,7 @@ impl Drop for Pending<'_> {
 
 /// Runs until shutdown.
 pub(crate) async fn run(node: Arc<Node>, shutdown: CancellationToken) {
+    let mut sender = Sender::default();
     for batch in 1.. {
         let pack = tokio::select! {
             biased;
@@ -152,14 +144,14 @@ pub(crate) async fn run(node: Arc<Node>, shutdown: CancellationToken) {
         tokio::select! {
             biased;
             () = shutdown.cancelled() => return,
-            () = propose(&node, batch, pack) => {}
+            () = propose(&node, &mut sender, batch, pack) => {}
         }
         node.queue().release(bytes);
     }
 }
 
 /// Brings one batch into the log, and waits until it is applied here or its outcome stays unknown.
-async fn propose(node: &Node, batch: u64, mut pack: Pack) {
+async fn propose(node: &Node, sender: &mut Sender, batch: u64, mut pack: Pack) {
     if pack.waiters.iter().all(Waiter::is_closed) {
         return;
     }
@@ -172,7 +164,7 @@ async fn propose(node: &Node, batch: u64, mut pack: Pack) {
     let entry = pack.entry.freeze();
     let applied = node.answers().expect(batch, pack.waiters, pack.progress);
     let deadline = Instant::now() + node.budget();
-    match tokio::time::timeout_at(deadline, submit(node, entry, applied)).await {
+    match tokio::time::timeout_at(deadline, sender.submit(node, batch, entry, applied)).await {
         Ok(Submitted::Resolved | Submitted::Unknown) => {}
         Ok(Submitted::Dead) => node.answers().refuse(batch, &Unserved::Stopped),
         // It has happened, and what it would have answered is not known here.
@@ -180,74 +172,4 @@ async fn propose(node: &Node, batch: u64, mut pack: Pack) {
         // The clients' own deadlines are no later than this one.
         Err(_) => {}
     }
-}
-
-enum Submitted {
-    Resolved,
-    Unknown,
-    /// Committed, but a snapshot came in place of the entry.
-    Covered,
-    Dead,
-}
-
-async fn submit(node: &Node, entry: Bytes, mut applied: oneshot::Receiver<()>) -> Submitted {
-    loop {
-        let leader = node.wait_for_leader().await;
-        let forwarded = if leader == node.identity().member {
-            match append(node, entry.clone()).await {
-                Ok(forwarded) => forwarded,
-                Err(NotProposed::Dead) => return Submitted::Dead,
-                Err(NotProposed::Invalid(_)) => return Submitted::Unknown,
-            }
-        } else {
-            // One that hangs answers nobody: as soon as another leads, what became of the batch is for its log to say, and
-            // the next batch must not wait for the connection to be given up.
-            tokio::select! {
-                biased;
-                forwarded = node.peers().propose(leader, entry.clone(), node.budget()) => forwarded,
-                _ = node.wait_for_leader_other_than(leader) => Forwarded::Unknown,
-            }
-        };
-        match forwarded {
-            Forwarded::Committed(index) => {
-                return tokio::select! {
-                    biased;
-                    // An error: the batch was swept, since nobody waits for it.
-                    _ = &mut applied => Submitted::Resolved,
-                    () = node.answers().covered(index) => Submitted::Covered,
-                };
-            }
-            Forwarded::Unknown => return Submitted::Unknown,
-            Forwarded::NotAppended => node.wait_for_news(RETRY_MAX).await,
-        }
-    }
-}
-
-/// Why an entry was not handed to openraft.
-pub(super) enum NotProposed {
-    /// openraft's core has ended.
-    Dead,
-    Invalid(Invalid),
-}
-
-/// Appends a batch as the leader, if every member can receive and apply it.
-pub(super) async fn append(node: &Node, entry: Bytes) -> Result<Forwarded, NotProposed> {
-    node.found_at_current_version().await;
-    let cluster_version = node.tables().members.cluster_version();
-    if let Err(error) = entry::validate(entry.clone(), cluster_version, LARGEST_ENTRY_BYTES) {
-        tracing::warn!(target: "raft", %error, "rejected a proposal");
-        return Err(NotProposed::Invalid(error));
-    }
-    append_unchecked(node, entry).await
-}
-
-/// Appends an entry as the leader, whatever cluster version it needs.
-pub(super) async fn append_unchecked(node: &Node, entry: Bytes) -> Result<Forwarded, NotProposed> {
-    let (responder, complete) = ProgressResponder::complete_only();
-    node.raft().client_write_ff(Payload(entry), Some(responder)).await.map_err(|_| NotProposed::Dead)?;
-    Ok(match complete.await {
-        Ok(Ok(written)) => Forwarded::Committed(written.log_id.index()),
-        Ok(Err(ClientWriteError::ForwardToLeader(_))) => Forwarded::NotAppended,
-        Ok(Err(_)) | Err(_) => Forwarded::Unknown,
-    })
 }

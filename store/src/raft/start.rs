@@ -24,7 +24,9 @@ use super::state_machine::StateMachine;
 use super::timing::{Timing, openraft_config};
 use super::types::{Peer, StoredMembership, log_id};
 use super::voting::Voting;
-use super::{first_election, fitness, force, leader, proposer, reconfigure, transfer, upgrade, watchdog, wire};
+use super::{
+    failover, first_election, fitness, force, leader, proposer, reconfigure, transfer, upgrade, watchdog, wire,
+};
 use crate::apply::{Applier, Tables, meta};
 use crate::auth::Auth;
 use crate::config::Config;
@@ -301,6 +303,7 @@ pub(crate) async fn start_with(
     let sources = fitness::monitor::Sources { log: opened.log.clone(), state: Arc::clone(&engine), reserve };
     tasks.spawn_boxed(fitness::monitor::run(Arc::clone(&node), sources));
     tasks.spawn_boxed(fitness::survey::run(Arc::clone(&node)));
+    tasks.spawn_boxed(failover::run(Arc::clone(&node)));
     tasks.spawn_boxed(reads::run(Arc::clone(&node), shutdown.clone()));
     tasks.spawn_boxed(upgrade::run(Arc::clone(&node), shutdown.clone()));
     tasks.spawn_boxed(Retention::new(config, opened.log.clone(), catch_up).run(Arc::clone(&node), shutdown.clone()));

@@ -191,6 +191,7 @@ impl StateMachine {
         for (id, answers) in answers {
             self.answers.complete(id, answers);
         }
+        self.answers.reached(term_of(&last));
         for responder in responders.into_iter().flatten() {
             responder.send(());
         }
@@ -289,6 +290,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         *self.built.lock().expect("no holder panics") = Some(meta.clone());
         let next = self.last_applied.map_or(0, |id| id.index() + 1);
         self.answers.installed(next);
+        self.answers.reached(self.last_applied.as_ref().map_or(0, term_of));
         self.applied.send_replace(next);
         self.metrics.server.snapshot_apply_in_progress_total.set(0);
         let index = self.last_applied.map(|id| id.index());

@@ -9,8 +9,8 @@ use futures::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio_util::sync::CancellationToken;
 
+use super::appender;
 use super::node::Node;
-use super::proposer;
 use crate::apply::entry;
 use crate::member::version;
 
@@ -62,7 +62,7 @@ async fn raise(node: &Node, except: Option<u64>) {
         // Batches of clients are numbered from 1.
         let entry = entry::with_cluster_version(node.answers().id(0), version::CURRENT);
         // The cluster version shows whether it was applied.
-        tokio::time::timeout(node.budget(), proposer::append_unchecked(node, entry)).await.ok();
+        tokio::time::timeout(node.budget(), appender::append_unchecked(node, entry)).await.ok();
     }
 }
 

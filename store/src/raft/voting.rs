@@ -7,6 +7,7 @@
 //! elect a leader that lacks them too. A leader's calls name the last entry that the member acknowledged. Until its log
 //! reaches that entry again, it votes as if it still had it, and does not campaign.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
@@ -29,6 +30,7 @@ pub(crate) struct Voting {
     timing: Timing,
     record: Mutex<Record>,
     pauses: Mutex<usize>,
+    is_stopping: AtomicBool,
     node: OnceLock<Weak<Node>>,
 }
 
@@ -82,7 +84,8 @@ impl Pause {
 impl Voting {
     pub(crate) fn new(log: Log, timing: Timing) -> Result<Arc<Self>, wire::Error> {
         let record = Mutex::new(log.state().vote.map(Record::decode).transpose()?.unwrap_or_default());
-        Ok(Arc::new(Self { log, timing, record, pauses: Mutex::new(0), node: OnceLock::new() }))
+        let (pauses, is_stopping, node) = Default::default();
+        Ok(Arc::new(Self { log, timing, record, pauses, is_stopping, node }))
     }
 
     /// Call before openraft runs.
@@ -142,8 +145,18 @@ impl Voting {
         let mut pauses = self.pauses.lock().expect("no holder panics");
         *pauses = pauses.saturating_add_signed(change);
         if let Some(node) = self.node.get().and_then(Weak::upgrade) {
-            node.raft().runtime_config().elect(*pauses == 0);
+            node.raft().runtime_config().elect(*pauses == 0 && !self.is_stopping());
         }
+    }
+
+    /// Turns the election timer off for good.
+    pub(super) fn begin_stop(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
+        self.count_pauses(0);
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::Relaxed)
     }
 
     pub(super) fn is_paused(&self) -> bool {

@@ -176,6 +176,7 @@ const MEMBER: &[Flag] = &[
     ),
     f("heartbeat-interval", Millis, "100", Full, "milliseconds between the leader's heartbeats"),
     f("election-timeout", Millis, "1000", Full, "milliseconds without a heartbeat before an election"),
+    f("leader-priority", Uint, "0", Full, "of the healthy voters, the one with the highest number becomes the leader"),
     f("initial-election-tick-advance", Bool, "true", Full, "shorten the first election timeout after a start"),
     f("pre-vote", Bool, "true", Full, "run a pre-vote, so that a rejoining member does not disrupt the leader"),
     f("snapshot-count", Uint, "10000", Full, "Raft entries between two snapshots"),

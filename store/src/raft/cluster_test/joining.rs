@@ -64,7 +64,7 @@ async fn calls_do_not_wait_for_a_first_proposal_that_is_lost() {
     let mut cluster = Cluster::simulated(3);
     let follower = (cluster.start(0..3).await + 1) % 3;
     cluster.stop(follower).await;
-    cluster.links().held_path = Some("/fairlead.peer.v1.Forward/Propose");
+    cluster.links().held_path = Some("/fairlead.peer.v1.Failover/Propose");
     cluster.launch(follower).await.unwrap();
     let served = cluster.until("a read", async || cluster.get(follower, "started").await.ok());
     timeout(Duration::from_secs(3), served).await.unwrap();

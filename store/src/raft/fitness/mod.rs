@@ -2,6 +2,7 @@
 //! (`survey`), and `rule` decides. Measuring and collecting wait neither for a disk nor for openraft's core.
 
 pub(super) mod monitor;
+mod priority;
 mod rule;
 #[cfg(test)]
 mod rule_test;
@@ -11,8 +12,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::node::Node;
+use priority::Losses;
 use rule::{Problem, Vitals};
 
 /// What a leader and a follower tell each other in a survey.
@@ -22,6 +25,12 @@ pub(crate) struct Bulletin {
     pub(super) vitals: Vitals,
     /// The sender leads, and hears a quorum.
     pub(super) leads: bool,
+    /// The sender's term, if it knows no leader of it. The process that led that term would know.
+    pub(super) leaderless_term: Option<u64>,
+    /// The sender is shutting down, and must not become the leader.
+    pub(super) stopping: bool,
+    /// `--leader-priority`.
+    pub(super) priority: u32,
     full_voters: Option<Vec<u64>>,
 }
 
@@ -42,6 +51,8 @@ struct State {
     is_unreachable: bool,
     /// The entries that a leader last reported as applied.
     leader_applied: u64,
+    priority: u32,
+    losses: Losses,
     full_voters: Option<Vec<u64>>,
 }
 
@@ -52,6 +63,15 @@ impl Fitness {
 
     pub(super) fn vitals(&self) -> Vitals {
         self.state().vitals
+    }
+
+    pub(super) fn priority(&self) -> u32 {
+        self.state().priority
+    }
+
+    /// Another member has taken over from `member`.
+    pub(super) fn deposed(&self, member: u64) {
+        self.state().losses.record(member, Instant::now());
     }
 
     /// Records a survey's request. `None`: the leader is of a release that sends no bulletin.
@@ -65,9 +85,17 @@ impl Fitness {
 
 impl Node {
     pub(super) fn bulletin(&self) -> Bulletin {
-        let leads = self.leads_quorum();
+        let (leads, position, stopping) =
+            (self.leads_quorum(), self.observed().position(), self.voting().is_stopping());
+        let leaderless_term = position.leader.is_none().then_some(position.term);
         let state = self.fitness().state();
-        Bulletin { vitals: state.vitals, leads, full_voters: state.full_voters.clone() }
+        let (vitals, priority, full_voters) = (state.vitals, state.priority, state.full_voters.clone());
+        Bulletin { vitals, leads, leaderless_term, stopping, priority, full_voters }
+    }
+
+    /// Sets `--leader-priority`.
+    pub(crate) fn set_leader_priority(&self, priority: u32) {
+        self.fitness().state().priority = priority;
     }
 
     /// Why this member should not lead, if there is a reason.

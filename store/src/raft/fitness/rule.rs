@@ -3,6 +3,7 @@
 //! A member leads only while it hears a quorum, can be dialled by one, finishes its syncs, advances apply, has space and can
 //! read its database. Otherwise it hands over, but only to a member that is known to be fitter, and that could be elected.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -86,6 +87,8 @@ pub(super) struct Report {
     pub(super) unreachable: BTreeSet<u64>,
     /// It has applied what the leader had one survey earlier.
     pub(super) keeps_up: bool,
+    pub(super) stopping: bool,
+    pub(super) priority: u32,
 }
 
 /// The voters as their leader sees them.
@@ -130,12 +133,27 @@ impl Survey {
             (Problem::Unreachable, theirs) => theirs < Some(problem) && it.unreachable.contains(&self.leader),
             (_, theirs) => theirs < Some(problem),
         };
+        self.reports()
+            .filter(|(id, it)| self.could_succeed(*id, it) && is_fitter(it))
+            .min_by_key(|(_, it)| (it.vitals.problem(self.election), Reverse((it.priority, it.vitals.sync.position))))
+            .map(|(id, _)| (id, problem))
+    }
+
+    fn could_succeed(&self, id: u64, report: &Report) -> bool {
         // A vote needs a sync.
         let can_vote = |it: &Report| it.vitals.sync.stalled <= self.election;
+        id != self.leader && report.keeps_up && !report.stopping && self.is_connected(id, &can_vote)
+    }
+
+    /// The priorities and ids of the voters that outrank the leader, could take over, and have not stalled recently.
+    pub(super) fn preferred(&self) -> Vec<(u32, u64)> {
+        let Some(Some(own)) = self.voters.get(&self.leader).filter(|_| self.hears_quorum) else { return Vec::new() };
+        let is_fit =
+            |it: &Vitals| it.problem(self.election).is_none() && it.sync.slowest.max(it.apply.slowest) <= self.election;
         self.reports()
-            .filter(|(id, it)| *id != self.leader && it.keeps_up && is_fitter(it) && self.is_connected(*id, &can_vote))
-            .min_by_key(|(_, it)| (it.vitals.problem(self.election), u64::MAX - it.vitals.sync.position))
-            .map(|(id, _)| (id, problem))
+            .filter(|(id, it)| it.priority > own.priority && is_fit(&it.vitals) && self.could_succeed(*id, it))
+            .map(|(id, it)| (it.priority, id))
+            .collect()
     }
 
     /// The voters that lack space, if there is no quorum without them. Their reserve is then kept for deletes and compaction.

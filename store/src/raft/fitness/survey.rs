@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::super::consensus::MemberId;
 use super::super::node::Node;
+use super::priority::Preferred;
 use super::rule::{Problem, Report, Survey, Vitals};
 use crate::planted::{self, NamedBug};
 
@@ -44,6 +45,7 @@ async fn keep_surveying(node: &Node) {
     if unheard.is_empty() {
         node.fitness().state().full_voters = None;
     }
+    let mut preferred = Preferred::default();
     let others = membership.nodes().map(|(id, _)| *id).filter(|id| *id != me);
     let mut asking: FuturesUnordered<_> = others.map(|id| ask(node, id, node.timing().heartbeat)).collect();
     while let Some((id, report)) = asking.next().await.filter(|_| node.leads()) {
@@ -55,11 +57,11 @@ async fn keep_surveying(node: &Node) {
         }
         *known = report;
         unheard.remove(&id);
-        let own = Report { vitals: node.fitness().vitals(), ..Report::default() };
+        let own = Report { vitals: node.fitness().vitals(), priority: node.fitness().priority(), ..Report::default() };
         survey.voters.entry(me).and_modify(|known| *known = Some(own));
         survey.hears_quorum = node.leads_quorum();
         publish(node, &survey, unheard.is_empty());
-        if hand_over(node, &survey).await {
+        if hand_over(node, &survey, &mut preferred).await {
             return;
         }
     }
@@ -71,8 +73,9 @@ async fn ask(node: &Node, id: u64, pause: Duration) -> (u64, Option<Report>) {
     timeout(pause, node.fitness().problem.subscribe().changed()).await.ok();
     let response = node.peers().survey(id, &node.bulletin(), election).await;
     let report = response.map(|(unreachable, bulletin)| {
-        let vitals = bulletin.map_or(Vitals::assumed(election), |it| it.vitals);
-        Report { vitals, unreachable, keeps_up: vitals.apply.position >= applied }
+        let (vitals, stopping, priority) =
+            bulletin.map_or((Vitals::assumed(election), false, 0), |it| (it.vitals, it.stopping, it.priority));
+        Report { vitals, unreachable, keeps_up: vitals.apply.position >= applied, stopping, priority }
     });
     (id, report)
 }
@@ -93,15 +96,25 @@ fn publish(node: &Node, survey: &Survey, is_complete: bool) {
 }
 
 /// Returns whether a transfer has begun.
-async fn hand_over(node: &Node, survey: &Survey) -> bool {
-    let Some((successor, reason)) = survey.successor() else { return false };
-    if reason != Problem::Unreachable && planted::is(NamedBug::SickLeaderStays) {
-        return false;
-    }
+async fn hand_over(node: &Node, survey: &Survey, preferred: &mut Preferred) -> bool {
+    let preferred = preferred.successor(survey, &node.fitness().state().losses, Instant::now());
+    let (successor, problem) = match (survey.successor(), preferred) {
+        (Some((_, problem)), _) if problem != Problem::Unreachable && planted::is(NamedBug::SickLeaderStays) => {
+            return false;
+        }
+        (Some((fitter, problem)), _) => (fitter, Some(problem)),
+        (None, Some(preferred)) => (preferred, None),
+        (None, None) => return false,
+    };
     // Its report may be older than its failure, and openraft cannot cancel a transfer.
-    if node.peers().probe(successor, survey.election).await.is_none() {
+    let bulletin = node.peers().bulletin_of(successor, survey.election).await;
+    if bulletin.is_none_or(|it| it.is_some_and(|it| it.stopping)) {
         return false;
     }
-    tracing::warn!(target: "raft", to = %MemberId(successor), %reason, "transferring leadership to a fitter member");
+    let to = MemberId(successor);
+    match problem {
+        Some(reason) => tracing::warn!(target: "raft", %to, %reason, "transferring leadership to a fitter member"),
+        None => tracing::info!(target: "raft", %to, "transferring leadership to a member with a higher priority"),
+    }
     node.raft().trigger().transfer_leader(successor).await.is_ok()
 }

@@ -32,7 +32,7 @@ pub(super) fn bulletin(headers: &HeaderMap) -> Option<Bulletin> {
     serde_json::from_slice(headers.get(BULLETIN_KEY)?.as_bytes()).ok()
 }
 
-fn put_bulletin(metadata: &mut MetadataMap, bulletin: &Bulletin) {
+pub(super) fn put_bulletin(metadata: &mut MetadataMap, bulletin: &Bulletin) {
     let text = serde_json::to_string(bulletin).expect("numbers have a JSON form");
     metadata.insert(BULLETIN_KEY, text.parse().expect("the JSON is ASCII"));
 }

@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use fairlead_proto::peer::failover_client::FailoverClient;
 use fairlead_proto::peer::reads_client::ReadsClient;
 use fairlead_proto::peer::{Frame, forward_client::ForwardClient, raft_client::RaftClient, snapshot_client};
 use futures::{Stream, StreamExt};
@@ -202,6 +203,12 @@ impl Peers {
     pub(crate) fn forward(&self, target: u64) -> Option<ForwardClient<Greeted>> {
         let client = ForwardClient::new(self.greet(target, &self.known_channels(target)?.forward));
         let client = client.max_decoding_message_size(self.message_bytes_max);
+        Some(client.max_encoding_message_size(self.message_bytes_max))
+    }
+
+    /// As [`Peers::forward`], for the calls that releases up to 0.3.0 lack.
+    pub(super) fn failover(&self, target: u64) -> Option<FailoverClient<Greeted>> {
+        let client = FailoverClient::new(self.greet(target, &self.known_channels(target)?.forward));
         Some(client.max_encoding_message_size(self.message_bytes_max))
     }
 

@@ -6,10 +6,14 @@ use bytes::Bytes;
 use fairlead_proto::peer::{
     LeaseRemainingRequest, ProposeRequest, ReadIndexRequest, RenewLeaseRequest, propose_reply::Outcome,
 };
-use tonic::Code;
+use tonic::{Code, Request};
 
+use super::super::appender::NotProposed;
 use super::super::consensus::LeaseTime;
 use super::client::Peers;
+
+/// In a call of `Failover.Propose`: the only term in which the batch may be appended.
+pub(super) const TERM_KEY: &str = "fairlead-term";
 
 /// What became of a forwarded proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,25 +22,39 @@ pub(crate) enum Forwarded {
     Committed(u64),
     /// Never appended: may be sent again.
     NotAppended,
-    /// May be committed or not; must not be sent again.
+    /// May be committed or not.
     Unknown,
 }
 
 impl Peers {
-    /// Forwards a batch to `leader`.
-    pub(crate) async fn propose(&self, leader: u64, payload: Bytes, budget: Duration) -> Forwarded {
-        let Some(mut client) = self.forward(leader) else { return Forwarded::NotAppended };
-        match tokio::time::timeout(budget, client.propose(ProposeRequest { payload })).await {
-            Ok(Ok(reply)) => {
-                let reply = reply.into_inner();
-                match reply.outcome() {
-                    Outcome::Committed => Forwarded::Committed(reply.index),
-                    Outcome::NotAppended => Forwarded::NotAppended,
-                    Outcome::Unknown => Forwarded::Unknown,
-                }
-            }
-            Ok(Err(status)) if never_sent(&status) => Forwarded::NotAppended,
-            Ok(Err(_)) | Err(_) => Forwarded::Unknown,
+    /// Forwards a batch to `leader`, bound to `term` if there is one. The caller sets the deadline.
+    pub(crate) async fn propose(
+        &self,
+        leader: u64,
+        term: Option<u64>,
+        payload: Bytes,
+    ) -> Result<Forwarded, NotProposed> {
+        let mut request = Request::new(ProposeRequest { payload });
+        let response = if let Some(term) = term {
+            let Some(mut client) = self.failover(leader) else { return Ok(Forwarded::NotAppended) };
+            request.metadata_mut().insert(TERM_KEY, term.into());
+            client.propose(request).await
+        } else {
+            let Some(mut client) = self.forward(leader) else { return Ok(Forwarded::NotAppended) };
+            client.propose(request).await
+        };
+        match response.map(tonic::Response::into_inner) {
+            Ok(reply) => Ok(match reply.outcome() {
+                Outcome::Committed => Forwarded::Committed(reply.index),
+                Outcome::NotAppended => Forwarded::NotAppended,
+                Outcome::Unknown => Forwarded::Unknown,
+            }),
+            Err(status) if never_sent(&status) => Ok(Forwarded::NotAppended),
+            Err(status) => match status.code() {
+                Code::Unimplemented => Err(NotProposed::Unsupported),
+                Code::InvalidArgument | Code::OutOfRange => Err(NotProposed::Invalid(status.message().to_owned())),
+                _ => Ok(Forwarded::Unknown),
+            },
         }
     }
 
@@ -66,6 +84,12 @@ impl Peers {
 
 /// Whether a failed call surely never reached the peer's handler.
 fn never_sent(status: &tonic::Status) -> bool {
+    // The peer's hello check comes before any handler.
+    is_refused(status) || status.code() == Code::FailedPrecondition
+}
+
+/// Whether a call failed because nothing listens at the peer's address.
+pub(super) fn is_refused(status: &tonic::Status) -> bool {
     let mut cause = std::error::Error::source(status);
     while let Some(error) = cause {
         if error.downcast_ref::<std::io::Error>().is_some_and(|io| io.kind() == std::io::ErrorKind::ConnectionRefused) {
@@ -73,6 +97,5 @@ fn never_sent(status: &tonic::Status) -> bool {
         }
         cause = error.source();
     }
-    // The peer's hello check, before any handler.
-    status.code() == Code::FailedPrecondition
+    false
 }

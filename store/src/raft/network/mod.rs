@@ -22,6 +22,7 @@ mod server;
 mod snapshot;
 mod syncing;
 mod way;
+mod witness;
 
 pub use client::Dial;
 pub(crate) use client::{Factory, Peers};

@@ -3,6 +3,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
+use fairlead_proto::peer::failover_server::{Failover, FailoverServer};
 use fairlead_proto::peer::forward_server::{Forward, ForwardServer};
 use fairlead_proto::peer::raft_server::{self, RaftServer};
 use fairlead_proto::peer::reads_server::{Reads, ReadsServer};
@@ -10,13 +11,16 @@ use fairlead_proto::peer::snapshot_server::{Snapshot, SnapshotServer};
 use fairlead_proto::peer::{
     Frame, LeaseRemainingReply, LeaseRemainingRequest, ProbeReply, ProbeRequest, ProposeReply, ProposeRequest,
     ReadIndexReply, ReadIndexRequest, ReadReply, ReadRequest, RenewLeaseReply, RenewLeaseRequest,
+    propose_reply::Outcome,
 };
 use futures::{Stream, StreamExt, TryStreamExt};
 use tonic::{Request, Response, Status, Streaming};
 
+use super::super::appender::{self, NotProposed};
 use super::super::node::Node;
 use super::super::wire;
 use super::admission::{Admitting, Caller};
+use super::forward::{Forwarded, TERM_KEY};
 use super::metered::Serving;
 use super::read_links::REQUESTS_MAX;
 use super::snapshot::next_frame;
@@ -35,12 +39,14 @@ pub(crate) fn services(node: Arc<Node>, message_bytes_max: usize) -> tonic::serv
     let raft = raft.max_decoding_message_size(message_bytes_max).max_encoding_message_size(message_bytes_max);
     let forward = ForwardServer::new(service.clone());
     let forward = forward.max_decoding_message_size(message_bytes_max);
+    let failover = FailoverServer::new(service.clone()).max_decoding_message_size(message_bytes_max);
     // A member of version 1 sends a large row in one frame.
     let snapshots = SnapshotServer::new(service.clone()).max_decoding_message_size(message_bytes_max);
     tonic::service::Routes::new(for_members(&node, raft))
         .add_service(for_members(&node, snapshots))
         .add_service(for_members(&node, ReadsServer::new(service)))
         .add_service(for_members(&node, forward))
+        .add_service(for_members(&node, failover))
 }
 
 fn for_members<S>(node: &Arc<Node>, service: S) -> Admitting<Serving<S>> {
@@ -79,6 +85,7 @@ impl raft_server::Raft for PeerService {
     ) -> Result<Response<Self::StreamAppendStream>, Status> {
         let node = Arc::clone(&self.node);
         let is_outdated = note_leader(&node, request.metadata().as_ref());
+        let open = node.streams.open(caller(&request)?);
         let frames = request.into_inner();
         // A frame that does not decode ends the stream, as a broken connection would.
         let requests = frames.scan((), move |(), frame| {
@@ -90,7 +97,8 @@ impl raft_server::Raft for PeerService {
             std::future::ready(request)
         });
         let results = self.node.raft().stream_append(requests);
-        let replies = results.inspect(|_| {
+        let replies = results.inspect(move |_| {
+            let _until_the_call_ends = &open;
             fail::fail_point!("raftBeforeFollowerSend");
         });
         let replies = replies.map(|result| match result {
@@ -171,12 +179,37 @@ impl Reads for PeerService {
     }
 }
 
+fn propose_reply(node: &Node, appended: Result<Forwarded, NotProposed>) -> Result<Response<ProposeReply>, Status> {
+    let (outcome, index) = match appended {
+        Ok(Forwarded::Committed(index)) => (Outcome::Committed, index),
+        Ok(Forwarded::NotAppended) => (Outcome::NotAppended, 0),
+        Ok(Forwarded::Unknown) | Err(NotProposed::Dead) => (Outcome::Unknown, 0),
+        Err(NotProposed::Invalid(reason)) => return Err(Status::invalid_argument(reason)),
+        Err(NotProposed::Unsupported) => return Err(Status::unimplemented("too many proposers in this term")),
+    };
+    Ok(Response::new(ProposeReply { outcome: outcome.into(), index, leader: node.leader_hint() }))
+}
+
+#[tonic::async_trait]
+impl Failover for PeerService {
+    async fn propose(&self, request: Request<ProposeRequest>) -> Result<Response<ProposeReply>, Status> {
+        let term = request.metadata().get(TERM_KEY).and_then(|term| term.to_str().ok()?.parse().ok());
+        let term = term.ok_or_else(|| Status::invalid_argument("the proposal names no term"))?;
+        propose_reply(&self.node, appender::append_once(&self.node, term, request.into_inner().payload).await)
+    }
+
+    async fn witness(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
+        let suspicion = serde_json::from_slice(&request.into_inner().body);
+        let suspicion = suspicion.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let witness = serde_json::to_vec(&self.node.witness(suspicion).await).expect("numbers have a JSON form");
+        Ok(Response::new(Frame { body: witness.into() }))
+    }
+}
+
 #[tonic::async_trait]
 impl Forward for PeerService {
     async fn propose(&self, request: Request<ProposeRequest>) -> Result<Response<ProposeReply>, Status> {
-        let payload = request.into_inner().payload;
-        let reply = self.node.propose_forwarded(payload).await;
-        reply.map(Response::new).map_err(|invalid| Status::invalid_argument(invalid.to_string()))
+        propose_reply(&self.node, appender::append(&self.node, request.into_inner().payload).await)
     }
 
     async fn probe(&self, request: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {

@@ -16,6 +16,7 @@ pub(super) fn read(flags: &Settings) -> Result<member::Settings, Invalid> {
     settings.learners_max = flags.small("max-learners", value::integer)? as usize;
     settings.force_new_cluster = flags.flag("force-new-cluster")?;
     settings.election_tick_advance = flags.flag("initial-election-tick-advance")?;
+    settings.leader_priority = flags.small("leader-priority", value::integer)?;
     settings.initial_corrupt_check = alpha_feature(flags, "initial-corrupt-check", "InitialCorruptCheck")?;
     settings.corrupt_check_interval = flags.time("corrupt-check-time")?;
     let interval = flags.time("compact-hash-check-time")?;

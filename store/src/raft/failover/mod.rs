@@ -1,0 +1,213 @@
+//! Starts an election as soon as a majority has lost the leader, and chooses one candidate so that the vote does not split.
+//!
+//! A voter suspects **death** when the leader's append stream is closed and its process is gone from its address, and **silence**
+//! after an election timeout without a message. It then asks the other voters, who check for themselves. All of them apply
+//! `rule` to the responses, and the one that it names campaigns.
+//!
+//! This only decides when an ordinary election begins. A wrong suspicion costs a term, and no safety. If no candidate
+//! emerges, as among members of 0.3.0, openraft's timers start the election later.
+
+mod rule;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::stream::{FuturesUnordered, StreamExt};
+use openraft::async_runtime::watch::WatchReceiver;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::consensus::MemberId;
+use super::leader::Term;
+use super::node::Node;
+use super::types::{TransferRequest, Vote, VoteRequest, term_of};
+use crate::planted::{self, NamedBug};
+use crate::simulated;
+pub(super) use rule::Witness;
+
+/// The first pause after a call to the leader's address has broken off. A dying process closes its sockets one by one.
+const REDIAL_MIN: Duration = Duration::from_millis(1);
+/// Election timeouts of silence after which only openraft's timers go on.
+const SILENT_ELECTIONS_MAX: u32 = 3;
+
+/// What a voter believes of the leader of a term.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Suspicion {
+    term: Term,
+    cause: Cause,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Cause {
+    Death,
+    Silence,
+}
+
+/// The number of append streams that each peer has open to this member.
+#[derive(Default)]
+pub(super) struct Streams(watch::Sender<BTreeMap<u64, usize>>);
+
+/// Counts in [`Streams`] until it is dropped.
+pub(super) struct OpenStream(watch::Sender<BTreeMap<u64, usize>>, u64);
+
+impl Streams {
+    pub(super) fn open(&self, peer: u64) -> OpenStream {
+        self.0.send_modify(|open| *open.entry(peer).or_default() += 1);
+        OpenStream(self.0.clone(), peer)
+    }
+
+    fn is_open(&self, peer: u64) -> bool {
+        self.0.borrow().contains_key(&peer)
+    }
+
+    async fn closed(&self, peer: u64) {
+        self.0.subscribe().wait_for(|open| !open.contains_key(&peer)).await.expect("the sender lives in this");
+    }
+}
+
+impl Drop for OpenStream {
+    fn drop(&mut self) {
+        self.0.send_modify(|open| {
+            open.entry(self.1).and_modify(|count| *count -= 1);
+            open.retain(|_, count| *count > 0);
+        });
+    }
+}
+
+/// Runs until shutdown.
+pub(super) async fn run(node: Arc<Node>) {
+    let (me, mut changes) = (node.identity().member, node.raft().server_metrics());
+    loop {
+        let is_voter = changes.borrow_and_update().membership_config.voter_ids().any(|id| id == me);
+        let following = async {
+            if let Some(term) = node.named_term().filter(|term| is_voter && term.leader != me) {
+                follow(&node, term).await;
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            () = node.shutdown().cancelled() => return,
+            changed = changes.changed() => if changed.is_err() { return },
+            () = following => {}
+        }
+    }
+}
+
+/// Returns once this member has campaigned to end `term`.
+async fn follow(node: &Node, term: Term) {
+    tokio::select! {
+        biased;
+        () = await_death(node, term) => {
+            tracing::warn!(target: "raft", leader = %MemberId(term.leader), "a majority reports that the leader's process is gone; campaigning");
+            // Only the election of a transfer overrides the leader's lease. openraft ignores this in any other term.
+            let request = TransferRequest::new(leader_vote(term), node.identity().member, None);
+            node.raft().handle_transfer_leader(request).await.ok();
+        }
+        () = await_silence(node, term) => {}
+    }
+}
+
+fn leader_vote(term: Term) -> Vote {
+    Vote::new_committed(term.number, term.leader)
+}
+
+/// Returns once a majority reports the leader's death, and this member is the candidate.
+async fn await_death(node: &Node, term: Term) {
+    let timing = node.timing();
+    loop {
+        let mut streams = node.streams.0.subscribe();
+        let is_recent = node.heard().ever() && node.heard().silent_for() < timing.election;
+        let is_suspected = simulated::detector_lie().unwrap_or(is_recent && !node.streams.is_open(term.leader));
+        if is_suspected && is_candidate(node, Suspicion { term, cause: Cause::Death }).await {
+            return;
+        }
+        // A leader that has nothing to send does not reopen its stream, and so could not close it.
+        timeout(timing.heartbeat, streams.changed()).await.ok();
+    }
+}
+
+/// Asks for pre-votes whenever a majority reports silence and this member is the candidate. It never returns.
+async fn await_silence(node: &Node, term: Term) {
+    let timing = node.timing();
+    loop {
+        let silent_for = node.heard().silent_for();
+        if silent_for < timing.election {
+            sleep(timing.election - silent_for).await;
+            continue;
+        }
+        if silent_for < SILENT_ELECTIONS_MAX * timing.election
+            && node.heard().ever()
+            && is_candidate(node, Suspicion { term, cause: Cause::Silence }).await
+        {
+            node.raft().trigger().elect(true).await.ok();
+            // Another round would discard the responses to this one.
+            sleep(timing.election).await;
+        }
+        sleep(timing.heartbeat).await;
+    }
+}
+
+/// Whether a majority shares the suspicion, and the rule names this member.
+async fn is_candidate(node: &Node, suspicion: Suspicion) -> bool {
+    let (me, timing) = (node.identity().member, node.timing());
+    let Some(own) = node.witness(suspicion).await else { return false };
+    if planted::is(NamedBug::LoneWitness) {
+        return true;
+    }
+    let membership = Arc::clone(&node.raft().server_metrics().borrow_watched().membership_config);
+    let others = membership.voter_ids().filter(|id| *id != me && *id != suspicion.term.leader);
+    let ask = |id| async move { (id, node.peers().witness(id, suspicion).await) };
+    let mut asking: FuturesUnordered<_> = others.map(ask).collect();
+    let (mut witnesses, mut deadline) = (BTreeMap::from([(me, own)]), Instant::now() + timing.election);
+    let mut candidate = None;
+    while let Ok(Some((id, witness))) = timeout_at(deadline, asking.next()).await {
+        witnesses.extend(witness.map(|witness| (id, witness)));
+        candidate = rule::candidate(membership.get_joint_config(), &witnesses);
+        if candidate.is_some() {
+            // Voters that count the same witnesses name the same candidate.
+            deadline = deadline.min(Instant::now() + timing.heartbeat / 2);
+        }
+    }
+    candidate == Some(me)
+}
+
+impl Node {
+    /// This member's standing for the election, if it shares the suspicion.
+    pub(super) async fn witness(&self, Suspicion { term, cause }: Suspicion) -> Option<Witness> {
+        let is_lost = match (cause, simulated::detector_lie()) {
+            (Cause::Silence, _) => self.heard().silent_for() >= self.timing().lease(),
+            (Cause::Death, Some(lie)) => lie,
+            (Cause::Death, None) => timeout(self.timing().lease() / 2, self.sees_death(term)).await == Ok(true),
+        };
+        if !is_lost {
+            return None;
+        }
+        // A pre-vote for term 0 changes nothing, and is handled after the leader's last appends.
+        let query = VoteRequest::new(Vote::new(0, 0), None);
+        let forgotten = self.voting().reject_if_behind(&query).and_then(|response| response.last_log_id);
+        let state = self.raft().pre_vote(query).await.ok().filter(|state| state.vote == leader_vote(term))?;
+        let voting = self.voting();
+        Some(Witness {
+            last_log_id: state.last_log_id.max(forgotten).map(|id| (term_of(&id), id.index())),
+            may_campaign: self.heard().ever() && voting.may_campaign() && !voting.is_paused() && !voting.is_stopping(),
+            is_fit: self.problem().is_none(),
+            priority: self.fitness().priority(),
+        })
+    }
+
+    /// A closed stream or a time-out alone is no evidence, nor is a refusal alone: a firewall may send it.
+    async fn sees_death(&self, term: Term) -> bool {
+        let mut pause = REDIAL_MIN;
+        loop {
+            self.streams.closed(term.leader).await;
+            if let Some(is_gone) = self.peers().is_gone(term).await {
+                return is_gone && !self.streams.is_open(term.leader);
+            }
+            sleep(pause).await;
+            pause *= 2;
+        }
+    }
+}
