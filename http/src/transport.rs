@@ -2,13 +2,35 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Sleep, sleep};
 
 use crate::Stream;
+
+/// How long a draining connection waits for the client to close its side. If data arrives at a closed socket, the kernel
+/// resets the connection and drops what it has not yet delivered.
+const LINGER_MAX: Duration = Duration::from_millis(500);
+
+/// Set once a server connection drains.
+#[derive(Clone, Default)]
+pub(crate) struct Draining(Arc<AtomicBool>);
+
+impl Draining {
+    pub(crate) fn set(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_set(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
 
 pub(crate) struct Transport {
     stream: Stream,
@@ -16,11 +38,26 @@ pub(crate) struct Transport {
     pub(crate) peeked: Vec<u8>,
     /// Whether a pool must use HTTP/2.
     pub(crate) is_http2: bool,
+    pub(crate) draining: Draining,
+    linger: Option<Pin<Box<Sleep>>>,
 }
 
 impl Transport {
     pub(crate) fn new(stream: Stream) -> TokioIo<Transport> {
-        TokioIo::new(Transport { stream, peeked: Vec::new(), is_http2: false })
+        let draining = Draining::default();
+        TokioIo::new(Transport { stream, peeked: Vec::new(), is_http2: false, draining, linger: None })
+    }
+
+    /// Discards input until it ends, or for [`LINGER_MAX`].
+    fn poll_linger(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let (linger, mut discarded) = (self.linger.get_or_insert_with(|| Box::pin(sleep(LINGER_MAX))), [0; 1024]);
+        while linger.as_mut().poll(cx).is_pending() {
+            let mut buffer = ReadBuf::new(&mut discarded);
+            if ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer)).is_err() || buffer.filled().is_empty() {
+                break;
+            }
+        }
+        Poll::Ready(())
     }
 }
 
@@ -63,6 +100,12 @@ impl AsyncWrite for Transport {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
+        if self.linger.is_none() {
+            ready!(Pin::new(&mut self.stream).poll_shutdown(cx))?;
+        }
+        if self.draining.is_set() {
+            ready!(self.poll_linger(cx));
+        }
+        Poll::Ready(Ok(()))
     }
 }

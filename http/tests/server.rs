@@ -1,4 +1,4 @@
-//! The detection of the HTTP version. Not unit tests, because those would compile hyper's connections a second time.
+//! The detection of the HTTP version, and draining. Not unit tests, because those would compile hyper's connections a second time.
 
 use std::future::ready;
 use std::io;
@@ -6,7 +6,7 @@ use std::io;
 use fairlead_http::server::{Handler, Server};
 use fairlead_http::{Body, client};
 use http::{Request, Response, Version};
-use tokio::io::{AsyncWriteExt as _, duplex};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 
 /// Responds with the request's method.
 fn handler() -> Handler<'static> {
@@ -59,4 +59,21 @@ async fn an_http1_server_rejects_http2() {
     near.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
     let error = Server::default().serve_http1(Box::new(far), handler()).await.unwrap_err();
     assert!(error.downcast_ref::<hyper::Error>().unwrap().is_parse(), "{error}");
+}
+
+#[tokio::test]
+async fn a_draining_http1_connection_serves_one_more_request_and_outwaits_its_client() {
+    let (mut near, far) = duplex(4096);
+    let mut draining = Server::default().serve(Box::new(far), handler()).drain();
+    assert!(futures::poll!(&mut draining).is_pending());
+    near.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
+    let mut response = String::new();
+    tokio::select! {
+        biased;
+        ended = &mut draining => panic!("closed before the client: {ended:?}"),
+        read = near.read_to_string(&mut response) => drop(read.unwrap()),
+    }
+    assert!(response.starts_with("HTTP/1.1 200") && response.contains("connection: close"), "{response}");
+    drop(near);
+    draining.await.unwrap();
 }

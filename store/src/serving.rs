@@ -18,6 +18,9 @@ use crate::{http, rpc};
 /// Silence on a peer's connection before it is pinged, and the time that it has to respond.
 const PEER_KEEPALIVE: Duration = Duration::from_secs(15);
 
+/// How long clients may take to close their connections, once the calls that a stopping member has accepted are finished.
+pub(crate) const CLOSE_WAIT_MAX: Duration = Duration::from_secs(1);
+
 /// An address that something may be served at.
 enum Bound {
     Nothing,
@@ -91,10 +94,12 @@ impl Listeners {
         warn_of_plaintext(config);
         let options = |name, tls| Options::new(name, config, tls, metrics.clone());
         let (peer, client) = (for_peers(options("peer", tls(Side::Peer)?)), tls(Side::Client)?);
+        let for_clients =
+            |name, tls| Options { drain: rpc::Context::CALLS_WAIT_MAX + CLOSE_WAIT_MAX, ..options(name, tls) };
         Ok(Listeners {
             peers: bind("--listen-peer-urls", &config.listen_peer_urls, peer)?,
-            clients: bind("--listen-client-urls", &config.listen_client_urls, options("client", client.clone()))?,
-            http: bind("--listen-client-http-urls", &config.listen_client_http_urls, options("http", client))?,
+            clients: bind("--listen-client-urls", &config.listen_client_urls, for_clients("client", client.clone()))?,
+            http: bind("--listen-client-http-urls", &config.listen_client_http_urls, for_clients("http", client))?,
             metrics: bind(
                 "--listen-metrics-urls",
                 &config.listen_metrics_urls,
@@ -114,7 +119,17 @@ impl Listeners {
         serve(std::mem::replace(&mut self.peers, Bound::Nothing), &routes.peers, Extras::default(), tasks, stop);
     }
 
-    /// Serves clients and whoever scrapes.
+    /// Serves metrics and health checks, which go on while clients are drained.
+    pub(crate) fn serve_metrics<E: Send + 'static>(
+        &mut self,
+        routes: &Routes,
+        tasks: &mut JoinSet<Result<(), E>>,
+        stop: &CancellationToken,
+    ) {
+        serve(std::mem::replace(&mut self.metrics, Bound::Nothing), &routes.metrics, Extras::default(), tasks, stop);
+    }
+
+    /// Serves clients.
     pub(crate) fn serve_clients<E: Send + 'static>(
         self,
         routes: &Routes,
@@ -125,7 +140,6 @@ impl Listeners {
         let extras = |shortcut, released| Extras { policy: self.client_policy.clone(), shortcut, released };
         serve(self.clients, clients, extras(Some(routes.kv.clone()), Some(routes.released.clone())), tasks, stop);
         serve(self.http, &routes.http, extras(None, None), tasks, stop);
-        serve(self.metrics, &routes.metrics, Extras::default(), tasks, stop);
     }
 }
 

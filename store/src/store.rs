@@ -4,7 +4,7 @@
 //! data_dir ─▶ log ─┐
 //!        engine ───┴▶ raft ─▶ apply ─▶ hub           build: nothing is answered yet
 //! peer listener ─▶ raft runs ─▶ client listener ─▶ published ─▶ "ready to serve client requests"
-//! stop: leadership handed over ─▶ streams end ─▶ raft ─▶ log
+//! stop: not ready ─▶ leadership handed over ─▶ clients drained ─▶ peer listener, raft ─▶ log
 //! ```
 //! Promises: whatever fails in `build` says what, why and what to try, and has lost nothing. Does not: read flags, set up
 //! logging, listen for signals.
@@ -34,13 +34,14 @@ use crate::member::{announce, cluster_id, corruption};
 use crate::metrics::Metrics;
 use crate::mvcc::{self, Mvcc};
 use crate::net::{self, Network};
+use crate::planted::{self, NamedBug};
 use crate::raft::{self, Handle};
 use crate::rpc;
-use crate::serving::{Listeners, Routes};
+use crate::serving::{CLOSE_WAIT_MAX, Listeners, Routes};
 use crate::watch::{self, Hub};
 use crate::{Options, auto_compaction, backup, migration, simulated};
 
-/// How long open calls may take to end once the member stops.
+/// How long the tasks may take to end once Raft stops, and the calls that are left to get their errors.
 const DRAIN_MAX: Duration = Duration::from_millis(300);
 
 /// How long a removed member goes on, so that the request that removed it gets its response.
@@ -88,10 +89,12 @@ pub struct Store {
     context: rpc::Context,
     rooms: Rooms,
     listeners: Listeners,
-    /// Ends the member's tasks; cancelled after leadership has been handed over.
+    /// Ends the member's tasks; cancelled after the clients have been drained.
     stop: CancellationToken,
     _dir: DataDir,
 }
+
+type Tasks = JoinSet<Result<(), Error>>;
 
 /// What runs beside raft.
 struct Rooms {
@@ -237,7 +240,7 @@ impl Store {
     #[fairlead_task::compiled_once]
     pub async fn run(self, shutdown: CancellationToken) -> Result<(), Error> {
         let Store { config, membership, mut running, context, rooms, mut listeners, stop, _dir } = self;
-        let mut tasks: JoinSet<Result<(), Error>> = JoinSet::new();
+        let (mut tasks, mut clients): (Tasks, Tasks) = Default::default();
         let members = rpc::ClusterService::new(context.clone()).peer_routes();
         let routes = Routes::new(&context, running.peer_routes(&config).into_axum_router().merge(members));
         let routes = routes.map_err(|reason| Error::Task { what: "setting up the routes", reason })?;
@@ -259,7 +262,8 @@ impl Store {
             if settings.election_tick_advance {
                 running.advance_first_election();
             }
-            listeners.serve_clients(&routes, &mut tasks, &stop);
+            listeners.serve_metrics(&routes, &mut tasks, &stop);
+            listeners.serve_clients(&routes, &mut clients, &context.stopping().draining);
             tasks.spawn_boxed(rpc::joining::run(context.clone()).map(Ok));
             tasks.spawn_boxed(announce::publish(config, membership, handle.clone(), context.clone()));
             tasks.spawn_boxed(corruption::run(context.clone(), handle.clone()).map(Ok));
@@ -277,20 +281,46 @@ impl Store {
             ended = serving => ended,
         };
         tracing::info!(target: "store", "stopping");
+        handle.begin_stop();
+        context.stopping().unready.cancel();
         running.step_down().await;
+        if shutdown.is_cancelled() && !planted::is(NamedBug::StopWithoutDrain) {
+            let term = context.consensus.status().term;
+            drain(&context, &mut clients).await;
+            // A leader may have chosen this member before it heard of the stop.
+            if context.consensus.status().term != term {
+                running.step_down().await;
+            }
+        }
         stop.cancel();
         context.tasks().close();
         let drained = tokio::time::timeout(DRAIN_MAX, async {
+            while clients.join_next().await.is_some() {}
             while tasks.join_next().await.is_some() {}
             context.tasks().wait().await;
         });
         let drained = drained.await;
         if drained.is_err() {
             tracing::info!(target: "store", "timed out waiting for requests in flight; canceling them");
+            clients.shutdown().await;
             tasks.shutdown().await;
         }
         running.stop().await;
         ended
+    }
+}
+
+/// Sends the clients to other members, and waits for what they have sent here. Calls that cannot finish are left in `listeners`.
+async fn drain(context: &rpc::Context, listeners: &mut Tasks) {
+    context.stopping().draining.cancel();
+    if !context.finish_calls().await {
+        return;
+    }
+    // Until a client has seen the GOAWAY, it may send further calls.
+    let closed = async { while listeners.join_next().await.is_some() {} };
+    if tokio::time::timeout(CLOSE_WAIT_MAX, closed).await.is_err() {
+        tracing::info!(target: "store", "timed out waiting for clients to close their connections");
+        listeners.shutdown().await;
     }
 }
 
@@ -429,7 +459,7 @@ fn context(
 }
 
 fn spawn_rooms(
-    tasks: &mut JoinSet<Result<(), Error>>,
+    tasks: &mut Tasks,
     config: &Config,
     handle: &Handle,
     rooms: Rooms,

@@ -5,9 +5,11 @@ use std::convert::Infallible;
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either, ErrInto};
 use futures::{FutureExt as _, TryFutureExt as _};
-use http::{Request, Response};
+use http::header::CONNECTION;
+use http::{HeaderValue, Request, Response};
 use hyper::body::Incoming;
 
+use crate::transport::Draining;
 use crate::{Body, BoxError};
 
 type Responding<E> = BoxFuture<'static, Result<Response<Body>, E>>;
@@ -31,6 +33,18 @@ impl<'a> Handler<'a> {
     /// Takes futures that are already boxed, and so adds no allocation to a request.
     pub fn boxed(respond: impl Fn(Request<Incoming>) -> Responding<Infallible> + Send + 'a) -> Handler<'a> {
         Handler(Box::new(move |request| Either::Right(respond(request).err_into())))
+    }
+
+    /// For HTTP/1.1: a request that arrives while the connection drains is its last one.
+    pub(super) fn closing_when(self, draining: Draining) -> Handler<'a> {
+        let close = |mut response: Response<Body>| {
+            response.headers_mut().entry(CONNECTION).or_insert(HeaderValue::from_static("close"));
+            response
+        };
+        Handler(Box::new(move |request| {
+            let responding = (self.0)(request);
+            if draining.is_set() { Either::Left(responding.map_ok(close).boxed()) } else { responding }
+        }))
     }
 }
 

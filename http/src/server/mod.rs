@@ -4,7 +4,7 @@ mod connection;
 mod handler;
 mod listener;
 
-pub use connection::Connection;
+pub use connection::{Connection, DRAIN_GRACE};
 use futures::future::BoxFuture;
 pub use handler::Handler;
 use hyper::server::conn::{http1, http2};

@@ -44,6 +44,7 @@ impl Check {
 
     async fn run(self, ctx: &Context) -> Result<(), String> {
         match self {
+            Check::Fitness if ctx.stopping().unready.is_cancelled() => Err("the member is stopping".into()),
             Check::Fitness => {
                 let problem = ctx.extras().node.as_ref().and_then(|node| node.problem());
                 problem.map_or(Ok(()), |problem| Err(problem.to_string()))

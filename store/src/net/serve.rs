@@ -4,7 +4,7 @@
 //! slot (connections_max) ─► accept ─► first byte in time ─► [handshake slot ─► TLS in time] ─► HTTP ─► drained or cut
 //! ```
 //! A full listener leaves further connections in the kernel's backlog. What a connection does wrong ends that connection.
-//! At shutdown nothing more is accepted, requests under way may end within `Options::drain`, then everything is cut.
+//! At shutdown the sockets close, then the connections drain; what is left after `Options::drain` is cut.
 //! Does not: bound the requests of a connection beyond `concurrent_streams_max`.
 
 use std::convert::Infallible;
@@ -39,6 +39,8 @@ use super::{Listener, Metrics, handshake_error, held, host_whitelist, resets, tl
 
 /// Pause after an accept that failed for want of something (open files), so as not to spin.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
+/// Connections that are still taken from the backlog at shutdown. Their clients may have sent a request already.
+const LATE_ACCEPTS_MAX: usize = 64;
 /// Headers of an HTTP/1.1 request must have come within this time.
 const HEADERS_SECONDS_MAX: Duration = Duration::from_secs(30);
 /// Flow-control window of one HTTP/2 stream: larger than the largest usual request, so that it comes in one round trip.
@@ -131,10 +133,12 @@ pub(crate) async fn serve_with(
         extras,
         router,
         shutdown,
+        closed: CancellationToken::new(),
         cut: cut.clone(),
     });
     let connections = TaskTracker::new();
     futures::future::join_all(listener.sockets.into_iter().map(|bound| accept_all(bound, &shared, &connections))).await;
+    shared.closed.cancel();
     connections.close();
     if tokio::time::timeout(drain, connections.wait()).await.is_err() {
         cut.cancel();
@@ -151,6 +155,8 @@ struct Shared {
     slots: Arc<Semaphore>,
     handshakes: Semaphore,
     shutdown: CancellationToken,
+    /// Cancelled once the sockets are closed, so that a client which is sent away cannot connect here again.
+    closed: CancellationToken,
     cut: CancellationToken,
 }
 
@@ -186,15 +192,16 @@ fn http_builder(options: &Options) -> Server {
 }
 
 async fn accept_all(bound: Bound, shared: &Arc<Shared>, connections: &TaskTracker) {
-    loop {
+    let mut late = 0..LATE_ACCEPTS_MAX;
+    while !shared.shutdown.is_cancelled() || late.next().is_some() {
         let accepted = async {
             let slot = Arc::clone(&shared.slots).acquire_owned().await.expect("the semaphore is never closed");
             (slot, accept(&bound.socket).await)
         };
         let (slot, accepted) = tokio::select! {
             biased;
-            () = shared.shutdown.cancelled() => return,
             accepted = accepted => accepted,
+            () = shared.shutdown.cancelled() => return,
         };
         match accepted {
             Ok((socket, remote)) => {
@@ -211,7 +218,7 @@ async fn accept_all(bound: Bound, shared: &Arc<Shared>, connections: &TaskTracke
             Err(error) if is_of_one_connection(&error) => {}
             Err(error) => {
                 tracing::warn!(listener = shared.options.name, error = %error, "cannot accept connections");
-                tokio::time::sleep(ACCEPT_RETRY).await;
+                shared.shutdown.run_until_cancelled(tokio::time::sleep(ACCEPT_RETRY)).await;
             }
         }
     }
@@ -280,7 +287,7 @@ async fn establish(
     let first_byte = tokio::time::timeout(Duration::from_secs(limits.first_byte_seconds_max), first_byte(&socket));
     let first_byte = tokio::select! {
         biased;
-        () = shared.shutdown.cancelled() => return Err(Rejected::Closed),
+        () = shared.closed.cancelled().then(|()| tokio::time::sleep(server::DRAIN_GRACE)) => return Err(Rejected::Closed),
         byte = first_byte => byte.map_err(|_| Rejected::Silent)?.map_err(|_| Rejected::Closed)?,
     };
     let mut connection = Connection { listener: shared.options.name, remote, is_tls: false, certificate: None };
@@ -364,7 +371,11 @@ async fn serve_http(shared: &Arc<Shared>, stream: Stream, connection: Connection
     let opening_max = Duration::from_secs(shared.options.limits.first_byte_seconds_max);
     let mut stream = Gather::accepted(stream);
     let input = match &extras.released {
-        Some(released) => shared.shutdown.run_until_cancelled(held::hold(&mut stream, released)).await.flatten(),
+        Some(released) => tokio::select! {
+            biased;
+            input = held::hold(&mut stream, released) => input,
+            () = shared.closed.cancelled() => None,
+        },
         None => Some(bytes::BytesMut::new()),
     };
     let Some(input) = input else { return };
@@ -373,10 +384,7 @@ async fn serve_http(shared: &Arc<Shared>, stream: Stream, connection: Connection
     let ended = tokio::select! {
         biased;
         ended = &mut serving => ended,
-        () = shared.shutdown.cancelled() => {
-            serving.graceful_shutdown();
-            serving.await
-        }
+        () = shared.closed.cancelled() => serving.drain().await,
     };
     if let Err(error) = ended {
         resets::ended(remote, &*error);

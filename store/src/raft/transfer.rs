@@ -31,8 +31,13 @@ pub(super) async fn move_leader(node: &Node, target: MemberId) -> Result<(), Uns
     // openraft cannot cancel a transfer: one to a member that is down leaves the cluster without a leader for an election.
     let election = node.timing().election;
     let bulletin = node.peers().bulletin_of(target.0, election).await.ok_or(Unserved::TransferTimeout)?;
+    let is_stopping = bulletin.as_ref().is_some_and(|it| it.stopping);
     if let Some(reason) = bulletin.and_then(|it| it.vitals.problem(election)).filter(|it| Some(*it) > node.problem()) {
         tracing::warn!(target: "raft", to = %target, %reason, "rejected a leadership transfer to a member that is less fit");
+        return Err(Unserved::BadTransferee);
+    }
+    if is_stopping {
+        tracing::warn!(target: "raft", to = %target, "rejected a leadership transfer to a member that is stopping");
         return Err(Unserved::BadTransferee);
     }
     tracing::info!(target: "raft", to = %target, "starting leadership transfer");
@@ -70,19 +75,22 @@ pub(super) async fn step_down(node: &Node, most: Duration) {
     tracing::info!(target: "raft", to = %MemberId(target), moved, "transferred leadership before stopping");
 }
 
-/// Of the other voters that respond to a probe within `most`, the one with the most of the log. If all are slower than
-/// that, the one that last acknowledged this leader, within its lease.
+/// Of the other voters that respond to a probe within `most` and are not stopping, the one with the most of the log. If all are
+/// slower than that, the one that last acknowledged this leader, within its lease.
 async fn successor(node: &Node, most: Duration) -> Option<u64> {
     let replication = node.raft().metrics().borrow_watched().replication.clone()?;
     let matching = |id: u64| replication.get(&id).copied().flatten();
     let mut pending: Vec<u64> = node.raft().voter_ids().filter(|id| *id != node.identity().member).collect();
     // Longer than the loop waits, so that a slow voter stays pending.
-    let probe = |id| async move { (id, node.peers().probe(id, 2 * most).await.is_some()) };
+    let probe = |id| async move {
+        let bulletin = node.peers().bulletin_of(id, 2 * most).await;
+        (id, bulletin.is_some_and(|it| it.is_none_or(|it| !it.stopping)))
+    };
     let mut probes: FuturesUnordered<_> = pending.iter().copied().map(probe).collect();
     let (mut best, mut deadline) = (None, Instant::now() + most);
-    while let Ok(Some((id, responded))) = timeout_at(deadline, probes.next()).await {
+    while let Ok(Some((id, is_willing))) = timeout_at(deadline, probes.next()).await {
         pending.retain(|other| *other != id);
-        if responded {
+        if is_willing {
             best = best.max(Some((matching(id), id)));
             deadline = deadline.min(Instant::now() + BETTER_VOTER_WAIT);
         }

@@ -1,5 +1,7 @@
 //! What every service needs: the doors of the other rooms, the limits and the metrics.
 
+mod stopping;
+
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +15,10 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tokio_util::task::TaskTracker;
 use tonic::{Code, Status};
 
+use self::stopping::Stopping;
 use super::durations::Durations;
 use super::joining::Hold;
+use super::leaderless::LeaderWait;
 use super::snapshot_stream::Snapshots;
 use super::status::STOPPED;
 use crate::Options;
@@ -139,6 +143,8 @@ struct Shared {
     ready: CancellationToken,
     durations: Durations,
     hold: Hold,
+    leader_wait: LeaderWait,
+    stopping: Stopping,
 }
 
 /// The parts, shared. Cheap to clone.
@@ -161,6 +167,7 @@ impl Context {
         let (raising_no_space, tasks, held_until) = (Mutex::new(()), TaskTracker::new(), watch::Sender::new(None));
         let (ready, durations) = (CancellationToken::new(), Durations::new(&parts.metrics));
         let hold = Hold::new(extras.node.is_some());
+        let (leader_wait, stopping) = (LeaderWait::new(parts.consensus.watch_leader()), Stopping::new(&parts.shutdown));
         Context {
             shared: Arc::new(Shared {
                 parts,
@@ -172,6 +179,8 @@ impl Context {
                 ready,
                 durations,
                 hold,
+                leader_wait,
+                stopping,
             }),
             caller: Credentials::default(),
         }
@@ -210,6 +219,14 @@ impl Context {
 
     pub(crate) fn hold(&self) -> &Hold {
         &self.shared.hold
+    }
+
+    pub(super) fn leader_wait(&self) -> &LeaderWait {
+        &self.shared.leader_wait
+    }
+
+    pub(crate) fn stopping(&self) -> &Stopping {
+        &self.shared.stopping
     }
 
     /// What the caller may do now.

@@ -41,13 +41,13 @@ impl Health for HealthService {
         if !request.into_inner().service.is_empty() {
             return Err(Status::not_found("unknown service"));
         }
-        let stopping = self.ctx.shutdown.is_cancelled();
+        let stopping = self.ctx.stopping().unready.is_cancelled();
         Ok(Response::new(answer(if stopping { ServingStatus::NotServing } else { ServingStatus::Serving })))
     }
 
     async fn watch(&self, request: Request<pb::HealthCheckRequest>) -> Result<Response<Self::WatchStream>, Status> {
         let known = request.into_inner().service.is_empty();
-        let shutdown = self.ctx.shutdown.clone();
+        let shutdown = self.ctx.stopping().unready.clone();
         let first = if known { ServingStatus::Serving } else { ServingStatus::ServiceUnknown };
         let stopped = async move {
             shutdown.cancelled().await;

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::Context;
-use super::status::STOPPED;
+use super::fitness::TRY_ANOTHER_MEMBER;
 
 /// Methods that can be served without a quorum. Where that depends on the request, the service calls [`Context::joined`].
 const LOCAL_METHODS: [&str; 11] = [
@@ -67,7 +67,8 @@ impl Context {
     pub(super) async fn joined(&self) -> Result<(), Status> {
         if self.hold().is_on() {
             // Boxed, so that the rare wait does not enlarge the future of every read.
-            Box::pin(self.shutdown.run_until_cancelled(self.hold().released.cancelled())).await.ok_or(STOPPED)?;
+            let released = self.stopping().draining.run_until_cancelled(self.hold().released.cancelled());
+            Box::pin(released).await.ok_or(TRY_ANOTHER_MEMBER)?;
         }
         self.require_progress()
     }

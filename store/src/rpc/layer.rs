@@ -16,6 +16,7 @@ use futures::future::BoxFuture;
 use http::{HeaderMap, Request, Response, StatusCode, header};
 use prometheus::IntCounter;
 use tokio::time::Instant;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::{Code, Status};
 use tower::{Layer, Service};
 
@@ -104,12 +105,14 @@ impl CallLayer {
         S::Future: Send + 'static,
     {
         let deadline = deadline::given(request.headers()).map(|time| Instant::now() + time);
-        if !self.is_held(&request) {
+        let is_held = self.is_held(&request);
+        if !is_held && !self.lacks_leader(request.headers()) {
             return self.serve_now(inner, request, remote, deadline);
         }
-        let (layer, mut inner) = (self.clone(), inner.clone());
+        let (layer, mut inner, accepted) = (self.clone(), inner.clone(), self.ctx.stopping().calls.token());
         Box::pin(async move {
-            match layer.joined_by(deadline).await {
+            let _accepted = accepted;
+            match layer.released_by(is_held, deadline).await {
                 Ok(()) => layer.serve_now(&mut inner, request, remote, deadline).await,
                 Err(status) => Ok(status.into_http()),
             }
@@ -126,10 +129,22 @@ impl CallLayer {
                 || (self.ctx.consensus.status().learner && !SERVED_BY_LEARNERS.contains(&path)))
     }
 
-    async fn joined_by(&self, deadline: Option<Instant>) -> Result<(), Status> {
+    fn lacks_leader(&self, headers: &HeaderMap) -> bool {
+        needs_leader(headers) && self.ctx.consensus.status().leader.is_none()
+    }
+
+    /// Waits for the member to join if the call `is_held`, and otherwise for a leader.
+    async fn released_by(&self, is_held: bool, deadline: Option<Instant>) -> Result<(), Status> {
+        let released = async {
+            if is_held {
+                return self.ctx.joined().await;
+            }
+            self.ctx.leader_wait().wait().await;
+            Ok(())
+        };
         match deadline {
-            None => self.ctx.joined().await,
-            Some(at) => tokio::time::timeout_at(at, self.ctx.joined()).await.map_err(|_| DEADLINE_EXCEEDED)?,
+            None => released.await,
+            Some(at) => tokio::time::timeout_at(at, released).await.map_err(|_| DEADLINE_EXCEEDED)?,
         }
     }
 
@@ -272,13 +287,16 @@ pub(super) struct Call {
     begun: std::time::Instant,
     in_handler: bool,
     ended: bool,
+    /// A planned stop waits for it.
+    _accepted: Option<TaskTrackerToken>,
 }
 
 impl Call {
     fn begin(ctx: &Context, method: &Arc<MethodMetrics>, remote: Option<Remote>) -> Call {
         method.started.inc();
         let counters = Counters { method: method.clone(), ctx: ctx.clone() };
-        Call { counters, remote, begun: std::time::Instant::now(), in_handler: true, ended: false }
+        let accepted = (method.method.shape != Shape::BidiStream).then(|| ctx.stopping().calls.token());
+        Call { counters, remote, begun: std::time::Instant::now(), in_handler: true, ended: false, _accepted: accepted }
     }
 
     /// Logs a unary call whose handler was slow, once. The time that the client takes to read the response is left out.

@@ -1,11 +1,13 @@
-//! Streams whose client would rather be cut off than wait on a member without a leader (`hasleader`).
+//! Calls whose client would rather be rejected or cut off than wait on a member without a leader (`hasleader`).
 //!
 //! Source: etcd `server/etcdserver/api/v3rpc/interceptor.go` (monitorLeader).
 
+use std::sync::Mutex;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 
 use super::Context;
@@ -13,6 +15,35 @@ use crate::raft::MemberId;
 
 /// Election timeouts without a leader after which such a stream ends.
 const ELECTION_TIMEOUTS: u32 = 3;
+
+/// How long a missing leader is taken for a transfer, or for the election after a crash.
+pub(super) const LEADER_WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// Holds new calls while the leader changes. A member that stays without a leader rejects them at once.
+pub(super) struct LeaderWait {
+    /// With the end of the wait, which the first call after each loss of the leader sets.
+    state: Mutex<(watch::Receiver<Option<MemberId>>, Instant)>,
+}
+
+impl LeaderWait {
+    pub(super) fn new(mut leader: watch::Receiver<Option<MemberId>>) -> LeaderWait {
+        leader.mark_changed();
+        LeaderWait { state: Mutex::new((leader, Instant::now())) }
+    }
+
+    /// Returns when there is a leader, or the wait is over.
+    pub(super) async fn wait(&self) {
+        let (mut leader, until) = {
+            let (leader, until) = &mut *self.state.lock().expect("no holder of the lock panics");
+            if leader.borrow_and_update().has_changed() {
+                *until = Instant::now() + LEADER_WAIT_MAX;
+            }
+            (leader.clone(), *until)
+        };
+        // The caller looks at the leader in either case.
+        tokio::time::timeout_at(until, leader.wait_for(Option::is_some)).await.ok();
+    }
+}
 
 /// Resolves once this member has had no leader for three election timeouts; never where the client did not ask for it.
 pub(super) fn leaderless(ctx: &Context, metadata: &MetadataMap) -> BoxFuture<'static, ()> {
@@ -23,7 +54,7 @@ pub(super) fn leaderless(ctx: &Context, metadata: &MetadataMap) -> BoxFuture<'st
     Box::pin(without_leader(ctx.consensus.watch_leader(), patience))
 }
 
-async fn without_leader(mut leader: watch::Receiver<Option<MemberId>>, patience: Duration) {
+pub(super) async fn without_leader(mut leader: watch::Receiver<Option<MemberId>>, patience: Duration) {
     while leader.wait_for(Option::is_none).await.is_ok() {
         match tokio::time::timeout(patience, leader.wait_for(Option::is_some)).await {
             Err(_) => return,
@@ -37,9 +68,28 @@ async fn without_leader(mut leader: watch::Receiver<Option<MemberId>>, patience:
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::{Instant, sleep};
+    use tokio::time::sleep;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn calls_wait_for_a_new_leader_only_shortly_after_each_loss() {
+        let leader = watch::Sender::new(None);
+        let calls = LeaderWait::new(leader.subscribe());
+        let waited = async || {
+            let start = Instant::now();
+            calls.wait().await;
+            start.elapsed()
+        };
+        assert_eq!((waited().await, waited().await), (LEADER_WAIT_MAX, Duration::ZERO));
+        leader.send_replace(Some(MemberId(1)));
+        leader.send_replace(None);
+        let election = async {
+            sleep(LEADER_WAIT_MAX / 5).await;
+            leader.send_replace(Some(MemberId(2)));
+        };
+        assert_eq!(tokio::join!(waited(), election).0, LEADER_WAIT_MAX / 5);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn only_a_long_time_without_a_leader_counts() {

@@ -183,7 +183,7 @@ impl KeepAlive {
         };
         tokio::select! {
             biased;
-            () = ctx.shutdown.cancelled() => Err(STOPPED.into()),
+            () = ctx.stopping().draining.cancelled() => Err(STOPPED.into()),
             () = leaderless => Err(NO_LEADER.into()),
             results = renewals => Ok(results),
         }

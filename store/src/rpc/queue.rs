@@ -206,7 +206,7 @@ pub(super) fn under(prefix: &Bytes) -> Result<KeyRange, Status> {
 pub(super) async fn next(ctx: &Context, stream: &mut Stream) -> Result<Output, Status> {
     tokio::select! {
         biased;
-        () = ctx.shutdown.cancelled() => Err(STOPPED.into()),
+        () = ctx.stopping().draining.cancelled() => Err(STOPPED.into()),
         output = stream.next() => Ok(output),
     }
 }

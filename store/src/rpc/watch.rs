@@ -145,7 +145,7 @@ impl Session {
             self.observe_sent();
             let happened = tokio::select! {
                 biased;
-                () = self.ctx.shutdown.cancelled() => return Err(STOPPED.into()),
+                () = self.ctx.stopping().draining.cancelled() => return Err(STOPPED.into()),
                 () = &mut self.leaderless => return Err(NO_LEADER.into()),
                 () = &mut self.left_behind => return Err(TRY_ANOTHER_MEMBER.into()),
                 request = self.requests.next(), if !self.half_closed => Happened::Requested(request),
