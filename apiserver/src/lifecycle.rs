@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! serving ──stop()──▶ stopping: /readyz fails, all else goes on   (--shutdown-delay-duration)
-//!                       └─▶ draining: new requests are refused, watches end, what is under way may finish
+//!                       └─▶ draining: connections close, watches end, what has been sent is served
 //! ```
 //! Source: apiserver `pkg/server/{lifecycle_signals,genericapiserver}.go`.
 
@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 pub struct Lifecycle {
     /// Load balancers are to send their clients elsewhere.
     pub stopping: CancellationToken,
-    /// No more requests.
+    /// No more connections or watches.
     pub draining: CancellationToken,
 }
 

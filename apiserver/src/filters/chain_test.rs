@@ -239,15 +239,17 @@ async fn masters_may_act_as_others_and_others_may_not() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn draining_ends_watches_cleanly_and_refuses_what_comes() {
-    let world = World::new();
+async fn draining_ends_watches_after_their_first_second_and_serves_other_requests() {
+    let (world, start) = (World::new(), tokio::time::Instant::now());
     let watch = world.ask(get("/api/v1/pods?watch=1"), "").await;
     let watching = fairlead_task::spawn(watch.into_body().collect());
     tokio::task::yield_now().await;
     assert!(!watching.is_finished());
     world.lifecycle.draining.cancel();
     assert!(watching.await.unwrap().is_ok(), "it ends as if that had been all");
-    let refused = world.ask(get("/api/v1/pods"), "").await;
+    assert_eq!(start.elapsed().as_secs(), 1, "client-go would list again");
+    assert_eq!(world.ask(get("/api/v1/pods"), "").await.status(), StatusCode::OK);
+    let refused = world.ask(get("/api/v1/pods?watch=1"), "").await;
     assert_eq!(
         (refused.status(), &refused.headers()[CONNECTION]),
         (StatusCode::SERVICE_UNAVAILABLE, &"close".parse().unwrap())

@@ -30,8 +30,12 @@ use crate::websocket::{self, Messages};
 
 /// Pause after an accept that failed for want of something (open files), so as not to spin.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
+/// Connections that are still taken from the backlog when the server drains.
+const LATE_ACCEPTS_MAX: usize = 64;
 /// From accept to the end of the TLS handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+/// What is left of that when the server drains. A client may already have sent its request.
+const HANDSHAKE_AT_DRAIN_MAX: Duration = Duration::from_secs(1);
 /// From the end of the TLS handshake to the end of the first request's headers (upstream: `ReadHeaderTimeout`).
 const FIRST_REQUEST_MAX: Duration = Duration::from_secs(32);
 /// From the end of the last response to the end of the next request's headers (upstream: `IdleTimeout`).
@@ -59,6 +63,8 @@ pub(super) struct Serving {
     slots: Arc<Semaphore>,
     metrics: Metrics,
     draining: CancellationToken,
+    /// Cancelled once the listener is closed, so that a client which is sent away cannot connect here again.
+    closed: CancellationToken,
     /// Ends what is left when the time to drain is up, or when the server is dropped.
     cut: CancellationToken,
 }
@@ -88,21 +94,23 @@ impl Serving {
         draining: CancellationToken,
     ) -> Serving {
         let slots = Arc::new(Semaphore::new(options.connections_max));
-        Serving { tls, handler, http: http(options), slots, metrics, draining, cut: CancellationToken::new() }
+        let (closed, cut) = Default::default();
+        Serving { tls, handler, http: http(options), slots, metrics, draining, closed, cut }
     }
 
     pub(super) async fn run(self, listener: TcpListener, options: Options) {
         let (serving, connections) = (Arc::new(self), TaskTracker::new());
         let _cut_when_dropped = serving.cut.clone().drop_guard();
-        loop {
+        let mut late = 0..LATE_ACCEPTS_MAX;
+        while !serving.draining.is_cancelled() || late.next().is_some() {
             let accepted = async {
                 let slot = Arc::clone(&serving.slots).acquire_owned().await.expect("the semaphore is never closed");
                 (slot, listener.accept().await)
             };
             let (slot, accepted) = tokio::select! {
                 biased;
-                () = serving.draining.cancelled() => break,
                 accepted = accepted => accepted,
+                () = serving.draining.cancelled() => break,
             };
             match accepted {
                 Ok((socket, address)) => {
@@ -117,11 +125,12 @@ impl Serving {
                 }
                 Err(error) => {
                     tracing::warn!(error = %error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_RETRY).await;
+                    serving.draining.run_until_cancelled(tokio::time::sleep(ACCEPT_RETRY)).await;
                 }
             }
         }
         drop(listener);
+        serving.closed.cancel();
         connections.close();
         if tokio::time::timeout(options.drain, connections.wait()).await.is_err() {
             tracing::warn!(connections = connections.len(), "shutdown timed out; aborting the remaining requests");
@@ -138,7 +147,7 @@ impl Serving {
         };
         let stream = tokio::select! {
             biased;
-            () = self.draining.cancelled() => return,
+            () = async { self.closed.cancelled().await; tokio::time::sleep(HANDSHAKE_AT_DRAIN_MAX).await } => return,
             stream = tokio::time::timeout(HANDSHAKE_MAX, handshake) => stream,
         };
         match stream {
@@ -186,7 +195,7 @@ impl Serving {
         // Yields how long the connection may then stay idle.
         let closing = async {
             tokio::select! {
-                () = self.draining.cancelled() => IDLE_MAX,
+                () = self.closed.cancelled() => IDLE_MAX,
                 () = leave.cancelled() => IDLE_MAX,
                 () = activity.timed_out(FIRST_REQUEST_MAX, IDLE_MAX) => CLOSE_MAX,
             }
@@ -195,9 +204,8 @@ impl Serving {
             biased;
             ended = &mut serving => ended,
             idle_max = closing => {
-                serving.graceful_shutdown();
                 tokio::select! {
-                    ended = serving => ended,
+                    ended = serving.drain() => ended,
                     () = async { tokio::time::sleep(CLOSE_MAX).await; activity.idle_for(idle_max).await } => return,
                 }
             }
