@@ -1,5 +1,6 @@
 //! Tests of whole clusters and of `fairlead chaos`, linked as one binary. The store's process tests are in `process`.
 
+mod bench;
 mod chaos;
 mod chaos_controller;
 mod dashboard;

@@ -12,6 +12,7 @@ mod command;
 mod control_plane;
 mod deployment;
 pub mod envelope;
+pub mod failover;
 pub mod federation;
 mod image;
 mod node;

@@ -91,10 +91,15 @@ impl ControlPlane<'_> {
 
     /// Returns when the apiserver has created its default roles, which is the last step of its start.
     pub async fn start_apiserver(&self, program: &Program, more: &[&str]) -> Result<Client> {
+        self.start_apiserver_on(&[self.store_url()], program, more).await
+    }
+
+    /// As [`ControlPlane::start_apiserver`], on the store with these client URLs.
+    pub async fn start_apiserver_on(&self, store: &[String], program: &Program, more: &[&str]) -> Result<Client> {
         self.sandbox.step("starting the apiserver");
         let (mut flags, here) = (ApiserverFlags::default(), Path::new(""));
         flags
-            .store(&[format!("http://{}", self.store)])
+            .store(store)
             .listen(self.apiserver)
             .advertise(self.apiserver.ip())
             .cert_dir(Path::new("pki"))

@@ -15,16 +15,18 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use fairlead_assembly::Component;
+use rustix::process::{Signal, kill_process};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tokio::time::sleep;
 
-use crate::error::{During as _, Error, Result};
+use crate::error::{During as _, Error, Result, require};
 use crate::program::Program;
 use crate::usage::Process;
 
 const SCRIPT: &str = include_str!("sandbox.sh");
 const EXIT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const WAIT_INTERVAL: Duration = Duration::from_millis(50);
+const GONE_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 /// How much of a log an error message shows.
 const LOG_TAIL_LINES: usize = 3;
 const LOG_LINE_CHARS_MAX: usize = 300;
@@ -133,6 +135,24 @@ impl Sandbox {
         self.start(component.command(), program, &flags, Stop::Kill)
     }
 
+    /// Signals a started program of a sandbox that is not isolated.
+    ///
+    /// After SIGKILL or SIGTERM it waits for the exit, which does not fail the sample, and the name can be started again.
+    pub async fn signal(&self, name: &str, signal: Signal) -> Result<()> {
+        require(self.outside.is_none(), "cannot signal a program in another PID namespace")?;
+        let missing = || Error::new(format!("{name} is not running"));
+        let index = self.started.borrow().iter().position(|(started, _)| *started == name).ok_or_else(missing)?;
+        let pid = self.started.borrow()[index].1.pid().ok_or_else(missing)?;
+        kill_process(pid, signal).during(format_args!("signal {name}"))?;
+        if [Signal::KILL, Signal::TERM].contains(&signal) {
+            let (_, process) = self.started.borrow_mut().remove(index);
+            while process.pid().is_some() {
+                sleep(GONE_CHECK_INTERVAL).await;
+            }
+        }
+        Ok(())
+    }
+
     /// Runs a program to its end, and returns the last lines of its output.
     pub async fn run(&self, name: &'static str, program: &Program, flags: &[&str]) -> Result<String> {
         let process = self.spawn(name, program, flags, Stop::Kill)?;
@@ -212,8 +232,13 @@ impl Sandbox {
         Error::new(format!("timed out after {limit:?} while {}{}", self.step.get(), last.unwrap_or_default()))
     }
 
+    /// What a program has written so far.
+    pub fn log(&self, name: &str) -> String {
+        String::from_utf8_lossy(&fs::read(self.directory.join(format!("{name}.log"))).unwrap_or_default()).into_owned()
+    }
+
     fn log_tail(&self, name: &str) -> String {
-        tail(&String::from_utf8_lossy(&fs::read(self.directory.join(format!("{name}.log"))).unwrap_or_default()))
+        tail(&self.log(name))
     }
 }
 

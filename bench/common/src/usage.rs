@@ -6,6 +6,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use rustix::process::Pid;
+
 use crate::error::{During as _, Error, Result};
 
 /// A process is quiet when it uses less than [`QUIET_CPU`] in [`QUIET_WINDOW`].
@@ -56,6 +58,11 @@ impl Cpu {
 impl Process {
     pub(crate) fn at(directory: PathBuf) -> Process {
         Process(directory)
+    }
+
+    /// Its ID in the PID namespace of its `/proc`. `None` once its parent has waited for it.
+    pub(crate) fn pid(&self) -> Option<Pid> {
+        Pid::from_raw(self.0.file_name()?.to_str()?.parse().ok()?).filter(|_| self.0.exists())
     }
 
     fn read(&self, file: &str) -> Result<String> {

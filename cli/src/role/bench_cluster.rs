@@ -10,6 +10,8 @@ pub(crate) enum Command {
     Cluster(fairlead_cluster_bench::Args),
     /// Measure a whole cluster of 5,000 fake nodes and 150,000 pods.
     Envelope(fairlead_cluster_bench::envelope::Args),
+    /// Measure what clients notice when a leader is killed, paused or stopped, beside etcd and Kubernetes.
+    Failover(fairlead_cluster_bench::failover::Args),
     /// Measure a federation's hub with 100 simulated members and 1,000 Deployments, and with a tenth of that.
     Federation(fairlead_cluster_bench::federation::Args),
     /// Measure the node's network components beside their usual counterparts. Needs root.
@@ -22,6 +24,7 @@ pub(crate) fn run(command: &Command) -> ExitCode {
     match command {
         Command::Cluster(args) => fairlead_cluster_bench::run(args),
         Command::Envelope(args) => fairlead_cluster_bench::envelope::run(args),
+        Command::Failover(args) => fairlead_cluster_bench::failover::run(args),
         Command::Federation(args) => fairlead_cluster_bench::federation::run(args),
         Command::Net(args) => fairlead_net_bench::run(args),
         Command::Logs(args) => fairlead_logs_bench::run(args),
