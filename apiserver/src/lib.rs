@@ -32,6 +32,7 @@ pub mod routes;
 #[cfg(test)]
 mod served_test;
 pub mod server;
+mod takeover;
 mod websocket;
 
 pub use fairlead_apiserver_auth::{audit, authn};

@@ -65,6 +65,18 @@ bugs! {
     JournalHidesCrash = "journal-hides-crash",
     /// The apiserver executes any number of the controllers' writes at once.
     WritesUnpaced = "writes-unpaced",
+    /// A leader allows an early takeover, but sends writes that an apiserver without fencing accepts: two leaders act.
+    FenceNotRequired = "fence-not-required",
+    /// A Lease is taken early from a holder that does not allow it.
+    TakeoverWithoutConsent = "takeover-without-consent",
+    /// A candidate takes a marked Lease without giving its holder time to renew.
+    TakeoverWithoutGrace = "takeover-without-grace",
+    /// The apiserver does not mark the Lease of a leader that has disconnected.
+    DisconnectUnmarked = "disconnect-unmarked",
+    /// A candidate only polls its Lease.
+    LeaseEventsIgnored = "lease-events-ignored",
+    /// A leader does not renew early when its connection is cut or its Lease is marked.
+    MarkUnanswered = "mark-unanswered",
 }
 
 /// The environment variable that names the bug of a process.

@@ -155,7 +155,7 @@ impl Manager {
             client: &self.election_client,
             metrics: &self.metrics,
         };
-        let result = candidate.run(&shutdown, |permit, stop| self.lead(permit, stop)).await;
+        let result = candidate.run_with_takeover(true, &shutdown, |permit, stop| self.lead(permit, stop)).await;
         serving.shutdown().await;
         result
     }

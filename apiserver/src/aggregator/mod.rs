@@ -117,6 +117,9 @@ impl Handler for Aggregated {
         match self.routes.of(path) {
             None => self.own.serve(request).await,
             Some(Route { is_available: false, .. }) => words(StatusCode::SERVICE_UNAVAILABLE, "service unavailable"),
+            Some(_) if crate::takeover::requires_fence(&request) => {
+                words(StatusCode::NOT_ACCEPTABLE, "writes to an aggregated API cannot be fenced")
+            }
             Some(Route { backend, .. }) => {
                 let answer = proxy::forward(&backend, &self.routes.tunnels, request).await;
                 if self.routes.forwards_redirects { answer } else { proxy::without_redirect(answer) }

@@ -18,6 +18,7 @@ mod may;
 mod reload;
 mod runtime_config;
 mod sizes;
+mod starting;
 mod synced;
 mod tasks;
 mod who;
@@ -61,12 +62,17 @@ use crate::server::{self, Tls};
 use crate::storage::compactor::Compactor;
 use crate::storage::encryption::Encryption;
 use crate::storage::etcd;
+use crate::takeover::Takeover;
 use crate::{admission, certificates, crd, discovery, registry};
 use files::Files;
 use journal::Observers;
 use reload::File;
+use starting::Starting;
 use synced::Synced;
 use tasks::{Tasks, Until};
+
+const ROLES_HOOK: &str = "poststarthook/rbac/bootstrap-roles";
+const CRDS_HOOK: &str = "poststarthook/crd-informer-synced";
 
 /// Why an apiserver cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -170,8 +176,10 @@ impl Process {
         let reloads = config.etcd.encryption.as_ref().is_some_and(|(_, reloads)| *reloads);
         let keys = encryption.filter(|encryption| reloads || encryption.has_services());
         checks.extend(keys.map(|keys| (Scope::All, Arc::new(Keys(keys)) as Arc<dyn Check>)));
-        let (hook, synced) = Hook::new("poststarthook/crd-informer-synced");
+        let (hook, synced) = Hook::new(CRDS_HOOK);
         checks.push((Scope::Hook, Arc::new(hook)));
+        let needed = checks.iter().filter(|(_, check)| [ROLES_HOOK, CRDS_HOOK].contains(&check.name()));
+        let needed = needed.map(|(_, check)| Arc::clone(check)).collect();
         let definitions = crd::Definitions::new(Arc::clone(&stores), Some(synced));
         tasks.add(Until::Drained, |end| definitions.run(end));
         let authorizer = may::authorization(&config.authorization, &objects, roles, &metrics, &mut tasks)?;
@@ -203,7 +211,7 @@ impl Process {
             cors: Cors::new(&config.serving.cors)?,
             request_timeout: config.limits.request_timeout,
         };
-        let gate = gate(&config.admission, &stores, authorizer, &metrics.admission, &mut tasks)?;
+        let gate = gate(&config.admission, &stores, Arc::clone(&authorizer), &metrics.admission, &mut tasks)?;
         let nodes = Arc::new(Nodes::new(Arc::clone(&objects), dialer(kubelet, &config.serving, &files)?));
         let tunnels = Arc::clone(&nodes);
         tasks.add(Until::Drained, |end| tunnels.run(end));
@@ -224,6 +232,8 @@ impl Process {
             watch_life_min: config.limits.watch_timeout_min,
             metrics: metrics.requests.clone(),
         });
+        let (api, marker) = Takeover::new(Arc::new(api), authorizer, Arc::clone(&objects));
+        tasks.add(Until::Stopping, |end| marker.run(end));
         let api = RetainedLogs { nodes: Arc::clone(&nodes), next: Arc::new(api) };
         let api = Arc::new(Aggregated { routes, own: Arc::new(ResourceMetrics::new(nodes, Arc::new(api))) });
         let scrape = Scrape { registry, stores: Arc::clone(&stores), client: Some(told.clone()) };
@@ -240,7 +250,7 @@ impl Process {
             listener,
             address,
             tls,
-            handler: observers.chain(parts, Arc::new(routes)),
+            handler: Arc::new(Starting::new(needed, observers.chain(parts, Arc::new(routes)), &mut tasks)),
             options: server::Options {
                 streams_max: config.serving.streams_max,
                 drain: config.limits.request_timeout,
@@ -365,7 +375,7 @@ fn checks(config: &Config, client: &Client) -> (Checks, Done, Hooks) {
         checks.push((Scope::Hook, Arc::new(hook)));
         done
     };
-    let roles = hook("poststarthook/rbac/bootstrap-roles");
+    let roles = hook(ROLES_HOOK);
     let hooks = Hooks {
         namespaces: hook("poststarthook/start-system-namespaces-controller"),
         priority_classes: hook("poststarthook/scheduling/bootstrap-system-priority-classes"),

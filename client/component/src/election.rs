@@ -40,6 +40,23 @@ impl Candidate<'_> {
     where
         F: Future<Output = Result<(), E>>,
     {
+        self.run_with_takeover(false, shutdown, lead).await
+    }
+
+    /// Like [`Candidate::run`]. With `allows_takeover` another replica takes over as soon as this one seems dead, which is safe
+    /// only if `lead` has no effect outside the API: see [`Elector::allowing_takeover`].
+    ///
+    /// # Errors
+    /// The first error of `lead`.
+    pub async fn run_with_takeover<E, F>(
+        &self,
+        allows_takeover: bool,
+        shutdown: &CancellationToken,
+        lead: impl Fn(Option<Arc<dyn Permit>>, CancellationToken) -> F,
+    ) -> Result<(), E>
+    where
+        F: Future<Output = Result<(), E>>,
+    {
         let settings = self.settings;
         if !settings.enabled {
             return lead(None, shutdown.clone()).await;
@@ -58,6 +75,9 @@ impl Candidate<'_> {
         let us = election.identity.clone();
         tracing::info!(identity = us, lease = settings.name, "attempting to acquire the leader lease");
         let mut elector = Elector::new(self.client, election);
+        if allows_takeover {
+            elector = elector.allowing_takeover();
+        }
         while !shutdown.is_cancelled() {
             self.metrics.set_leading(&settings.name, false);
             let mut term = tokio::select! {

@@ -3,12 +3,15 @@
 use std::time::Duration;
 
 use fairlead_api::object::Object;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::Election;
 use super::record::Record;
 use super::term::Term;
+use super::watch::{Notice, watch};
 use crate::clock;
+use crate::planted::{self, Bug};
 use crate::rest::{Api, Client, Error, Resource, chain};
 
 const LEASES: Resource = Resource::namespaced("coordination.k8s.io", "v1", "leases", "Lease");
@@ -22,6 +25,9 @@ pub struct Elector {
     seen: Option<(Record, Instant)>,
     /// When we first found the Lease deleted.
     missing_since: Option<Instant>,
+    /// When the Lease becomes free, if the last attempt found it held.
+    free_at: Option<Instant>,
+    allows_takeover: bool,
 }
 
 impl Elector {
@@ -33,7 +39,18 @@ impl Elector {
     pub fn new(client: &Client, election: Election) -> Elector {
         assert!(election.renew_deadline < election.lease_duration, "a leader has to stop before the others begin");
         assert!(election.retry_period < election.renew_deadline, "a leader has to renew before it must stop");
-        Elector { leases: client.api(&LEASES).within(&election.namespace), election, seen: None, missing_since: None }
+        let leases = client.api(&LEASES).within(&election.namespace);
+        Elector { leases, election, seen: None, missing_since: None, free_at: None, allows_takeover: false }
+    }
+
+    /// Lets others [take over](super::takeover) as soon as this process seems dead. Implies [`Election::fenced`].
+    ///
+    /// The next leader may then begin while this one's permit is still valid. So it is only for a leader whose every effect
+    /// is a write of an object, through a client that has the term's permit.
+    #[must_use]
+    pub fn allowing_takeover(mut self) -> Elector {
+        (self.election.fenced, self.allows_takeover) = (true, true);
+        self
     }
 
     /// Waits until we are the leader.
@@ -47,38 +64,55 @@ impl Elector {
             identity = self.election.identity,
             "attempting to acquire the leader lease"
         );
-        loop {
-            let asked = Instant::now();
-            match tokio::time::timeout(self.election.attempt_timeout(), self.claim()).await {
-                Ok(Ok(Some(lease))) => {
-                    let term = Term::new(self.leases.clone(), self.election.clone(), lease, asked);
-                    if term.permit().is_valid() {
-                        tracing::info!(
-                            lease = self.election.name,
-                            identity = self.election.identity,
-                            "acquired the leader lease"
-                        );
-                        return term;
-                    }
-                }
-                Ok(Ok(None)) => {}
-                Ok(Err(error)) => {
-                    tracing::warn!(
-                        lease = self.election.name,
-                        error = chain(&error),
-                        "failed to acquire the leader lease"
-                    )
-                }
-                Err(_) => tracing::warn!(lease = self.election.name, "timed out acquiring the leader lease"),
+        if let Some(term) = self.attempt().await {
+            return term;
+        }
+        let (leases, election, changed) = (self.leases.clone(), self.election.clone(), Notify::new());
+        let tell = |notice| {
+            if matches!(notice, Notice::Changed(_)) && !planted::is(Bug::LeaseEventsIgnored) {
+                changed.notify_one();
             }
-            tokio::time::sleep(self.pause()).await;
+        };
+        let contend = async {
+            loop {
+                drop(tokio::time::timeout_at(self.next_attempt(), changed.notified()).await);
+                if let Some(term) = self.attempt().await {
+                    return term;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            term = contend => term,
+            never = watch(&leases, &election, None, &tell) => match never {},
         }
     }
 
-    /// Up to a fifth more than the period, so that candidates do not ask in step.
-    fn pause(&self) -> Duration {
+    async fn attempt(&mut self) -> Option<Term> {
+        let asked = Instant::now();
+        self.free_at = None;
+        let claimed = tokio::time::timeout(self.election.attempt_timeout(), self.claim()).await;
+        let Election { name, identity, .. } = &self.election;
+        match claimed {
+            Ok(Ok(Some(lease))) => {
+                let term = Term::new(self.leases.clone(), self.election.clone(), lease, asked);
+                if term.permit().is_valid() {
+                    tracing::info!(lease = name, identity, "acquired the leader lease");
+                    return Some(term);
+                }
+            }
+            Ok(Ok(None)) => {}
+            Ok(Err(error)) => tracing::warn!(lease = name, error = chain(&error), "failed to acquire the leader lease"),
+            Err(_) => tracing::warn!(lease = name, "timed out acquiring the leader lease"),
+        }
+        None
+    }
+
+    /// Polling goes on beside the watch, which may lag or be forbidden. The period varies, so that candidates do not ask in step.
+    fn next_attempt(&self) -> Instant {
         let period = self.election.retry_period;
-        self.leases.client().chance().between(period, period.mul_f64(1.2))
+        let poll = Instant::now() + self.leases.client().chance().between(period, period.mul_f64(1.2));
+        self.free_at.map_or(poll, |free_at| free_at.min(poll))
     }
 
     /// Takes the Lease if nobody has it. `None` when somebody does, or was faster.
@@ -96,27 +130,41 @@ impl Elector {
             _ => self.seen.insert((record.clone(), Instant::now())).1,
         };
         // It is the holder who says how long it may act.
-        if self.is_held(&record, since) {
+        if self.is_held(&record, since + record.wait()) {
             return Ok(None);
         }
-        record.claimed(&self.election, clock::now()).write(&mut lease);
+        self.claimed(&record).write(&mut lease);
         won(self.leases.update(&lease).await)
     }
 
     /// Creates the Lease. Deleting it does not end its holder's term, so a holder that we have seen gets its time to recreate it.
     async fn create(&mut self) -> Result<Option<Object>, Error> {
         let since = *self.missing_since.get_or_insert_with(Instant::now);
-        let record = match &self.seen {
-            Some((last, _)) if self.is_held(last, since) => return Ok(None),
-            Some((last, _)) => last.claimed(&self.election, clock::now()),
-            None => Record::first(&self.election, clock::now()),
+        let record = match self.seen.clone() {
+            // A mark does not count here, since no compare-and-swap would show that it still stands.
+            Some((last, _)) if self.is_held(&last, since + last.duration) => return Ok(None),
+            Some((last, _)) => self.claimed(&last),
+            None => {
+                let mut first = Record::first(&self.election, clock::now());
+                first.is_fenced = self.allows_takeover;
+                first
+            }
         };
         won(self.leases.create(&record.lease(&self.election)).await)
     }
 
-    /// Whether another candidate may still act on a record that was last renewed before `since`.
-    fn is_held(&self, record: &Record, since: Instant) -> bool {
-        !record.holder.is_empty() && record.holder != self.election.identity && since.elapsed() < record.duration
+    /// Consent is given only with a new epoch. In an old one, unfenced writes may still be under way.
+    fn claimed(&self, last: &Record) -> Record {
+        let mut record = last.claimed(&self.election, clock::now());
+        record.is_fenced = self.allows_takeover && (record.is_fenced || last.holder != self.election.identity);
+        record
+    }
+
+    /// Whether another candidate holds the Lease and `until` is still to come. Notes that time for the next attempt.
+    fn is_held(&mut self, record: &Record, until: Instant) -> bool {
+        let is_held = !record.holder.is_empty() && record.holder != self.election.identity && Instant::now() < until;
+        self.free_at = is_held.then_some(until);
+        is_held
     }
 }
 

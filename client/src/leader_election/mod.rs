@@ -12,12 +12,15 @@
 //! the other by more than the ratio of the two, and no write is under way for longer than their difference. A process that was
 //! paused finds its permit gone before its next write. What a write under way can still do ends only where the server checks the
 //! fence, as ours does (see [`Election::fenced`]).
+//! A leader that [allows a takeover](Elector::allowing_takeover) relies on the fence alone, and needs no clock to be safe.
 //! Does not: stop anybody's work. Who loses its term has to.
 //! Source: client-go `tools/leaderelection/leaderelection.go`, `resourcelock/leaselock.go`.
 
 mod elector;
 mod record;
+pub mod takeover;
 mod term;
+mod watch;
 
 use std::time::Duration;
 
@@ -66,3 +69,5 @@ impl Election {
 
 #[cfg(test)]
 mod leader_election_test;
+#[cfg(test)]
+mod takeover_test;

@@ -9,6 +9,8 @@ use fairlead_api::object::{Map, Object, Value};
 use fairlead_api::time::{Instant, Precision};
 
 use super::Election;
+use super::takeover::{DISCONNECTED_LABEL, FENCED_LABEL, GRACE, has_label, set_label};
+use crate::planted::{self, Bug};
 
 /// Who leads, since when, and for how long at most without a renewal.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -18,6 +20,10 @@ pub(super) struct Record {
     pub(super) duration: Duration,
     /// How often the holder has changed.
     pub(super) transitions: i64,
+    /// Whether the holder says that all its writes are fenced.
+    pub(super) is_fenced: bool,
+    /// Whether an apiserver has seen the holder's connection close.
+    pub(super) is_disconnected: bool,
     acquired: String,
     renewed: String,
 }
@@ -28,12 +34,28 @@ impl Record {
         let spec = lease.fields.get("spec").and_then(Value::as_map).unwrap_or(&empty);
         let text = |field| spec.text(field).unwrap_or_default().to_owned();
         let number = |field| spec.get(field).and_then(Value::as_int).unwrap_or_default();
+        let transitions = number("leaseTransitions");
         Record {
             holder: text("holderIdentity"),
             duration: Duration::from_secs(u64::try_from(number("leaseDurationSeconds")).unwrap_or_default()),
-            transitions: number("leaseTransitions"),
+            transitions,
+            is_fenced: has_label(lease, FENCED_LABEL, transitions),
+            is_disconnected: has_label(lease, DISCONNECTED_LABEL, transitions),
             acquired: text("acquireTime"),
             renewed: text("renewTime"),
+        }
+    }
+
+    pub(super) fn allows_takeover(&self) -> bool {
+        self.is_fenced || planted::is(Bug::TakeoverWithoutConsent)
+    }
+
+    /// How long a candidate must see this record unchanged before it replaces it.
+    pub(super) fn wait(&self) -> Duration {
+        match self.is_disconnected && self.allows_takeover() {
+            true if planted::is(Bug::TakeoverWithoutGrace) => Duration::ZERO,
+            true => GRACE,
+            false => self.duration,
         }
     }
 
@@ -46,6 +68,8 @@ impl Record {
             duration: election.lease_duration,
             // The field is a non-negative 32-bit number.
             transitions: if ours { self.transitions } else { (self.transitions + 1) % (1 << 31) },
+            is_fenced: ours && self.is_fenced,
+            is_disconnected: false,
             acquired: if ours { self.acquired.clone() } else { now.clone() },
             renewed: now,
         }
@@ -64,6 +88,8 @@ impl Record {
             holder: String::new(),
             duration: Duration::from_secs(1),
             transitions: self.transitions,
+            is_fenced: false,
+            is_disconnected: false,
             acquired: now.clone(),
             renewed: now,
         }
@@ -78,6 +104,8 @@ impl Record {
         spec.insert("leaseTransitions", self.transitions);
         spec.insert("acquireTime", self.acquired.as_str());
         spec.insert("renewTime", self.renewed.as_str());
+        set_label(lease, FENCED_LABEL, self.is_fenced.then_some(self.transitions));
+        set_label(lease, DISCONNECTED_LABEL, self.is_disconnected.then_some(self.transitions));
     }
 
     pub(super) fn lease(&self, election: &Election) -> Object {

@@ -4,11 +4,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use fairlead_api::object::Object;
+use futures::future::BoxFuture;
 use http::HeaderValue;
+use tokio::sync::watch::Sender;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::Election;
 use super::record::Record;
+use super::takeover::GRACE;
+use super::watch::{Notice, watch};
 use crate::clock;
 use crate::planted::{self, Bug};
 use crate::rest::{Api, Error, Permit, chain};
@@ -25,6 +31,12 @@ struct Right {
     abandoned: Mutex<Option<Instant>>,
     fence: Option<HeaderValue>,
     holder: Option<HeaderValue>,
+    /// Whether renewals consent to a takeover. It never becomes true again.
+    consents: AtomicBool,
+    /// Cancelled once the stored Lease has no such consent, so that writes need not be fenced.
+    unfenced: CancellationToken,
+    /// When a renewal is due ahead of its period.
+    early_renewal: Sender<Option<Instant>>,
 }
 
 impl Leadership {
@@ -39,6 +51,30 @@ impl Leadership {
 
     fn extend(&self, until: Instant) {
         *self.0.until.lock().unwrap_or_else(PoisonError::into_inner) = until;
+    }
+
+    fn renew_by(&self, due: Instant) {
+        self.0.early_renewal.send_modify(|early| *early = Some(early.map_or(due, |early| early.min(due))));
+    }
+
+    fn withdraw_consent(&self) {
+        if self.0.consents.swap(false, Ordering::AcqRel) {
+            tracing::info!("a server does not fence writes; if this leader dies, its Lease will have to expire");
+            self.renew_by(Instant::now());
+        }
+    }
+
+    /// Holds a watch open, whose end tells the apiserver of our death. Contradicts it if that is wrong.
+    async fn hold(self, leases: Api, election: Election, term: i64) {
+        let tell = |notice| match notice {
+            Notice::Unsupported => self.withdraw_consent(),
+            _ if planted::is(Bug::MarkUnanswered) => {}
+            Notice::Changed(record) if !record.is_disconnected && record.transitions == term => {}
+            Notice::Changed(_) => self.renew_by(Instant::now()),
+            // The next watch may come too late to show the mark.
+            Notice::Broken => self.renew_by(Instant::now() + GRACE / 2),
+        };
+        match watch(&leases, &election, Some(term), &tell).await {}
     }
 }
 
@@ -56,6 +92,15 @@ impl Permit for Leadership {
 
     fn write_abandoned(&self) {
         *self.0.abandoned.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    fn requires_fence(&self) -> bool {
+        !self.0.unfenced.is_cancelled()
+    }
+
+    fn fence_refused(&self) -> BoxFuture<'_, ()> {
+        self.withdraw_consent();
+        Box::pin(async { drop(tokio::time::timeout_at(self.until(), self.0.unfenced.cancelled()).await) })
     }
 }
 
@@ -80,11 +125,12 @@ pub struct Term {
     transitions: i64,
     next_renewal: Instant,
     leadership: Leadership,
+    _hold: Option<AbortOnDropHandle<()>>,
 }
 
 impl Term {
     pub(super) fn new(leases: Api, election: Election, lease: Object, asked: Instant) -> Term {
-        let transitions = Record::of(&lease).transitions;
+        let Record { transitions, is_fenced, .. } = Record::of(&lease);
         let fence = format!("{}/{}/{transitions}", election.namespace, election.name);
         let holder: String = form_urlencoded::byte_serialize(election.identity.as_bytes()).collect();
         let right = Right {
@@ -93,9 +139,17 @@ impl Term {
             abandoned: Mutex::default(),
             fence: election.fenced.then(|| HeaderValue::from_str(&fence).ok()).flatten(),
             holder: HeaderValue::try_from(holder).ok(),
+            consents: AtomicBool::new(is_fenced),
+            unfenced: CancellationToken::new(),
+            early_renewal: Sender::new(None),
         };
-        let next_renewal = asked + election.retry_period;
-        Term { leases, election, lease, transitions, next_renewal, leadership: Leadership(Arc::new(right)) }
+        if !is_fenced {
+            right.unfenced.cancel();
+        }
+        let (leadership, next_renewal) = (Leadership(Arc::new(right)), asked + election.retry_period);
+        let hold = is_fenced.then(|| leadership.clone().hold(leases.clone(), election.clone(), transitions));
+        let _hold = hold.map(|hold| AbortOnDropHandle::new(fairlead_task::spawn(hold)));
+        Term { leases, election, lease, transitions, next_renewal, leadership, _hold }
     }
 
     /// The right that goes with it.
@@ -116,13 +170,18 @@ impl Term {
     pub async fn keep(&mut self) -> Loss {
         let loss = loop {
             let until = self.leadership.until();
-            tokio::time::sleep_until(self.next_renewal.min(until)).await;
+            self.until_due(self.next_renewal.min(until)).await;
             let asked = Instant::now();
             if asked >= until {
                 break Loss::Late;
             }
             match tokio::time::timeout_at(until.min(asked + self.election.attempt_timeout()), self.renew()).await {
-                Ok(Ok(None)) => self.leadership.extend(asked + self.election.renew_deadline),
+                Ok(Ok(None)) => {
+                    self.leadership.extend(asked + self.election.renew_deadline);
+                    if !self.leadership.0.consents.load(Ordering::Acquire) && !Record::of(&self.lease).is_fenced {
+                        self.leadership.0.unfenced.cancel();
+                    }
+                }
                 Ok(Ok(Some(other))) => break Loss::Replaced(other),
                 _ if planted::is(Bug::FailedRenewalIgnored) => {
                     self.leadership.extend(asked + self.election.renew_deadline)
@@ -141,6 +200,18 @@ impl Term {
         self.leadership.0.given_up.store(true, Ordering::Release);
         tracing::error!(lease = self.election.name, identity = self.election.identity, %loss, "lost the leader lease");
         loss
+    }
+
+    /// Waits until `latest`, or until an early renewal is due.
+    async fn until_due(&self, latest: Instant) {
+        let mut early = self.leadership.0.early_renewal.subscribe();
+        loop {
+            let due = early.borrow_and_update().map_or(latest, |early| early.min(latest));
+            if tokio::time::timeout_at(due, early.changed()).await.is_err() {
+                break;
+            }
+        }
+        self.leadership.0.early_renewal.send_replace(None);
     }
 
     /// The holder of `lease`, if this term is over by it. Compares what the server's fence compares.
@@ -182,7 +253,9 @@ impl Term {
 
     fn renewed(&self) -> Object {
         let mut renewed = self.lease.clone();
-        Record::of(&renewed).claimed(&self.election, clock::now()).write(&mut renewed);
+        let mut record = Record::of(&renewed).claimed(&self.election, clock::now());
+        record.is_fenced = self.leadership.0.consents.load(Ordering::Acquire);
+        record.write(&mut renewed);
         renewed
     }
 

@@ -234,7 +234,21 @@ impl Api {
     /// [`Error::is_expired`] when the changes asked for are no longer kept, among others.
     #[fairlead_task::compiled_once]
     pub async fn watch(&self, options: &WatchOptions) -> Result<Events, Error> {
-        let mut call = self.request(Method::GET, "", options.query(), None);
+        self.open(self.request(Method::GET, "", options.query(), None)).await
+    }
+
+    /// Like [`Api::watch`], with a further query parameter and another `Accept` header.
+    pub(crate) async fn watch_with(
+        &self,
+        options: &WatchOptions,
+        parameter: &str,
+        accept: &'static str,
+    ) -> Result<Events, Error> {
+        let call = self.request(Method::GET, "", format!("{}&{parameter}", options.query()), None);
+        self.open(Call { accept, ..call }).await
+    }
+
+    async fn open(&self, mut call: Call) -> Result<Events, Error> {
         call.repeat = false;
         let (body, place) = self.client.open(&call).await?;
         Ok(Events::new(self.clone(), call.path, body, place))

@@ -30,6 +30,7 @@ use super::deadline::Deadline;
 use super::error::{BoxError, Error};
 use super::lanes::{Lanes, Place};
 use super::login::Credentials;
+use super::permit::{FENCE_HEADER, FENCE_HOLDER_HEADER, FENCED_MEDIA_TYPE, Permit};
 use super::response::{self, BodyError, ERROR_MIB_MAX, SUCCESS_MIB_MAX};
 use super::retry;
 use crate::cause::{self, Cause};
@@ -37,33 +38,8 @@ use crate::chance::Chance;
 use crate::planted::{self, Bug};
 use crate::rate::Bucket;
 
-/// The header of writes that a leader sends: the Lease it holds and how often that changed hands, as
-/// `namespace/name/transitions`. A server that knows it refuses those of former leaders.
-pub const FENCE_HEADER: HeaderName = HeaderName::from_static("fairlead-lease-epoch");
-
-/// Accompanies [`FENCE_HEADER`] with the leader's identity, URL-encoded. It is separate because servers that do not compare the
-/// holder reject a fourth part in that header.
-pub const FENCE_HOLDER_HEADER: HeaderName = HeaderName::from_static("fairlead-lease-holder");
-
 /// What stands for the code of an answer that did not come.
 const NO_CODE: &str = "<error>";
-
-/// Allows writes, or no longer does.
-pub trait Permit: Send + Sync + fmt::Debug {
-    /// Asked before each write. The value is sent as [`FENCE_HEADER`].
-    ///
-    /// # Errors
-    /// Why writing is over.
-    fn ask(&self) -> Result<Option<HeaderValue>, String>;
-
-    /// The value of [`FENCE_HOLDER_HEADER`].
-    fn holder(&self) -> Option<HeaderValue> {
-        None
-    }
-
-    /// Called when a [tracked](Client::tracking_writes) write has ended without a response, or with 502 or 504, so that it may still take effect.
-    fn write_abandoned(&self) {}
-}
 
 /// Is told of each answer.
 pub trait Observer: Send + Sync {
@@ -316,6 +292,7 @@ impl Client {
         let mut renewed = false;
         loop {
             let started = Instant::now();
+            let strict = self.permit.as_ref().filter(|permit| call.method != Method::GET && permit.requires_fence());
             let error = tokio::select! {
                 biased;
                 result = attempt() => match result {
@@ -331,6 +308,12 @@ impl Client {
                 renewed = true;
                 self.shared.lanes.renew();
                 continue;
+            }
+            if let Some(permit) = strict.filter(|_| error.is_not_acceptable()) {
+                match tokio::time::timeout_at(deadline.at(), permit.fence_refused()).await {
+                    Ok(()) => continue,
+                    Err(_) => return Err(error),
+                }
             }
             let (read, end) = (call.method == Method::GET, deadline.at());
             match retry::wait(read, &error, attempts).filter(|wait| call.repeat && Instant::now() + *wait < end) {
@@ -379,6 +362,9 @@ impl Client {
             headers.insert(cause::HEADER, value);
         }
         if let Some(permit) = self.permit.as_ref().filter(|_| call.method != Method::GET) {
+            if permit.requires_fence() && !planted::is(Bug::FenceNotRequired) {
+                headers.insert(ACCEPT, HeaderValue::from_static(FENCED_MEDIA_TYPE));
+            }
             // The last thing before the request leaves.
             if let Some(fence) = permit.ask().map_err(Error::NotPermitted)? {
                 headers.insert(FENCE_HEADER, fence);

@@ -87,6 +87,11 @@ impl Error {
         self.reason() == Some(Reason::NotFound)
     }
 
+    /// Whether the server has none of the accepted media types.
+    pub(crate) fn is_not_acceptable(&self) -> bool {
+        self.status().is_some_and(|status| status.code == 406)
+    }
+
     /// The object has changed, or is another one, since it was read.
     pub fn is_conflict(&self) -> bool {
         self.reason() == Some(Reason::Conflict)

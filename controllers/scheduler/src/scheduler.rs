@@ -111,7 +111,10 @@ impl Scheduler {
             client: &self.election_client,
             metrics: &self.component_metrics,
         };
-        let result = candidate.run(&shutdown, |permit, stop| self.lead(permit, stop)).await;
+        // A plugin of the user's may have effects outside the API, which no fence stops.
+        let allows_takeover = self.config.plugins.is_empty();
+        let result =
+            candidate.run_with_takeover(allows_takeover, &shutdown, |permit, stop| self.lead(permit, stop)).await;
         serving.shutdown().await;
         result
     }

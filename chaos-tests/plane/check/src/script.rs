@@ -83,6 +83,11 @@ pub(crate) fn lease(holder: &str, transitions: i64) -> Object {
     object("leases", "lock", Facts::Lease(Lease { holder: holder.into(), transitions, duration_seconds: 15 }))
 }
 
+/// A Lease of epoch 0 with these labels of a takeover.
+pub(crate) fn labelled(lease: Object, labels: &[&str]) -> Object {
+    lease.edit(|it| it.labels.extend(labels.iter().map(|&label| (label.to_owned(), "0".to_owned()))))
+}
+
 pub(crate) trait Edit: Sized {
     fn edit(self, edit: impl FnOnce(&mut Object)) -> Object;
 

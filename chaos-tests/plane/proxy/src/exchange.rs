@@ -8,8 +8,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fairlead_api::body::{self, Form};
 use fairlead_api::status::Status;
+use fairlead_client::rest::{FENCE_HEADER, FENCED_MEDIA_TYPE};
 use fairlead_plane_history::{self as history, Content, Facts, Side};
-use http::header::{ACCEPT_ENCODING, CONTENT_TYPE, RETRY_AFTER};
+use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
@@ -209,6 +210,12 @@ impl Exchange {
         let Some(rule) = rule else { return self.forward(request, Side::Both).await };
         if !(streams_list && matches!(rule.action(), Action::StaleCache { .. })) {
             rule.count_effect();
+        }
+        if rule.is_unfenced() {
+            if request.headers().get(ACCEPT).is_some_and(|accept| accept == FENCED_MEDIA_TYPE) {
+                return self.inject(&Status::not_acceptable(&["application/json"]));
+            }
+            request.headers_mut().remove(FENCE_HEADER);
         }
         match rule.action() {
             Action::Fail(failure) => return self.inject(&failure.status(&self.info)),

@@ -24,6 +24,10 @@ impl Active {
         self.rule.action
     }
 
+    pub(crate) fn is_unfenced(&self) -> bool {
+        self.rule.is_unfenced()
+    }
+
     pub(crate) fn count_effect(&self) {
         self.effects.send_modify(|effects| *effects += 1);
     }

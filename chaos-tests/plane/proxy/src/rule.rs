@@ -148,6 +148,8 @@ pub struct Rule {
     limit: Option<u64>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) all_cached_reads: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    unfenced: bool,
 }
 
 /// What a rule is matched against: a request, or an event of a watch request.
@@ -187,6 +189,7 @@ impl Rule {
             every: 1,
             limit: None,
             all_cached_reads: false,
+            unfenced: false,
         }
     }
 
@@ -255,6 +258,17 @@ impl Rule {
     /// Extends [`Action::StaleCache`] to the gets, watches and streaming lists that accept cached data.
     pub fn all_cached_reads(self) -> Rule {
         Rule { all_cached_reads: true, ..self }
+    }
+
+    /// Treats the requests that [`Action::Delay`] selects as upstream's apiserver would: it rejects those that require fencing,
+    /// and fences no other.
+    pub fn unfenced(self) -> Rule {
+        Rule { unfenced: true, ..self }
+    }
+
+    /// Whether it is [`Rule::unfenced`].
+    pub fn is_unfenced(&self) -> bool {
+        self.unfenced
     }
 
     pub(crate) fn selects_client(&self, client: &str) -> bool {

@@ -53,6 +53,12 @@ pub const PLANTED: &[Planted] = &[
     row(Bug::JobNameByChance, "cronjob-lost-write", "cron-job-runs-once"),
     row(Bug::JournalHidesCrash, "apiserver-crashes", "writes-are-journaled"),
     row(Bug::WritesUnpaced, "overload", "overload-keeps-leaders"),
+    row(Bug::FenceNotRequired, "unfenced-apiserver", "no-deposed-writes"),
+    row(Bug::TakeoverWithoutConsent, "unfenced-apiserver", "lease-exclusive"),
+    row(Bug::TakeoverWithoutGrace, "prompt-takeover", "lease-exclusive"),
+    row(Bug::DisconnectUnmarked, "prompt-takeover", "prompt-takeover"),
+    row(Bug::LeaseEventsIgnored, "prompt-takeover", "prompt-takeover"),
+    row(Bug::MarkUnanswered, "false-death", "live-leader-stays"),
 ];
 
 /// A run that is asked to clean up and exit when this is dropped.

@@ -40,6 +40,9 @@ struct Arguments {
     /// cluster and one fault in each layer
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100), conflicts_with = "scenario")]
     waves: Option<u32>,
+    /// Also cuts the connections of live controller managers and schedulers at random, so that they seem dead
+    #[arg(long, conflicts_with = "scenario")]
+    false_deaths: bool,
     /// How many seeds run at a time
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
     jobs: u8,
@@ -58,7 +61,8 @@ impl Arguments {
     /// The arguments that decide the history of one seed.
     fn for_seed(&self, seed: u64) -> Vec<String> {
         let waves = self.waves.map(|waves| format!("--waves={waves}"));
-        self.scenario.clone().into_iter().chain(waves).chain([format!("--seed={seed}")]).collect()
+        let false_deaths = self.false_deaths.then(|| "--false-deaths".to_owned());
+        self.scenario.clone().into_iter().chain(waves).chain(false_deaths).chain([format!("--seed={seed}")]).collect()
     }
 }
 

@@ -23,6 +23,9 @@ pub(crate) fn of(arguments: &Arguments) -> anyhow::Result<Plan> {
         }
         None => random(arguments.seed, arguments.waves),
     };
+    if arguments.false_deaths {
+        scenario::add_false_deaths(&mut plan);
+    }
     if let Some(step) = plan.steps().into_iter().find(|step| !fault::is_simulated(&step.fault)) {
         bail!("the fault {:?} of {} needs real processes: use `fairlead chaos run`", step.fault.name(), plan.scenario);
     }

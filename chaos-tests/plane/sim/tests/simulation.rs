@@ -54,6 +54,21 @@ fn a_planted_bug_is_found_and_its_history_is_kept() {
 }
 
 #[test]
+fn a_dead_leader_is_replaced_at_once_and_a_false_death_is_safe() {
+    for arguments in ["prompt-takeover", "false-death", "unfenced-apiserver", "--false-deaths"] {
+        let (status, printed) = simulate(tempdir().unwrap().path(), arguments, None);
+        assert_eq!(status, Some(0), "{arguments}: {printed}");
+    }
+}
+
+#[cfg(feature = "failpoints")]
+#[test]
+fn two_acting_leaders_are_found() {
+    let (status, printed) = simulate(tempdir().unwrap().path(), "unfenced-apiserver", Some("fence-not-required"));
+    assert!(status == Some(1) && printed.contains("took effect after"), "{printed}");
+}
+
+#[test]
 fn a_federation_survives_a_fail_over_and_a_restored_hub() {
     let (status, printed) = simulate(tempdir().unwrap().path(), "federation", None);
     assert!(status == Some(0) && printed.contains("Restore"), "{printed}");

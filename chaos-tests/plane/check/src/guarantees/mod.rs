@@ -9,7 +9,7 @@ mod process;
 mod scheduler;
 
 pub use controller::workloads_converge::unconverged;
-pub(crate) use election::leases::{elections, identities, is_contested, lease_facts};
+pub(crate) use election::leases::{elections, identities, is_contested, is_marking, lease_facts};
 pub(crate) use node::containers::executions;
 
 use crate::findings::Findings;
@@ -71,6 +71,8 @@ static CATALOGUE: &[&Guarantee] = &[
     &election::leader_stops_in_time::GUARANTEE,
     &election::release_after_writes::GUARANTEE,
     &election::handover_time::GUARANTEE,
+    &election::prompt_takeover::GUARANTEE,
+    &election::live_leader_stays::GUARANTEE,
     &election::overload_keeps_leaders::GUARANTEE,
     &controller::workloads_converge::GUARANTEE,
     &controller::no_hot_loop::GUARANTEE,

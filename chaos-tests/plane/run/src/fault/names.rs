@@ -65,6 +65,7 @@ impl Fault {
     /// Its name in the history.
     pub fn name(&self) -> String {
         let name = match self {
+            Fault::Proxy(rule) if rule.is_unfenced() => "unfenced-apiserver",
             Fault::Proxy(rule) => action_name(rule.action),
             Fault::ProxyLosing(_) => "lose-events",
             Fault::StaleCache(_) => "stale-cache",

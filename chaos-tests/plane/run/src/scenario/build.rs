@@ -108,8 +108,16 @@ pub(super) fn holder(lease: &str) -> Who {
 
 /// The faults that cost a leader its Lease and work on any client.
 pub(super) fn lease_faults() -> [Fault; 3] {
-    let renewals = |action| Rule::new(action).resource("leases").verbs(&[Verb::Update, Verb::Patch]);
     [renewals(Action::Fail(Failure::Internal)), renewals(Action::Hang), Rule::new(Action::Partition)].map(Fault::Proxy)
+}
+
+/// Cuts each watch of a Lease at its next event. To the apiserver, a leader's looks like its death.
+pub(super) fn cut_lease_watch(on: impl Into<Who>, for_ms: u64) -> Step {
+    proxy(Rule::new(Action::CloseWatch).resource("leases").namespace("kube-system"), on, for_ms)
+}
+
+pub(super) fn renewals(action: Action) -> Rule {
+    Rule::new(action).resource("leases").verbs(&[Verb::Update, Verb::Patch])
 }
 
 /// Holds back a write of the leader, deposes the leader by `means`, and delivers the write once another one leads.

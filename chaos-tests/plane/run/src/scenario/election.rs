@@ -6,10 +6,10 @@ use fairlead_plane_proxy::{Action, Rule, Verb};
 use fairlead_plane_workload::{Electing, Kind, Workload};
 
 use super::build::{
-    CONTROLLERS, SCHEDULERS, apiservers, busy_replica_set, cluster, delay, depose, holder, lease_faults, plan, proxy,
-    steady_electors, stop_cleanly,
+    CONTROLLERS, SCHEDULERS, apiservers, busy_replica_set, cluster, cut_lease_watch, delay, depose, holder,
+    lease_faults, plan, proxy, renewals, steady_electors, stop_cleanly, work,
 };
-use crate::{Fault, Layout, Plan, Step};
+use crate::{Fault, Layout, Plan, Step, Who};
 
 /// Time for a deposed leader to stand again, and for the new one to start its work.
 const BETWEEN_MS: u64 = 1_500;
@@ -38,6 +38,48 @@ pub(super) fn crashed_leader() -> Plan {
 
 pub(super) fn clean_stop() -> Plan {
     components(&[Fault::Terminate, Fault::Terminate])
+}
+
+/// With the components' default times, so that no Lease expires meanwhile.
+fn with_default_lease(steps: Vec<Step>, required: &[&str]) -> Plan {
+    let mut plan = plan(cluster(2, 2, 1), vec![busy_replica_set()], steps, required);
+    let timing = &mut plan.layout.timing;
+    (timing.lease_duration_ms, timing.renew_deadline_ms, timing.retry_period_ms) = (15_000, 10_000, 2_000);
+    plan
+}
+
+pub(super) fn prompt_takeover() -> Plan {
+    let ends = |(lease, all): (&str, &str)| {
+        let end = |means| Step::new(means, holder(lease), 0).until_elected(lease);
+        // Last with no standby, and a restart as early as the launcher's.
+        [end(Fault::Kill), end(Fault::Terminate), Step::new(Fault::Kill, all, 100)].map(|step| step.after(BETWEEN_MS))
+    };
+    let steps = [(CONTROLLERS, "controllers-*"), (SCHEDULERS, "scheduler-*")].into_iter().flat_map(ends);
+    let mut plan = with_default_lease(steps.collect(), &["prompt-takeover"]);
+    (plan.limits.min_elections, plan.calm_ms) = (6, 5_000);
+    plan
+}
+
+pub(super) fn false_death() -> Plan {
+    let cuts = [CONTROLLERS, SCHEDULERS].map(|lease| cut_lease_watch(holder(lease), 3_000).once_effective());
+    // Then the leader cannot contradict the mark, and goes on writing. One write is held back until it has been replaced.
+    let deposals = [CONTROLLERS, SCHEDULERS].map(|lease| {
+        let silenced = proxy(renewals(Action::Hang), Who::Same, 1_500).until_elected(lease);
+        let cut = cut_lease_watch(Who::Same, 0).once_effective().during([silenced]);
+        proxy(work(Action::Hold).limit(1), holder(lease), 0).once_effective().during([cut]).after(BETWEEN_MS)
+    });
+    let mut plan = with_default_lease([cuts, deposals].concat(), &["live-leader-stays", "no-deposed-writes"]);
+    plan.limits.min_elections = 2;
+    plan
+}
+
+pub(super) fn unfenced_apiserver() -> Plan {
+    let steps = [CONTROLLERS, SCHEDULERS].map(|lease| {
+        let silenced = proxy(renewals(Action::Hang), Who::Same, 4_000);
+        let cut = cut_lease_watch(Who::Same, 0).once_effective().during([silenced]).after(500);
+        proxy(work(Action::Delay(Duration::ZERO)).unfenced(), holder(lease), 0).once_effective().during([cut])
+    });
+    with_default_lease(steps.into(), &["no-deposed-writes"])
 }
 
 pub(super) fn lease_update_fails() -> Plan {

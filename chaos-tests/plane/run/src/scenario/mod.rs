@@ -17,6 +17,7 @@ use std::time::Duration;
 use fairlead_plane_workload::Objects;
 
 pub use endurance::ENDURANCE;
+pub use random::add_false_deaths;
 pub use table::{ALL, PROFILES, STORE_NAMES};
 
 use crate::Plan;

@@ -11,8 +11,8 @@ use fairlead_plane_proxy::{Action, Failure, Rule, Verb};
 use fairlead_plane_workload::{Informing, Kind, Watched, Workload};
 
 use super::build::{
-    CONTROLLERS, SCHEDULERS, apiservers, delay, fail, holder, lease_faults, list_watch, partition, plan, proxy, store,
-    withhold, workloads,
+    CONTROLLERS, SCHEDULERS, apiservers, cut_lease_watch, delay, fail, holder, lease_faults, list_watch, partition,
+    plan, proxy, renewals, store, withhold, workloads,
 };
 use crate::{Fault, Layout, Plan, Step};
 
@@ -83,6 +83,25 @@ fn leader_fault_sparing_the_first(random: &mut Random, for_ms: u64) -> Step {
     let step = leader_fault(random, for_ms);
     let second = if step.on == holder(CONTROLLERS) { "controllers-2" } else { "scheduler-2" };
     if matches!(step.fault, Fault::Kill | Fault::Terminate) { Step { on: second.into(), ..step } } else { step }
+}
+
+/// Cuts the watches that leaders hold open. Mostly renewals are slow too, so that a standby may replace a live leader.
+fn false_death(random: &mut Random) -> Step {
+    let all = pick(random, &["controllers-*", "scheduler-*"]);
+    let cut = cut_lease_watch(all, random.between(300, 1_500)).once_effective();
+    let step = match random.below(4) {
+        0 => cut,
+        _ => proxy(renewals(Action::Delay(Duration::from_millis(random.between(200, 1_200)))), all, 0).during([cut]),
+    };
+    step.after(random.between(0, 1_000))
+}
+
+/// Adds a track to each wave in which live controller managers and schedulers seem dead, at times that the seed picks.
+pub fn add_false_deaths(plan: &mut Plan) {
+    let mut random = Random::new(!plan.seed);
+    for wave in &mut plan.waves {
+        wave.push((0..3).map(|_| false_death(&mut random)).collect());
+    }
 }
 
 fn node_fault(random: &mut Random, for_ms: u64) -> Step {

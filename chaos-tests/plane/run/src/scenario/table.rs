@@ -66,6 +66,12 @@ pub static ALL: &[Scenario] = scenarios! {
         "a leader is killed with a write in flight";
     "clean-stop", "rule-4", Fixed(election::clean_stop),
         "a leader gets SIGTERM while its writes are slow";
+    "prompt-takeover", "", Fixed(election::prompt_takeover),
+        "leaders with a Lease of 15 s are killed and stopped, with and without a standby";
+    "false-death", "", Fixed(election::false_death),
+        "a leader's connection is cut while it goes on writing";
+    "unfenced-apiserver", "", Fixed(election::unfenced_apiserver),
+        "the same, while its writes reach an apiserver that does not fence";
     "elector-endings", "", Fixed(election::elector_endings),
         "the client library's electors stop, crash and pause";
     "200-elections", "", Fixed(election::two_hundred_elections),
@@ -163,6 +169,9 @@ pub static PROFILES: &[Profile] = &[
             "paused-leader",
             "crashed-leader",
             "clean-stop",
+            "prompt-takeover",
+            "false-death",
+            "unfenced-apiserver",
             "lease-update-fails",
             "uneven-lease-durations",
             "new-leader-stale-cache",

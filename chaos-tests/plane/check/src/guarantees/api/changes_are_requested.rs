@@ -9,6 +9,7 @@ use fairlead_plane_history::{Key, Phase, Verb};
 
 use crate::Guarantee;
 use crate::findings::Findings;
+use crate::guarantees::is_marking;
 use crate::run::{Call, Epoch, KeyRef, Run, Selector, Version, key_ref};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
@@ -94,6 +95,7 @@ fn is_the_apiservers(epoch: &Epoch<'_>, version: &Version<'_>) -> bool {
             version.object.labels.contains_key("kubernetes.io/bootstrapping")
         }
         "services" | "endpoints" | "endpointslices" => namespace == "default" && name == "kubernetes",
+        "leases" if is_marking(version) => true,
         "configmaps" | "leases" => namespace == "kube-system" && name.contains("apiserver-"),
         "events" => version.deleted || name.starts_with("kubernetes."),
         custom => epoch

@@ -7,18 +7,21 @@ use std::collections::HashSet;
 
 use fairlead_plane_history::{ElectorStep, Event};
 
-use super::leases::{claim, elections, lease_facts};
+use super::leases::{claim, elections, is_marked, lease_facts};
 use crate::Guarantee;
 use crate::findings::Findings;
-use crate::run::{Run, ms, seconds};
+use crate::run::{Call, Run, Version, ms, seconds};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-67",
     name: "lease-exclusive",
-    statement: "A Lease is taken from its holder only a lease duration after the last renewal, with the next \
-                epoch, and an elector leads only if the Lease names it.",
+    statement: "A Lease is taken from its holder only a lease duration after the last renewal, or 0.5 s after a \
+                holder that allows it was marked as disconnected; always with the next epoch. An elector leads only \
+                if the Lease names it.",
     check,
 };
+
+const GRACE_MS: u64 = 500;
 
 fn check(run: &Run<'_>, found: &mut Findings) {
     for (epoch, version) in run.changes() {
@@ -35,6 +38,10 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 before,
                 format!("{client} took {key} with epoch {} after {}", new.transitions, old.transitions),
             );
+        }
+        let mark = epoch.back_from(version).skip(1).take_while(|it| is_marked(it.object)).last();
+        if mark.is_some_and(|mark| has_waited(run, call, mark)) {
+            continue;
         }
         let held = epoch.back_from(version).skip(1).take_while(|it| lease_facts(it.object) == Some(old));
         let mut renewals = held.filter_map(|it| Some((it, run.writer(it).filter(|call| claim(run, call).is_some())?)));
@@ -72,11 +79,23 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     }
 }
 
+/// Whether the sender of `takeover` had been shown the mark for long enough.
+fn has_waited(run: &Run<'_>, takeover: &Call<'_>, mark: &Version<'_>) -> bool {
+    let earlier = run.calls[..run.calls.partition_point(|call| call.pos < takeover.pos)].iter();
+    let reads =
+        earlier.filter(|call| call.request.client == takeover.request.client && call.request.key == mark.object.key);
+    reads.filter_map(|call| call.delivered).any(|reply| {
+        reply.response.object.as_ref().is_some_and(|lease| lease.rv >= mark.revision)
+            && reply.at.saturating_add(ms(GRACE_MS)) <= takeover.at
+    })
+}
+
 #[cfg(test)]
 mod tests {
+    use super::super::leases::{DISCONNECTED, FENCED};
     use super::*;
     use crate::script::*;
-    use fairlead_plane_history::Elector;
+    use fairlead_plane_history::{Elector, Verb};
 
     fn led_by_a(h: &mut Script) {
         h.candidate("a", false);
@@ -93,6 +112,22 @@ mod tests {
             h.wait(if bad { 14_000 } else { 15_000 });
             h.write("b", lease("b", 1));
         });
+    }
+
+    #[test]
+    fn early_takeover_needs_consent_a_mark_and_the_grace() {
+        let both = [FENCED, DISCONNECTED];
+        for (labels, wait) in [(&both[..1], 500), (&both[1..], 500), (&both[..], 400)] {
+            detects(&GUARANTEE, |h, bad| {
+                let (labels, wait) = if bad { (labels, wait) } else { (&both[..], 500) };
+                led_by_a(h);
+                let marked = h.put(labelled(lease("a", 0), labels));
+                let id = h.request("b", Verb::Get, &lease("a", 0).key, |_| {});
+                h.respond(id, 200, |it| it.object = Some(marked));
+                h.wait(wait);
+                h.write("b", lease("b", 1));
+            });
+        }
     }
 
     #[test]

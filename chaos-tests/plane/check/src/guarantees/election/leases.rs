@@ -4,13 +4,35 @@ use std::collections::{BTreeMap, HashMap};
 
 use fairlead_plane_history::{Election, ElectorStep, Event, Facts, Key, Lease, Object};
 
-use crate::run::{Call, Life, Run};
+use crate::run::{Call, Life, Run, Version};
 
 pub(crate) fn lease_facts(object: &Object) -> Option<&Lease> {
     match &object.facts {
         Facts::Lease(lease) => Some(lease),
         _ => None,
     }
+}
+
+/// The labels of an early takeover. Their value is the epoch for which they count.
+pub(super) const FENCED: &str = "fairlead.io/fenced-term";
+pub(super) const DISCONNECTED: &str = "fairlead.io/disconnected-term";
+
+pub(super) fn has_label(lease: &Object, label: &str) -> bool {
+    lease_facts(lease).is_some_and(|facts| lease.labels.get(label) == Some(&facts.transitions.to_string()))
+}
+
+/// Whether the holder allows an early takeover, and an apiserver has marked it as disconnected.
+pub(super) fn is_marked(lease: &Object) -> bool {
+    has_label(lease, FENCED) && has_label(lease, DISCONNECTED)
+}
+
+/// Whether a change adds that mark, and does nothing else.
+pub(crate) fn is_marking(version: &Version<'_>) -> bool {
+    let others = |lease: &Object| lease.labels.clone().into_iter().filter(|(label, _)| label != DISCONNECTED);
+    let new = version.object;
+    !version.deleted
+        && is_marked(new)
+        && version.old.is_some_and(|old| !is_marked(old) && old.facts == new.facts && others(old).eq(others(new)))
 }
 
 /// The process behind each holder identity, as its own writes and reports show.

@@ -60,7 +60,7 @@ fn continues_term(run: &Run<'_>, call: &Call<'_>) -> bool {
 }
 
 /// The position at which the client was given a list, or the end of a streamed one.
-fn listed(call: &Call<'_>) -> Option<usize> {
+pub(super) fn listed(call: &Call<'_>) -> Option<usize> {
     let is_end = |step: &WatchStep| matches!(step, WatchStep::Bookmark { initial_events_end: true, .. });
     let streamed = call.steps.iter().find(|step| step.side.is_delivered() && is_end(step.step)).map(|step| step.pos);
     streamed.or(call.delivered.filter(|reply| reply.response.list.is_some()).map(|reply| reply.pos))
