@@ -176,6 +176,12 @@ fn faults_do_what_they_say_and_sigterm_leaves_nothing_behind() {
     assert!(members.iter().all(|(state, _)| state == "running"), "{members:?}");
     assert!(verdict.starts_with("ok quorum n"), "{verdict}");
 
+    demo.type_in("failover");
+    demo.said("ok kill n");
+    let total = demo.said("ok failover at the other members: ");
+    assert!(total.contains("  failed 0  unknown 0  longest gap "), "{total}");
+    demo.said("ok restart n");
+
     demo.type_in("workload on");
     demo.said("ok workload on ");
     demo.type_in("kill leader");
@@ -188,6 +194,8 @@ fn faults_do_what_they_say_and_sigterm_leaves_nothing_behind() {
     }
     demo.said("ok quorum ");
     assert_eq!(demo.status().0.iter().filter(|(state, _)| state == "stopped").count(), 1);
+    demo.type_in("failover");
+    demo.said("fail failover it needs ");
     demo.type_in("restart n1 n2 n3");
     demo.said("ok restart n3 ");
     assert!(demo.status().0.iter().all(|(state, _)| state != "stopped"));

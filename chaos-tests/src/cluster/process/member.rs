@@ -164,8 +164,15 @@ impl Member {
         command.args(&self.args).args(&*self.cluster_flags.lock().unwrap_or_else(PoisonError::into_inner));
         command.args(&*self.own_flags.lock().unwrap_or_else(PoisonError::into_inner)).args(flags);
         command.envs(self.env.iter().map(|(name, value)| (name, value.replace("{name}", self.name()))));
+        self.peer_proxy.set_refusing(false);
         let (roster, name) = (self.roster.clone(), self.name().to_owned());
         self.process.spawn(command, |pid| self.roster.enter(self.name(), pid), move || roster.leave(&name))
+    }
+
+    /// Refuses new connections at its peer URL until the next [`spawn`](Self::spawn). Otherwise the proxy accepts for a dead member,
+    /// and its peers have no proof of the death.
+    pub fn refuse_peers(&self) {
+        self.peer_proxy.set_refusing(true);
     }
 
     /// Waits until the member says that it serves.

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use fairlead_task::SpawnBoxed as _;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::sync::{Semaphore, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -26,6 +26,7 @@ const CONNECTIONS_MAX: usize = 1024;
 #[derive(Debug)]
 pub struct Proxy {
     address: SocketAddrV4,
+    refusing: watch::Sender<bool>,
     shutdown: CancellationToken,
     task: Option<JoinHandle<()>>,
 }
@@ -45,13 +46,19 @@ impl Proxy {
         let address = v4(listener.local_addr()?)?;
         let shutdown = CancellationToken::new();
         let route = Arc::new(Route { backends, turn: AtomicUsize::new(0), address, links, roster });
-        let task = fairlead_task::spawn(accept(listener, route, shutdown.clone()));
-        Ok(Proxy { address, shutdown, task: Some(task) })
+        let (refusing, orders) = watch::channel(false);
+        let task = fairlead_task::spawn(accept(listener, route, orders, shutdown.clone()));
+        Ok(Proxy { address, refusing, shutdown, task: Some(task) })
     }
 
     /// Where the proxy listens.
     pub fn address(&self) -> SocketAddrV4 {
         self.address
+    }
+
+    /// Makes the kernel refuse new connections, as at the port of a process that is gone, or ends that. Open ones go on.
+    pub(crate) fn set_refusing(&self, is_refusing: bool) {
+        self.refusing.send_if_modified(|current| std::mem::replace(current, is_refusing) != is_refusing);
     }
 
     /// Closes the listener and every connection, and waits until they are closed.
@@ -103,7 +110,42 @@ impl Route {
     }
 }
 
-async fn accept(listener: TcpListener, route: Arc<Route>, shutdown: CancellationToken) {
+/// The proxy's port. It stays bound while it refuses, so that no other program is given it.
+enum Socket {
+    Listening(TcpListener),
+    Refusing(TcpSocket),
+}
+
+impl Socket {
+    fn switch(self, is_refusing: bool, address: SocketAddrV4) -> io::Result<Socket> {
+        match (self, is_refusing) {
+            (Socket::Listening(listener), true) => {
+                drop(listener);
+                let socket = TcpSocket::new_v4()?;
+                socket.set_reuseaddr(true)?;
+                socket.bind(address.into())?;
+                Ok(Socket::Refusing(socket))
+            }
+            (Socket::Refusing(socket), false) => socket.listen(CONNECTIONS_MAX as u32).map(Socket::Listening),
+            (unchanged, _) => Ok(unchanged),
+        }
+    }
+
+    async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
+        match self {
+            Socket::Listening(listener) => listener.accept().await,
+            Socket::Refusing(_) => std::future::pending().await,
+        }
+    }
+}
+
+async fn accept(
+    listener: TcpListener,
+    route: Arc<Route>,
+    mut refusing: watch::Receiver<bool>,
+    shutdown: CancellationToken,
+) {
+    let mut socket = Socket::Listening(listener);
     let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut connections = JoinSet::new();
     loop {
@@ -111,7 +153,14 @@ async fn accept(listener: TcpListener, route: Arc<Route>, shutdown: Cancellation
             biased;
             () = shutdown.cancelled() => break,
             Some(_) = connections.join_next() => {}
-            accepted = listener.accept() => match (accepted, slots.clone().try_acquire_owned()) {
+            Ok(()) = refusing.changed() => match socket.switch(*refusing.borrow_and_update(), route.address) {
+                Ok(switched) => socket = switched,
+                Err(error) => {
+                    tracing::error!(member = route.names(), %error, "the fault proxy lost its port");
+                    break;
+                }
+            },
+            accepted = socket.accept() => match (accepted, slots.clone().try_acquire_owned()) {
                 (Ok((stream, from)), Ok(slot)) => {
                     let route = route.clone();
                     connections.spawn_boxed(async move {

@@ -86,6 +86,9 @@ impl<'a> Actor<'a> {
     }
 
     pub(crate) async fn kill(self) -> anyhow::Result<()> {
+        if let Actor::Member(member) = self {
+            member.refuse_peers();
+        }
         match self.process() {
             Process::Child(child) => Ok(child.kill().await.map(drop)?),
             Process::Agent(node) => node.kill_agent().await,

@@ -13,6 +13,7 @@ pub(crate) enum Command {
     Partition(Vec<Vec<String>>),
     Heal,
     Workload(bool),
+    Failover,
     Help,
     Quit,
 }
@@ -27,6 +28,7 @@ pub(crate) const HELP: &str = "\
   partition w1            cut any component off from the rest; `partition c1 | a1` cuts only the links between the groups
   heal                    restore all links
   workload on | off       writers on every member: writes/s, failures, the longest gap, the leader
+  failover                kill the store's leader under writes to the other members, count the failures, and restart it
   help                    show this list
   quit                    stop everything and clean up (also Ctrl-C)";
 
@@ -55,6 +57,7 @@ pub(crate) fn parse(line: &str) -> Result<Option<Command>, String> {
             "off" => Command::Workload(false),
             _ => return Err("workload takes `on` or `off`".to_owned()),
         },
+        "failover" => alone(Command::Failover)?,
         "help" | "?" => alone(Command::Help)?,
         "quit" | "exit" => alone(Command::Quit)?,
         _ => return Err(format!("no command {word:?}; `help` lists them")),
@@ -120,6 +123,7 @@ mod tests {
             ("heal", Command::Heal),
             ("workload on", Command::Workload(true)),
             ("workload off", Command::Workload(false)),
+            ("failover", Command::Failover),
             ("help", Command::Help),
             ("quit", Command::Quit),
         ] {

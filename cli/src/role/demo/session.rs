@@ -6,7 +6,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use fairlead_chaos_tests::cluster::process::Cluster;
+use fairlead_chaos_tests::cluster::process::{Cluster, State};
 use fairlead_chaos_tests::cluster::proxy::LinkState;
 use futures::StreamExt;
 use futures::future::{BoxFuture, FutureExt};
@@ -23,7 +23,7 @@ use super::relay::Faults;
 use super::screen::Screen;
 use super::status::{Clients, Report};
 use super::web::Web;
-use super::workload::Workload;
+use super::workload::{PATIENCE, Workload};
 use super::{editor, partition, prompt};
 
 /// How long a new leader may take before it is called missing.
@@ -33,6 +33,8 @@ const LEADER_ASK_INTERVAL: Duration = Duration::from_millis(20);
 /// Between two live lines for a person, and for a program.
 const LIVE_INTERVAL: Duration = Duration::from_secs(1);
 const LIVE_INTERVAL_ON_PIPE: Duration = Duration::from_secs(5);
+/// How long `failover` writes before the kill, and after the election.
+const FAILOVER_MARGIN: Duration = Duration::from_secs(1);
 
 /// A process has ended.
 struct Ended<'a> {
@@ -169,6 +171,7 @@ impl<'a> Session<'a> {
                 self.web.writes.replace(self.workload.as_ref().map(Workload::stats));
                 return Ok(Next::ShowLive);
             }
+            Command::Failover => self.failover().await?,
             Command::Help => self.screen.help()?,
             Command::Quit => return Ok(Next::Quit),
         }
@@ -342,10 +345,31 @@ impl<'a> Session<'a> {
         }
     }
 
+    /// Kills the leader under writes to the other members, says what that cost, and restarts it.
+    async fn failover(&mut self) -> io::Result<()> {
+        let report = self.after_election().await;
+        let is_whole =
+            report.rows.iter().all(|row| row.state == State::Running) && self.cluster.links().faults().is_empty();
+        let Some((leader, _)) = report.leader().filter(|_| is_whole) else {
+            return self.screen.fail("failover", "it needs a leader, and all members running and connected");
+        };
+        let workload = Workload::start(self.clients.except(leader), LEADER_WITHIN);
+        let stats = workload.stats();
+        tokio::time::sleep(FAILOVER_MARGIN).await;
+        self.each(vec![leader.to_owned()], "kill", Self::kill).await?;
+        tokio::time::sleep(FAILOVER_MARGIN).await;
+        let total = format!("at the other members: {}", workload.finish().await);
+        match stats.totals() {
+            (1.., 0) => self.screen.ok("failover", &total, None)?,
+            _ => self.screen.fail("failover", &total)?,
+        }
+        self.each(vec![leader.to_owned()], "restart", Self::restart).await
+    }
+
     async fn switch_workload(&mut self, on: bool) -> io::Result<()> {
         match (on, self.workload.take()) {
             (true, None) => {
-                self.workload = Some(Workload::start(self.clients.all()));
+                self.workload = Some(Workload::start(self.clients.all(), PATIENCE));
                 self.screen.ok("workload on", "writing to every member; `workload off` stops it", None)
             }
             (true, running) => {

@@ -192,7 +192,7 @@ pub(crate) fn introduce(
         "\nThree members of {what} on this machine's loopback; the links between them can be cut.\n\
          Data and logs live in {folder}\n{life}.\n\n  \
          etcdctl   {etcdctl}\n            etcdctl put greeting hello && etcdctl get greeting\n\n{kubectl}\
-         Try:  workload on   kill leader   status   restart n1   partition n1 | n2 n3   heal   help\n"
+         Try:  failover   workload on   kill leader   status   restart n1   partition n1 | n2 n3   heal   help\n"
     ))?;
     Ok(())
 }

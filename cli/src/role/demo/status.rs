@@ -28,6 +28,10 @@ impl Clients {
         self.0.iter().map(|(_, client)| client)
     }
 
+    pub(crate) fn except(&self, member: &str) -> impl Iterator<Item = &Client> {
+        self.0.iter().filter(move |(name, _)| name != member).map(|(_, client)| client)
+    }
+
     /// Asks all members at once.
     pub(crate) async fn ask(&self, cluster: &Cluster) -> Report {
         let ask = async |(name, client): &(String, Client)| {

@@ -4,7 +4,7 @@
 //! member when a put fails. The longest gap is the longest time in which *nobody's* put succeeded.
 //! Does not: read back (the chaos suites do).
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 const WRITERS_PER_MEMBER: usize = 3;
 const VALUE_BYTES: usize = 64;
 /// How long a writer waits for one answer before it goes elsewhere.
-const PATIENCE: Duration = Duration::from_secs(2);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
 /// Pause after a put that failed at once, lest a writer spin while nobody listens.
 const FAILED_PAUSE: Duration = Duration::from_millis(50);
 
@@ -42,6 +42,8 @@ pub(crate) struct Stats {
     failed: AtomicU64,
     unknown: AtomicU64,
     gap: Mutex<Gap>,
+    /// No further put begins.
+    is_finishing: AtomicBool,
 }
 
 struct Gap {
@@ -57,13 +59,13 @@ enum Outcome {
 }
 
 impl Workload {
-    pub(crate) fn start<'a>(members: impl Iterator<Item = &'a Client>) -> Self {
+    pub(crate) fn start<'a>(members: impl Iterator<Item = &'a Client>, patience: Duration) -> Self {
         let members: Arc<[Client]> = members.cloned().collect();
         let stats = Arc::new(Stats::new(Instant::now()));
         let stop = CancellationToken::new();
         let mut writers = JoinSet::new();
         for writer in 0..members.len() * WRITERS_PER_MEMBER {
-            let write = write(writer, Arc::clone(&members), Arc::clone(&stats));
+            let write = write(writer, Arc::clone(&members), Arc::clone(&stats), patience);
             writers.spawn_boxed(stop.clone().run_until_cancelled_owned(write));
         }
         let shown = Shown { at: Instant::now(), succeeded: 0 };
@@ -84,8 +86,14 @@ impl Workload {
     }
 
     /// Ends the writers; returns what all of it came to.
-    pub(crate) async fn stop(mut self) -> String {
+    pub(crate) async fn stop(self) -> String {
         self.stop.cancel();
+        self.finish().await
+    }
+
+    /// As [`Workload::stop`], but the puts in flight end by themselves, and count.
+    pub(crate) async fn finish(mut self) -> String {
+        self.stats.is_finishing.store(true, Ordering::Relaxed);
         while let Some(ended) = self.writers.join_next().await {
             if let Err(error) = ended {
                 tracing::error!(%error, "a writer task failed");
@@ -97,12 +105,12 @@ impl Workload {
     }
 }
 
-async fn write(writer: usize, members: Arc<[Client]>, stats: Arc<Stats>) {
+async fn write(writer: usize, members: Arc<[Client]>, stats: Arc<Stats>, patience: Duration) {
     let key = format!("demo/workload/{writer}");
     let value = Bytes::from(vec![b'x'; VALUE_BYTES]);
     let mut member = writer;
-    loop {
-        let put = timeout(PATIENCE, members[member % members.len()].put(kv::put(key.clone(), value.clone()))).await;
+    while !stats.is_finishing.load(Ordering::Relaxed) {
+        let put = timeout(patience, members[member % members.len()].put(kv::put(key.clone(), value.clone()))).await;
         let outcome = match put {
             Ok(Ok(_)) => Outcome::Succeeded,
             Ok(Err(Error::Refused { .. } | Error::Unreachable { .. })) => Outcome::Failed,
@@ -125,6 +133,7 @@ impl Stats {
             failed: AtomicU64::new(0),
             unknown: AtomicU64::new(0),
             gap: Mutex::new(Gap { last: begun, longest: Duration::ZERO }),
+            is_finishing: AtomicBool::new(false),
         }
     }
 
