@@ -87,6 +87,7 @@ say() {
     incidents-control) known_bugs ;;
     sick-members) CHAOS_SEEDS=${CHAOS_SEEDS:-3} CHAOS_JOBS=${CHAOS_JOBS:-1} seeds sick-members ;;
     sick-simulation) simulated every_cell ;;
+    lying-detector) simulated lying_detector ;;
     hung-leader) scripts/hung-leader.py "$FAIRLEAD_BIN" "$out/$1" ;;
     bounds) bounds ;;
     controller) scripts/operator-proof.sh "$FAIRLEAD_BIN" "$out/controller" ;;
@@ -134,7 +135,7 @@ say() {
 proofs=("$@")
 if [ ${#proofs[@]} = 0 ]; then
     proofs=(durability power damage failover bounds simulation planted capacity informers extremes checkers mutation fuzz performance apiserver chaos control soak plane
-        endurance plane-simulation federation controller layers incidents sick-members sick-simulation hung-leader)
+        endurance plane-simulation federation controller layers incidents sick-members sick-simulation hung-leader lying-detector)
     [ -z "${RELEASE_BIN:-}" ] || proofs+=(incidents-control)
     [ -z "${FAIRLEAD_KUBERNETES_BIN:-}" ] || proofs+=(upstream differential)
 fi

@@ -22,7 +22,7 @@ const FAULT: Duration = Duration::from_secs(5);
 /// Quiet time before a fault and after it.
 const QUIET: Duration = Duration::from_secs(2);
 
-/// In `make proof`, puts must succeed again within this time: an election takes 1.25 to 1.7 s, and two may be needed.
+/// In `make proof`, puts must succeed again within this time: an election begins after 1 s, and two may be needed.
 const LED_AGAIN_WITHIN: Duration = Duration::from_secs(4);
 
 /// How long to wait for a leader, for a put during a fault, and for a read after it.

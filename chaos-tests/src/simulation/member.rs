@@ -44,6 +44,7 @@ pub(crate) enum End {
 pub(crate) struct Member {
     host: Host,
     config: Config,
+    pub(crate) options: Options,
     engines: Engines,
     disk: MemDisk,
     /// An earlier copy of disk and engines.
@@ -100,9 +101,12 @@ pub(crate) fn members(
                 name,
                 ..store.clone()
             };
+            let mut options = Options::default();
+            options.auth.bcrypt_cost = 4;
             Ok(Member {
                 host,
                 config,
+                options,
                 engines: Engines::default(),
                 disk: MemDisk::new(true),
                 chance: StdRng::from_rng(&mut chance),
@@ -145,10 +149,8 @@ impl Member {
             Arc::new(move |reason| tell(reason))
         });
         self.shutdown = CancellationToken::new();
-        let (config, shutdown) = (self.config.clone(), self.shutdown.clone());
+        let (config, options, shutdown) = (self.config.clone(), self.options.clone(), self.shutdown.clone());
         drop(runtime.spawn(async move {
-            let mut options = Options::default();
-            options.auth.bcrypt_cost = 4;
             let run = async { Store::build_with(config, options, seams).await?.run(shutdown).await };
             let reason = run.await.err().map(|error| format!("{:#}", anyhow::Error::from(error)));
             tell(reason.unwrap_or_else(|| "it has shut down".to_owned()));

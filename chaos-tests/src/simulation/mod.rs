@@ -27,7 +27,7 @@ mod world;
 
 use std::time::Duration;
 
-pub use run::{Plan, STEPS, run};
+pub use run::{Plan, STEPS, run, run_with_lying_detector};
 #[cfg(feature = "planted")]
 pub use run::{run_planted, run_with_bug};
 pub use schedule::{Blow, Strike, Whom, draw};

@@ -453,7 +453,8 @@ impl Inner {
     fn ask(&mut self, id: u64, parts: request::Parts) -> Option<Begin> {
         let call = self.calls.get_mut(&id)?;
         let station = &self.stations[call.to];
-        if let (Some(runtime), Some(service)) = (&station.runtime, station.services.get(&call.url)) {
+        let service = station.services.get(&call.url).filter(|_| !self.shaping.refused.contains(&(call.from, call.to)));
+        if let (Some(runtime), Some(service)) = (&station.runtime, service) {
             let body = call.body.take()?;
             return Some(Begin {
                 host: call.to,

@@ -123,6 +123,14 @@ pub fn run_with_bug(plan: &Plan, history: &Path, bug: fairlead_store::planted::A
     on_a_thread(plan, history, move || fairlead_store::planted::any_on_this_thread(Some(bug)))
 }
 
+/// As [`run`], with members that get random answers when they check whether their leader is dead.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_with_lying_detector(plan: &Plan, history: &Path) -> anyhow::Result<Ran> {
+    on_a_thread(plan, history, fairlead_store::simulated::let_detector_lie)
+}
+
 fn on_a_thread(plan: &Plan, history: &Path, begin: impl FnOnce() + Send + 'static) -> anyhow::Result<Ran> {
     let (plan, history) = (plan.clone(), history.to_owned());
     let running = std::thread::Builder::new().name(format!("seed-{}", plan.seed)).spawn(move || {

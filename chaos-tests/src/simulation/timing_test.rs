@@ -3,6 +3,7 @@
 //! The bounds follow from the timeouts (`store/src/raft/timing.rs`) and the number of messages. All times are in milliseconds,
 //! which are also the simulation's steps. `make proof` asserts the real-time figures.
 
+mod failover_test;
 mod incident_test;
 
 use std::time::Duration;
@@ -26,9 +27,9 @@ const MEMBERS: usize = 3;
 const HEARTBEAT: u64 = 100;
 const ELECTION_TIMEOUT: u64 = 1_000;
 
-/// A follower campaigns when the leader's lease and then a random delay have passed.
+/// For how long a leader is believed without a message.
 const LEADER_LEASE: u64 = ELECTION_TIMEOUT * 85 / 100;
-const CAMPAIGN_DELAY_MIN: u64 = ELECTION_TIMEOUT * 40 / 100;
+/// If no candidate is agreed on, openraft campaigns within this time after the lease.
 const CAMPAIGN_DELAY_MAX: u64 = LEADER_LEASE;
 /// How often openraft checks its timers.
 const TICK: u64 = HEARTBEAT * 13 / 64;
@@ -60,27 +61,32 @@ struct Cluster {
 
 /// Runs a test on a new cluster for each seed. The seed belongs to the thread, so each run has its own.
 fn simulate(test: impl Fn(&mut Cluster) + Sync) {
+    simulate_with(|_| {}, &test);
+}
+
+fn simulate_with(configure: fn(&mut Config), test: &(dyn Fn(&mut Cluster) + Sync)) {
     let count = if std::env::var_os("FAIRLEAD_QUICK").is_some() { 1 } else { SEEDS.len() };
     for seed in SEEDS.into_iter().take(count) {
         let run = || {
             println!("seed {seed}");
             fairlead_store::simulated::this_thread(seed);
             let directory = tempfile::tempdir().unwrap();
-            test(&mut Cluster::start(seed, directory.path()));
+            test(&mut Cluster::start(seed, directory.path(), configure));
         };
         std::thread::scope(|scope| scope.spawn(run).join().unwrap());
     }
 }
 
 impl Cluster {
-    fn start(seed: u64, directory: &std::path::Path) -> Cluster {
-        let config = Config {
+    fn start(seed: u64, directory: &std::path::Path, configure: fn(&mut Config)) -> Cluster {
+        let mut config = Config {
             heartbeat_interval: Duration::from_millis(HEARTBEAT),
             election_timeout: Duration::from_millis(ELECTION_TIMEOUT),
             // The stage reads the logs often.
             log_segment_bytes: 64 << 10,
             ..Config::default()
         };
+        configure(&mut config);
         let header = Header {
             schema: SCHEMA,
             seed,
@@ -181,8 +187,8 @@ impl Cluster {
 }
 
 #[test]
-fn puts_resume_one_election_after_the_leader_is_lost() {
-    for blow in [Blow::Kill, Blow::PowerCut, Blow::Pause, Blow::Partition, Blow::Mute, Blow::Deaf] {
+fn puts_resume_one_election_timeout_after_the_leader_falls_silent() {
+    for blow in [Blow::PowerCut, Blow::Pause, Blow::Partition, Blow::Mute, Blow::Deaf] {
         simulate(|cluster| {
             let follower = cluster.followers[0];
             // The followers' timers start at the last append, so there must be one just before the fault.
@@ -190,14 +196,11 @@ fn puts_resume_one_election_after_the_leader_is_lost() {
             assert!(pause <= STEADY_PAUSE_MAX, "puts paused for {pause} ms before the fault");
             cluster.inject(blow, cluster.leader);
             let (pause, elections) = (cluster.longest_pause(follower, FAULT), cluster.elections(follower));
-            assert!(
-                (1..=2).contains(&elections),
-                "{blow:?}: {elections} elections, with at most one split vote expected"
-            );
+            assert_eq!(elections, 1, "{blow:?}");
             // A leader that cannot receive goes on sending until its own lease ends.
             let sending = if blow == Blow::Deaf { LEADER_LEASE + TICK } else { 0 };
-            let min = LEADER_LEASE + CAMPAIGN_DELAY_MIN - STEADY_PAUSE_MAX;
-            let max = sending + LEADER_LEASE + elections * (CAMPAIGN_DELAY_MAX + TICK) + ELECTION + STEADY_PAUSE_MAX;
+            let min = ELECTION_TIMEOUT - STEADY_PAUSE_MAX;
+            let max = sending + ELECTION_TIMEOUT + ROUND_TRIP + ELECTION + STEADY_PAUSE_MAX;
             assert!((min..=max).contains(&pause), "{blow:?}: puts paused for {pause} ms, not {min} to {max}");
         });
     }

@@ -6,6 +6,7 @@
 //! it stays what it was when plans are drawn otherwise.
 
 mod incidents;
+mod lying;
 mod matrix;
 mod operations;
 mod planted;
@@ -14,7 +15,7 @@ mod uneven;
 
 use std::fs;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
@@ -105,6 +106,10 @@ fn every_seed_keeps_all_promises() {
 
 /// Runs the plan of each seed, on all cores. `test` is the filter that selects the caller.
 fn all_pass(test: &str, seeds: Range<u64>, plan: fn(u64) -> Plan) {
+    all_runs_pass(test, seeds, &|seed, file| run(&plan(seed), file));
+}
+
+fn all_runs_pass(test: &str, seeds: Range<u64>, run: &(dyn Fn(u64, &Path) -> anyhow::Result<Ran> + Sync)) {
     let (folder, begun) = (Folder::new(), Instant::now());
     let next = AtomicU64::new(seeds.start);
     let work = || {
@@ -115,7 +120,7 @@ fn all_pass(test: &str, seeds: Range<u64>, plan: fn(u64) -> Plan) {
                 return (failed, operations, faults);
             }
             let file = folder.file(&format!("{test}-{seed}"));
-            let wrong = match run(&plan(seed), &file) {
+            let wrong = match run(seed, &file) {
                 Ok(ran) => {
                     (operations, faults) = (operations + ran.counted.all(), faults + ran.faults);
                     complaint(&ran)

@@ -58,6 +58,10 @@ impl Heard {
         self.at().is_some()
     }
 
+    pub(super) fn uptime(&self) -> Duration {
+        self.start.elapsed()
+    }
+
     /// The time since a leader's last message, or since the start.
     pub(super) fn silent_for(&self) -> Duration {
         self.at().unwrap_or(self.start).elapsed()

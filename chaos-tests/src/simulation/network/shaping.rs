@@ -11,6 +11,7 @@ use crate::simulation::world::STEP;
 pub(super) struct Shaping {
     /// As (caller, server).
     blocked: BTreeSet<(Host, Host)>,
+    pub(super) refused: BTreeSet<(Host, Host)>,
     held: Vec<Parcel>,
     held_ever: BTreeMap<(Host, Host), u64>,
     /// Bytes a second for each call, by (sender, receiver).
@@ -21,6 +22,12 @@ impl Network {
     /// Holds the requests and the responses of the calls from `from` to `to`.
     pub(crate) fn block_dialling(&self, from: Host, to: Host) {
         self.lock().shaping.blocked.insert((from, to));
+    }
+
+    /// Refuses new calls from `from` to `to`, as a firewall may.
+    #[cfg(test)]
+    pub(crate) fn refuse(&self, from: Host, to: Host) {
+        self.lock().shaping.refused.insert((from, to));
     }
 
     /// How many parcels [`Network::block_dialling`] has held so far.

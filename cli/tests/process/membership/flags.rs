@@ -27,6 +27,18 @@ pub(super) async fn limits(seen: &mut Seen) {
     seen.check(&first.node, "max-learners", added[1..] == [None, too_many]);
 }
 
+pub(super) async fn priority(seen: &mut Seen) {
+    let mut servers = found::<3>("").await;
+    let status = servers[0].node.client().status().await.unwrap();
+    let follower = &mut servers[usize::from(status.leader == status.header.unwrap().member_id)];
+    follower.node.add("--leader-priority=1");
+    follower.spawn().await;
+    follower.ready().await;
+    let (id, client) = (id_of(follower).await, follower.node.client());
+    let leads = eventually(async || client.status().await.is_ok_and(|status| status.leader == id)).await;
+    seen.check(&follower.node, "leader-priority", leads);
+}
+
 pub(super) async fn forced(seen: &mut Seen) {
     let mut servers = found::<2>("").await;
     // The put is then the last entry of both logs, so either member can be elected.

@@ -10,6 +10,7 @@ mod sick;
 crate::flags::scenarios! {
     joining::without_a_quorum => "wait-cluster-ready-timeout";
     flags::limits => "max-learners strict-reconfig-check";
+    flags::priority => "leader-priority";
     flags::forced => "force-new-cluster initial-election-tick-advance";
     flags::corruption => "initial-corrupt-check feature-gates corrupt-check-time compact-hash-check-enabled
         compact-hash-check-time";

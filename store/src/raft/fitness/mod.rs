@@ -9,6 +9,7 @@ mod rule_test;
 pub(super) mod survey;
 
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -31,6 +32,7 @@ pub(crate) struct Bulletin {
     pub(super) stopping: bool,
     /// `--leader-priority`.
     pub(super) priority: u32,
+    uptime: Duration,
     full_voters: Option<Vec<u64>>,
 }
 
@@ -90,7 +92,7 @@ impl Node {
         let leaderless_term = position.leader.is_none().then_some(position.term);
         let state = self.fitness().state();
         let (vitals, priority, full_voters) = (state.vitals, state.priority, state.full_voters.clone());
-        Bulletin { vitals, leads, leaderless_term, stopping, priority, full_voters }
+        Bulletin { vitals, leads, leaderless_term, stopping, priority, uptime: self.heard().uptime(), full_voters }
     }
 
     /// Sets `--leader-priority`.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::rule::Survey;
+use super::rule::{Report, Survey};
 use crate::planted::{self, NamedBug};
 
 /// The first delay, in election timeouts.
@@ -44,11 +44,13 @@ impl Preferred {
     /// Takes in a survey. Returns the voter with the highest priority whose delay is over.
     pub(super) fn successor(&mut self, survey: &Survey, losses: &Losses, now: Instant) -> Option<u64> {
         let preferred = survey.preferred();
-        self.0 = preferred.iter().map(|(_, id)| (*id, self.0.get(id).copied().unwrap_or(now))).collect();
-        let is_due = |id: &u64| {
-            now - self.0[id] >= losses.delay(*id, now, survey.election) || planted::is(NamedBug::PriorityWithoutDelay)
+        self.0 = preferred.iter().map(|(id, _)| (*id, self.0.get(id).copied().unwrap_or(now))).collect();
+        let is_due = |(id, report): &(u64, &Report)| {
+            // It may have restarted between two surveys.
+            let fit_for = (now - self.0[id]).min(report.uptime);
+            fit_for >= losses.delay(*id, now, survey.election) || planted::is(NamedBug::PriorityWithoutDelay)
         };
-        preferred.into_iter().filter(|(_, id)| is_due(id)).max().map(|(_, id)| id)
+        preferred.into_iter().filter(is_due).max_by_key(|(_, report)| report.priority).map(|(id, _)| id)
     }
 }
 

@@ -89,6 +89,7 @@ pub(super) struct Report {
     pub(super) keeps_up: bool,
     pub(super) stopping: bool,
     pub(super) priority: u32,
+    pub(super) uptime: Duration,
 }
 
 /// The voters as their leader sees them.
@@ -145,14 +146,13 @@ impl Survey {
         id != self.leader && report.keeps_up && !report.stopping && self.is_connected(id, &can_vote)
     }
 
-    /// The priorities and ids of the voters that outrank the leader, could take over, and have not stalled recently.
-    pub(super) fn preferred(&self) -> Vec<(u32, u64)> {
+    /// The voters that outrank the leader, could take over, and have not stalled recently.
+    pub(super) fn preferred(&self) -> Vec<(u64, &Report)> {
         let Some(Some(own)) = self.voters.get(&self.leader).filter(|_| self.hears_quorum) else { return Vec::new() };
         let is_fit =
             |it: &Vitals| it.problem(self.election).is_none() && it.sync.slowest.max(it.apply.slowest) <= self.election;
         self.reports()
             .filter(|(id, it)| it.priority > own.priority && is_fit(&it.vitals) && self.could_succeed(*id, it))
-            .map(|(id, it)| (it.priority, id))
             .collect()
     }
 

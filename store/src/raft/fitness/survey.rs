@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use super::super::consensus::MemberId;
 use super::super::node::Node;
+use super::Bulletin;
 use super::priority::Preferred;
 use super::rule::{Problem, Report, Survey, Vitals};
 use crate::planted::{self, NamedBug};
@@ -73,9 +74,9 @@ async fn ask(node: &Node, id: u64, pause: Duration) -> (u64, Option<Report>) {
     timeout(pause, node.fitness().problem.subscribe().changed()).await.ok();
     let response = node.peers().survey(id, &node.bulletin(), election).await;
     let report = response.map(|(unreachable, bulletin)| {
-        let (vitals, stopping, priority) =
-            bulletin.map_or((Vitals::assumed(election), false, 0), |it| (it.vitals, it.stopping, it.priority));
-        Report { vitals, unreachable, keeps_up: vitals.apply.position >= applied, stopping, priority }
+        let Bulletin { vitals, stopping, priority, uptime, .. } =
+            bulletin.unwrap_or_else(|| Bulletin { vitals: Vitals::assumed(election), ..Bulletin::default() });
+        Report { vitals, unreachable, keeps_up: vitals.apply.position >= applied, stopping, priority, uptime }
     });
     (id, report)
 }
