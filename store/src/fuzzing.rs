@@ -12,6 +12,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use prost::Message;
 
 use crate::alarm::Alarms;
+use crate::apply::requests::{self, Requests};
 use crate::apply::{Proposal, decode_header, encode_header, meta};
 use crate::auth::Auth;
 use crate::engine::mem::MemEngine;
@@ -123,6 +124,7 @@ fn load_state(mut script: &[u8]) {
     drop(Members::load(snapshot).map(|members| members.list()));
     drop(Alarms::load(snapshot));
     drop(AUTH.reload(snapshot));
+    drop((Requests::load(snapshot), requests::epoch(snapshot)));
     drop(mvcc::removal_of(snapshot));
     let view = mvcc::View::at(snapshot);
     drop(view.events(view.compact_revision(), usize::MAX, usize::MAX));
@@ -132,7 +134,8 @@ fn load_state(mut script: &[u8]) {
 /// A transaction, as a client sends it: decoded, checked, and sent back as it came.
 pub fn txn(data: &[u8]) {
     let decode = |bytes: &[u8]| crate::apply::txn::decode(Bytes::copy_from_slice(bytes));
-    let Ok(request) = decode(data) else { return };
+    let Ok(mut request) = decode(data) else { return };
+    crate::rpc::kv::request_id::take(&mut request);
     let checked = validate::txn(&request, TXN_OPS_MAX);
     let mut encoded = Vec::new();
     crate::apply::txn::encode(&request, &mut encoded);
@@ -174,6 +177,20 @@ mod tests {
         #[test]
         fn each_kind_of_frame_refuses_garbage_without_a_panic(which in 0_u8..9, rest in proptest::collection::vec(0_u8..4, 0..120)) {
             peer(&[&[which], &rest[..]].concat());
+        }
+
+        #[test]
+        fn a_txn_with_a_request_id_survives_the_round_trip(slot: u128, sequence: u64, since: u64, user: Option<u64>) {
+            let identity = user.map(|revision| crate::auth::Identity { name: "user".into(), revision });
+            let txn = crate::apply::Command::Txn(fairlead_proto::served::etcdserverpb::TxnRequest::default());
+            let proposal = Proposal::Once(requests::RequestId { slot, sequence, since }, identity, txn);
+            let mut encoded = BytesMut::new();
+            proposal.encode(&mut encoded);
+            assert_eq!(Proposal::decode(&mut encoded.clone().freeze()), Ok(proposal));
+            for length in 0..=encoded.len() - 5 {
+                let head = [&[1; 25][..], &[0, 0, 0, 1, 15], &(length as u32).to_be_bytes()].concat();
+                entry(&[&head[..], &encoded[5..5 + length]].concat());
+            }
         }
 
         #[test]

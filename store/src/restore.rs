@@ -12,11 +12,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::apply::meta;
+use crate::apply::{meta, requests};
 use crate::config::Config;
 use crate::data_dir::{self, DataDir};
 use crate::engine::{self, Batch, Engine, Family};
 use crate::log::{self, Log, LogId, RealDisk};
+use crate::member::version;
 use crate::migration::{self, Digest, Progress};
 use crate::raft::{self, OpenEngine};
 use crate::snapshot_file::{self, Scope, Summary};
@@ -209,6 +210,11 @@ fn fill(snapshot: &Path, form: Form, config: &Config, engine: OpenEngine, option
     batch.delete_range(Family::Meta, from, to);
     batch.delete_range(Family::Meta, REMOVED_IDS.0, REMOVED_IDS.1);
     UNFINISHED_CHANGES.into_iter().for_each(|key| batch.delete(Family::Meta, key));
+    if meta::cluster_version(&*engine.snapshot())? > Some(version::OPERATIONS) {
+        // As after a backup in etcd's form. Raising the version again starts a new epoch, which no earlier request ID has.
+        batch.put(Family::Meta, meta::CLUSTER_VERSION, version::OPERATIONS.to_be_bytes().to_vec());
+        requests::clear(&mut batch);
+    }
     // Term 0 is below every term that the new cluster will elect.
     batch.put(Family::Meta, Bytes::from_static(meta::APPLIED), meta::encode_applied(0, index));
     batch.put(Family::Meta, Bytes::from_static(meta::MEMBERSHIP), raft::restored_membership(index, members));

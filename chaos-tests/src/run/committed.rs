@@ -81,6 +81,7 @@ fn logged(logged: Logged) -> Change {
             other => other,
         },
         Logged::Auth => Change::Other("auth".to_owned()),
+        Logged::Skipped => Change::Other("repeated request".to_owned()),
         _ => Change::Other("cluster".to_owned()),
     }
 }

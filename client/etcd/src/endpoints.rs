@@ -65,13 +65,21 @@ impl Endpoints {
     /// # Panics
     /// Outside a tokio runtime.
     pub(crate) fn next(&self) -> &Arc<Endpoint> {
+        self.next_after(&[])
+    }
+
+    /// As [`Endpoints::next`]; among equally healthy members, one that has not been `tried`.
+    pub(crate) fn next_after(&self, tried: &[&Arc<Endpoint>]) -> &Arc<Endpoint> {
         if self.all.len() > 1 {
             self.probes
                 .get_or_init(|| self.all.iter().map(|it| probe::run(Arc::clone(it), self.check.clone())).collect());
         }
         let first = self.turn.fetch_add(1, Ordering::Relaxed);
         let in_order = (0..self.all.len()).map(|step| &self.all[first.wrapping_add(step) % self.all.len()]);
-        in_order.min_by_key(|endpoint| endpoint.health()).expect("there is at least one end-point")
+        let was_tried = |endpoint| tried.iter().any(|it| Arc::ptr_eq(it, endpoint));
+        in_order
+            .min_by_key(|endpoint| (endpoint.health(), was_tried(*endpoint)))
+            .expect("there is at least one end-point")
     }
 
     /// Returns once `endpoint` has been unresponsive for `grace` while another member responded. A request or stream that is

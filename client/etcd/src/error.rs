@@ -136,14 +136,29 @@ impl Error {
         let (endpoint, code, message) =
             (endpoint.to_owned(), Code::DeadlineExceeded, "timed out waiting for the response".to_owned());
         match effect {
-            Effect::Write => Error::OutcomeUnknown { endpoint, code, message },
+            Effect::Write | Effect::Repeatable => Error::OutcomeUnknown { endpoint, code, message },
             Effect::Read => Error::Unanswered { endpoint, code, message },
         }
     }
 
     /// Another end-point may do better, and nothing is lost by asking it.
-    pub(crate) fn can_fail_over(&self) -> bool {
-        matches!(self, Error::Unreachable { .. } | Error::Unanswered { .. })
+    pub(crate) fn can_fail_over(&self, effect: Effect) -> bool {
+        match self {
+            Error::Unreachable { .. } | Error::Unanswered { .. } => true,
+            _ if effect != Effect::Repeatable => false,
+            Error::Refused { code, .. } => *code == Code::Unavailable,
+            // Every member would give these.
+            _ => !matches!(self.code(), Some(Code::Aborted | Code::ResourceExhausted | Code::DataLoss)),
+        }
+    }
+
+    /// The error of a call in which an earlier attempt may have taken effect, whatever became of this one.
+    pub(crate) fn after(self, earlier: Option<Error>) -> Error {
+        match (self, earlier) {
+            (Error::Refused { endpoint, code, message }, Some(_)) => Error::OutcomeUnknown { endpoint, code, message },
+            (error @ Error::OutcomeUnknown { .. }, _) | (error, None) => error,
+            (_, Some(earlier)) => earlier,
+        }
     }
 
     /// What a failed call means.
@@ -156,7 +171,7 @@ impl Error {
         match (fate, effect) {
             (Fate::NotSent, _) => Error::Unreachable { endpoint, source: message.into() },
             (Fate::Refused, _) => Error::Refused { endpoint, code, message },
-            (Fate::Unknown, Effect::Write) => Error::OutcomeUnknown { endpoint, code, message },
+            (Fate::Unknown, Effect::Write | Effect::Repeatable) => Error::OutcomeUnknown { endpoint, code, message },
             (Fate::Unknown, Effect::Read) => Error::Unanswered { endpoint, code, message },
         }
     }
@@ -167,6 +182,8 @@ impl Error {
 pub(crate) enum Effect {
     Read,
     Write,
+    /// A write that may be sent again although its outcome is unknown.
+    Repeatable,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

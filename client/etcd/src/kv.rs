@@ -1,6 +1,6 @@
 //! Keys and values: the six KV calls, and constructors for the common requests.
 //!
-//! Does not: retry a write, resume a [`RangeStream`].
+//! Does not: resume a [`RangeStream`].
 
 use bytes::Bytes;
 use tonic::Streaming;
@@ -79,7 +79,10 @@ impl Client {
     /// [`Error::Refused`] with etcd's code and text, or that no end-point has answered.
     #[fairlead_task::compiled_once]
     pub async fn range(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse, Error> {
-        self.call(Effect::Read, request, |channel, request| async move { stub(channel).range(request).await }).await
+        let send = |channel, request| async move {
+            stub(channel).range(self.ask_for_ticket(request)).await.inspect(|response| self.keep_ticket(response))
+        };
+        self.call(Effect::Read, request, send).await
     }
 
     /// Reads keys in parts, all at one revision. Fails over only until it is open. etcd has this from 3.7 on.
@@ -118,7 +121,7 @@ impl Client {
     #[fairlead_task::compiled_once]
     pub async fn txn(&self, request: pb::TxnRequest) -> Result<pb::TxnResponse, Error> {
         let effect = if is_read_only(&request) { Effect::Read } else { Effect::Write };
-        self.call(effect, request, |channel, request| async move { stub(channel).txn(request).await }).await
+        self.send_txn(effect, request).await
     }
 
     /// Gives up the history below a revision.

@@ -35,7 +35,8 @@ impl Client {
     #[fairlead_task::compiled_once]
     pub async fn lease_grant(&self, ttl: i64, id: i64) -> Result<pb::LeaseGrantResponse, Error> {
         let send = |channel, request| async move { stub(channel).lease_grant(request).await };
-        self.call(Effect::Write, pb::LeaseGrantRequest { ttl, id }, send).await
+        let effect = if id == 0 && self.has_ticket() { Effect::Repeatable } else { Effect::Write };
+        self.call(effect, pb::LeaseGrantRequest { ttl, id }, send).await
     }
 
     /// Ends a lease and deletes its keys.

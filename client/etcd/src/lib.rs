@@ -6,7 +6,7 @@
 //! - of several members, one that fails or stops responding gets no requests until a probe succeeds, unless all are as bad;
 //! - a **read** that gets no answer is asked again of the next end-point;
 //! - a **write** is sent once. Only a connection that could not be made lets the next end-point have it. Errors tell
-//!   "refused" from "outcome unknown" ([`Error`]);
+//!   "refused" from "outcome unknown" ([`Error`]). [`Client::with_request_ids`] lets a Txn be sent again safely;
 //! - a [`Watch`] goes on at another end-point where it was cut off, without gap or repeat;
 //! - a [`KeepAlive`] renews a lease at whatever end-point answers, and says so when its own clock says that it is lost.
 //!
@@ -44,6 +44,7 @@ mod login;
 mod maintenance;
 mod members;
 mod probe;
+mod request_id;
 mod tls;
 mod trace_context;
 mod transfer;
@@ -72,6 +73,7 @@ use endpoints::Endpoints;
 use error::Effect;
 use health::{Endpoint, Health};
 use login::{Login, Session};
+use request_id::RequestIds;
 use transfer::Transfer;
 
 /// How long a write waits for a member that has failed a probe. It cannot be sent again, so a short pause should not fail it.
@@ -112,6 +114,7 @@ pub struct Client {
     login: Option<Arc<Login>>,
     /// With stall timeouts: how long a healthy member may take to begin a response.
     patience: Option<Duration>,
+    request_ids: Option<Arc<RequestIds>>,
 }
 
 impl Client {
@@ -142,7 +145,8 @@ impl Client {
     pub fn over(channels: impl IntoIterator<Item = (String, Channel)>, options: Options) -> Result<Self, Error> {
         let none = || Error::Endpoint { endpoint: String::new(), reason: "no endpoint was specified".to_owned() };
         let endpoints = Endpoints::new(channels).ok_or_else(none)?;
-        Ok(Client { endpoints: Arc::new(endpoints), options: Arc::new(options), login: None, patience: None })
+        let (endpoints, options) = (Arc::new(endpoints), Arc::new(options));
+        Ok(Client { endpoints, options, login: None, patience: None, request_ids: None })
     }
 
     /// Sends no requests to an endpoint that belongs to another cluster than most. The first request waits until a majority
@@ -244,19 +248,27 @@ impl Client {
     {
         // A lone end-point is asked twice: its old connection may have broken unnoticed.
         let attempts_max = self.endpoints.len().max(2);
-        let mut attempts = 0;
+        // A write that has waited longer met an overloaded cluster, or one without a quorum.
+        let retry_until =
+            if effect == Effect::Repeatable { deadline - self.options.request_timeout / 2 } else { deadline };
+        let (mut tried, mut unknown) = (Vec::new(), None);
         loop {
-            attempts += 1;
-            let endpoint = self.endpoints.next();
+            let attempts = tried.len() + 1;
+            let endpoint = self.endpoints.next_after(&tried);
             if let Some(check) = self.endpoints.check.as_ref().filter(|_| endpoint.health() != Health::Serving) {
                 match check.confirm(endpoint, deadline.min(Instant::now() + self.options.read_attempt_timeout)).await {
                     Ok(()) => {}
-                    Err(error) if attempts == attempts_max || Instant::now() >= deadline => return Err(error),
-                    Err(_) => continue,
+                    Err(error) if attempts == attempts_max || Instant::now() >= deadline => {
+                        return Err(error.after(unknown));
+                    }
+                    Err(_) => {
+                        tried.push(endpoint);
+                        continue;
+                    }
                 }
             }
             let limit = match effect {
-                Effect::Write => deadline,
+                Effect::Write | Effect::Repeatable => deadline,
                 Effect::Read => deadline.min(Instant::now() + self.options.read_attempt_timeout),
             };
             let is_last_try = effect == Effect::Write || attempts == attempts_max;
@@ -281,8 +293,13 @@ impl Client {
                 Error::Refused { code, .. } if *code != Code::Unavailable => endpoint.answered(),
                 _ => endpoint.failed(),
             }
-            if !error.can_fail_over() || attempts == attempts_max || Instant::now() >= deadline {
-                return Err(error);
+            let until = if matches!(error, Error::Unreachable { .. }) { deadline } else { retry_until };
+            if !error.can_fail_over(effect) || attempts == attempts_max || Instant::now() >= until {
+                return Err(error.after(unknown));
+            }
+            tried.push(endpoint);
+            if error.is_outcome_unknown() {
+                unknown = Some(error);
             }
         }
     }

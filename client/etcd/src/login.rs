@@ -163,7 +163,9 @@ impl Client {
     #[must_use]
     pub fn with_credentials(&self, credentials: Credentials) -> Client {
         let anonymous = Client { login: None, ..self.clone() };
-        Client { login: Some(Arc::new(Login { credentials, anonymous, current: Mutex::default() })), ..self.clone() }
+        let login = Some(Arc::new(Login { credentials, anonymous, current: Mutex::default() }));
+        // A slot belongs to one user.
+        Client { login, request_ids: self.request_ids.as_ref().map(|_| Arc::default()), ..self.clone() }
     }
 
     /// Checks a password and returns a new token. The client's own token does not change.

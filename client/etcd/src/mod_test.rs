@@ -16,6 +16,8 @@ enum Member {
     BreaksOff,
     IsSilent,
     IsUnreachable,
+    /// As etcd does.
+    RejectsIds,
 }
 
 struct Fake {
@@ -44,7 +46,11 @@ impl Kv for Fake {
     ) -> Result<Response<served::RangeResponse>, Status> {
         // Every member passes its probes: these tests are about single requests.
         if range.get_ref().key == probe::KEY.as_bytes() {
-            return Ok(Response::new(served::RangeResponse::default()));
+            let mut response = Response::new(served::RangeResponse::default());
+            if range.metadata().contains_key("fairlead-ticket") {
+                response.metadata_mut().insert("fairlead-ticket", 1.into());
+            }
+            return Ok(response);
         }
         self.answer().await
     }
@@ -63,8 +69,12 @@ impl Kv for Fake {
     ) -> Result<Response<served::DeleteRangeResponse>, Status> {
         self.answer().await
     }
-    async fn txn(&self, _: tonic::Request<served::TxnRequest>) -> Result<Response<served::TxnResponse>, Status> {
-        self.answer().await
+    async fn txn(&self, txn: tonic::Request<served::TxnRequest>) -> Result<Response<served::TxnResponse>, Status> {
+        let response = self.answer().await;
+        if matches!(self.member, Member::RejectsIds) && txn.get_ref().compare.iter().any(|it| it.key.is_empty()) {
+            return Err(Status::invalid_argument("etcdserver: key is not provided"));
+        }
+        response
     }
     async fn compact(
         &self,
@@ -189,4 +199,43 @@ async fn calls_are_spread_over_the_members_and_can_be_narrowed_down_to_one() {
     }
     assert_eq!(cluster.received(), [2, 6]);
     assert!(cluster.client.only("n2").is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_txn_is_sent_again_only_with_a_request_id_and_stays_unknown_unless_that_succeeds() {
+    use Member::{Answers, BreaksOff, IsUnreachable, Refuses, RejectsIds};
+    let expired = Refuses(Code::FailedPrecondition, "fairlead: the request ID has expired");
+    let (success, unknown) = (Ok(()), Err(true));
+    for (has_ticket, first, second, expected, received) in [
+        (false, BreaksOff, Answers, unknown, [1, 0]),
+        (true, BreaksOff, Answers, success, [1, 1]),
+        (true, Refuses(Code::Unavailable, "etcdserver: no leader"), Answers, success, [1, 1]),
+        (true, Refuses(Code::Aborted, "not kept"), Answers, unknown, [1, 0]),
+        (true, Refuses(Code::PermissionDenied, "etcdserver: permission denied"), Answers, Err(false), [1, 0]),
+        (true, BreaksOff, IsUnreachable, unknown, [1, 0]),
+        (true, BreaksOff, expired, unknown, [1, 1]),
+        (true, BreaksOff, RejectsIds, unknown, [1, 1]),
+        // The second attempt has no ID.
+        (true, RejectsIds, RejectsIds, success, [1, 1]),
+    ] {
+        let mut cluster = Cluster::of(&[first, second]);
+        cluster.client = cluster.client.with_request_ids();
+        if has_ticket {
+            let source = Cluster::of(&[Answers]).client;
+            let source = Client { request_ids: cluster.client.request_ids.clone(), ..source };
+            source.range(kv::key(probe::KEY)).await.unwrap();
+        }
+        let request = Some(pb::request_op::Request::RequestPut(kv::put("a", "1")));
+        let txn = pb::TxnRequest { success: vec![pb::RequestOp { request }], ..Default::default() };
+        let result = cluster.client.txn(txn).await.map(drop).map_err(|error| error.is_outcome_unknown());
+        assert_eq!((result, cluster.received()), (expected, received.to_vec()));
+    }
+}
+
+#[tokio::test]
+async fn a_call_tries_another_member_before_the_same_one_again() {
+    let cluster = Cluster::of(&[Member::Answers, Member::Answers]);
+    let endpoints = &cluster.client.endpoints;
+    let tried = endpoints.next();
+    assert!((0..2).all(|_| endpoints.next_after(&[tried]).name != tried.name));
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use futures::Stream;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status, Streaming};
@@ -34,8 +34,10 @@ use super::{Channel, Client, mvccpb, pb};
 const REQUESTS_BUFFERED_MAX: usize = 16;
 /// How long an end-point may take to create a watch before the next one is tried.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
-/// First pause once every end-point has failed in a row; it doubles up to [`PAUSE_MAX`].
+/// First pause once every end-point has failed in a row; after [`QUICK_ROUNDS`] it doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(25);
+/// Together they outlast the election after a leader's crash.
+const QUICK_ROUNDS: u32 = 10;
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// What to watch, and how.
@@ -129,6 +131,7 @@ struct OpenStream {
     endpoint: Arc<Endpoint>,
     requests: mpsc::Sender<pb::WatchRequest>,
     responses: Streaming<pb::WatchResponse>,
+    opened: Instant,
 }
 
 impl Client {
@@ -306,7 +309,7 @@ impl Watch {
         let mut stub = WatchClient::<Channel>::new(channel).max_decoding_message_size(usize::MAX);
         let mut responses = stub.watch(request).await?.into_inner();
         let first = responses.message().await?.ok_or_else(|| Status::unavailable("the watch stream was closed"))?;
-        Ok((OpenStream { endpoint, requests, responses }, first))
+        Ok((OpenStream { endpoint, requests, responses, opened: Instant::now() }, first))
     }
 
     /// Like [`Watch::next`], but reads one response only and never opens a stream: `None` when the response has nothing to
@@ -383,6 +386,10 @@ impl Watch {
     }
 
     fn cut_off(&mut self) {
+        // A quiet watch delivers nothing, and must not add up failures that are far apart.
+        if self.stream.as_ref().is_some_and(|stream| stream.opened.elapsed() >= PAUSE_MAX) {
+            self.failures = 0;
+        }
         self.close();
         self.failures = self.failures.saturating_add(1);
     }
@@ -402,7 +409,7 @@ impl Watch {
     async fn pause(&self) {
         let endpoints = u32::try_from(self.client.endpoint_count()).unwrap_or(u32::MAX);
         if let Some(rounds) = (self.failures / endpoints).checked_sub(1) {
-            let pause = PAUSE_MIN.saturating_mul(1 << rounds.min(10));
+            let pause = PAUSE_MIN.saturating_mul(1 << rounds.saturating_sub(QUICK_ROUNDS).min(10));
             tokio::time::sleep(pause.min(PAUSE_MAX)).await;
         }
     }

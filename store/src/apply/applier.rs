@@ -16,6 +16,7 @@ use fairlead_proto::served::etcdserverpb as pb;
 use super::command::{self, BatchId, Command};
 use super::outcome::{Applied, Outcome, Refusal};
 use super::proposal::{Answer, Proposal, Reply};
+use super::requests::{self, Attempt, Kept, Requests};
 use super::tally::{self, Tally};
 use super::{entry, meta};
 use crate::alarm::{self, Alarms};
@@ -90,6 +91,7 @@ impl Tables {
         let snapshot = engine.snapshot();
         let cluster_version = meta::cluster_version(&*snapshot)?.unwrap_or(version::FIRST);
         self.members.set_cluster_version(supported(cluster_version)?);
+        self.members.set_request_epoch(requests::epoch(&*snapshot)?);
         self.members.reload(&*snapshot).map_err(|error| load("members")(error.to_string()))?;
         self.alarms.reload(&*snapshot).map_err(|error| load("alarms")(error.to_string()))?;
         let records = lease::load(&*snapshot).map_err(|error| load("leases")(error.to_string()))?;
@@ -130,6 +132,8 @@ pub struct Applier {
     slow: Duration,
     published: Published,
     auth: Auth,
+    /// Loaded when an entry first needs it.
+    requests: Option<Requests>,
 }
 
 /// Called for each member that publishes itself: id and incarnation.
@@ -147,7 +151,8 @@ impl Applier {
         slow: Duration,
         published: Published,
     ) -> Applier {
-        Applier { writer, mvcc, tables, hub, tally: Tally::new(metrics), slow, published, auth: Auth::default() }
+        let (tally, auth) = (Tally::new(metrics), Auth::default());
+        Applier { writer, mvcc, tables, hub, tally, slow, published, auth, requests: None }
     }
 
     /// Keeps `auth` equal to the state, from which it is loaded now.
@@ -162,9 +167,9 @@ impl Applier {
 
     /// Starts a group of entries that take effect together.
     pub fn begin(&mut self) -> Applying<'_> {
-        let Applier { writer, tables, hub, tally, slow, published, auth, .. } = self;
+        let Applier { writer, tables, hub, tally, slow, published, auth, requests, .. } = self;
         let watch = Stopwatch::start(*slow);
-        Applying { group: writer.begin(), tables, hub, tally, watch, published, auth }
+        Applying { group: writer.begin(), tables, hub, tally, watch, published, auth, requests }
     }
 
     /// Takes over a state that was installed as a snapshot: counters, tables and caches are read from it, and watchers go
@@ -180,6 +185,7 @@ impl Applier {
         }
         self.mvcc.replace_engine(&mut self.writer, Arc::clone(&engine))?;
         self.tables.reload(&*engine)?;
+        self.requests = None;
         for (member, incarnation) in meta::incarnations(&*engine.snapshot())? {
             (self.published)(member, incarnation);
         }
@@ -197,6 +203,7 @@ pub struct Applying<'a> {
     watch: Stopwatch,
     published: &'a Published,
     auth: &'a Auth,
+    requests: &'a mut Option<Requests>,
 }
 
 /// What a group's applying takes.
@@ -261,8 +268,12 @@ impl Applying<'_> {
         let mut answers = Vec::with_capacity(count.min(4096) as usize);
         for _ in 0..count {
             let answer = match Proposal::decode(&mut body).map_err(bad)? {
-                Proposal::Command(command) => self.command_of(None, term, command)?,
-                Proposal::Stamped(identity, command) => self.command_of(Some(identity), term, command)?,
+                Proposal::Command(command) => self.command_of(None, None, term, command)?,
+                Proposal::Stamped(identity, command) => self.command_of(Some(identity), None, term, command)?,
+                Proposal::Once(id, identity, command) => {
+                    let attempt = Attempt::new(id, identity.as_ref(), index);
+                    self.command_of(identity, Some(attempt), term, command)?
+                }
                 Proposal::Auth(change) => {
                     let operation = change.name();
                     let answer = self.auth.apply(change, index, self.group.batch());
@@ -276,16 +287,22 @@ impl Applying<'_> {
             answers.push(Reply { revision: self.group.revision(), index, answer });
         }
         if let Some(raised) = entry::cluster_version(body).map_err(bad)? {
-            self.raise_cluster_version(supported(raised)?);
+            self.raise_cluster_version(supported(raised)?, id);
         }
         Ok((id, answers))
     }
 
-    fn raise_cluster_version(&mut self, version: u32) {
+    fn raise_cluster_version(&mut self, version: u32, id: BatchId) {
         if version > self.tables.members.cluster_version() {
             let record = Bytes::copy_from_slice(&version.to_be_bytes());
             self.group.batch().put(Family::Meta, Bytes::from_static(meta::CLUSTER_VERSION), record);
             self.tables.members.set_cluster_version(version);
+            if version >= version::REQUEST_IDS && self.tables.members.request_epoch().is_none() {
+                // The proposer's boot number is random.
+                let epoch = id.boot.max(1);
+                self.group.batch().put(Family::Meta, requests::EPOCH, epoch.to_be_bytes().to_vec());
+                self.tables.members.set_request_epoch(epoch);
+            }
             self.group.cluster_version_raised(version);
             tracing::info!(target: "apply", version, "raised the cluster version");
         }
@@ -329,13 +346,31 @@ impl Applying<'_> {
         Ok(events)
     }
 
-    /// Applies a command if its user may run it.
-    fn command_of(&mut self, identity: Option<Identity>, term: u64, command: Command) -> Result<Answer, Error> {
+    /// Applies a command if its user may run it, and its request ID allows it.
+    fn command_of(
+        &mut self,
+        identity: Option<Identity>,
+        attempt: Option<Attempt>,
+        term: u64,
+        command: Command,
+    ) -> Result<Answer, Error> {
         if let Some(denial) = self.denial(identity, &command)? {
             return Ok(Answer::Denied(denial));
         }
+        if let Some(attempt) = attempt {
+            let requests = match &mut *self.requests {
+                Some(requests) => requests,
+                unloaded => unloaded.insert(Requests::load(self.group.view().snapshot())?),
+            };
+            if let Some(skipped) = requests.skip(attempt) {
+                return Ok(Answer::Skipped(skipped));
+            }
+        }
         let operation = tally::operation(&command);
         let outcome = self.command(term, command)?;
+        if let Some((attempt, requests)) = attempt.zip(self.requests.as_mut()) {
+            requests.record(attempt, self.group.revision(), Kept::of(&outcome), self.group.batch());
+        }
         self.tally.took(operation, &outcome, self.watch.lap());
         Ok(Answer::Command(outcome))
     }

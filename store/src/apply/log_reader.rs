@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::command::{Command, Error, decode_header};
 use super::proposal::Proposal;
+use super::requests::{Attempt, Kept, Requests};
 use crate::auth::{Auth, Identity};
 use crate::engine::Batch;
 
@@ -21,12 +22,15 @@ pub enum Logged {
     Auth,
     /// A change of the cluster's own tables.
     Cluster,
+    /// A Txn that had no effect, because its request ID was applied before or has expired.
+    Skipped,
 }
 
 /// Follows a log that began without auth.
 #[derive(Default)]
 pub struct LogReader {
     auth: Auth,
+    requests: Requests,
 }
 
 impl LogReader {
@@ -36,9 +40,20 @@ impl LogReader {
     /// When the entry is malformed.
     pub fn read(&mut self, index: u64, mut entry: Bytes) -> Result<Vec<Logged>, Error> {
         let (_, count) = decode_header(&mut entry)?;
-        let logged = |proposal| match proposal {
+        let mut logged = |proposal| match proposal {
             Proposal::Command(command) => self.command(None, command),
             Proposal::Stamped(identity, command) => self.command(Some(identity), command),
+            Proposal::Once(id, identity, command) => {
+                let attempt = Attempt::new(id, identity.as_ref(), index);
+                match self.command(identity, command) {
+                    Logged::Permitted(_) if self.requests.skip(attempt).is_some() => Logged::Skipped,
+                    permitted @ Logged::Permitted(_) => {
+                        self.requests.record(attempt, 0, Kept::Nothing, &mut Batch::default());
+                        permitted
+                    }
+                    denied => denied,
+                }
+            }
             Proposal::Auth(change) => {
                 // A rejected change leaves the state as it is.
                 self.auth.apply(change, index, &mut Batch::default()).ok();
@@ -46,7 +61,7 @@ impl LogReader {
             }
             Proposal::Cluster(_) => Logged::Cluster,
         };
-        (0..count).map(|_| Proposal::decode(&mut entry).map(logged)).collect()
+        (0..count).map(|_| Proposal::decode(&mut entry).map(&mut logged)).collect()
     }
 
     fn command(&self, identity: Option<Identity>, command: Command) -> Logged {

@@ -7,6 +7,7 @@ mod log_reader;
 pub(crate) mod meta;
 mod outcome;
 mod proposal;
+pub(crate) mod requests;
 mod tally;
 pub(crate) mod txn;
 

@@ -2,12 +2,14 @@
 //!
 //! Each is encoded as `kind u8 | length u32 | body`. Kinds up to 10 are [`Command`]'s; 11 is the cluster version record.
 //! The body of kind 14 is `auth revision u64 | name length u32 | user name | command`.
+//! That of kind 15 is a request ID, then a Txn as kind 3 or 14.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
 
 use super::command::{Command, Error};
 use super::outcome::{Applied, Outcome, Refusal};
+use super::requests::{RequestId, Skipped};
 use super::txn;
 use crate::auth::Identity;
 use crate::member::version;
@@ -16,6 +18,7 @@ use crate::{auth, member};
 const AUTH: u8 = 12;
 const CLUSTER: u8 = 13;
 const STAMPED: u8 = 14;
+const ONCE: u8 = 15;
 
 /// One request in a log entry.
 #[derive(Clone, Debug, PartialEq)]
@@ -24,6 +27,8 @@ pub(crate) enum Proposal {
     Command(Command),
     /// A command of an authenticated user.
     Stamped(Identity, Command),
+    /// A Txn that its client may send again, with its user while auth is on.
+    Once(RequestId, Option<Identity>, Command),
     Auth(auth::Change),
     Cluster(member::Change),
 }
@@ -34,6 +39,8 @@ pub(crate) enum Answer {
     Command(Result<Outcome, Refusal>),
     /// A command that its user may not run.
     Denied(auth::Error),
+    /// A Txn that had no effect because of its request ID.
+    Skipped(Skipped),
     Auth(auth::Answer),
     Cluster(member::Answer),
 }
@@ -71,6 +78,7 @@ impl Proposal {
             Proposal::Command(Command::Txn(txn)) if txn::is_deep(txn) => version::OPERATIONS,
             Proposal::Command(_) => version::FIRST,
             Proposal::Stamped(..) | Proposal::Auth(_) | Proposal::Cluster(_) => version::OPERATIONS,
+            Proposal::Once(..) => version::REQUEST_IDS,
         }
     }
 
@@ -78,7 +86,9 @@ impl Proposal {
     pub(crate) fn body_len(&self) -> usize {
         match self {
             Proposal::Command(command) => command.body_len(),
-            Proposal::Stamped(identity, command) => 12 + identity.name.len() + 5 + command.body_len(),
+            Proposal::Stamped(identity, command) => stamped_len(identity, command),
+            Proposal::Once(_, None, command) => RequestId::BYTES + 5 + command.body_len(),
+            Proposal::Once(_, Some(identity), command) => RequestId::BYTES + 5 + stamped_len(identity, command),
             Proposal::Auth(change) => change.encoded_len(),
             Proposal::Cluster(change) => change.encoded_len(),
         }
@@ -87,13 +97,15 @@ impl Proposal {
     pub(crate) fn encode(&self, out: &mut BytesMut) {
         match self {
             Proposal::Command(command) => command.encode(out),
-            Proposal::Stamped(identity, command) => {
-                out.put_u8(STAMPED);
+            Proposal::Stamped(identity, command) => encode_stamped(identity, command, out),
+            Proposal::Once(id, identity, command) => {
+                out.put_u8(ONCE);
                 put_length(self.body_len(), out);
-                out.put_u64(identity.revision);
-                put_length(identity.name.len(), out);
-                out.put_slice(&identity.name);
-                command.encode(out);
+                id.encode(out);
+                match identity {
+                    Some(identity) => encode_stamped(identity, command, out),
+                    None => command.encode(out),
+                }
             }
             Proposal::Auth(change) => encode_message(AUTH, change, out),
             Proposal::Cluster(change) => encode_message(CLUSTER, change, out),
@@ -106,6 +118,7 @@ impl Proposal {
             Some(&AUTH) => decode_message(buf).map(Proposal::Auth),
             Some(&CLUSTER) => decode_message(buf).map(Proposal::Cluster),
             Some(&STAMPED) => decode_stamped(split_body(buf)?.1).ok_or(Error::Body(STAMPED)),
+            Some(&ONCE) => decode_once(split_body(buf)?.1).ok_or(Error::Body(ONCE)),
             _ => Command::decode(buf).map(Proposal::Command),
         }
     }
@@ -119,6 +132,30 @@ fn encode_message(kind: u8, message: &impl Message, out: &mut BytesMut) {
 
 fn put_length(length: usize, out: &mut BytesMut) {
     out.put_u32(u32::try_from(length).expect("requests are bounded far below 4 GiB"));
+}
+
+fn stamped_len(identity: &Identity, command: &Command) -> usize {
+    12 + identity.name.len() + 5 + command.body_len()
+}
+
+fn encode_stamped(identity: &Identity, command: &Command, out: &mut BytesMut) {
+    out.put_u8(STAMPED);
+    put_length(stamped_len(identity, command), out);
+    out.put_u64(identity.revision);
+    put_length(identity.name.len(), out);
+    out.put_slice(&identity.name);
+    command.encode(out);
+}
+
+fn decode_once(mut body: Bytes) -> Option<Proposal> {
+    // The kind is checked first, so that nesting cannot exhaust the stack.
+    let id = RequestId::decode(&mut body).filter(|_| body.first() != Some(&ONCE))?;
+    let (identity, command) = match Proposal::decode(&mut body).ok()? {
+        Proposal::Command(command) => (None, command),
+        Proposal::Stamped(identity, command) => (Some(identity), command),
+        _ => return None,
+    };
+    (body.is_empty() && matches!(command, Command::Txn(_))).then_some(Proposal::Once(id, identity, command))
 }
 
 fn decode_stamped(mut body: Bytes) -> Option<Proposal> {

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 
 use bytes::Bytes;
@@ -56,6 +56,8 @@ pub struct Members {
     initial_names: Arc<RwLock<BTreeMap<u64, String>>>,
     /// 0 where the state records none.
     cluster_version: Arc<AtomicU32>,
+    /// 0 where the state records none.
+    request_epoch: Arc<AtomicU64>,
 }
 
 impl Members {
@@ -183,6 +185,15 @@ impl Members {
 
     pub(crate) fn set_cluster_version(&self, version: u32) {
         self.cluster_version.store(version, Ordering::Release);
+    }
+
+    /// The epoch of request IDs, from the cluster version that has them.
+    pub(crate) fn request_epoch(&self) -> Option<u64> {
+        Some(self.request_epoch.load(Ordering::Acquire)).filter(|epoch| *epoch != 0)
+    }
+
+    pub(crate) fn set_request_epoch(&self, epoch: u64) {
+        self.request_epoch.store(epoch, Ordering::Release);
     }
 }
 

@@ -11,5 +11,7 @@ pub(crate) const READ_STREAM: u32 = 2;
 pub(crate) const VERSION_RECORD: u32 = 2;
 /// From this version on, a member applies changes of the members and of auth.
 pub(crate) const OPERATIONS: u32 = 3;
+/// From this version on, a member applies Txns with request IDs.
+pub(crate) const REQUEST_IDS: u32 = 4;
 /// The version of this binary.
-pub(crate) const CURRENT: u32 = 3;
+pub(crate) const CURRENT: u32 = 4;

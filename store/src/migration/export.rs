@@ -12,7 +12,7 @@ use prost::Message;
 
 use super::buckets::{self, ours};
 use crate::alarm::Alarms;
-use crate::apply::meta;
+use crate::apply::{meta, requests};
 use crate::engine::{Direction, Family, Snapshot};
 use crate::lease;
 use crate::member::Members;
@@ -37,6 +37,10 @@ pub(crate) fn export(state: &dyn Snapshot, file: &mut File) -> io::Result<()> {
         database.bucket(name.as_bytes(), |out| scan_prefix(state, prefix, |name, value| out.put(name, value)))?;
     }
     database.bucket(buckets::CLUSTER.as_bytes(), |_| Ok(()))?;
+    let requests = request_records(state)?;
+    if !requests.is_empty() {
+        database.bucket(buckets::REQUESTS.as_bytes(), |out| write_sorted(requests, out))?;
+    }
     database.bucket(buckets::KEY.as_bytes(), |out| write_versions(state, out).map(|found| compacted = found))?;
     database.bucket(buckets::LEASE.as_bytes(), |out| write_leases(state, out))?;
     database.bucket(buckets::MEMBERS.as_bytes(), |out| {
@@ -72,6 +76,16 @@ fn scan_prefix(
 
 fn flow(result: &io::Result<()>) -> ControlFlow<()> {
     if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+}
+
+/// A salvage needs these to replay the log on top of the backup.
+fn request_records(state: &dyn Snapshot) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
+    let mut records = Vec::new();
+    scan_prefix(state, requests::TABLE, |key, value| {
+        records.push((key.to_vec(), value[..value.len().min(requests::RECORD_HEAD_BYTES)].to_vec()));
+        Ok(())
+    })?;
+    Ok(records)
 }
 
 fn write_alarms(state: &dyn Snapshot, out: &mut Bucket<'_, '_>) -> io::Result<()> {

@@ -12,7 +12,7 @@ use super::backend::Backend;
 use super::buckets::{self, ours};
 use super::progress::Meter;
 use super::{Error, Progress};
-use crate::apply::meta;
+use crate::apply::{meta, requests};
 use crate::engine::{Batch, Direction, Engine, Family, schema};
 use crate::member::version;
 use crate::mvcc::{Importer, StoredVersion};
@@ -33,10 +33,14 @@ pub(crate) fn load_snapshot(
     load(&mut backend, engine, Checkpoints::Kept, progress)
 }
 
-/// The rows for the alarms in the file at `path`.
-pub(crate) fn alarms_of(path: &Path) -> Result<Batch, Error> {
-    let mut batch = Batch::default();
-    add_alarms(&mut Backend::open(path)?, &mut batch).map(|()| batch)
+/// The rows of the file at `path` that a restore drops, but that decide what later log entries do: alarms and request IDs.
+pub(crate) fn rows_for_replay(path: &Path) -> Result<Batch, Error> {
+    let (mut backend, mut batch) = (Backend::open(path)?, Batch::default());
+    backend.scan(buckets::REQUESTS, |key, value| {
+        batch.put(Family::Meta, [requests::TABLE, &key].concat(), value);
+        Ok(())
+    })?;
+    add_alarms(&mut backend, &mut batch).map(|()| batch)
 }
 
 pub(super) fn add_alarms(backend: &mut Backend, batch: &mut Batch) -> Result<(), Error> {

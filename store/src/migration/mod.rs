@@ -30,7 +30,7 @@ pub(crate) use directory::import_data_dir;
 pub(crate) use export::export;
 pub use inspect::DatabaseStatus;
 pub(crate) use inspect::{Digest, inspect};
-pub(crate) use load::{alarms_of, load_snapshot};
+pub(crate) use load::{load_snapshot, rows_for_replay};
 pub use offline::{defragment, hash_kv};
 pub use progress::Progress;
 

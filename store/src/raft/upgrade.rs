@@ -1,6 +1,6 @@
-//! Raises the cluster version: the leader does so once every member has reported this binary's version.
+//! Raises the cluster version: the leader does so to the lowest version that its members report, from version 3 on.
 //!
-//! A founder that has never started is not waited for. It has no data yet, and is admitted only with that version.
+//! A founder that has never started counts as version 3. It has no data yet, and is admitted only with at least that version.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +38,7 @@ pub(super) async fn run(node: Arc<Node>, shutdown: CancellationToken) {
 impl Node {
     /// On the leader of a new cluster: raises the version before any member publishes itself and so has to be waited for.
     pub(super) async fn found_at_current_version(&self) {
-        if self.cluster_version() < version::CURRENT && self.incarnations().is_empty() && self.leads() {
+        if self.cluster_version() < version::OPERATIONS && self.incarnations().is_empty() && self.leads() {
             // Boxed, so that this does not enlarge the future of every proposal.
             Box::pin(self.founded.get_or_init(|| raise(self, None))).await;
         }
@@ -58,15 +58,17 @@ async fn raise(node: &Node, except: Option<u64>) {
     // openraft takes no entry from a leader that a quorum has not acknowledged yet.
     let mut leader = node.watch_live_leader();
     tokio::time::timeout(node.timing().election, leader.wait_for(Option::is_some)).await.ok();
-    if all_members_are_current(node, except).await {
+    if let Some(common) = next_version(node, except).await {
         // Batches of clients are numbered from 1.
-        let entry = entry::with_cluster_version(node.answers().id(0), version::CURRENT);
+        let entry = entry::with_cluster_version(node.answers().id(0), common);
         // The cluster version shows whether it was applied.
         tokio::time::timeout(node.budget(), appender::append_unchecked(node, entry)).await.ok();
     }
 }
 
-async fn all_members_are_current(node: &Node, except: Option<u64>) -> bool {
+/// The version that all members have, if the cluster is to be raised to it.
+async fn next_version(node: &Node, except: Option<u64>) -> Option<u32> {
+    let least = version::OPERATIONS.max(node.cluster_version() + 1);
     let membership = Arc::clone(&node.raft().server_metrics().borrow_watched().membership_config);
     let others: Vec<u64> = membership
         .nodes()
@@ -74,14 +76,16 @@ async fn all_members_are_current(node: &Node, except: Option<u64>) -> bool {
         .filter(|id| *id != node.identity().member && Some(*id) != except)
         .collect();
     let has_started = |id: u64| node.incarnations().of(id).is_some();
-    if others.iter().any(|id| has_started(*id) && node.peers().last_version(*id) < version::CURRENT) {
-        return false;
+    if others.iter().any(|id| has_started(*id) && node.peers().last_version(*id) < least) {
+        return None;
     }
     // A member may have been stopped and replaced by an older binary since its last call.
     let versions = join_all(others.iter().map(|id| node.peers().probe(*id, node.timing().election))).await;
     // A new leader may not have applied the entry with which a member published itself.
-    if versions.contains(&None) && !node.lead_barrier().await {
-        return false;
+    if versions.contains(&None) && (least > version::OPERATIONS || !node.lead_barrier().await) {
+        return None;
     }
-    others.iter().zip(versions).all(|(id, reported)| reported.map_or(!has_started(*id), |it| it >= version::CURRENT))
+    let silent = |id: u64| if has_started(id) { version::FIRST } else { version::OPERATIONS };
+    let versions = others.iter().zip(versions).map(|(id, reported)| reported.unwrap_or_else(|| silent(*id)));
+    Some(versions.fold(version::CURRENT, u32::min)).filter(|common| *common >= least)
 }

@@ -53,8 +53,7 @@ impl Base {
         let summary = backup::load(path, &*base.engine).map_err(failed)?;
         let applied = summary.header.applied.filter(|_| Written::of(&summary) == *written);
         let applied = applied.ok_or_else(|| io::Error::other("it is not the file that this member wrote"))?;
-        // An alarm decides whether later writes took effect.
-        let mut batch = migration::alarms_of(path).map_err(failed)?;
+        let mut batch = migration::rows_for_replay(path).map_err(failed)?;
         batch.put(Family::Meta, meta::APPLIED, meta::encode_applied(applied.term, applied.index));
         base.engine.write(batch).map_err(failed)?;
         Ok(base)

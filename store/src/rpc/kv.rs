@@ -5,6 +5,8 @@
 //! applied. A transaction without writes costs no log entry.
 //! Does not: evaluate anything (`mvcc` does). Source: etcd `server/etcdserver/v3_server.go`, `api/v3rpc/{key,quota}.go`.
 
+pub(crate) mod request_id;
+
 use fairlead_proto::served::etcdserverpb as pb;
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -156,6 +158,7 @@ impl Kv for KvService {
     type RangeStreamStream = BoxStream<'static, Result<pb::RangeStreamResponse, Status>>;
 
     async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
+        let wants_ticket = request_id::wants_ticket(&request);
         let (call, r) = self.for_caller(request);
         self.joined_for(&r).await?;
         if !r.serializable && self.ctx.consensus.status().learner {
@@ -166,7 +169,7 @@ impl Kv for KvService {
         let result = call.ranged(r, &mut phases).await;
         self.ctx.metrics.mvcc.range_total.inc();
         phases.finish(&result);
-        result
+        result.map(|response| self.ctx.with_ticket(wants_ticket, response))
     }
 
     async fn range_stream(
@@ -224,7 +227,10 @@ impl Kv for KvService {
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
-        let (call, r) = self.for_caller(request);
+        let wants_ticket = request_id::wants_ticket(&request);
+        let respond = |response| self.ctx.with_ticket(wants_ticket, Response::new(response));
+        let (call, mut r) = self.for_caller(request);
+        let id = request_id::take(&mut r);
         validate::txn(&r, self.ctx.limits.txn_ops_max)?;
         let first_key = r.compare.first().map(|compare| compare.key.clone()).unwrap_or_default();
         if is_read_only(&r) {
@@ -236,12 +242,18 @@ impl Kv for KvService {
             let mut phases = Phases::start(&self.ctx, "ReadonlyTxn", &first_key);
             let result = call.read_txn(r, &mut phases).await;
             phases.finish(&result);
-            return result.map(Response::new);
+            return result.map(respond);
         }
         self.ctx.joined().await?;
         let mut phases = Phases::start(&self.ctx, "Txn", &first_key);
-        let cost = quota::txn_cost(&r);
-        let result = match call.write(Command::Txn(r), cost, &mut phases).await {
+        let written = if let Some(id) = id {
+            phases.enter(Phase::Propose);
+            call.ctx.txn_once(id, r, phases.trace()).await
+        } else {
+            let cost = quota::txn_cost(&r);
+            call.write(Command::Txn(r), cost, &mut phases).await
+        };
+        let result = match written {
             Ok((revision, Outcome::Txn(response))) => {
                 Ok(pb::TxnResponse { header: Some(self.ctx.header(revision)), ..response })
             }
@@ -249,7 +261,7 @@ impl Kv for KvService {
             Err(status) => Err(status),
         };
         phases.finish(&result);
-        result.map(Response::new)
+        result.map(respond)
     }
 
     async fn compact(

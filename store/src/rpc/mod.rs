@@ -18,7 +18,7 @@ mod gzip;
 mod header;
 mod health;
 pub(crate) mod joining;
-mod kv;
+pub(crate) mod kv;
 mod layer;
 mod leaderless;
 mod lease;

@@ -21,9 +21,7 @@ const VERSION_WAIT_MAX: Duration = Duration::from_secs(3);
 impl Context {
     /// Authorizes and proposes a command that grows the state by about `cost` bytes.
     pub(super) async fn write(&self, command: Command, cost: i64, trace: &Trace) -> Result<Applied, Status> {
-        let identity = self.authorized(|| self.stamp(&command)).await?;
-        admission::growth(self, cost).await?;
-        admission::size(self, &command)?;
+        let identity = self.admit(&command, cost).await?;
         let node = self.extras().node.as_ref();
         let Some(node) = node.filter(|_| needs_permission(&command)) else {
             return Ok(self.consensus.propose_traced(command, trace).await?);
@@ -38,6 +36,14 @@ impl Context {
             Answer::Denied(error) => Err(error.into()),
             other => Err(Status::internal(format!("unexpected apply result for a command: {other:?}"))),
         }
+    }
+
+    /// Checks a command's permissions, cost and size. Returns its user while auth is on.
+    pub(super) async fn admit(&self, command: &Command, cost: i64) -> Result<Option<Identity>, Status> {
+        let identity = self.authorized(|| self.stamp(command)).await?;
+        admission::growth(self, cost).await?;
+        admission::size(self, command)?;
+        Ok(identity)
     }
 
     /// Runs `check`, and before a rejection runs it again on a state that is up to date.

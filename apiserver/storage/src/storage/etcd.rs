@@ -1,8 +1,9 @@
 //! Storage's backend on any etcd v3 store.
 //!
-//! Speaks plain etcd v3 only, so that a real etcd can stand in for our store. A write is one transaction: compare the key's
+//! Needs plain etcd v3 only, so that a real etcd can stand in for our store. A write is one transaction: compare the key's
 //! mod_revision, and another one's if the write hangs on that, then write or read back.
-//! Does not: retry a write; start compactions by itself ([`super::compactor`]).
+//! Our store also takes request IDs, with which the client sends a write again if its member is lost.
+//! Does not: start compactions by itself ([`super::compactor`]).
 //! Source: apiserver `storage/etcd3/store.go`, `storage/feature/feature_support_checker.go`.
 
 mod timeline;
@@ -58,6 +59,7 @@ impl Etcd {
     /// The store behind this client.
     #[must_use]
     pub fn new(client: Client) -> Self {
+        let client = client.with_request_ids();
         Etcd {
             scanning: client.clone().with_stall_timeouts(SCAN_PATIENCE),
             client: client.with_stall_timeouts(Duration::ZERO),

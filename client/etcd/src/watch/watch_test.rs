@@ -189,3 +189,16 @@ async fn complete_revisions_of_a_fragmented_response_are_delivered_before_its_en
     assert_eq!(next_revisions(&mut watch).await, [8, 8]);
     assert_eq!(*script.created_from.lock().unwrap(), [0, 8]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_quiet_watch_resumes_at_once_however_often_it_was_cut_off_long_ago() {
+    let (_, client) = script(vec![vec![created(4), cut()]; 50]);
+    let mut watch = client.watch(kv::watch_key("a"));
+    for _ in 0..50 {
+        let begun = Instant::now();
+        watch.open().await.unwrap();
+        assert_eq!(begun.elapsed(), Duration::ZERO);
+        tokio::time::sleep(PAUSE_MAX).await;
+        assert_eq!(watch.receive().await.unwrap(), None);
+    }
+}

@@ -7,6 +7,7 @@ mod joining;
 mod leases;
 mod majority;
 mod membership;
+mod request_ids;
 
 use std::sync::Arc;
 use std::time::Duration;

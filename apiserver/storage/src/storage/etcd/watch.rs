@@ -19,8 +19,9 @@ use crate::storage::backend::{BackendWatch, Update};
 use crate::storage::restore::{Restore, Restores};
 use crate::storage::{Error, Revision, Scope};
 
-/// Pause before the witnesses are read again when the store is unavailable.
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// Pause before the witnesses are read again when the store is unavailable. It doubles with each failure.
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(25);
+const RETRY_PAUSE_MAX: Duration = Duration::from_millis(200);
 /// A larger witness outside the watch's scope is checked by key and revision only, or every watch would download it.
 const FOREIGN_WITNESS_BYTES_MAX: usize = 32 << 10;
 
@@ -76,6 +77,7 @@ impl EtcdWatch {
 
     /// Returns when a stream is open and the store is known to continue our history.
     async fn connect(&mut self) -> Result<(), Error> {
+        let mut pause = RETRY_PAUSE_MIN;
         loop {
             if self.restores.latest() != self.restore {
                 return Err(self.restores.expired(self.position));
@@ -104,7 +106,10 @@ impl EtcdWatch {
                 self.verifying = None;
                 match verified {
                     Ok(()) => self.is_verified = true,
-                    Err(error) if error.is_transient() => tokio::time::sleep(RETRY_PAUSE).await,
+                    Err(error) if error.is_transient() => {
+                        tokio::time::sleep(pause).await;
+                        pause = RETRY_PAUSE_MAX.min(2 * pause);
+                    }
                     Err(error) => return Err(Error::unavailable(error)),
                 }
             }
