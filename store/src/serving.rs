@@ -18,9 +18,6 @@ use crate::{http, rpc};
 /// Silence on a peer's connection before it is pinged, and the time that it has to respond.
 const PEER_KEEPALIVE: Duration = Duration::from_secs(15);
 
-/// How long clients may take to close their connections, once the calls that a stopping member has accepted are finished.
-pub(crate) const CLOSE_WAIT_MAX: Duration = Duration::from_secs(1);
-
 /// An address that something may be served at.
 enum Bound {
     Nothing,
@@ -94,8 +91,8 @@ impl Listeners {
         warn_of_plaintext(config);
         let options = |name, tls| Options::new(name, config, tls, metrics.clone());
         let (peer, client) = (for_peers(options("peer", tls(Side::Peer)?)), tls(Side::Client)?);
-        let for_clients =
-            |name, tls| Options { drain: rpc::Context::CALLS_WAIT_MAX + CLOSE_WAIT_MAX, ..options(name, tls) };
+        // The member ends these listeners itself, once the calls that are left have had their errors.
+        let for_clients = |name, tls| Options { drain: 2 * rpc::Context::DRAIN_MAX, ..options(name, tls) };
         Ok(Listeners {
             peers: bind("--listen-peer-urls", &config.listen_peer_urls, peer)?,
             clients: bind("--listen-client-urls", &config.listen_client_urls, for_clients("client", client.clone()))?,

@@ -37,7 +37,7 @@ use crate::net::{self, Network};
 use crate::planted::{self, NamedBug};
 use crate::raft::{self, Handle};
 use crate::rpc;
-use crate::serving::{CLOSE_WAIT_MAX, Listeners, Routes};
+use crate::serving::{Listeners, Routes};
 use crate::watch::{self, Hub};
 use crate::{Options, auto_compaction, backup, migration, simulated};
 
@@ -286,7 +286,7 @@ impl Store {
         running.step_down().await;
         if shutdown.is_cancelled() && !planted::is(NamedBug::StopWithoutDrain) {
             let term = context.consensus.status().term;
-            drain(&context, &mut clients).await;
+            context.drain(async { while clients.join_next().await.is_some() {} }).await;
             // A leader may have chosen this member before it heard of the stop.
             if context.consensus.status().term != term {
                 running.step_down().await;
@@ -307,20 +307,6 @@ impl Store {
         }
         running.stop().await;
         ended
-    }
-}
-
-/// Sends the clients to other members, and waits for what they have sent here. Calls that cannot finish are left in `listeners`.
-async fn drain(context: &rpc::Context, listeners: &mut Tasks) {
-    context.stopping().draining.cancel();
-    if !context.finish_calls().await {
-        return;
-    }
-    // Until a client has seen the GOAWAY, it may send further calls.
-    let closed = async { while listeners.join_next().await.is_some() {} };
-    if tokio::time::timeout(CLOSE_WAIT_MAX, closed).await.is_err() {
-        tracing::info!(target: "store", "timed out waiting for clients to close their connections");
-        listeners.shutdown().await;
     }
 }
 

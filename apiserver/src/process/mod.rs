@@ -71,6 +71,8 @@ use starting::Starting;
 use synced::Synced;
 use tasks::{Tasks, Until};
 
+/// How long the shutdown delay waits for the apiserver to leave its Service.
+const LEAVE_MAX: Duration = Duration::from_secs(2);
 const ROLES_HOOK: &str = "poststarthook/rbac/bootstrap-roles";
 const CRDS_HOOK: &str = "poststarthook/crd-informer-synced";
 
@@ -130,6 +132,8 @@ pub struct Process {
     handler: Arc<dyn Handler>,
     options: server::Options,
     shutdown_delay: Duration,
+    /// Cancelled once it has left the endpoints of the Service `kubernetes`.
+    left: CancellationToken,
     metrics: Metrics,
     lifecycle: Lifecycle,
     stores: Arc<Stores>,
@@ -187,7 +191,12 @@ impl Process {
         let who = who::authentication(&config.authentication, &around, &mut tasks)?;
         let made = bootstrap(&config, &files, advertised)?;
         let bootstrap = Bootstrap::new(made, Arc::clone(&objects), client.clone(), hooks).publishing(who.cas);
-        tasks.add(Until::Stopping, |end| bootstrap.run(end));
+        let left = CancellationToken::new();
+        let leaving = left.clone().drop_guard();
+        tasks.add(Until::Stopping, |end| async move {
+            bootstrap.run(end).await;
+            drop(leaving);
+        });
         let components = aggregation::components(&config, &client)?;
         let told = client.clone();
         if let Some(interval) = config.etcd.compaction_interval {
@@ -257,6 +266,7 @@ impl Process {
                 ..server::Options::default()
             },
             shutdown_delay: config.serving.shutdown_delay,
+            left,
             metrics,
             lifecycle,
             stores,
@@ -284,7 +294,16 @@ impl Process {
         let running = self.tasks.start(&self.lifecycle.stopping);
         let draining = self.lifecycle.draining.clone();
         let serving = server::serve(self.listener, self.tls, self.handler, self.options, self.metrics, draining);
-        tokio::join!(self.lifecycle.follow(shutdown, self.shutdown_delay), serving);
+        let stages = async {
+            if !self.shutdown_delay.is_zero() {
+                shutdown.cancelled().await;
+                self.lifecycle.stopping.cancel();
+                // The delay is for the nodes' proxies too, which can react only from then on.
+                tokio::time::timeout(LEAVE_MAX, self.left.cancelled()).await.ok();
+            }
+            self.lifecycle.follow(shutdown, self.shutdown_delay).await;
+        };
+        tokio::join!(stages, serving);
         running.end().await;
         self.stores.close().await;
         if let Some(journal) = self.journal {

@@ -7,11 +7,15 @@
 
 use std::time::Duration;
 
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::Context;
 use crate::rpc::leaderless::{LEADER_WAIT_MAX, without_leader};
+
+/// How long a client may take to see the GOAWAY. Until then it can send further calls.
+const GOAWAY_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The stages. The member's shutdown implies all of them.
 pub(crate) struct Stopping {
@@ -31,19 +35,25 @@ impl Stopping {
 }
 
 impl Context {
-    /// How long accepted calls may take.
-    pub(crate) const CALLS_WAIT_MAX: Duration = Duration::from_secs(2);
+    /// How long a drain may take.
+    pub(crate) const DRAIN_MAX: Duration = Duration::from_secs(3);
 
-    /// Waits for the calls in flight, and returns whether all have finished. Without a leader they cannot.
-    pub(crate) async fn finish_calls(&self) -> bool {
-        let calls = &self.stopping().calls;
+    /// Sends the clients to other members, and waits for their calls; without a leader those cannot finish. `closed` resolves
+    /// when all connections have ended.
+    pub(crate) async fn drain(&self, closed: impl Future<Output = ()>) {
+        let Stopping { draining, calls, .. } = self.stopping();
+        draining.cancel();
         calls.close();
+        let finished = async {
+            // A stalled client never closes, and is waited for only if it has a call.
+            timeout(GOAWAY_WAIT_MAX, closed).await.ok();
+            calls.wait().await;
+        };
         tokio::select! {
             biased;
-            () = calls.wait() => true,
-            () = without_leader(self.consensus.watch_leader(), LEADER_WAIT_MAX) => false,
-            () = self.shutdown.cancelled() => false,
-            () = tokio::time::sleep(Context::CALLS_WAIT_MAX) => false,
+            _ = timeout(Context::DRAIN_MAX, finished) => {}
+            () = without_leader(self.consensus.watch_leader(), LEADER_WAIT_MAX) => {}
+            () = self.shutdown.cancelled() => {}
         }
     }
 }
