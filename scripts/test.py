@@ -56,6 +56,7 @@ EXTENDED = {
     "conformance::etcd_answers": "conformance::fairlead_answers",
     "chaos_endpoints::etcd_passes": "chaos_endpoints::our_store_passes",
     "migration::kubernetes::": "migration::directories::",
+    "manual::a_rolling_restart": "manual::a_server_and_two_agents",
 }
 
 

@@ -80,6 +80,8 @@ pub(crate) fn apiserver(
     options: &ServerOptions,
 ) -> Vec<OsString> {
     let mut flags = common_apiserver(&data.file("pki"), state.address, secrets, &state.datastore(data));
+    // Time for the nodes' proxies to stop sending connections for the Service `kubernetes` here.
+    flags.set("shutdown-delay-duration", "1s");
     if state.external().is_some() {
         flags.set("etcd-require-majority", "true");
     }

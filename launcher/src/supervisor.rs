@@ -1,4 +1,4 @@
-//! Runs the components as child processes: prefixes their logs, restarts them, and stops them in the reverse order.
+//! Runs the components as child processes: prefixes their logs, restarts them, and stops them in order.
 //!
 //! A child never outlives the launcher, even after SIGKILL. The containers and the data plane process of the node agent do.
 
@@ -31,6 +31,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A component is then killed, which all of them survive.
 const STOP_WITHIN: Duration = Duration::from_secs(5);
+/// The apiserver first leaves its Service, and then finishes its requests.
+const APISERVER_STOP_WITHIN: Duration = Duration::from_secs(10);
 /// How long the log of a component that has exited is read.
 const DRAIN_WITHIN: Duration = Duration::from_secs(1);
 /// In the error of a store that rejects its data. It would do so at every start.
@@ -147,7 +149,10 @@ impl Supervisor {
             Ok(error) = failure.wait_for(Option::is_some) => error.clone().map_or(Ok(()), Err),
             () = stop.cancelled() => Ok(()),
         };
-        for running in self.running.take().into_iter().rev() {
+        let mut all = self.running.take();
+        // Otherwise in the reverse order of their start. The node's proxy has to see the apiserver leave its Service.
+        all.sort_by_key(|it| (it.command != Component::Store.command(), it.command != Component::NodeAgent.command()));
+        for running in all.into_iter().rev() {
             running.stop.cancel();
             running.task.await.during(format_args!("stop `fairlead {}`", running.command))?;
         }
@@ -275,9 +280,8 @@ fn copy_log(component: &str, reader: PipeReader, file: &dyn Fn(&str), last_line:
 async fn terminate(component: &str, mut child: Child) {
     // The child has not been reaped, so the ID is still its own.
     let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-    if pid.is_some_and(|pid| kill_process(pid, Signal::TERM).is_ok())
-        && timeout(STOP_WITHIN, child.wait()).await.is_ok()
-    {
+    let limit = if component == Component::Apiserver.command() { APISERVER_STOP_WITHIN } else { STOP_WITHIN };
+    if pid.is_some_and(|pid| kill_process(pid, Signal::TERM).is_ok()) && timeout(limit, child.wait()).await.is_ok() {
         return;
     }
     tracing::warn!(component, "a component has not stopped in time; killing it");

@@ -12,7 +12,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 readonly here namespaces=(--net --uts --mount --pid --fork --mount-proc --kill-child --propagation private)
 if [ $# = 0 ]; then
     set -- store agents failures servers changes clock dev logs monitoring features production rotation \
-        readme external components released datastore swap chaos listwatch ${RELEASE_BIN:+upgrade}
+        readme external components released datastore swap chaos listwatch restart ${RELEASE_BIN:+upgrade}
     [ -n "${RELEASE_BIN:-}" ] || echo 'skipped: upgrade, because RELEASE_BIN is not set'
 fi
 [ -n "${FAIRLEAD_BIN:-}${FAIRLEAD_PACKAGE:-}" ] || { echo 'set FAIRLEAD_BIN or FAIRLEAD_PACKAGE' >&2; exit 1; }
@@ -31,6 +31,7 @@ if [[ " $* " == *' monitoring '* ]]; then
 fi
 [[ ! " $* " =~ \ (listwatch|swap)\  ]] || command -v kubelet >/dev/null || cannot_run "FAIRLEAD_KUBERNETES_BIN lacks Kubernetes' programs"
 [[ ! " $* " =~ \ (logs|swap)\  ]] || command -v containerd >/dev/null || cannot_run 'there is no containerd'
+[[ " $* " != *' restart '* ]] || PATH=$PATH:/usr/local/go/bin command -v go >/dev/null || cannot_run 'there is no go'
 unshare "${namespaces[@]}" true || cannot_run 'the machines need root, with the right to create namespaces'
 
 top=$(mktemp -d -t fairlead-machines-XXXXXX)
@@ -60,12 +61,14 @@ fi
 
 [[ ! " $* " =~ \ (features|kubelet)\  ]] ||
     CGO_ENABLED=0 PATH=$PATH:/usr/local/go/bin go -C "$here/../node/plugins" build -buildvcs=false -ldflags=-s -o "$top/plugins"
+[[ " $* " != *' restart '* ]] ||
+    CGO_ENABLED=0 PATH=$PATH:/usr/local/go/bin go -C "$here/load" build -buildvcs=false -ldflags=-s -o "$top/load"
 
 for part; do
     mkdir "$top/$part"
     SECONDS=0
     env -i -C "$top/$part" PATH="$bin:$PATH" HOME="$top/$part" TESTS="$here" CGROUP="$cgroup-$part" PLUGINS="$top/plugins" \
-        OPENSEARCH="${OPENSEARCH:-}" LOG_LINES="${LOG_LINES:-6000}" \
+        LOAD="$top/load" OPENSEARCH="${OPENSEARCH:-}" LOG_LINES="${LOG_LINES:-6000}" \
         RELEASE_BIN="${RELEASE_BIN:+$(realpath "$RELEASE_BIN")}" MANIFEST="$(realpath "${MONITORING_MANIFEST:-$here/monitoring.yaml}")" \
         unshare "${namespaces[@]}" bash -Eeuo pipefail -c '. "$TESTS/machines.sh"; . "$TESTS/parts/$0.sh"' "$part" </dev/null ||
         { echo "FAILED: $part"; exit 1; }

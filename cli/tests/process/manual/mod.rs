@@ -74,6 +74,11 @@ fn a_server_and_two_agents_run_a_deployment() {
 }
 
 #[test]
+fn a_rolling_restart_of_three_servers_fails_no_request() {
+    run_on_machines("restart");
+}
+
+#[test]
 fn logs_outlive_their_pods_and_are_shipped_exactly_once() {
     run_on_machines("logs");
 }
