@@ -50,7 +50,8 @@ impl Clients {
     /// The client of a controller, which may ask `pace` times as often as others where it has its own.
     pub(crate) fn of(&self, account: &'static str, pace: u32) -> Result<Client, Error> {
         let Some((config, options)) = &self.accounts else { return Ok(self.root().with_own_rate()) };
-        let source = AccountTokens { client: self.root(), account };
+        // A new leader needs all tokens at once, and they would exceed a shared burst.
+        let source = AccountTokens { client: self.root().with_own_rate(), account };
         // With a certificate too we would still be the manager.
         let config = Config { identity: None, login: Login::Tokens(Tokens(Arc::new(source))), ..config.clone() };
         let options = Options {

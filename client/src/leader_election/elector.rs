@@ -1,7 +1,5 @@
 //! Stands for election until it is won.
 
-use std::time::Duration;
-
 use fairlead_api::object::Object;
 use tokio::sync::Notify;
 use tokio::time::Instant;

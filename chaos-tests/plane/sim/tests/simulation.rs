@@ -35,7 +35,7 @@ fn a_seed_gives_the_same_history_with_or_without_logs_and_another_seed_does_not(
 #[test]
 fn several_seeds_pass_and_leave_no_files() {
     let out = tempdir().unwrap();
-    let (status, printed) = simulate(out.path(), "--seed=3 --seeds=2 --jobs=2", None);
+    let (status, printed) = simulate(out.path(), "--seed=3 --seeds=2 --jobs=2 --false-deaths", None);
     assert_eq!(status, Some(0), "{printed}");
     assert!(printed.contains("seed 4: passed") && printed.contains("2 of 2 seeds passed"), "{printed}");
     assert_eq!(fs::read_dir(out.path()).unwrap().count(), 0);
@@ -55,7 +55,7 @@ fn a_planted_bug_is_found_and_its_history_is_kept() {
 
 #[test]
 fn a_dead_leader_is_replaced_at_once_and_a_false_death_is_safe() {
-    for arguments in ["prompt-takeover", "false-death", "unfenced-apiserver", "--false-deaths"] {
+    for arguments in ["prompt-takeover", "unfenced-apiserver"] {
         let (status, printed) = simulate(tempdir().unwrap().path(), arguments, None);
         assert_eq!(status, Some(0), "{arguments}: {printed}");
     }

@@ -12,7 +12,7 @@ use fairlead_plane_workload::{Informing, Kind, Watched, Workload};
 
 use super::build::{
     CONTROLLERS, SCHEDULERS, apiservers, cut_lease_watch, delay, fail, holder, lease_faults, list_watch, partition,
-    plan, proxy, renewals, store, withhold, workloads,
+    plan, proxy, renewals, store, withhold, work, workloads,
 };
 use crate::{Fault, Layout, Plan, Step};
 
@@ -85,15 +85,15 @@ fn leader_fault_sparing_the_first(random: &mut Random, for_ms: u64) -> Step {
     if matches!(step.fault, Fault::Kill | Fault::Terminate) { Step { on: second.into(), ..step } } else { step }
 }
 
-/// Cuts the watches that leaders hold open. Mostly renewals are slow too, so that a standby may replace a live leader.
+/// Cuts the watches that leaders hold open. Mostly renewals are slow too, so that a standby replaces a live leader; and
+/// often some of its writes arrive only afterwards.
 fn false_death(random: &mut Random) -> Step {
     let all = pick(random, &["controllers-*", "scheduler-*"]);
-    let cut = cut_lease_watch(all, random.between(300, 1_500)).once_effective();
-    let step = match random.below(4) {
-        0 => cut,
-        _ => proxy(renewals(Action::Delay(Duration::from_millis(random.between(200, 1_200)))), all, 0).during([cut]),
-    };
-    step.after(random.between(0, 1_000))
+    let cut = cut_lease_watch(all, random.between(1_000, 2_000)).once_effective();
+    let slow = renewals(Action::Delay(Duration::from_millis(random.between(300, 900))));
+    let deposal = proxy(slow, all, 0).during([cut.clone()]);
+    let held = proxy(work(Action::Hold).limit(2), all, 0).once_effective().during([deposal.clone()]);
+    pick(random, &[cut, deposal, held.clone(), held]).after(random.between(0, 1_000))
 }
 
 /// Adds a track to each wave in which live controller managers and schedulers seem dead, at times that the seed picks.

@@ -41,8 +41,9 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         let Some(old) = held(pos).filter(|old| held(settled) == Some(old)) else { continue };
         let since = at.saturating_sub(ms(leader.election.lease_duration_ms));
         let (ready, end) = (if is_clean { pos } else { run.pos_at(at.saturating_add(ms(restart))) }, run.pos_at(due));
-        let rivals =
-            || candidates.values().filter(|it| it.election.lease == *key && it.life.start <= end && pos < it.life.stop);
+        let rivals = || {
+            candidates.values().filter(|it| it.election.lease == *key && it.life.start <= end && ready < it.life.stop)
+        };
         let is_ready = |it: &Candidate<'_>| {
             it.life.runs_throughout(ready, end)
                 && it.calls.iter().any(|call| call.is_watch() && call.request.key.resource == "leases")
