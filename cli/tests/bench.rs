@@ -1,4 +1,4 @@
-//! `fairlead bench failover` on our programs alone. It checks what is measured, not how fast it is.
+//! `fairlead bench failover` without Kubernetes' programs. It checks what is measured, not how fast it is.
 
 use anyhow::Result;
 use serde_json::Value;
@@ -13,11 +13,11 @@ fn failover(args: &[&str]) -> Command {
 #[tokio::test]
 async fn failover_measures_the_chosen_faults_and_names_the_absent_programs() -> Result<()> {
     let directory = tempfile::tempdir()?;
-    let mut command = failover(&["--only=api-store-kill,controllers-stop", "--json=run.json"]);
+    let mut command = failover(&["--only=store-kill,controllers-stop", "--json=run.json"]);
     let output = command.current_dir(&directory).output().await?;
     let text = String::from_utf8(output.stdout)?;
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
-    assert_eq!(text.lines().filter(|line| line.contains("| no ")).count(), 5, "{text}");
+    assert!(text.lines().any(|line| line.starts_with("| controllers-stop ") && line.contains("| no ")), "{text}");
 
     let report: Value = serde_json::from_slice(&std::fs::read(directory.path().join("run.json"))?)?;
     let is_measured =

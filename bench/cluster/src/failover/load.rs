@@ -4,13 +4,14 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
-use fairlead_bench_common::control_plane::until;
+use fairlead_bench_common::control_plane::{self, until};
 use fairlead_bench_common::error::{During as _, Error, Result, require};
 use fairlead_client::cache::InformerOptions;
 use fairlead_client::etcd::{self, Update, kv, mvccpb};
-use fairlead_client::rest::{Client, ListOptions, chain};
+use fairlead_client::rest::{ListOptions, chain};
 use fairlead_client::typed::{Api, Informer};
 use fairlead_typed::core_v1::ConfigMap;
 use futures::StreamExt as _;
@@ -32,6 +33,16 @@ const RECOVERED_WRITES: usize = 10;
 /// How long the writes go on after that.
 const LEAD_OUT: Duration = Duration::from_secs(1);
 const EVENTS_WITHIN: Duration = Duration::from_secs(30);
+/// kube-apiserver serves 100 requests at a time on a connection, and a further one would wait for them.
+const APISERVER_CONNECTIONS: usize = 25;
+const RECONNECT_INTERVAL: Duration = Duration::from_millis(100);
+/// hyper's and h2's words for a request that no server has begun: it never left, came after GOAWAY, or met REFUSED_STREAM.
+/// gRPC's Go library repeats these by itself.
+const NOT_BEGUN: [&str; 3] = [
+    "connection closed",
+    "connection error received: not a result of an error",
+    "stream error received: refused stream before processing any application logic",
+];
 
 /// The writes of one round, whose names are `prefix` and an index.
 pub(super) struct Writer {
@@ -41,11 +52,15 @@ pub(super) struct Writer {
 
 enum Via {
     /// Puts use a client for each member, and reads and the watch the one for all.
-    Store {
-        each: Vec<etcd::Client>,
-        all: etcd::Client,
-    },
-    Apiserver(Api<ConfigMap>),
+    Store { each: Vec<Member>, all: etcd::Client },
+    /// One for each connection.
+    Apiserver(Vec<Api<ConfigMap>>),
+}
+
+struct Member {
+    client: etcd::Client,
+    /// It gets no puts from a failed connect until it responds again.
+    is_down: Cell<bool>,
 }
 
 pub(super) struct Write {
@@ -64,12 +79,30 @@ impl Writer {
     /// The watch begins at the first of `urls`.
     pub(super) fn store(urls: impl Iterator<Item = String>, round: u16) -> Result<Writer> {
         let urls: Vec<_> = urls.collect();
-        let via = Via::Store { each: urls.chunks(1).map(connect).collect::<Result<_>>()?, all: connect(&urls)? };
+        let member = |url| Ok(Member { client: connect(url)?, is_down: Cell::new(false) });
+        let via = Via::Store { each: urls.chunks(1).map(member).collect::<Result<_>>()?, all: connect(&urls)? };
         Ok(Writer { prefix: format!("round-{round}-"), via })
     }
 
-    pub(super) fn apiserver(client: &Client, round: u16) -> Writer {
-        Writer { prefix: format!("round-{round}-"), via: Via::Apiserver(api(client)) }
+    pub(super) async fn apiserver(kubeconfig: &Path, round: u16) -> Result<Writer> {
+        let mut apis = Vec::new();
+        for _ in 0..APISERVER_CONNECTIONS {
+            let api: Api<ConfigMap> = api(&control_plane::connect(kubeconfig)?);
+            api.get("none").await.during("connect to the apiserver")?;
+            apis.push(api);
+        }
+        Ok(Writer { prefix: format!("round-{round}-"), via: Via::Apiserver(apis) })
+    }
+
+    /// Never returns.
+    async fn reconnect(&self) {
+        let Via::Store { each, .. } = &self.via else { return std::future::pending().await };
+        loop {
+            sleep(RECONNECT_INTERVAL).await;
+            for member in each.iter().filter(|member| member.is_down.get()) {
+                member.is_down.set(member.client.status().await.is_err());
+            }
+        }
     }
 
     fn index(&self, name: &str) -> Option<usize> {
@@ -84,18 +117,22 @@ impl Writer {
     async fn write(&self, index: usize) -> std::result::Result<i64, String> {
         let name = format!("{}{index}", self.prefix);
         match &self.via {
-            // As etcd's Go client: the members in turn, and another one only if the put was not sent.
+            // As etcd's Go client: the members in turn, and another one only if none has begun the put.
             Via::Store { each, .. } => {
                 for member in each.iter().cycle().skip(index % each.len()).take(each.len()) {
-                    match member.put(kv::put(name.clone(), "value")).await {
+                    if member.is_down.get() {
+                        continue;
+                    }
+                    match member.client.put(kv::put(name.clone(), "value")).await {
                         Ok(response) => return Ok(response.header.map_or(0, |header| header.revision)),
-                        Err(etcd::Error::Unreachable { .. }) => {}
+                        Err(etcd::Error::Unreachable { .. }) => member.is_down.set(true),
+                        Err(error) if is_not_begun(error.message()) => {}
                         Err(error) => return Err(error.message().to_owned()),
                     }
                 }
                 Err("no member is reachable".to_owned())
             }
-            Via::Apiserver(api) => match api.create(&ConfigMap::named(NAMESPACE, &name)).await {
+            Via::Apiserver(apis) => match apis[index % apis.len()].create(&ConfigMap::named(NAMESPACE, &name)).await {
                 Ok(created) => Ok(revision(&created)),
                 Err(error) => Err(chain(&error).replace(&name, "NAME")),
             },
@@ -115,8 +152,8 @@ impl Writer {
                     }
                 }
             }
-            Via::Apiserver(api) => {
-                let informer = Informer::new(api, InformerOptions::default());
+            Via::Apiserver(apis) => {
+                let informer = Informer::new(&apis[0], InformerOptions::default());
                 let mut changes = informer.changes(None);
                 let read = async {
                     informer.synced().await;
@@ -138,12 +175,17 @@ impl Writer {
                 pairs.iter().filter_map(|it| Some((self.key_index(it)?, (it.mod_revision, it.version)))).collect()
             }
             // A create that is applied twice meets itself, and fails.
-            Via::Apiserver(api) => {
-                let objects = api.list(&ListOptions::default()).await.during("list the ConfigMaps")?;
+            Via::Apiserver(apis) => {
+                let objects = apis[0].list(&ListOptions::default()).await.during("list the ConfigMaps")?;
                 objects.iter().filter_map(|it| Some((self.index(it.name())?, (revision(it), 1)))).collect()
             }
         })
     }
+}
+
+/// h2 appends a GOAWAY's debug data in parentheses.
+fn is_not_begun(message: &str) -> bool {
+    NOT_BEGUN.contains(&message.split_once(" (").map_or(message, |(text, _)| text))
 }
 
 fn revision(object: &ConfigMap) -> i64 {
@@ -205,6 +247,7 @@ pub(super) async fn across(
     let struck = tokio::select! {
         struck = round => struck?,
         Err(error) = writer.watch(&is_watching, &seen) => return Err(error),
+        () = writer.reconnect() => unreachable!("it never returns"),
     };
     let writes = writes.into_inner();
     Ok((Round { errors, ..figures(&writes, struck) }, writes))

@@ -14,6 +14,7 @@ use std::time::Duration;
 use clap::ValueEnum as _;
 use fairlead_assembly::Component;
 use fairlead_bench_common::command::{FAILED, PRECONDITION, print, save, until_interrupted};
+use fairlead_bench_common::control_plane::KUBECONFIG;
 use fairlead_bench_common::error::{During as _, Error, Result};
 use fairlead_bench_common::program::{Program, fairlead_path};
 use fairlead_bench_common::sandbox::Sandbox;
@@ -176,7 +177,7 @@ async fn repeat(sandbox: &Sandbox, programs: &[Program], fault: Fault, repetitio
     for number in 0..repetitions {
         let leader = members.leader().await?;
         let writer = match &apiserver {
-            Some(client) => Writer::apiserver(client, number),
+            Some(_) => Writer::apiserver(&sandbox.directory().join(KUBECONFIG), number).await?,
             None => Writer::store(members.urls_from(leader).skip(usize::from(fault != Fault::StoreRestart)), number)?,
         };
         sandbox.step("writing across the fault");
