@@ -187,11 +187,13 @@ impl Network {
     pub(crate) fn down(&self, host: Host, silent: bool) {
         let mut inner = self.lock();
         let station = &mut inner.stations[host];
-        station.runtime = None;
-        station.services.clear();
+        let refuses = station.runtime.take().is_some() && !silent;
+        let served = std::mem::take(&mut station.services);
         station.life += 1;
         station.silent = silent;
-        let calls = inner.calls.iter().filter(|(_, call)| call.from == host || call.to == host);
+        // A request on its way to a port that was closed earlier is refused when it arrives: it never had a connection.
+        let is_connected = |call: &Call| !refuses || call.body.is_none() || served.contains_key(&call.url);
+        let calls = inner.calls.iter().filter(|(_, call)| call.from == host || call.to == host && is_connected(call));
         let calls: BTreeSet<u64> = calls.map(|(id, _)| *id).collect();
         match silent {
             true => inner.orphans.entry(host).or_default().extend(calls),
