@@ -169,8 +169,8 @@ impl Member {
         self.process.spawn(command, |pid| self.roster.enter(self.name(), pid), move || roster.leave(&name))
     }
 
-    /// Refuses new connections at its peer URL until the next [`spawn`](Self::spawn). Otherwise the proxy accepts for a dead member,
-    /// and its peers have no proof of the death.
+    /// Refuses new connections at its peer URL until the next [`spawn`](Self::spawn). A kill does that; otherwise the proxy accepts for a
+    /// dead member, and its peers have no proof of the death.
     pub fn refuse_peers(&self) {
         self.peer_proxy.set_refusing(true);
     }
@@ -210,6 +210,7 @@ impl Member {
     /// # Errors
     /// When there has been no process.
     pub async fn kill(&self) -> Result<ExitStatus, Error> {
+        self.refuse_peers();
         self.process.kill().await
     }
 
@@ -218,6 +219,7 @@ impl Member {
     /// # Errors
     /// When there is no process.
     pub fn kill_now(&self) -> Result<(), Error> {
+        self.refuse_peers();
         self.process.kill_now()
     }
 
