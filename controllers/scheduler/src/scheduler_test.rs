@@ -361,7 +361,9 @@ async fn only_the_leader_schedules_and_its_successor_starts_from_a_fresh_list() 
     assert_eq!(cluster.requests("/binding").len(), 1);
     stop.cancel();
     first.await.unwrap().unwrap();
-    assert_eq!(cluster.get::<Lease>("kube-system/kube-scheduler").spec().holder_identity().unwrap_or(""), "");
+    // Only a release lets the standby in this early.
+    tokio::time::sleep(Duration::from_millis(10)).await;
+    assert_eq!(cluster.get::<Lease>("kube-system/kube-scheduler").spec().lease_transitions(), Some(1));
     cluster.create(pod("b", "", "1", ""));
     cluster.advance(10).await;
     assert!(why(&cluster, "b").contains("1 Insufficient cpu"));
