@@ -23,7 +23,7 @@ use tower::util::BoxCloneSyncService;
 
 use super::call::Caller;
 use super::network::{Host, Network, Sender};
-use super::world::World;
+use super::world::{STEP, World};
 use crate::cluster::sim::power::{Engines, Plug};
 use crate::cluster::sim::seams::{self, Matter, Tell};
 use crate::fault::MemberFlags;
@@ -310,6 +310,8 @@ impl Fabric for Addresses {
         Box::pin(async move {
             stop.cancelled().await;
             network.withdraw(&url);
+            // As a listener waits for its connections: a request that has arrived in this step has not been polled yet.
+            tokio::time::sleep(STEP).await;
         })
     }
 }

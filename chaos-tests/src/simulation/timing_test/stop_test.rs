@@ -104,10 +104,7 @@ fn stop_without_drain_fails_requests() {
     use fairlead_store::planted::{NamedBug, any_on_this_thread};
     simulate(|cluster| {
         any_on_this_thread(Some(NamedBug::StopWithoutDrain.into()));
-        let mut load = Load::new(cluster);
-        load.run(cluster, HEARTBEAT);
-        load.stop(cluster, cluster.followers[0]);
-        assert_ne!(load.failures(cluster), [""; 0]);
+        assert_ne!(rolling_restart(cluster), [""; 0]);
     });
 }
 
