@@ -201,7 +201,9 @@ mod tests {
 
     async fn start(allowed: &'static str) -> (Server, Takeover, CancellationToken) {
         let (server, stopping) = (Server::new(), CancellationToken::new());
-        let lease = "{metadata: {name: a, labels: {fairlead.io/fenced-term: '3'}}, spec: {holderIdentity: x, leaseTransitions: 3}}";
+        let lease =
+            "{metadata: {name: a, labels: {fairlead.io/fenced-term: '3'}, annotations: {fairlead.io/fenced-holder: x}},
+            spec: {holderIdentity: x, leaseTransitions: 3}}";
         assert_eq!(server.yaml(&format!("POST {URL}"), lease).await.code, 201);
         let objects = Arc::clone(&server.stores);
         let (takeover, marker) = Takeover::new(Arc::new(server.api.clone()), Arc::new(Only(allowed)), objects);

@@ -77,3 +77,41 @@ async fn a_draining_http1_connection_serves_one_more_request_and_outwaits_its_cl
     drop(near);
     draining.await.unwrap();
 }
+
+fn post() -> Request<Body> {
+    Request::post("http://localhost/").body(Body::from("body")).expect("the request is valid")
+}
+
+#[tokio::test]
+async fn a_request_that_meets_a_goaway_is_served_or_known_to_be_unprocessed() {
+    let (near, far) = duplex(4096);
+    let draining = tokio::spawn(Server::default().serve(Box::new(far), handler()).drain());
+    let (mut sender, driver) = client::http2(Box::new(near)).await.unwrap();
+    tokio::spawn(driver);
+    assert!(sender.send_request(post()).await.unwrap().status().is_success());
+    let error = loop {
+        if let Err(error) = sender.send_request(post()).await {
+            break error;
+        }
+    };
+    assert!(client::is_unprocessed(&error), "{error:?}");
+    draining.await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn a_request_whose_connection_breaks_may_have_been_processed() {
+    let ((near, far), arrived) = (duplex(4096), tokio::sync::Notify::new());
+    let hanging = Handler::new(|_| {
+        arrived.notify_one();
+        std::future::pending::<io::Result<Response<String>>>()
+    });
+    let (mut sender, driver) = client::http2(Box::new(near)).await.unwrap();
+    tokio::spawn(driver);
+    let response = sender.send_request(post());
+    // After a GOAWAY that covers the request.
+    let serving = Server::default().serve(Box::new(far), hanging).drain();
+    tokio::time::timeout(std::time::Duration::from_millis(50), serving).await.unwrap_err();
+    arrived.notified().await;
+    let error = response.await.unwrap_err();
+    assert!(!client::is_unprocessed(&error), "{error:?}");
+}

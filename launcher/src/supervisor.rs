@@ -31,8 +31,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A component is then killed, which all of them survive.
 const STOP_WITHIN: Duration = Duration::from_secs(5);
-/// The apiserver first leaves its Service, and then finishes its requests.
-const APISERVER_STOP_WITHIN: Duration = Duration::from_secs(10);
+/// The apiserver and the store first send their clients elsewhere, and then finish their requests.
+const SERVER_STOP_WITHIN: Duration = Duration::from_secs(10);
 /// How long the log of a component that has exited is read.
 const DRAIN_WITHIN: Duration = Duration::from_secs(1);
 /// In the error of a store that rejects its data. It would do so at every start.
@@ -220,11 +220,11 @@ impl Process {
         let status = tokio::select! {
             status = child.wait() => status.during(format_args!("wait for `fairlead {component}`"))?,
             Ok(()) = self.flags.changed() => {
-                terminate(component, child).await;
+                terminate(component, &flags, child).await;
                 return Ok(Ended::RestartRequested);
             }
             () = self.stop.cancelled() => {
-                terminate(component, child).await;
+                terminate(component, &flags, child).await;
                 return Ok(Ended::Stopped);
             }
         };
@@ -277,10 +277,18 @@ fn copy_log(component: &str, reader: PipeReader, file: &dyn Fn(&str), last_line:
     }
 }
 
-async fn terminate(component: &str, mut child: Child) {
+/// How long a component may take to stop.
+fn stop_limit(component: &str, flags: &[OsString]) -> Duration {
+    let delay = flags.iter().rev().find_map(|flag| flag.to_str()?.strip_prefix("--shutdown-delay-duration="));
+    let delay = delay.and_then(|delay| fairlead_gocompat::parse_duration(delay).ok()).unwrap_or_default();
+    let drains = [Component::Apiserver, Component::Store].iter().any(|it| it.command() == component);
+    delay.saturating_add(if drains { SERVER_STOP_WITHIN } else { STOP_WITHIN })
+}
+
+async fn terminate(component: &str, flags: &[OsString], mut child: Child) {
     // The child has not been reaped, so the ID is still its own.
     let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-    let limit = if component == Component::Apiserver.command() { APISERVER_STOP_WITHIN } else { STOP_WITHIN };
+    let limit = stop_limit(component, flags);
     if pid.is_some_and(|pid| kill_process(pid, Signal::TERM).is_ok()) && timeout(limit, child.wait()).await.is_ok() {
         return;
     }
@@ -302,6 +310,13 @@ mod tests {
             starts.pause().map(|pause| pause.as_millis())
         };
         lifetimes.iter().map(pause).collect()
+    }
+
+    #[test]
+    fn the_apiserver_gets_its_shutdown_delay_on_top() {
+        let flags = ["--shutdown-delay-duration=1s", "--shutdown-delay-duration=30s"].map(OsString::from);
+        assert_eq!(stop_limit(Component::Apiserver.command(), &flags), Duration::from_secs(40));
+        assert_eq!(stop_limit(Component::Scheduler.command(), &[]), STOP_WITHIN);
     }
 
     #[test]

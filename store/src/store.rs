@@ -285,12 +285,9 @@ impl Store {
         context.stopping().unready.cancel();
         running.step_down().await;
         if shutdown.is_cancelled() && !planted::is(NamedBug::StopWithoutDrain) {
-            let term = context.consensus.status().term;
             context.drain(async { while clients.join_next().await.is_some() {} }).await;
-            // A leader may have chosen this member before it heard of the stop.
-            if context.consensus.status().term != term {
-                running.step_down().await;
-            }
+            // It may have been a candidate, or a leader may have chosen it before it heard of the stop.
+            running.step_down().await;
         }
         stop.cancel();
         context.tasks().close();

@@ -37,6 +37,7 @@ use crate::discovery::order::Priority;
 use crate::discovery::{Other, Others};
 use crate::endpoints::respond::words;
 use crate::handler::Handler;
+use crate::health::Done;
 use crate::metrics;
 use crate::objects::{Change, Follower, Objects};
 use crate::registry::world::World;
@@ -160,6 +161,8 @@ pub struct Aggregator {
     known: BTreeMap<String, Known>,
     checks: JoinSet<Checked>,
     identities: Identities,
+    /// Told when the APIServices have been listed.
+    listed: Option<Done>,
 }
 
 fn spec(service: &Object) -> Option<&Map> {
@@ -185,7 +188,11 @@ impl Aggregator {
             forwards_redirects: config.forwards_redirects,
         });
         let (checks, identities) = (JoinSet::new(), watch::channel(None).1);
-        Aggregator { objects, world, config, others, routes, known: BTreeMap::new(), checks, identities }
+        Aggregator { objects, world, config, others, routes, known: BTreeMap::new(), checks, identities, listed: None }
+    }
+
+    pub(crate) fn telling(self, listed: Done) -> Aggregator {
+        Aggregator { listed: Some(listed), ..self }
     }
 
     pub(crate) fn renewing(self, identities: Identities) -> Aggregator {
@@ -246,6 +253,9 @@ impl Aggregator {
             Change::Gone(service) => drop(self.known.remove(service.name())),
         }
         self.publish();
+        if let Some(listed) = self.listed.take() {
+            listed.tell();
+        }
     }
 
     fn know(&mut self, service: Arc<Object>) {

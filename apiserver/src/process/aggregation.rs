@@ -11,7 +11,7 @@ use super::{Error, content, read};
 use crate::aggregator::{self, Aggregator, Registration};
 use crate::config::Config;
 use crate::discovery;
-use crate::health::{Check, Component, Etcd};
+use crate::health::{Check, Component, Done, Etcd};
 use crate::metrics::Metrics;
 use crate::objects::Objects;
 use crate::registry::Stores;
@@ -37,6 +37,7 @@ pub(super) fn routes(
     config: &Config,
     stores: &Arc<Stores>,
     others: &discovery::Others,
+    listed: Done,
     metrics: &Metrics,
     tasks: &mut Tasks,
 ) -> Result<Arc<aggregator::Routes>, Error> {
@@ -60,7 +61,8 @@ pub(super) fn routes(
         forwards_redirects: config.forwards_redirects,
         metrics: metrics.aggregation.clone(),
     };
-    let aggregator = Aggregator::new(objects(), Arc::new(Real), settings, others.clone()).renewing(identities);
+    let aggregator =
+        Aggregator::new(objects(), Arc::new(Real), settings, others.clone()).renewing(identities).telling(listed);
     let (routes, registration) = (aggregator.routes(), Registration::new(objects(), stores.resources()));
     tasks.add(Until::Drained, |end| aggregator.run(end));
     tasks.add(Until::Drained, |end| registration.run(end));

@@ -183,7 +183,8 @@ impl Process {
         let (hook, synced) = Hook::new(CRDS_HOOK);
         checks.push((Scope::Hook, Arc::new(hook)));
         let needed = checks.iter().filter(|(_, check)| [ROLES_HOOK, CRDS_HOOK].contains(&check.name()));
-        let needed = needed.map(|(_, check)| Arc::clone(check)).collect();
+        let (api_services, listed) = Hook::new("apiservices");
+        let needed = needed.map(|(_, check)| Arc::clone(check)).chain([Arc::new(api_services) as _]).collect();
         let definitions = crd::Definitions::new(Arc::clone(&stores), Some(synced));
         tasks.add(Until::Drained, |end| definitions.run(end));
         let authorizer = may::authorization(&config.authorization, &objects, roles, &metrics, &mut tasks)?;
@@ -225,7 +226,7 @@ impl Process {
         let tunnels = Arc::clone(&nodes);
         tasks.add(Until::Drained, |end| tunnels.run(end));
         let others = discovery::Others::with_fallback(nodes::discovery());
-        let routes = aggregation::routes(&config, &stores, &others, &metrics, &mut tasks)?;
+        let routes = aggregation::routes(&config, &stores, &others, listed, &metrics, &mut tasks)?;
         let api = Api::new(api::Parts {
             stores: Arc::clone(&stores),
             gate: Arc::new(gate),

@@ -54,6 +54,20 @@ async fn whatever_a_former_leader_writes_is_refused_by_every_apiserver() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_former_leader_is_refused_before_its_request_is_looked_into() {
+    let server = Server::new();
+    assert_eq!(server.yaml(&format!("POST {LEASES}"), "{metadata: {name: boss}}").await.code, 201);
+    let eviction = "{apiVersion: policy/v1, kind: Eviction, metadata: {name: absent}}";
+    for (transitions, code) in [(3, 404), (4, 409)] {
+        lead(&server, "a", transitions).await;
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        let (found, text) =
+            write(&server, "POST /api/v1/namespaces/default/pods/absent/eviction", &[THIRD], eviction).await;
+        assert_eq!(found, code, "{text}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn nobody_leads_by_a_lease_that_is_not_there() {
     let (server, body) = (Server::new(), "{metadata: {name: a}}");
     for (epoch, code) in [("kube-system/boss/0", 409), ("kube-system/boss", 400), ("boss/x", 400), ("a/b/c/1", 400)] {

@@ -5,6 +5,7 @@
 
 mod failover_test;
 mod incident_test;
+mod request_id_test;
 mod stop_test;
 
 use std::time::Duration;

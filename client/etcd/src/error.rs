@@ -204,7 +204,7 @@ fn fate(status: &Status) -> Fate {
         return answered(status.code(), status.message());
     }
     while let Some(error) = source {
-        if error.is::<ConnectError>() {
+        if error.is::<ConnectError>() || fairlead_http::client::is_unprocessed(error) {
             return Fate::NotSent;
         }
         source = error.source();

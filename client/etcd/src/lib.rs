@@ -78,6 +78,9 @@ use transfer::Transfer;
 
 /// How long a write waits for a member that has failed a probe. It cannot be sent again, so a short pause should not fail it.
 const WRITE_GRACE: Duration = Duration::from_secs(2);
+/// How long a write with a request ID waits for the only endpoint to accept connections again, and how often it tries.
+const RESTART_WAIT_MAX: Duration = Duration::from_secs(3);
+const RESTART_POLL: Duration = Duration::from_millis(50);
 
 /// Tokens that one call may try. More than two, because each change of users or roles makes every JWT stale.
 const SESSIONS_MAX: usize = 4;
@@ -252,12 +255,21 @@ impl Client {
         let retry_until =
             if effect == Effect::Repeatable { deadline - self.options.request_timeout / 2 } else { deadline };
         let (mut tried, mut unknown) = (Vec::new(), None);
+        let restart_by = retry_until.min(Instant::now() + RESTART_WAIT_MAX);
+        let awaits_restart = |error: &Error| {
+            let is_lone = effect == Effect::Repeatable && self.endpoints.len() == 1;
+            is_lone && matches!(error, Error::Unreachable { .. }) && Instant::now() < restart_by
+        };
         loop {
             let attempts = tried.len() + 1;
             let endpoint = self.endpoints.next_after(&tried);
             if let Some(check) = self.endpoints.check.as_ref().filter(|_| endpoint.health() != Health::Serving) {
                 match check.confirm(endpoint, deadline.min(Instant::now() + self.options.read_attempt_timeout)).await {
                     Ok(()) => {}
+                    Err(error) if awaits_restart(&error) => {
+                        tokio::time::sleep(RESTART_POLL).await;
+                        continue;
+                    }
                     Err(error) if attempts == attempts_max || Instant::now() >= deadline => {
                         return Err(error.after(unknown));
                     }
@@ -292,6 +304,10 @@ impl Client {
             match &error {
                 Error::Refused { code, .. } if *code != Code::Unavailable => endpoint.answered(),
                 _ => endpoint.failed(),
+            }
+            if awaits_restart(&error) {
+                tokio::time::sleep(RESTART_POLL).await;
+                continue;
             }
             let until = if matches!(error, Error::Unreachable { .. }) { deadline } else { retry_until };
             if !error.can_fail_over(effect) || attempts == attempts_max || Instant::now() >= until {

@@ -232,6 +232,20 @@ async fn a_txn_is_sent_again_only_with_a_request_id_and_stays_unknown_unless_tha
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn only_a_write_with_a_request_id_waits_for_a_lone_member_to_restart() {
+    let client = Cluster::of(&[Member::IsUnreachable]).client.with_request_ids();
+    let source = Client { request_ids: client.request_ids.clone(), ..Cluster::of(&[Member::Answers]).client };
+    let request = Some(pb::request_op::Request::RequestPut(kv::put("a", "1")));
+    let txn = pb::TxnRequest { success: vec![pb::RequestOp { request }], ..Default::default() };
+    for waits in [false, true] {
+        let began = Instant::now();
+        assert!(matches!(client.txn(txn.clone()).await, Err(Error::Unreachable { .. })));
+        assert_eq!(began.elapsed() >= RESTART_WAIT_MAX, waits);
+        source.range(kv::key(probe::KEY)).await.unwrap();
+    }
+}
+
 #[tokio::test]
 async fn a_call_tries_another_member_before_the_same_one_again() {
     let cluster = Cluster::of(&[Member::Answers, Member::Answers]);

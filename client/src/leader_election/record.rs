@@ -9,7 +9,9 @@ use fairlead_api::object::{Map, Object, Value};
 use fairlead_api::time::{Instant, Precision};
 
 use super::Election;
-use super::takeover::{DISCONNECTED_LABEL, FENCED_LABEL, GRACE, has_label, set_label};
+use super::takeover::{
+    DISCONNECTED_LABEL, FENCED_HOLDER, FENCED_LABEL, GRACE, has_label, set_fenced_holder, set_label,
+};
 use crate::planted::{self, Bug};
 
 /// Who leads, since when, and for how long at most without a renewal.
@@ -35,11 +37,13 @@ impl Record {
         let text = |field| spec.text(field).unwrap_or_default().to_owned();
         let number = |field| spec.get(field).and_then(Value::as_int).unwrap_or_default();
         let transitions = number("leaseTransitions");
+        let holder = text("holderIdentity");
+        let holder_consents = lease.annotations().any(|annotation| annotation == (FENCED_HOLDER, holder.as_str()));
         Record {
-            holder: text("holderIdentity"),
+            holder,
             duration: Duration::from_secs(u64::try_from(number("leaseDurationSeconds")).unwrap_or_default()),
             transitions,
-            is_fenced: has_label(lease, FENCED_LABEL, transitions),
+            is_fenced: holder_consents && has_label(lease, FENCED_LABEL, transitions),
             is_disconnected: has_label(lease, DISCONNECTED_LABEL, transitions),
             acquired: text("acquireTime"),
             renewed: text("renewTime"),
@@ -105,6 +109,7 @@ impl Record {
         spec.insert("acquireTime", self.acquired.as_str());
         spec.insert("renewTime", self.renewed.as_str());
         set_label(lease, FENCED_LABEL, self.is_fenced.then_some(self.transitions));
+        set_fenced_holder(lease, self.is_fenced.then_some(self.holder.as_str()));
         set_label(lease, DISCONNECTED_LABEL, self.is_disconnected.then_some(self.transitions));
     }
 

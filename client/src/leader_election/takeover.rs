@@ -17,6 +17,8 @@ use super::record::Record;
 
 /// Says that all writes of this term are fenced.
 pub const FENCED_LABEL: &str = "fairlead.io/fenced-term";
+/// The annotation with the identity that has set [`FENCED_LABEL`]. An edit of the holder alone does not start a new term.
+pub(super) const FENCED_HOLDER: &str = "fairlead.io/fenced-holder";
 /// Says that the leader of this term has lost its connection since its last renewal.
 pub const DISCONNECTED_LABEL: &str = "fairlead.io/disconnected-term";
 /// The query parameter with the leader's `leaseTransitions`, in the watch that it holds open.
@@ -36,6 +38,16 @@ pub fn mark_disconnected(lease: &mut Object, term: i64) -> bool {
 
 pub(super) fn has_label(lease: &Object, label: &str, term: i64) -> bool {
     lease.labels().any(|(key, value)| key == label && value.parse() == Ok(term))
+}
+
+pub(super) fn set_fenced_holder(lease: &mut Object, holder: Option<&str>) {
+    match holder {
+        Some(holder) => drop(lease.metadata_mut().map_entry("annotations").insert(FENCED_HOLDER, holder)),
+        None if lease.annotations().any(|(key, _)| key == FENCED_HOLDER) => {
+            drop(lease.metadata_mut().map_entry("annotations").remove(FENCED_HOLDER))
+        }
+        None => {}
+    }
 }
 
 pub(super) fn set_label(lease: &mut Object, label: &'static str, term: Option<i64>) {

@@ -77,17 +77,20 @@ async fn a_live_leader_contradicts_every_mark() {
 
 #[tokio::test(start_paused = true)]
 async fn consent_does_not_pass_to_a_successor_that_keeps_the_labels() {
-    let server = Server::new([LEASES]);
-    drop(elector(&server.link(), "a").acquire().await);
-    assert!(mark(&server, 0));
-    let mut taken = lease(&server);
-    taken.fields.map_entry("spec").insert("holderIdentity", "upstream");
-    taken.fields.map_entry("spec").insert("leaseTransitions", 1_i64);
-    server.put(taken);
-    assert!(!mark(&server, 0) && !mark(&server, 1));
-    let started = Instant::now();
-    elector(&server.link(), "b").acquire().await;
-    assert!(started.elapsed() >= Duration::from_secs(15));
+    // A handover by `kubectl patch` does not count a transition.
+    for transitions in [1_i64, 0] {
+        let server = Server::new([LEASES]);
+        drop(elector(&server.link(), "a").acquire().await);
+        assert!(mark(&server, 0));
+        let mut taken = lease(&server);
+        taken.fields.map_entry("spec").insert("holderIdentity", "upstream");
+        taken.fields.map_entry("spec").insert("leaseTransitions", transitions);
+        server.put(taken);
+        assert!(!mark(&server, 0) && !mark(&server, 1));
+        let started = Instant::now();
+        elector(&server.link(), "b").acquire().await;
+        assert!(started.elapsed() >= Duration::from_secs(15));
+    }
 }
 
 #[tokio::test(start_paused = true)]

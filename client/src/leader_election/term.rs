@@ -69,7 +69,8 @@ impl Leadership {
         let tell = |notice| match notice {
             Notice::Unsupported => self.withdraw_consent(),
             _ if planted::is(Bug::MarkUnanswered) => {}
-            Notice::Changed(record) if !record.is_disconnected && record.transitions == term => {}
+            Notice::Changed(record)
+                if !record.is_disconnected && record.transitions == term && record.holder == election.identity => {}
             Notice::Changed(_) => self.renew_by(Instant::now()),
             // The next watch may come too late to show the mark.
             Notice::Broken => self.renew_by(Instant::now() + GRACE / 2),

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use fairlead_api::body::{self, Form};
 use fairlead_api::json::Unknown;
 use fairlead_api::status::{Reason, Status};
+use fairlead_http::client::is_unprocessed;
 use fairlead_task::SpawnBoxed as _;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, USER_AGENT};
 use http::{HeaderMap, Method, Request, Response, StatusCode, Uri};
@@ -383,7 +384,9 @@ impl Client {
     ) -> Result<Response<Incoming>, Error> {
         let code = response.as_ref().ok().map(Response::status);
         self.observe(call, started, code.as_ref().map_or(NO_CODE, StatusCode::as_str));
-        let response = response.map_err(|error| match error.is_connect() {
+        let is_repeatable = call.method == Method::GET || call.body.as_ref().is_some_and(|(_, body)| !body.is_empty());
+        let is_unsent = |error: &legacy::Error| error.is_connect() || is_repeatable && is_unprocessed(error);
+        let response = response.map_err(|error| match is_unsent(&error) {
             true => Error::Unreachable { server: self.shared.server.to_string(), source: error.into() },
             false => unanswered(call, error),
         })?;

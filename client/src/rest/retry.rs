@@ -3,7 +3,7 @@
 //! | what happened | read | write |
 //! |---|---|---|
 //! | an answer that says when to come again (429 or 5xx with `Retry-After`) | then, up to [`ASKED_MAX`] times | the same: the server has done nothing |
-//! | no connection | soon, up to [`UNASKED_MAX`] times | the same: nothing was sent |
+//! | no connection, or one that the server closed before it took the request | soon, up to [`UNASKED_MAX`] times | the same: it has had no effect |
 //! | sent, and no answer | soon, up to [`UNASKED_MAX`] times | never: it may have taken effect |
 //! | any other answer | never | never |
 //!

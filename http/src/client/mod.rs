@@ -49,3 +49,18 @@ pub fn http2_with(
     let handshake = builder.handshake::<_, Body>(Transport::new(stream));
     handshake.map_ok(|(sender, connection)| (sender, connection.boxed())).boxed()
 }
+
+/// Whether a request with a body, or one that only reads, failed without effect because its connection was closing: it never
+/// left, or the server has declared that it did not process it (RFC 9113, section 8.7).
+///
+/// hyper can report a GOAWAY after it has sent a request's headers, but not after it has sent a part of the body.
+pub fn is_unprocessed(error: &(dyn std::error::Error + 'static)) -> bool {
+    let is_declined = |error: &h2::Error| match error.reason() {
+        Some(h2::Reason::NO_ERROR) => error.is_remote() && error.is_go_away(),
+        Some(h2::Reason::REFUSED_STREAM) => error.is_remote() && error.is_reset(),
+        _ => false,
+    };
+    std::iter::successors(Some(error), |error| error.source()).any(|error| {
+        error.downcast_ref().is_some_and(hyper::Error::is_canceled) || error.downcast_ref().is_some_and(is_declined)
+    })
+}

@@ -1,6 +1,7 @@
 //! The node: this member's openraft, its peers and its queues, as one thing that the services can ask.
 
 use std::path::PathBuf;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -67,6 +68,8 @@ pub struct Node {
     fitness: Fitness,
     pub(super) appended: Appended,
     pub(super) streams: Streams,
+    /// The last term in which this member has tried to hand over before it stops.
+    pub(super) stepped_down_in: AtomicU64,
     /// Set once this member has tried to found its cluster at this binary's version.
     pub(super) founded: OnceCell<()>,
     /// One incoming snapshot at a time: each fills a whole state.
@@ -79,7 +82,7 @@ impl Node {
     pub(super) fn new(parts: Parts) -> Arc<Self> {
         let queue = Queue::new(parts.inflight_bytes_max);
         let (reads, incoming) = (reads::Queue::default(), Arc::new(Semaphore::new(1)));
-        let (fitness, appended, streams, founded, fatal) = Default::default();
+        let (fitness, appended, streams, stepped_down_in, founded, fatal) = Default::default();
         Arc::new(Self {
             parts,
             queue,
@@ -88,6 +91,7 @@ impl Node {
             fitness,
             appended,
             streams,
+            stepped_down_in,
             founded,
             incoming,
             fatal,

@@ -127,11 +127,17 @@ async fn attempt(node: &Node, term: Term, is_bound: bool, entry: Bytes) -> Resul
         }
         node.peers().propose(term.leader, is_bound.then_some(term.number), entry).await
     };
-    let is_later = |named: &Term| named.number > term.number;
+    let superseded = async {
+        node.wait_for_term(&|named| named.number > term.number).await;
+        if !is_bound {
+            // Only its response can allow another attempt.
+            tokio::time::sleep(2 * node.timing().heartbeat).await;
+        }
+    };
     // A leader that hangs never responds.
     tokio::select! {
         biased;
         outcome = sent => outcome,
-        _ = node.wait_for_term(&is_later) => Ok(Forwarded::Unknown),
+        () = superseded => Ok(Forwarded::Unknown),
     }
 }

@@ -1,7 +1,7 @@
 //! openraft's settings from etcd's two flags.
 //!
-//! A follower campaigns when the leader's lease (`election_timeout_max`) and a random part of [min, max) have passed since
-//! it last heard from it. With etcd's defaults (100 ms, 1 s) that is 1.25 to 1.7 s after the last append; in etcd 1 to 2 s.
+//! Unless `failover` is earlier, a follower campaigns when the leader's lease (`election_timeout_max`) and a random part of
+//! [min, max) have passed since it last heard from it. With etcd's defaults (100 ms, 1 s) that is after 1.25 to 1.7 s.
 //! A pre-vote has `election_timeout_min` for its round trip: 400 ms. A sync may take a whole election timeout.
 
 use std::time::Duration;

@@ -1,8 +1,10 @@
 //! Leadership handed over: by `MoveLeader`, and before this member stops.
 
 use futures::stream::{FuturesUnordered, StreamExt};
-use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::{Instant as _, ServerState};
+use std::cmp::Reverse;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -10,8 +12,11 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::consensus::{MemberId, Unserved};
 use super::node::Node;
 
-/// Once a voter has responded, a stopping leader waits this long for one that has more of the log.
+/// Once a voter has responded, a stopping leader waits this long for a better one.
 const BETTER_VOTER_WAIT: Duration = Duration::from_millis(50);
+
+/// A voter that lacks more entries is chosen only by its log, since writes pause until it has caught up.
+const LAG_ENTRIES_MAX: u64 = 16;
 
 /// Between two questions whether the target of a transfer leads.
 const STATUS_POLL: Duration = Duration::from_millis(5);
@@ -59,13 +64,16 @@ pub(super) async fn move_leader(node: &Node, target: MemberId) -> Result<(), Uns
     timeout(node.budget(), moved).await.map_err(|_| Unserved::TransferTimeout)?
 }
 
-/// Hands leadership to the voter in contact that has the most of the log, if this member leads and there is another. Bounded.
+/// Hands leadership to the best voter in contact, if this member leads and there is another. Bounded, and tried once in a term.
 pub(super) async fn step_down(node: &Node, most: Duration) {
-    if !node.leads() {
+    let (me, began) = (node.identity().member, Instant::now());
+    if node.raft().server_metrics().borrow_watched().state == ServerState::Candidate {
+        timeout(most / 4, node.wait_for_leader()).await.ok();
+    }
+    let term = node.observed().position().term;
+    if !node.leads() || node.stepped_down_in.swap(term, Ordering::Relaxed) == term {
         return;
     }
-    let me = node.identity().member;
-    let began = Instant::now();
     let Some(target) = successor(node, most / 2).await else { return };
     let most = most.saturating_sub(began.elapsed());
     if node.raft().trigger().transfer_leader(target).await.is_err() {
@@ -75,30 +83,26 @@ pub(super) async fn step_down(node: &Node, most: Duration) {
     tracing::info!(target: "raft", to = %MemberId(target), moved, "transferred leadership before stopping");
 }
 
-/// Of the other voters that respond to a probe within `most` and are not stopping, the one with the most of the log. If all are
-/// slower than that, the one that last acknowledged this leader, within its lease.
+/// Of the other voters that respond to a probe within `most` and are not stopping: a fit one, with the highest priority and the
+/// most of the log. If all are slower than that, the one that last acknowledged this leader, within its lease.
 async fn successor(node: &Node, most: Duration) -> Option<u64> {
-    let replication = node.raft().metrics().borrow_watched().replication.clone()?;
-    let matching = |id: u64| replication.get(&id).copied().flatten();
+    let (applied, replication) = (node.applied(), node.raft().metrics().borrow_watched().replication.clone()?);
     let mut pending: Vec<u64> = node.raft().voter_ids().filter(|id| *id != node.identity().member).collect();
     // Longer than the loop waits, so that a slow voter stays pending.
-    let probe = |id| async move {
-        let bulletin = node.peers().bulletin_of(id, 2 * most).await;
-        (id, bulletin.is_some_and(|it| it.is_none_or(|it| !it.stopping)))
-    };
+    let probe = |id| async move { (id, node.peers().bulletin_of(id, 2 * most).await) };
     let mut probes: FuturesUnordered<_> = pending.iter().copied().map(probe).collect();
     let (mut best, mut deadline) = (None, Instant::now() + most);
-    while let Ok(Some((id, is_willing))) = timeout_at(deadline, probes.next()).await {
+    while let Ok(Some((id, response))) = timeout_at(deadline, probes.next()).await {
         pending.retain(|other| *other != id);
-        if is_willing {
-            best = best.max(Some((matching(id), id)));
-            deadline = deadline.min(Instant::now() + BETTER_VOTER_WAIT);
-        }
-        if best.is_some_and(|(matched, _)| pending.iter().all(|other| matching(*other) <= matched)) {
-            break;
-        }
+        let Some(bulletin) = response.map(Option::unwrap_or_default).filter(|it| !it.stopping) else { continue };
+        let matched = replication.get(&id).copied().flatten();
+        let is_current = matched.is_some_and(|matched| matched.index() + LAG_ENTRIES_MAX >= applied);
+        let standing =
+            is_current.then(|| (Reverse(bulletin.vitals.problem(node.timing().election)), bulletin.priority));
+        best = best.max(Some((standing, matched, id)));
+        deadline = deadline.min(Instant::now() + BETTER_VOTER_WAIT);
     }
-    best.map(|(_, id)| id).or_else(|| last_heard(node, pending))
+    best.map(|(.., id)| id).or_else(|| last_heard(node, pending))
 }
 
 fn last_heard(node: &Node, voters: Vec<u64>) -> Option<u64> {

@@ -76,6 +76,14 @@ impl Fence {
         Ok(Unchanged { key: self.lease.clone(), revision: stored.revision })
     }
 
+    /// Fails if the leader is known to be deposed. It may still be deposed before its write.
+    pub(super) async fn precheck(&self) -> Result<(), Error> {
+        match self.check(At::Any).await {
+            Err(Error::Fenced { .. } | Error::Deposed { .. }) => self.check(At::MostRecent).await.map(drop),
+            other => other.map(drop),
+        }
+    }
+
     /// Writes as [`Storage::swap`] does, if the leader still leads.
     ///
     /// # Errors

@@ -10,6 +10,7 @@ use fairlead_api::time::Instant;
 use fairlead_api::user::User;
 use fairlead_kinds::{Context, Part};
 
+use super::errors::About;
 use super::fence::Fence;
 use crate::admission::{Operation, Plugin, Review, Rounds, Step, Times};
 use crate::authz::{Attributes, Authorizer, ResourceTarget, Target};
@@ -199,6 +200,11 @@ impl Terms {
         object: Object,
         old: Option<&Arc<Object>>,
     ) -> Result<Object, Status> {
+        if let Some(fence) = self.fence.as_ref().filter(|_| !self.dry_run) {
+            // What follows may charge a quota or a disruption budget, which the fence would not take back.
+            let about = About { resource: &place.resource, name: &place.name, verb: "update" };
+            fence.precheck().await.map_err(|error| about.explain(error))?;
+        }
         if self.gate.plugins.is_empty() {
             return Ok(object);
         }

@@ -27,6 +27,8 @@ const NAMES: [&str; 2] = ["c1", "c2"];
 const IMAGE: &str = "registry.invalid/web:1";
 /// What both programs log when they become candidates.
 const CANDIDATE_LINE: &str = "attempting to acquire";
+/// And when they become the leader.
+const LEADER_WORD: &str = "acquired";
 
 pub(super) async fn repeat(
     sandbox: &Sandbox,
@@ -47,6 +49,9 @@ pub(super) async fn repeat(
             let [leader, standby] = [number, number + 1].map(|turn| NAMES[usize::from(turn % 2)]);
             start(sandbox, standby, program).await?;
             sleep(lead_in(number)).await;
+            if sandbox.log(standby).contains(LEADER_WORD) {
+                return Err(Error::new("the standby took over before the fault".to_owned()));
+            }
             sandbox.step("waiting for the standby to take over");
             let struck = Instant::now();
             sandbox.signal(leader, signal).await?;

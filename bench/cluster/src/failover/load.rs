@@ -36,13 +36,6 @@ const EVENTS_WITHIN: Duration = Duration::from_secs(30);
 /// kube-apiserver serves 100 requests at a time on a connection, and a further one would wait for them.
 const APISERVER_CONNECTIONS: usize = 25;
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(100);
-/// hyper's and h2's words for a request that no server has begun: it never left, came after GOAWAY, or met REFUSED_STREAM.
-/// gRPC's Go library repeats these by itself.
-const NOT_BEGUN: [&str; 3] = [
-    "connection closed",
-    "connection error received: not a result of an error",
-    "stream error received: refused stream before processing any application logic",
-];
 
 /// The writes of one round, whose names are `prefix` and an index.
 pub(super) struct Writer {
@@ -126,7 +119,6 @@ impl Writer {
                     match member.client.put(kv::put(name.clone(), "value")).await {
                         Ok(response) => return Ok(response.header.map_or(0, |header| header.revision)),
                         Err(etcd::Error::Unreachable { .. }) => member.is_down.set(true),
-                        Err(error) if is_not_begun(error.message()) => {}
                         Err(error) => return Err(error.message().to_owned()),
                     }
                 }
@@ -181,11 +173,6 @@ impl Writer {
             }
         })
     }
-}
-
-/// h2 appends a GOAWAY's debug data in parentheses.
-fn is_not_begun(message: &str) -> bool {
-    NOT_BEGUN.contains(&message.split_once(" (").map_or(message, |(text, _)| text))
 }
 
 fn revision(object: &ConfigMap) -> i64 {

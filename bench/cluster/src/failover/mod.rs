@@ -182,6 +182,9 @@ async fn repeat(sandbox: &Sandbox, programs: &[Program], fault: Fault, repetitio
         };
         sandbox.step("writing across the fault");
         let strike = async {
+            if members.leader().await? != leader {
+                return Err(Error::new("the leader changed before the fault".to_owned()));
+            }
             members.signal(leader, fault.signal()).await?;
             if fault == Fault::StoreRestart {
                 members.start_member(leader)?;

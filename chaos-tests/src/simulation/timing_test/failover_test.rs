@@ -69,9 +69,9 @@ impl Cluster {
         self.status(host).leader == self.id(host)
     }
 
-    fn restart_with_priority(&mut self, host: Host) {
+    fn restart_with_priority(&mut self, host: Host, priority: u32) {
         self.stage.take_down(host, false);
-        self.stage.member(host).options.cluster.leader_priority = 1;
+        self.stage.member(host).options.cluster.leader_priority = priority;
         self.stage.bring_up(host).unwrap();
     }
 }
@@ -107,13 +107,13 @@ fn killed_leader_is_replaced_within_100_ms_and_no_put_fails() {
 }
 
 #[test]
-fn idle_leader_that_is_killed_after_a_reset_is_replaced_within_a_heartbeat_more() {
+fn idle_leader_that_is_killed_after_a_reset_is_replaced_once_its_heartbeats_stop() {
     simulate(|cluster| {
         cluster.inject(Blow::Reset, cluster.leader);
         cluster.stage.steps(ELECTION_TIMEOUT).unwrap();
         cluster.inject(Blow::Kill, cluster.leader);
         let pause = cluster.longest_pause(cluster.followers[0], ELECTION_TIMEOUT);
-        assert!(pause <= HEARTBEAT + KILL_PAUSE_MAX, "puts paused for {pause} ms");
+        assert!(pause <= 3 * HEARTBEAT + KILL_PAUSE_MAX, "puts paused for {pause} ms");
     });
 }
 
@@ -219,15 +219,36 @@ fn firewall_between_the_leader_and_one_follower_raises_no_term() {
 }
 
 #[test]
-fn refusals_are_no_proof_of_death_while_the_leader_s_streams_are_open() {
+fn refusals_are_no_proof_of_death_while_the_leader_is_heard() {
+    for has_streams in [true, false] {
+        simulate(|cluster| {
+            cluster.longest_pause(cluster.leader, HEARTBEAT);
+            cluster.stage.steps(HEARTBEAT).unwrap();
+            if !has_streams {
+                cluster.inject(Blow::Reset, cluster.leader);
+                cluster.stage.steps(ELECTION_TIMEOUT).unwrap();
+            }
+            for follower in &cluster.followers {
+                cluster.stage.world.network.refuse(*follower, cluster.leader);
+            }
+            // After an election timeout, a leader that cannot be dialled hands over.
+            cluster.stage.steps(LEADER_LEASE).unwrap();
+            assert_eq!(cluster.elections(cluster.leader), 0, "has_streams: {has_streams}");
+        });
+    }
+}
+
+#[test]
+fn member_that_has_not_heard_a_leader_since_its_start_is_no_witness() {
     simulate(|cluster| {
+        let (restarted, network) = (cluster.followers[0], cluster.stage.world.network.clone());
         cluster.longest_pause(cluster.leader, HEARTBEAT);
-        for follower in &cluster.followers {
-            cluster.stage.world.network.refuse(*follower, cluster.leader);
-        }
-        // After an election timeout, a leader that cannot be dialled hands over.
-        cluster.stage.steps(LEADER_LEASE).unwrap();
-        assert_eq!(cluster.elections(cluster.leader), 0);
+        network.refuse(cluster.leader, restarted);
+        cluster.restart_with_priority(restarted, 0);
+        cluster.stage.steps(HEARTBEAT).unwrap();
+        cluster.inject(Blow::Kill, cluster.leader);
+        cluster.stage.steps(LEADER_LEASE / 2).unwrap();
+        assert_eq!(cluster.elections(cluster.followers[1]), 0);
     });
 }
 
@@ -235,7 +256,9 @@ fn refusals_are_no_proof_of_death_while_the_leader_s_streams_are_open() {
 fn leadership_moves_to_the_member_with_the_highest_priority_and_stays() {
     simulate(|cluster| {
         let (mut load, preferred) = (Load::default(), cluster.followers[0]);
-        cluster.restart_with_priority(preferred);
+        cluster.restart_with_priority(cluster.followers[1], 1);
+        cluster.stage.steps(ELECTION_TIMEOUT).unwrap();
+        cluster.restart_with_priority(preferred, 2);
         cluster.stage.steps(PRIORITY_DELAY).unwrap();
         assert!(cluster.leads(cluster.leader));
         load.run(cluster, &[cluster.leader], SURVEYS);
@@ -247,13 +270,27 @@ fn leadership_moves_to_the_member_with_the_highest_priority_and_stays() {
 }
 
 #[test]
+fn stopping_leader_hands_over_to_the_highest_priority() {
+    for preferred in [0, 1] {
+        simulate(|cluster| {
+            let preferred = cluster.followers[preferred];
+            cluster.restart_with_priority(preferred, 1);
+            cluster.stage.steps(ELECTION_TIMEOUT).unwrap();
+            cluster.stage.expect_down(cluster.leader, |member| member.terminate());
+            cluster.stage.steps(HEARTBEAT).unwrap();
+            assert!(cluster.leads(preferred));
+        });
+    }
+}
+
+#[test]
 fn preferred_member_that_keeps_crashing_does_not_lead() {
     holds_unless(
         "priority-without-delay",
         |_| {},
         |cluster| {
             for _ in 0..3 {
-                cluster.restart_with_priority(cluster.followers[0]);
+                cluster.restart_with_priority(cluster.followers[0], 1);
                 cluster.stage.steps(3 * ELECTION_TIMEOUT).unwrap();
             }
             cluster.elections(cluster.leader) == 0

@@ -1,8 +1,5 @@
 //! Time bounds under incidents, at the default timeouts.
 
-#[path = "request_id_test.rs"]
-mod request_id_test;
-
 use fairlead_store::simulated::set_sync_delay;
 
 use super::*;

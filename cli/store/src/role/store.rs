@@ -32,8 +32,9 @@ const GOFAIL_FAILPOINTS: &str = "GOFAIL_FAILPOINTS";
 /// gofail's variable with the loopback address on which failpoints can be armed.
 const GOFAIL_HTTP: &str = "GOFAIL_HTTP";
 
-/// A server that has not ended within this time after the first signal is left to its crash safety.
-const SHUTDOWN_MAX: Duration = Duration::from_millis(1_400);
+/// A server that has not ended within this time after the first signal is left to its crash safety. It exceeds the sum
+/// of the stages of a planned stop (`docs/design/process.md`).
+const SHUTDOWN_MAX: Duration = Duration::from_secs(5);
 
 /// Runs the role with the words that follow its name.
 pub fn run(args: Vec<OsString>) -> ExitCode {

@@ -29,6 +29,8 @@ pub(super) use rule::Witness;
 
 /// The first pause after a call to the leader's address has broken off. A dying process closes its sockets one by one.
 const REDIAL_MIN: Duration = Duration::from_millis(1);
+/// A message that is handled so soon after the stream has closed was sent before that.
+const LATE_MESSAGE_MAX: Duration = Duration::from_millis(10);
 /// Election timeouts of silence after which only openraft's timers go on.
 const SILENT_ELECTIONS_MAX: u32 = 3;
 
@@ -45,33 +47,35 @@ enum Cause {
     Silence,
 }
 
-/// The number of append streams that each peer has open to this member.
+/// The append streams of each peer to this member.
 #[derive(Default)]
-pub(super) struct Streams(watch::Sender<BTreeMap<u64, usize>>);
+pub(super) struct Streams(watch::Sender<BTreeMap<u64, PeerStreams>>);
+
+#[derive(Clone, Copy, Default)]
+struct PeerStreams {
+    open: usize,
+    last_closed: Option<Instant>,
+}
 
 /// Counts in [`Streams`] until it is dropped.
-pub(super) struct OpenStream(watch::Sender<BTreeMap<u64, usize>>, u64);
+pub(super) struct OpenStream(watch::Sender<BTreeMap<u64, PeerStreams>>, u64);
 
 impl Streams {
     pub(super) fn open(&self, peer: u64) -> OpenStream {
-        self.0.send_modify(|open| *open.entry(peer).or_default() += 1);
+        self.0.send_modify(|all| all.entry(peer).or_default().open += 1);
         OpenStream(self.0.clone(), peer)
     }
 
-    fn is_open(&self, peer: u64) -> bool {
-        self.0.borrow().contains_key(&peer)
-    }
-
-    async fn closed(&self, peer: u64) {
-        self.0.subscribe().wait_for(|open| !open.contains_key(&peer)).await.expect("the sender lives in this");
+    fn of(&self, peer: u64) -> PeerStreams {
+        self.0.borrow().get(&peer).copied().unwrap_or_default()
     }
 }
 
 impl Drop for OpenStream {
     fn drop(&mut self) {
-        self.0.send_modify(|open| {
-            open.entry(self.1).and_modify(|count| *count -= 1);
-            open.retain(|_, count| *count > 0);
+        self.0.send_modify(|all| {
+            let streams = all.entry(self.1).or_default();
+            (streams.open, streams.last_closed) = (streams.open - 1, Some(Instant::now()));
         });
     }
 }
@@ -119,12 +123,11 @@ async fn await_death(node: &Node, term: Term) {
     let timing = node.timing();
     loop {
         let mut streams = node.streams.0.subscribe();
-        let is_recent = node.heard().ever() && node.heard().silent_for() < timing.election;
-        let is_suspected = simulated::detector_lie().unwrap_or(is_recent && !node.streams.is_open(term.leader));
+        let is_recent = node.heard().silent_for() < timing.election;
+        let is_suspected = simulated::detector_lie().unwrap_or(is_recent && node.is_disconnected(term.leader));
         if is_suspected && is_candidate(node, Suspicion { term, cause: Cause::Death }).await {
             return;
         }
-        // A leader that has nothing to send does not reopen its stream, and so could not close it.
         timeout(timing.heartbeat, streams.changed()).await.ok();
     }
 }
@@ -139,7 +142,6 @@ async fn await_silence(node: &Node, term: Term) {
             continue;
         }
         if silent_for < SILENT_ELECTIONS_MAX * timing.election
-            && node.heard().ever()
             && is_candidate(node, Suspicion { term, cause: Cause::Silence }).await
         {
             node.raft().trigger().elect(true).await.ok();
@@ -177,6 +179,10 @@ async fn is_candidate(node: &Node, suspicion: Suspicion) -> bool {
 impl Node {
     /// This member's standing for the election, if it shares the suspicion.
     pub(super) async fn witness(&self, Suspicion { term, cause }: Suspicion) -> Option<Witness> {
+        // A member that has started from an old copy of its disk learns that only from a leader's call (`voting`).
+        if !self.heard().ever() {
+            return None;
+        }
         let is_lost = match (cause, simulated::detector_lie()) {
             (Cause::Silence, _) => self.heard().silent_for() >= self.timing().lease(),
             (Cause::Death, Some(lie)) => lie,
@@ -192,22 +198,31 @@ impl Node {
         let voting = self.voting();
         Some(Witness {
             last_log_id: state.last_log_id.max(forgotten).map(|id| (term_of(&id), id.index())),
-            may_campaign: self.heard().ever() && voting.may_campaign() && !voting.is_paused() && !voting.is_stopping(),
+            may_campaign: voting.may_campaign() && !voting.is_paused() && !voting.is_stopping(),
             is_fit: self.problem().is_none(),
             priority: self.fitness().priority(),
         })
     }
 
+    /// Whether the leader's stream is closed, and it sends no heartbeats either: an idle leader does not reopen its stream.
+    fn is_disconnected(&self, leader: u64) -> bool {
+        let (streams, silent_for) = (self.streams.of(leader), self.heard().silent_for());
+        let is_silent_since =
+            streams.last_closed.is_some_and(|closed| silent_for + LATE_MESSAGE_MAX >= closed.elapsed());
+        streams.open == 0 && (is_silent_since || silent_for > 2 * self.timing().heartbeat)
+    }
+
     /// A closed stream or a time-out alone is no evidence, nor is a refusal alone: a firewall may send it.
     async fn sees_death(&self, term: Term) -> bool {
-        let mut pause = REDIAL_MIN;
+        let (mut pause, mut streams) = (REDIAL_MIN, self.streams.0.subscribe());
         loop {
-            self.streams.closed(term.leader).await;
-            if let Some(is_gone) = self.peers().is_gone(term).await {
-                return is_gone && !self.streams.is_open(term.leader);
+            if self.is_disconnected(term.leader)
+                && let Some(is_gone) = self.peers().is_gone(term).await
+            {
+                return is_gone && self.is_disconnected(term.leader);
             }
-            sleep(pause).await;
-            pause *= 2;
+            timeout(pause, streams.changed()).await.ok();
+            pause = (2 * pause).min(self.timing().heartbeat / 4);
         }
     }
 }

@@ -3,12 +3,13 @@
 //! The voter must have been fit to lead in every survey for a while. That delay doubles each time it loses the leadership
 //! again, so a preferred member that keeps failing does not take the cluster down with it each time.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::rule::{Report, Survey};
+use super::rule::Survey;
 use crate::planted::{self, NamedBug};
 
 /// The first delay, in election timeouts.
@@ -45,12 +46,16 @@ impl Preferred {
     pub(super) fn successor(&mut self, survey: &Survey, losses: &Losses, now: Instant) -> Option<u64> {
         let preferred = survey.preferred();
         self.0 = preferred.iter().map(|(id, _)| (*id, self.0.get(id).copied().unwrap_or(now))).collect();
-        let is_due = |(id, report): &(u64, &Report)| {
+        let waits = preferred.into_iter().map(|(id, report)| {
             // It may have restarted between two surveys.
-            let fit_for = (now - self.0[id]).min(report.uptime);
-            fit_for >= losses.delay(*id, now, survey.election) || planted::is(NamedBug::PriorityWithoutDelay)
-        };
-        preferred.into_iter().filter(is_due).max_by_key(|(_, report)| report.priority).map(|(id, _)| id)
+            let fit_for = (now - self.0[&id]).min(report.uptime);
+            let is_skipped = planted::is(NamedBug::PriorityWithoutDelay);
+            let delay = if is_skipped { Duration::ZERO } else { losses.delay(id, now, survey.election) };
+            (report.priority, Reverse(delay.saturating_sub(fit_for)), id)
+        });
+        // A higher priority that is almost due is waited for, which saves a second transfer.
+        let (_, Reverse(wait), id) = waits.filter(|(_, Reverse(wait), _)| *wait <= 2 * survey.election).max()?;
+        wait.is_zero().then_some(id)
     }
 }
 

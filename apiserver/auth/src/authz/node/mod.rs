@@ -9,11 +9,14 @@ mod graph;
 mod references;
 
 use std::sync::{PoisonError, RwLock};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use fairlead_api::gvk::GroupResource;
 use fairlead_api::text::quote;
 use fairlead_api::user::User;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use self::graph::{Graph, Kind};
@@ -27,6 +30,8 @@ const SLICES: GroupResource = GroupResource::of("resource.k8s.io", "resourceslic
 
 const USER_PREFIX: &str = "system:node:";
 const GROUP: &str = "system:nodes";
+/// For how long after the start a refusal waits for the first lists. They may show that the node has the right.
+const LOAD_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Decides about nodes.
 #[derive(Debug)]
@@ -34,11 +39,13 @@ pub struct Node {
     graph: RwLock<Graph>,
     /// What every node may of things that are nobody's in particular.
     rules: Vec<Rule>,
+    /// Until when to wait, while the first lists are loading.
+    loading: watch::Sender<Option<Instant>>,
 }
 
 impl Default for Node {
     fn default() -> Node {
-        Node { graph: RwLock::default(), rules: bootstrap::node_rules() }
+        Node { graph: RwLock::default(), rules: bootstrap::node_rules(), loading: watch::Sender::new(None) }
     }
 }
 
@@ -54,6 +61,8 @@ impl Node {
     pub async fn follow(&self, objects: &dyn Objects, shutdown: &CancellationToken) {
         let [mut pods, mut volumes, mut attachments, mut slices] =
             [PODS, VOLUMES, ATTACHMENTS, SLICES].map(|resource| objects.follow(&resource));
+        let mut unlisted = vec![PODS, VOLUMES, ATTACHMENTS, SLICES];
+        self.loading.send_replace(Some(Instant::now() + LOAD_WAIT_MAX));
         loop {
             let (resource, change) = tokio::select! {
                 biased;
@@ -64,7 +73,18 @@ impl Node {
                 change = pods.next() => (PODS, change),
             };
             self.learn(&resource, change);
+            unlisted.retain(|other| *other != resource);
+            self.loading.send_if_modified(|until| unlisted.is_empty() && until.take().is_some());
         }
+    }
+
+    async fn decide_when_loaded(&self, node: &str, asked: &Attributes) -> Verdict {
+        let loading = *self.loading.borrow();
+        let verdict = self.decide(node, asked);
+        let Some(until) = loading.filter(|_| verdict.is_err()) else { return verdict };
+        let mut loading = self.loading.subscribe();
+        drop(timeout_at(until, loading.wait_for(Option::is_none)).await);
+        self.decide(node, asked)
     }
 
     fn learn(&self, resource: &GroupResource, change: Change) {
@@ -256,7 +276,7 @@ impl Authorizer for Node {
         let verdict = match user.name.strip_prefix(USER_PREFIX).filter(|_| is_node(user)) {
             None => no(""),
             Some("") => no(format!("unknown node for user {}", quote(&user.name))),
-            Some(node) => self.decide(node, attributes),
+            Some(node) => self.decide_when_loaded(node, attributes).await,
         };
         verdict.map_or_else(Decision::NoOpinion, |()| Decision::Allow(String::new()))
     }

@@ -79,6 +79,24 @@ fn asked(node: &str, question: &str) -> Attributes {
     Attributes { user: Arc::new(user), verb: verb.to_owned().into(), target: Target::Resource(target) }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_refusal_waits_for_the_first_lists_but_not_for_ever() {
+    let (objects, secret) = (Memory::default(), asked("one", "get /secrets a mounted"));
+    create(&objects, OBJECTS).await;
+    let (node, shutdown, began) = (Node::default(), CancellationToken::new(), Instant::now());
+    node.loading.send_replace(Some(began + LOAD_WAIT_MAX));
+    assert!(matches!(node.authorize(&secret).await, Decision::NoOpinion(_)));
+    assert_eq!(began.elapsed(), LOAD_WAIT_MAX);
+
+    node.loading.send_replace(Some(Instant::now() + LOAD_WAIT_MAX));
+    tokio::select! {
+        biased;
+        decision = node.authorize(&secret) => assert!(matches!(decision, Decision::Allow(_))),
+        () = node.follow(&objects, &shutdown) => unreachable!(),
+    }
+    assert_eq!(began.elapsed(), LOAD_WAIT_MAX);
+}
+
 const UNRELATED: &str = "no relationship found between node 'two' and this object";
 
 #[tokio::test]
