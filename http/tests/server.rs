@@ -85,10 +85,14 @@ fn post() -> Request<Body> {
 #[tokio::test]
 async fn a_request_that_meets_a_goaway_is_served_or_known_to_be_unprocessed() {
     let (near, far) = duplex(4096);
-    let draining = tokio::spawn(Server::default().serve(Box::new(far), handler()).drain());
+    let mut serving = Server::default().serve(Box::new(far), handler());
     let (mut sender, driver) = client::http2(Box::new(near)).await.unwrap();
     tokio::spawn(driver);
-    assert!(sender.send_request(post()).await.unwrap().status().is_success());
+    tokio::select! {
+        ended = &mut serving => panic!("closed: {ended:?}"),
+        response = sender.send_request(post()) => assert!(response.unwrap().status().is_success()),
+    }
+    let draining = tokio::spawn(serving.drain());
     let error = loop {
         if let Err(error) = sender.send_request(post()).await {
             break error;
@@ -108,10 +112,13 @@ async fn a_request_whose_connection_breaks_may_have_been_processed() {
     let (mut sender, driver) = client::http2(Box::new(near)).await.unwrap();
     tokio::spawn(driver);
     let response = sender.send_request(post());
+    let mut serving = Server::default().serve(Box::new(far), hanging);
+    tokio::select! {
+        ended = &mut serving => panic!("closed: {ended:?}"),
+        () = arrived.notified() => {}
+    }
     // After a GOAWAY that covers the request.
-    let serving = Server::default().serve(Box::new(far), hanging).drain();
-    tokio::time::timeout(std::time::Duration::from_millis(50), serving).await.unwrap_err();
-    arrived.notified().await;
+    tokio::time::timeout(std::time::Duration::from_millis(50), serving.drain()).await.unwrap_err();
     let error = response.await.unwrap_err();
     assert!(!client::is_unprocessed(&error), "{error:?}");
 }
