@@ -45,7 +45,7 @@ pub(super) fn check(evidence: &Evidence<'_>) -> Verdict {
             findings.judged();
             let shown = ranged.kvs.iter().find(|kv| kv.key == ***key);
             let kept = shown.is_some_and(|kv| kv.mod_revision >= put.revision);
-            let gone = shown.is_none() && may_be_gone(evidence, key, put.revision);
+            let gone = shown.is_none() && may_be_gone(evidence, key, put.revision, answered.revision);
             if !kept && !gone {
                 findings.broken(mark, &[put.op.invoked.line, put.op.shown_at().line, op.invoked.line], || {
                     format!(
@@ -83,11 +83,12 @@ fn last_puts<'e, 'h>(evidence: &'e Evidence<'h>) -> HashMap<&'h str, Last<'e, 'h
     last
 }
 
-/// Whether something that came after `revision` could have deleted the key.
-fn may_be_gone(evidence: &Evidence<'_>, key: &str, revision: i64) -> bool {
+/// Whether something that came after `revision` could have deleted the key by the revision of the read. A write that has timed out
+/// may still create it again after that.
+fn may_be_gone(evidence: &Evidence<'_>, key: &str, revision: i64, read_at: i64) -> bool {
     let settled = &evidence.settled;
     if settled.exact {
-        let now = settled.store.revision();
+        let now = settled.store.revision().min(read_at);
         return settled.store.get(key, now).is_none() && settled.store.touched(key, now) > revision;
     }
     let deleted = |(op, fate): (&Op<'_>, &Fate)| {

@@ -341,6 +341,21 @@ fn the_log_settles_what_nobody_was_told() {
 }
 
 #[test]
+fn a_final_read_is_judged_at_its_own_revision() {
+    let ended = || script().op(put("a", "1"), 2, done()).unknown(delete("a")).unknown(put("a", "2")).phase(Phase::End);
+    let log = [put("a", "1"), delete("a"), put("a", "2")];
+    hold(vec![
+        ("created again after the read", ended().op(get("a"), 3, shows(&[])).log(&log), "durable", None),
+        (
+            "deleted only after the read",
+            ended().op(get("a"), 2, shows(&[])).log(&log[..2]),
+            "durable",
+            Some("the final read has"),
+        ),
+    ]);
+}
+
+#[test]
 fn without_a_log_a_gap_explains_a_delete_but_no_step_back() {
     let asked = || script().op(put("a", "1"), 2, done()).unknown(delete("a")).op(put("b", "2"), 4, done());
     hold(vec![
