@@ -39,7 +39,8 @@ pub struct Options {
 pub async fn run(options: &Options, mut told: impl FnMut(&Measured)) -> Result<Report, Error> {
     let mut machine = Machine::now();
     let mut measured = Vec::new();
-    let (own, shared): (Vec<_>, Vec<_>) = options.workloads.iter().copied().partition(|workload| workload.needs_own());
+    let (steps, single): (Vec<&Workload>, Vec<_>) = options.workloads.iter().partition(|it| it.scenario().is_some());
+    let (own, shared): (Vec<_>, Vec<_>) = single.into_iter().partition(|workload| workload.needs_own());
     if !shared.is_empty() {
         let mut running = Vec::new();
         for target in &options.targets {
@@ -58,6 +59,12 @@ pub async fn run(options: &Options, mut told: impl FnMut(&Measured)) -> Result<R
         let it = on_own(workload, options).await;
         told(&it);
         measured.push(it);
+    }
+    for rows in steps.chunk_by(|one, next| one.scenario() == next.scenario()) {
+        for it in of_scenario(rows, options).await {
+            told(&it);
+            measured.push(it);
+        }
     }
     machine.ended();
     let named = |target: &Target| TargetNamed { name: target.name().to_owned(), version: target.version().to_owned() };
@@ -89,18 +96,36 @@ async fn on_own(workload: &'static Workload, options: &Options) -> Measured {
     Measured::new(workload, outcomes)
 }
 
+/// `rows` are steps of one scenario.
+async fn of_scenario(rows: &[&Workload], options: &Options) -> Vec<Measured> {
+    let scenario = rows[0].scenario().expect("the rows are steps");
+    let names: Vec<_> = rows.iter().map(|row| row.name).collect();
+    let mut outcomes = vec![vec![Vec::new(); options.targets.len()]; rows.len()];
+    for repetition in 0..options.repetitions {
+        for at in order(options.targets.len(), repetition) {
+            let run = scenario.run(&options.targets[at], &options.settings, &names).await;
+            outcomes.iter_mut().zip(run).for_each(|(row, outcome)| row[at].push(outcome));
+        }
+    }
+    rows.iter().zip(outcomes).map(|(row, outcomes)| Measured::new(row, outcomes)).collect()
+}
+
+/// An error with its causes.
+pub(crate) fn explain(error: &Error) -> String {
+    let mut said = error.to_string();
+    // A failed request's message has its status already.
+    let mut cause = std::error::Error::source(error).filter(|_| !matches!(error, Error::Request { .. }));
+    while let Some(next) = cause {
+        said = format!("{said}: {next}");
+        cause = next.source();
+    }
+    said
+}
+
 async fn outcome(work: impl Future<Output = Result<Sample, Error>>) -> Outcome {
     match timeout(REPETITION_WITHIN, work).await {
         Ok(Ok(sample)) => Outcome::Measured(sample),
-        Ok(Err(error)) => {
-            let mut said = error.to_string();
-            let mut cause = std::error::Error::source(&error);
-            while let Some(next) = cause {
-                said = format!("{said}: {next}");
-                cause = next.source();
-            }
-            Outcome::NotMeasured(said)
-        }
+        Ok(Err(error)) => Outcome::NotMeasured(explain(&error)),
         Err(_) => Outcome::NotMeasured(format!("the repetition did not finish within {REPETITION_WITHIN:?}")),
     }
 }

@@ -13,7 +13,7 @@ pub const ERRORS_PART_MAX: f64 = 0.001;
 pub enum Figure {
     /// Operations, keys or events a second: the workload says which.
     Rate,
-    /// Half took no longer, milliseconds.
+    /// Half took no longer, milliseconds. In a workload that counts nothing: the one time that it measures.
     P50,
     /// 99 of 100 took no longer, milliseconds.
     P99,
@@ -48,6 +48,7 @@ impl Figure {
     pub fn label(self, counted: &str) -> String {
         match self {
             Figure::Rate => format!("{counted}s/s"),
+            Figure::P50 if counted.is_empty() => "ms".to_owned(),
             Figure::P50 => "p50 ms".to_owned(),
             Figure::P99 => "p99 ms".to_owned(),
             Figure::Cpu => format!("CPU us/{counted}"),

@@ -78,7 +78,7 @@ impl Target {
             Target::Program(candidate) => {
                 let config = Config::new(candidate.program.clone());
                 let cluster = Cluster::start(Config { members, wrapper, direct_peers: true, ..config }).await?;
-                Ok(Running { endpoints: cluster.client_urls(), members: Members::Ours(Box::new(cluster)) })
+                Ok(Running::of(cluster))
             }
             Target::Running { endpoints, pids, .. } => {
                 Ok(Running { endpoints: endpoints.clone(), members: Members::Theirs(pids.clone()) })
@@ -131,6 +131,11 @@ pub(crate) struct Running {
 }
 
 impl Running {
+    /// The members of a cluster that was started for the run.
+    pub(crate) fn of(cluster: Cluster) -> Running {
+        Running { endpoints: cluster.client_urls(), members: Members::Ours(Box::new(cluster)) }
+    }
+
     /// Puts the leader's URL first: a lone client asks the same member of every target.
     pub(crate) async fn arrange(&mut self) -> Result<(), Error> {
         if matches!(self.members, Members::Apiserver(_)) {

@@ -7,6 +7,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use fairlead_bench::aim::AIMS;
 use fairlead_bench::report::{Measured, Outcome, Report, text};
 use fairlead_bench::run::{Options, run};
 use fairlead_bench::sample::Figure;
@@ -63,6 +64,34 @@ async fn a_short_run_has_sane_figures_of_an_apiserver_and_leaves_none_behind() -
         assert!(medians(footprint, figure)[0] > 1.0, "{figure:?}: {:?}", footprint.rows);
     }
     assert_eq!(apiservers_of_ours(), Vec::<String>::new());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_step_of_every_scenario_has_figures_at_a_tiny_scale() -> anyhow::Result<()> {
+    let targets = vec![Target::find("fairlead", Path::new("no cache is needed"))?];
+    let mut runs = tokio::task::JoinSet::new();
+    for scenario in ["aged", "delay", "queue", "expiry", "cold", "pods-mix"] {
+        let options = Options {
+            workloads: workload::chosen(&[scenario.to_owned()], &targets)?,
+            repetitions: 1,
+            settings: Settings { length: Duration::from_millis(50), members: 1, keys: 500 },
+            targets: targets.clone(),
+        };
+        runs.spawn(async move { (options.workloads.len(), run(&options, |_| {}).await) });
+    }
+    for (rows, report) in runs.join_all().await {
+        let report = report?;
+        assert_eq!(report.measured.len(), rows);
+        for measured in &report.measured {
+            let (name, notes) = (measured.workload, measured.notes());
+            assert!(notes.is_empty() && !measured.rows.is_empty(), "{name}: {notes:?}");
+            assert!(measured.rows.iter().all(|row| row.medians[0].is_some_and(f64::is_finite)), "{measured:?}");
+            for aim in AIMS.iter().filter(|aim| aim.workload == name) {
+                assert!(medians(measured, aim.figure)[0] > 0.0, "{measured:?}");
+            }
+        }
+    }
     Ok(())
 }
 

@@ -156,7 +156,12 @@ impl Measured {
             true => aim.verdict(medians.first().copied().flatten(), ratio),
             false => Verdict::Unknown,
         };
-        let aim = aim::find(self.workload, figure).map(|aim| (aim.bound, verdict(aim)));
+        // The median leaves out repetitions that failed, so it cannot show that an aim is met.
+        let has_failed = values.first().zip(self.outcomes.first()).is_some_and(|(ours, all)| ours.len() < all.len());
+        let aim = aim::find(self.workload, figure).map(|aim| match verdict(aim) {
+            Verdict::Met if has_failed => (aim.bound, Verdict::Unknown),
+            verdict => (aim.bound, verdict),
+        });
         Row { figure, medians, ratio, aim }
     }
 
@@ -243,6 +248,13 @@ mod tests {
         let measured = measured(vec![Outcome::Measured(bad)], vec![Outcome::Measured(sample(1.0))]);
         assert_eq!(measured.row_of(Figure::Rate).unwrap().aim, Some((Bound::AtLeast(2.3), Verdict::Unknown)));
         assert_eq!(measured.notes().into_iter().collect::<Vec<_>>(), [(0, "INVALID: it does not sync".to_owned())]);
+    }
+
+    #[test]
+    fn an_aim_is_not_met_if_a_repetition_of_ours_failed() {
+        let ours = vec![Outcome::Measured(sample(90.0)), Outcome::NotMeasured("timed out".to_owned())];
+        let measured = measured(ours, vec![Outcome::Measured(sample(1.0)); 2]);
+        assert_eq!(measured.row_of(Figure::Rate).unwrap().aim, Some((Bound::AtLeast(2.3), Verdict::Unknown)));
     }
 
     #[test]

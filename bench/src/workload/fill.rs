@@ -16,7 +16,7 @@ pub(super) const KEYS: u64 = 10_000;
 pub(super) const VALUE_BYTES: usize = 256;
 
 /// Puts in a transaction: below etcd's bound of 128.
-const TXN_PUTS: u64 = 100;
+pub(super) const TXN_PUTS: u64 = 100;
 
 /// A key of a set.
 pub(super) fn key(set: &str, at: u64) -> String {

@@ -13,6 +13,7 @@ mod put;
 mod range;
 mod read_under_writes;
 mod restart;
+mod scenario;
 mod slow_disk;
 mod txn;
 mod watch;
@@ -27,6 +28,7 @@ use crate::kube::{self, Ask};
 use crate::sample::Sample;
 use crate::target::{Running, Target};
 use range::Way;
+use scenario::Scenario;
 use watch::{FanOut, Pace};
 use written::Puts;
 
@@ -37,7 +39,8 @@ pub struct Settings {
     pub length: Duration,
     /// Members of a cluster.
     pub members: usize,
-    /// Keys where memory, disk or a restart is measured; pods of an apiserver.
+    /// Keys where memory, disk or a restart is measured; pods of an apiserver. The data of `aged-*` and the other workloads
+    /// with a long set-up is in proportion: it has the stated size at 100,000.
     pub keys: u64,
 }
 
@@ -75,6 +78,7 @@ enum How {
     Footprint,
     Written(Puts),
     RestartOne,
+    Step(Scenario),
     Kube(Ask),
 }
 
@@ -92,6 +96,11 @@ const fn range(name: &'static str, clients: usize, way: Way, about: &'static str
 
 const fn fan_out(name: &'static str, watchers: usize, pace: Pace, about: &'static str) -> Workload {
     workload(name, "event", How::Watch(FanOut { watchers, pace }), about)
+}
+
+/// `counted` is empty for a row that is a single time.
+const fn step(name: &'static str, counted: &'static str, scenario: Scenario, about: &'static str) -> Workload {
+    workload(name, counted, How::Step(scenario), about)
 }
 
 const fn api(name: &'static str, counted: &'static str, ask: Ask, about: &'static str) -> Workload {
@@ -133,6 +142,38 @@ pub const ALL: &[Workload] = &[
     workload("written-update", "put", How::Written(Puts::Updates(10)), "bytes written: ten updates of each key"),
     workload("written-first-update", "put", How::Written(Puts::Updates(1)), "bytes written: one update of each key"),
     workload("restart-one", "put", How::RestartOne, "kill -9 to serving of a cluster of one member"),
+    step("aged-lock", "request", Scenario::Aged, "the oldest key of a prefix with 100,000 deleted keys"),
+    step("aged-lock-compacted", "request", Scenario::Aged, "the same, 5 s after a physical compaction"),
+    step("aged-list", "list", Scenario::Aged, "1,000 keys of 300 B, each written 300 times"),
+    step("aged-list-old", "list", Scenario::Aged, "the same, 150 versions back"),
+    step("aged-create", "", Scenario::Aged, "creating 150,000 keys of 4 KiB in random order"),
+    step("aged-update", "txn", Scenario::Aged, "200,000 conditional updates of them, 64 clients"),
+    step("aged-update-p999", "", Scenario::Aged, "the p99.9 of those updates"),
+    step("aged-count", "", Scenario::Aged, "the first count of those keys"),
+    step("aged-page-old", "", Scenario::Aged, "the first page of 500 at the revision before the updates"),
+    step("aged-delete", "", Scenario::Aged, "deleting their prefix"),
+    step("aged-delete-wait", "", Scenario::Aged, "the longest put of another client during that delete"),
+    step("delay-put-leader", "put", Scenario::Delayed, "peers 5 ms apart each way: 400 puts/s at the leader"),
+    step("delay-put-follower", "put", Scenario::Delayed, "the same at a follower"),
+    step(
+        "delay-get-leader",
+        "get",
+        Scenario::Delayed,
+        "peers 5 ms apart each way: 400 linearizable gets/s at the leader",
+    ),
+    step("delay-get-follower", "get", Scenario::Delayed, "the same at a follower"),
+    step("delay-put-32-leader", "put", Scenario::Delayed, "peers 5 ms apart each way: 32 clients put at the leader"),
+    step("delay-put-32-follower", "put", Scenario::Delayed, "the same at a follower"),
+    step("queue-new", "item", Scenario::Queue, "put at the tail, read the first key, delete it; 1 client"),
+    step("queue-used", "item", Scenario::Queue, "the same after 100,000 items"),
+    step("expiry-all", "", Scenario::Expiry, "10,000 leases of 10 keys expire within a second: until all are gone"),
+    step("expiry-wait", "", Scenario::Expiry, "the longest put of another client meanwhile"),
+    step("cold-start", "", Scenario::Cold, "start to serving with 150,000 keys of 4 KiB, none in the page cache"),
+    step("cold-get", "get", Scenario::Cold, "random gets of 16 clients while the page cache is evicted"),
+    step("cold-page", "key", Scenario::Cold, "pages of 500 from a random key while the page cache is evicted"),
+    step("pods-mix-rate", "request", Scenario::Pods, "five minutes of a Kubernetes mix with real objects, 64 clients"),
+    step("pods-mix-worst", "request", Scenario::Pods, "its worst second"),
+    step("pods-mix-p999", "", Scenario::Pods, "its p99.9"),
     api("api-lease-64", "renewal", Ask::RenewLease { clients: 64 }, "64 clients that renew a Lease each"),
     api("api-get-pod", "get", Ask::GetPod { clients: 16 }, "gets of a pod, 16 clients"),
     api("api-list-json", "list", Ask::List(kube::Way::Json), "all pods in one response, JSON, 1 client"),
@@ -184,6 +225,11 @@ impl Workload {
         matches!(self.how, How::Kube(_))
     }
 
+    /// The scenario of which it is a step.
+    pub(crate) fn scenario(&self) -> Option<Scenario> {
+        if let How::Step(scenario) = self.how { Some(scenario) } else { None }
+    }
+
     /// Whether it starts members of its own.
     pub(crate) fn needs_own(&self) -> bool {
         match self.how {
@@ -209,7 +255,7 @@ impl Workload {
             How::Mix => mix::measure(target, window).await,
             How::ReadUnderWrites => read_under_writes::measure(target, window).await,
             How::Kube(ask) => ask.on_shared(target, settings).await,
-            How::SlowDisk | How::Footprint | How::Written(_) | How::RestartOne => {
+            How::SlowDisk | How::Footprint | How::Written(_) | How::RestartOne | How::Step(_) => {
                 Err(Error::Unable("it starts members of its own".to_owned()))
             }
         }

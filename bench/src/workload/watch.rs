@@ -75,8 +75,12 @@ pub(super) struct Watching {
 
 /// Opens a watch of `from..to` and waits until it is created.
 pub(super) async fn open(channel: Channel, (key, range_end): (Bytes, Bytes)) -> Result<Watching, Status> {
+    open_with(channel, pb::WatchCreateRequest { key, range_end, ..Default::default() }).await
+}
+
+/// Opens any watch and waits until it is created.
+pub(super) async fn open_with(channel: Channel, create: pb::WatchCreateRequest) -> Result<Watching, Status> {
     let (requests, stream) = mpsc::channel(1);
-    let create = pb::WatchCreateRequest { key, range_end, ..Default::default() };
     let create = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
     requests.send(create).await.map_err(|_| Status::unavailable("the watch stream was closed"))?;
     let mut events = WatchClient::new(channel).watch(ReceiverStream::new(stream)).await?.into_inner();

@@ -48,8 +48,8 @@ pub(crate) struct Args {
     /// How often each workload is measured on each target.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..=100))]
     repetitions: u16,
-    /// Measured duration of a repetition.
-    #[arg(long, default_value_t = 3.0, value_parser = seconds)]
+    /// Measured duration of a repetition. The pods-mix workloads last 60 times as long.
+    #[arg(long, default_value_t = 5.0, value_parser = seconds)]
     seconds: f64,
     /// Number of store members. Default: 3, or 1 under an apiserver.
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=7))]
@@ -57,6 +57,9 @@ pub(crate) struct Args {
     /// Number of keys in the memory, disk and restart workloads (default 100000), or of pods (default 10000).
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     keys: Option<u64>,
+    /// Multiply the default of --keys by this. The data of the aged, queue, expiry, cold and pods-mix workloads scales with it.
+    #[arg(long, value_parser = scale, conflicts_with = "keys")]
+    scale: Option<f64>,
     /// Write every sample to this file.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
@@ -106,7 +109,7 @@ fn measure(args: &Args) -> anyhow::Result<u8> {
         settings: Settings {
             length: Duration::from_secs_f64(args.seconds),
             members: usize::from(args.members.unwrap_or(members)),
-            keys: args.keys.unwrap_or(keys),
+            keys: args.keys.unwrap_or((keys as f64 * args.scale.unwrap_or(1.0)).round() as u64),
         },
     };
     let names: Vec<_> = options.targets.iter().map(|target| target.name().to_owned()).collect();
@@ -140,6 +143,10 @@ fn seconds(text: &str) -> Result<f64, String> {
     }
 }
 
+fn scale(text: &str) -> Result<f64, String> {
+    text.parse().ok().filter(|scale| (0.001..=10.0).contains(scale)).ok_or("a factor from 0.001 to 10".to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use clap::Parser;
@@ -159,6 +166,15 @@ mod tests {
         assert_eq!(is_cluster("bench --target kube --only cluster"), Some(false));
         assert_eq!(is_cluster("bench cluster --kubernetes bin --only idle --scale 0.1"), Some(true));
         assert_eq!(is_cluster("bench --members 1 cluster --kubernetes bin"), None);
+    }
+
+    #[test]
+    fn the_size_is_given_once_and_within_bounds() {
+        let scale = |line: &str| Bench::try_parse_from(line.split(' ')).ok().and_then(|it| it.args.scale);
+        assert_eq!(scale("bench --scale 0.1"), Some(0.1));
+        for wrong in ["bench --scale 0", "bench --scale NaN", "bench --scale 11", "bench --scale 0.1 --keys 5"] {
+            assert_eq!(scale(wrong), None, "{wrong}");
+        }
     }
 
     #[test]
