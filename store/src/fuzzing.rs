@@ -95,8 +95,13 @@ pub fn state(data: &[u8]) {
             );
         }
         1 => {
-            let Some((kv, (main, sub))) = schema::read_latest(row) else { return };
-            assert_eq!([kv, &schema::revision(main, sub)].concat(), row, "a row comes back as it was");
+            let Some((kv, extension, (main, sub))) = schema::split_latest(row) else { return };
+            let mut again = BytesMut::from(&[kv, extension.unwrap_or_default()].concat()[..]);
+            match extension {
+                Some(extension) => schema::end_extension(extension.len(), (main, sub), &mut again),
+                None => again.extend_from_slice(&schema::revision(main, sub)),
+            }
+            assert_eq!(again, row, "a row comes back as it was");
         }
         2 => drop(meta::decode_applied(Bytes::copy_from_slice(row))),
         _ => load_state(row),
@@ -129,6 +134,13 @@ fn load_state(mut script: &[u8]) {
     let view = mvcc::View::at(snapshot);
     drop(view.events(view.compact_revision(), usize::MAX, usize::MAX));
     drop(view.hash_for_client(view.compact_revision()));
+    let (key, range_end, revision) = ("\0".into(), "\0".into(), view.compact_revision().max(1));
+    drop(view.range(&fairlead_proto::served::etcdserverpb::RangeRequest {
+        key,
+        range_end,
+        revision,
+        ..Default::default()
+    }));
 }
 
 /// A transaction, as a client sends it: decoded, checked, and sent back as it came.

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use crate::apply::{meta, requests};
 use crate::config::Config;
 use crate::data_dir::{self, DataDir};
-use crate::engine::{self, Batch, Engine, Family};
+use crate::engine::{self, Batch, Engine, Family, schema};
 use crate::log::{self, Log, LogId, RealDisk};
 use crate::member::version;
 use crate::migration::{self, Digest, Progress};
@@ -214,6 +214,10 @@ fn fill(snapshot: &Path, form: Form, config: &Config, engine: OpenEngine, option
         // As after a backup in etcd's form. Raising the version again starts a new epoch, which no earlier request ID has.
         batch.put(Family::Meta, meta::CLUSTER_VERSION, version::OPERATIONS.to_be_bytes().to_vec());
         requests::clear(&mut batch);
+        // The rows keep their format.
+        if let Some(format) = engine.get(Family::Meta, schema::META_FORMAT)? {
+            batch.put(Family::Meta, schema::META_FORMAT, format);
+        }
     }
     // Term 0 is below every term that the new cluster will elect.
     batch.put(Family::Meta, Bytes::from_static(meta::APPLIED), meta::encode_applied(0, index));

@@ -1,4 +1,5 @@
-//! States and a backup of the first release stay in format 1 until the cluster version is 3, and stay whole from then on.
+//! The states of each release, and a backup of the first, keep their format until the cluster version is raised, and stay whole
+//! from then on.
 
 use std::path::Path;
 use std::process::Command;
@@ -14,7 +15,7 @@ use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
 /// Relative to the crate, where cargo runs its tests.
-const FIXTURES: &str = "../cli/tests/fixtures/469ad0c";
+const FIXTURES: &str = "../cli/tests/fixtures";
 
 fn unpack(name: &str) -> TempDir {
     let directory = tempfile::tempdir().expect("a directory");
@@ -44,11 +45,15 @@ fn served(mvcc: &Mvcc, first: i64) -> (Vec<(u32, String)>, Vec<RevisionEvents>) 
     })
 }
 
-/// Creates, updates and deletes keys of the release and new ones, with values long enough to be deferred.
+/// Creates, updates and deletes keys of the release and new ones, with values long enough to be deferred, or apart.
 fn change(writer: &mut Writer, round: u8) {
     let mut group = writer.begin();
     for key in ["/b".to_owned(), format!("/new/{round}"), format!("/new/{}", round / 2), format!("/short/{round}")] {
-        let put = pb::PutRequest { key: key.into(), value: vec![round; 500].into(), ..Default::default() };
+        let put = pb::PutRequest {
+            key: key.into(),
+            value: vec![round; if round % 2 == 1 { 2_000 } else { 500 }].into(),
+            ..Default::default()
+        };
         group.put(&put, &|_| true).expect("applied").expect("put");
     }
     let delete = pb::DeleteRangeRequest { key: "/c".into(), range_end: "/e".into(), prev_kv: false };
@@ -70,13 +75,18 @@ async fn compact(mvcc: &Mvcc, writer: &mut Writer, revision: i64) {
 }
 
 /// Upgrades one of two copies of a state, applies the same changes to both, and compares what they serve.
-async fn assert_upgrades(kept: Arc<RocksEngine>, upgraded: Arc<RocksEngine>, header: impl Fn(i64) -> Option<Header>) {
+async fn assert_upgrades(
+    [kept, upgraded]: [Arc<RocksEngine>; 2],
+    version: u32,
+    header: impl Fn(i64) -> Option<Header>,
+) {
+    let formats = [format(&*kept), format!("fairlead state {}", if version < 5 { 2 } else { 3 })];
     let (old, mut old_writer) = Mvcc::open(kept.clone(), Config::default()).expect("opens");
     assert!(old.compact_revision() > 1 && old.revision() > old.compact_revision(), "the fixture has history");
     change(&mut old_writer, 1);
     change(&mut Mvcc::open(upgraded.clone(), Config::default()).expect("opens").1, 1);
     let mut raise = Batch::default();
-    raise.put(Family::Meta, "cluster-version", 3_u32.to_be_bytes().to_vec());
+    raise.put(Family::Meta, "cluster-version", version.to_be_bytes().to_vec());
     upgraded.write(raise).expect("written");
     let (new, mut new_writer) = Mvcc::open(upgraded.clone(), Config::default()).expect("opens");
     let directory = tempfile::tempdir().expect("a directory");
@@ -91,34 +101,38 @@ async fn assert_upgrades(kept: Arc<RocksEngine>, upgraded: Arc<RocksEngine>, hea
         assert_eq!(served(&new, old.compact_revision()), served(&old, old.compact_revision()), "round {round}");
         assert_eq!(new.sizes(), old.sizes());
     }
-    assert_eq!([format(&*kept), format(&*upgraded)], ["fairlead state 1", "fairlead state 2"]);
+    assert_eq!([format(&*kept), format(&*upgraded)], formats);
     let Some(header) = header(new.revision()) else { return };
     let file = directory.path().join("backup");
     snapshot_file::create(&*upgraded.snapshot(), &header, &file).expect("written");
     snapshot_file::verify_contents(&file).expect("whole");
     let loaded = open(&directory.path().join("state"));
     snapshot_file::load(&file, &*loaded).expect("loaded");
-    assert_eq!(format(&*loaded), "fairlead state 2");
+    assert_eq!(format(&*loaded), formats[1]);
     let (loaded, _) = Mvcc::open(loaded, Config::default()).expect("opens");
     assert_eq!(served(&loaded, old.compact_revision()), served(&old, old.compact_revision()));
 }
 
 #[tokio::test]
 async fn the_state_of_a_released_member_upgrades() {
-    let copies = [unpack("stopped"), unpack("stopped")];
-    let [kept, upgraded] = copies.each_ref().map(|copy| open(&copy.path().join("m1.etcd/member/state/gen-0000000001")));
-    assert_upgrades(kept, upgraded, |_| None).await;
+    for (release, version) in [("469ad0c", 3), ("469ad0c", 5), ("993ad326", 5), ("c4f97095", 5)] {
+        let copies = [(); 2].map(|()| unpack(&format!("{release}/stopped")));
+        let engines = copies.each_ref().map(|copy| open(&copy.path().join("m1.etcd/member/state/gen-0000000001")));
+        assert_upgrades(engines, version, |_| None).await;
+    }
 }
 
 #[tokio::test]
 async fn a_released_backup_loads_and_upgrades() {
-    let directory = unpack("backup");
+    let directory = unpack("469ad0c/backup");
     let file = directory.path().join("backup.snap");
-    let [kept, upgraded] = ["kept", "upgraded"].map(|name| {
-        let engine = open(&directory.path().join(name));
-        snapshot_file::load(&file, &*engine).expect("loaded");
-        engine
-    });
     let header = snapshot_file::read_header(&file).expect("a header");
-    assert_upgrades(kept, upgraded, |revision| Some(Header { revision, ..header.clone() })).await;
+    for version in [3, 5] {
+        let engines = ["kept", "upgraded"].map(|name| {
+            let engine = open(&directory.path().join(format!("{name}-{version}")));
+            snapshot_file::load(&file, &*engine).expect("loaded");
+            engine
+        });
+        assert_upgrades(engines, version, |revision| Some(Header { revision, ..header.clone() })).await;
+    }
 }

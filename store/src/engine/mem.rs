@@ -135,8 +135,8 @@ impl Engine for MemEngine {
     }
 
     fn write(&self, mut batch: Batch) -> Result<(), Error> {
-        if batch.ops.iter().any(schema::needs_format_2) {
-            batch.put(Family::Meta, schema::META_FORMAT, schema::FORMAT_2);
+        if let Some(format) = schema::format_needed_by(&batch.ops) {
+            batch.put(Family::Meta, schema::META_FORMAT, format);
         }
         let mut state = self.lock();
         for op in batch.ops {

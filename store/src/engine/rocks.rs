@@ -10,6 +10,7 @@
 mod directory;
 #[cfg(test)]
 mod full_disk_test;
+mod garbage;
 mod options;
 mod read_only;
 
@@ -23,11 +24,12 @@ use std::thread::JoinHandle;
 use bytes::Bytes;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
-    Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, FlushOptions, ReadOptions, ReadTier,
-    SnapshotWithThreadMode, WriteBatch, WriteOptions, properties,
+    BottommostLevelCompaction, Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, FlushOptions,
+    ReadOptions, ReadTier, SnapshotWithThreadMode, WriteBatch, WriteOptions, properties,
 };
 
 pub(crate) use self::directory::{DAMAGE_NOTE, table_that_fails_with};
+use self::garbage::{Garbage, Skipped};
 use self::options::{database_options, family_options};
 use super::holds::{Hold, Holds};
 use super::{Batch, Direction, Engine, Error, Family, Op, SharedSnapshot, Snapshot, Visit, schema};
@@ -60,6 +62,7 @@ pub struct RocksEngine {
     wishes: Option<SyncSender<Wish>>,
     holds: Arc<Holds<Wish>>,
     compactor: Option<JoinHandle<()>>,
+    garbage: Arc<Garbage>,
     /// Dropped after the database is closed, for fields go in this order.
     folder: Folder,
 }
@@ -88,8 +91,18 @@ struct Wish {
     family: Family,
     from: Vec<u8>,
     to: Vec<u8>,
-    /// Drop the files within [from, to], both included, instead of compacting them.
-    drops_files: bool,
+    work: Work,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Work {
+    Compact,
+    /// Drop the files within [from, to], both included.
+    DropFiles,
+    /// Compact, unless [`Garbage`] has had its share of the time.
+    RemoveGarbage,
+    /// Flush all families.
+    Flush,
 }
 
 impl RocksEngine {
@@ -114,15 +127,17 @@ impl RocksEngine {
         no_log.disable_wal(true);
         let (wishes, received) = sync_channel(WISHES_MAX);
         let db = Arc::new(db);
-        let for_wishes = db.clone();
+        let garbage = Arc::new(Garbage::default());
+        let (for_wishes, to_remove) = (db.clone(), garbage.clone());
         let compactor = std::thread::Builder::new()
             .name("engine-compact".to_owned())
-            .spawn(move || compact_on_wish(&for_wishes, &received))
+            .spawn(move || compact_on_wish(&for_wishes, &received, &to_remove))
             .map_err(|e| refused(format!("cannot start the compaction thread: {e}")))?;
         let folder = Folder::new(folder, true);
         let deferred = wishes.clone();
         let holds = Holds::new(move |wish| send_wish(&deferred, wish));
-        let engine = RocksEngine { db, no_log, wishes: Some(wishes), holds, compactor: Some(compactor), folder };
+        let (wishes, compactor) = (Some(wishes), Some(compactor));
+        let engine = RocksEngine { db, no_log, wishes, holds, compactor, garbage, folder };
         match engine.get(Family::Meta, schema::META_FORMAT)? {
             None => {
                 let mut stamp = Batch::default();
@@ -134,7 +149,7 @@ impl RocksEngine {
             Some(found) => {
                 return Err(refused(format!(
                     "it has format {found:?}, but this binary supports up to {:?}; start the binary that wrote it",
-                    Bytes::from_static(schema::FORMAT_2)
+                    Bytes::from_static(schema::FORMAT_3)
                 )));
             }
         }
@@ -145,13 +160,18 @@ impl RocksEngine {
         handle(&self.db, family)
     }
 
-    /// Fails with the background error that has stopped the database, if any.
     fn check_running(&self) -> Result<(), rocksdb::Error> {
-        if self.db.property_int_value(properties::BACKGROUND_ERRORS).ok().flatten().unwrap_or(0) == 0 {
-            return Ok(());
+        check_running(&self.db)
+    }
+
+    /// Asks the background thread for `work`, unless such a request is waiting already.
+    fn clean_up(&self, family: Family, from: &[u8], to: &[u8], work: Work) {
+        if let Some(wishes) = &self.wishes
+            && self.garbage.claim()
+            && wishes.try_send(Wish { family, from: from.to_vec(), to: to.to_vec(), work }).is_err()
+        {
+            self.garbage.release();
         }
-        // The counter never goes down; whether the error still stands is what an empty write says.
-        self.db.write_opt(WriteBatch::default(), &self.no_log)
     }
 
     fn freeze(&self) -> RocksSnapshot<'_> {
@@ -159,7 +179,7 @@ impl RocksEngine {
         let snapshot = self.db.snapshot();
         let mut get_options = ReadOptions::default();
         get_options.set_snapshot(&snapshot);
-        RocksSnapshot { db: &self.db, folder: &self.folder, get_options, snapshot, _hold }
+        RocksSnapshot { engine: self, db: &self.db, folder: &self.folder, get_options, snapshot, _hold }
     }
 }
 
@@ -211,20 +231,20 @@ impl Engine for RocksEngine {
                 Op::DeleteRange(family, from, to) => out.delete_range_cf(handles[*family as usize], from, to),
             }
         }
-        if batch.ops.iter().any(schema::needs_format_2) {
-            out.put_cf(handles[Family::Meta as usize], schema::META_FORMAT, schema::FORMAT_2);
+        if let Some(format) = schema::format_needed_by(&batch.ops) {
+            out.put_cf(handles[Family::Meta as usize], schema::META_FORMAT, format);
         }
-        self.db.write_opt(out, &self.no_log).map_err(|e| error("write", e))
+        self.db.write_opt(out, &self.no_log).map_err(|e| error("write", e))?;
+        if self.garbage.needs_flush_after(batch) {
+            self.clean_up(Family::Latest, &[], &[], Work::Flush);
+        }
+        Ok(())
     }
 
     fn flush(&self) -> Result<(), Error> {
         // A stopped database would queue the request and spend a second on rejecting it. It resumes only once that queue is
         // empty, so callers that retry could keep it stopped for ever.
-        self.check_running().map_err(|e| error("flush", e))?;
-        let mut waiting = FlushOptions::default();
-        waiting.set_wait(true);
-        let handles = Family::ALL.map(|family| self.family(family));
-        self.db.flush_cfs_opt(&handles.each_ref(), &waiting).map_err(|e| error("flush", e))
+        self.check_running().and_then(|()| flush(&self.db)).map_err(|e| error("flush", e))
     }
 
     fn get_durable(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
@@ -244,7 +264,7 @@ impl Engine for RocksEngine {
         let mut batch = WriteBatch::default();
         batch.delete_range_cf(self.family(family), from, to);
         self.db.write_opt(batch, &self.no_log).map_err(|e| error("write", e))?;
-        match self.holds.defer(Wish { family, from: from.to_vec(), to: last, drops_files: true }) {
+        match self.holds.defer(Wish { family, from: from.to_vec(), to: last, work: Work::DropFiles }) {
             Some(wish) => drop_files(&self.db, &wish),
             None => Ok(()),
         }
@@ -252,7 +272,7 @@ impl Engine for RocksEngine {
 
     fn compact_soon(&self, family: Family, from: &[u8], to: &[u8]) {
         // A compaction keeps the rows that an open snapshot sees, so it would free nothing yet.
-        let wish = Wish { family, from: from.to_vec(), to: to.to_vec(), drops_files: false };
+        let wish = Wish { family, from: from.to_vec(), to: to.to_vec(), work: Work::Compact };
         if let Some(wish) = self.holds.defer(wish)
             && let Some(wishes) = &self.wishes
         {
@@ -298,6 +318,7 @@ impl Engine for RocksEngine {
 }
 
 struct RocksSnapshot<'a> {
+    engine: &'a RocksEngine,
     db: &'a DB,
     folder: &'a Folder,
     /// Points to `snapshot`; created once for all gets.
@@ -357,21 +378,49 @@ impl Snapshot for RocksSnapshot<'_> {
             options.set_iterate_upper_bound(to);
         }
         let mut rows = self.db.raw_iterator_cf_opt(handle(self.db, family), options);
+        let (skipped, mut visited) = (Skipped::start(), 0);
         match direction {
             Direction::Ascending => rows.seek(from),
             Direction::Descending => rows.seek_to_last(),
         }
         while let Some((key, value)) = rows.item() {
+            visited += 1;
             if let ControlFlow::Break(()) = visit(key, value) {
-                return Ok(());
+                break;
             }
             match direction {
                 Direction::Ascending => rows.next(),
                 Direction::Descending => rows.prev(),
             }
         }
+        if skipped.exceeds_limit(family, visited) {
+            let to = to.unwrap_or(&[u8::MAX; 9]);
+            let (from, to) = match (rows.key(), direction) {
+                (None, _) => (from, to),
+                (Some(last), Direction::Ascending) => (from, last),
+                (Some(last), Direction::Descending) => (last, to),
+            };
+            self.engine.clean_up(family, from, to, Work::RemoveGarbage);
+        }
         rows.status().map_err(|e| self.folder.read_error("scan", e))
     }
+}
+
+/// Fails with the background error that has stopped the database, if any.
+fn check_running(db: &DB) -> Result<(), rocksdb::Error> {
+    if db.property_int_value(properties::BACKGROUND_ERRORS).ok().flatten().unwrap_or(0) == 0 {
+        return Ok(());
+    }
+    // The counter never goes down; whether the error still stands is what an empty write says.
+    let mut no_log = WriteOptions::default();
+    no_log.disable_wal(true);
+    db.write_opt(WriteBatch::default(), &no_log)
+}
+
+fn flush(db: &DB) -> Result<(), rocksdb::Error> {
+    let mut waiting = FlushOptions::default();
+    waiting.set_wait(true);
+    db.flush_cfs_opt(&Family::ALL.map(|family| handle(db, family)).each_ref(), &waiting)
 }
 
 fn handle(db: &DB, family: Family) -> &ColumnFamily {
@@ -389,17 +438,32 @@ fn drop_files(db: &DB, wish: &Wish) -> Result<(), Error> {
     db.delete_file_in_range_cf(handle(db, wish.family), &wish.from, &wish.to).map_err(|e| error("file deletion", e))
 }
 
-fn compact_on_wish(db: &DB, wishes: &Receiver<Wish>) {
+fn compact_on_wish(db: &DB, wishes: &Receiver<Wish>, garbage: &Garbage) {
     while let Ok(wish) = wishes.recv() {
-        if wish.drops_files {
-            if let Err(error) = drop_files(db, &wish) {
-                tracing::warn!(family = wish.family.name(), %error, "engine: failed to drop the files of deleted rows");
+        let compact = |last_level| {
+            let mut options = CompactOptions::default();
+            options.set_exclusive_manual_compaction(false);
+            options.set_bottommost_level_compaction(last_level);
+            db.compact_range_cf_opt(handle(db, wish.family), Some(&wish.from), Some(&wish.to), &options);
+        };
+        match wish.work {
+            Work::Compact => compact(BottommostLevelCompaction::IfHaveCompactionFilter),
+            Work::DropFiles => {
+                if let Err(error) = drop_files(db, &wish) {
+                    tracing::warn!(family = wish.family.name(), %error, "engine: failed to drop the files of deleted rows");
+                }
             }
-            continue;
+            // A flush would delay its recovery from a full disk.
+            Work::RemoveGarbage | Work::Flush if check_running(db).is_err() => garbage.release(),
+            // A file that is only moved to the last level keeps its tombstones.
+            Work::RemoveGarbage => garbage.remove(|| compact(BottommostLevelCompaction::ForceOptimized)),
+            Work::Flush => {
+                if let Err(error) = flush(db) {
+                    tracing::debug!(%error, "engine: failed to flush tombstones");
+                }
+                garbage.release();
+            }
         }
-        let mut options = CompactOptions::default();
-        options.set_exclusive_manual_compaction(false);
-        db.compact_range_cf_opt(handle(db, wish.family), Some(&wish.from), Some(&wish.to), &options);
     }
 }
 

@@ -8,6 +8,7 @@
 //! LeaseKeys  lease u64 | key    → nothing
 //! Meta       name               → one record each
 //! ```
+//! Format 3 extends the rows of Latest and Graves (`mvcc::key_row`), and adds chunks to Graves (`mvcc::earlier`).
 //! Integers are big-endian, so that bytes sort as numbers do. `KeyValue` and `Event` are etcd's `mvccpb` messages in wire form.
 //! The revision stands behind the `KeyValue` in Latest because so one buffer holds a put's row of Latest, its row of History
 //! and its event, each a slice of it. `Base` is keyed by revision and not by key: a row is found by the pointer that leads to
@@ -24,6 +25,14 @@ pub const FORMAT: &[u8] = b"fairlead state 1";
 pub(crate) const FORMAT_2: &[u8] = b"fairlead state 2";
 /// The cluster version from which a state has [`FORMAT_2`].
 pub(crate) const FORMAT_2_CLUSTER_VERSION: u32 = 3;
+/// The format of a state from cluster version 5 on: keys list their earlier changes, and large values are apart from them.
+pub(crate) const FORMAT_3: &[u8] = b"fairlead state 3";
+/// The cluster version from which a state has [`FORMAT_3`].
+pub(crate) const FORMAT_3_CLUSTER_VERSION: u32 = 5;
+/// Meta: the first revision in [`FORMAT_3`], a record of `mvcc::layout`.
+pub(crate) const META_INDEXED: &[u8] = b"indexed";
+/// Meta: how far older values have been moved apart, a record of `mvcc::apart`.
+pub(crate) const META_MIGRATED: &[u8] = b"migrated";
 /// Meta: the cluster version, a record of `apply`.
 const META_CLUSTER_VERSION: &[u8] = b"cluster-version";
 /// Meta: the revision from which History has stubs, a record of `mvcc::deferred`.
@@ -59,6 +68,10 @@ const FLAG_PREVIOUS: u8 = 4;
 pub(crate) const FLAG_STUB: u8 = 8;
 /// History: the change replaced a version whose row is a stub, and moved its record to Base.
 pub(crate) const FLAG_MOVED: u8 = 16;
+/// History: the change moved its key's list of earlier changes into a chunk.
+pub(crate) const FLAG_CHUNK: u8 = 32;
+/// Latest: set in the first byte of the revision if an extension precedes it.
+const EXTENDED: u8 = 0x80;
 
 /// Whether a value of History has `flag`.
 pub(crate) fn has_flag(value: &[u8], flag: u8) -> bool {
@@ -67,23 +80,38 @@ pub(crate) fn has_flag(value: &[u8], flag: u8) -> bool {
 
 /// Whether this binary reads a state of `format`.
 pub(crate) fn is_known_format(format: &[u8]) -> bool {
-    format == FORMAT || format == FORMAT_2
+    [FORMAT, FORMAT_2, FORMAT_3].contains(&format)
 }
 
-/// Whether `op` sets a cluster version that needs [`FORMAT_2`]. Engines then write that format in the same batch, so that no
+/// The format that a batch needs, if it sets a cluster version that has one. Engines write it in the same batch, so that no
 /// writer of a state (apply, a restore, an import) can leave one that an older release would open and misread.
-pub(super) fn needs_format_2(op: &Op) -> bool {
-    matches!(op, Op::Put(Family::Meta, key, version) if key == META_CLUSTER_VERSION && is_format_2_version(version))
+pub(super) fn format_needed_by(ops: &[Op]) -> Option<&'static [u8]> {
+    let versions = ops.iter().filter_map(|op| match op {
+        Op::Put(Family::Meta, key, version) if key == META_CLUSTER_VERSION => read_version(version),
+        Op::Put(Family::Meta, key, format) if key == META_FORMAT && format == FORMAT_3 => {
+            Some(FORMAT_3_CLUSTER_VERSION)
+        }
+        _ => None,
+    });
+    match versions.max()? {
+        FORMAT_3_CLUSTER_VERSION.. => Some(FORMAT_3),
+        FORMAT_2_CLUSTER_VERSION.. => Some(FORMAT_2),
+        _ => None,
+    }
 }
 
-/// Whether the state whose records `meta` returns has [`FORMAT_2`], or a cluster version that needs it.
-pub(crate) fn allows_format_2(meta: impl Fn(&[u8]) -> Result<Option<Bytes>, Error>) -> Result<bool, Error> {
-    Ok(meta(META_FORMAT)?.is_some_and(|format| format == FORMAT_2)
-        || meta(META_CLUSTER_VERSION)?.is_some_and(|version| is_format_2_version(&version)))
+/// The cluster version whose format the state may use, by the records that `meta` returns.
+pub(crate) fn cluster_version_of_format(meta: impl Fn(&[u8]) -> Result<Option<Bytes>, Error>) -> Result<u32, Error> {
+    let by_format = match meta(META_FORMAT)?.as_deref() {
+        Some(FORMAT_3) => FORMAT_3_CLUSTER_VERSION,
+        Some(FORMAT_2) => FORMAT_2_CLUSTER_VERSION,
+        _ => 0,
+    };
+    Ok(by_format.max(meta(META_CLUSTER_VERSION)?.and_then(|record| read_version(&record)).unwrap_or(0)))
 }
 
-fn is_format_2_version(record: &[u8]) -> bool {
-    record.try_into().is_ok_and(|version| u32::from_be_bytes(version) >= FORMAT_2_CLUSTER_VERSION)
+fn read_version(record: &[u8]) -> Option<u32> {
+    record.try_into().ok().map(u32::from_be_bytes)
 }
 
 /// (main, sub) in a key's order.
@@ -120,11 +148,33 @@ pub fn user_key(row: &[u8]) -> &[u8] {
     row.get(1..).unwrap_or(&[])
 }
 
-/// A value of Latest: the `KeyValue` and its revision.
+/// A value of Latest: the `KeyValue` and its revision. From format 3 on, the `KeyValue` may lack a large value.
 #[must_use]
 pub fn read_latest(value: &[u8]) -> Option<(&[u8], (i64, i64))> {
-    let (kv, revision) = value.split_at_checked(value.len().checked_sub(REVISION_BYTES)?)?;
-    Some((kv, read_revision(revision)?))
+    split_latest(value).map(|(kv, _, revision)| (kv, revision))
+}
+
+/// The `KeyValue`, the extension of format 3 if there is one, and the revision.
+pub(crate) type SplitLatest<'a> = (&'a [u8], Option<&'a [u8]>, (i64, i64));
+
+/// The parts of a value of Latest.
+pub(crate) fn split_latest(value: &[u8]) -> Option<SplitLatest<'_>> {
+    let (rest, revision) = value.split_last_chunk::<REVISION_BYTES>()?;
+    let (main, sub) = read_revision(revision)?;
+    if revision[0] & EXTENDED == 0 {
+        return Some((rest, None, (main, sub)));
+    }
+    let (length, rest) = rest.split_last()?;
+    let (kv, extension) = rest.split_at(rest.len().checked_sub(usize::from(*length))?);
+    Some((kv, Some(extension), (main & i64::MAX, sub)))
+}
+
+/// Ends a value of Latest after an extension of `bytes`.
+pub(crate) fn end_extension(bytes: usize, (main, sub): (i64, i64), out: &mut BytesMut) {
+    out.put_u8(u8::try_from(bytes).expect("an extension is short"));
+    let mut revision = revision(main, sub);
+    revision[0] |= EXTENDED;
+    out.put_slice(&revision);
 }
 
 /// What stands before the event in a row of History.

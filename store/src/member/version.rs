@@ -13,5 +13,5 @@ pub(crate) const VERSION_RECORD: u32 = 2;
 pub(crate) const OPERATIONS: u32 = 3;
 /// From this version on, a member applies Txns with request IDs.
 pub(crate) const REQUEST_IDS: u32 = 4;
-/// The version of this binary.
-pub(crate) const CURRENT: u32 = 4;
+/// The version of this binary. From 5 on, a member reads states of format 3.
+pub(crate) const CURRENT: u32 = 5;

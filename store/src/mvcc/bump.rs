@@ -14,7 +14,8 @@ use crate::engine::{Batch, Engine, Error, Family, schema};
 /// The highest revision that a bump may reach; the rest of the range is left for writes.
 const BUMPED_REVISION_MAX: i64 = i64::MAX / 2;
 
-/// Adds the records of a bump by `amount` to `batch`. History, Graves and Base of `engine` must be empty.
+/// Adds the records of a bump by `amount` to `batch`. History and Graves of `engine` must be empty, and Base may
+/// have only the large values of live keys.
 pub(crate) fn bump_revision(engine: &dyn Engine, amount: u64, batch: &mut Batch) -> Result<(), Error> {
     let failed = |reason: String| Error::Io { operation: "revision bump", reason };
     let mut state = read_state(|key| engine.get(Family::Meta, key)).map_err(|error| failed(error.to_string()))?;

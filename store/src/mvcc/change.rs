@@ -6,6 +6,7 @@
 //! delete    delete   put           put       is at or below the compact revision  deleted
 //! ```
 //! A deferred version (`deferred`) has a stub in History, and goes to Base when it is replaced, whatever its revision.
+//! A version that is `apart` has only its header in Latest, and the compactor takes it to Base.
 //! Promises: what a member writes does not depend on how far it has removed compacted rows: a grave at or below the compact
 //! revision counts as gone whether or not it is.
 
@@ -14,15 +15,16 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use super::deferred;
+use super::earlier::{Earlier, List, chunk_row};
 use super::error::Error;
 use super::header_cache::Head;
 use super::key_range::KeyRange;
-use super::live::Live;
+use super::key_row::{Grave, read_grave, read_latest};
+use super::live::{Live, Parts, Row};
 use super::overlay::Version;
-use super::record::{Change, KeyValue};
+use super::record::{Change, KeyRow, KeyValue};
 use super::revision::Revision;
 use super::size::row_bytes;
-use super::view::{read_grave, read_latest};
 use super::writer::Group;
 use crate::engine::schema::HistoryHeader;
 use crate::engine::{Direction, Family, Op, schema};
@@ -37,7 +39,7 @@ pub(crate) enum Prior {
     /// It exists; the record is there where it was asked for or has to be kept in Base.
     Live(Head, Option<Bytes>),
     /// It does not; its grave where it has one.
-    Dead(Option<Revision>),
+    Dead(Option<Grave>),
 }
 
 impl Prior {
@@ -63,7 +65,7 @@ impl Group<'_> {
         if let Some(version) = self.group.overlay.last(key) {
             return Ok(match &version.live {
                 Some((head, kv)) => Prior::Live(*head, Some(kv.clone())),
-                None => Prior::Dead(Some(version.revision)),
+                None => Prior::Dead(Some(Grave { revision: version.revision, earlier: version.earlier })),
             });
         }
         if !with_kv
@@ -75,7 +77,13 @@ impl Group<'_> {
         let row = schema::key(key);
         if let Some(value) = self.engine.get(Family::Latest, &row)? {
             let found = read_latest(&row, &value)?;
-            return Ok(Prior::Live(head_of(&found.read()?, found.revision, found.kv), Some(value.slice_ref(found.kv))));
+            let kv = match found.parts {
+                Parts::All => Some(value.slice_ref(found.kv)),
+                // From one snapshot, since the compactor may be moving the value.
+                _ if with_kv => self.view().current(key)?,
+                _ => None,
+            };
+            return Ok(Prior::Live(head_of(&found)?, kv));
         }
         let grave = self.engine.get(Family::Graves, &row)?;
         Ok(Prior::Dead(grave.map(|value| read_grave(&row, &value)).transpose()?))
@@ -84,10 +92,11 @@ impl Group<'_> {
     /// Writes a put of a key that was `prior`.
     pub(crate) fn write_put(&mut self, key: &Bytes, value: &[u8], lease: i64, prior: Prior) {
         let at = self.next_revision();
-        let (previous, created, version) = match &prior {
-            Prior::Live(head, _) => (Some(head.revision), head.create_revision, head.version + 1),
-            Prior::Dead(grave) => (self.readable(*grave), at.main, 1),
+        let (last, created, version) = match &prior {
+            Prior::Live(head, _) => (Some((head.revision, head.earlier)), head.create_revision, head.version + 1),
+            Prior::Dead(grave) => (self.readable(*grave).map(|grave| (grave.revision, grave.earlier)), at.main, 1),
         };
+        let previous = last.map(|(revision, _)| revision);
         let kv = KeyValue { key, create_revision: created, mod_revision: at.main, version, value, lease };
         let row = row_bytes(kv.encoded_len());
         let (replaced, lease_before) = match &prior {
@@ -106,11 +115,18 @@ impl Group<'_> {
             Prior::Live(head, before) => self.keep_replaced(&head, before),
             Prior::Dead(_) => 0,
         };
-        let change = Change::with_flags(&kv, at, header, flags);
+        let (earlier, chunk_flag) = match last {
+            Some((last, earlier)) => self.list_earlier(key, (last, is_new), &earlier, at),
+            None if self.group.layout.indexed_since().is_some() => (Earlier::EMPTY, 0),
+            None => (Earlier::of(List::UNKNOWN), 0),
+        };
+        let is_apart = self.group.layout.keeps_apart(at, row);
+        let form = if is_apart { KeyRow::Apart(earlier.list()) } else { self.key_row(&earlier) };
+        let change = Change::with_flags(&kv, at, header, flags | chunk_flag, form);
         if had_grave {
             self.group.batch.delete(Family::Graves, change.key_row.clone());
         }
-        let history_value = if self.group.deferral.covers(at, version, row) {
+        let history_value = if self.group.layout.defers(at, version, row) {
             deferred::stub(&change.history_value, &kv, &change.kv)
         } else {
             change.history_value.clone()
@@ -118,10 +134,10 @@ impl Group<'_> {
         self.group.batch.put(Family::Latest, change.key_row.clone(), change.key_value.clone());
         self.group.batch.put(Family::History, change.history_key.clone(), history_value);
         self.move_lease(key, lease_before, lease);
-        let head = Head { revision: at, create_revision: created, version, lease, row_bytes: row };
+        let head = Head { revision: at, create_revision: created, version, lease, row_bytes: row, is_apart, earlier };
         self.headers_are_ahead = true;
         self.headers.put(key, head);
-        self.record(change, at, Kind::Put { created: is_new }, previous, Some(head));
+        self.record(change, at, Kind::Put { created: is_new }, previous, Some(head), earlier);
     }
 
     /// Deletes one key if it exists; the record before it where asked for.
@@ -142,9 +158,10 @@ impl Group<'_> {
         let mut doomed = Vec::new();
         let before = self.overlaid();
         before.visit(keys, before.revision(), Direction::Ascending, &mut |row| {
-            let head = head_of(&row.read()?, row.revision, row.kv);
+            let changed = self.group.overlay.last(row.key).and_then(|version| version.live.as_ref());
+            let head = changed.map_or_else(|| head_of(&row), |(head, _)| Ok(*head))?;
             let kept = with_kv || self.must_keep(&head);
-            let kv = kept.then(|| Bytes::copy_from_slice(row.kv));
+            let kv = row.fetch(&before, kept)?.or_else(|| kept.then(|| Bytes::copy_from_slice(row.kv)));
             doomed.push(Doomed { key: Bytes::copy_from_slice(row.key), head, kv });
             Ok(ControlFlow::Continue(()))
         })?;
@@ -174,13 +191,14 @@ impl Group<'_> {
         let previous = Some(head.revision);
         let header = HistoryHeader { delete: true, created: false, previous: previous.map(Into::into), written, live };
         let flags = self.keep_replaced(&head, kv);
-        let change = Change::with_flags(&tombstone, at, header, flags);
+        let (earlier, chunk_flag) = self.list_earlier(&key, (head.revision, false), &head.earlier, at);
+        let change = Change::with_flags(&tombstone, at, header, flags | chunk_flag, self.key_row(&earlier));
         self.group.batch.put(Family::Graves, change.key_row.clone(), change.key_value.clone());
         self.group.batch.put(Family::History, change.history_key.clone(), change.history_value.clone());
         self.move_lease(&key, head.lease, 0);
         self.headers_are_ahead = true;
         self.headers.delete(&key);
-        self.record(change, at, Kind::Delete, previous, None);
+        self.record(change, at, Kind::Delete, previous, None, earlier);
     }
 
     fn next_revision(&self) -> Revision {
@@ -189,17 +207,33 @@ impl Group<'_> {
     }
 
     /// A grave as a pointer of History: none where no readable revision lies before it.
-    fn readable(&self, grave: Option<Revision>) -> Option<Revision> {
-        grave.filter(|grave| grave.main > self.compact_revision())
+    fn readable(&self, grave: Option<Grave>) -> Option<Grave> {
+        grave.filter(|grave| grave.revision.main > self.compact_revision())
+    }
+
+    /// The list for the change `at` of `key`, after `last` (and whether that is a delete), which had the list `earlier`.
+    /// Writes its chunk if it has one, and returns the flag for that too.
+    fn list_earlier(&mut self, key: &[u8], last: (Revision, bool), earlier: &Earlier, at: Revision) -> (Earlier, u8) {
+        if self.group.layout.indexed_since().is_none() {
+            return (Earlier::of(List::UNKNOWN), 0);
+        }
+        let (earlier, chunk) = earlier.extended(last, at, self.compact_revision());
+        let Some(chunk) = chunk else { return (earlier, 0) };
+        self.group.batch.put(Family::Graves, chunk_row(key, at), chunk);
+        (earlier, schema::FLAG_CHUNK)
+    }
+
+    fn key_row<'e>(&self, earlier: &'e Earlier) -> KeyRow<'e> {
+        if self.group.layout.indexed_since().is_some() { KeyRow::Listing(earlier.list()) } else { KeyRow::Plain }
     }
 
     /// Whether Latest may have the only copy of a version: History has a stub for it, or is compacted there.
     fn must_keep(&self, head: &Head) -> bool {
-        head.revision.main <= self.compact_revision() || self.is_deferred(head)
+        !head.is_apart && (head.revision.main <= self.compact_revision() || self.is_deferred(head))
     }
 
     fn is_deferred(&self, head: &Head) -> bool {
-        self.group.deferral.covers(head.revision, head.version, head.row_bytes)
+        self.group.layout.defers(head.revision, head.version, head.row_bytes)
     }
 
     /// Keeps the version that a change replaces, if it must. Returns the flags for that change's row of History.
@@ -240,21 +274,32 @@ impl Group<'_> {
         }
     }
 
-    fn record(&mut self, change: Change, at: Revision, kind: Kind, previous: Option<Revision>, head: Option<Head>) {
+    fn record(
+        &mut self,
+        change: Change,
+        at: Revision,
+        kind: Kind,
+        previous: Option<Revision>,
+        head: Option<Head>,
+        earlier: Earlier,
+    ) {
         let key = change.key();
         let live = head.map(|head| (head, change.kv));
-        self.group.overlay.push(key.clone(), Version { revision: at, live });
+        self.group.overlay.push(key.clone(), Version { revision: at, live, earlier });
         let previous = previous.map(Into::into);
         self.group.open.push(Event { key, kind, encoded: change.event, previous });
     }
 }
 
-fn head_of(kv: &KeyValue<'_>, revision: Revision, bytes: &[u8]) -> Head {
-    Head {
-        revision,
+fn head_of(row: &Row<'_>) -> Result<Head, Error> {
+    let kv = row.read()?;
+    Ok(Head {
+        revision: row.revision,
         create_revision: kv.create_revision,
         version: kv.version,
         lease: kv.lease,
-        row_bytes: row_bytes(bytes.len()),
-    }
+        row_bytes: row_bytes(row.record_bytes()),
+        is_apart: row.parts != Parts::All,
+        earlier: Earlier::of(row.earlier),
+    })
 }

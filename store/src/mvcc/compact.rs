@@ -12,6 +12,8 @@
 //!   takes its grave with it.
 //! - A change in (C, N] whose previous version lies in (B, C] leaves that version needed at C: it is copied to Base. Changes
 //!   after N see C and copy for themselves.
+//! - A value in (B, C] that is `apart` is copied to Base if it is live. Apply never copies those, so N moves up with the store
+//!   until all of (B, C] has been looked at: one that was replaced meanwhile is then found by the rule above.
 //! - Then B := C. Once a flush has made that durable, History below B is deleted. Open snapshots keep their rows, and the
 //!   engine frees the disk when they close.
 //!
@@ -27,9 +29,13 @@ use std::time::{Duration, Instant, SystemTime};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio_util::sync::CancellationToken;
 
+use super::apart;
 use super::compacted_hash::HistoryChecksum;
 use super::count::build_fences;
+use super::earlier::chunk_row;
 use super::error::Error;
+use super::key_row::read_grave;
+use super::layout::Layout;
 use super::live::stop_at_error;
 use super::record::{KeyValue, kv_offset};
 use super::revision::{Compaction, NEVER_COMPACTED, Revision};
@@ -42,6 +48,9 @@ use crate::simulated;
 
 /// How long a full device is left alone before the next try.
 const NO_SPACE_PAUSE: Duration = Duration::from_secs(1);
+
+/// Bytes after which a step ends, so that writing what it copies does not hold up apply.
+pub(super) const STEP_BYTES_MAX: usize = 1 << 20;
 
 /// How far removal has come: the record `META_COMPACTION`. Each member's own, but it travels with a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,6 +126,8 @@ pub(crate) enum Step {
     More,
     /// The base revision is durable in this engine, so the rows below it may go.
     Flushed(Arc<dyn Engine>),
+    /// Some values of an earlier format were moved apart.
+    Migrated,
     /// Nothing to do until the next compaction.
     Idle,
 }
@@ -176,6 +187,7 @@ impl Compactor {
                     Err(Error::Engine(engine::Error::NoSpace { .. })) => NO_SPACE_PAUSE,
                     Err(error) => return Err(error),
                 },
+                Ok(Step::Migrated) => self.shared.config.compact_step_pause,
                 Ok(Step::Idle) => {
                     tokio::select! {
                         biased;
@@ -233,7 +245,7 @@ pub(crate) fn step(shared: &Shared) -> Result<Step, Error> {
     view.sound()?;
     let recorded = view.compaction();
     let mut progress = Progress::load(|key| snapshot.get(Family::Meta, key))?;
-    let running = match progress.running {
+    let mut running = match progress.running {
         Some(running) => running,
         None if progress.removed < progress.base => {
             drop(snapshot);
@@ -244,8 +256,12 @@ pub(crate) fn step(shared: &Shared) -> Result<Step, Error> {
             progress.next = Revision { main: progress.base.max(0), sub: 0 };
             recorded
         }
-        None => return Ok(Step::Idle),
+        None => return Ok(if apart::migrate(shared, engine, &view)? { Step::Migrated } else { Step::Idle }),
     };
+    let since = Layout::load(|key| snapshot.get(Family::Meta, key))?.indexed_since();
+    if progress.next.main <= running.revision && since.is_some_and(|since| since <= running.revision) {
+        running.ceiling = view.revision();
+    }
     let checksum = match progress.running {
         None => Some(HistoryChecksum::new(&running)),
         Some(_) => HistoryChecksum::load(&*snapshot, running.revision, Some(progress.next))?,
@@ -271,7 +287,7 @@ pub(crate) fn step(shared: &Shared) -> Result<Step, Error> {
         let held = Instant::now();
         let rows: Vec<Bytes> = sorted.graves.iter().map(|(row, _)| row.clone()).collect();
         for ((row, dug), now) in sorted.graves.iter().zip(engine.get_many(Family::Graves, &rows)?) {
-            if now.is_some_and(|now| now[..] == schema::revision(dug.main, dug.sub)) {
+            if now.map(|now| read_grave(row, &now)).transpose()?.is_some_and(|now| now.revision == *dug) {
                 batch.delete(Family::Graves, row.clone());
             }
         }
@@ -296,6 +312,8 @@ struct Sorted {
     next: Option<Revision>,
     /// Versions that this compaction takes away, as etcd counts them: each that another has replaced, and tombstones.
     removed: u64,
+    /// Bytes of the rows that were looked at, and of the records that were looked up.
+    bytes: usize,
     /// Of the rows up to `next`; `None` where a binary that keeps none has done a part of this compaction.
     checksum: Option<HistoryChecksum>,
 }
@@ -308,7 +326,8 @@ impl Sorted {
         checksum: Option<HistoryChecksum>,
         rows_max: usize,
     ) -> Result<Sorted, Error> {
-        let mut sorted = Sorted { batch: Batch::default(), graves: Vec::new(), next: None, removed: 0, checksum };
+        let mut sorted =
+            Sorted { batch: Batch::default(), graves: Vec::new(), next: None, removed: 0, bytes: 0, checksum };
         let from = schema::revision(progress.next.main, progress.next.sub);
         let to = schema::revision(running.ceiling + 1, 0);
         let (mut result, mut rows) = (Ok(()), 0);
@@ -316,7 +335,7 @@ impl Sorted {
             let step = schema::read_revision(row).ok_or_else(|| Error::undecodable(Family::History, row));
             let step = step.and_then(|at| {
                 rows += 1;
-                if rows > rows_max {
+                if rows > rows_max || sorted.bytes >= STEP_BYTES_MAX {
                     sorted.next = Some(at.into());
                     return Ok(ControlFlow::Break(()));
                 }
@@ -339,6 +358,7 @@ impl Sorted {
         let row = schema::revision(at.main, at.sub);
         let damaged = || Error::undecodable(Family::History, &row);
         let (header, event) = HistoryHeader::decode(value).ok_or_else(damaged)?;
+        self.bytes += value.len();
         if let Some(checksum) = &mut self.checksum {
             checksum.add(view, running, at, value)?;
         }
@@ -349,6 +369,7 @@ impl Sorted {
             if let Some(needed) = needed
                 && let Some(kv) = view.version(needed)?
             {
+                self.bytes += kv.len();
                 self.batch.put(Family::Base, base_row(needed), kv);
             }
             return Ok(());
@@ -359,15 +380,25 @@ impl Sorted {
         if let Some(stale) = previous.filter(|p| moved || p.main <= running.prior) {
             self.batch.delete(Family::Base, base_row(stale));
         }
+        let kv = || kv_offset(event).and_then(|offset| KeyValue::read(&event[offset..])).ok_or_else(damaged);
         if ends {
-            let kv = kv_offset(event).and_then(|offset| KeyValue::read(&event[offset..])).ok_or_else(damaged)?;
-            self.graves.push((schema::key(kv.key), at));
+            self.graves.push((schema::key(kv()?.key), at));
+        }
+        if at.main <= progress.base {
+            return Ok(());
+        }
+        if schema::has_flag(value, schema::FLAG_CHUNK) {
+            self.batch.delete(Family::Graves, chunk_row(kv()?.key, at));
+        }
+        let latest = |row: &[u8]| view.snapshot().get(Family::Latest, row);
+        if let Some(record) = apart::live_record(Family::History, (&row, value), latest)? {
+            self.batch.put(Family::Base, base_row(at), Bytes::copy_from_slice(record));
         }
         Ok(())
     }
 }
 
-fn base_row(revision: Revision) -> Bytes {
+pub(super) fn base_row(revision: Revision) -> Bytes {
     Bytes::copy_from_slice(&schema::revision(revision.main, revision.sub))
 }
 
@@ -400,7 +431,7 @@ pub(crate) fn remove(shared: &Shared, engine: &Arc<dyn Engine>) -> Result<(), Er
 pub(crate) fn run_to_end(shared: &Shared) -> Result<(), Error> {
     loop {
         match step(shared)? {
-            Step::More => {}
+            Step::More | Step::Migrated => {}
             Step::Flushed(engine) => remove(shared, &engine)?,
             Step::Idle => return Ok(()),
         }

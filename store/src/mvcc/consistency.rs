@@ -12,7 +12,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use bytes::Bytes;
 
 use super::compact::Progress;
-use super::deferred::{Deferral, Digest};
+use super::deferred::Digest;
+use super::earlier::{List, read_chunk_row};
+use super::key_row::{read_grave, read_latest};
+use super::layout::Layout;
+use super::live::Parts;
 use super::record::{KeyValue, kv_offset};
 use super::revision::{FIRST_REVISION, Revision, State};
 use super::size::row_bytes;
@@ -31,7 +35,7 @@ const KEY_BYTES_SHOWN_MAX: usize = 80;
 pub(crate) struct Consistency {
     state: State,
     progress: Progress,
-    deferral: Deferral,
+    layout: Layout,
     /// Whether History, Graves and Base are checked.
     with_history: bool,
     /// The first revision that History must have.
@@ -48,7 +52,9 @@ pub(crate) struct Consistency {
     puts: Balance,
     /// Deletes above the compact revision. Each is referenced by the key's next event or by Graves.
     deletes: Balance,
-    /// Versions in Base. Each is referenced by the event that replaced it.
+    /// Chunks above the compact revision. Each is referenced by the event that wrote it.
+    chunks: Balance,
+    /// Versions in Base. Each is referenced by the event that replaced it, or by Latest if its value is apart.
     base_versions: Balance,
     /// Deferred records above the base revision, in Latest or in Base. Each is referenced by its stub.
     deferred: Balance,
@@ -106,8 +112,8 @@ fn shown(key: &[u8]) -> impl std::fmt::Display {
 
 impl Consistency {
     /// The records of `meta` that [`Consistency::new`] reads.
-    pub(crate) const RECORDS: [&'static [u8]; 4] =
-        [schema::META_MVCC, schema::META_COMPACTION, schema::META_BUMPED, schema::META_DEFERRED];
+    pub(crate) const RECORDS: [&'static [u8]; 5] =
+        [schema::META_MVCC, schema::META_COMPACTION, schema::META_BUMPED, schema::META_DEFERRED, schema::META_INDEXED];
 
     /// Starts the check of a state at `revision` whose records `meta` returns. The error describes the problem.
     pub(crate) fn new(
@@ -117,7 +123,7 @@ impl Consistency {
     ) -> Result<Consistency, String> {
         let state = read_state(|key| Ok(meta(key))).map_err(|_| "the revision record does not decode")?;
         let progress = Progress::load(|key| Ok(meta(key))).map_err(|_| "the compaction record does not decode")?;
-        let deferral = Deferral::load(|key| Ok(meta(key))).map_err(|_| "the deferral record does not decode")?;
+        let layout = Layout::load(|key| Ok(meta(key))).map_err(|_| "the deferral or index record does not decode")?;
         if state.revision != revision {
             return Err(format!("the header has revision {revision}, the state has revision {}", state.revision));
         }
@@ -131,8 +137,9 @@ impl Consistency {
         Ok(Consistency {
             state,
             progress,
-            deferral,
-            with_history,
+            layout,
+            // In format 3 they have live values too.
+            with_history: with_history || layout.indexed_since().is_some(),
             first: first.max(FIRST_REVISION + 1),
             last: None,
             account_at_compaction: None,
@@ -141,6 +148,7 @@ impl Consistency {
             values: HashMap::new(),
             puts: Balance::default(),
             deletes: Balance::default(),
+            chunks: Balance::default(),
             base_versions: Balance::default(),
             deferred: Balance::default(),
             digests: Balance::default(),
@@ -209,6 +217,7 @@ impl Consistency {
         let problems = [
             self.puts.problem("put events", "live keys and later events"),
             self.deletes.problem("delete events", "tombstones and later events"),
+            self.chunks.problem("lists of earlier changes", "events"),
             self.base_versions.problem("versions at the compact revision", "events"),
             self.deferred.problem("first versions", "events").or(self.digests.problem("first values", "events")),
         ];
@@ -216,29 +225,34 @@ impl Consistency {
     }
 
     fn latest(&mut self, row: &[u8], value: &[u8]) -> Option<()> {
-        let (record, at) = schema::read_latest(value)?;
-        let (kv, at) = (KeyValue::read(record)?, Revision::from(at));
+        let found = read_latest(row, value).ok()?;
+        let (record, kv, at) = (found.kv, found.read().ok()?, found.revision);
+        found.earlier.find(at, 0)?;
         let is_own_row = row.split_first() == Some((&schema::KEY_PREFIX, kv.key));
         // etcd's revision bump leaves a row without a record, which an import keeps for the sake of HashKV.
         let is_own_revision = kv.mod_revision == at.main || (record.is_empty() && at.main <= self.progress.base);
         (is_own_row && is_own_revision && at.main <= self.state.revision).then_some(())?;
         self.keys += 1;
-        self.live_bytes = self.live_bytes.saturating_add(row_bytes(record.len()));
+        self.live_bytes = self.live_bytes.saturating_add(row_bytes(found.record_bytes()));
         if kv.lease != 0 {
             self.attachments.reference(kv.key, kv.lease.cast_unsigned());
         }
         if self.with_history && at.main > self.progress.base {
             self.puts.reference(kv.key, at);
-            if !self.deferred_record(&kv, at, record) && self.values.len() < VALUES_COMPARED_MAX {
+            let is_whole = found.parts == Parts::All;
+            (is_whole != self.layout.keeps_apart(at, row_bytes(found.record_bytes()))).then_some(())?;
+            if is_whole && !self.deferred_record(&kv, at, record) && self.values.len() < VALUES_COMPARED_MAX {
                 self.values.insert(at, crc32c::crc32c(record));
             }
+        } else if found.parts != Parts::All {
+            self.base_versions.reference(kv.key, at);
         }
         Some(())
     }
 
     /// Counts a record of Latest or Base above the base revision if it is deferred, and returns whether it is.
     fn deferred_record(&mut self, kv: &KeyValue<'_>, at: Revision, record: &[u8]) -> bool {
-        let is_deferred = self.deferral.covers(at, kv.version, row_bytes(record.len()));
+        let is_deferred = self.layout.defers(at, kv.version, row_bytes(record.len()));
         if is_deferred {
             self.deferred.row(kv.key, at);
             if !self.may_be_removed(at) {
@@ -276,6 +290,9 @@ impl Consistency {
             if !self.may_be_removed(at) {
                 self.digests.reference(kv.key, (at, digest));
             }
+        }
+        if at.main > compacted && schema::has_flag(value, schema::FLAG_CHUNK) {
+            self.chunks.reference(kv.key, at);
         }
         if !header.delete {
             self.puts.row(kv.key, at);
@@ -328,7 +345,15 @@ impl Consistency {
     }
 
     fn grave(&mut self, row: &[u8], value: &[u8]) -> Option<()> {
-        let at = Revision::from(schema::read_revision(value)?);
+        if let Some((key, next)) = read_chunk_row(row) {
+            if next.main > self.state.compaction.revision {
+                self.chunks.row(key, next);
+            }
+            return List::read(value)?.find(next, 0).map(drop);
+        }
+        let grave = read_grave(row, value).ok()?;
+        let at = grave.revision;
+        grave.earlier.list().find(at, 0)?;
         if at.main > self.state.compaction.revision {
             self.deletes.reference(schema::user_key(row), at);
         }

@@ -12,7 +12,7 @@ use super::error::Error;
 use super::events::read_change;
 use super::fence::{Fenced, Fences, count_change};
 use super::key_range::KeyRange;
-use super::live::{Live, stop_at_error};
+use super::live::stop_at_error;
 use super::store::{Published, Shared};
 use super::view::View;
 use crate::engine::{Direction, Engine, Family, schema};
@@ -21,6 +21,8 @@ use crate::engine::{Direction, Engine, Family, schema};
 const REMAINING_MAX: usize = 256;
 /// Keys that a count must have walked for fences to be worth their building.
 const WORTH_FENCES_KEYS: i64 = 2048;
+/// Reading this much of History takes about as long as walking over one key.
+const BYTES_PER_KEY_WALKED: i64 = 256;
 /// Revisions that new fences are brought forward by; further behind, they are built again.
 const CATCH_UP_REVISIONS_MAX: i64 = 100_000;
 
@@ -138,21 +140,34 @@ impl View<'_> {
         if at >= valid_through {
             return Ok(then + self.changed(range, valid_through, at)?);
         }
-        // Further back than the range is long, walking it is cheaper.
-        if valid_through - at > then.max(WORTH_FENCES_KEYS) {
-            return self.walk(range, at);
+        // Further back than the range is long, walking it is cheaper. So it is if the events are large.
+        let keys = then.max(WORTH_FENCES_KEYS);
+        if valid_through - at <= keys
+            && let Some(by) =
+                self.changed_within(range, at, valid_through, keys.saturating_mul(BYTES_PER_KEY_WALKED))?
+        {
+            return Ok(then - by);
         }
-        Ok(then - self.changed(range, at, valid_through)?)
+        self.walk(range, at)
     }
 
     /// By how much the number of keys of `range` changed after `from` up to `to`.
     fn changed(&self, range: &KeyRange, from: i64, to: i64) -> Result<i64, Error> {
+        Ok(self.changed_within(range, from, to, i64::MAX)?.expect("no history has that many bytes"))
+    }
+
+    /// The same, or `None` if those events have more than `bytes_left`.
+    fn changed_within(&self, range: &KeyRange, from: i64, to: i64, mut bytes_left: i64) -> Result<Option<i64>, Error> {
         if from >= to {
-            return Ok(0);
+            return Ok(Some(0));
         }
         let (mut by, mut result) = (0, Ok(()));
         let (from, to) = (schema::revision(from + 1, 0), schema::revision(to + 1, 0));
         self.snapshot().scan(Family::History, &from, Some(&to), Direction::Ascending, &mut |row, value| {
+            bytes_left -= value.len() as i64;
+            if bytes_left < 0 {
+                return ControlFlow::Break(());
+            }
             let step = read_change(row, value).map(|(kind, key)| {
                 if let Some(change) = count_change(kind)
                     && range.contains(key)
@@ -163,15 +178,6 @@ impl View<'_> {
             });
             stop_at_error(&mut result, step)
         })?;
-        result.map(|()| by)
-    }
-
-    fn walk(&self, range: &KeyRange, at: i64) -> Result<i64, Error> {
-        let mut count = 0;
-        self.visit(range, at, Direction::Ascending, &mut |_| {
-            count += 1;
-            Ok(ControlFlow::Continue(()))
-        })?;
-        Ok(count)
+        result.map(|()| (bytes_left >= 0).then_some(by))
     }
 }

@@ -4,7 +4,7 @@
 //! the record to Base, where compaction removes it. Later versions go to both families at once: a key that changed once tends
 //! to change again, and moving every version would cost each update a read and a rewrite in Base.
 //! Guarantees: whether a version is deferred follows from its record and [`Deferral`] alone; no key costs more copies of its
-//! values than without deferral. Only states of format 2 have stubs.
+//! values than without deferral. States of format 1 have no stubs, and in format 3 large values are `apart` instead.
 
 use std::borrow::Cow;
 
@@ -16,7 +16,7 @@ use super::revision::Revision;
 use super::size::row_bytes;
 use super::view::View;
 use crate::engine::schema::{self, HISTORY_HEADER_BYTES};
-use crate::engine::{self, Batch, Engine, Family};
+use crate::engine::{self, Batch, Family};
 
 /// A shorter record is not worth a stub and a lookup. Part of the format.
 const RECORD_BYTES_MIN: usize = 192;
@@ -36,20 +36,6 @@ impl Deferral {
         let Some(record) = get(schema::META_DEFERRED)? else { return Ok(Deferral::default()) };
         let since = record[..].try_into().map_err(|_| Error::undecodable(Family::Meta, schema::META_DEFERRED))?;
         Ok(Deferral::since(i64::from_be_bytes(since)))
-    }
-
-    /// That of the state in `engine`, which is at `revision`. A restore or an import may have left a state whose format
-    /// allows deferral without having begun it: it begins here.
-    pub(super) fn open(engine: &dyn Engine, revision: i64) -> Result<Deferral, Error> {
-        let meta = |key: &[u8]| engine.get(Family::Meta, key);
-        let stored = Deferral::load(meta)?;
-        if stored.is_on() || !schema::allows_format_2(meta)? {
-            return Ok(stored);
-        }
-        let (deferral, mut batch) = (Deferral::since(revision + 1), Batch::default());
-        deferral.save(&mut batch);
-        engine.write(batch)?;
-        Ok(deferral)
     }
 
     pub(super) fn save(self, batch: &mut Batch) {
@@ -123,9 +109,9 @@ impl View<'_> {
         let at = Revision::from(schema::read_revision(row).ok_or_else(damaged)?);
         let event = value.get(HISTORY_HEADER_BYTES..).ok_or_else(damaged)?;
         let key = kv_offset(event).and_then(|offset| KeyValue::read(&event[offset..])).ok_or_else(damaged)?.key;
-        let record = match self.latest(key)? {
-            Some((record, latest)) if latest == at => record,
-            _ => self.snapshot().get(Family::Base, row)?.ok_or_else(|| Error::missing(Family::Base, row))?,
+        let record = match self.latest_if(key, at)? {
+            Some(record) => record,
+            None => self.snapshot().get(Family::Base, row)?.ok_or_else(|| Error::missing(Family::Base, row))?,
         };
         Ok(Cow::Owned(expand(value, &record)))
     }

@@ -73,7 +73,7 @@ impl View<'_> {
             let is_last_pass = oldest.is_complete();
             for kept in oldest.into_sorted() {
                 after = kept.revision;
-                let (tombstone, record) = self.row_at_compaction(after, &kept.bytes)?;
+                let (tombstone, record) = self.row_at_compaction(after, &kept.bytes.unwrap_or_default())?;
                 if visit(StoredVersion { revision: after, tombstone, record: &record }).is_break() {
                     return Ok(ControlFlow::Break(()));
                 }
@@ -101,7 +101,7 @@ impl View<'_> {
         let mut oldest = Oldest::new(self.hash_buffer_bytes_max());
         let mut offer = |revision: Revision, key: &[u8]| {
             if revision > after && revision.main <= compacted {
-                oldest.offer(revision, key);
+                oldest.offer(revision, Some(key));
             }
             Ok(ControlFlow::Continue(()))
         };
@@ -126,7 +126,7 @@ impl View<'_> {
 
     /// Whether the change of `key` at `revision` is a tombstone, and its record.
     fn row_at_compaction(&self, revision: Revision, key: &[u8]) -> Result<(bool, Bytes), Error> {
-        if let Some((record, _)) = self.latest(key)?.filter(|(_, latest)| *latest == revision) {
+        if let Some(record) = self.latest_if(key, revision)? {
             return Ok((false, record));
         }
         if revision.main == self.compact_revision() && self.history(revision)?.0.delete {

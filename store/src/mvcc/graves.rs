@@ -9,9 +9,8 @@ use bytes::Bytes;
 
 use super::error::Error;
 use super::key_range::KeyRange;
+use super::key_row::{Grave, read_grave};
 use super::live::stop_at_error;
-use super::revision::Revision;
-use super::view::read_grave;
 use crate::engine::{Direction, Family, Snapshot, schema};
 
 /// Graves fetched at a time while an old range is merged.
@@ -25,7 +24,7 @@ pub(crate) struct Graves<'a> {
     after: i64,
     direction: Direction,
     /// Fetched, the next one last.
-    fetched: Vec<(Bytes, Revision)>,
+    fetched: Vec<(Bytes, Grave)>,
 }
 
 impl<'a> Graves<'a> {
@@ -34,7 +33,7 @@ impl<'a> Graves<'a> {
     }
 
     /// The next grave, if its key comes before `key` in the direction of the walk.
-    pub(crate) fn next_before(&mut self, key: Option<&[u8]>) -> Result<Option<(Bytes, Revision)>, Error> {
+    pub(crate) fn next_before(&mut self, key: Option<&[u8]>) -> Result<Option<(Bytes, Grave)>, Error> {
         while self.fetched.is_empty() {
             let Some(rest) = self.rest.take() else { return Ok(None) };
             self.fetch(rest)?;
@@ -53,9 +52,9 @@ impl<'a> Graves<'a> {
         let (after, fetched) = (self.after, &mut self.fetched);
         self.snapshot.scan(Family::Graves, &from, Some(&to), self.direction, &mut |row, value| {
             seen += 1;
-            let step = read_grave(row, value).map(|revision| {
-                if revision.main > after {
-                    fetched.push((Bytes::copy_from_slice(schema::user_key(row)), revision));
+            let step = read_grave(row, value).map(|grave| {
+                if grave.revision.main > after {
+                    fetched.push((Bytes::copy_from_slice(schema::user_key(row)), grave));
                 }
                 if seen < GRAVES_CHUNK {
                     return ControlFlow::Continue(());

@@ -20,10 +20,11 @@ use bytes::Bytes;
 
 use super::error::Error;
 use super::export::StoredVersion;
-use super::live::stop_at_error;
+use super::key_row::read_latest;
+use super::live::{Live, Parts, stop_at_error};
 use super::record::{KeyValue, kv_offset};
 use super::revision::Revision;
-use super::view::{View, read_latest};
+use super::view::View;
 use crate::engine::schema::{self, HistoryHeader};
 use crate::engine::{Direction, Family};
 
@@ -68,8 +69,9 @@ impl View<'_> {
             let pass = self.oldest_kept(after, compact, at)?;
             let Some(last) = pass.last() else { return Ok(crc) };
             after = last.revision;
-            for kept in &pass {
-                (crc, _) = append(crc, kept.revision, false, &kept.bytes);
+            for kept in pass {
+                let record = kept.bytes.map_or_else(|| self.record(kept.revision), Ok)?;
+                (crc, _) = append(crc, kept.revision, false, &record);
             }
         }
     }
@@ -102,7 +104,7 @@ impl View<'_> {
             &mut |row, value| {
                 let step = read_latest(row, value).map(|row| {
                     if row.revision.main <= compact && row.revision > after {
-                        oldest.offer(row.revision, row.kv);
+                        oldest.offer(row.revision, (row.parts == Parts::All).then_some(row.kv));
                     }
                     ControlFlow::Continue(())
                 });
@@ -121,7 +123,7 @@ impl View<'_> {
                     && oldest.has_room_for(previous)
                     && let Some(kv) = self.version(previous)?
                 {
-                    oldest.offer(previous, &kv);
+                    oldest.offer(previous, Some(&kv));
                 }
                 Ok(ControlFlow::Continue(()))
             };
@@ -167,8 +169,8 @@ fn append(crc: u32, revision: Revision, tombstone: bool, kv: &[u8]) -> (u32, usi
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Kept {
     pub revision: Revision,
-    /// Its record for a hash, its key for an export.
-    pub bytes: Bytes,
+    /// Its record for a hash, unless its value is apart; its key for an export.
+    pub bytes: Option<Bytes>,
 }
 
 /// The smallest revisions that fit: the largest goes when there is no room.
@@ -198,16 +200,16 @@ impl Oldest {
         self.ceiling.is_none_or(|ceiling| revision < ceiling)
     }
 
-    pub(super) fn offer(&mut self, revision: Revision, bytes: &[u8]) {
+    pub(super) fn offer(&mut self, revision: Revision, bytes: Option<&[u8]>) {
         if !self.has_room_for(revision) {
             return;
         }
-        self.bytes += bytes.len() + HELD_BYTES;
-        self.kept.push(Kept { revision, bytes: Bytes::copy_from_slice(bytes) });
+        self.bytes += bytes.map_or(0, <[u8]>::len) + HELD_BYTES;
+        self.kept.push(Kept { revision, bytes: bytes.map(Bytes::copy_from_slice) });
         // One stays, however large, so that each pass gets on.
         while self.bytes > self.bytes_max && self.kept.len() > 1 {
             let gone = self.kept.pop().expect("more than one is held");
-            self.bytes -= gone.bytes.len() + HELD_BYTES;
+            self.bytes -= gone.bytes.map_or(0, |bytes| bytes.len()) + HELD_BYTES;
             self.ceiling = Some(gone.revision);
         }
     }

@@ -8,10 +8,11 @@
 use std::collections::HashMap;
 use std::mem;
 
+use super::earlier::Earlier;
 use super::revision::Revision;
 
 /// What one entry costs beside its key, bytes: the entry and its slot.
-const ENTRY_BYTES: usize = 96;
+const ENTRY_BYTES: usize = 152;
 
 /// A live key's newest change, without its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +23,9 @@ pub(crate) struct Head {
     pub lease: i64,
     /// What its row costs in the size account.
     pub row_bytes: i64,
+    /// Whether its value is apart from its row of Latest. A `false` is outdated once the migration has moved the value.
+    pub is_apart: bool,
+    pub earlier: Earlier,
 }
 
 /// Key → head.
@@ -46,6 +50,11 @@ impl HeaderCache {
         let (key, head) = self.old.remove_entry(key)?;
         self.insert_young(key, head);
         Some(head)
+    }
+
+    /// Like [`HeaderCache::get`], but does not count as a use.
+    pub(crate) fn peek(&self, key: &[u8]) -> Option<&Head> {
+        self.young.get(key).or_else(|| self.old.get(key))
     }
 
     /// `key` was put.
@@ -89,7 +98,15 @@ mod tests {
     use super::*;
 
     fn head(main: i64) -> Head {
-        Head { revision: Revision { main, sub: 0 }, create_revision: 1, version: 1, lease: 0, row_bytes: 9 }
+        Head {
+            revision: Revision { main, sub: 0 },
+            create_revision: 1,
+            version: 1,
+            lease: 0,
+            row_bytes: 9,
+            is_apart: false,
+            earlier: Earlier::EMPTY,
+        }
     }
 
     #[test]

@@ -13,10 +13,10 @@ use bytes::Bytes;
 use super::compact::Progress;
 use super::error::Error;
 use super::export::StoredVersion;
+use super::key_row::{read_grave, read_latest};
 use super::record::{Change, KeyValue};
 use super::revision::{Compaction, FIRST_REVISION, NEVER_COMPACTED, Revision, State};
 use super::size::row_bytes;
-use super::view::{read_grave, read_latest};
 use crate::engine::schema::{self, HistoryHeader};
 use crate::engine::{self, Batch, Engine, Family};
 
@@ -162,7 +162,7 @@ impl<'a> Importer<'a> {
             return Ok(Newest::Live(found.revision, value.slice_ref(found.kv)));
         }
         let grave = self.engine.get(Family::Graves, &row)?;
-        Ok(Newest::Absent(grave.map(|value| read_grave(&row, &value)).transpose()?))
+        Ok(Newest::Absent(grave.map(|value| read_grave(&row, &value)).transpose()?.map(|grave| grave.revision)))
     }
 
     fn write(&mut self, kv: &KeyValue<'_>, at: Revision, delete: bool, before: Newest) -> Result<(), Error> {

@@ -7,27 +7,60 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
+use super::earlier::List;
 use super::error::Error;
 use super::key_range::KeyRange;
 use super::record::KeyValue;
 use super::revision::Revision;
 use crate::engine::{Direction, Family};
 
+/// How much of its record a [`Row`] has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Parts {
+    All,
+    /// All but the value, with which it has this length.
+    NoValue {
+        record_bytes: usize,
+    },
+    /// It is an old version that has not been read.
+    Nothing,
+}
+
 /// A key that exists.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Row<'a> {
     /// The key.
     pub key: &'a [u8],
-    /// Its encoded `KeyValue`.
+    /// Its encoded `KeyValue`, as far as `parts` says.
     pub kv: &'a [u8],
     /// Its change.
     pub revision: Revision,
+    pub parts: Parts,
+    /// The changes before, if it comes from Latest.
+    pub earlier: List<'a>,
 }
 
 impl<'a> Row<'a> {
-    /// The record's fields.
+    /// The version of `key` that the change `revision` made.
+    pub(crate) fn located(key: &'a [u8], revision: Revision) -> Row<'a> {
+        Row { key, kv: &[], revision, parts: Parts::Nothing, earlier: List::UNKNOWN }
+    }
+
+    /// The fields that it has. A key at the current revision has all, except perhaps its value.
     pub(crate) fn read(&self) -> Result<KeyValue<'a>, Error> {
+        debug_assert!(self.parts != Parts::Nothing, "an old version is fetched first");
         KeyValue::read(self.kv).ok_or_else(|| Error::undecodable(Family::Latest, self.key))
+    }
+
+    /// The length of its whole record. It must be a key at the current revision.
+    pub(crate) fn record_bytes(&self) -> usize {
+        if let Parts::NoValue { record_bytes } = self.parts { record_bytes } else { self.kv.len() }
+    }
+
+    /// Its whole record, if the row lacks the header, or lacks the value and `needs_value`.
+    pub(crate) fn fetch(&self, live: &dyn Live, needs_value: bool) -> Result<Option<Bytes>, Error> {
+        let is_enough = self.parts == Parts::All || (self.parts != Parts::Nothing && !needs_value);
+        if is_enough { Ok(None) } else { live.record(self.revision).map(Some) }
     }
 }
 
@@ -47,6 +80,12 @@ pub(crate) trait Live {
 
     /// The record of one key at the current revision.
     fn current(&self, key: &[u8]) -> Result<Option<Bytes>, Error>;
+
+    /// The same without key and value.
+    fn header(&self, key: &[u8]) -> Result<Option<KeyValue<'static>>, Error>;
+
+    /// The record of a visited row that does not have all of it.
+    fn record(&self, revision: Revision) -> Result<Bytes, Error>;
 
     /// How many keys of `range` exist at `at`.
     fn count(&self, range: &KeyRange, at: i64) -> Result<i64, Error> {

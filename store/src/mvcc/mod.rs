@@ -10,6 +10,7 @@
 //! Does not: know who may do what, raft, or leases but for the keys that hang on them.
 //! Source: etcd `server/storage/mvcc`.
 
+mod apart;
 mod bump;
 mod change;
 mod compact;
@@ -17,6 +18,7 @@ mod compacted_hash;
 mod consistency;
 mod count;
 mod deferred;
+mod earlier;
 mod error;
 mod events;
 mod export;
@@ -26,9 +28,12 @@ mod hash;
 mod header_cache;
 mod import;
 mod key_range;
+mod key_row;
+mod layout;
 mod live;
 mod metrics;
 mod overlay;
+mod past;
 mod range;
 mod read_cache;
 mod rebuild;
@@ -42,6 +47,8 @@ mod view;
 mod watch_source;
 mod writer;
 
+#[cfg(test)]
+mod apart_test;
 #[cfg(test)]
 mod compact_test;
 #[cfg(test)]
@@ -61,6 +68,7 @@ mod read_cache_test;
 #[cfg(test)]
 mod rules_test;
 
+pub(crate) use apart::live_record;
 pub(crate) use bump::bump_revision;
 pub use compact::{Compactor, Removal, removal_of};
 pub(crate) use consistency::Consistency;
@@ -70,7 +78,7 @@ pub use hash::Hashed;
 pub(crate) use import::{ImportError, Importer};
 pub use metrics::Metrics;
 pub use range::{Ranged, Spliced};
-pub(crate) use rebuild::{has_history_after, rebuild};
+pub(crate) use rebuild::{has_history_after, inline_values, rebuild};
 pub use revision::{Revision, revision_of};
 pub use size::Sizes;
 pub use store::{Config, Mvcc};

@@ -1,5 +1,5 @@
 //! Random histories against the naive model: every answer at every readable revision, through compactions that stop half
-//! way, crashes that go back to the last flush, replay, and an upgrade to format 2 at a random point.
+//! way, crashes that go back to the last flush, replay, and upgrades to formats 2 and 3 at random points.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use super::compact::{self, Step};
 use super::consistency_test::{check, rows_of};
 use super::deferred_test::stubs;
 use super::import_test::{self, Compacted};
+use super::layout::APART_BYTES_MIN;
 use super::model::{self, LEASES, Model, in_range};
 use super::{Config, Error, Mvcc, View, Writer};
 use crate::apply::Refusal;
@@ -42,8 +43,8 @@ enum Do {
     Txn(pb::TxnRequest),
     Revoke(i64),
     Compact(i64),
-    /// Raises the cluster version to the one that defers values.
-    Upgrade,
+    /// Raises the cluster version.
+    Upgrade(u32),
 }
 
 /// An engine that can be crashed.
@@ -102,6 +103,8 @@ struct World<C> {
     /// Every entry so far and what each of its commands came to.
     log: Vec<Vec<(Do, Came)>>,
     model: Model,
+    /// So that keys have enough changes for chunks.
+    compacts_rarely: bool,
 }
 
 fn config() -> Config {
@@ -126,12 +129,21 @@ impl<C: Crashing> World<C> {
     fn new(seed: u64, under: C) -> World<C> {
         grant_leases(&*under.engine());
         let (mvcc, writer) = Mvcc::open(under.engine(), config()).expect("opens");
-        World { rng: StdRng::seed_from_u64(seed), under, mvcc, writer, log: Vec::new(), model: Model::new() }
+        World {
+            rng: StdRng::seed_from_u64(seed),
+            under,
+            mvcc,
+            writer,
+            log: Vec::new(),
+            model: Model::new(),
+            compacts_rarely: seed.is_multiple_of(4),
+        }
     }
 
     fn key(&mut self) -> Bytes {
         let keys = ["a", "b", "b\0", "ba", "c", "d", "d\u{ff}", "e", "\u{10ffff}"];
-        keys[self.rng.random_range(0..keys.len())].into()
+        let is_hot = self.compacts_rarely && self.rng.random_bool(0.6);
+        keys[self.rng.random_range(0..if is_hot { 2 } else { keys.len() })].into()
     }
 
     fn range_end(&mut self) -> Bytes {
@@ -143,7 +155,9 @@ impl<C: Crashing> World<C> {
     }
 
     fn put(&mut self) -> pb::PutRequest {
-        let value = if self.rng.random_bool(0.6) {
+        let value = if self.rng.random_bool(0.3) {
+            vec![self.rng.random(); self.rng.random_range(APART_BYTES_MIN - 25..APART_BYTES_MIN + 25)]
+        } else if self.rng.random_bool(0.6) {
             vec![self.rng.random(); self.rng.random_range(170..220)]
         } else {
             vec![b'x'; self.rng.random_range(0..40)]
@@ -252,10 +266,13 @@ impl<C: Crashing> World<C> {
     }
 
     fn command(&mut self) -> Do {
-        if self.rng.random_bool(0.02) {
-            return Do::Upgrade;
+        if self.rng.random_bool(0.04) {
+            return Do::Upgrade(
+                self.rng.random_range(schema::FORMAT_2_CLUSTER_VERSION..=schema::FORMAT_3_CLUSTER_VERSION),
+            );
         }
         match self.rng.random_range(0..20) {
+            18.. if self.compacts_rarely && self.rng.random_bool(0.9) => Do::Put(self.put()),
             0..9 => Do::Put(self.put()),
             9..12 => Do::Delete(self.delete()),
             12..17 => Do::Txn(self.txn(2)),
@@ -272,7 +289,7 @@ impl<C: Crashing> World<C> {
             Do::Txn(r) => Came::Txn(self.model.txn(r)),
             Do::Revoke(lease) => Came::Revoke(self.model.revoke(*lease)),
             Do::Compact(revision) => Came::Compact(self.model.compact(*revision)),
-            Do::Upgrade => Came::Upgrade,
+            Do::Upgrade(_) => Came::Upgrade,
         };
         self.model.close();
         came
@@ -289,8 +306,8 @@ impl<C: Crashing> World<C> {
                 Do::Txn(r) => Came::Txn(group.txn(r, &exists).expect("applied")),
                 Do::Revoke(lease) => Came::Revoke(group.revoke(*lease).expect("applied")),
                 Do::Compact(revision) => Came::Compact(group.compact(*revision).expect("applied")),
-                Do::Upgrade => {
-                    group.cluster_version_raised(schema::FORMAT_2_CLUSTER_VERSION);
+                Do::Upgrade(version) => {
+                    group.cluster_version_raised(*version);
                     Came::Upgrade
                 }
             };
@@ -331,7 +348,7 @@ impl<C: Crashing> World<C> {
     fn compact_some(&mut self, is_replayed: bool) {
         for _ in 0..self.rng.random_range(1..6) {
             match compact::step(&self.mvcc.shared).expect("stepped") {
-                Step::More => {}
+                Step::More | Step::Migrated => {}
                 Step::Flushed(engine) if self.rng.random_bool(0.7) => {
                     compact::remove(&self.mvcc.shared, &engine).expect("removed");
                 }
@@ -346,7 +363,13 @@ impl<C: Crashing> World<C> {
         let rows = rows_of(&*self.under.engine().snapshot());
         assert_eq!(check(&rows), Ok(()));
         let format = &rows[&(Family::Meta, Bytes::from_static(schema::META_FORMAT))];
-        assert!(format == schema::FORMAT_2 || stubs(&rows) == 0, "an older release would misread this state");
+        assert!(format != schema::FORMAT || stubs(&rows) == 0, "an older release would misread this state");
+        let is_extended = |((family, _), value): (&(Family, Bytes), &Bytes)| match family {
+            Family::Latest => schema::split_latest(value).unwrap().1.is_some(),
+            Family::Graves => value.len() != schema::REVISION_BYTES,
+            _ => false,
+        };
+        assert!(format == schema::FORMAT_3 || !rows.iter().any(is_extended), "0.3.0 would misread this state");
         if is_replayed && self.model.compact > 0 {
             let compactions = self.log.iter().flatten().filter_map(|done| match done {
                 (Do::Compact(revision), Came::Compact(Ok(()))) => Some(*revision),

@@ -9,10 +9,12 @@ use std::ops::{Bound, ControlFlow};
 
 use bytes::Bytes;
 
+use super::earlier::{Earlier, List};
 use super::error::Error;
-use super::header_cache::Head;
+use super::header_cache::{Head, HeaderCache};
 use super::key_range::KeyRange;
-use super::live::{Live, Row, VisitRow};
+use super::live::{Live, Parts, Row, VisitRow};
+use super::record::KeyValue;
 use super::revision::Revision;
 use super::view::View;
 use crate::engine::Direction;
@@ -23,6 +25,8 @@ pub(crate) struct Version {
     pub revision: Revision,
     /// What it made of the key; `None` is a tombstone.
     pub live: Option<(Head, Bytes)>,
+    /// The changes before it.
+    pub earlier: Earlier,
 }
 
 /// Key → its changes, oldest first; never empty.
@@ -33,7 +37,7 @@ pub(crate) struct Overlay {
 
 impl Overlay {
     pub(crate) fn push(&mut self, key: Bytes, version: Version) {
-        self.keys.entry(key).or_default().push(version);
+        self.keys.entry(key).or_insert_with(|| Vec::with_capacity(1)).push(version);
     }
 
     /// The newest change of `key`, if the group has one.
@@ -93,7 +97,7 @@ impl<'a> Changed<'a> {
 
 fn visit_version(key: &[u8], version: &Version, visit: &mut VisitRow<'_>) -> Result<ControlFlow<()>, Error> {
     match &version.live {
-        Some((_, kv)) => visit(Row { key, kv, revision: version.revision }),
+        Some((_, kv)) => visit(Row { key, kv, revision: version.revision, parts: Parts::All, earlier: List::UNKNOWN }),
         None => Ok(ControlFlow::Continue(())),
     }
 }
@@ -103,6 +107,7 @@ pub(crate) struct Overlaid<'a> {
     /// What was committed before the group.
     pub below: View<'a>,
     pub overlay: &'a Overlay,
+    pub headers: &'a HeaderCache,
     /// The current revision, a transaction's own included once it has changed something.
     pub revision: i64,
 }
@@ -152,5 +157,24 @@ impl Live for Overlaid<'_> {
             Some(version) => Ok(version.live.as_ref().map(|(_, kv)| kv.clone())),
             None => self.below.current(key),
         }
+    }
+
+    fn header(&self, key: &[u8]) -> Result<Option<KeyValue<'static>>, Error> {
+        let head = match (self.overlay.last(key), self.headers.peek(key)) {
+            (Some(version), _) => version.live.as_ref().map(|(head, _)| head),
+            (None, Some(head)) => Some(head),
+            (None, None) => return self.below.header(key),
+        };
+        Ok(head.map(|&Head { revision, create_revision, version, lease, .. }| KeyValue {
+            create_revision,
+            mod_revision: revision.main,
+            version,
+            lease,
+            ..KeyValue::default()
+        }))
+    }
+
+    fn record(&self, revision: Revision) -> Result<Bytes, Error> {
+        self.below.record(revision)
     }
 }

@@ -14,8 +14,9 @@ use fairlead_proto::served::etcdserverpb::range_request::{SortOrder, SortTarget}
 
 use super::error::Error;
 use super::key_range::KeyRange;
-use super::live::{Live, Row};
+use super::live::{Live, Parts};
 use super::record::KeyValue;
+use super::revision::Revision;
 use super::rows::{Kept, Rows};
 use crate::engine::{Direction, Family};
 
@@ -116,9 +117,11 @@ fn in_key_order(
             more = true;
             return Ok(ControlFlow::Break(()));
         }
+        let fetched = row.fetch(live, !keys_only)?;
+        let kv = fetched.as_deref().unwrap_or(row.kv);
         match keys_only {
-            true => kept.push(&without_value(&row, 0)?),
-            false => kept.push(row.kv),
+            true => kept.push(&without_value(kv)?),
+            false => kept.push(kv),
         }
         Ok(ControlFlow::Continue(()))
     })?;
@@ -151,15 +154,18 @@ fn sorted(
 ) -> Result<Ranged, Error> {
     let filter = Filter::of(r);
     let mut count = 0;
-    let mut kept: Vec<Bytes> = Vec::new();
+    let mut kept: Vec<Unsorted> = Vec::new();
     live.visit(keys, at, Direction::Ascending, &mut |row| {
         count += 1;
-        if filter.as_ref().is_none_or(|filter| row.read().is_ok_and(|kv| filter.passes(&kv))) {
-            kept.push(Bytes::copy_from_slice(row.kv));
+        let fetched = row.fetch(live, order.target == SortTarget::Value)?;
+        let kv = fetched.as_deref().unwrap_or(row.kv);
+        if filter.as_ref().is_none_or(|filter| KeyValue::read(kv).is_some_and(|kv| filter.passes(&kv))) {
+            let value_at = (fetched.is_none() && row.parts != Parts::All).then_some(row.revision);
+            kept.push(Unsorted { kv: fetched.unwrap_or_else(|| Bytes::copy_from_slice(row.kv)), value_at });
         }
         Ok(ControlFlow::Continue(()))
     })?;
-    let (kvs, more) = ordered(&kept, r, order, limit)?;
+    let (kvs, more) = ordered(live, &kept, r, order, limit)?;
     Ok(Ranged { kvs, more, count })
 }
 
@@ -176,40 +182,48 @@ fn sorted_page(
     let mut page: Vec<encoded::KeyValue> = Vec::new();
     let cut = Some(limit.saturating_add(1));
     let (_, count) = in_key_order(live, false, keys, at, Direction::Ascending, cut, &mut page)?;
-    let page: Vec<Bytes> = page.into_iter().map(|kv| kv.0).collect();
-    let (kvs, more) = ordered(&page, r, order, Some(limit))?;
+    let page: Vec<Unsorted> = page.into_iter().map(|kv| Unsorted { kv: kv.0, value_at: None }).collect();
+    let (kvs, more) = ordered(live, &page, r, order, Some(limit))?;
     Ok(Ranged { kvs, more, count })
+}
+
+/// A record that waits to be sorted.
+struct Unsorted {
+    kv: Bytes,
+    /// Its change, if it lacks its value: that is read only if it is returned.
+    value_at: Option<Revision>,
 }
 
 /// Records in the order asked for, as far as the limit, and whether it cut any.
 fn ordered(
-    kept: &[Bytes],
+    live: &dyn Live,
+    kept: &[Unsorted],
     r: &pb::RangeRequest,
     order: Order,
     limit: Option<usize>,
 ) -> Result<(Vec<encoded::KeyValue>, bool), Error> {
     let mut read = Vec::with_capacity(kept.len());
-    for kv in kept {
-        read.push((KeyValue::read(kv).ok_or_else(|| Error::undecodable(Family::Latest, kv))?, kv.clone()));
+    for found in kept {
+        read.push((KeyValue::read(&found.kv).ok_or_else(|| Error::undecodable(Family::Latest, &found.kv))?, found));
     }
     read.sort_by(|(a, _), (b, _)| order.compare(a, b));
     let more = limit.is_some_and(|limit| read.len() > limit);
     read.truncate(limit.unwrap_or(usize::MAX));
     let lease_is_read = order.target == SortTarget::Value;
-    let kvs = read.into_iter().map(|(kv, bytes)| {
-        let bytes = if !r.keys_only {
-            bytes
-        } else {
-            KeyValue { value: &[], lease: if lease_is_read { kv.lease } else { 0 }, ..kv }.encode()
-        };
-        encoded::KeyValue(bytes)
+    let kvs = read.into_iter().map(|(kv, found)| {
+        Ok(encoded::KeyValue(match found.value_at {
+            _ if r.keys_only => KeyValue { value: &[], lease: if lease_is_read { kv.lease } else { 0 }, ..kv }.encode(),
+            Some(revision) => live.record(revision)?,
+            None => found.kv.clone(),
+        }))
     });
-    Ok((kvs.collect(), more))
+    Ok((kvs.collect::<Result<_, Error>>()?, more))
 }
 
 /// A record as etcd 3.7 answers `keys_only` from its index: neither value nor lease.
-fn without_value(row: &Row<'_>, lease: i64) -> Result<Bytes, Error> {
-    Ok(KeyValue { value: &[], lease, ..row.read()? }.encode())
+fn without_value(kv: &[u8]) -> Result<Bytes, Error> {
+    let kv = KeyValue::read(kv).ok_or_else(|| Error::undecodable(Family::Latest, kv))?;
+    Ok(KeyValue { value: &[], lease: 0, ..kv }.encode())
 }
 
 /// The order asked for.

@@ -2,13 +2,17 @@
 
 use std::ops::ControlFlow;
 
+use super::apart::record_of_event;
+use super::compact::base_row;
 use super::error::Error;
 use super::export::StoredVersion;
 use super::import::{ImportError, Importer};
+use super::key_row::read_latest;
+use super::live::Parts;
 use super::record::{KeyValue, kv_offset};
 use super::revision::Revision;
 use super::store::read_state;
-use super::view::read_latest;
+use super::view::View;
 use crate::engine::schema::{self, HistoryHeader};
 use crate::engine::{Batch, Direction, Engine, Family};
 
@@ -21,6 +25,35 @@ pub(crate) struct Rebuilt {
     pub keys: i64,
     /// By the state's own count, if it has one.
     pub keys_expected: Option<i64>,
+}
+
+/// Puts each value that is apart into its key's row, from `rows` or from the same version in `backup`. Returns how many are
+/// in neither: [`rebuild`] leaves their keys out.
+pub(crate) fn inline_values(rows: &dyn Engine, backup: Option<&dyn Engine>) -> Result<usize, ImportError> {
+    let mut missing = 0;
+    scan(rows, Family::Latest, b"", &mut |row, value| {
+        let found = read_latest(row, value)?;
+        if found.parts == Parts::All {
+            return Ok(());
+        }
+        let at = base_row(found.revision);
+        let event = rows.get(Family::History, &at)?;
+        let mut record = event.and_then(|event| record_of_event(&event).map(|record| event.slice_ref(record)));
+        if record.is_none() {
+            record = rows.get(Family::Base, &at)?;
+        }
+        if let Some(backup) = backup.filter(|_| record.is_none()) {
+            record = View::at(&*backup.snapshot()).latest_if(found.key, found.revision)?;
+        }
+        let Some(record) = record else {
+            missing += 1;
+            return Ok(());
+        };
+        let mut batch = Batch::default();
+        batch.put(Family::Latest, row.to_vec(), [record, at].concat());
+        Ok(rows.write(batch)?)
+    })?;
+    Ok(missing)
 }
 
 /// Fills the empty engine `into` from `rows`, which is changed on the way. History has no gap from the row `history_from` on,
@@ -45,8 +78,12 @@ pub(crate) fn rebuild(
     rows.write(batch)?;
     scan(rows, Family::Latest, b"", &mut |row, value| {
         let (found, mut batch) = (read_latest(row, value)?, Batch::default());
+        revision = revision.max(found.revision.main);
+        if found.parts != Parts::All {
+            return Ok(());
+        }
         batch.put(Family::Base, schema::revision(found.revision.main, found.revision.sub).to_vec(), found.kv.to_vec());
-        (revision, keys) = (revision.max(found.revision.main), keys + 1);
+        keys += 1;
         Ok(rows.write(batch)?)
     })?;
     let mut importer = Importer::new(into, revision)?;

@@ -9,12 +9,15 @@
 //!                                     └────────── event ─────────────┘
 //!                                                         └──── latest value ────┘
 //! ```
+//! In format 3, the end is the rest of the key's row (`key_row`), or all of it if the value is apart.
 //! Promises: fields in the order of their numbers, defaults left out, as Go's and C++'s encoders write them, so that the
 //! bytes are those that etcd stores and hashes. Reading never panics.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
 
+use super::earlier::List;
+use super::key_row::{write_after_record, write_without_value};
 use super::revision::Revision;
 use crate::engine::schema::{HISTORY_HEADER_BYTES, HistoryHeader, KEY_PREFIX, REVISION_BYTES, revision};
 
@@ -137,14 +140,30 @@ pub(crate) struct Change {
     pub key_value: Bytes,
 }
 
+/// The form of a change's row in Latest or Graves.
+#[derive(Clone, Copy)]
+pub(crate) enum KeyRow<'a> {
+    /// As before format 3.
+    Plain,
+    Listing(List<'a>),
+    /// A row of Latest without the value.
+    Apart(List<'a>),
+}
+
 impl Change {
     /// Lays out a change of `kv` at `at`.
     pub(crate) fn new(kv: &KeyValue<'_>, at: Revision, header: HistoryHeader) -> Change {
-        Change::with_flags(kv, at, header, 0)
+        Change::with_flags(kv, at, header, 0, KeyRow::Plain)
     }
 
-    /// Like [`Change::new`], with further `flags` in its row of History.
-    pub(crate) fn with_flags(kv: &KeyValue<'_>, at: Revision, header: HistoryHeader, flags: u8) -> Change {
+    /// Like [`Change::new`], with further `flags` in its row of History, and the key's row in `form`.
+    pub(crate) fn with_flags(
+        kv: &KeyValue<'_>,
+        at: Revision,
+        header: HistoryHeader,
+        flags: u8,
+        form: KeyRow<'_>,
+    ) -> Change {
         let kv_len = kv.encoded_len();
         let event_head = usize::from(header.delete) * 2 + 1 + encoded_len_varint(kv_len as u64);
         let key_row = 1 + kv.key.len();
@@ -152,8 +171,13 @@ impl Change {
         let event = history + HISTORY_HEADER_BYTES;
         let record = event + event_head;
         let end = record + kv_len;
-        let at = revision(at.main, at.sub);
-        let mut out = BytesMut::with_capacity(end + REVISION_BYTES);
+        let tail_bytes_max = match form {
+            KeyRow::Plain => 0,
+            KeyRow::Listing(list) => list.encoded_len() + 2,
+            KeyRow::Apart(list) => KeyValue { value: &[], ..*kv }.encoded_len() + list.encoded_len() + 6,
+        };
+        let (change, at) = (at, revision(at.main, at.sub));
+        let mut out = BytesMut::with_capacity(end + tail_bytes_max + REVISION_BYTES);
         out.put_u8(KEY_PREFIX);
         out.put_slice(kv.key);
         out.put_slice(&at);
@@ -165,16 +189,25 @@ impl Change {
         out.put_u8(EVENT_KV);
         encode_varint(kv_len as u64, &mut out);
         kv.write(&mut out);
-        out.put_slice(&at);
+        debug_assert_eq!(out.len(), end, "the layout is what was reserved");
+        match form {
+            KeyRow::Plain => out.put_slice(&at),
+            KeyRow::Listing(list) if header.delete => {
+                out.put_slice(&at);
+                list.write(&mut out);
+            }
+            KeyRow::Listing(list) => write_after_record(change, list, &mut out),
+            KeyRow::Apart(list) => write_without_value(kv, change, list, &mut out),
+        }
         let all = out.freeze();
-        debug_assert_eq!(all.len(), end + REVISION_BYTES, "the layout is what was reserved");
+        let has_record = !header.delete && !matches!(form, KeyRow::Apart(_));
         Change {
             key_row: all.slice(..key_row),
             history_key: all.slice(key_row..history),
             history_value: all.slice(history..end),
             event: all.slice(event..end),
             kv: all.slice(record..end),
-            key_value: if header.delete { all.slice(end..) } else { all.slice(record..) },
+            key_value: if has_record { all.slice(record..) } else { all.slice(end..) },
         }
     }
 

@@ -11,10 +11,10 @@ use tokio::sync::{Notify, watch};
 
 use super::compact::Progress;
 use super::count::Remaining;
-use super::deferred::Deferral;
 use super::error::Error;
 use super::fence::Fenced;
 use super::header_cache::HeaderCache;
+use super::layout::Layout;
 use super::metrics::Metrics;
 use super::read_cache::ReadCache;
 use super::revision::State;
@@ -26,7 +26,7 @@ use crate::engine::{self, Direction, Engine, Family, schema};
 /// Bounds of this room.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// What apply remembers of keys, bytes. Default 64 MiB: about 400 k keys of 60 bytes.
+    /// What apply remembers of keys, bytes. Default 64 MiB: about 300 k keys of 60 bytes.
     pub header_cache_bytes_max: usize,
     /// Rows of history that one step of a compaction looks at. Default 1000, as etcd's compaction batch.
     pub compact_step_rows_max: usize,
@@ -158,8 +158,8 @@ impl Mvcc {
             remaining: Remaining::default(),
             removed: watch::Sender::new(removed),
         });
-        let deferral = Deferral::open(&*engine, state.revision)?;
-        let writer = Writer { shared: shared.clone(), engine, state, headers, deferral };
+        let layout = Layout::open(&*engine, state.revision)?;
+        let writer = Writer { shared: shared.clone(), engine, state, headers, layout };
         Ok((Mvcc { shared }, writer))
     }
 
@@ -214,7 +214,7 @@ impl Mvcc {
     pub fn replace_engine(&self, writer: &mut Writer, engine: Arc<dyn Engine>) -> Result<(), Error> {
         let state = load_state(&*engine)?;
         let removed = Progress::load(|key| engine.get(Family::Meta, key))?.removed;
-        writer.deferral = Deferral::open(&*engine, state.revision)?;
+        writer.layout = Layout::open(&*engine, state.revision)?;
         let _gate = self.shared.gate.lock().unwrap_or_else(PoisonError::into_inner);
         writer.engine = engine.clone();
         writer.state = state;

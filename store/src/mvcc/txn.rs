@@ -89,7 +89,7 @@ pub(crate) fn check_puts(
     }
     let checked = visit_path(r, &mut path.iter().copied(), &mut |op| {
         let Request::RequestPut(put) = op else { return Ok(()) };
-        if (put.ignore_value || put.ignore_lease) && live.current(&put.key).map_err(Stop::Broken)?.is_none() {
+        if (put.ignore_value || put.ignore_lease) && live.header(&put.key).map_err(Stop::Broken)?.is_none() {
             return Err(Stop::Refused(Refusal::KeyNotFound));
         }
         if put.lease != 0 && !lease_exists(put.lease) {
@@ -149,7 +149,11 @@ pub(crate) fn with_empty_header(mut response: pb::TxnResponse) -> pb::TxnRespons
 
 fn compare_holds(live: &dyn Live, c: &pb::Compare) -> Result<bool, Error> {
     let keys = KeyRange::new(&c.key, &c.range_end);
+    let needs_value = c.target == CompareTarget::Value as i32;
     if let KeyRange::One(key) = &keys {
+        if !needs_value {
+            return Ok(holds_for(c, &live.header(key)?.unwrap_or_default()));
+        }
         return match live.current(key)? {
             None => Ok(holds_for_missing(c)),
             Some(kv) => {
@@ -161,7 +165,9 @@ fn compare_holds(live: &dyn Live, c: &pb::Compare) -> Result<bool, Error> {
     let (mut any, mut holds) = (false, true);
     live.visit(&keys, live.revision(), Direction::Ascending, &mut |row| {
         any = true;
-        holds = holds_for(c, &row.read()?);
+        let fetched = row.fetch(live, needs_value)?;
+        let kv = KeyValue::read(fetched.as_deref().unwrap_or(row.kv));
+        holds = holds_for(c, &kv.ok_or_else(|| Error::undecodable(Family::Latest, row.key))?);
         Ok(if holds { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
     })?;
     Ok(if any { holds } else { holds_for_missing(c) })

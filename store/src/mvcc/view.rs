@@ -5,8 +5,8 @@
 //! ───────────────┼──────────────────────────────┤
 //!   invisible     readable
 //! ```
-//! A key's newest version is in Latest, or is a tombstone in Graves. An older version is found by walking the pointers of
-//! History back; where a pointer leads to or below the *base revision* (the compact revision up to which rows have been
+//! A key's newest version is in Latest, or is a tombstone in Graves. An older version's revision is found in the key's list
+//! (`past`), and a large value by its revision too. Where that is at or below the *base revision* (the compact revision up to which rows have been
 //! sorted out), the version is in Base, or it was a tombstone and is nowhere. The base revision lags behind C while removal
 //! is under way, and is read from the same snapshot as all else, so a read is right at every moment of a removal.
 //! Promises: revision and rows are of one instant. Does not: lock, or wait for apply.
@@ -20,8 +20,8 @@ use fairlead_proto::served::etcdserverpb as pb;
 use super::compact::Progress;
 use super::count::Counting;
 use super::error::Error;
-use super::graves::Graves;
 use super::key_range::KeyRange;
+use super::key_row::{Grave, read_grave, read_latest};
 use super::live::{Live, Row, VisitRow, stop_at_error};
 use super::range::{self, Ranged, Spliced};
 use super::record::{KeyValue, kv_offset};
@@ -174,25 +174,31 @@ impl<'a> View<'a> {
         Ok(*self.base.get_or_init(|| base))
     }
 
-    /// Row of Latest: record and revision.
-    pub(crate) fn latest(&self, key: &[u8]) -> Result<Option<(Bytes, Revision)>, Error> {
+    /// The whole record of `key` now, if `wanted` accepts its row.
+    fn latest(&self, key: &[u8], wanted: impl FnOnce(&Row<'_>) -> bool) -> Result<Option<Bytes>, Error> {
         let row = schema::key(key);
         let Some(value) = self.snapshot.get(Family::Latest, &row)? else { return Ok(None) };
-        let (kv, revision) = schema::read_latest(&value).ok_or_else(|| Error::undecodable(Family::Latest, &row))?;
-        Ok(Some((value.slice_ref(kv), revision.into())))
+        let Some(found) = Some(read_latest(&row, &value)?).filter(wanted) else { return Ok(None) };
+        Ok(Some(found.fetch(self, true)?.unwrap_or_else(|| value.slice_ref(found.kv))))
+    }
+
+    /// The record of `key` now, if the change `revision` made it.
+    pub(crate) fn latest_if(&self, key: &[u8], revision: Revision) -> Result<Option<Bytes>, Error> {
+        self.latest(key, |row| row.revision == revision)
     }
 
     /// Row of Graves.
-    pub(crate) fn grave(&self, key: &[u8]) -> Result<Option<Revision>, Error> {
+    pub(crate) fn grave(&self, key: &[u8]) -> Result<Option<Grave>, Error> {
         let row = schema::key(key);
         let Some(value) = self.snapshot.get(Family::Graves, &row)? else { return Ok(None) };
         read_grave(&row, &value).map(Some)
     }
 
-    /// The record that the change at `revision` made, where it is still kept and was no delete. Its key has changed since.
+    /// The record that the change at `revision` made, where it is still kept and was no delete. Its key has changed since,
+    /// or its value is apart.
     pub(crate) fn version(&self, revision: Revision) -> Result<Option<Bytes>, Error> {
         let row = schema::revision(revision.main, revision.sub);
-        if revision.main <= self.base()? {
+        if revision.main <= self.compact_revision() && revision.main <= self.base()? {
             return Ok(self.snapshot.get(Family::Base, &row)?);
         }
         let (header, value) = self.history(revision)?;
@@ -208,19 +214,6 @@ impl<'a> View<'a> {
         let event = value.slice(schema::HISTORY_HEADER_BYTES..);
         let at = kv_offset(&event).ok_or_else(|| Error::undecodable(Family::History, &row))?;
         Ok(Some(event.slice(at..)))
-    }
-
-    /// The record of the key whose newest change is `newest` > `at`, as of `at`.
-    pub(crate) fn version_at(&self, newest: Revision, at: i64) -> Result<Option<(Bytes, Revision)>, Error> {
-        let mut revision = newest;
-        loop {
-            let (header, _) = self.history(revision)?;
-            let Some(previous) = header.previous.map(Revision::from) else { return Ok(None) };
-            if previous.main <= at {
-                return Ok(self.version(previous)?.map(|kv| (kv, previous)));
-            }
-            revision = previous;
-        }
     }
 
     /// (written, live) of the size account after `revision`, which is above the base revision or at it.
@@ -245,8 +238,9 @@ impl<'a> View<'a> {
 
     fn visit_current(&self, range: &KeyRange, direction: Direction, visit: &mut VisitRow<'_>) -> Result<(), Error> {
         if let KeyRange::One(key) = range {
-            if let Some((kv, revision)) = self.latest(key)? {
-                let _stop = visit(Row { key, kv: &kv, revision })?;
+            let row = schema::key(key);
+            if let Some(value) = self.snapshot.get(Family::Latest, &row)? {
+                let _stop = visit(read_latest(&row, &value)?)?;
             }
             return Ok(());
         }
@@ -257,69 +251,6 @@ impl<'a> View<'a> {
             stop_at_error(&mut result, step)
         })?;
         result
-    }
-
-    fn visit_one_old(&self, key: &[u8], at: i64, visit: &mut VisitRow<'_>) -> Result<(), Error> {
-        let found = match self.latest(key)? {
-            Some((kv, revision)) if revision.main <= at => Some((kv, revision)),
-            Some((_, revision)) => self.version_at(revision, at)?,
-            None => match self.grave(key)? {
-                Some(revision) if revision.main > at => self.version_at(revision, at)?,
-                _ => None,
-            },
-        };
-        if let Some((kv, revision)) = found {
-            let _stop = visit(Row { key, kv: &kv, revision })?;
-        }
-        Ok(())
-    }
-
-    /// Latest and Graves merged in key order; a key that changed after `at` is walked back.
-    fn visit_old(
-        &self,
-        range: &KeyRange,
-        at: i64,
-        direction: Direction,
-        visit: &mut VisitRow<'_>,
-    ) -> Result<(), Error> {
-        let mut graves = Graves::new(self.snapshot, range, at, direction);
-        let (from, to) = range.rows();
-        let mut result = Ok(());
-        let mut stopped = false;
-        self.snapshot.scan(Family::Latest, &from, Some(&to), direction, &mut |row, value| {
-            let step = read_latest(row, value).and_then(|latest| {
-                while let Some((key, newest)) = graves.next_before(Some(latest.key))? {
-                    if self.walk_back(&key, newest, at, visit)?.is_break() {
-                        return Ok(ControlFlow::Break(()));
-                    }
-                }
-                if latest.revision.main <= at {
-                    return visit(latest);
-                }
-                self.walk_back(latest.key, latest.revision, at, visit)
-            });
-            let flow = stop_at_error(&mut result, step);
-            stopped = flow.is_break();
-            flow
-        })?;
-        result?;
-        while !stopped && let Some((key, newest)) = graves.next_before(None)? {
-            stopped = self.walk_back(&key, newest, at, visit)?.is_break();
-        }
-        Ok(())
-    }
-
-    fn walk_back(
-        &self,
-        key: &[u8],
-        newest: Revision,
-        at: i64,
-        visit: &mut VisitRow<'_>,
-    ) -> Result<ControlFlow<()>, Error> {
-        match self.version_at(newest, at)? {
-            Some((kv, revision)) => visit(Row { key, kv: &kv, revision }),
-            None => Ok(ControlFlow::Continue(())),
-        }
     }
 }
 
@@ -342,7 +273,19 @@ impl Live for View<'_> {
     }
 
     fn current(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        Ok(self.latest(key)?.map(|(kv, _)| kv))
+        self.latest(key, |_| true)
+    }
+
+    fn header(&self, key: &[u8]) -> Result<Option<KeyValue<'static>>, Error> {
+        let row = schema::key(key);
+        let Some(value) = self.snapshot.get(Family::Latest, &row)? else { return Ok(None) };
+        let KeyValue { create_revision, mod_revision, version, lease, .. } = read_latest(&row, &value)?.read()?;
+        Ok(Some(KeyValue { create_revision, mod_revision, version, lease, ..KeyValue::default() }))
+    }
+
+    fn record(&self, revision: Revision) -> Result<Bytes, Error> {
+        self.version(revision)?
+            .ok_or_else(|| Error::missing(Family::Base, &schema::revision(revision.main, revision.sub)))
     }
 
     fn count(&self, range: &KeyRange, at: i64) -> Result<i64, Error> {
@@ -356,15 +299,4 @@ impl Live for View<'_> {
     fn remember_remaining(&self, range: KeyRange, at: i64, count: i64) {
         self.remember_remaining_keys(range, at, count);
     }
-}
-
-/// A row of Latest.
-pub(crate) fn read_latest<'a>(row: &'a [u8], value: &'a [u8]) -> Result<Row<'a>, Error> {
-    let (kv, revision) = schema::read_latest(value).ok_or_else(|| Error::undecodable(Family::Latest, row))?;
-    Ok(Row { key: schema::user_key(row), kv, revision: revision.into() })
-}
-
-/// A row of Graves.
-pub(crate) fn read_grave(row: &[u8], value: &[u8]) -> Result<Revision, Error> {
-    schema::read_revision(value).map(Revision::from).ok_or_else(|| Error::undecodable(Family::Graves, row))
 }

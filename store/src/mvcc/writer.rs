@@ -18,11 +18,11 @@ use fairlead_proto::served::etcdserverpb as pb;
 use fairlead_proto::served::etcdserverpb::request_op::Request;
 use fairlead_proto::served::etcdserverpb::response_op::Response;
 
-use super::deferred::Deferral;
 use super::error::Error;
 use super::fence::{Fenced, count_change};
 use super::header_cache::HeaderCache;
 use super::key_range::KeyRange;
+use super::layout::Layout;
 use super::overlay::{Overlaid, Overlay};
 use super::record::KeyValue;
 use super::revision::{FIRST_REVISION, State};
@@ -45,7 +45,7 @@ pub struct Writer {
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) state: State,
     pub(crate) headers: HeaderCache,
-    pub(crate) deferral: Deferral,
+    pub(crate) layout: Layout,
 }
 
 impl Writer {
@@ -59,8 +59,8 @@ impl Writer {
             committed: &mut self.state,
             headers: &mut self.headers,
             headers_are_ahead: false,
-            group: Changes { deferral: self.deferral, ..Changes::default() },
-            committed_deferral: &mut self.deferral,
+            group: Changes { layout: self.layout, ..Changes::default() },
+            committed_layout: &mut self.layout,
         }
         .started()
     }
@@ -78,7 +78,7 @@ pub(crate) struct Changes {
     pub batch: Batch,
     pub overlay: Overlay,
     pub state: Option<State>,
-    pub deferral: Deferral,
+    pub layout: Layout,
     /// Closed revisions.
     pub events: Vec<RevisionEvents>,
     /// (written, live) of the size account after each of them.
@@ -93,7 +93,7 @@ pub struct Group<'w> {
     pub(crate) engine: &'w dyn Engine,
     pub(crate) snapshot: OnceCell<Box<dyn Snapshot + 'w>>,
     pub(crate) committed: &'w mut State,
-    committed_deferral: &'w mut Deferral,
+    committed_layout: &'w mut Layout,
     pub(crate) headers: &'w mut HeaderCache,
     /// The cache knows changes that are not committed.
     pub(crate) headers_are_ahead: bool,
@@ -132,10 +132,8 @@ impl<'w> Group<'w> {
 
     /// Notes that this group raises the cluster version.
     pub(crate) fn cluster_version_raised(&mut self, version: u32) {
-        if version >= schema::FORMAT_2_CLUSTER_VERSION && !self.group.deferral.is_on() {
-            self.group.deferral = Deferral::since(self.revision() + 1);
-            self.group.deferral.save(&mut self.group.batch);
-        }
+        let revision = self.revision();
+        self.group.layout.raise(version, revision, &mut self.group.batch);
     }
 
     /// Puts a key.
@@ -274,10 +272,10 @@ impl<'w> Group<'w> {
         );
         let compacted = state.compaction != self.committed.compaction;
         *self.committed = state;
-        *self.committed_deferral = self.group.deferral;
+        let is_new_format = mem::replace(self.committed_layout, self.group.layout) != self.group.layout;
         self.headers_are_ahead = false;
         fail::fail_point!("beforeWritebackBuf");
-        self.shared.publish(&state, compacted);
+        self.shared.publish(&state, compacted || is_new_format);
         fail::fail_point!("afterWritebackBuf");
         if compacted {
             fail::fail_point!("compactAfterCommitScheduledCompact");
@@ -329,7 +327,7 @@ impl<'w> Group<'w> {
     /// The store as the next command, or the rest of a transaction, sees it.
     pub(crate) fn overlaid(&self) -> Overlaid<'_> {
         let revision = self.state().revision + i64::from(!self.group.open.is_empty());
-        Overlaid { below: self.view(), overlay: &self.group.overlay, revision }
+        Overlaid { below: self.view(), overlay: &self.group.overlay, headers: self.headers, revision }
     }
 
     fn run(&mut self, r: &pb::TxnRequest, path: &mut dyn Iterator<Item = bool>) -> Result<pb::TxnResponse, Error> {

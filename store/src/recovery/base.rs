@@ -93,7 +93,9 @@ impl Base {
             return Err(io::Error::other(doubt.clone()));
         }
         let mut base = Base::rebuilt(scratch, &*copy.engine, &gaps, ledger, accepts_doubt)?;
-        let is_mvcc = |key: &[u8]| Consistency::RECORDS.contains(&key) || key == schema::META_COMPACTED_HASH;
+        let is_mvcc = |key: &[u8]| {
+            Consistency::RECORDS.contains(&key) || [schema::META_COMPACTED_HASH, schema::META_MIGRATED].contains(&key)
+        };
         copy_rows(state, Family::Meta, &*base.engine, |key| !is_mvcc(key))?;
         for family in [Family::Leases, Family::Members, Family::Alarms] {
             copy_rows(state, family, &*base.engine, |_| true)?;
@@ -130,9 +132,14 @@ impl Base {
         let gaps_of = |family| gaps.get(&family).map_or(&[][..], Vec::as_slice);
         let history_from = gaps_of(Family::History).last().map_or(Some(&[][..]), |gap| gap.before.as_deref());
         let (unreadable, mut hint) = (gaps_of(Family::Latest), String::new());
-        if !unreadable.is_empty()
-            && let Some((backup, revision)) = Base::newest_backup_before(scratch, ledger, rows)?
-        {
+        let values_missing = mvcc::inline_values(rows, None).map_err(failed)?;
+        let needs_backup = values_missing > 0 || !unreadable.is_empty();
+        let backup = if needs_backup { Base::newest_backup_before(scratch, ledger, rows)? } else { None };
+        if let Some((backup, _)) = backup.as_ref().filter(|_| values_missing > 0) {
+            let found = values_missing - mvcc::inline_values(rows, Some(&*backup.engine)).map_err(failed)?;
+            base.source += &format!(", {found} values of {}", backup.source);
+        }
+        if let Some((backup, revision)) = backup.filter(|_| !unreadable.is_empty()) {
             // The rebuild applies the history to these keys too, which replaces those that have changed since the backup.
             let is_exact = mvcc::has_history_after(rows, history_from, revision).map_err(failed)?;
             if is_exact || accepts_doubt {

@@ -4,9 +4,9 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use super::{Block, Error, Reader, Scope, Summary};
-use crate::engine::schema::{FORMAT_2, META_FORMAT, is_known_format};
+use crate::engine::schema::{FORMAT_3, META_FORMAT, is_known_format};
 use crate::engine::{Batch, Direction, Engine, Family};
-use crate::{backup, migration};
+use crate::{backup, migration, mvcc};
 
 /// Loads the snapshot at `path` into `engine`, which must hold nothing but the stamp of its form, and returns once all of it is
 /// durable.
@@ -29,12 +29,15 @@ pub(crate) fn load_scope(path: &Path, engine: &dyn Engine, scope: Scope) -> Resu
     refuse_keys(engine)?;
     let summary = reader.drain(|block| {
         refuse_other_form(path, &block)?;
-        if !scope.covers(block.family) {
-            return Ok(());
-        }
         let mut batch = Batch::default();
         for (key, value) in block.records {
-            batch.put(block.family, key, value);
+            let latest = |row: &[u8]| engine.get(Family::Latest, row);
+            if scope.covers(block.family) {
+                batch.put(block.family, key, value);
+            } else if let Some(record) = mvcc::live_record(block.family, (&key, &value), latest)? {
+                // Without history, a live key's large value belongs where a compaction would put it.
+                batch.put(Family::Base, key, value.slice_ref(record));
+            }
         }
         engine.write(batch)?;
         fail::fail_point!("snapshot_file::block_loaded");
@@ -69,7 +72,7 @@ pub(super) fn refuse_other_form(path: &Path, block: &Block) -> Result<(), Error>
         Some((_, form)) if !is_known_format(form) => Err(Error::StateForm {
             file: path.display().to_string(),
             found: String::from_utf8_lossy(form).into_owned(),
-            known: String::from_utf8_lossy(FORMAT_2).into_owned(),
+            known: String::from_utf8_lossy(FORMAT_3).into_owned(),
         }),
         _ => Ok(()),
     }

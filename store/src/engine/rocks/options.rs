@@ -4,10 +4,13 @@ use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DataBlockIndexType, LogLevel, Options,
 };
 
+use super::garbage::{CHURNING, SKIPPED_MAX};
 use super::{Config, Family};
 
 /// Data blocks, bytes: larger than RocksDB's 4 KiB because lists are scans (−17 to −30 % CPU measured).
 const BLOCK_BYTES: usize = 16 << 10;
+/// The same in `history` and `base`, where a list looks up each large value by itself.
+const VALUE_BLOCK_BYTES: usize = 4 << 10;
 /// Entries of a file's index from one whole key to the next; those between are differences.
 const INDEX_RESTART_ENTRIES: i32 = 8;
 /// Bits a key of the whole-key Bloom filters: about 1 % false positives, so that "no such key" costs no block.
@@ -43,7 +46,11 @@ pub(super) fn database_options(config: &Config) -> Options {
 pub(super) fn family_options(family: Family, cache: &Cache, config: &Config) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
-    blocks.set_block_size(BLOCK_BYTES);
+    blocks.set_block_size(if matches!(family, Family::History | Family::Base) {
+        VALUE_BLOCK_BYTES
+    } else {
+        BLOCK_BYTES
+    });
     blocks.set_index_block_restart_interval(INDEX_RESTART_ENTRIES);
     // `history` is asked only for rows that it has, and its files do not overlap: a filter would cost memory and spare nothing.
     if family != Family::History {
@@ -70,6 +77,9 @@ pub(super) fn family_options(family: Family, cache: &Cache, config: &Config) -> 
         config.memtable_bytes.min(8 << 20)
     });
     options.set_max_write_buffer_number(3);
+    if CHURNING.contains(&family) {
+        options.add_compact_on_deletion_collector_factory(2 * SKIPPED_MAX, SKIPPED_MAX, 0.0);
+    }
     if BULKY.contains(&family) {
         options.set_level_zero_file_num_compaction_trigger(LEVEL_0_FILES);
     }

@@ -35,6 +35,7 @@ impl RocksEngine {
             wishes: None,
             holds: Holds::new(drop),
             compactor: None,
+            garbage: Arc::default(),
             folder: Folder::new(directory, false),
         })
     }
