@@ -68,6 +68,12 @@ pub enum NamedBug {
     StopWithoutDrain,
     /// priority-without-delay: leadership moves to a preferred member as soon as it responds.
     PriorityWithoutDelay,
+    /// append-out-of-order: a leader appends a member's batches as they arrive.
+    AppendOutOfOrder,
+    /// resend-out-of-order: a batch goes to a new leader before the earlier ones that were lost with the old one.
+    ResendOutOfOrder,
+    /// only-last-batch-remembered: a leader appends a repeated batch again unless it is the member's last.
+    OnlyLastBatchRemembered,
 }
 
 impl NamedBug {
@@ -87,6 +93,9 @@ impl NamedBug {
         ("lone-witness", NamedBug::LoneWitness),
         ("stop-without-drain", NamedBug::StopWithoutDrain),
         ("priority-without-delay", NamedBug::PriorityWithoutDelay),
+        ("append-out-of-order", NamedBug::AppendOutOfOrder),
+        ("resend-out-of-order", NamedBug::ResendOutOfOrder),
+        ("only-last-batch-remembered", NamedBug::OnlyLastBatchRemembered),
     ];
 }
 

@@ -5,6 +5,7 @@
 
 mod failover_test;
 mod incident_test;
+mod pipeline_test;
 mod request_id_test;
 mod stop_test;
 
@@ -104,11 +105,15 @@ impl Cluster {
         stage.steps(FAULT).unwrap();
         let clients = (0..MEMBERS).map(|host| stage.client(host, Duration::from_millis(PATIENCE)).unwrap()).collect();
         let mut cluster = Cluster { stage, clients, leader: 0, followers: Vec::new(), term: 0 };
-        let status = cluster.status(0);
-        cluster.term = status.raft_term;
-        cluster.leader = (0..MEMBERS).find(|host| cluster.id(*host) == status.leader).expect("a leader is elected");
-        cluster.followers = (0..MEMBERS).filter(|host| *host != cluster.leader).collect();
+        cluster.find_leader();
         cluster
+    }
+
+    fn find_leader(&mut self) {
+        let status = self.status(0);
+        self.term = status.raft_term;
+        self.leader = (0..MEMBERS).find(|host| self.id(*host) == status.leader).expect("a leader is elected");
+        self.followers = (0..MEMBERS).filter(|host| *host != self.leader).collect();
     }
 
     fn now(&self) -> u64 {

@@ -1,22 +1,21 @@
-//! The leader's side of a proposal: checks a batch and appends it, at most once in a term.
+//! The leader's side of a proposal: checks a batch and appends it, in order and at most once in a term.
 //!
 //! One process leads a term from its start to its end, so what it remembers of that term is complete.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use futures::future::{BoxFuture, Shared};
-use openraft::Raft;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
+use tokio::sync::oneshot;
 
 use super::network::Forwarded;
 use super::node::Node;
 use super::proposer::LARGEST_ENTRY_BYTES;
-use super::state_machine::StateMachine;
-use super::types::{Payload, TypeConfig, log_id};
+use super::sequence::{Log, Sequence, Write};
+use super::types::{Payload, log_id};
 use crate::apply::{BatchId, decode_header, entry};
 use crate::planted::{self, NamedBug};
 
@@ -33,11 +32,18 @@ pub(crate) enum NotProposed {
     Unsupported,
 }
 
-type Outcome = Result<Forwarded, NotProposed>;
-/// Any call for the same batch drives it, so it survives a caller that has gone.
-type Append = Shared<BoxFuture<'static, Outcome>>;
+pub(super) type Outcome = Result<Forwarded, NotProposed>;
 
-/// The last batch of each member process in the last term that this member led.
+/// Where a batch may be appended.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Binding {
+    /// Only in this term.
+    pub(super) term: u64,
+    /// Only after the sender's batch with this number has been, in that term. 0 names none.
+    pub(super) after: u64,
+}
+
+/// The batches of each member process in the last term that this member led.
 #[derive(Default)]
 pub(super) struct Appended(Mutex<Table>);
 
@@ -45,12 +51,12 @@ pub(super) struct Appended(Mutex<Table>);
 struct Table {
     term: u64,
     /// By member and boot.
-    last: HashMap<(u64, u64), (u64, Append)>,
+    sequences: HashMap<(u64, u64), Arc<Sequence>>,
 }
 
 impl Appended {
-    /// The append of batch `id` in `term`: an earlier one, unless openraft has rejected that, or `new`.
-    fn join(&self, term: u64, id: BatchId, new: Append) -> Result<Append, Outcome> {
+    /// The sequence that batch `id` belongs to in `term`.
+    fn sequence(&self, term: u64, id: BatchId) -> Result<Arc<Sequence>, Outcome> {
         let mut table = self.0.lock().expect("no holder panics");
         if term < table.term {
             return Err(Ok(Forwarded::NotAppended));
@@ -58,22 +64,16 @@ impl Appended {
         if term > table.term {
             *table = Table { term, ..Table::default() };
         }
-        match table.last.get(&(id.member, id.boot)) {
-            // A delayed call: its sender has gone on.
-            Some((batch, _)) if *batch > id.batch => return Err(Ok(Forwarded::Unknown)),
-            Some((batch, earlier)) if *batch == id.batch && earlier.peek() != Some(&Ok(Forwarded::NotAppended)) => {
-                return Ok(earlier.clone());
-            }
-            None if table.last.len() >= PROPOSERS_MAX => return Err(Err(NotProposed::Unsupported)),
-            _ => {}
+        let proposer = (id.member, id.boot);
+        if table.sequences.len() >= PROPOSERS_MAX && !table.sequences.contains_key(&proposer) {
+            return Err(Err(NotProposed::Unsupported));
         }
-        table.last.insert((id.member, id.boot), (id.batch, new.clone()));
-        Ok(new)
+        Ok(Arc::clone(table.sequences.entry(proposer).or_default()))
     }
 }
 
-/// Appends a batch if this member leads `term` and has not appended it yet. The outcome is that of the one append.
-pub(super) async fn append_once(node: &Node, term: u64, entry: Bytes) -> Outcome {
+/// Appends a batch if this member leads the term and has not appended it yet. The outcome is that of the one append.
+pub(super) async fn append_once(node: &Node, Binding { term, after }: Binding, entry: Bytes) -> Outcome {
     check(node, &entry).await?;
     let position = node.observed().position();
     let term = if planted::is(NamedBug::ResendUnbound) { position.term } else { term };
@@ -81,8 +81,9 @@ pub(super) async fn append_once(node: &Node, term: u64, entry: Bytes) -> Outcome
         return Ok(Forwarded::NotAppended);
     }
     let (id, _) = decode_header(&mut entry.clone()).map_err(|error| NotProposed::Invalid(error.to_string()))?;
-    match node.appended.join(term, id, write(node.raft().clone(), Some(term), entry).boxed().shared()) {
-        Ok(append) => append.await,
+    let call = Call { node, term: Some(term), entry };
+    match node.appended.sequence(term, id) {
+        Ok(sequence) => sequence.append(&call, id.batch, after, node.timing().heartbeat).await,
         Err(outcome) => outcome,
     }
 }
@@ -95,7 +96,9 @@ pub(super) async fn append(node: &Node, entry: Bytes) -> Outcome {
 
 /// Appends an entry as the leader, whatever cluster version it needs.
 pub(super) async fn append_unchecked(node: &Node, entry: Bytes) -> Outcome {
-    write(node.raft().clone(), None, entry).await
+    // openraft logs a warning if the receiver of the commit is gone.
+    let Write { committed: _committed, outcome } = Call { node, term: None, entry }.write().await?;
+    outcome.await
 }
 
 /// Whether every member can receive and apply the entry.
@@ -107,58 +110,66 @@ async fn check(node: &Node, entry: &Bytes) -> Result<(), NotProposed> {
     })
 }
 
-async fn write(raft: Raft<TypeConfig, StateMachine>, term: Option<u64>, entry: Bytes) -> Outcome {
-    let (responder, complete) = ProgressResponder::complete_only();
-    let mut request = raft.write(Payload(entry)).responder(responder);
-    if let Some(term) = term {
-        request = request.with_leader(*log_id(term, 0).committed_leader_id());
+/// An entry on its way to openraft.
+struct Call<'a> {
+    node: &'a Node,
+    term: Option<u64>,
+    entry: Bytes,
+}
+
+impl Log for Call<'_> {
+    async fn write(&self) -> Result<Write, NotProposed> {
+        let (responder, committed, complete) = ProgressResponder::new();
+        let mut request = self.node.raft().write(Payload(self.entry.clone())).responder(responder);
+        if let Some(term) = self.term {
+            request = request.with_leader(*log_id(term, 0).committed_leader_id());
+        }
+        request.await.map_err(|_| NotProposed::Dead)?;
+        let outcome = async move {
+            Ok(match complete.await {
+                Ok(Ok(written)) => Forwarded::Committed(written.log_id.index()),
+                Ok(Err(ClientWriteError::ForwardToLeader(_))) => Forwarded::NotAppended,
+                Ok(Err(_)) | Err(_) => Forwarded::Unknown,
+            })
+        };
+        Ok(Write { committed, outcome: outcome.boxed().shared() })
     }
-    request.await.map_err(|_| NotProposed::Dead)?;
-    Ok(match complete.await {
-        Ok(Ok(written)) => Forwarded::Committed(written.log_id.index()),
-        Ok(Err(ClientWriteError::ForwardToLeader(_))) => Forwarded::NotAppended,
-        Ok(Err(_)) | Err(_) => Forwarded::Unknown,
-    })
+
+    async fn barrier(&self) -> Result<(), NotProposed> {
+        // openraft handles its requests in order.
+        let (reach, reached) = oneshot::channel();
+        self.node.raft().external_request(move |_| _ = reach.send(())).await.map_err(|_| NotProposed::Dead)?;
+        reached.await.map_err(|_| NotProposed::Dead)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The outcome of a call that, if it is let through, ends with `outcome`.
-    fn call(appended: &Appended, term: u64, (boot, batch): (u64, u64), outcome: Forwarded) -> Outcome {
-        let new = std::future::ready(Ok(outcome)).boxed().shared();
-        match appended.join(term, BatchId { member: 1, boot, batch }, new) {
-            Ok(append) => append.now_or_never().expect("it is ready"),
-            Err(outcome) => outcome,
-        }
+    fn sequence(appended: &Appended, term: u64, boot: u64) -> Result<Arc<Sequence>, Outcome> {
+        appended.sequence(term, BatchId { member: 1, boot, batch: 1 })
     }
 
     #[test]
-    fn a_batch_is_appended_once_in_a_term() {
-        use Forwarded::{Committed, NotAppended, Unknown};
+    fn each_process_has_one_sequence_in_a_term() {
         let appended = Appended::default();
-        for (case, term, id, new, expected) in [
-            ("rejected by openraft", 2, (7, 1), NotAppended, NotAppended),
-            ("tried again", 2, (7, 1), Committed(10), Committed(10)),
-            ("repeated", 2, (7, 1), Committed(11), Committed(10)),
-            ("from another process", 2, (8, 1), Committed(12), Committed(12)),
-            ("repeated after that", 2, (7, 1), Committed(13), Committed(10)),
-            ("the next batch", 2, (7, 2), Committed(14), Committed(14)),
-            ("delayed", 2, (7, 1), Committed(15), Unknown),
-            ("in a later term", 3, (7, 2), Committed(16), Committed(16)),
-            ("in an earlier term", 2, (7, 3), Committed(17), NotAppended),
+        let first = sequence(&appended, 2, 7).unwrap();
+        for (case, term, boot, is_same) in [
+            ("from another process", 2, 8, Ok(false)),
+            ("repeated", 2, 7, Ok(true)),
+            ("in a later term", 3, 7, Ok(false)),
+            ("in an earlier term", 2, 7, Err(Ok(Forwarded::NotAppended))),
         ] {
-            assert_eq!(call(&appended, term, id, new), Ok(expected), "{case}");
+            assert_eq!(sequence(&appended, term, boot).map(|it| Arc::ptr_eq(&it, &first)), is_same, "{case}");
         }
     }
 
     #[test]
     fn a_full_table_forgets_nothing() {
         let appended = Appended::default();
-        let boots = 0..PROPOSERS_MAX as u64;
-        assert!(boots.clone().all(|boot| call(&appended, 1, (boot, 1), Forwarded::Committed(boot)).is_ok()));
-        assert_eq!(call(&appended, 1, (boots.end, 1), Forwarded::Unknown), Err(NotProposed::Unsupported));
-        assert_eq!(call(&appended, 1, (0, 1), Forwarded::Unknown), Ok(Forwarded::Committed(0)));
+        let all: Vec<_> = (0..PROPOSERS_MAX as u64).map(|boot| sequence(&appended, 1, boot).unwrap()).collect();
+        assert_eq!(sequence(&appended, 1, u64::MAX).err(), Some(Err(NotProposed::Unsupported)));
+        assert!(Arc::ptr_eq(&sequence(&appended, 1, 0).unwrap(), &all[0]));
     }
 }

@@ -89,7 +89,7 @@ async fn ahead(members: Membership) -> Storage {
     storage
 }
 
-/// One batch is in flight a member: waiting in vain for the answer of this one would hold up all that come after it.
+/// This leader gets one batch at a time: waiting in vain for the answer of this one would hold up all that come after it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_batch_whose_entry_came_in_a_snapshot_does_not_hold_up_those_behind_it() {
     let ((socket, leader), (other, third)) = (free_url().await, free_url().await);

@@ -5,7 +5,7 @@
 //!                └─▶ reads            ├─▶ network ─▶ peers
 //!                                     └─▶ state_machine ─▶ apply ─▶ answers
 //! ```
-//! openraft decides; this room owns what it leaves open: one packed batch in flight a member, shared ReadIndex rounds, a
+//! openraft decides; this room owns what it leaves open: packed batches in order, shared ReadIndex rounds, a
 //! deadline on every reply, pre-vote on the wire, whose answer goes where, and the end of a member whose core is dead.
 
 mod align;
@@ -34,6 +34,7 @@ mod resend;
 mod retention;
 mod runtime;
 pub(crate) mod seed;
+mod sequence;
 mod silence;
 mod snapshot;
 mod start;
@@ -46,6 +47,7 @@ mod types;
 mod upgrade;
 mod voting;
 mod watchdog;
+mod window;
 pub(crate) mod wire;
 
 #[cfg(test)]

@@ -1,12 +1,14 @@
-//! The proposer: packs waiting commands into one log entry, one batch in flight, here or at the leader.
+//! The proposer: packs waiting commands into log entries, and sends each when the [`Window`] lets it, here or to the leader.
 //!
-//! Commands are encoded into the next entry as they arrive; while a batch is in flight the next one grows, so that the
-//! batch size follows the load and no timer is needed. Bounds: [`Queue`]'s bytes. [`Sender`] brings each batch into the log.
+//! Commands are encoded into the next entry as they arrive. It grows while it waits, so that the batch size follows the
+//! load. Bounds: [`Queue`]'s bytes. [`Sender`] brings each batch into the log.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
 use bytes::BytesMut;
+use futures::stream::{FuturesUnordered, StreamExt};
+use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -14,8 +16,9 @@ use tokio_util::sync::CancellationToken;
 use super::answers::Waiter;
 use super::consensus::Unserved;
 use super::node::Node;
-use super::resend::{Sender, Submitted};
+use super::resend::{Place, Sender, Submitted};
 use super::trace::{Progress, Trace};
+use super::window::{Distance, Window};
 use crate::apply::{HEADER_BYTES, Proposal, Reply, encode_header};
 use crate::metrics::Server;
 
@@ -133,28 +136,57 @@ impl Drop for Pending<'_> {
 
 /// Runs until shutdown.
 pub(crate) async fn run(node: Arc<Node>, shutdown: CancellationToken) {
-    let mut sender = Sender::default();
-    for batch in 1.. {
-        let pack = tokio::select! {
-            biased;
-            () = shutdown.cancelled() => return,
-            pack = node.queue().next() => pack,
+    let (node, sender) = (&*node, Sender::default());
+    let (mut window, mut in_flight) = (Window::default(), FuturesUnordered::new());
+    let (mut batch, mut last_sent) = (0, Instant::now());
+    let mut stopped = std::pin::pin!(shutdown.cancelled());
+    loop {
+        let pause = window.pause(&|| distance(node, &sender).unwrap_or_default());
+        let next = async move {
+            if let Some(due) = pause.map(|pause| last_sent + pause).filter(|due| *due > Instant::now()) {
+                tokio::time::sleep_until(due).await;
+            }
+            node.queue().next().await
         };
-        let bytes = pack.entry.len() - HEADER_BYTES;
         tokio::select! {
             biased;
-            () = shutdown.cancelled() => return,
-            () = propose(&node, &mut sender, batch, pack) => {}
+            () = &mut stopped => return,
+            Some((bytes, took)) = in_flight.next() => {
+                window.ended(bytes, took);
+                node.queue().release(bytes);
+            }
+            pack = next, if pause.is_some() => {
+                let bytes = pack.entry.len() - HEADER_BYTES;
+                if pack.waiters.iter().all(Waiter::is_closed) {
+                    node.queue().release(bytes);
+                    continue;
+                }
+                (batch, last_sent) = (batch + 1, Instant::now());
+                window.sent(bytes);
+                let place = sender.place(batch);
+                in_flight.push(async move {
+                    propose(node, place, pack).await;
+                    (bytes, last_sent.elapsed())
+                });
+            }
         }
-        node.queue().release(bytes);
     }
 }
 
+/// `None` unless a leader is known that takes several batches at once. This member's own distance from a majority stands in
+/// for the leader's.
+fn distance(node: &Node, sender: &Sender) -> Option<Distance> {
+    let term = node.named_term().filter(|term| !sender.is_unbound(term.number))?;
+    let membership = Arc::clone(&node.raft().server_metrics().borrow_watched().membership_config);
+    let mut voters: Vec<_> = membership.voter_ids().filter_map(|id| node.peers().least_round_trip(id)).collect();
+    voters.sort_unstable();
+    let quorum = *voters.get(membership.voter_ids().count() / 2)?;
+    Some(Distance { leader: node.peers().least_round_trip(term.leader)?, quorum })
+}
+
 /// Brings one batch into the log, and waits until it is applied here or its outcome stays unknown.
-async fn propose(node: &Node, sender: &mut Sender, batch: u64, mut pack: Pack) {
-    if pack.waiters.iter().all(Waiter::is_closed) {
-        return;
-    }
+async fn propose(node: &Node, place: Place<'_>, mut pack: Pack) {
+    let batch = place.batch;
     pack.progress.taken();
     node.answers().sweep();
     let count = u32::try_from(pack.waiters.len()).expect("an entry has few commands");
@@ -164,7 +196,7 @@ async fn propose(node: &Node, sender: &mut Sender, batch: u64, mut pack: Pack) {
     let entry = pack.entry.freeze();
     let applied = node.answers().expect(batch, pack.waiters, pack.progress);
     let deadline = Instant::now() + node.budget();
-    match tokio::time::timeout_at(deadline, sender.submit(node, batch, entry, applied)).await {
+    match tokio::time::timeout_at(deadline, place.submit(node, entry, applied)).await {
         Ok(Submitted::Resolved | Submitted::Unknown) => {}
         Ok(Submitted::Dead) => node.answers().refuse(batch, &Unserved::Stopped),
         // It has happened, and what it would have answered is not known here.

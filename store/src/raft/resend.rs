@@ -1,18 +1,23 @@
-//! Brings a batch into the log exactly once, across broken connections and changes of leader.
+//! Brings batches into the log in order and exactly once, across broken connections and changes of leader.
 //!
 //! Each attempt is bound to a term, whose leader appends the batch at most once (`appender`). So within a term, a call
 //! whose outcome is unknown is simply repeated. The terms in a log never decrease: once this member has applied an entry of a
 //! later term without meeting the batch, no attempt of the earlier term can commit, and the batch goes to the new leader.
 //! No clock and no failure detector takes part.
 //!
+//! A batch enters a term only after the batches before it have, or have ended. Each attempt names the last of those that is still
+//! in flight, and the leader keeps that order (`sequence`). So a term commits a prefix of them, and the rest move on in order.
+//!
 //! The outcome stays unknown if a snapshot was installed meanwhile, or if the leader is of 0.3.0 or earlier, which binds nothing.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::oneshot::{self, error::TryRecvError};
+use tokio::sync::watch;
 
-use super::appender::{self, NotProposed};
+use super::appender::{self, Binding, NotProposed};
 use super::leader::Term;
 use super::network::Forwarded;
 use super::node::Node;
@@ -32,26 +37,71 @@ pub(super) enum Submitted {
     Dead,
 }
 
-/// Sends the batches of one member, one at a time.
+/// Sends the batches of one member.
 #[derive(Default)]
-pub(super) struct Sender {
+pub(super) struct Sender(watch::Sender<InFlight>);
+
+#[derive(Default)]
+struct InFlight {
+    /// The last term that each batch was sent in, by its number; 0 before its first attempt. Bounded by `window`.
+    terms: BTreeMap<u64, u64>,
     /// A term whose leader has responded that it cannot bind an attempt.
     unbound_term: Option<u64>,
 }
 
+impl InFlight {
+    /// How `batch` may be sent in `term`; `None` while it has to wait for an earlier one.
+    fn turn(&self, batch: u64, term: u64) -> Option<Turn> {
+        let before = self.terms.range(..batch).next_back();
+        if self.unbound_term == Some(term) {
+            return before.is_none().then_some(Turn::Unbound);
+        }
+        match before {
+            Some((after, sent_in)) if *sent_in >= term => Some(Turn::Bound(Binding { term, after: *after })),
+            Some(_) if !planted::is(NamedBug::ResendOutOfOrder) => None,
+            _ => Some(Turn::Bound(Binding { term, after: 0 })),
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Turn {
+    Bound(Binding),
+    Unbound,
+}
+
+/// A batch's place in the order. Later batches no longer wait for it once this is dropped.
+pub(super) struct Place<'a> {
+    in_flight: &'a watch::Sender<InFlight>,
+    pub(super) batch: u64,
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        self.in_flight.send_modify(|it| _ = it.terms.remove(&self.batch));
+    }
+}
+
 impl Sender {
+    /// Call in the order of the batches' numbers.
+    pub(super) fn place(&self, batch: u64) -> Place<'_> {
+        self.0.send_modify(|it| _ = it.terms.insert(batch, 0));
+        Place { in_flight: &self.0, batch }
+    }
+
+    /// Whether the leader of `term` takes only one batch at a time.
+    pub(super) fn is_unbound(&self, term: u64) -> bool {
+        self.0.borrow().unbound_term == Some(term)
+    }
+}
+
+impl Place<'_> {
     /// Returns when `applied` has fired, or the outcome cannot be known. The caller sets the deadline.
-    pub(super) async fn submit(
-        &mut self,
-        node: &Node,
-        batch: u64,
-        entry: Bytes,
-        mut applied: oneshot::Receiver<()>,
-    ) -> Submitted {
+    pub(super) async fn submit(&self, node: &Node, entry: Bytes, mut applied: oneshot::Receiver<()>) -> Submitted {
         let answers = node.answers();
         loop {
             let (term, installed) = (node.wait_for_term(&|_| true).await, answers.last_installed());
-            match self.send_in_term(node, term, batch, &entry).await {
+            match self.send_in_term(node, term, &entry).await {
                 Ok(Forwarded::Committed(index)) => {
                     return tokio::select! {
                         biased;
@@ -84,25 +134,20 @@ impl Sender {
 
     /// Tries until the batch is committed or the term is over. `NotAppended` holds for all attempts, and `Unknown` only for
     /// attempts that were bound.
-    async fn send_in_term(
-        &mut self,
-        node: &Node,
-        term: Term,
-        batch: u64,
-        entry: &Bytes,
-    ) -> Result<Forwarded, Submitted> {
+    async fn send_in_term(&self, node: &Node, term: Term, entry: &Bytes) -> Result<Forwarded, Submitted> {
         let (mut so_far, mut pause) = (Forwarded::NotAppended, RETRY_MIN);
-        while node.named_term() == Some(term) {
-            if !node.answers().is_awaited(batch) {
+        while let Some(turn) = self.wait_for_turn(node, term).await {
+            if !node.answers().is_awaited(self.batch) {
                 return Err(Submitted::Resolved);
             }
-            let (news, is_bound) = (node.news(pause), self.unbound_term != Some(term.number));
-            match attempt(node, term, is_bound, entry.clone()).await {
+            self.in_flight.send_if_modified(|it| it.terms.insert(self.batch, term.number) != Some(term.number));
+            let (news, is_bound) = (node.news(pause), matches!(turn, Turn::Bound(_)));
+            match attempt(node, term, turn, entry.clone()).await {
                 Ok(committed @ Forwarded::Committed(_)) => return Ok(committed),
                 Ok(Forwarded::NotAppended) => {}
                 Ok(Forwarded::Unknown) if is_bound => so_far = Forwarded::Unknown,
                 Err(NotProposed::Unsupported) if is_bound => {
-                    self.unbound_term = Some(term.number);
+                    self.in_flight.send_modify(|it| it.unbound_term = Some(term.number));
                     if so_far == Forwarded::NotAppended {
                         continue;
                     }
@@ -118,18 +163,32 @@ impl Sender {
         }
         Ok(so_far)
     }
+
+    /// `None` if the term is over.
+    async fn wait_for_turn(&self, node: &Node, term: Term) -> Option<Turn> {
+        let mut changes = self.in_flight.subscribe();
+        while node.named_term() == Some(term) {
+            if let Some(turn) = changes.borrow_and_update().turn(self.batch, term.number) {
+                return Some(turn);
+            }
+            changes.changed().await.ok()?;
+        }
+        None
+    }
 }
 
-async fn attempt(node: &Node, term: Term, is_bound: bool, entry: Bytes) -> Result<Forwarded, NotProposed> {
+async fn attempt(node: &Node, term: Term, turn: Turn, entry: Bytes) -> Result<Forwarded, NotProposed> {
     let sent = async {
-        if term.leader == node.identity().member {
-            return appender::append_once(node, term.number, entry).await;
+        match (turn, term.leader == node.identity().member) {
+            (Turn::Bound(binding), true) => appender::append_once(node, binding, entry).await,
+            (Turn::Bound(binding), false) => node.peers().propose(term.leader, Some(binding), entry).await,
+            (Turn::Unbound, true) => appender::append(node, entry).await,
+            (Turn::Unbound, false) => node.peers().propose(term.leader, None, entry).await,
         }
-        node.peers().propose(term.leader, is_bound.then_some(term.number), entry).await
     };
     let superseded = async {
         node.wait_for_term(&|named| named.number > term.number).await;
-        if !is_bound {
+        if matches!(turn, Turn::Unbound) {
             // Only its response can allow another attempt.
             tokio::time::sleep(2 * node.timing().heartbeat).await;
         }
@@ -139,5 +198,32 @@ async fn attempt(node: &Node, term: Term, is_bound: bool, entry: Bytes) -> Resul
         biased;
         outcome = sent => outcome,
         () = superseded => Ok(Forwarded::Unknown),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The batch that `batch` is sent after in `term`, if its turn has come.
+    fn after(sender: &Sender, batch: u64, term: u64) -> Option<u64> {
+        Some(match sender.0.borrow().turn(batch, term)? {
+            Turn::Bound(binding) => binding.after,
+            Turn::Unbound => 0,
+        })
+    }
+
+    #[test]
+    fn batch_follows_the_last_earlier_one_that_is_still_in_flight() {
+        let sender = Sender::default();
+        let [first, second, _third] = [1, 2, 3].map(|batch| sender.place(batch));
+        sender.0.send_modify(|it| it.terms.extend([(1, 5), (2, 5)]));
+        assert_eq!([after(&sender, 3, 5), after(&sender, 3, 6), after(&sender, 1, 6)], [Some(2), None, Some(0)]);
+        drop(second);
+        assert_eq!(after(&sender, 3, 5), Some(1));
+        sender.0.send_modify(|it| it.unbound_term = Some(5));
+        assert_eq!(after(&sender, 3, 5), None, "a leader that binds nothing gets one at a time");
+        drop(first);
+        assert_eq!(after(&sender, 3, 5), Some(0));
     }
 }

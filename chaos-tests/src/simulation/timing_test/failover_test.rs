@@ -14,24 +14,37 @@ const SURVEYS: u64 = 2 * ELECTION_TIMEOUT;
 
 /// Puts of one key, each sent once.
 #[derive(Default)]
-struct Load {
-    puts: JoinSet<bool>,
+pub(super) struct Load {
+    puts: JoinSet<Option<Acknowledged>>,
+    acknowledged: Vec<Acknowledged>,
     sent: i64,
     failed: i64,
     acknowledged_at: Option<u64>,
     longest_pause: u64,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Acknowledged {
+    host: Host,
+    sent_at: u64,
+    revision: i64,
+    took: Duration,
+}
+
 impl Load {
     fn put(&mut self, cluster: &Cluster, host: Host) {
-        let client = cluster.clients[host].clone();
-        let request = async move { client.put(put("counted", "")).await.is_ok() };
+        let (client, sent_at) = (cluster.clients[host].clone(), cluster.now());
+        let request = async move {
+            let began = tokio::time::Instant::now();
+            let revision = client.put(put("counted", "")).await.ok()?.header?.revision;
+            Some(Acknowledged { host, sent_at, revision, took: began.elapsed() })
+        };
         cluster.stage.as_clients(|| self.puts.spawn_boxed(request));
         self.sent += 1;
     }
 
     /// Steps for `duration`, with puts to each of `hosts` at a fixed rate.
-    fn run(&mut self, cluster: &mut Cluster, hosts: &[Host], duration: u64) {
+    pub(super) fn run(&mut self, cluster: &mut Cluster, hosts: &[Host], duration: u64) {
         for _ in 0..duration {
             if cluster.now().is_multiple_of(LOAD_INTERVAL) {
                 hosts.iter().for_each(|host| self.put(cluster, *host));
@@ -39,8 +52,9 @@ impl Load {
             cluster.stage.step().unwrap();
             let since = *self.acknowledged_at.get_or_insert(cluster.now());
             self.longest_pause = self.longest_pause.max(cluster.now() - since);
-            while let Some(succeeded) = self.puts.try_join_next() {
-                if succeeded.unwrap() {
+            while let Some(response) = self.puts.try_join_next() {
+                if let Some(acknowledged) = response.unwrap() {
+                    self.acknowledged.push(acknowledged);
                     self.acknowledged_at = Some(cluster.now());
                 } else {
                     self.failed += 1;
@@ -50,12 +64,22 @@ impl Load {
     }
 
     /// Waits for all responses. Returns the number of failed puts, and by how many the applied puts exceed those sent.
-    fn finish(&mut self, cluster: &mut Cluster, host: Host) -> (i64, i64) {
+    pub(super) fn finish(&mut self, cluster: &mut Cluster, host: Host) -> (i64, i64) {
         while !self.puts.is_empty() {
             self.run(cluster, &[], 1);
         }
         let response = cluster.call(host, |client| async move { client.range(key("counted")).await });
         (self.failed, response.kvs.first().map_or(0, |it| it.version) - self.sent)
+    }
+
+    /// Whether each member's puts were applied as they were sent. They are too far apart to overtake each other on the way to it.
+    pub(super) fn is_in_order(&mut self) -> bool {
+        self.acknowledged.sort_unstable();
+        self.acknowledged.is_sorted_by_key(|it| (it.host, it.revision))
+    }
+
+    pub(super) fn slowest(&self) -> u64 {
+        self.acknowledged.iter().map(|it| it.took.as_millis() as u64).max().expect("a put was acknowledged")
     }
 }
 
@@ -77,7 +101,7 @@ impl Cluster {
 }
 
 /// Asserts that `holds` for the store, and not with the planted bug.
-fn holds_unless(bug: &str, configure: fn(&mut Config), holds: fn(&mut Cluster) -> bool) {
+pub(super) fn holds_unless(bug: &str, configure: fn(&mut Config), holds: fn(&mut Cluster) -> bool) {
     simulate_with(configure, &|cluster| assert!(holds(cluster), "the store behaves like {bug}"));
     #[cfg(feature = "planted")]
     simulate_with(configure, &|cluster| {

@@ -25,6 +25,8 @@ pub(crate) struct Contact {
     pub(super) sent_failures: IntCounter,
     pub(super) received_failures: IntCounter,
     round_trip: Histogram,
+    /// The round trip without the delays of load, once it has been measured.
+    least_round_trip: Mutex<Option<Duration>>,
     active: IntGauge,
     lost: IntCounter,
     is_active: AtomicBool,
@@ -55,6 +57,7 @@ impl Contact {
             sent_failures: families.peer_sent_failures_total.with_label_values(&[&remote]),
             received_failures: families.peer_received_failures_total.with_label_values(&[&remote]),
             round_trip: families.peer_round_trip_time_seconds.with_label_values(&[&remote]),
+            least_round_trip: Mutex::new(None),
             active: families.active_peers.with_label_values(&[&local, &remote]),
             lost: families.disconnected_peers_total.with_label_values(&[&local, &remote]),
             is_active: AtomicBool::new(false),
@@ -136,6 +139,12 @@ impl Contact {
         self.round_trip.observe(round_trip.as_secs_f64());
     }
 
+    /// Records the shortest of some round trips. The estimate rises slowly, since a longer one is more often load than distance.
+    pub(super) fn measured(&self, shortest: Duration) {
+        let mut least = self.least_round_trip.lock().expect("no holder panics");
+        *least = Some(least.map_or(shortest, |least| shortest.min(least + least / 4)));
+    }
+
     /// An append or a heartbeat goes out; how long after the one before.
     pub(super) fn appends(&self) -> Option<Duration> {
         let now = u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX).max(1);
@@ -166,6 +175,14 @@ impl Contacts {
         let mut all = self.all.lock().expect("no holder panics");
         let new = || Arc::new(Contact::new(&self.families, self.me, member, self.removed.clone()));
         Arc::clone(all.entry(member).or_insert_with(new))
+    }
+
+    pub(super) fn least_round_trip(&self, member: u64) -> Option<Duration> {
+        if member == self.me {
+            return Some(Duration::ZERO);
+        }
+        let all = self.all.lock().expect("no holder panics");
+        *all.get(&member)?.least_round_trip.lock().expect("no holder panics")
     }
 
     /// Drops these members and their series.
@@ -215,6 +232,15 @@ mod tests {
         contact.is_lost();
         contact.is_lost();
         assert_eq!(seen(), (0, 1));
+    }
+
+    #[test]
+    fn the_least_round_trip_falls_at_once_and_rises_slowly() {
+        let contacts = Contacts::new(1, metrics::Metrics::new(Registry::new()).unwrap().network);
+        for (measured, least) in [(100, 100), (16, 16), (100, 20), (100, 25), (26, 26)] {
+            contacts.to(2).measured(Duration::from_millis(measured));
+            assert_eq!(contacts.least_round_trip(2), Some(Duration::from_millis(least)));
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -8,12 +8,14 @@ use fairlead_proto::peer::{
 };
 use tonic::{Code, Request};
 
-use super::super::appender::NotProposed;
+use super::super::appender::{Binding, NotProposed};
 use super::super::consensus::LeaseTime;
 use super::client::Peers;
 
 /// In a call of `Failover.Propose`: the only term in which the batch may be appended.
 pub(super) const TERM_KEY: &str = "fairlead-term";
+/// In the same call: the number of the caller's batch that must be appended first, or 0.
+pub(super) const AFTER_KEY: &str = "fairlead-after";
 
 /// What became of a forwarded proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,17 +29,18 @@ pub(crate) enum Forwarded {
 }
 
 impl Peers {
-    /// Forwards a batch to `leader`, bound to `term` if there is one. The caller sets the deadline.
+    /// Forwards a batch to `leader`. The caller sets the deadline.
     pub(crate) async fn propose(
         &self,
         leader: u64,
-        term: Option<u64>,
+        binding: Option<Binding>,
         payload: Bytes,
     ) -> Result<Forwarded, NotProposed> {
         let mut request = Request::new(ProposeRequest { payload });
-        let response = if let Some(term) = term {
+        let response = if let Some(Binding { term, after }) = binding {
             let Some(mut client) = self.failover(leader) else { return Ok(Forwarded::NotAppended) };
             request.metadata_mut().insert(TERM_KEY, term.into());
+            request.metadata_mut().insert(AFTER_KEY, after.into());
             client.propose(request).await
         } else {
             let Some(mut client) = self.forward(leader) else { return Ok(Forwarded::NotAppended) };

@@ -21,6 +21,8 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(4);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The selected URL is tried this long before the others, and a URL that has failed is tried again after this long.
 const URL_DELAY: Duration = Duration::from_millis(100);
+/// Calls in a row after each probe, the shortest of which measures the distance. A probe itself may have had to connect.
+const DISTANCE_SAMPLES: usize = 8;
 
 /// Probes all peers until shutdown.
 pub(crate) async fn run(peers: Peers, shutdown: CancellationToken) {
@@ -43,16 +45,38 @@ async fn keep_probing(peers: &Peers, member: u64) -> u64 {
         let (contact, began) = (peers.contacts().to(member), Instant::now());
         let responded = peers.probe(member, PROBE_INTERVAL).await.is_some();
         let next = began + if responded { PROBE_INTERVAL } else { RETRY_INTERVAL };
+        let measuring = async {
+            if responded && let Some(shortest) = shortest_round_trip(peers, member).await {
+                contact.measured(shortest);
+            }
+            std::future::pending().await
+        };
         tokio::select! {
             biased;
             () = contact.url_failed.notified() => {}
             () = sleep_until(next) => {}
+            () = measuring => {}
         }
     }
     member
 }
 
+async fn shortest_round_trip(peers: &Peers, member: u64) -> Option<Duration> {
+    let (mut client, mut shortest) = (peers.forward(member)?, Duration::MAX);
+    for _ in 0..DISTANCE_SAMPLES {
+        let sent = Instant::now();
+        client.probe(ProbeRequest {}).await.ok()?;
+        shortest = shortest.min(sent.elapsed());
+    }
+    Some(shortest)
+}
+
 impl Peers {
+    /// The round trip to `member` without the delays of load, if it is known.
+    pub(crate) fn least_round_trip(&self, member: u64) -> Option<Duration> {
+        self.contacts().least_round_trip(member)
+    }
+
     /// Returns the version of `member`, if it responds within `deadline` at any of its URLs.
     pub(crate) async fn probe(&self, member: u64, deadline: Duration) -> Option<u32> {
         let clients = Some(self.forward_by_url(member)).filter(|clients| !clients.is_empty())?;

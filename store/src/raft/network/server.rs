@@ -16,11 +16,11 @@ use fairlead_proto::peer::{
 use futures::{Stream, StreamExt, TryStreamExt};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::super::appender::{self, NotProposed};
+use super::super::appender::{self, Binding, NotProposed};
 use super::super::node::Node;
 use super::super::wire;
 use super::admission::{Admitting, Caller};
-use super::forward::{Forwarded, TERM_KEY};
+use super::forward::{AFTER_KEY, Forwarded, TERM_KEY};
 use super::metered::Serving;
 use super::read_links::REQUESTS_MAX;
 use super::snapshot::next_frame;
@@ -193,9 +193,12 @@ fn propose_reply(node: &Node, appended: Result<Forwarded, NotProposed>) -> Resul
 #[tonic::async_trait]
 impl Failover for PeerService {
     async fn propose(&self, request: Request<ProposeRequest>) -> Result<Response<ProposeReply>, Status> {
-        let term = request.metadata().get(TERM_KEY).and_then(|term| term.to_str().ok()?.parse().ok());
-        let term = term.ok_or_else(|| Status::invalid_argument("the proposal names no term"))?;
-        propose_reply(&self.node, appender::append_once(&self.node, term, request.into_inner().payload).await)
+        let number = |key: &'static str| {
+            let number = request.metadata().get(key).and_then(|value| value.to_str().ok()?.parse().ok());
+            number.ok_or_else(|| Status::invalid_argument(format!("the proposal has no number in {key}")))
+        };
+        let binding = Binding { term: number(TERM_KEY)?, after: number(AFTER_KEY)? };
+        propose_reply(&self.node, appender::append_once(&self.node, binding, request.into_inner().payload).await)
     }
 
     async fn witness(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {

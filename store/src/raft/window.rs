@@ -1,0 +1,103 @@
+//! When a member may send a batch while others are in flight.
+//!
+//! Each batch costs every member a sync and some messages, so among near members one is in flight, and the next grows
+//! meanwhile. Time that a batch spends on a long link costs nothing, so there the next does not wait for it.
+//! Only speed depends on these measurements.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// Batches that one member has in flight.
+pub(super) const BATCHES_MAX: usize = 64;
+/// So many go without a pause. Further ones are spread over the time on the network, or a burst would fill the window.
+const BATCHES_UNPACED: u32 = 16;
+/// No further batch goes while this much is in flight: on a narrow link, they would only delay each other.
+const BYTES_MAX: usize = 1 << 20;
+/// A shorter round trip cannot be told from the delays of a busy machine.
+const DISTANT_ROUND_TRIP_MIN: Duration = Duration::from_millis(2);
+/// The commit time is the shortest of so many, so that a stall is soon forgotten.
+const COMMIT_SAMPLES: usize = 8;
+
+/// The round trips that a batch needs.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Distance {
+    pub(super) leader: Duration,
+    pub(super) quorum: Duration,
+}
+
+/// The batches in flight.
+#[derive(Default)]
+pub(super) struct Window {
+    batches: usize,
+    bytes: usize,
+    commit_times: VecDeque<Duration>,
+}
+
+impl Window {
+    pub(super) fn sent(&mut self, bytes: usize) {
+        self.batches += 1;
+        self.bytes += bytes;
+    }
+
+    pub(super) fn ended(&mut self, bytes: usize, took: Duration) {
+        self.batches -= 1;
+        self.bytes -= bytes;
+        if self.commit_times.len() == COMMIT_SAMPLES {
+            self.commit_times.pop_front();
+        }
+        self.commit_times.push_back(took);
+    }
+
+    /// How long after the last batch the next may go. `None`: not before one has ended.
+    pub(super) fn pause(&self, distance: &dyn Fn() -> Distance) -> Option<Duration> {
+        if self.batches == 0 {
+            return Some(Duration::ZERO);
+        }
+        let Distance { leader, quorum } = distance();
+        if self.batches >= BATCHES_MAX || self.bytes >= BYTES_MAX || leader.max(quorum) < DISTANT_ROUND_TRIP_MIN {
+            return None;
+        }
+        let network = leader + quorum;
+        let work = self.commit_times.iter().min()?.saturating_sub(network);
+        Some(if work > network {
+            // Disks or processors are the limit: one batch at a time has them.
+            work
+        } else if self.batches < BATCHES_UNPACED as usize {
+            Duration::ZERO
+        } else {
+            network / BATCHES_UNPACED
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn further_batches_go_only_over_a_long_link() {
+        let ms = Duration::from_millis;
+        for (case, (batches, bytes), (leader, quorum), commit_times, pause) in [
+            ("the first", (0, 0), (0, 0), &[][..], Some(0)),
+            ("near members", (1, 100), (1, 1), &[2], None),
+            ("nothing has been measured", (1, 100), (0, 10), &[], None),
+            ("at the leader", (1, 100), (0, 10), &[12], Some(0)),
+            ("only the leader is far", (1, 100), (10, 0), &[12], Some(0)),
+            ("many in flight", (16, 100), (16, 16), &[34], Some(2)),
+            ("too many", (BATCHES_MAX, 100), (0, 10), &[12], None),
+            ("too large", (1, BYTES_MAX), (0, 10), &[12], None),
+            ("slow disks", (1, 100), (0, 10), &[40], Some(30)),
+            ("after a stall", (1, 100), (0, 10), &[12, 1000], Some(0)),
+            ("under a new load", (1, 100), (0, 10), &[12, 40, 40, 40, 40, 40, 40, 40, 40], Some(30)),
+        ] {
+            let mut window = Window::default();
+            for took in commit_times {
+                window.sent(1);
+                window.ended(1, ms(*took));
+            }
+            (0..batches).for_each(|_| window.sent(bytes));
+            let distance = Distance { leader: ms(leader), quorum: ms(quorum) };
+            assert_eq!(window.pause(&|| distance), pause.map(ms), "{case}");
+        }
+    }
+}
