@@ -59,14 +59,16 @@ impl Window {
         }
         let network = leader + quorum;
         let work = self.commit_times.iter().min()?.saturating_sub(network);
-        Some(if work > network {
-            // Disks or processors are the limit: one batch at a time has them.
-            work
+        if work > 2 * network {
+            // Disks or processors are the limit, and smaller batches would only add to their load.
+            None
+        } else if work > network {
+            Some(work)
         } else if self.batches < BATCHES_UNPACED as usize {
-            Duration::ZERO
+            Some(Duration::ZERO)
         } else {
-            network / BATCHES_UNPACED
-        })
+            Some(network / BATCHES_UNPACED)
+        }
     }
 }
 
@@ -86,9 +88,9 @@ mod tests {
             ("many in flight", (16, 100), (16, 16), &[34], Some(2)),
             ("too many", (BATCHES_MAX, 100), (0, 10), &[12], None),
             ("too large", (1, BYTES_MAX), (0, 10), &[12], None),
-            ("slow disks", (1, 100), (0, 10), &[40], Some(30)),
+            ("slow disks", (1, 100), (0, 10), &[25], Some(15)),
             ("after a stall", (1, 100), (0, 10), &[12, 1000], Some(0)),
-            ("under a new load", (1, 100), (0, 10), &[12, 40, 40, 40, 40, 40, 40, 40, 40], Some(30)),
+            ("under a new load", (1, 100), (0, 10), &[12, 40, 40, 40, 40, 40, 40, 40, 40], None),
         ] {
             let mut window = Window::default();
             for took in commit_times {
