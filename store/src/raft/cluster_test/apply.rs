@@ -116,6 +116,7 @@ async fn an_installed_snapshot_brings_its_incarnations_and_its_cluster_version()
     };
     applier.replace_engine(snapshot(2)).unwrap();
     assert_eq!((known.lock().unwrap().clone(), tables.members.cluster_version()), (vec![(7, 8)], 2));
-    let newer = applier.replace_engine(snapshot(5)).unwrap_err().to_string();
-    assert!(newer.contains("it is 5 and this binary has version 4"), "{newer}");
+    let current = crate::member::version::CURRENT;
+    let newer = applier.replace_engine(snapshot(current + 1)).unwrap_err().to_string();
+    assert!(newer.contains(&format!("it is {} and this binary has version {current}", current + 1)), "{newer}");
 }
