@@ -128,6 +128,28 @@ pub fn decode(bytes: &[u8], form: Form, expected: Option<&GroupVersionKind>, unk
     }
 }
 
+/// Decodes compact JSON of the `expected` built-in kind that has only known fields, as [`json::decode_shared`] does. `None` for
+/// anything else, which is left to [`decode`].
+pub fn decode_shared(json: &[u8], expected: &GroupVersionKind) -> Option<Object> {
+    decode_usual(json, expected, true).map(|body| body.object)
+}
+
+/// Skips the pass that searches for the kind.
+fn decode_usual(json: &[u8], expected: &GroupVersionKind, shares_repeats: bool) -> Option<Body> {
+    let begins_otherwise =
+        json.strip_prefix(br#"{"kind":""#).is_some_and(|kind| !kind.starts_with(expected.kind.as_bytes()));
+    let ty = Schema::builtin().kind(expected).filter(|_| !begins_otherwise)?;
+    let mut fields = json::decode_compact(ty, json, shares_repeats)?;
+    let (api_version, kind) = (fields.remove("apiVersion"), fields.remove("kind"));
+    let is_version = |text: &str| match text.split_once('/') {
+        Some((group, version)) => group == expected.group && version == expected.version,
+        None => expected.group.is_empty() && text == expected.version,
+    };
+    let is_expected = kind.is_none_or(|kind| kind.as_str() == Some(&expected.kind))
+        && api_version.is_none_or(|version| version.as_str().is_some_and(is_version));
+    is_expected.then(|| Body { object: Object { kind: expected.clone(), fields }, ty: Some(ty), problems: Vec::new() })
+}
+
 fn decode_json(
     json: &[u8],
     original: &[u8],
@@ -135,11 +157,16 @@ fn decode_json(
     unknown: Unknown,
     duplicates: Option<String>,
 ) -> Result<Body, Error> {
+    if let Some(body) = expected.filter(|_| duplicates.is_none()).and_then(|kind| decode_usual(json, kind, false)) {
+        return Ok(body);
+    }
     let said = json::interpret(json)?;
     let kind = completed(&said.api_version, said.kind, expected, original)?;
     let ty = Schema::builtin().kind(&kind);
     // What was interpreted is valid JSON.
     let mut decoded = match ty {
+        // The fast path has not been tried with this type.
+        Some(ty) if expected != Some(&kind) => json::decode(ty, json, unknown)?,
         Some(ty) => json::decode_valid(ty, json, unknown)?,
         None => json::decode_free_valid(json, unknown)?,
     };
@@ -224,5 +251,25 @@ mod tests {
             ["yaml: unmarshal errors:\n  line 4: key \"data\" already set in map", "unknown field \"foo\""]
         );
         assert!(decode(text, Form::Yaml, None, Unknown::Ignore).unwrap().problems.is_empty());
+    }
+
+    #[test]
+    fn the_fast_path_declines_other_kinds_and_unknown_fields() {
+        let pod = GroupVersionKind::of("", "v1", "Pod");
+        for (text, is_usual) in [
+            (r#"{"kind":"Pod","apiVersion":"v1","spec":{"nodeName":"n"}}"#, true),
+            (r#"{"spec":{"nodeName":"n"}}"#, true),
+            (r#"{"kind":"PodList","apiVersion":"v1"}"#, false),
+            (r#"{"apiVersion":"v1","kind":"Node"}"#, false),
+            (r#"{"kind":"Pod","apiVersion":"v2"}"#, false),
+            (r#"{"kind":"Pod","apiVersion":"apps/v1"}"#, false),
+            (r#"{"kind":"Pod","apiVersion":"v1","kind":"Status"}"#, false),
+            (r#"{"kind":"Pod","apiVersion":"v1","future":1}"#, false),
+            (r#"{"kind":"Pod","apiVersion":"v1""#, false),
+        ] {
+            let general = decode(format!(" {text}").as_bytes(), Form::Json, Some(&pod), Unknown::Report);
+            let expected = is_usual.then(|| general.unwrap().object);
+            assert_eq!(decode_shared(text.as_bytes(), &pod), expected, "{text}");
+        }
     }
 }

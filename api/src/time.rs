@@ -163,6 +163,31 @@ impl Instant {
     /// # Errors
     /// When Go would refuse it, with Go's text; and when its year in UTC has more than four digits, or a sign.
     pub fn parse(text: &str, precision: Precision) -> Result<Instant, BadTime> {
+        Instant::parse_canonical(text, precision).map_or_else(|| Instant::parse_any(text, precision), Ok)
+    }
+
+    /// Parses only what [`Instant::format`] writes.
+    pub(crate) fn parse_canonical(text: &str, precision: Precision) -> Option<Instant> {
+        let layout: &[u8] = match precision {
+            Precision::Seconds => b"0000-00-00T00:00:00Z",
+            Precision::Micros => b"0000-00-00T00:00:00.000000Z",
+        };
+        let bytes = text.as_bytes();
+        let fits = |(byte, wanted): (&u8, &u8)| if *wanted == b'0' { byte.is_ascii_digit() } else { byte == wanted };
+        (bytes.len() == layout.len() && bytes.iter().zip(layout).all(fits)).then_some(())?;
+        let number = |at: usize, digits: usize| {
+            bytes[at..at + digits].iter().fold(0, |sum, digit| sum * 10 + u32::from(digit - b'0'))
+        };
+        let year = i64::from(number(0, 4));
+        let [month, day, hour, minute, second] = [5, 8, 11, 14, 17].map(|at| i64::from(number(at, 2)));
+        let is_date = (1..=12).contains(&month) && (1..=fairlead_gocompat::days_in(year, month)).contains(&day);
+        (is_date && hour < 24 && minute < 60 && second < 60).then(|| Instant {
+            seconds: days_from_civil(year, month, day) * 86_400 + hour * 3_600 + minute * 60 + second,
+            nanos: if precision == Precision::Micros { number(20, 6) * 1_000 } else { 0 },
+        })
+    }
+
+    fn parse_any(text: &str, precision: Precision) -> Result<Instant, BadTime> {
         let mut pieces = Pieces { layout: precision.layout(), text, rest: text };
         let year = pieces.number("2006", 4, 4)?;
         pieces.literal("-")?;
@@ -253,5 +278,17 @@ mod tests {
     #[test]
     fn go_zero_time_is_zero() {
         assert!(Instant::parse("0001-01-01T00:00:00Z", Precision::Seconds).unwrap().is_zero());
+    }
+
+    #[test]
+    fn the_canonical_parser_takes_exactly_what_is_printed() {
+        let (seconds, micros) = (Precision::Seconds, Precision::Micros);
+        for (valid, precision) in [("2024-02-29T23:59:50Z", seconds), ("0000-12-31T00:00:00.123456Z", micros)] {
+            for (at, letter) in (0..valid.len()).flat_map(|at| "0123456789-:.TZ".chars().map(move |it| (at, it))) {
+                let text = format!("{}{letter}{}", &valid[..at], &valid[at + 1..]);
+                let expected = Instant::parse_any(&text, precision).ok().filter(|it| it.format(precision) == text);
+                assert_eq!(Instant::parse_canonical(&text, precision), expected, "{text}");
+            }
+        }
     }
 }

@@ -4,6 +4,7 @@
 
 use std::io::Read as _;
 
+use fairlead_api::body::{self, Form};
 use fairlead_api::gvk::{GroupVersion, GroupVersionKind};
 use fairlead_api::json::{self, Unknown};
 use fairlead_api::object::Object;
@@ -171,4 +172,37 @@ fn yaml_is_read_as_upstream_reads_it() {
         let object = fixture.decode_json(&converted.json);
         fixture.same("JSON out of YAML", &json::encode(&object, Some(fixture.ty)), &fixture.json_from_yaml);
     }
+}
+
+/// A space in front leaves the input to the general decoder.
+#[test]
+fn the_fast_json_path_agrees_with_the_general_one_also_on_damaged_input() {
+    const PIECES: [&str; 16] =
+        ["", "\"", ",", ":", "{", "}", "[", "]", "null", "0", "-", "\\", "\\n", " ", "é", "\"name\":null,"];
+    let mut seed = 0x9e37_79b9_7f4a_7c15_u64;
+    let mut below = |bound: usize| {
+        seed ^= seed << 13;
+        seed ^= seed >> 7;
+        seed ^= seed << 17;
+        (seed >> 16) as usize % bound
+    };
+    let (fixtures, mut fast) = (fixtures(), 0);
+    for fixture in &fixtures {
+        fast += usize::from(body::decode_shared(&fixture.json, &fixture.kind).is_some());
+        for round in 0..if fixture.json.len() < 4_096 { 40 } else { 3 } {
+            let mut json = fixture.json.clone();
+            if round > 0 {
+                let at = below(json.len());
+                let end = json.len().min(at + below(4));
+                json.splice(at..end, PIECES[below(PIECES.len())].bytes());
+            }
+            let decode = |json: &[u8]| body::decode(json, Form::Json, Some(&fixture.kind), Unknown::Report).ok();
+            let (general, text) = (decode(&[b" ", &json[..]].concat()), String::from_utf8_lossy(&json));
+            assert!(decode(&json) == general, "{fixture}: {text}");
+            if let Some(shared) = body::decode_shared(&json, &fixture.kind) {
+                assert!(general.is_some_and(|it| it.object == shared && it.problems.is_empty()), "{fixture}: {text}");
+            }
+        }
+    }
+    assert!(fast * 10 > fixtures.len() * 9, "the fast path took only {fast} of {}", fixtures.len());
 }

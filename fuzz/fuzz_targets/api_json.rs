@@ -20,7 +20,11 @@ fuzz_target!(|bytes: &[u8]| {
     let pod = GroupVersionKind::of("", "v1", "Pod");
     drop((json::salvage(bytes, &pod), json::split_list(bytes)));
     let ty = Schema::builtin().kind(&pod).expect("pods are built in");
-    let plain = json::decode(ty, bytes, Unknown::Report).ok();
+    // A space in front leaves the input to the general decoder, without the fast path for compact JSON.
+    let spaced = [b" ", bytes].concat();
+    assert_eq!(json::validate(bytes), json::validate(&spaced));
+    let plain = json::decode(ty, &spaced, Unknown::Report).ok();
+    assert_eq!(json::decode(ty, bytes, Unknown::Report).ok(), plain);
     // A part is shared from its third occurrence on.
     for _ in 0..3 {
         assert_eq!(json::decode_shared(ty, bytes).ok(), plain);

@@ -89,6 +89,9 @@ fn string(raw: &str) -> Result<Option<String>, Fault> {
 
 fn instant(raw: &str, precision: Precision) -> Result<Option<Value>, Fault> {
     let Some(text) = string(raw)? else { return Ok(None) };
+    if Instant::parse_canonical(&text, precision).is_some_and(|instant| !instant.is_zero()) {
+        return Ok(Some(Value::String(text)));
+    }
     let instant = Instant::parse(&text, precision).map_err(text_fault)?;
     Ok(Some(if instant.is_zero() { Value::Null } else { Value::String(instant.format(precision)) }))
 }

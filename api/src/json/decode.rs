@@ -8,12 +8,11 @@
 use std::borrow::Cow;
 use std::collections::HashSet;
 
-use super::codec;
 use super::error::{Error, Fault};
 use super::reader::{Reader, Token};
-use super::repeats;
 use super::scan::validate;
 use super::zero::{is_zero, zero};
+use super::{codec, compact};
 use crate::base64;
 use crate::gvk::Name;
 use crate::object::{Map, Value};
@@ -73,7 +72,6 @@ pub(super) struct Decoder<'a> {
     report: bool,
     /// Whether decoding goes on after every invalid value.
     is_lenient: bool,
-    shares_repeats: bool,
     path: Vec<Step<'a>>,
     problems: Vec<String>,
     first_fault: Option<Fault>,
@@ -88,6 +86,13 @@ pub(super) struct Decoder<'a> {
 /// # Errors
 /// When it is no JSON, or not of the type.
 pub fn decode(ty: TypeId, bytes: &[u8], unknown: Unknown) -> Result<Decoded, Error> {
+    decode_checking(ty, bytes, unknown, false)
+}
+
+fn decode_checking(ty: TypeId, bytes: &[u8], unknown: Unknown, shares_repeats: bool) -> Result<Decoded, Error> {
+    if let Some(fields) = compact::decode(ty, bytes, shares_repeats) {
+        return Ok(Decoded { fields, problems: Vec::new() });
+    }
     validate(bytes)?;
     decode_valid(ty, bytes, unknown)
 }
@@ -103,8 +108,7 @@ pub(crate) fn decode_valid(ty: TypeId, bytes: &[u8], unknown: Unknown) -> Result
 /// # Errors
 /// When it is no JSON, or not of the type.
 pub fn decode_shared(ty: TypeId, bytes: &[u8]) -> Result<Decoded, Error> {
-    validate(bytes)?;
-    decode_with(ty, Decoder { shares_repeats: true, ..Decoder::new(&as_text(bytes), Unknown::Report) })
+    decode_checking(ty, bytes, Unknown::Report, true)
 }
 
 fn decode_with(ty: TypeId, mut decoder: Decoder<'_>) -> Result<Decoded, Error> {
@@ -202,7 +206,6 @@ impl<'a> Decoder<'a> {
             reader: Reader::new(text),
             report: unknown == Unknown::Report,
             is_lenient: false,
-            shares_repeats: false,
             path: Vec::new(),
             problems: Vec::new(),
             first_fault: None,
@@ -266,19 +269,6 @@ impl<'a> Decoder<'a> {
         Ok(Map::from_sorted(named.collect()))
     }
 
-    fn shared_structure(&mut self, id: TypeId) -> Result<Map, Fault> {
-        let (start, text) = (self.reader.position(), self.reader.text());
-        if let Some((fields, length)) = repeats::find(id, &text[start..]) {
-            self.reader.advance(length);
-            return Ok(fields);
-        }
-        let mut fields = self.structure(id)?;
-        if self.problems.is_empty() && self.first_fault.is_none() {
-            repeats::record(id, &text[start..self.reader.offset()], &mut fields);
-        }
-        Ok(fields)
-    }
-
     /// A value of a shape; `None` when it is null, or of another type, which is then on record.
     fn value(&mut self, id: ShapeId) -> Result<Option<Value>, Fault> {
         let shape = self.schema.shape(id);
@@ -290,7 +280,6 @@ impl<'a> Decoder<'a> {
                 self.reader.skip_value();
                 return Ok(None);
             }
-            (Shape::Struct(ty), Token::Object) if self.shares_repeats => Value::Map(self.shared_structure(ty)?),
             (Shape::Struct(ty), Token::Object) => Value::Map(self.structure(ty)?),
             (Shape::Map(of), Token::Object) => Value::Map(self.map(of)?),
             (Shape::List(of) | Shape::Items(of), Token::Array) => Value::List(self.list(of)?),

@@ -32,7 +32,7 @@ pub fn encode_into(out: &mut Vec<u8>, object: &Object, ty: Option<TypeId>) {
 /// # Errors
 /// The decoder's, if a value does not fit its field. Nesting depth is not checked.
 pub fn encode_checked(object: &Object, ty: TypeId) -> Result<Vec<u8>, super::Error> {
-    let mut out = Vec::with_capacity(1_024);
+    let mut out = Vec::with_capacity(4_096);
     let mut shaped = Shaped { all_fit: true, ..Shaped::new(&mut out) };
     shaped.structure(ty, Some(&object.fields), Some(&object.kind));
     if !shaped.all_fit {
@@ -134,7 +134,7 @@ struct Shaped<'a, 'o> {
 
 impl<'a, 'o> Shaped<'a, 'o> {
     fn new(out: &'o mut Vec<u8>) -> Shaped<'a, 'o> {
-        Shaped { out, schema: Schema::builtin(), present: Vec::new(), all_fit: false }
+        Shaped { out, schema: Schema::builtin(), present: Vec::with_capacity(120), all_fit: false }
     }
 
     /// A struct; `kind` stands for the fields `kind` and `apiVersion` of an object at the root.
@@ -342,6 +342,11 @@ fn hex(digit: u8) -> u8 {
 /// JSON that is kept as it came, without its blanks and with HTML's letters escaped.
 fn raw(out: &mut Vec<u8>, text: &str) {
     let bytes = text.as_bytes();
+    // Without a branch, so that the compiler can vectorize it: half of a pod is the raw JSON of its managedFields.
+    let may_change = |byte: u8| (byte <= b' ') | (byte == b'<') | (byte == b'>') | (byte == b'&') | (byte == 0xe2);
+    if !bytes.iter().fold(false, |any, byte| any | may_change(*byte)) {
+        return out.extend_from_slice(bytes);
+    }
     let (mut within, mut skip) = (false, 0);
     for (at, byte) in bytes.iter().enumerate() {
         if skip > 0 {

@@ -4,6 +4,7 @@
 //! [`decode_free`] one of a custom resource. The way out: [`encode()`]. Both are exact to the byte and the word: see there.
 
 mod codec;
+mod compact;
 mod decode;
 mod encode;
 mod error;
@@ -16,6 +17,7 @@ mod scan;
 mod zero;
 
 pub(crate) use codec::complaint;
+pub(crate) use compact::decode as decode_compact;
 pub use decode::{Decoded, PROBLEMS_MAX, Unknown, decode, decode_any, decode_free, decode_shared, decode_value};
 pub(crate) use decode::{decode_free_valid, decode_valid};
 pub use encode::{encode, encode_checked, encode_into, encode_value};

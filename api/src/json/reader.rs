@@ -44,11 +44,6 @@ impl<'a> Reader<'a> {
         self.at
     }
 
-    /// Passes a value whose length is known.
-    pub(super) fn advance(&mut self, bytes: usize) {
-        self.at += bytes;
-    }
-
     fn skip_space(&mut self) {
         while self.text.as_bytes().get(self.at).copied().is_some_and(is_space) {
             self.at += 1;

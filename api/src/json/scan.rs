@@ -57,7 +57,46 @@ struct Scanner<'a> {
 /// # Errors
 /// At the first byte that cannot be.
 pub fn validate(bytes: &[u8]) -> Result<(), SyntaxError> {
+    if compact_end(bytes, 0).is_some_and(|end| bytes[end..].iter().copied().all(is_space)) {
+        return Ok(());
+    }
     Scanner { bytes, at: 0, open: Vec::new() }.document()
+}
+
+/// Where the value at `start` ends, if it is valid, has no white space between its tokens, and nests less than 64 levels.
+pub(super) fn compact_end(bytes: &[u8], start: usize) -> Option<usize> {
+    let mut scanner = Scanner { bytes, at: start, open: Vec::new() };
+    // Below a leading one, a bit for each open container: set for an object.
+    let mut open = 1u64;
+    loop {
+        match scanner.next() {
+            b'"' => scanner.string().ok()?,
+            b'{' if bytes.get(scanner.at) == Some(&b'}') => scanner.at += 1,
+            b'[' if bytes.get(scanner.at) == Some(&b']') => scanner.at += 1,
+            b'{' | b'[' if open.leading_zeros() == 0 => return None,
+            b'{' => {
+                open = open << 1 | 1;
+                scanner.compact_key()?;
+                continue;
+            }
+            b'[' => {
+                open <<= 1;
+                continue;
+            }
+            byte => drop(scanner.value(byte).ok()?),
+        }
+        loop {
+            if open == 1 {
+                return Some(scanner.at);
+            }
+            match (scanner.next(), open & 1 == 1) {
+                (b',', true) => break scanner.compact_key()?,
+                (b',', false) => break,
+                (b'}', true) | (b']', false) => open >>= 1,
+                _ => return None,
+            }
+        }
+    }
 }
 
 pub(super) fn is_space(byte: u8) -> bool {
@@ -66,6 +105,7 @@ pub(super) fn is_space(byte: u8) -> bool {
 
 /// How many bytes from the start are text as it stands: no quote, no backslash, no control character. Eight at a time, since most
 /// bytes of most objects are in strings.
+#[inline]
 pub(super) fn plain(bytes: &[u8]) -> usize {
     const ONES: u64 = u64::from_le_bytes([1; 8]);
     const HIGH: u64 = ONES << 7;
@@ -126,6 +166,11 @@ impl Scanner<'_> {
         Err(SyntaxError::Byte { byte, context })
     }
 
+    #[inline]
+    fn compact_key(&mut self) -> Option<()> {
+        (self.next() == b'"' && self.string().is_ok() && self.next() == b':').then_some(())
+    }
+
     fn close(&mut self) -> Expect {
         self.open.pop();
         Expect::CommaOrEnd
@@ -180,6 +225,7 @@ impl Scanner<'_> {
         })
     }
 
+    #[inline]
     fn string(&mut self) -> Result<(), SyntaxError> {
         loop {
             self.at += plain(&self.bytes[self.at..]);
@@ -298,5 +344,23 @@ mod tests {
         let deep = "[".repeat(1_000_000);
         let error = validate(deep.as_bytes()).unwrap_err();
         assert_eq!(error.to_string(), "invalid character '[' exceeded max depth");
+    }
+
+    #[test]
+    fn the_compact_scan_accepts_what_the_general_one_does() {
+        const TOKENS: [&str; 11] = ["{", "}", "[", "]", ",", ":", "\"a\"", "\"\\", "0", "-1.5", "true"];
+        for number in 0..12usize.pow(5) {
+            let tokens = (0..5).filter_map(|place| TOKENS.get(number / 12usize.pow(place) % 12).copied());
+            let inner: String = tokens.collect();
+            for text in [format!("{{\"k\":{inner}}}"), inner] {
+                let bytes = text.as_bytes();
+                let is_valid = Scanner { bytes, at: 0, open: Vec::new() }.document().is_ok();
+                assert_eq!(compact_end(bytes, 0) == Some(bytes.len()), is_valid, "{text}");
+            }
+        }
+        for (depth, is_valid) in [(63, true), (64, true), (65, true), (DEPTH_MAX + 1, false)] {
+            let text = format!("{}0{}", "[".repeat(depth), "]".repeat(depth));
+            assert_eq!(validate(text.as_bytes()).is_ok(), is_valid, "{depth}");
+        }
     }
 }

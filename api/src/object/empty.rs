@@ -8,15 +8,26 @@ use super::{Map, Value};
 use crate::json::is_empty;
 use crate::schema::{Codec, Omit, Schema, Shape, TypeId};
 
+/// A limit, because each level searches all that is below it.
+const SCREENED_LEVELS: u8 = 3;
+
 /// Makes the fields of a struct of type `ty` what they are once encoded and decoded.
 pub fn forget_empty(ty: TypeId, fields: &mut Map) {
+    forget(ty, fields, SCREENED_LEVELS);
+}
+
+/// `screened`: in so many levels, a field is searched for anything empty before it is changed, which would copy its shared parts.
+fn forget(ty: TypeId, fields: &mut Map, screened: u8) {
     let schema = Schema::builtin();
     fields.retain(|name, value| {
         // Most values are neither empty nor hold any, and need no look at the table.
-        let may_go = matches!(value, Value::List(_) | Value::Map(_)) || value.as_str() == Some("");
+        let may_go = match screened {
+            0 => matches!(value, Value::List(_) | Value::Map(_)) || value.as_str() == Some(""),
+            _ => holds_empty(value),
+        };
         let Some(field) = may_go.then(|| schema.ty(ty).field(name)).flatten() else { return true };
         let shape = schema.shape(field.shape);
-        within(shape, value);
+        within(shape, value, screened.saturating_sub(1));
         let goes_when_empty = match shape {
             Shape::Struct(_) => true,
             Shape::List(_) | Shape::Items(_) | Shape::Map(_) | Shape::Bytes => field.omit != Omit::Never,
@@ -26,14 +37,23 @@ pub fn forget_empty(ty: TypeId, fields: &mut Map) {
     });
 }
 
-fn within(shape: Shape, value: &mut Value) {
-    let of = |id| Schema::builtin().shape(id);
+fn holds_empty(value: &Value) -> bool {
+    match value {
+        Value::String(text) => text.is_empty(),
+        Value::List(all) => all.is_empty() || all.iter().any(holds_empty),
+        Value::Map(all) => all.is_empty() || all.iter().any(|(_, each)| holds_empty(each)),
+        _ => false,
+    }
+}
+
+fn within(shape: Shape, value: &mut Value, screened: u8) {
+    let inner = |id, each: &mut Value| within(Schema::builtin().shape(id), each, screened);
     match (shape, value) {
         (Shape::Struct(ty) | Shape::Codec(Codec::SchemaOrBool(ty) | Codec::SchemaOrArray(ty)), Value::Map(fields)) => {
-            forget_empty(ty, fields);
+            forget(ty, fields, screened);
         }
-        (Shape::List(id) | Shape::Items(id), Value::List(all)) => all.iter_mut().for_each(|each| within(of(id), each)),
-        (Shape::Map(id), Value::Map(all)) => all.iter_mut().for_each(|(_, each)| within(of(id), each)),
+        (Shape::List(id) | Shape::Items(id), Value::List(all)) => all.iter_mut().for_each(|each| inner(id, each)),
+        (Shape::Map(id), Value::Map(all)) => all.iter_mut().for_each(|(_, each)| inner(id, each)),
         _ => {}
     }
 }

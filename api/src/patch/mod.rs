@@ -191,7 +191,7 @@ fn by_operations(object: &Object, body: &[u8], how: How<'_>) -> Result<Patched, 
     let mut document = Value::Map(shown(object));
     patch.apply(&mut document).map_err(|_| Status::unprocessable())?;
     let json = written(&document);
-    decoded(object, &json, || String::from_utf8_lossy(&json).into_owned(), problems, how)
+    decoded(object, &json, || String::from_utf8_lossy(&json).into_owned(), problems, Map::new(), how)
 }
 
 fn by_merging(object: &Object, body: &[u8], how: How<'_>) -> Result<Patched, Status> {
@@ -205,7 +205,7 @@ fn by_merging(object: &Object, body: &[u8], how: How<'_>) -> Result<Patched, Sta
     let mut document = Value::Map(shown(object));
     merge::merge(&mut document, Value::Map(decoded_body.fields));
     let json = written(&document);
-    decoded(object, &json, || String::from_utf8_lossy(&json).into_owned(), decoded_body.problems, how)
+    decoded(object, &json, || String::from_utf8_lossy(&json).into_owned(), decoded_body.problems, Map::new(), how)
 }
 
 fn strategically(object: &Object, body: &[u8], how: How<'_>) -> Result<Patched, Status> {
@@ -218,14 +218,40 @@ fn strategically(object: &Object, body: &[u8], how: How<'_>) -> Result<Patched, 
         codec::decode_free(body, how.strictness.unknown()).map_err(|error| Status::bad_request(error.to_string()))?;
     let ty = Schema::builtin().kind(&object.kind).ok_or_else(|| refused(strategic::Error::Unsupported))?;
     let mut fields: Map = object.fields.clone();
+    let mut untouched = take_untouched(&mut fields, &patch.fields);
+    if let (Some(Value::Map(metadata)), Some(patch)) = (fields.get_mut("metadata"), patch.fields.map("metadata")) {
+        let metadata = take_untouched(metadata, patch);
+        if !metadata.is_empty() {
+            untouched.insert("metadata", metadata);
+        }
+    }
     let shown =
         || go(&Value::Map(codec::decode_free(body, Unknown::Ignore).map(|body| body.fields).unwrap_or_default()));
     strategic::merge(ty, &mut fields, patch.fields).map_err(refused)?;
     let fields = Value::Map(fields);
-    decoded(object, &written(&fields), shown, patch.problems, how).map_err(|status| {
+    decoded(object, &written(&fields), shown, patch.problems, untouched, how).map_err(|status| {
         let complaint = fields.as_map().and_then(|fields| converter::complaint(ty, fields));
         complaint.map_or(status, |why| invalid(shown(), why))
     })
+}
+
+/// Takes out the fields that a strategic patch cannot change. They are in canonical form, and need not be decoded again.
+fn take_untouched(fields: &mut Map, patch: &Map) -> Map {
+    if patch.iter().any(|(name, _)| name.starts_with('$')) {
+        return Map::new();
+    }
+    let (touched, untouched) = std::mem::take(fields).into_iter().partition(|(name, _)| patch.get(name).is_some());
+    *fields = Map::from_sorted(touched);
+    Map::from_sorted(untouched)
+}
+
+fn restore_untouched(fields: &mut Map, untouched: Map) {
+    for (name, value) in untouched {
+        match (fields.get_mut(&name), value) {
+            (Some(Value::Map(touched)), Value::Map(rest)) => restore_untouched(touched, rest),
+            (_, value) => drop(fields.insert(name, value)),
+        }
+    }
 }
 
 /// The patched object cannot be; `shown` is what is quoted.
@@ -240,6 +266,7 @@ fn decoded(
     json: &[u8],
     shown: impl Fn() -> String,
     mut problems: Vec<String>,
+    untouched: Map,
     How { strictness, conform }: How<'_>,
 ) -> Result<Patched, Status> {
     let invalid = |why: String| invalid(shown(), why);
@@ -248,6 +275,7 @@ fn decoded(
     if body.object.kind != was.kind {
         return Err(invalid(format!("unable to decode {} into {}", body.object.kind, was.kind)));
     }
+    restore_untouched(&mut body.object.fields, untouched);
     let unknown = conform(&mut body.object).map_err(invalid)?;
     problems.extend(body.problems);
     problems.extend(unknown.into_iter().filter(|_| strictness != Strictness::Ignore));

@@ -165,3 +165,29 @@ fn configurations_are_yaml_and_kept_as_they_stand() {
         assert_eq!(said(configuration(body, strictness)), (400, expected.to_owned()));
     }
 }
+
+#[test]
+fn a_strategic_patch_gives_the_same_as_with_the_whole_object_decoded_again() {
+    let pod = object(
+        r#"{"apiVersion":"v1","kind":"Pod","metadata":{"name":"a","labels":{"x":"y"},"finalizers":["f"]},
+            "spec":{"containers":[{"name":"c","image":"1"}]},"status":{"phase":"Pending"}}"#,
+    );
+    let ty = Schema::builtin().kind(&pod.kind).unwrap();
+    for body in [
+        r#"{}"#,
+        r#"{"metadata":{"uid":"u"},"status":{"phase":null,"podIP":"10.0.0.1"}}"#,
+        r#"{"metadata":{"labels":null}}"#,
+        r#"{"metadata":{"name":null,"labels":null,"finalizers":null}}"#,
+        r#"{"metadata":null}"#,
+        r#"{"metadata":{"$patch":"replace","name":"b"}}"#,
+        r#"{"metadata":{"$deleteFromPrimitiveList/finalizers":["f"]}}"#,
+        r#"{"$retainKeys":["spec"]}"#,
+        r#"{"spec":{"containers":[{"name":"c","resources":{"limits":{"cpu":"1000m"}}}]}}"#,
+    ] {
+        let mut whole = pod.fields.clone();
+        strategic::merge(ty, &mut whole, codec::decode_free(body.as_bytes(), Unknown::Ignore).unwrap().fields).unwrap();
+        let expected = codec::decode(ty, &written(&Value::Map(whole)), Unknown::Ignore).unwrap().fields;
+        let patched = patch(Kind::Strategic, &pod, body.as_bytes(), Strictness::Strict).unwrap();
+        assert_eq!(patched.object.fields, expected, "{body}");
+    }
+}

@@ -6,6 +6,7 @@
 
 mod decimal;
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::fmt;
 
@@ -161,7 +162,10 @@ impl Quantity {
         if precision < 0 || scale < NANO {
             return Ok(None);
         }
-        let digits = format!("{}{}", parts.whole, parts.fraction);
+        let digits: Cow<'_, str> = match parts.fraction {
+            "" => parts.whole.into(),
+            fraction => [parts.whole, fraction].concat().into(),
+        };
         let value: i64 = digits.parse().map_err(|_| BadQuantity::Number)?;
         let Some(result) = value.checked_mul(factor) else { return Ok(None) };
         let result = if parts.positive { result } else { -result };
@@ -234,6 +238,12 @@ impl Quantity {
     }
 
     fn scaled_value(&self, scale: i64) -> i64 {
+        if let Amount::Small { value, scale: own } = self.amount
+            && let Ok(zeros) = u32::try_from(i64::from(own) - scale)
+            && let Some(exact) = 10i64.checked_pow(zeros).and_then(|factor| value.checked_mul(factor))
+        {
+            return exact;
+        }
         let scaled = self.decimal().rounded_up(scale).0.scaled(-scale);
         let beyond = if scaled.sign() < 0 { i64::MIN } else { i64::MAX };
         scaled.to_i128().and_then(|value| i64::try_from(value).ok()).unwrap_or(beyond)
@@ -264,18 +274,15 @@ impl Quantity {
         if self.is_zero() {
             return "0".to_owned();
         }
+        if let (Format::BinarySi, Amount::Small { value: value @ 1024.., scale: 0 }) = (self.format, &self.amount) {
+            return with_binary_suffix(i128::from(*value));
+        }
         let amount = self.decimal();
         if self.format == Format::BinarySi {
             let small = amount.cmp(&Decimal::new(-1024, 0)).is_gt() && amount.cmp(&Decimal::new(1024, 0)).is_lt();
             let (_, whole) = amount.rounded_up(0);
-            if let (false, true, Some(mut value)) = (small, whole, amount.to_i128()) {
-                let mut times = 0;
-                while value % 1024 == 0 {
-                    value /= 1024;
-                    times += 1;
-                }
-                let suffix = BINARY.iter().find(|(_, power)| *power == times * 10).map_or("", |(suffix, _)| suffix);
-                return format!("{value}{suffix}");
+            if let (false, true, Some(value)) = (small, whole, amount.to_i128()) {
+                return with_binary_suffix(value);
             }
         }
         let (digits, exponent) = amount.canonical();
@@ -288,6 +295,16 @@ impl Quantity {
             }
         }
     }
+}
+
+fn with_binary_suffix(mut value: i128) -> String {
+    let mut times = 0;
+    while value % 1024 == 0 {
+        value /= 1024;
+        times += 1;
+    }
+    let suffix = BINARY.iter().find(|(_, power)| *power == times * 10).map_or("", |(suffix, _)| suffix);
+    format!("{value}{suffix}")
 }
 
 /// The canonical form.

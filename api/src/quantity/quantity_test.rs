@@ -42,3 +42,13 @@ fn integers_are_rounded_away_from_zero() {
     assert_eq!((parse("1.5").milli_value(), parse("1n").milli_value()), (1500, 1));
     assert_eq!(parse("1e30").value(), i64::MAX);
 }
+
+#[test]
+fn small_amounts_convert_as_large_ones_do() {
+    let rows = include_str!("../../tests/fixtures/quantities.txt").lines();
+    for small in rows.filter_map(|line| Quantity::parse(line.split_once(" => ")?.0).ok()) {
+        let large = Quantity { amount: Amount::Large(small.decimal()), ..small.clone() };
+        let [found, expected] = [&small, &large].map(|each| (each.value(), each.milli_value(), each.canonical()));
+        assert_eq!(found, expected, "{small}");
+    }
+}
