@@ -136,10 +136,10 @@ impl Recorder {
         reason: &'static str,
         message: impl Into<String>,
     ) {
-        let note = Note { about: about.into(), severity, reason, message: message.into() };
+        let note = || Note { about: about.into(), severity, reason, message: message.into() };
         let gives_way = severity == Severity::Normal && self.notes.capacity() <= WARNINGS_RESERVE;
         // A closed queue means that the component is stopping.
-        if (gives_way || self.notes.try_send(note).is_err()) && !self.notes.is_closed() {
+        if (gives_way || self.notes.try_send(note()).is_err()) && !self.notes.is_closed() {
             count_dropped(reason, "the queue is full");
         }
     }
@@ -175,13 +175,13 @@ impl Reporter {
 
     async fn send(&mut self, write: Write, reason: &str) {
         let written = match &write {
-            Write::New(event) => self.events.create(event).await,
+            Write::New(event) => self.events.create_unread(event).await,
             Write::Again { event, change } => {
                 let events = self.events.within(event.namespace());
                 match events.patch(event.name(), &Patch::Merge(change.clone())).await {
                     // It has had its time in the store.
-                    Err(error) if error.is_not_found() => self.events.create(event).await,
-                    written => written,
+                    Err(error) if error.is_not_found() => self.events.create_unread(event).await,
+                    written => written.map(drop),
                 }
             }
         };

@@ -113,6 +113,9 @@ impl Api {
     }
 
     fn decode(&self, bytes: &[u8], expected: &GroupVersionKind) -> Result<Object, body::Error> {
+        if let Some(object) = body::decode_shared(bytes, expected) {
+            return Ok(object);
+        }
         match self.keeps_unknown {
             true => unknown_fields::decode(bytes, expected),
             false => Ok(body::decode(bytes, Form::Json, Some(expected), Unknown::Ignore)?.object),
@@ -263,6 +266,16 @@ impl Api {
         self.write(Method::POST, name, object).await
     }
 
+    /// Like [`Api::create`], without the cost of decoding the response.
+    ///
+    /// # Errors
+    /// As for [`Api::create`].
+    #[fairlead_task::compiled_once]
+    pub async fn create_unread(&self, object: &Object) -> Result<(), Error> {
+        let name = if self.subresource.is_empty() { "" } else { object.name() };
+        self.client.call(&self.write_call(Method::POST, name, object)?).await.map(drop)
+    }
+
     /// Posts something to an object's subresource, as a request for a token.
     ///
     /// # Errors
@@ -281,10 +294,13 @@ impl Api {
 
     #[fairlead_task::compiled_once]
     async fn write(&self, method: Method, name: &str, object: &Object) -> Result<Object, Error> {
+        self.one(&self.write_call(method, name, object)?).await
+    }
+
+    fn write_call(&self, method: Method, name: &str, object: &Object) -> Result<Call, Error> {
         Error::check_decoded(object)?;
         let api = if self.namespace.is_none() { &self.within(object.namespace()) } else { self };
-        let json = self.encode(object);
-        api.one(&api.request(method, name, String::new(), Some((JSON, json)))).await
+        Ok(api.request(method, name, String::new(), Some((JSON, self.encode(object)))))
     }
 
     /// Changes an object.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_http::Stream;
+use fairlead_proto::gather::Gather;
 use http::Uri;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -78,7 +79,8 @@ impl Network {
         let name = ServerName::try_from(name).map_err(io::Error::other)?;
         let tls = self.tls(offers_http2).await?;
         let (stream, session) = fairlead_http::tls::connect(tls, name, Box::new(stream)).await?;
-        Ok((stream, session.is_http2))
+        // Without it each request's body is a TLS record and a system call of its own.
+        Ok(if session.is_http2 { (Box::new(Gather::new(stream)), true) } else { (stream, false) })
     }
 
     async fn tls(&self, offers_http2: bool) -> io::Result<Arc<ClientConfig>> {

@@ -7,27 +7,12 @@ use fairlead_api::object::{Object, Value};
 use fairlead_api::schema::{Schema, Shape};
 
 pub(super) fn decode(bytes: &[u8], expected: &GroupVersionKind) -> Result<Object, body::Error> {
-    if let Some(object) = decode_usual(bytes, expected) {
-        return Ok(object);
-    }
     let body = body::decode(bytes, Form::Json, Some(expected), Unknown::Report)?;
     let Some(ty) = body.ty.filter(|_| !body.problems.is_empty()) else { return Ok(body.object) };
     let mut known = Value::Map(body.object.fields);
     graft(Shape::Struct(ty), &mut known, json::decode_value(bytes)?);
     let Value::Map(fields) = known else { unreachable!("grafting keeps a map a map") };
     Ok(Object { kind: body.object.kind, fields })
-}
-
-/// Decodes an object of the expected kind that has only known fields, without the pass that searches for its kind.
-fn decode_usual(bytes: &[u8], expected: &GroupVersionKind) -> Option<Object> {
-    let after_kind = bytes.strip_prefix(br#"{"kind":""#)?.strip_prefix(expected.kind.as_bytes())?;
-    after_kind.starts_with(b"\"").then_some(())?;
-    let mut decoded = json::decode_shared(Schema::builtin().kind(expected)?, bytes).ok()?;
-    let api_version = decoded.fields.remove("apiVersion")?;
-    decoded.fields.remove("kind");
-    let is_expected =
-        decoded.problems.is_empty() && api_version.as_str() == Some(&expected.group_version().to_string());
-    is_expected.then(|| Object { kind: expected.clone(), fields: decoded.fields })
 }
 
 /// Moves what `shape` does not describe from `all` to `known`.
@@ -70,23 +55,6 @@ mod tests {
     use fairlead_typed::core_v1::Pod;
 
     use super::*;
-
-    #[test]
-    fn the_fast_path_decodes_as_the_general_one_or_declines() {
-        let pod = Pod::default().kind.clone();
-        let usual = br#"{"kind":"Pod","apiVersion":"v1","metadata":{"name":"a"},"spec":{"nodeName":"n"}}"#;
-        let general = body::decode(usual, Form::Json, Some(&pod), Unknown::Report).unwrap().object;
-        assert_eq!(decode_usual(usual, &pod), Some(general));
-        for other in [
-            r#"{"kind":"PodList","apiVersion":"v1"}"#,
-            r#"{"kind":"Pod","apiVersion":"v2"}"#,
-            r#"{"kind":"Pod","apiVersion":"v1","kind":"Status"}"#,
-            r#"{"kind":"Pod","apiVersion":"v1","future":1}"#,
-            r#"{"kind":"Pod","apiVersion":"v1""#,
-        ] {
-            assert_eq!(decode_usual(other.as_bytes(), &pod), None, "{other}");
-        }
-    }
 
     #[test]
     fn unknown_fields_survive_a_typed_change() {

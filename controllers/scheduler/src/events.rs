@@ -91,7 +91,7 @@ async fn send(events: Api<Event>, mut notes: mpsc::Receiver<Note>, clock: Clock)
         }
         let (events, event) = (events.clone(), event(note, host.trim(), clock.now()));
         writes.spawn_boxed(async move {
-            if let Err(error) = events.create(&event).await {
+            if let Err(error) = events.untyped().create_unread(&event).await {
                 fairlead_client::events::report_unsent(event.reason(), &error);
             }
         });
