@@ -16,6 +16,7 @@ mod get;
 mod list;
 pub(crate) mod negotiate;
 mod owners;
+mod pace;
 pub(crate) mod parameters;
 pub(crate) mod parts;
 mod patch;

@@ -27,6 +27,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::Ask;
 use super::negotiate::{Meta, Shown};
+use super::pace::Pace;
 use super::parameters::ReadOptions;
 use super::sent::Sent;
 use super::show::{Held, Showing};
@@ -82,6 +83,7 @@ pub(crate) async fn watch(ask: &Ask, definition: &Definition) -> Result<Response
         asked,
         deadline: Box::pin(sleep_until(deadline)),
         is_over: false,
+        pace: Pace::default(),
         sent: Sent::new(&ask.api.metrics, &labels, has_end),
     };
     // Boxed, since it is moved several times for each event.
@@ -122,6 +124,7 @@ struct Watching {
     deadline: Pin<Box<Sleep>>,
     is_over: bool,
     sent: Sent,
+    pace: Pace,
 }
 
 impl Watching {
@@ -132,6 +135,7 @@ impl Watching {
                 Ok(event) => match self.encode(&event) {
                     Ok(bytes) => {
                         let is_end = matches!(event, Event::Bookmark { initial_events_end: true, .. });
+                        self.pace.count_event();
                         self.sent.count(bytes.len(), is_end);
                         return Some((Ok(bytes), self));
                     }
@@ -151,10 +155,19 @@ impl Watching {
     /// What happens next; `None` when the time is up.
     async fn event(&mut self) -> Option<Result<Event, Error>> {
         // The timer below is polled only when there is no event, which for a slow client is never.
-        if Instant::now() >= self.deadline.deadline() {
+        let now = Instant::now();
+        if now >= self.deadline.deadline() {
             return None;
         }
         let mut next = self.watch.next();
+        // Without a waker, so that no event wakes the task during a pause.
+        if let Some(event) = (&mut next).now_or_never() {
+            return Some(event);
+        }
+        if let Some(end) = self.pace.end_batch(now) {
+            self.sent.tell();
+            sleep_until(end).await;
+        }
         poll_fn(|cx| match next.poll_unpin(cx) {
             Poll::Ready(event) => Poll::Ready(Some(event)),
             Poll::Pending => {

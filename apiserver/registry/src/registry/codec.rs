@@ -85,7 +85,9 @@ impl Codec {
             None => json::encode(object, None),
         });
         // Most objects have fewer brackets than that in all.
-        let may_be_deep = json.iter().filter(|byte| matches!(byte, b'{' | b'[')).count() > depth_max;
+        // Summed in bytes, which the compiler can vectorize.
+        let brackets = |chunk: &[u8]| chunk.iter().map(|byte| u8::from(matches!(byte, b'{' | b'['))).sum::<u8>();
+        let may_be_deep = json.chunks(128).map(|chunk| usize::from(brackets(chunk))).sum::<usize>() > depth_max;
         let wrapped = || [&[b'['; LEVELS_AROUND_MAX][..], &json, &[b']'; LEVELS_AROUND_MAX]].concat();
         if may_be_deep && json::validate(&wrapped()).is_err() {
             return Err(Status::bad_request(format!(
@@ -238,6 +240,12 @@ impl storage::Codec for Codec {
             return Ok((self.splice(&self.encode(&mut repaired), revision)?, self.attributes_of(&json, outline)));
         }
         Ok((spliced(&json, outline.seams.as_ref(), revision)?, self.attributes_of(&json, outline)))
+    }
+
+    fn surely_differs(&self, value: &[u8], current: &[u8]) -> bool {
+        // Splicing our own encoding of a built-in object only inserts bytes at one place.
+        let common = value.iter().zip(current).take_while(|(one, other)| one == other).count();
+        self.ty.is_some() && value.starts_with(self.head.as_bytes()) && !current.ends_with(&value[common..])
     }
 
     fn seal(&self) -> Option<&dyn Seal> {

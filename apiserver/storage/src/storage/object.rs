@@ -60,6 +60,12 @@ pub trait Codec: fmt::Debug + Send + Sync {
         Ok((self.splice(stored, revision)?, self.attributes(stored)?))
     }
 
+    /// Whether `value`, which has no resourceVersion, is certain to differ from `current`, which is in the form that storage hands
+    /// out. A cheap test before [`Codec::splice`] decides; it may always say no.
+    fn surely_differs(&self, _value: &[u8], _current: &[u8]) -> bool {
+        false
+    }
+
     /// What seals them before they lie in the store; the other methods see them opened. `None` for plain text.
     fn seal(&self) -> Option<&dyn Seal> {
         None

@@ -246,6 +246,9 @@ impl Current {
         if storage.codec().seal().is_some_and(|seal| seal.current() != object.seal) {
             return Ok(false);
         }
+        if storage.codec().surely_differs(value, &object.encoded) {
+            return Ok(false);
+        }
         let spliced = storage.codec().splice(value, object.revision);
         let undecodable = |source| super::Undecodable { key: object.key.clone(), revision: object.revision, source };
         Ok(spliced.map_err(|source| Error::Undecodable(Arc::new(undecodable(source))))? == object.encoded)
