@@ -171,6 +171,7 @@ impl Agent {
                 agent.add_serving_certificate(&shared, name, node)?;
             }
         }
+        PodManager::limit_status_writes(&agent.managers);
         agent.network = shared
             .network
             .clone()

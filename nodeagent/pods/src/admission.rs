@@ -142,10 +142,12 @@ fn shortage(pod: &Pod, others: &[Cached<Pod>], node: &Node) -> Option<(String, R
             "ephemeral-storage" => "OutOfephemeral-storage",
             _ => "UnexpectedAdmissionError",
         };
-        let message = format!(
-            "Node didn't have enough resource: {name}, requested: {requested}, used: {used}, capacity: {capacity}"
-        );
-        (used.saturating_add(requested) > capacity).then_some((name, (reason, message)))
+        (used.saturating_add(requested) > capacity).then(|| {
+            let message = format!(
+                "Node didn't have enough resource: {name}, requested: {requested}, used: {used}, capacity: {capacity}"
+            );
+            (name, (reason, message))
+        })
     })
 }
 

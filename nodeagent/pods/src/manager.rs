@@ -9,7 +9,7 @@ use fairlead_cri::{Labels, label, v1};
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Pod, PodStatus};
 use fairlead_volume::{Usage, VolumeStats, blocking, directory_usage, plugin_name, volume_usage};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::settings::{Dependencies, Settings};
@@ -17,6 +17,8 @@ use crate::shared::{ContainerView, SOURCE, Shared, Slot, Stage, Verdict, is_orph
 use crate::{dispatch, files, range, relist};
 
 const RELIST_AGE_MAX: Duration = Duration::from_secs(180);
+/// More than the apiserver executes at once, and fewer than the 250 streams of a connection.
+pub(crate) const SHARED_STATUS_WRITES_MAX: usize = 128;
 
 /// The disk space that a pod uses outside of its containers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,6 +53,15 @@ impl PodManager {
     /// Sets what collects containers' logs, before the manager runs. Later calls have no effect.
     pub fn collect_logs_with(&self, collector: Box<dyn crate::LogCollector>) {
         self.0.log_collector.get_or_init(|| collector);
+    }
+
+    /// Limits the status writes that several nodes on one client have in flight together. The others wait before their status is
+    /// read: under overload a pod then writes only its latest one, and its request does not time out in the client's queue.
+    pub fn limit_status_writes(managers: &[PodManager]) {
+        let permits = Arc::new(Semaphore::new(SHARED_STATUS_WRITES_MAX));
+        for manager in managers.iter().filter(|_| managers.len() > 1) {
+            manager.0.status_writes.get_or_init(|| Arc::clone(&permits));
+        }
     }
 
     /// Runs pods until `shutdown`, and leaves their containers running. A manager runs once.

@@ -121,7 +121,7 @@ fn instant(unix_nanos: i64) -> Option<Instant> {
     (unix_nanos > 0).then_some(Instant { seconds: unix_nanos / 1_000_000_000, nanos })
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Sandbox {
     pub(crate) id: String,
     pub(crate) attempt: u32,
@@ -132,7 +132,7 @@ pub(crate) struct Sandbox {
     pub(crate) first_user: Option<u32>,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Observed {
     /// Newest first.
     pub(crate) sandboxes: Vec<Sandbox>,

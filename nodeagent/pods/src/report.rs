@@ -148,6 +148,10 @@ pub(crate) async fn run(shared: &Shared, slot: &Slot) {
     let (mut reporter, mut failures) = (Reporter::default(), 0);
     loop {
         let _ = tokio::time::timeout(BATCH_DELAY, async { view.wait_for(|view| !view.is_busy).await.is_ok() }).await;
+        let permit = match shared.status_writes.get() {
+            Some(permits) => permits.acquire().await.ok(),
+            None => None,
+        };
         view.mark_unchanged();
         let target = {
             let desired = desired.borrow_and_update();
@@ -165,14 +169,41 @@ pub(crate) async fn run(shared: &Shared, slot: &Slot) {
                     "cannot report a pod's status"
                 );
             }
+            drop(permit);
             tokio::time::sleep(back_off(Duration::from_millis(50), failures, Duration::from_secs(10))).await;
             failures += 1;
             continue;
         }
+        drop(permit);
         failures = 0;
         tokio::select! {
             _ = desired.changed() => {}
             _ = view.changed() => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::PodManager;
+    use crate::manager::SHARED_STATUS_WRITES_MAX;
+    use crate::testing::TestNode;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pod_that_waits_for_the_writes_of_another_node_reports_only_its_latest_status() {
+        let (busy, node) = (TestNode::fake(), TestNode::fake());
+        PodManager::limit_status_writes(&[busy.manager.clone(), node.manager.clone()]);
+        busy.cluster.delay("PATCH pods", Duration::from_secs(20));
+        for index in 0..SHARED_STATUS_WRITES_MAX {
+            busy.run(&format!("p{index}"), "containers: [{name: c, image: i}]").await;
+        }
+        let spec = "restartPolicy: Never, containers: [{name: c, image: i}]";
+        node.run_annotated("p", "fake.fairlead.io/exit-after: never", spec).await;
+        node.cluster.advance(2).await;
+        node.exit("p", "c", 0).await;
+        assert_eq!(node.cluster.writes(), [""; 0]);
+        node.cluster.advance(30).await;
+        assert_eq!((node.outcome("p").as_str(), node.cluster.writes().len()), ("Succeeded", 1));
     }
 }

@@ -168,6 +168,8 @@ pub(crate) struct Shared {
     recorder: Recorder,
     pub(crate) sources: SourceCache,
     pub(crate) log_collector: OnceLock<Box<dyn crate::LogCollector>>,
+    /// Permits that the nodes of one agent share; unset for a single node.
+    pub(crate) status_writes: OnceLock<Arc<Semaphore>>,
     /// `None` on a fake node.
     pub(crate) plugins: Option<Plugins>,
     /// `None` on a fake node.
@@ -204,6 +206,7 @@ impl Shared {
             devices: (!settings.fake).then(|| Devices::load(&settings.root_dir)),
             probes: OnceLock::new(),
             log_collector: OnceLock::new(),
+            status_writes: OnceLock::new(),
             is_shutting_down: watch::Sender::new(false),
             pull_records: PullRecords::new(&settings, runtime.clone()),
             settings,

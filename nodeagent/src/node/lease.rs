@@ -64,6 +64,8 @@ async fn write(api: &Api<Lease>, last: Option<Lease>, node: &Node, seconds: u32,
     };
     let exists = current.is_some();
     let mut lease = current.unwrap_or_else(|| Lease::named(NAMESPACE, node.name()));
+    // A write without them keeps those that are stored.
+    lease.metadata_mut().clear_managed_fields();
     let owner = OwnerReference::default().with_api_version("v1").with_kind("Node");
     lease.metadata_mut().set_owner_references([owner.with_name(node.name()).with_uid(node.uid())]);
     let spec = lease.spec_mut();

@@ -9,12 +9,12 @@ mod start;
 mod stop;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use fairlead_client::typed::Cached;
 use fairlead_typed::Kind as _;
-use fairlead_typed::core_v1::{Pod, PodStatus};
+use fairlead_typed::core_v1::{Node, Pod, PodStatus};
 use fairlead_volume::{MountedVolumes, PodVolumes, Sources};
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
@@ -89,6 +89,8 @@ struct Worker {
     /// When a pod that has yet to run was first seen.
     seen: Option<Instant>,
     status: Arc<PodStatus>,
+    /// The Node that `status` was computed with. `None` if any other input may have changed since.
+    status_node: Option<Weak<Node>>,
     /// The runtime's state as it was read.
     read: Observed,
     /// The same with what the worker knows besides.
@@ -153,6 +155,7 @@ impl Worker {
             slot,
             pod,
             sources,
+            status_node: None,
             pending_resize: None,
             resizing: None,
             read: Observed::default(),
@@ -185,6 +188,9 @@ impl Worker {
         self.volumes.is_stale |= old.labels() != new.labels()
             || old.annotations() != new.annotations()
             || self.pod.generation() != pod.generation();
+        if self.pod.generation() != pod.generation() || self.pod.spec() != pod.spec() {
+            self.status_node = None;
+        }
         self.pod = if self.slot.stage() == Stage::New { pod.clone() } else { crate::resize::sized_as(pod, &self.pod) };
         *lock(&self.slot.allocated) = self.pod.clone();
     }

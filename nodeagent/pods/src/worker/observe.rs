@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fairlead_typed::core_v1::{ContainerStatus, PodStatus};
+use fairlead_typed::core_v1::{ContainerStatus, Node, PodStatus};
 use fairlead_typed::{InstantExt as _, Struct as _};
 
 use super::{Starting, Worker};
@@ -53,6 +53,9 @@ impl Worker {
         self.in_back_off.retain(is_known);
         read.instances.shrink_to_fit();
         read.sandboxes.shrink_to_fit();
+        if observed != self.observed {
+            self.status_node = None;
+        }
         (self.read, self.observed) = (read, observed);
         Ok(())
     }
@@ -149,14 +152,14 @@ impl Worker {
         }
     }
 
-    pub(super) fn current_status(&self) -> PodStatus {
-        let (node, ending) = (self.shared.node(), self.ending.as_ref());
+    fn current_status(&self, node: Option<&Node>) -> PodStatus {
+        let ending = self.ending.as_ref();
         let inputs = Inputs {
             pod: &self.pod,
             previous: &self.status,
             observed: &self.observed,
             waiting: &self.waiting,
-            node: node.as_deref(),
+            node,
             node_ips: &self.shared.settings.node_ips,
             runtime_name: self.shared.runtime_name.get().map_or("", String::as_str),
             is_ending: ending.is_some(),
@@ -184,8 +187,21 @@ impl Worker {
         Some(Arc::new(view))
     }
 
-    pub(super) fn publish(&mut self) {
-        let status = self.current_status();
+    /// Computes the status, unless it is known that its inputs have not changed. That is so in half of the steps of a start.
+    pub(super) fn update_status(&mut self) {
+        let node = self.shared.node();
+        let weak = node.as_ref().map(Arc::downgrade).unwrap_or_default();
+        // Changes of these inputs are not tracked.
+        let is_tracked = self.waiting.is_empty()
+            && self.ending.is_none()
+            && self.pending_resize.is_none()
+            && self.resizing.is_none()
+            && self.pod.spec().readiness_gates().is_empty();
+        if is_tracked && self.status_node.as_ref().is_some_and(|known| known.ptr_eq(&weak)) {
+            return;
+        }
+        self.status_node = is_tracked.then_some(weak);
+        let status = self.current_status(node.as_deref());
         if status != *self.status {
             if let Some(seen) = self.seen.take_if(|_| status.phase() == "Running") {
                 crate::metrics::WORKERS.start_duration.observe(seen.elapsed().as_secs_f64());
@@ -200,6 +216,10 @@ impl Worker {
                 tracing::warn!(pod = self.pod.name(), %error, "cannot save a static pod's status");
             }
         }
+    }
+
+    pub(super) fn publish(&mut self) {
+        self.update_status();
         // Set together with the status, so that the pod's share is free before anything learns that it has finished.
         let has_stopped = self.ending.as_ref().is_some_and(|ending| ending.has_stopped);
         let view = View {

@@ -81,7 +81,7 @@ impl Worker {
         outdated.retain(|instance| instances.contains(instance) && !restarted.contains(&instance.0.as_str()));
         outdated.extend(instances.into_iter().filter(|(name, _)| restarted.contains(&name.as_str())));
         self.resizing = Some(Resizing { from, error: None, outdated, retry: Retry::default() });
-        self.volumes.is_stale = true;
+        (self.volumes.is_stale, self.status_node) = (true, None);
         shared.note(&self.pod, "ResizeStarted", "Pod resize started");
         Ok(())
     }

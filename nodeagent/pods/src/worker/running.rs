@@ -6,6 +6,7 @@ use std::time::Duration;
 use fairlead_client::cause;
 use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::InstantExt as _;
+use fairlead_typed::core_v1::PodStatus;
 use tokio::time::Instant;
 
 use super::start::{CONFIG_ERROR, HOOK_ERROR, Launch, SandboxFailure, Waiting};
@@ -172,8 +173,9 @@ impl Worker {
 
     fn launch(&mut self, starting: Starting) {
         let Some(volumes) = self.volumes.mounted.clone() else { return };
+        self.update_status();
         let mut pod = self.pod.to_mut();
-        pod.set_status(self.current_status());
+        pod.set_status(PodStatus::clone(&self.status));
         let launch = Launch {
             shared: self.shared.clone(),
             pod: pod.into(),
