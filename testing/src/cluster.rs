@@ -8,10 +8,11 @@ use std::time::Duration;
 use fairlead_client::rest::Client;
 use fairlead_launcher::Datastore;
 use tempfile::TempDir;
+use tokio::runtime::Runtime;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::components::{Components, Started, connect};
+use crate::components::{Components, Runtimes, SEPARATE_AGENTS_MAX, Started, connect};
 use crate::{During as _, Error, Pki};
 
 const NODES_MAX: usize = 10_000;
@@ -142,10 +143,25 @@ fn run(
     started: oneshot::Sender<Started>,
     stop: &CancellationToken,
 ) -> Result<(), Error> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("cluster").build();
-    let runtime = runtime.during("start a runtime")?;
+    let start = |name: &str| {
+        tokio::runtime::Builder::new_multi_thread().enable_all().thread_name(name).build().during("start a runtime")
+    };
+    let runtime = start("cluster")?;
+    let mut separate = Vec::<Runtime>::new();
+    let mut handle = |name| -> Result<_, Error> {
+        if builder.nodes > SEPARATE_AGENTS_MAX {
+            separate.push(start(name)?);
+        }
+        Ok(separate.last().unwrap_or(&runtime).handle().clone())
+    };
+    let runtimes = Runtimes {
+        apiserver: handle("apiserver")?,
+        controllers: handle("controllers")?,
+        scheduler: handle("scheduler")?,
+        nodes: handle("nodes")?,
+    };
     let result = runtime.block_on(async {
-        let mut components = Components::new();
+        let mut components = Components::new(runtimes);
         let failure = components.failure();
         let serve = async {
             // Without a receiver `stop` is cancelled too.
@@ -160,7 +176,7 @@ fn run(
         components.stop().await;
         result
     });
-    runtime.shutdown_timeout(THREADS_STOP_WITHIN);
+    separate.into_iter().rev().chain([runtime]).for_each(|runtime| runtime.shutdown_timeout(THREADS_STOP_WITHIN));
     result
 }
 

@@ -17,6 +17,7 @@ use fairlead_pki::{Authority, Subject};
 use fairlead_scheduler::Scheduler;
 use fairlead_store::Store;
 use fairlead_store::config::{self as store_config, InitialCluster, Url};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -25,7 +26,9 @@ use crate::pki::{LIFETIME, MASTERS, local_server, write_pair, write_private};
 use crate::{Builder, During as _, Error, NodeWaiter, Pki, node_name};
 
 /// Above this, one agent with one identity is all the nodes.
-const SEPARATE_AGENTS_MAX: usize = 10;
+pub(crate) const SEPARATE_AGENTS_MAX: usize = 10;
+/// For a cluster of more nodes than that, in place of the default of 2 GiB. `bench envelope` sets the same.
+const STORE_QUOTA_BYTES: i64 = 8 << 30;
 /// A component is then aborted. The store survives that.
 const STOP_WITHIN: Duration = Duration::from_secs(2);
 /// The apiserver's drain waits for clients, even for an idle one whose runtime is blocked in dropping the cluster.
@@ -44,7 +47,17 @@ pub(crate) struct Started {
 /// The URL, and the files of the CA, a client certificate and its key.
 pub(crate) type StoreAccess = (String, [PathBuf; 3]);
 
+/// Where the components other than the store run. In a large cluster each has a runtime of its own, as it has in a process of
+/// its own. In a shared one, every step of a write would queue behind the tasks of thousands of nodes and pods.
+pub(crate) struct Runtimes {
+    pub(crate) apiserver: Handle,
+    pub(crate) controllers: Handle,
+    pub(crate) scheduler: Handle,
+    pub(crate) nodes: Handle,
+}
+
 pub(crate) struct Components {
+    runtimes: Runtimes,
     running: Vec<(CancellationToken, AbortOnDropHandle<()>)>,
     failed: watch::Sender<Option<Error>>,
 }
@@ -71,8 +84,8 @@ fn single_replica(pki: &Pki) -> ManagerFlags {
 }
 
 impl Components {
-    pub(crate) fn new() -> Components {
-        Components { running: Vec::new(), failed: watch::Sender::new(None) }
+    pub(crate) fn new(runtimes: Runtimes) -> Components {
+        Components { runtimes, running: Vec::new(), failed: watch::Sender::new(None) }
     }
 
     /// Resolves when a component has ended without being told to.
@@ -127,7 +140,7 @@ impl Components {
                 }
                 (flags, StoreAccess::default())
             }
-            None => self.start_store(directory, builder.is_durable).await?,
+            None => self.start_store(directory, builder).await?,
         };
         let started = stop.run_until_cancelled(self.start_kubernetes(builder, directory, store)).await;
         started.unwrap_or_else(|| Err(Error("stopped while starting".to_owned())))
@@ -138,7 +151,7 @@ impl Components {
     async fn start_store(
         &mut self,
         directory: &Path,
-        is_durable: bool,
+        builder: &Builder,
     ) -> Result<(ApiserverFlags, StoreAccess), Error> {
         // A directory for each run, so that a second cluster on the same data disturbs nothing before it meets the lock.
         std::fs::create_dir_all(directory).during(format_args!("create {}", directory.display()))?;
@@ -158,7 +171,7 @@ impl Components {
         let (store, url) = loop {
             let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
             let url = format!("https://{}", free.during("find a free port")?);
-            let config = store_settings(&url, directory, tls.clone(), is_durable).during("configure the store")?;
+            let config = store_settings(&url, directory, tls.clone(), builder).during("configure the store")?;
             match Store::build(config).await {
                 Err(fairlead_store::Error::Net(_)) if attempts < BIND_ATTEMPTS => attempts += 1,
                 built => break (built.during("start the store")?, url),
@@ -216,6 +229,8 @@ impl Components {
         let Command::Serve(settings) = Settings::parse(flags.args()).during("configure the apiserver")? else {
             return Err(not_settings("apiserver"));
         };
+        let runtime = self.runtimes.apiserver.clone();
+        let _entered = runtime.enter();
         let process = Process::with_settings(*settings).during("start the apiserver")?;
         let port = process.address().port();
         self.spawn("apiserver", |stop| async move {
@@ -247,6 +262,8 @@ impl Components {
         let (Request::Serve(config, _), extended) = parse_all(flags).during("configure the controllers")? else {
             return Err(not_settings("controller manager"));
         };
+        let runtime = self.runtimes.controllers.clone();
+        let _entered = runtime.enter();
         let manager = Manager::build_extended(*config, extended).during("start the controllers")?;
         self.spawn("controller manager", |stop| manager.checking_types(check_types).run(stop));
         Ok(())
@@ -258,6 +275,8 @@ impl Components {
         let Request::Serve(config, _) = parse(flags).during("configure the scheduler")? else {
             return Err(not_settings("scheduler"));
         };
+        let runtime = self.runtimes.scheduler.clone();
+        let _entered = runtime.enter();
         let scheduler = Scheduler::build(*config).during("start the scheduler")?;
         self.spawn("scheduler", |stop| scheduler.run(stop));
         Ok(())
@@ -285,6 +304,8 @@ impl Components {
             return Err(not_settings("node agent"));
         };
         let agent = Agent::build(*config).await.during("start a node")?;
+        let runtime = self.runtimes.nodes.clone();
+        let _entered = runtime.enter();
         self.spawn("node agent", |stop| agent.run(stop));
         Ok(())
     }
@@ -294,7 +315,7 @@ fn store_settings(
     url: &str,
     directory: &Path,
     tls: store_config::Tls,
-    is_durable: bool,
+    builder: &Builder,
 ) -> Result<store_config::Config, store_config::Invalid> {
     // The only member never dials its peer address, which stays the same from run to run.
     let (clients, peers) = (vec![Url::parse(url)?], vec![Url::parse("https://127.0.0.1:0")?]);
@@ -308,7 +329,8 @@ fn store_settings(
         advertise_client_urls: clients,
         client_tls: tls.clone(),
         peer_tls: tls,
-        unsafe_no_fsync: !is_durable,
+        unsafe_no_fsync: !builder.is_durable,
+        quota_backend_bytes: if builder.nodes > SEPARATE_AGENTS_MAX { STORE_QUOTA_BYTES } else { 0 },
         ..Default::default()
     };
     // Raft's timer is most of what an idle cluster does. A restart waits for that timer, and a first start does not.

@@ -34,6 +34,8 @@ use node::{Dialer, Fabric, MEMBER_NODES_MAX, MEMBERS_MAX, NetworkArgs, Node, Nod
 
 /// Each is three processes and a copy of its images.
 const CONTAINER_NODES_MAX: usize = 100;
+/// Up to this size, idle memory matters more than the speed of memory access.
+const SMALL_NODES_MAX: usize = 100;
 const AGENT_RESTART_DELAY: Duration = Duration::from_secs(1);
 /// The default with an external store, whose objects outlast the run and need its keys.
 const LASTING_DATA_DIR: &str = "fairlead-dev";
@@ -125,7 +127,7 @@ fn prepare_and_serve(args: &Args) -> anyhow::Result<()> {
         return Ok(());
     };
     let (directory, guard) = directory(args)?;
-    prepare_process(&directory)?;
+    prepare_process(&directory, args.nodes)?;
     let run = Run { args, runtime, image_flags, directory, guard, datastore, begun };
     if args.site.member_dir.is_some() {
         federation::follow_parent(shutdown.clone());
@@ -185,7 +187,7 @@ fn directory(args: &Args) -> anyhow::Result<(PathBuf, Option<Guard>)> {
     Guard::temporary("fairlead-dev-").map(|(directory, guard)| (directory, Some(guard)))
 }
 
-fn prepare_process(directory: &Path) -> anyhow::Result<()> {
+fn prepare_process(directory: &Path, nodes: usize) -> anyhow::Result<()> {
     telemetry::start(&logging(0, false).with_outputs(vec![LogOutput::File(directory.join("dev.log"))]))?;
     // The log may be gone with the process, so a panic goes to standard error too.
     let print = std::panic::take_hook();
@@ -198,8 +200,10 @@ fn prepare_process(directory: &Path) -> anyhow::Result<()> {
     if let Err(error) = raise_open_files_limit() {
         tracing::warn!(%error, "cannot raise the limit on open files");
     }
-    // With them each thread's first allocation of a size makes 2 MiB resident.
-    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+    // With them each thread's first allocation of a size makes 2 MiB resident. A heap of gigabytes is worth that.
+    if nodes <= SMALL_NODES_MAX
+        && let Err(error) = rustix::thread::disable_transparent_huge_pages(true)
+    {
         tracing::warn!(%error, "cannot turn transparent huge pages off");
     }
     Ok(())
