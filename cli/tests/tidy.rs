@@ -580,9 +580,9 @@ fn every_dependency_comes_from_the_public_registry() {
 #[test]
 fn every_crate_takes_the_lints_and_versions_of_the_workspace() {
     let mut offenders = Vec::new();
-    for (path, text) in texts()
-        .into_iter()
-        .filter(|(path, _)| path.ends_with("/Cargo.toml") && !is_test(path) && !path.starts_with("fuzz/"))
+    let is_member = |path: &str| !path.starts_with("fuzz/") && !path.starts_with("store/histogram/");
+    for (path, text) in
+        texts().into_iter().filter(|(path, _)| path.ends_with("/Cargo.toml") && !is_test(path) && is_member(path))
     {
         if !text.contains("[lints]\nworkspace = true") {
             offenders.push(format!("{path}: `[lints] workspace = true` is missing"));

@@ -148,6 +148,9 @@ pub enum Direction {
 /// Called for each (key, value) of a scan; `Break` ends it.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
+/// Calls its second argument with the first row at or after the given key, if there is one.
+pub type Seek<'a> = dyn FnMut(&[u8], &mut dyn FnMut(&[u8], &[u8])) -> Result<(), Error> + 'a;
+
 /// A frozen view of all families.
 pub trait Snapshot {
     /// The value at `key`.
@@ -168,6 +171,24 @@ pub trait Snapshot {
         direction: Direction,
         visit: &mut Visit<'_>,
     ) -> Result<(), Error>;
+
+    /// The values at `keys`, in their order, which is cheaper than a get for each.
+    ///
+    /// # Errors
+    /// [`Error::Io`] where the engine cannot read.
+    fn get_many(&self, family: Family, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>, Error> {
+        keys.iter().map(|key| self.get(family, key)).collect()
+    }
+
+    /// Seeks in `family` any number of times, which is cheaper than a scan for each.
+    fn seeker(&self, family: Family) -> Box<Seek<'_>> {
+        Box::new(move |from, found| {
+            self.scan(family, from, None, Direction::Ascending, &mut |key, value| {
+                found(key, value);
+                ControlFlow::Break(())
+            })
+        })
+    }
 }
 
 /// A [`Snapshot`] that does not borrow its engine and that several threads may read at once.

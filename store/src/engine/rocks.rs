@@ -7,6 +7,7 @@
 //! Does not: retry. A full device is told apart ([`Error::NoSpace`]) because RocksDB recovers from it by itself.
 //! Sources: RocksDB wiki "Atomic flush", "Delete A Range Of Keys"; `include/rocksdb/convenience.h` (`DeleteFilesInRange`).
 
+mod background;
 mod directory;
 #[cfg(test)]
 mod full_disk_test;
@@ -18,21 +19,22 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
-    BottommostLevelCompaction, Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, FlushOptions,
-    ReadOptions, ReadTier, SnapshotWithThreadMode, WriteBatch, WriteOptions, properties,
+    Cache, ColumnFamily, ColumnFamilyDescriptor, DB, ReadOptions, ReadTier, SnapshotWithThreadMode, WriteBatch,
+    WriteOptions, properties,
 };
 
+use self::background::{Wish, Work, check_running, compact_on_wish, drop_files, flush, send_wish};
 pub(crate) use self::directory::{DAMAGE_NOTE, table_that_fails_with};
-use self::garbage::{Garbage, Skipped};
+use self::garbage::{Garbage, Skipped, waste_of_seek};
 use self::options::{database_options, family_options};
 use super::holds::{Hold, Holds};
-use super::{Batch, Direction, Engine, Error, Family, Op, SharedSnapshot, Snapshot, Visit, schema};
+use super::{Batch, Direction, Engine, Error, Family, Op, Seek, SharedSnapshot, Snapshot, Visit, schema};
 
 /// Wishes of [`Engine::compact_soon`] that wait; further ones are dropped, for they are advice.
 const WISHES_MAX: usize = 64;
@@ -84,25 +86,6 @@ impl Drop for Folder {
             tracing::warn!(path = %self.path.display(), %reason, "engine: failed to remove the directory of a replaced database");
         }
     }
-}
-
-/// A range whose deleted rows should go soon.
-struct Wish {
-    family: Family,
-    from: Vec<u8>,
-    to: Vec<u8>,
-    work: Work,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Work {
-    Compact,
-    /// Drop the files within [from, to], both included.
-    DropFiles,
-    /// Compact, unless [`Garbage`] has had its share of the time.
-    RemoveGarbage,
-    /// Flush all families.
-    Flush,
 }
 
 impl RocksEngine {
@@ -352,6 +335,14 @@ impl Snapshot for OwnedSnapshot {
     ) -> Result<(), Error> {
         self.borrow_dependent().scan(family, from, to, direction, visit)
     }
+
+    fn get_many(&self, family: Family, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>, Error> {
+        self.borrow_dependent().get_many(family, keys)
+    }
+
+    fn seeker(&self, family: Family) -> Box<Seek<'_>> {
+        self.borrow_dependent().seeker(family)
+    }
 }
 
 impl Snapshot for RocksSnapshot<'_> {
@@ -393,78 +384,46 @@ impl Snapshot for RocksSnapshot<'_> {
                 Direction::Descending => rows.prev(),
             }
         }
-        if skipped.exceeds_limit(family, visited) {
+        if let Some(rest) = self.engine.garbage.after_scan(family, skipped.waste(visited)) {
             let to = to.unwrap_or(&[u8::MAX; 9]);
             let (from, to) = match (rows.key(), direction) {
                 (None, _) => (from, to),
                 (Some(last), Direction::Ascending) => (from, last),
                 (Some(last), Direction::Descending) => (last, to),
             };
-            self.engine.clean_up(family, from, to, Work::RemoveGarbage);
+            self.engine.clean_up(family, from, to, Work::RemoveGarbage(rest));
         }
         rows.status().map_err(|e| self.folder.read_error("scan", e))
     }
-}
 
-/// Fails with the background error that has stopped the database, if any.
-fn check_running(db: &DB) -> Result<(), rocksdb::Error> {
-    if db.property_int_value(properties::BACKGROUND_ERRORS).ok().flatten().unwrap_or(0) == 0 {
-        return Ok(());
+    fn get_many(&self, family: Family, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>, Error> {
+        let found = self.db.batched_multi_get_cf_opt(handle(self.db, family), keys, false, &self.get_options);
+        let copied = found.into_iter().map(|value| value.map(|value| value.map(|v| Bytes::copy_from_slice(&v))));
+        copied.collect::<Result<_, _>>().map_err(|e| self.folder.read_error("multi-get", e))
     }
-    // The counter never goes down; whether the error still stands is what an empty write says.
-    let mut no_log = WriteOptions::default();
-    no_log.disable_wal(true);
-    db.write_opt(WriteBatch::default(), &no_log)
-}
 
-fn flush(db: &DB) -> Result<(), rocksdb::Error> {
-    let mut waiting = FlushOptions::default();
-    waiting.set_wait(true);
-    db.flush_cfs_opt(&Family::ALL.map(|family| handle(db, family)).each_ref(), &waiting)
+    fn seeker(&self, family: Family) -> Box<Seek<'_>> {
+        let mut options = ReadOptions::default();
+        options.set_snapshot(&self.snapshot);
+        let mut rows = self.db.raw_iterator_cf_opt(handle(self.db, family), options);
+        let mut waste = 0;
+        Box::new(move |from, found| {
+            waste += waste_of_seek(|| rows.seek(from));
+            if waste >= garbage::WASTE_MAX
+                && let Some(rest) = self.engine.garbage.after_seeks(family, std::mem::take(&mut waste))
+            {
+                self.engine.clean_up(family, &from[..from.len().min(1)], &[u8::MAX], Work::RemoveGarbage(rest));
+            }
+            if let Some((key, value)) = rows.item() {
+                found(key, value);
+            }
+            rows.status().map_err(|e| self.folder.read_error("seek", e))
+        })
+    }
 }
 
 fn handle(db: &DB, family: Family) -> &ColumnFamily {
     db.cf_handle(family.name()).expect("open makes every family")
-}
-
-fn send_wish(wishes: &SyncSender<Wish>, wish: Wish) {
-    let family = wish.family;
-    if wishes.try_send(wish).is_err() {
-        tracing::debug!(family = family.name(), "engine: too many compactions asked for, one is dropped");
-    }
-}
-
-fn drop_files(db: &DB, wish: &Wish) -> Result<(), Error> {
-    db.delete_file_in_range_cf(handle(db, wish.family), &wish.from, &wish.to).map_err(|e| error("file deletion", e))
-}
-
-fn compact_on_wish(db: &DB, wishes: &Receiver<Wish>, garbage: &Garbage) {
-    while let Ok(wish) = wishes.recv() {
-        let compact = |last_level| {
-            let mut options = CompactOptions::default();
-            options.set_exclusive_manual_compaction(false);
-            options.set_bottommost_level_compaction(last_level);
-            db.compact_range_cf_opt(handle(db, wish.family), Some(&wish.from), Some(&wish.to), &options);
-        };
-        match wish.work {
-            Work::Compact => compact(BottommostLevelCompaction::IfHaveCompactionFilter),
-            Work::DropFiles => {
-                if let Err(error) = drop_files(db, &wish) {
-                    tracing::warn!(family = wish.family.name(), %error, "engine: failed to drop the files of deleted rows");
-                }
-            }
-            // A flush would delay its recovery from a full disk.
-            Work::RemoveGarbage | Work::Flush if check_running(db).is_err() => garbage.release(),
-            // A file that is only moved to the last level keeps its tombstones.
-            Work::RemoveGarbage => garbage.remove(|| compact(BottommostLevelCompaction::ForceOptimized)),
-            Work::Flush => {
-                if let Err(error) = flush(db) {
-                    tracing::debug!(%error, "engine: failed to flush tombstones");
-                }
-                garbage.release();
-            }
-        }
-    }
 }
 
 /// A key below `key` with nothing, or nothing of any length this store uses, between the two.

@@ -57,10 +57,14 @@ impl<'a> Row<'a> {
         if let Parts::NoValue { record_bytes } = self.parts { record_bytes } else { self.kv.len() }
     }
 
-    /// Its whole record, if the row lacks the header, or lacks the value and `needs_value`.
+    /// Whether it has the header, and the value too if `needs_value`.
+    pub(crate) fn is_enough(&self, needs_value: bool) -> bool {
+        self.parts == Parts::All || (self.parts != Parts::Nothing && !needs_value)
+    }
+
+    /// Its whole record, unless the row is enough.
     pub(crate) fn fetch(&self, live: &dyn Live, needs_value: bool) -> Result<Option<Bytes>, Error> {
-        let is_enough = self.parts == Parts::All || (self.parts != Parts::Nothing && !needs_value);
-        if is_enough { Ok(None) } else { live.record(self.revision).map(Some) }
+        if self.is_enough(needs_value) { Ok(None) } else { live.record(self.revision).map(Some) }
     }
 }
 
@@ -86,6 +90,9 @@ pub(crate) trait Live {
 
     /// The record of a visited row that does not have all of it.
     fn record(&self, revision: Revision) -> Result<Bytes, Error>;
+
+    /// The same for several rows at once.
+    fn records(&self, revisions: &[Revision]) -> Result<Vec<Bytes>, Error>;
 
     /// How many keys of `range` exist at `at`.
     fn count(&self, range: &KeyRange, at: i64) -> Result<i64, Error> {

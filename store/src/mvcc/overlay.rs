@@ -177,4 +177,8 @@ impl Live for Overlaid<'_> {
     fn record(&self, revision: Revision) -> Result<Bytes, Error> {
         self.below.record(revision)
     }
+
+    fn records(&self, revisions: &[Revision]) -> Result<Vec<Bytes>, Error> {
+        self.below.records(revisions)
+    }
 }

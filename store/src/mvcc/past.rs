@@ -10,66 +10,77 @@ use super::key_row::{Grave, read_latest};
 use super::live::{Live, Row, VisitRow, stop_at_error};
 use super::revision::Revision;
 use super::view::View;
-use crate::engine::{Direction, Family, schema};
+use crate::engine::{Direction, Family, Seek, schema};
 
-impl View<'_> {
+/// Finds the versions at one revision.
+struct Locator<'a> {
+    view: &'a View<'a>,
+    at: i64,
+    /// Created for the first chunk.
+    seek: Option<Box<Seek<'a>>>,
+}
+
+impl<'a> Locator<'a> {
+    fn new(view: &'a View<'a>, at: i64) -> Locator<'a> {
+        Locator { view, at, seek: None }
+    }
+
     /// The put that made the version at `at` of `key`, whose newest change is `newest` > `at`; `None` if it did not exist.
-    fn locate(&self, key: &[u8], newest: Revision, earlier: List<'_>, at: i64) -> Result<Option<Revision>, Error> {
+    fn locate(&mut self, key: &[u8], newest: Revision, earlier: List<'_>) -> Result<Option<Revision>, Error> {
+        let Locator { view, at, .. } = *self;
         let mut found = earlier.find(newest, at);
         if found == Some(Found::InChunks) {
-            let [from, to] = [at + 1, i64::MAX].map(|main| chunk_row(key, Revision { main, sub: 0 }));
-            self.snapshot().scan(Family::Graves, &from, Some(&to), Direction::Ascending, &mut |row, value| {
-                found = read_chunk_row(row).zip(List::read(value)).and_then(|((_, next), list)| list.find(next, at));
-                ControlFlow::Break(())
+            let seek = self.seek.get_or_insert_with(|| view.snapshot().seeker(Family::Graves));
+            seek(&chunk_row(key, Revision::after(at)), &mut |row, value| {
+                if let Some((_, next)) = read_chunk_row(row).filter(|(of, _)| *of == key) {
+                    found = List::read(value).and_then(|list| list.find(next, at));
+                }
             })?;
         }
         match found {
             Some(Found::Version(version)) => Ok(version),
-            Some(Found::InHistory(oldest)) => self.follow_pointers(oldest, at),
+            Some(Found::InHistory(oldest)) => self.follow_pointers(oldest),
             Some(Found::InChunks) => Err(Error::missing(Family::Graves, &chunk_row(key, newest))),
             None => Err(Error::undecodable(Family::Latest, &schema::key(key))),
         }
     }
 
-    /// Like [`View::locate`], for changes from before format 3.
-    fn follow_pointers(&self, mut revision: Revision, at: i64) -> Result<Option<Revision>, Error> {
+    /// Like [`Locator::locate`], for changes from before format 3.
+    fn follow_pointers(&self, mut revision: Revision) -> Result<Option<Revision>, Error> {
         loop {
-            let (header, _) = self.history(revision)?;
+            let (header, _) = self.view.history(revision)?;
             let Some(previous) = header.previous.map(Revision::from) else { return Ok(None) };
-            if previous.main <= at {
+            if previous.main <= self.at {
                 return Ok((!header.created).then_some(previous));
             }
             revision = previous;
         }
     }
 
-    /// Visits the version at `at` of the key whose current row is `latest`.
-    fn visit_live(&self, latest: Row<'_>, at: i64, visit: &mut VisitRow<'_>) -> Result<ControlFlow<()>, Error> {
-        if latest.revision.main <= at {
+    /// Visits the version of the key whose current row is `latest`.
+    fn visit_live(&mut self, latest: Row<'_>, visit: &mut VisitRow<'_>) -> Result<ControlFlow<()>, Error> {
+        if latest.revision.main <= self.at {
             return visit(latest);
         }
-        let version = self.locate(latest.key, latest.revision, latest.earlier, at)?;
+        let version = self.locate(latest.key, latest.revision, latest.earlier)?;
         version.map_or(Ok(ControlFlow::Continue(())), |revision| visit(Row::located(latest.key, revision)))
     }
 
-    /// The same for a key that was deleted after `at`.
-    fn visit_dead(
-        &self,
-        (key, grave): (&[u8], &Grave),
-        at: i64,
-        visit: &mut VisitRow<'_>,
-    ) -> Result<ControlFlow<()>, Error> {
-        let version = self.locate(key, grave.revision, grave.earlier.list(), at)?;
+    /// The same for a key that has been deleted since.
+    fn visit_dead(&mut self, key: &[u8], grave: &Grave, visit: &mut VisitRow<'_>) -> Result<ControlFlow<()>, Error> {
+        let version = self.locate(key, grave.revision, grave.earlier.list())?;
         version.map_or(Ok(ControlFlow::Continue(())), |revision| visit(Row::located(key, revision)))
     }
+}
 
+impl View<'_> {
     pub(super) fn visit_one_old(&self, key: &[u8], at: i64, visit: &mut VisitRow<'_>) -> Result<(), Error> {
-        let row = schema::key(key);
+        let (row, mut locator) = (schema::key(key), Locator::new(self, at));
         if let Some(value) = self.snapshot().get(Family::Latest, &row)? {
-            return self.visit_live(read_latest(&row, &value)?, at, visit).map(drop);
+            return locator.visit_live(read_latest(&row, &value)?, visit).map(drop);
         }
         match self.grave(key)?.filter(|grave| grave.revision.main > at) {
-            Some(grave) => self.visit_dead((key, &grave), at, visit).map(drop),
+            Some(grave) => locator.visit_dead(key, &grave, visit).map(drop),
             None => Ok(()),
         }
     }
@@ -84,15 +95,15 @@ impl View<'_> {
         let mut graves = Graves::new(self.snapshot(), range, at, direction);
         let (from, to) = range.rows();
         let mut result = Ok(());
-        let mut stopped = false;
+        let (mut locator, mut stopped) = (Locator::new(self, at), false);
         self.snapshot().scan(Family::Latest, &from, Some(&to), direction, &mut |row, value| {
             let step = read_latest(row, value).and_then(|latest| {
                 while let Some((key, grave)) = graves.next_before(Some(latest.key))? {
-                    if self.visit_dead((&key, &grave), at, visit)?.is_break() {
+                    if locator.visit_dead(&key, &grave, visit)?.is_break() {
                         return Ok(ControlFlow::Break(()));
                     }
                 }
-                self.visit_live(latest, at, visit)
+                locator.visit_live(latest, visit)
             });
             let flow = stop_at_error(&mut result, step);
             stopped = flow.is_break();
@@ -100,25 +111,25 @@ impl View<'_> {
         })?;
         result?;
         while !stopped && let Some((key, grave)) = graves.next_before(None)? {
-            stopped = self.visit_dead((&key, &grave), at, visit)?.is_break();
+            stopped = locator.visit_dead(&key, &grave, visit)?.is_break();
         }
         Ok(())
     }
 
     /// Counts the keys of `range` at `at` one by one. A key that was created by then needs no lookup.
     pub(super) fn walk(&self, range: &KeyRange, at: i64) -> Result<i64, Error> {
-        let mut count = 0;
+        let (mut locator, mut count) = (Locator::new(self, at), 0);
         self.visit(range, self.revision(), Direction::Ascending, &mut |row| {
             let existed = row.revision.main <= at
                 || row.read()?.create_revision <= at
-                || self.locate(row.key, row.revision, row.earlier, at)?.is_some();
+                || locator.locate(row.key, row.revision, row.earlier)?.is_some();
             count += i64::from(existed);
             Ok(ControlFlow::Continue(()))
         })?;
         if at < self.revision() {
             let mut graves = Graves::new(self.snapshot(), range, at, Direction::Ascending);
             while let Some((key, grave)) = graves.next_before(None)? {
-                count += i64::from(self.locate(&key, grave.revision, grave.earlier.list(), at)?.is_some());
+                count += i64::from(locator.locate(&key, grave.revision, grave.earlier.list())?.is_some());
             }
         }
         Ok(count)

@@ -20,6 +20,9 @@ use super::revision::Revision;
 use super::rows::{Kept, Rows};
 use crate::engine::{Direction, Family};
 
+/// Rows whose records are looked up together: one batch of RocksDB's MultiGet.
+const WAITING_ROWS_MAX: usize = 32;
+
 /// A range's answer, without its header.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ranged {
@@ -111,20 +114,33 @@ fn in_key_order(
     limit: Option<usize>,
     kept: &mut impl Kept,
 ) -> Result<(bool, i64), Error> {
-    let mut more = false;
-    live.visit(keys, at, direction, &mut |row| {
-        if limit.is_some_and(|limit| kept.count() >= limit) {
-            more = true;
-            return Ok(ControlFlow::Break(()));
-        }
-        let fetched = row.fetch(live, !keys_only)?;
-        let kv = fetched.as_deref().unwrap_or(row.kv);
+    let (mut more, mut waiting) = (false, Waiting::default());
+    let keep = |kept: &mut dyn Kept, kv: &[u8]| {
         match keys_only {
             true => kept.push(&without_value(kv)?),
             false => kept.push(kv),
         }
+        Ok(())
+    };
+    live.visit(keys, at, direction, &mut |row| {
+        if limit.is_some_and(|limit| kept.count() + waiting.rows.len() >= limit) {
+            more = true;
+            return Ok(ControlFlow::Break(()));
+        }
+        match row.is_enough(!keys_only) {
+            true if waiting.rows.is_empty() => keep(kept, row.kv)?,
+            true => waiting.rows.push(Some(Bytes::copy_from_slice(row.kv))),
+            false => {
+                waiting.rows.push(None);
+                waiting.missing.push(row.revision);
+            }
+        }
+        if waiting.rows.len() >= WAITING_ROWS_MAX {
+            waiting.fetch(live, &mut |kv| keep(kept, kv))?;
+        }
         Ok(ControlFlow::Continue(()))
     })?;
+    waiting.fetch(live, &mut |kv| keep(kept, kv))?;
     let shown = i64::try_from(kept.count()).unwrap_or(i64::MAX);
     let count = match kept.last() {
         Some(last) if more && direction == Direction::Ascending => {
@@ -141,6 +157,26 @@ fn in_key_order(
         _ => shown,
     };
     Ok((more, count))
+}
+
+/// Rows from the first one on whose record has to be looked up.
+#[derive(Default)]
+struct Waiting {
+    rows: Vec<Option<Bytes>>,
+    /// The revisions of those without a record.
+    missing: Vec<Revision>,
+}
+
+impl Waiting {
+    /// Looks the records up together, and hands on all rows in their order.
+    fn fetch(&mut self, live: &dyn Live, keep: &mut dyn FnMut(&[u8]) -> Result<(), Error>) -> Result<(), Error> {
+        if self.rows.is_empty() {
+            return Ok(());
+        }
+        let mut fetched = live.records(&self.missing)?.into_iter();
+        self.missing.clear();
+        self.rows.drain(..).try_for_each(|row| keep(&row.or_else(|| fetched.next()).expect("one for each revision")))
+    }
 }
 
 /// Every key, filtered, sorted, cut.

@@ -17,7 +17,8 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use fairlead_proto::served::etcdserverpb as pb;
 
-use super::compact::Progress;
+use super::apart::record_of_event;
+use super::compact::{Progress, base_row};
 use super::count::Counting;
 use super::error::Error;
 use super::key_range::KeyRange;
@@ -298,5 +299,24 @@ impl Live for View<'_> {
 
     fn remember_remaining(&self, range: KeyRange, at: i64, count: i64) {
         self.remember_remaining_keys(range, at, count);
+    }
+
+    fn records(&self, revisions: &[Revision]) -> Result<Vec<Bytes>, Error> {
+        let base = self.base()?;
+        let get = |family, is_in_base: bool| {
+            let wanted = revisions.iter().filter(|revision| (revision.main <= base) == is_in_base);
+            let rows: Vec<Bytes> = wanted.map(|revision| base_row(*revision)).collect();
+            if rows.is_empty() { Ok(Vec::new()) } else { self.snapshot.get_many(family, &rows) }.map(Vec::into_iter)
+        };
+        let (mut kept, mut events) = (get(Family::Base, true)?, get(Family::History, false)?);
+        let mut next = |revision: &Revision| {
+            if revision.main <= base {
+                return kept.next()?;
+            }
+            let event = events.next()??;
+            record_of_event(&event).map(|record| event.slice_ref(record))
+        };
+        // A stub's record is elsewhere, and a missing one is reported there.
+        revisions.iter().map(|revision| next(revision).map_or_else(|| self.record(*revision), Ok)).collect()
     }
 }

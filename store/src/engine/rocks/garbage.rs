@@ -2,7 +2,7 @@
 //!
 //! RocksDB compacts by size, so a range with few bytes can keep any number of them. Here a scan that met too many has its
 //! range compacted in the background, and many deletes cause a flush, after which RocksDB compacts files dense with tombstones.
-//! Guarantees: at most one such request waits, and compacting for scans takes at most a fifth of one thread's time.
+//! Guarantees: at most one such request waits, and compacting a family for scans takes at most a fifth of one thread's time.
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -15,33 +15,54 @@ use crate::engine::{Batch, Family, Op, schema};
 
 /// The families whose rows are scanned, and deleted or overwritten one by one.
 pub(super) const CHURNING: [Family; 3] = [Family::Latest, Family::Graves, Family::LeaseKeys];
-/// Rows that a scan may step over, about half a millisecond's worth, besides [`SKIPPED_PER_ROW_MAX`] for each that it visits.
-pub(super) const SKIPPED_MAX: usize = 4096;
-const SKIPPED_PER_ROW_MAX: usize = 4;
+/// Rows that a scan may step over for each that it visits. Further ones are its waste.
+const SKIPPED_PER_ROW_MAX: usize = 3;
+/// Waste, about a millisecond's worth, for which one scan has its range compacted.
+pub(super) const WASTE_MAX: usize = 4096;
+/// Less waste is ignored. More adds up, and at [`DEBT_MAX`] a range is compacted too, but seldom: that also flushes, and small
+/// files of History stay until its next compaction.
+const WASTE_MIN: usize = 256;
+const DEBT_MAX: usize = 8 * WASTE_MAX;
+/// A seek in one more sorted run costs as much as stepping over this many rows.
+const ROWS_PER_RUN: usize = 8;
 /// Deleted keys that cause a flush.
 const DELETES_PER_FLUSH: usize = 16_384;
-/// After a compaction for a scan, the next one waits this many times its duration, and at least [`REST_MIN`].
-const REST_FACTOR: u32 = 4;
-const REST_MIN: Duration = Duration::from_millis(250);
+
+/// How long after a compaction the next one may run: a multiple of its duration, and a minimum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Rest(u32, Duration);
+
+const SHORT_REST: Rest = Rest(4, Duration::from_millis(250));
+const LONG_REST: Rest = Rest(100, Duration::from_secs(10));
 
 #[derive(Default)]
 pub(super) struct Garbage {
     is_claimed: AtomicBool,
     deletes: AtomicUsize,
-    rests_until: Mutex<Option<Instant>>,
+    debts: [AtomicUsize; Family::ALL.len()],
+    /// When each family's last compaction ended, and how long it took.
+    compacted: Mutex<[Option<(Instant, Duration)>; Family::ALL.len()]>,
 }
 
 impl Garbage {
+    /// Takes the waste of one scan, and returns the rest after which its range is to be compacted, if it is.
+    pub(super) fn after_scan(&self, family: Family, waste: usize) -> Option<Rest> {
+        let is_urgent = waste >= WASTE_MAX && CHURNING.contains(&family);
+        if is_urgent { Some(SHORT_REST) } else { self.after_seeks(family, waste) }
+    }
+
+    /// The same for seeks, whose waste says nothing about how much was written since the last flush.
+    pub(super) fn after_seeks(&self, family: Family, waste: usize) -> Option<Rest> {
+        let counts = waste >= WASTE_MIN && CHURNING.contains(&family);
+        (counts && fills(&self.debts[family as usize], waste, DEBT_MAX)).then_some(LONG_REST)
+    }
+
     /// Counts the keys that `batch` has deleted.
     pub(super) fn needs_flush_after(&self, batch: &Batch) -> bool {
         let is_delete =
             |op: &&Op| matches!(op, Op::Put(Family::Graves, row, _) if row.starts_with(&[schema::KEY_PREFIX]));
         let deletes = batch.ops.iter().filter(is_delete).count();
-        let is_due = deletes > 0 && self.deletes.fetch_add(deletes, Ordering::Relaxed) + deletes >= DELETES_PER_FLUSH;
-        if is_due {
-            self.deletes.store(0, Ordering::Relaxed);
-        }
-        is_due
+        deletes > 0 && fills(&self.deletes, deletes, DELETES_PER_FLUSH)
     }
 
     /// Whether the caller may send a request. If so, [`Garbage::release`] or [`Garbage::remove`] must follow.
@@ -54,15 +75,24 @@ impl Garbage {
     }
 
     /// Calls `compact`, unless the last compaction was too recent.
-    pub(super) fn remove(&self, compact: impl FnOnce()) {
-        let (mut rests_until, begun) =
-            (self.rests_until.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
-        if rests_until.is_none_or(|end| end <= begun) {
+    pub(super) fn remove(&self, family: Family, Rest(factor, least): Rest, compact: impl FnOnce()) {
+        let last = &mut self.compacted.lock().unwrap_or_else(PoisonError::into_inner)[family as usize];
+        if last.is_none_or(|(ended, took)| ended.elapsed() >= least.max(factor * took)) {
+            let begun = Instant::now();
             compact();
-            *rests_until = Some(Instant::now() + REST_MIN.max(REST_FACTOR * begun.elapsed()));
+            *last = Some((Instant::now(), begun.elapsed()));
         }
         self.release();
     }
+}
+
+/// Adds to `total`, and starts it anew if it has reached `full`.
+fn fills(total: &AtomicUsize, amount: usize, full: usize) -> bool {
+    let is_full = total.fetch_add(amount, Ordering::Relaxed) + amount >= full;
+    if is_full {
+        total.store(0, Ordering::Relaxed);
+    }
+    is_full
 }
 
 thread_local! {
@@ -82,12 +112,21 @@ impl Skipped {
         Skipped { before: unaccounted() }
     }
 
-    /// Ends a scan that has visited `visited` rows.
-    pub(super) fn exceeds_limit(self, family: Family, visited: usize) -> bool {
+    /// Ends a scan that has visited `visited` rows, and returns its waste.
+    pub(super) fn waste(self, visited: usize) -> usize {
         let skipped = unaccounted().saturating_sub(self.before);
         ACCOUNTED.set(ACCOUNTED.get() + skipped);
-        CHURNING.contains(&family) && skipped > (SKIPPED_MAX + SKIPPED_PER_ROW_MAX * visited) as u64
+        (skipped as usize).saturating_sub(SKIPPED_PER_ROW_MAX * visited)
     }
+}
+
+/// Calls `seek`, and returns its waste: the sorted runs that it searched besides the memtable and one level.
+pub(super) fn waste_of_seek(seek: impl FnOnce()) -> usize {
+    COUNTERS.with(|counters| {
+        let before = counters.metric(PerfMetric::SeekChildSeekCount);
+        seek();
+        counters.metric(PerfMetric::SeekChildSeekCount).saturating_sub(before + 2) as usize * ROWS_PER_RUN
+    })
 }
 
 fn unaccounted() -> u64 {
@@ -135,13 +174,15 @@ mod tests {
     }
 
     #[test]
-    fn compactions_rest_in_between() {
+    fn little_waste_adds_up_and_compactions_rest_in_between() {
         let (garbage, mut runs) = (Garbage::default(), 0);
-        assert!(garbage.claim() && !garbage.claim());
-        garbage.remove(|| runs += 1);
-        assert!(garbage.rests_until.lock().unwrap().replace(Instant::now() + Duration::from_secs(3600)).is_some());
-        assert!(garbage.claim());
-        garbage.remove(|| runs += 1);
-        assert!(runs == 1 && garbage.claim());
+        assert!((0..1_000).all(|_| garbage.after_scan(Family::Latest, WASTE_MIN - 1).is_none()));
+        let scans = (1..).find(|_| garbage.after_scan(Family::Latest, WASTE_MIN) == Some(LONG_REST));
+        assert_eq!(scans, Some(DEBT_MAX / WASTE_MIN));
+        for family in [Family::Latest, Family::Latest, Family::Graves] {
+            assert!(garbage.claim() && !garbage.claim());
+            garbage.remove(family, Rest(1, Duration::MAX), || runs += 1);
+        }
+        assert_eq!(runs, 2);
     }
 }

@@ -4,7 +4,7 @@ use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DataBlockIndexType, LogLevel, Options,
 };
 
-use super::garbage::{CHURNING, SKIPPED_MAX};
+use super::garbage::{CHURNING, WASTE_MAX};
 use super::{Config, Family};
 
 /// Data blocks, bytes: larger than RocksDB's 4 KiB because lists are scans (−17 to −30 % CPU measured).
@@ -78,7 +78,7 @@ pub(super) fn family_options(family: Family, cache: &Cache, config: &Config) -> 
     });
     options.set_max_write_buffer_number(3);
     if CHURNING.contains(&family) {
-        options.add_compact_on_deletion_collector_factory(2 * SKIPPED_MAX, SKIPPED_MAX, 0.0);
+        options.add_compact_on_deletion_collector_factory(2 * WASTE_MAX, WASTE_MAX, 0.0);
     }
     if BULKY.contains(&family) {
         options.set_level_zero_file_num_compaction_trigger(LEVEL_0_FILES);

@@ -1,0 +1,87 @@
+//! The engine's own thread, which frees disk space and removes garbage on request.
+
+use std::sync::mpsc::{Receiver, SyncSender};
+
+use rocksdb::{BottommostLevelCompaction, CompactOptions, DB, FlushOptions, WriteBatch, WriteOptions, properties};
+
+use super::garbage::{Garbage, Rest};
+use super::{error, handle};
+use crate::engine::{Error, Family};
+
+/// A range whose deleted rows should go soon.
+pub(super) struct Wish {
+    pub family: Family,
+    pub from: Vec<u8>,
+    pub to: Vec<u8>,
+    pub work: Work,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Work {
+    Compact,
+    /// Drop the files within [from, to], both included.
+    DropFiles,
+    /// Compact, unless [`Garbage`] has had its share of the time.
+    RemoveGarbage(Rest),
+    /// Flush all families.
+    Flush,
+}
+
+/// Fails with the background error that has stopped the database, if any.
+pub(super) fn check_running(db: &DB) -> Result<(), rocksdb::Error> {
+    if db.property_int_value(properties::BACKGROUND_ERRORS).ok().flatten().unwrap_or(0) == 0 {
+        return Ok(());
+    }
+    // The counter never goes down; whether the error still stands is what an empty write says.
+    let mut no_log = WriteOptions::default();
+    no_log.disable_wal(true);
+    db.write_opt(WriteBatch::default(), &no_log)
+}
+
+pub(super) fn flush(db: &DB) -> Result<(), rocksdb::Error> {
+    let mut waiting = FlushOptions::default();
+    waiting.set_wait(true);
+    db.flush_cfs_opt(&Family::ALL.map(|family| handle(db, family)).each_ref(), &waiting)
+}
+
+pub(super) fn send_wish(wishes: &SyncSender<Wish>, wish: Wish) {
+    let family = wish.family;
+    if wishes.try_send(wish).is_err() {
+        tracing::debug!(family = family.name(), "engine: too many compactions asked for, one is dropped");
+    }
+}
+
+pub(super) fn drop_files(db: &DB, wish: &Wish) -> Result<(), Error> {
+    db.delete_file_in_range_cf(handle(db, wish.family), &wish.from, &wish.to).map_err(|e| error("file deletion", e))
+}
+
+pub(super) fn compact_on_wish(db: &DB, wishes: &Receiver<Wish>, garbage: &Garbage) {
+    while let Ok(wish) = wishes.recv() {
+        let compact = |last_level| {
+            let mut options = CompactOptions::default();
+            options.set_exclusive_manual_compaction(false);
+            options.set_bottommost_level_compaction(last_level);
+            db.compact_range_cf_opt(handle(db, wish.family), Some(&wish.from), Some(&wish.to), &options);
+        };
+        match wish.work {
+            Work::Compact => compact(BottommostLevelCompaction::IfHaveCompactionFilter),
+            Work::DropFiles => {
+                if let Err(error) = drop_files(db, &wish) {
+                    tracing::warn!(family = wish.family.name(), %error, "engine: failed to drop the files of deleted rows");
+                }
+            }
+            // A flush would delay its recovery from a full disk.
+            Work::RemoveGarbage(_) | Work::Flush if check_running(db).is_err() => garbage.release(),
+            // A file that is only moved to the last level keeps its tombstones.
+            Work::RemoveGarbage(rest) => {
+                garbage.remove(wish.family, rest, || compact(BottommostLevelCompaction::ForceOptimized))
+            }
+            Work::Flush => {
+                if let Err(error) = flush(db) {
+                    tracing::debug!(%error, "engine: failed to flush tombstones");
+                }
+                garbage.release();
+            }
+        }
+    }
+}
