@@ -107,6 +107,14 @@ fn large_value_is_stored_once_and_moved_only_if_it_outlives_a_compaction() {
 }
 
 #[test]
+fn small_value_has_no_stub() {
+    let mut store = Store::new(5);
+    let put = pb::PutRequest { key: "a".into(), value: vec![1; 500].into(), ..Default::default() };
+    store.apply(|group| group.put(&put, &|_| true).unwrap().unwrap());
+    assert_eq!(store.copies(1), [Family::Latest, Family::History]);
+}
+
+#[test]
 fn requests_that_return_no_value_read_none() {
     let mut store = Store::new(5);
     let before = ["a", "b", "c"].map(|key| store.put(key, 1))[2];
@@ -241,7 +249,8 @@ fn rebuild_takes_a_lost_value_from_a_backup_of_the_same_version_only() {
         store.lose(lost, lost + 1);
         let missing = inline_values(&*store.engine, with_backup.then_some(&*backup.engine)).unwrap();
         let into = Arc::new(MemEngine::new());
-        assert_eq!((missing, rebuild(&*store.engine, None, &*into).unwrap().keys), (2 - keys, keys as i64));
+        let rebuilt = rebuild(&*store.engine, None, &*into).unwrap();
+        assert_eq!((missing, rebuilt.without_value.len(), rebuilt.keys), (2 - keys, 2 - keys, keys as i64));
         let kept = Store::open(into).range(&all(0)).kvs;
         assert!(kept.len() == keys && kept.iter().all(|kv| whole.contains(kv)));
     }

@@ -4,7 +4,7 @@
 //! the record to Base, where compaction removes it. Later versions go to both families at once: a key that changed once tends
 //! to change again, and moving every version would cost each update a read and a rewrite in Base.
 //! Guarantees: whether a version is deferred follows from its record and [`Deferral`] alone; no key costs more copies of its
-//! values than without deferral. States of format 1 have no stubs, and in format 3 large values are `apart` instead.
+//! values than without deferral. Only changes in format 2 have stubs.
 
 use std::borrow::Cow;
 

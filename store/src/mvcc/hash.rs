@@ -21,7 +21,7 @@ use bytes::Bytes;
 use super::error::Error;
 use super::export::StoredVersion;
 use super::key_row::read_latest;
-use super::live::{Live, Parts, stop_at_error};
+use super::live::{Live, Parts, RECORDS_TOGETHER_MAX, stop_at_error};
 use super::record::{KeyValue, kv_offset};
 use super::revision::Revision;
 use super::view::View;
@@ -69,9 +69,13 @@ impl View<'_> {
             let pass = self.oldest_kept(after, compact, at)?;
             let Some(last) = pass.last() else { return Ok(crc) };
             after = last.revision;
-            for kept in pass {
-                let record = kept.bytes.map_or_else(|| self.record(kept.revision), Ok)?;
-                (crc, _) = append(crc, kept.revision, false, &record);
+            for some in pass.chunks(RECORDS_TOGETHER_MAX) {
+                let apart: Vec<Revision> = some.iter().filter(|it| it.bytes.is_none()).map(|it| it.revision).collect();
+                let mut fetched = self.records(&apart)?.into_iter();
+                for kept in some {
+                    let record = kept.bytes.clone().or_else(|| fetched.next()).expect("one for each revision");
+                    (crc, _) = append(crc, kept.revision, false, &record);
+                }
             }
         }
     }

@@ -59,11 +59,15 @@ impl Layout {
 
     /// Whether a version made at `revision`, which costs `bytes` in the size account, is written to History only.
     pub(super) fn keeps_apart(self, revision: Revision, bytes: i64) -> bool {
-        bytes >= row_bytes(APART_BYTES_MIN) && self.indexed_since.is_some_and(|since| revision.main >= since)
+        bytes >= row_bytes(APART_BYTES_MIN) && self.is_indexed(revision)
     }
 
-    /// Whether such a version, the `version`th of its key, is written to Latest only.
+    /// Whether such a version, the `version`th of its key, is written to Latest only. Only format 2 does that.
     pub(super) fn defers(self, revision: Revision, version: i64, bytes: i64) -> bool {
-        self.deferral.covers(revision, version, bytes) && !self.keeps_apart(revision, bytes)
+        self.deferral.covers(revision, version, bytes) && !self.is_indexed(revision)
+    }
+
+    fn is_indexed(self, revision: Revision) -> bool {
+        self.indexed_since.is_some_and(|since| revision.main >= since)
     }
 }

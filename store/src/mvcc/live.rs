@@ -14,6 +14,9 @@ use super::record::KeyValue;
 use super::revision::Revision;
 use crate::engine::{Direction, Family};
 
+/// Records that are looked up together: one batch of RocksDB's MultiGet.
+pub(super) const RECORDS_TOGETHER_MAX: usize = 32;
+
 /// How much of its record a [`Row`] has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Parts {

@@ -14,14 +14,11 @@ use fairlead_proto::served::etcdserverpb::range_request::{SortOrder, SortTarget}
 
 use super::error::Error;
 use super::key_range::KeyRange;
-use super::live::{Live, Parts};
+use super::live::{Live, Parts, RECORDS_TOGETHER_MAX};
 use super::record::KeyValue;
 use super::revision::Revision;
 use super::rows::{Kept, Rows};
 use crate::engine::{Direction, Family};
-
-/// Rows whose records are looked up together: one batch of RocksDB's MultiGet.
-const WAITING_ROWS_MAX: usize = 32;
 
 /// A range's answer, without its header.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -135,7 +132,7 @@ fn in_key_order(
                 waiting.missing.push(row.revision);
             }
         }
-        if waiting.rows.len() >= WAITING_ROWS_MAX {
+        if waiting.rows.len() >= RECORDS_TOGETHER_MAX {
             waiting.fetch(live, &mut |kv| keep(kept, kv))?;
         }
         Ok(ControlFlow::Continue(()))

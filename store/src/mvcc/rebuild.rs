@@ -25,7 +25,11 @@ pub(crate) struct Rebuilt {
     pub keys: i64,
     /// By the state's own count, if it has one.
     pub keys_expected: Option<i64>,
+    /// The first [`KEYS_NAMED_MAX`] of the keys whose value is lost.
+    pub without_value: Vec<Vec<u8>>,
 }
+
+const KEYS_NAMED_MAX: usize = 100;
 
 /// Puts each value that is apart into its key's row, from `rows` or from the same version in `backup`. Returns how many are
 /// in neither: [`rebuild`] leaves their keys out.
@@ -64,7 +68,7 @@ pub(crate) fn rebuild(
     into: &dyn Engine,
 ) -> Result<Rebuilt, ImportError> {
     let state = read_state(|key| rows.get(Family::Meta, key))?;
-    let (mut revision, mut keys) = (state.revision, 0);
+    let (mut revision, mut keys, mut without_value) = (state.revision, 0, Vec::new());
     if let Some(from) = history_from {
         let uncompacted = schema::revision(state.compaction.revision.max(0) + 1, 0);
         scan(rows, Family::History, from.max(&uncompacted), &mut |row, value| {
@@ -80,6 +84,9 @@ pub(crate) fn rebuild(
         let (found, mut batch) = (read_latest(row, value)?, Batch::default());
         revision = revision.max(found.revision.main);
         if found.parts != Parts::All {
+            if without_value.len() < KEYS_NAMED_MAX {
+                without_value.push(found.key.to_vec());
+            }
             return Ok(());
         }
         batch.put(Family::Base, schema::revision(found.revision.main, found.revision.sub).to_vec(), found.kv.to_vec());
@@ -92,7 +99,7 @@ pub(crate) fn rebuild(
         importer.push(StoredVersion { revision, tombstone: false, record })
     })?;
     importer.finish()?;
-    Ok(Rebuilt { revision, is_ahead: revision > state.revision, keys, keys_expected: state.keys })
+    Ok(Rebuilt { revision, is_ahead: revision > state.revision, keys, keys_expected: state.keys, without_value })
 }
 
 /// Whether [`rebuild`] finds every change after `revision` in the history.

@@ -159,7 +159,8 @@ impl Base {
         base.losses.push(format!("the history before revision {}, as after a compaction", rebuilt.revision));
         base.keys_lost = rebuilt.keys_expected.map_or(unreadable.len() as i64, |all| (all - rebuilt.keys).max(0));
         if base.keys_lost > 0 {
-            let ranges: String = unreadable.iter().map(describe).collect();
+            let named = rebuilt.without_value.iter().map(|key| format!(", \"{}\"", key.escape_ascii()));
+            let ranges: String = unreadable.iter().map(describe).chain(named).collect();
             let count = rebuilt.keys_expected.map_or("some".to_owned(), |all| format!("{} of {all}", base.keys_lost));
             base.lose(format!("{count} keys{ranges}{hint}"));
         }
