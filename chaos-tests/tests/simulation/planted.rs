@@ -79,7 +79,7 @@ const HUNTS: [Hunt; 20] = [
     Hunt {
         name: "sick-leader-stays",
         breaks: &[40],
-        plan: |seed| matrix::cell(seed, Victims::Leader, Sickness::HungDisk),
+        plan: |seed| matrix::cell(seed, Victims::Leader, Sickness::StalledApply),
     },
     Hunt {
         name: "one-disk-alarms",
