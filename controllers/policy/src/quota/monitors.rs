@@ -16,7 +16,7 @@ use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{PersistentVolumeClaim, Pod, ResourceQuota, Service};
 use tokio_util::sync::DropGuard;
 
-use super::{Task, plan, usage};
+use super::{Task, plan, scopes, usage};
 use crate::catalog::{Catalog, FOUND_FOR};
 
 /// Changes within these times share one count, which reads all objects in the namespace.
@@ -102,13 +102,15 @@ impl Monitors {
         let name = name.to_owned();
         fairlead_task::spawn(stop.clone().run_until_cancelled_owned(async move {
             while let Some(delta) = changes.next().await {
-                let (may_lower, delay) = match &delta {
-                    Delta::Added(_) => (false, CHARGE_DELAY),
+                let (released, delay) = match &delta {
+                    Delta::Added(_) => (None, CHARGE_DELAY),
                     Delta::Updated { old, new } if !changes_usage(&name, old, new) => continue,
-                    _ => (true, RELEASE_DELAY),
+                    Delta::Updated { old, .. } => (Some(old), RELEASE_DELAY),
+                    _ => (Some(delta.object()), RELEASE_DELAY),
                 };
                 for quota in quotas.within(delta.object().namespace()) {
                     if plan::resources(&quota).contains(name.as_str()) {
+                        let may_lower = released.is_some_and(|object| scopes::cover(quota.spec(), &name, object));
                         let task = Task { quota: Key::of(&quota), may_lower };
                         Trigger::scope(delta.trigger(), || queue.add_after(task, delay));
                     }

@@ -105,6 +105,20 @@ async fn any_discovered_resource_is_counted_and_an_unreadable_one_holds_up_no_ot
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_charge_by_admission_survives_a_deletion_outside_the_scope() {
+    let cluster = &Cluster::new();
+    create_pod(cluster, "outside", "", "");
+    create_pod(cluster, "inside", "", "activeDeadlineSeconds: 5");
+    let _running = start(cluster, "hard: {pods: 5}, scopes: [Terminating]").await;
+    cluster.edit_status::<ResourceQuota>("q", |quota| quota.status_mut().set_used([("pods", count(2))]));
+    for (pod, expected) in [("outside", "pods=2"), ("inside", "pods=0")] {
+        cluster.delete::<Pod>(pod);
+        cluster.advance(4).await;
+        assert_eq!(used(cluster), expected, "{pod}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_charge_by_admission_survives_other_creations_until_the_periodic_recount() {
     let cluster = &Cluster::new();
     let _running = start(cluster, "hard: {configmaps: 5}").await;
