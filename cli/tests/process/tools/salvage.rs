@@ -78,7 +78,8 @@ async fn a_lone_member_is_saved_as_far_as_it_is_readable_and_the_loss_is_stated(
         ("backups entry:0 current", "", 71, 70, whole),
         ("backups entry:0 manifest", "", 71, 70, whole),
         ("entry:0 block:20", "", 71, 70, "-rev61.db and "),
-        ("backups entry:0 block:20", "", 61, 45, r#"lost: 15 of 60 keys, between "/014" and "/030""#),
+        // The history after its last damaged block would replace the keys that the other block has lost.
+        ("backups entry:0 block:20 block:29", "", 61, 45, r#"lost: 15 of 60 keys, between "/014" and "/030""#),
         ("segment", "", 61, 60, "lost: revisions from 62 on, if there were any"),
         ("cut:65", "", 66, 65, "lost: all revisions from 67 on; their number is unknown"),
         ("entry:69", "", 70, 69, "lost: all revisions from 71 on"),
