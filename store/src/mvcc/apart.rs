@@ -37,9 +37,9 @@ pub(crate) fn live_record<'v>(
     };
     let key_row = schema::key(kv.key);
     let points_here = |value: Bytes| {
-        read_latest(&key_row, &value).is_ok_and(|found| {
-            found.parts != Parts::All && Some(found.revision) == schema::read_revision(row).map(Revision::from)
-        })
+        // A row that does not decode may point here, so the record is kept.
+        let Ok(found) = read_latest(&key_row, &value) else { return true };
+        found.parts != Parts::All && Some(found.revision) == schema::read_revision(row).map(Revision::from)
     };
     let is_live = latest(&key_row)?.is_some_and(points_here);
     Ok(record.filter(|_| is_live))
