@@ -36,6 +36,8 @@ impl Member {
         member.put("early", 300, 200).await;
         let first = member.subject.data().join("member/log/0000000000000001.log");
         assert!(eventually(async || !first.exists()).await, "the log is not purged");
+        // The end of a read must not make RocksDB replace the tables that it has just flushed.
+        member.verify().await;
         member.put("large", 2, LARGE_BYTES).await;
         member.put("last", 1, 200).await;
         member.subject.stop(process, signal).await;

@@ -26,7 +26,9 @@ const UNCACHE_AGGRESSIVENESS: u32 = 300;
 
 /// The families that hold values.
 const BULKY: [Family; 3] = [Family::Latest, Family::History, Family::Base];
-/// How old a file of these must be before RocksDB may rewrite it only because a snapshot was released, seconds. At once, its
+/// The families whose tombstones should go as soon as no snapshot needs them.
+const SHORT_LIVED: [Family; 3] = [Family::Graves, Family::Leases, Family::LeaseKeys];
+/// How old a file of the others must be before RocksDB may rewrite it only because a snapshot was released, seconds. At once, its
 /// default, every file of `history` was written a second time, for nothing: rows there go by whole files or by ranges.
 const BOTTOMMOST_REWRITE_DELAY_SECONDS: u32 = 3_600;
 
@@ -65,7 +67,7 @@ pub(super) fn family_options(family: Family, cache: &Cache, config: &Config) -> 
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
     blocks.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
     // The crate has no setters for these.
-    let delay = if BULKY.contains(&family) { BOTTOMMOST_REWRITE_DELAY_SECONDS } else { 0 };
+    let delay = if SHORT_LIVED.contains(&family) { 0 } else { BOTTOMMOST_REWRITE_DELAY_SECONDS };
     let text = format!("bottommost_file_compaction_delay={delay};uncache_aggressiveness={UNCACHE_AGGRESSIVENESS}");
     let mut options = Options::default().get_options_from_string(text).expect("RocksDB knows these options");
     options.set_block_based_table_factory(&blocks);
