@@ -38,6 +38,7 @@ pub mod openapi;
 pub mod patch;
 pub mod protobuf;
 pub mod quantity;
+mod repeats;
 pub mod resource_version;
 pub mod schema;
 pub mod selector;

@@ -8,7 +8,7 @@ use fairlead_api::body::{self, Form};
 use fairlead_api::gvk::{GroupVersion, GroupVersionKind};
 use fairlead_api::json::{self, Unknown};
 use fairlead_api::object::Object;
-use fairlead_api::protobuf::{self, envelope};
+use fairlead_api::protobuf::{self, ManagedFields, envelope};
 use fairlead_api::schema::{Schema, TypeId};
 use fairlead_api::yaml;
 
@@ -174,18 +174,62 @@ fn yaml_is_read_as_upstream_reads_it() {
     }
 }
 
+/// Draws numbers below its argument.
+fn seeded() -> impl FnMut(usize) -> usize {
+    let mut seed = 0x9e37_79b9_7f4a_7c15_u64;
+    move |bound| {
+        seed ^= seed << 13;
+        seed ^= seed >> 7;
+        seed ^= seed << 17;
+        (seed >> 16) as usize % bound
+    }
+}
+
+#[test]
+fn the_clients_protobuf_decoder_takes_all_of_upstreams_objects_and_agrees_on_damaged_ones() {
+    let mut below = seeded();
+    for fixture in with_protobuf().filter(|fixture| fixture.kind.kind != "WatchEvent") {
+        let known = |sealed: &[u8], managed_fields| protobuf::decode_known(sealed, &fixture.kind, managed_fields);
+        let mut expected = fixture.decode_proto();
+        // The third time, its parts are shared.
+        for _ in 0..3 {
+            assert!(known(&fixture.proto, ManagedFields::Decode).as_ref() == Some(&expected), "{fixture}");
+        }
+        if !expected.managed_fields().is_empty() {
+            expected.metadata_mut().remove("managedFields");
+        }
+        assert!(known(&fixture.proto, ManagedFields::Skip) == Some(expected), "{fixture}");
+        for _ in 0..if fixture.proto.len() < 4_096 { 40 } else { 3 } {
+            let mut damaged = fixture.proto.clone();
+            damaged[below(fixture.proto.len())] ^= 1 << below(8);
+            let Some(object) = known(&damaged, ManagedFields::Decode) else { continue };
+            let general = body::decode(&damaged, Form::Protobuf, None, Unknown::Ignore);
+            assert!(general.is_ok_and(|general| general.object == object), "{fixture}: {damaged:?}");
+        }
+    }
+}
+
+#[test]
+fn the_clients_protobuf_decoder_rejects_an_unknown_field_at_any_depth() {
+    let field = |number: u8, bytes: &[u8]| [&[number << 3 | 2, bytes.len() as u8], bytes].concat();
+    let type_meta = field(1, &[field(1, b"v1"), field(2, b"Pod")].concat());
+    // The pod, its spec and a container; the field 2,047 is a zero.
+    for depth in 1..=3 {
+        for (innermost, is_known) in [(&[][..], true), (&[0xf8, 0x7f, 0], false)] {
+            let message = (0..depth).fold(innermost.to_vec(), |inner, _| field(2, &inner));
+            let sealed = [&envelope::MAGIC[..], &type_meta, &message].concat();
+            let kind = body::decode(&sealed, Form::Protobuf, None, Unknown::Ignore).expect("a pod").object.kind;
+            assert_eq!(protobuf::decode_known(&sealed, &kind, ManagedFields::Skip).is_some(), is_known, "{depth}");
+        }
+    }
+}
+
 /// A space in front leaves the input to the general decoder.
 #[test]
 fn the_fast_json_path_agrees_with_the_general_one_also_on_damaged_input() {
     const PIECES: [&str; 16] =
         ["", "\"", ",", ":", "{", "}", "[", "]", "null", "0", "-", "\\", "\\n", " ", "é", "\"name\":null,"];
-    let mut seed = 0x9e37_79b9_7f4a_7c15_u64;
-    let mut below = |bound: usize| {
-        seed ^= seed << 13;
-        seed ^= seed >> 7;
-        seed ^= seed << 17;
-        (seed >> 16) as usize % bound
-    };
+    let mut below = seeded();
     let (fixtures, mut fast) = (fixtures(), 0);
     for fixture in &fixtures {
         fast += usize::from(body::decode_shared(&fixture.json, &fixture.kind).is_some());

@@ -3,12 +3,19 @@
 #![no_main]
 
 use fairlead_api::body::{self, Form};
+use fairlead_api::gvk::GroupVersionKind;
 use fairlead_api::json::{self, Unknown};
 use fairlead_api::protobuf;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {
-    let Ok(body) = body::decode(bytes, Form::Protobuf, None, Unknown::Report) else { return };
+    protobuf::envelope::read_watch_frame(bytes);
+    let general = body::decode(bytes, Form::Protobuf, None, Unknown::Report).ok();
+    let kind = general.as_ref().map_or(GroupVersionKind::of("", "v1", "Pod"), |body| body.object.kind.clone());
+    if let Some(known) = protobuf::decode_known(bytes, &kind, protobuf::ManagedFields::Decode) {
+        assert_eq!(general.as_ref().map(|body| &body.object), Some(&known));
+    }
+    let Some(body) = general else { return };
     let Some(ty) = body.ty else { return };
     let mut once = Vec::new();
     protobuf::encode_into(&mut once, ty, &body.object.fields);

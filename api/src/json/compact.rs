@@ -5,14 +5,15 @@
 
 use std::borrow::Cow;
 
+use super::codec;
 use super::reader::Reader;
 use super::scan::{compact_end, is_space, plain};
 use super::zero::{is_zero, zero};
-use super::{codec, repeats};
-use crate::base64;
+use crate::body::Form;
 use crate::gvk::Name;
 use crate::object::{Map, Value};
 use crate::schema::{Schema, Shape, ShapeId, TypeId};
+use crate::{base64, repeats};
 
 /// Nested structs. It keeps the input well below the general decoder's limits.
 const DEPTH_MAX: usize = 24;
@@ -113,12 +114,13 @@ impl<'a> Decoder<'a> {
 
     fn shared_structure(&mut self, id: TypeId) -> Option<Map> {
         let start = self.at;
-        if let Some((fields, length)) = repeats::find(id, self.text.get(start..)?) {
+        // No JSON object is the beginning of another.
+        if let Some((fields, length)) = repeats::find(id, Form::Json, |kept| self.rest().starts_with(kept)) {
             self.at += length;
             return Some(fields);
         }
         let mut fields = self.structure(id)?;
-        repeats::record(id, &self.text[start..self.at], &mut fields);
+        repeats::record(id, Form::Json, &self.text.as_bytes()[start..self.at], &mut fields);
         Some(fields)
     }
 

@@ -11,7 +11,6 @@ mod error;
 mod indent;
 mod interpret;
 mod reader;
-mod repeats;
 mod salvage;
 mod scan;
 mod zero;

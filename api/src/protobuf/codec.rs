@@ -152,7 +152,7 @@ fn last_varint(body: &[u8], number: u32) -> Result<Option<u64>, Error> {
     })
 }
 
-fn last_bytes(body: &[u8], number: u32) -> Result<Option<&[u8]>, Error> {
+pub(super) fn last_bytes(body: &[u8], number: u32) -> Result<Option<&[u8]>, Error> {
     last(body, number, |payload| match payload {
         Payload::Bytes(bytes) => Some(bytes),
         _ => None,

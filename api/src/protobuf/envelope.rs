@@ -2,6 +2,7 @@
 
 use thiserror::Error;
 
+use super::codec::last_bytes;
 use super::encode::message;
 use super::wire::{self, Fields, Payload, put_bytes, put_head, put_message};
 use crate::gvk::GroupVersionKind;
@@ -10,6 +11,10 @@ use crate::schema::{Schema, Shape, TypeId};
 
 /// What a protobuf object begins with.
 pub const MAGIC: &[u8; 4] = b"k8s\0";
+
+/// Marks a [placeholder](Object::decode_error). No type has this field, so [`super::decode_known`] rejects the object, and other
+/// decoders skip the field.
+const PLACEHOLDER_FIELD: u32 = 1 << 28;
 
 /// An opened envelope.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -86,7 +91,12 @@ pub fn open(bytes: &[u8]) -> Result<Envelope<'_>, Error> {
 /// An object of a built-in kind in its envelope.
 pub fn seal(object: &Object, ty: TypeId) -> Vec<u8> {
     let mut out = opening(&object.kind);
-    put_message(&mut out, 2, |out| message(out, Schema::builtin(), ty, Some(&object.fields)));
+    put_message(&mut out, 2, |out| {
+        message(out, Schema::builtin(), ty, Some(&object.fields));
+        if object.decode_error().is_some() {
+            put_bytes(out, PLACEHOLDER_FIELD, b"");
+        }
+    });
     close(&mut out);
     out
 }
@@ -163,6 +173,13 @@ pub fn watch_frame(out: &mut Vec<u8>, event: &str, sealed: &[u8]) {
     // An object is far below four gigabytes: requests are bounded by megabytes.
     let length = u32::try_from(out.len() - start - WATCH_LENGTH_BYTES).unwrap_or(u32::MAX);
     out[start..start + WATCH_LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
+}
+
+/// Reads what [`watch_frame`] wrote: the event's type, and its object in an envelope.
+pub fn read_watch_frame(frame: &[u8]) -> Option<(&str, &[u8])> {
+    let event = frame.get(WATCH_LENGTH_BYTES..)?;
+    let field = |message, number| last_bytes(message, number).ok().flatten();
+    Some((std::str::from_utf8(field(event, 1)?).ok()?, field(field(event, 2)?, 1)?))
 }
 
 #[cfg(test)]

@@ -15,9 +15,11 @@ mod codec;
 mod decode;
 mod encode;
 pub mod envelope;
+mod known;
 mod wire;
 
 pub use decode::{DEPTH_MAX, decode};
 pub use encode::encode_into;
+pub use known::{ManagedFields, decode_known};
 pub use wire::Error;
 pub(crate) use wire::{put_bytes, put_fixed64, put_message, put_varint};

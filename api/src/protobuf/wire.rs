@@ -157,15 +157,21 @@ pub(crate) fn put_bytes(out: &mut Vec<u8>, number: u32, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// A message of unknown length: written first, and then its length, which changes places with it.
+/// A message of unknown length. One byte is left for that, which is enough for most; a longer message is moved.
 pub(crate) fn put_message(out: &mut Vec<u8>, number: u32, body: impl FnOnce(&mut Vec<u8>)) {
     tag(out, number, 2);
+    out.push(0);
     let start = out.len();
     body(out);
     let end = out.len();
-    varint(out, (end - start) as u64);
-    let length_bytes = out.len() - end;
-    out[start..].rotate_right(length_bytes);
+    let length = end - start;
+    out[start - 1] = length as u8;
+    if length >= 0x80 {
+        out[start - 1] |= 0x80;
+        varint(out, length as u64 >> 7);
+        let further_bytes = out.len() - end;
+        out[start..].rotate_right(further_bytes);
+    }
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard};
 use std::time::Duration;
 
 use fairlead_api::object::Object;
+use fairlead_api::protobuf::ManagedFields;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
@@ -33,10 +34,12 @@ pub struct InformerOptions {
 
 impl Default for InformerOptions {
     fn default() -> InformerOptions {
-        let trim = |object: &mut Object| drop(object.metadata_mut().remove("managedFields"));
-        InformerOptions { selection: Selection::default(), trim }
+        InformerOptions { selection: Selection::default(), trim: DEFAULT_TRIM }
     }
 }
+
+/// A static, so that it has one address by which it is recognized: what it removes need not be decoded.
+static DEFAULT_TRIM: fn(&mut Object) = |object| drop(object.metadata_mut().remove("managedFields"));
 
 /// Keeps the objects of one resource; cheap to clone.
 ///
@@ -113,7 +116,9 @@ impl fmt::Debug for Informer {
 impl Informer {
     /// Of the objects behind `api`. Nothing happens before it runs.
     pub fn new(api: Api, options: InformerOptions) -> Informer {
-        let reflector = Reflector::new(api.clone(), options.selection);
+        let is_default = std::ptr::fn_addr_eq(options.trim, DEFAULT_TRIM);
+        let managed_fields = if is_default { ManagedFields::Skip } else { ManagedFields::Decode };
+        let reflector = Reflector::decoding(api.clone(), options.selection, managed_fields);
         let shared = Shared {
             api,
             trim: options.trim,

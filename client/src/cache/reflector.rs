@@ -17,6 +17,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use fairlead_api::object::Object;
+use fairlead_api::protobuf::ManagedFields;
 use fairlead_api::status::Reason;
 use tokio::time::Instant;
 
@@ -68,7 +69,12 @@ impl Reflector {
     /// Of the objects that are selected. One that cannot be decoded is logged, and comes as a placeholder: see
     /// [`Object::decode_error`].
     pub fn new(api: Api, selection: Selection) -> Reflector {
-        let api = api.salvaging();
+        Reflector::decoding(api, selection, ManagedFields::Decode)
+    }
+
+    /// Like [`Reflector::new`]. With [`ManagedFields::Skip`], objects may lack their `managedFields`.
+    pub fn decoding(api: Api, selection: Selection, managed_fields: ManagedFields) -> Reflector {
+        let api = api.salvaging().watching_protobuf(managed_fields);
         let backoff = Backoff::of_informers(api.client().chance().clone());
         let (last, stable_at) = (String::new(), Instant::now());
         Reflector {
@@ -112,6 +118,7 @@ impl Reflector {
                     self.watch = Some(watch);
                     return Change::Replaced(objects);
                 }
+                Err(error) if error.needs_json() => {}
                 Err(error) => self.failed(&error),
             }
         }

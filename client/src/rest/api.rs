@@ -11,12 +11,15 @@ use fairlead_api::body::{self, Form};
 use fairlead_api::gvk::GroupVersionKind;
 use fairlead_api::json::{self, Unknown};
 use fairlead_api::object::{Map, Object, Value};
+use fairlead_api::protobuf::ManagedFields;
 use form_urlencoded::Serializer;
 use http::Method;
+use http::header::CONTENT_TYPE;
 
 use super::client::{Call, Client};
 use super::error::{BoxError, Error};
 use super::options::{AsOf, DeleteOptions, ListOptions, Patch, WatchOptions};
+use super::protobuf::{self, Protobuf};
 use super::resource::Resource;
 use super::watch::Events;
 use super::{response, unknown_fields};
@@ -38,6 +41,7 @@ pub struct Api {
     metadata: bool,
     keeps_unknown: bool,
     salvages: bool,
+    protobuf: Option<Arc<Protobuf>>,
 }
 
 /// Objects, and as of when.
@@ -62,6 +66,7 @@ impl Client {
             metadata: false,
             keeps_unknown: false,
             salvages: false,
+            protobuf: None,
         }
     }
 }
@@ -95,6 +100,12 @@ impl Api {
     /// The same, with placeholders in lists and watches for objects that cannot be decoded.
     pub(crate) fn salvaging(self) -> Api {
         Api { salvages: true, ..self }
+    }
+
+    /// The same, with watches in protobuf if the kind suits it. Their errors include [`Error::needs_json`].
+    pub(crate) fn watching_protobuf(self, managed_fields: ManagedFields) -> Api {
+        let protobuf = Protobuf::new(self.resource.gvk(), managed_fields).filter(|_| !self.metadata);
+        Api { protobuf: protobuf.map(Arc::new), ..self }
     }
 
     /// What is readable of an object that cannot be decoded, if [`Api::salvaging`].
@@ -253,8 +264,14 @@ impl Api {
 
     async fn open(&self, mut call: Call) -> Result<Events, Error> {
         call.repeat = false;
-        let (body, place) = self.client.open(&call).await?;
-        Ok(Events::new(self.clone(), call.path, body, place))
+        let requested = self.protobuf.clone().filter(|protobuf| protobuf.is_wanted());
+        if requested.is_some() {
+            call.accept = protobuf::ACCEPT;
+        }
+        let (response, place) = self.client.open(&call).await?;
+        let media_type = response.headers().get(CONTENT_TYPE).map_or(&[][..], |value| value.as_bytes());
+        let protobuf = requested.filter(|_| media_type.starts_with(Form::Protobuf.media_type().as_bytes()));
+        Ok(Events::new(self.clone(), call.path, response.into_body(), protobuf, place))
     }
 
     /// Makes an object; on a subresource, posts it to the object of its name.

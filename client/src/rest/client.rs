@@ -14,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fairlead_api::body::{self, Form};
 use fairlead_api::json::Unknown;
+use fairlead_api::protobuf::envelope;
 use fairlead_api::status::{Reason, Status};
 use fairlead_http::client::is_unprocessed;
 use fairlead_task::SpawnBoxed as _;
@@ -246,11 +247,11 @@ impl Client {
     }
 
     /// Sends a request whose answer goes on and on. As in client-go, it does not count against the rate.
-    pub(super) async fn open(&self, call: &Call) -> Result<(Incoming, Place), Error> {
+    pub(super) async fn open(&self, call: &Call) -> Result<(Response<Incoming>, Place), Error> {
         self.in_time(call, &Deadline::after(self.shared.request_time_max), || async move {
             let (request, started) = (self.request(call).await?, Instant::now());
             let (response, place) = self.shared.lanes.open(request).await;
-            Ok((self.accepted(call, started, response).await?.into_body(), place))
+            Ok((self.accepted(call, started, response).await?, place))
         })
         .await
     }
@@ -412,7 +413,8 @@ impl Client {
 
 /// What an answer that says no means; one that holds no Status is told in its own words.
 fn refusal(code: StatusCode, headers: &HeaderMap, body: &[u8]) -> Status {
-    let decoded = body::decode(body, Form::Json, None, Unknown::Ignore).ok();
+    let form = if body.starts_with(envelope::MAGIC) { Form::Protobuf } else { Form::Json };
+    let decoded = body::decode(body, form, None, Unknown::Ignore).ok();
     let mut status = decoded.and_then(|body| Status::of_object(&body.object)).unwrap_or_else(|| {
         let reason = match code.as_u16() {
             401 => Reason::Unauthorized,

@@ -37,6 +37,7 @@ mod lanes;
 mod login;
 mod options;
 mod permit;
+mod protobuf;
 mod raw;
 mod resource;
 mod response;
@@ -55,6 +56,8 @@ pub use raw::Chunks;
 pub use resource::Resource;
 pub use watch::{Event, Events, Gap, Watch};
 
+#[cfg(test)]
+mod protobuf_test;
 #[cfg(test)]
 mod rest_test;
 #[cfg(test)]

@@ -43,7 +43,8 @@ impl Client {
     #[fairlead_task::compiled_once]
     pub async fn stream_raw(&self, path: String, query: String, accept: &'static str) -> Result<Chunks, Error> {
         let call = Call { method: Method::GET, path, query, accept, body: None, repeat: false };
-        let (body, place) = self.open(&call).await?;
+        let (response, place) = self.open(&call).await?;
+        let body = response.into_body();
         Ok(Chunks { call, body, _place: place })
     }
 

@@ -7,6 +7,7 @@
 //! Source: client-go `tools/cache/reflector.go`, `rest/watch/decoder.go`.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -24,6 +25,7 @@ use super::api::Api;
 use super::error::{BoxError, Error, chain};
 use super::lanes::Place;
 use super::options::{Selection, WatchOptions};
+use super::protobuf::{Protobuf, take_frame};
 use crate::chance::Backoff;
 
 /// An event's bytes; an object of the store has a few MB at most.
@@ -77,6 +79,8 @@ pub struct Events {
     api: Api,
     path: String,
     body: Incoming,
+    /// `None` for a stream of JSON.
+    protobuf: Option<Arc<Protobuf>>,
     buffer: BytesMut,
     /// So far there is no line end in the buffer.
     searched: usize,
@@ -84,8 +88,8 @@ pub struct Events {
 }
 
 impl Events {
-    pub(super) fn new(api: Api, path: String, body: Incoming, place: Place) -> Events {
-        Events { api, path, body, buffer: BytesMut::new(), searched: 0, _place: place }
+    pub(super) fn new(api: Api, path: String, body: Incoming, protobuf: Option<Arc<Protobuf>>, place: Place) -> Events {
+        Events { api, path, body, protobuf, buffer: BytesMut::new(), searched: 0, _place: place }
     }
 
     /// The next change; `None` when the server has ended the stream.
@@ -101,8 +105,8 @@ impl Events {
         // Megabytes may be buffered. Decoding them without a break would starve the tasks that answer pings and renew Leases.
         tokio::task::coop::consume_budget().await;
         loop {
-            if let Some(line) = self.line() {
-                return Some(self.event(&line));
+            if let Some(event) = self.buffered_event() {
+                return Some(event);
             }
             if self.buffer.len() > EVENT_BYTES_MAX {
                 return Some(Err(self.unreadable("a watch event exceeds the size limit")));
@@ -131,6 +135,14 @@ impl Events {
                 Err(_) => {}
             }
         }
+    }
+
+    fn buffered_event(&mut self) -> Option<Result<Event, Error>> {
+        let Some(protobuf) = &self.protobuf else { return self.line().map(|line| self.event(&line)) };
+        Some(match protobuf.decode(&take_frame(&mut self.buffer)?) {
+            Ok((word, object)) => self.of_type(word, object),
+            Err(error) => Err(self.unreadable(error)),
+        })
     }
 
     fn line(&mut self) -> Option<BytesMut> {
@@ -163,7 +175,11 @@ impl Events {
                 (word.to_owned().into(), object.map_err(|error| self.unreadable(error))?)
             }
         };
-        match word.as_ref() {
+        self.of_type(&word, object)
+    }
+
+    fn of_type(&self, word: &str, object: Object) -> Result<Event, Error> {
+        match word {
             "ADDED" => Ok(Event::Added(object)),
             "MODIFIED" => Ok(Event::Modified(object)),
             "DELETED" => Ok(Event::Deleted(object)),
@@ -346,6 +362,9 @@ impl Watch {
 
     fn failed(&mut self, error: Error) -> Result<(), Gap> {
         self.stream = None;
+        if error.needs_json() {
+            return Ok(());
+        }
         if error.is_expired() {
             return Err(Gap::Expired { after: self.after.clone() });
         }

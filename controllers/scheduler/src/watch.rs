@@ -2,6 +2,7 @@
 //!
 //! There are no informers: bound pods and nodes are kept only in their compact form.
 
+use fairlead_api::protobuf::ManagedFields;
 use fairlead_client::cache::{Change, Reflector};
 use fairlead_client::cause::Trigger;
 use fairlead_client::rest::{Client, Event, Selection};
@@ -55,7 +56,7 @@ impl Watches<'_> {
     fn add<K: ResourceKind>(&mut self, apply: Apply) {
         let fields = if K::KIND == "Pod" { "status.phase!=Succeeded,status.phase!=Failed" } else { "" };
         let selection = Selection { fields: fields.to_owned(), ..Selection::default() };
-        self.spawn(Reflector::new(self.client.api(&resource::<K>()), selection), apply);
+        self.spawn(Reflector::decoding(self.client.api(&resource::<K>()), selection, ManagedFields::Skip), apply);
     }
 
     fn spawn(&mut self, mut reflector: Reflector, apply: Apply) {

@@ -1,12 +1,14 @@
-//! Structs that a thread has decoded lately, by their text. The pods of a workload, and the revisions of a pod, repeat most of theirs.
+//! Structs that a thread has decoded lately, by their text in JSON or protobuf.
+//! The pods of a workload, and the revisions of a pod, repeat most of theirs.
 //!
-//! A text is kept when it is seen for the second time. For each type, at most [`KEPT_MAX`] texts of [`TEXT_BYTES_MAX`] are kept.
+//! A text is kept when it is seen for the second time. For each type and format, at most [`KEPT_MAX`] texts of [`TEXT_BYTES_MAX`] are kept.
 
 use std::cell::RefCell;
 use std::hash::BuildHasher as _;
 
 use rustc_hash::{FxBuildHasher, FxHashMap};
 
+use crate::body::Form;
 use crate::object::Map;
 use crate::schema::TypeId;
 
@@ -14,7 +16,7 @@ const KEPT_MAX: usize = 8;
 const TEXT_BYTES_MAX: usize = 2048;
 
 thread_local! {
-    static BY_TYPE: RefCell<FxHashMap<TypeId, Repeats>> = RefCell::default();
+    static BY_TYPE: RefCell<FxHashMap<(TypeId, Form), Repeats>> = RefCell::default();
 }
 
 /// In both lists, the latest is first.
@@ -22,27 +24,27 @@ thread_local! {
 struct Repeats {
     /// Hashes of texts.
     seen_once: [u64; KEPT_MAX],
-    kept: Vec<(Box<str>, Map)>,
+    kept: Vec<(Box<[u8]>, Map)>,
 }
 
-/// The struct that `rest` begins with, and the length of its text. No JSON object is the beginning of another.
-pub(super) fn find(ty: TypeId, rest: &str) -> Option<(Map, usize)> {
+/// The struct whose text `matches`, and the length of that text.
+pub(crate) fn find(ty: TypeId, form: Form, matches: impl Fn(&[u8]) -> bool) -> Option<(Map, usize)> {
     BY_TYPE.with_borrow_mut(|by_type| {
-        let kept = &mut by_type.get_mut(&ty)?.kept;
-        let at = kept.iter().position(|(text, _)| rest.starts_with(&**text))?;
+        let kept = &mut by_type.get_mut(&(ty, form))?.kept;
+        let at = kept.iter().position(|(text, _)| matches(text))?;
         kept[..=at].rotate_right(1);
         Some((kept[0].1.clone(), kept[0].0.len()))
     })
 }
 
 /// Records that `text` decodes to `fields`, without any problem.
-pub(super) fn record(ty: TypeId, text: &str, fields: &mut Map) {
+pub(crate) fn record(ty: TypeId, form: Form, text: &[u8], fields: &mut Map) {
     if text.len() > TEXT_BYTES_MAX || fields.is_empty() {
         return;
     }
     let hash = FxBuildHasher.hash_one(text);
     BY_TYPE.with_borrow_mut(|by_type| {
-        let Repeats { seen_once, kept } = by_type.entry(ty).or_default();
+        let Repeats { seen_once, kept } = by_type.entry((ty, form)).or_default();
         if seen_once.contains(&hash) {
             fields.share();
             kept.truncate(KEPT_MAX - 1);
