@@ -132,6 +132,7 @@ impl Damaged {
 fn bisect<'a>(seek: &dyn Fn(&[u8]) -> DBRawIterator<'a>, after: &[u8], before: &[u8]) -> Option<DBRawIterator<'a>> {
     // Bit by bit, the highest key from which a seek fails.
     let mut probe = vec![0; after.len().max(before.len()).min(SEARCH_BYTES_MAX) + 8];
+    let mut lowest_beyond = Vec::new();
     for (at, bit) in (0..probe.len()).flat_map(|at| (0..8).rev().map(move |bit| (at, 1 << bit))) {
         probe[at] |= bit;
         if probe.as_slice() >= before {
@@ -142,11 +143,14 @@ fn bisect<'a>(seek: &dyn Fn(&[u8]) -> DBRawIterator<'a>, after: &[u8], before: &
                 return Some(rows);
             }
             if rows.status().is_ok() {
+                lowest_beyond.clone_from(&probe);
                 probe[at] ^= bit;
             }
         }
     }
-    None
+    // The index may separate the blocks by a prefix of the row, and then only probes without the padding lie between the two.
+    let shorter = (1..lowest_beyond.len()).rev().map(|length| &lowest_beyond[..length]);
+    shorter.take_while(|probe| *probe > after).map(seek).find(|rows| rows.key().is_some_and(|key| key < before))
 }
 
 /// Ascending keys above `key`, at growing distances.

@@ -38,6 +38,8 @@ use super::{Batch, Direction, Engine, Error, Family, Op, Seek, SharedSnapshot, S
 
 /// Wishes of [`Engine::compact_soon`] that wait; further ones are dropped, for they are advice.
 const WISHES_MAX: usize = 64;
+/// The most that a write batch adds to an operation: its type, its family and two lengths.
+const OP_BYTES: usize = 12;
 
 /// What a machine gives to the engine.
 #[derive(Clone, Debug)]
@@ -157,6 +159,12 @@ impl RocksEngine {
         }
     }
 
+    fn multi_get(&self, family: Family, keys: &[Bytes], options: &ReadOptions) -> Result<Vec<Option<Bytes>>, Error> {
+        let found = self.db.batched_multi_get_cf_opt(self.family(family), keys, false, options);
+        let copied = found.into_iter().map(|value| value.map(|value| value.map(|v| Bytes::copy_from_slice(&v))));
+        copied.collect::<Result<_, _>>().map_err(|e| self.folder.read_error("multi-get", e))
+    }
+
     fn freeze(&self) -> RocksSnapshot<'_> {
         let _hold = self.holds.take();
         let snapshot = self.db.snapshot();
@@ -195,9 +203,7 @@ impl Engine for RocksEngine {
     }
 
     fn get_many(&self, family: Family, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>, Error> {
-        let found = self.db.batched_multi_get_cf(self.family(family), keys, false);
-        let copied = found.into_iter().map(|value| value.map(|value| value.map(|v| Bytes::copy_from_slice(&v))));
-        copied.collect::<Result<_, _>>().map_err(|e| self.folder.read_error("multi-get", e))
+        self.multi_get(family, keys, &ReadOptions::default())
     }
 
     fn write(&self, batch: Batch) -> Result<(), Error> {
@@ -206,7 +212,11 @@ impl Engine for RocksEngine {
 
     fn write_borrowed(&self, batch: &Batch) -> Result<(), Error> {
         let handles = Family::ALL.map(|family| self.family(family));
-        let mut out = WriteBatch::default();
+        let bytes = batch.ops.iter().map(|op| match op {
+            Op::Put(_, first, second) | Op::DeleteRange(_, first, second) => OP_BYTES + first.len() + second.len(),
+            Op::Delete(_, key) => OP_BYTES + key.len(),
+        });
+        let mut out = WriteBatch::with_capacity_bytes(bytes.sum());
         for op in &batch.ops {
             match op {
                 Op::Put(family, key, value) => out.put_cf(handles[*family as usize], key, value),
@@ -397,9 +407,7 @@ impl Snapshot for RocksSnapshot<'_> {
     }
 
     fn get_many(&self, family: Family, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>, Error> {
-        let found = self.db.batched_multi_get_cf_opt(handle(self.db, family), keys, false, &self.get_options);
-        let copied = found.into_iter().map(|value| value.map(|value| value.map(|v| Bytes::copy_from_slice(&v))));
-        copied.collect::<Result<_, _>>().map_err(|e| self.folder.read_error("multi-get", e))
+        self.engine.multi_get(family, keys, &self.get_options)
     }
 
     fn seeker(&self, family: Family) -> Box<Seek<'_>> {

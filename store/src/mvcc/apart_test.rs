@@ -10,7 +10,7 @@ use fairlead_proto::served::etcdserverpb::range_request::{SortOrder, SortTarget}
 use super::compact::{self, Step, run_to_end};
 use super::compact_test::record;
 use super::consistency_test::{check, rows_of};
-use super::{Config, Group, Mvcc, Writer, inline_values, rebuild};
+use super::{Config, Group, Mvcc, View, Writer, inline_values, rebuild, rebuild_without};
 use crate::engine::mem::MemEngine;
 use crate::engine::{Batch, Engine, Family, schema};
 use crate::snapshot_file::{self, Header, Scope};
@@ -104,6 +104,17 @@ fn large_value_is_stored_once_and_moved_only_if_it_outlives_a_compaction() {
     store.delete_all();
     store.compact();
     assert!((1..=4).all(|byte| store.copies(byte).is_empty()));
+}
+
+#[test]
+fn compaction_keeps_a_large_value_whose_keys_row_does_not_decode() {
+    let (mut store, mut batch) = (Store::new(5), Batch::default());
+    store.put("a", 1);
+    store.put("b", 2);
+    batch.put(Family::Latest, schema::key(b"a"), "damaged");
+    store.engine.write(batch).unwrap();
+    store.compact();
+    assert_eq!(store.copies(1), [Family::Base]);
 }
 
 #[test]
@@ -248,9 +259,11 @@ fn rebuild_takes_a_lost_value_from_a_backup_of_the_same_version_only() {
         let whole = store.range(&all(0)).kvs;
         store.lose(lost, lost + 1);
         let missing = inline_values(&*store.engine, with_backup.then_some(&*backup.engine)).unwrap();
-        let into = Arc::new(MemEngine::new());
-        let rebuilt = rebuild(&*store.engine, None, &*into).unwrap();
-        assert_eq!((missing, rebuilt.without_value.len(), rebuilt.keys), (2 - keys, 2 - keys, keys as i64));
+        let (with_stand_ins, into) = (MemEngine::new(), Arc::new(MemEngine::new()));
+        let rebuilt = rebuild(&*store.engine, None, &with_stand_ins).unwrap();
+        let lost = rebuilt.lost_values.remaining(&View::at(&*with_stand_ins.snapshot())).unwrap();
+        assert_eq!((missing, lost.len(), rebuilt.keys), (2 - keys, 2 - keys, 2));
+        rebuild_without(&with_stand_ins, &lost, &*into).unwrap();
         let kept = Store::open(into).range(&all(0)).kvs;
         assert!(kept.len() == keys && kept.iter().all(|kv| whole.contains(kv)));
     }

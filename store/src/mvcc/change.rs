@@ -171,6 +171,9 @@ impl Group<'_> {
         } else {
             doomed.iter().for_each(|gone| self.group.batch.delete(Family::Latest, schema::key(&gone.key)));
         }
+        // Growing these step by step would touch twice the memory. The group's own records follow the tombstones.
+        self.group.batch.ops.reserve(2 * doomed.len() + POINT_DELETES_MAX);
+        self.group.open.reserve(doomed.len());
         let mut removed = Vec::with_capacity(doomed.len());
         for gone in doomed {
             removed.push(gone.kv.clone().filter(|_| with_kv));

@@ -166,8 +166,13 @@ impl Compactor {
         let metrics = self.shared.config.metrics.clone();
         let mut begun = None;
         loop {
-            if self.shared.fences_wanted.swap(false, Ordering::AcqRel) && !self.blocking(build_fences).await? {
-                self.shared.fences_wanted.store(true, Ordering::Release);
+            if self.shared.fences_wanted.swap(false, Ordering::AcqRel) {
+                match self.blocking(build_fences).await {
+                    Ok(true) => {}
+                    Ok(false) => self.shared.fences_wanted.store(true, Ordering::Release),
+                    // Counts do without them, and the engine reports its damage.
+                    Err(error) => tracing::warn!(%error, "mvcc: failed to build the index for counts"),
+                }
             }
             let step_begun = Instant::now();
             let pause = match self.blocking(step).await {

@@ -1,13 +1,15 @@
 //! Counts: how many keys of a range exist at a revision, by the cheapest way that is right.
 //!
 //! A page of a pinned list knows from the page before; else fences tell what is there now, corrected by the events between
-//! their revision and the one asked for; else the range is walked, and fences are asked for if it was long.
+//! their revision and the one asked for, or by walking the parts whose keys have changed;
+//! else the range is walked, and fences are asked for if it was long.
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use super::compact::STEP_BYTES_MAX;
 use super::error::Error;
 use super::events::read_change;
 use super::fence::{Fenced, Fences, count_change};
@@ -23,8 +25,8 @@ const REMAINING_MAX: usize = 256;
 const WORTH_FENCES_KEYS: i64 = 2048;
 /// Reading this much of History takes about as long as walking over one key.
 const BYTES_PER_KEY_WALKED: i64 = 256;
-/// Revisions that new fences are brought forward by; further behind, they are built again.
-const CATCH_UP_REVISIONS_MAX: i64 = 100_000;
+/// How often new fences are brought forward beside apply. Each round is shorter than the one before.
+const CATCH_UP_ROUNDS: usize = 3;
 
 /// What is left of lists under way: (revision, range) → count. A page's answer is the next page's question.
 #[derive(Default)]
@@ -62,7 +64,24 @@ pub(crate) struct Counting<'a> {
     pub fenced: Option<&'a (i64, Arc<Fenced>)>,
 }
 
-/// Builds fences and puts them in place, caught up with apply. `false` where apply was too far ahead: try again.
+impl Shared {
+    fn request_fences(&self) {
+        self.fences_wanted.store(true, Ordering::Release);
+        self.work_due.notify_one();
+    }
+
+    /// Counts changes that were applied without fences. Once there are as many as `keys`, a walk over the keys costs little
+    /// beside them, so the fences are built before a count needs them.
+    pub(super) fn applied_without_fences(&self, changes: usize, keys: i64) {
+        let all = self.unfenced_changes.fetch_add(changes as i64, Ordering::Relaxed) + changes as i64;
+        if (WORTH_FENCES_KEYS..=all).contains(&keys) {
+            self.unfenced_changes.store(0, Ordering::Relaxed);
+            self.request_fences();
+        }
+    }
+}
+
+/// Builds fences and puts them in place, caught up with apply. `false` where a compaction came between: try again.
 pub(crate) fn build_fences(shared: &Shared) -> Result<bool, Error> {
     let published = shared.published();
     let engine = published.engine.clone();
@@ -72,10 +91,13 @@ pub(crate) fn build_fences(shared: &Shared) -> Result<bool, Error> {
     drop(published);
     let (mut fences, mut at) = {
         let snapshot = engine.snapshot();
-        (Fences::build(&*snapshot, shared.config.fence_keys_max)?, View::at(&*snapshot).revision())
+        let revision = View::at(&*snapshot).revision();
+        (Fences::build(&*snapshot, revision, shared.config.fence_keys_max)?, revision)
     };
     // Most of the way beside apply, the rest while it cannot write.
-    catch_up(&mut fences, &mut at, &*engine)?;
+    for _ in 0..CATCH_UP_ROUNDS {
+        catch_up(&mut fences, &mut at, &*engine)?;
+    }
     let _gate = shared.gate.lock().unwrap_or_else(PoisonError::into_inner);
     if !catch_up(&mut fences, &mut at, &*engine)? {
         return Ok(false);
@@ -88,16 +110,20 @@ pub(crate) fn build_fences(shared: &Shared) -> Result<bool, Error> {
     Ok(true)
 }
 
-/// Applies what has changed since `at`; `false` where that is too much, or compacted.
+/// Applies what has changed since `at`; `false` where that is compacted.
 fn catch_up(fences: &mut Fences, at: &mut i64, engine: &dyn Engine) -> Result<bool, Error> {
     let snapshot = engine.snapshot();
     let view = View::at(&*snapshot);
     let now = view.revision();
-    if now - *at > CATCH_UP_REVISIONS_MAX || *at + 1 < view.compact_revision() {
+    if *at + 1 < view.compact_revision() {
         return Ok(false);
     }
-    let events = view.events(*at + 1, usize::MAX, usize::MAX)?;
-    fences.apply(events.iter().flat_map(|revision| &revision.events), || &*snapshot)?;
+    let (mut touched, mut next) = (Vec::new(), *at + 1);
+    while let page @ [.., last] = &view.events(next, usize::MAX, STEP_BYTES_MAX)?[..] {
+        fences.count_events(page, &mut touched);
+        next = last.revision + 1;
+    }
+    fences.rebalance(&touched, || &*snapshot)?;
     *at = now;
     Ok(true)
 }
@@ -124,8 +150,7 @@ impl View<'_> {
         let Some((valid_through, fenced)) = counting.fenced else {
             let count = self.walk(range, at)?;
             if count >= WORTH_FENCES_KEYS {
-                counting.shared.fences_wanted.store(true, Ordering::Release);
-                counting.shared.work_due.notify_one();
+                counting.shared.request_fences();
             }
             return Ok(count);
         };
@@ -140,15 +165,15 @@ impl View<'_> {
         if at >= valid_through {
             return Ok(then + self.changed(range, valid_through, at)?);
         }
-        // Further back than the range is long, walking it is cheaper. So it is if the events are large.
-        let keys = then.max(WORTH_FENCES_KEYS);
+        // Further back than the changed parts are long, walking them is cheaper. So it is if the events are large.
+        let (parts, keys) = fences.changed_after(range, at);
         if valid_through - at <= keys
             && let Some(by) =
                 self.changed_within(range, at, valid_through, keys.saturating_mul(BYTES_PER_KEY_WALKED))?
         {
             return Ok(then - by);
         }
-        self.walk(range, at)
+        parts.iter().try_fold(then, |count, part| Ok(count + self.walk(part, at)? - fences.count(part, scan)?))
     }
 
     /// By how much the number of keys of `range` changed after `from` up to `to`.
@@ -179,5 +204,51 @@ impl View<'_> {
             stop_at_error(&mut result, step)
         })?;
         result.map(|()| (bytes_left >= 0).then_some(by))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_proto::served::etcdserverpb as pb;
+
+    use super::*;
+    use crate::engine::mem::MemEngine;
+    use crate::mvcc::{Config, Mvcc, Writer};
+
+    const ALL: KeyRange = KeyRange::Span(bytes::Bytes::new(), None);
+
+    fn put(writer: &mut Writer, numbers: impl Iterator<Item = i64>) {
+        let mut group = writer.begin();
+        for number in numbers {
+            let request = pb::PutRequest { key: format!("{number:05}").into(), ..Default::default() };
+            group.put(&request, &|_| true).unwrap().unwrap();
+        }
+        group.commit().unwrap();
+    }
+
+    #[test]
+    fn fences_are_requested_after_as_many_changes_as_there_are_keys() {
+        let engine = Arc::new(MemEngine::new());
+        for _start in 0..2 {
+            let (mvcc, mut writer) = Mvcc::open(engine.clone(), Config::default()).unwrap();
+            put(&mut writer, 1..WORTH_FENCES_KEYS);
+            assert!(!mvcc.shared.fences_wanted.load(Ordering::Acquire));
+            put(&mut writer, 0..1);
+            assert!(mvcc.shared.fences_wanted.load(Ordering::Acquire));
+        }
+    }
+
+    #[test]
+    fn an_old_count_walks_only_where_keys_have_come_or_gone() {
+        let (mvcc, mut writer) = Mvcc::open(Arc::new(MemEngine::new()), Config::default()).unwrap();
+        put(&mut writer, (0..4_000).step_by(2));
+        assert!(build_fences(&mvcc.shared).unwrap());
+        let then = writer.revision();
+        put(&mut writer, (0..4_000).step_by(2).chain([601, 3_001]));
+        let (parts, keys) = mvcc.shared.published().fenced.as_ref().unwrap().fences.changed_after(&ALL, then);
+        assert_eq!((parts.len(), keys), (2, 2 * 257));
+        for (at, count) in [(then - 1, 1_999), (then, 2_000), (writer.revision() - 1, 2_001)] {
+            assert_eq!(mvcc.read(|view| view.count_keys(&ALL, at)).unwrap(), count);
+        }
     }
 }

@@ -5,8 +5,8 @@
 //! fence   "" : 4  │ e : 3 │ h : 5     │ m : …        a count = fences between + two short scans at the ends
 //! ```
 //! Every page of a Kubernetes list asks how many keys are left; walking them costs 60 ms at 100 k keys. A fence stands about
-//! every `fence_keys_max` keys: a byte or two of memory a key. They are built when first missed, by the store's background
-//! service, and kept by apply from then on.
+//! every `fence_keys_max` keys: a byte or two of memory a key. They are built by the store's background service, when first
+//! missed or once the member has applied as many changes as it has keys, and kept by apply from then on.
 //! Promises: published fences never change (apply changes copies of the chunks it touches), and say up to which revision they
 //! hold; a reader corrects them by the few events up to its snapshot, or back to an older revision.
 //! Does not: outlive the process, or count within a fence.
@@ -20,7 +20,7 @@ use bytes::Bytes;
 use super::error::Error;
 use super::key_range::KeyRange;
 use crate::engine::{self, Direction, Family, Snapshot, schema};
-use crate::watch::{Event, Kind};
+use crate::watch::{Kind, RevisionEvents};
 
 /// Fences that are copied together when one of them changes.
 const CHUNK_FENCES_MAX: usize = 256;
@@ -61,6 +61,8 @@ struct Chunk {
     starts: Arc<Vec<Bytes>>,
     /// Keys from each fence to the next.
     counts: Vec<i64>,
+    /// For each fence, a revision after which none of its keys has come or gone.
+    steady_since: Vec<i64>,
     total: i64,
 }
 
@@ -68,29 +70,26 @@ struct Chunk {
 type At = (usize, usize);
 
 impl Fences {
-    /// Fences over everything in `snapshot`, `keys_max` keys apart at most.
-    pub(crate) fn build(snapshot: &dyn Snapshot, keys_max: usize) -> Result<Fences, engine::Error> {
+    /// Fences over everything in `snapshot`, which is at `revision`, `keys_max` keys apart at most.
+    pub(crate) fn build(snapshot: &dyn Snapshot, revision: i64, keys_max: usize) -> Result<Fences, engine::Error> {
         let everything = KeyRange::Span(Bytes::new(), None);
         let spans = spans(snapshot, &everything, Bytes::new(), keys_max)?;
-        let mut fences = Fences { chunks: Vec::new(), keys_max };
-        fences.chunks.extend(spans.chunks(CHUNK_FENCES_MAX / 2).map(|spans| Arc::new(Chunk::of(spans))));
-        Ok(fences)
+        let (starts, counts): (Vec<Bytes>, Vec<i64>) = spans.into_iter().unzip();
+        Ok(Fences { chunks: chunks_of(&starts, &counts, &vec![revision; counts.len()]), keys_max })
     }
 
-    /// Keys have come and gone.
-    /// `snapshot` is of the state after them.
-    pub(crate) fn apply<'e, 's, S: Deref<Target = dyn Snapshot + 's>>(
-        &mut self,
-        events: impl Iterator<Item = &'e Event>,
-        snapshot: impl FnOnce() -> S,
-    ) -> Result<(), engine::Error> {
-        let mut touched: Vec<Bytes> = Vec::new();
-        for event in events {
+    /// Counts the keys that have come and gone, and adds their fences to `touched`, for [`Fences::rebalance`].
+    pub(crate) fn count_events(&mut self, revisions: &[RevisionEvents], touched: &mut Vec<Bytes>) {
+        let mut last = None;
+        for (revision, event) in revisions.iter().flat_map(|of| of.events.iter().map(|event| (of.revision, event))) {
             let Some(by) = count_change(event.kind) else { continue };
-            let (chunk, place) = self.locate(&event.key);
+            // The keys of a deleted range come in order.
+            let at = last.filter(|at| self.holds(*at, &event.key)).unwrap_or_else(|| self.locate(&event.key));
+            let (chunk, place) = *last.insert(at);
             let chunk = Arc::make_mut(&mut self.chunks[chunk]);
             chunk.counts[place] += by;
             chunk.total += by;
+            chunk.steady_since[place] = revision;
             let start = &chunk.starts[place];
             if touched.last() != Some(start) {
                 touched.push(start.clone());
@@ -98,6 +97,14 @@ impl Fences {
         }
         touched.sort_unstable();
         touched.dedup();
+    }
+
+    /// Splits and joins the `touched` fences. `snapshot` is of the state after the counted events.
+    pub(crate) fn rebalance<'s, S: Deref<Target = dyn Snapshot + 's>>(
+        &mut self,
+        touched: &[Bytes],
+        snapshot: impl FnOnce() -> S,
+    ) -> Result<(), engine::Error> {
         let crowded: Vec<&Bytes> = touched.iter().filter(|start| self.count_at(start) > self.most()).collect();
         if !crowded.is_empty() {
             let snapshot = snapshot();
@@ -132,10 +139,32 @@ impl Fences {
         if let Some(after_first) = after_first {
             count += self.sum(after_first, last);
         }
-        if let Some(last) = last {
+        if let Some(last) = last.filter(|last| Some(self.start(*last)) != to.as_ref()) {
             count += scan(&KeyRange::Span(self.start(last).clone(), to.clone()))?;
         }
         Ok(count)
+    }
+
+    /// The parts of `range` in which keys may have come or gone after `revision`, and about how many keys they have.
+    pub(crate) fn changed_after(&self, range: &KeyRange, revision: i64) -> (Vec<KeyRange>, i64) {
+        let KeyRange::Span(from, to) = range else { return (vec![range.clone()], 1) };
+        let (mut parts, mut keys, mut open) = (Vec::new(), 0, None);
+        let fences = std::iter::successors(Some(self.locate(from)), |at| self.next(*at));
+        for at in fences.take_while(|at| to.as_ref().is_none_or(|to| self.start(*at) < to)) {
+            let chunk = &self.chunks[at.0];
+            if chunk.steady_since[at.1] > revision {
+                open.get_or_insert_with(|| self.start(at).max(from).clone());
+                keys += chunk.counts[at.1];
+            } else if let Some(start) = open.take() {
+                parts.push(KeyRange::Span(start, Some(self.start(at).clone())));
+            }
+        }
+        parts.extend(open.map(|start| KeyRange::Span(start, to.clone())));
+        (parts, keys)
+    }
+
+    fn holds(&self, at: At, key: &[u8]) -> bool {
+        self.start(at) <= key && self.next(at).is_none_or(|next| self.start(next) > key)
     }
 
     fn most(&self) -> i64 {
@@ -191,11 +220,11 @@ impl Fences {
         );
         let (starts, counts): (Vec<Bytes>, Vec<i64>) = spans.into_iter().unzip();
         Arc::make_mut(&mut chunk.starts).splice(at.1..=at.1, starts);
+        let steady_since = std::iter::repeat_n(chunk.steady_since[at.1], counts.len());
+        chunk.steady_since.splice(at.1..=at.1, steady_since);
         chunk.counts.splice(at.1..=at.1, counts);
         if chunk.starts.len() > CHUNK_FENCES_MAX {
-            let all: Vec<(Bytes, i64)> = chunk.starts.iter().cloned().zip(chunk.counts.iter().copied()).collect();
-            let parts: Vec<Arc<Chunk>> =
-                all.chunks(CHUNK_FENCES_MAX / 2).map(|spans| Arc::new(Chunk::of(spans))).collect();
+            let parts = chunks_of(&chunk.starts, &chunk.counts, &chunk.steady_since);
             self.chunks.splice(at.0..=at.0, parts);
         }
         Ok(())
@@ -215,22 +244,31 @@ impl Fences {
         let from = Arc::make_mut(&mut self.chunks[chunk]);
         Arc::make_mut(&mut from.starts).remove(place);
         from.counts.remove(place);
+        let steady_since = from.steady_since.remove(place);
         from.total -= count;
         let is_empty = from.starts.is_empty();
         let to = Arc::make_mut(&mut self.chunks[before.0]);
         to.counts[before.1] += count;
         to.total += count;
+        to.steady_since[before.1] = steady_since.max(to.steady_since[before.1]);
         if is_empty {
             self.chunks.remove(chunk);
         }
     }
 }
 
-impl Chunk {
-    fn of(spans: &[(Bytes, i64)]) -> Chunk {
-        let (starts, counts): (Vec<Bytes>, Vec<i64>) = spans.iter().cloned().unzip();
-        Chunk { starts: Arc::new(starts), total: counts.iter().sum(), counts }
-    }
+/// These fences in chunks that are half full.
+fn chunks_of(starts: &[Bytes], counts: &[i64], steady_since: &[i64]) -> Vec<Arc<Chunk>> {
+    let chunk = |from: usize| {
+        let to = starts.len().min(from + CHUNK_FENCES_MAX / 2);
+        Arc::new(Chunk {
+            starts: Arc::new(starts[from..to].to_vec()),
+            counts: counts[from..to].to_vec(),
+            steady_since: steady_since[from..to].to_vec(),
+            total: counts[from..to].iter().sum(),
+        })
+    };
+    (0..starts.len()).step_by(CHUNK_FENCES_MAX / 2).map(chunk).collect()
 }
 
 /// How an event changes the number of keys.

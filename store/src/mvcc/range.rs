@@ -188,16 +188,27 @@ fn sorted(
     let filter = Filter::of(r);
     let mut count = 0;
     let mut kept: Vec<Unsorted> = Vec::new();
+    let mut keep = |kv: &[u8], value_at: Option<Revision>| {
+        if filter.as_ref().is_none_or(|filter| KeyValue::read(kv).is_some_and(|kv| filter.passes(&kv))) {
+            kept.push(Unsorted { kv: Bytes::copy_from_slice(kv), value_at });
+        }
+        Ok(())
+    };
+    let mut waiting = Waiting::default();
     live.visit(keys, at, Direction::Ascending, &mut |row| {
         count += 1;
-        let fetched = row.fetch(live, order.target == SortTarget::Value)?;
-        let kv = fetched.as_deref().unwrap_or(row.kv);
-        if filter.as_ref().is_none_or(|filter| KeyValue::read(kv).is_some_and(|kv| filter.passes(&kv))) {
-            let value_at = (fetched.is_none() && row.parts != Parts::All).then_some(row.revision);
-            kept.push(Unsorted { kv: fetched.unwrap_or_else(|| Bytes::copy_from_slice(row.kv)), value_at });
+        if row.is_enough(order.target == SortTarget::Value) {
+            keep(row.kv, (row.parts != Parts::All).then_some(row.revision))?;
+        } else {
+            waiting.rows.push(None);
+            waiting.missing.push(row.revision);
+        }
+        if waiting.rows.len() >= RECORDS_TOGETHER_MAX {
+            waiting.fetch(live, &mut |kv| keep(kv, None))?;
         }
         Ok(ControlFlow::Continue(()))
     })?;
+    waiting.fetch(live, &mut |kv| keep(kv, None))?;
     let (kvs, more) = ordered(live, &kept, r, order, limit)?;
     Ok(Ranged { kvs, more, count })
 }
@@ -239,7 +250,7 @@ fn ordered(
     for found in kept {
         read.push((KeyValue::read(&found.kv).ok_or_else(|| Error::undecodable(Family::Latest, &found.kv))?, found));
     }
-    read.sort_by(|(a, _), (b, _)| order.compare(a, b));
+    read.sort_by(|(a, _), (b, _)| order.compare(a, b).then_with(|| a.key.cmp(b.key)));
     let more = limit.is_some_and(|limit| read.len() > limit);
     read.truncate(limit.unwrap_or(usize::MAX));
     let lease_is_read = order.target == SortTarget::Value;

@@ -2,6 +2,8 @@
 
 use std::ops::ControlFlow;
 
+use bytes::Bytes;
+
 use super::apart::record_of_event;
 use super::compact::base_row;
 use super::error::Error;
@@ -9,6 +11,7 @@ use super::export::StoredVersion;
 use super::import::{ImportError, Importer};
 use super::key_row::read_latest;
 use super::live::Parts;
+use super::lost_values::LostValues;
 use super::record::{KeyValue, kv_offset};
 use super::revision::Revision;
 use super::store::read_state;
@@ -25,14 +28,12 @@ pub(crate) struct Rebuilt {
     pub keys: i64,
     /// By the state's own count, if it has one.
     pub keys_expected: Option<i64>,
-    /// The first [`KEYS_NAMED_MAX`] of the keys whose value is lost.
-    pub without_value: Vec<Vec<u8>>,
+    /// They count among `keys`.
+    pub lost_values: LostValues,
 }
 
-const KEYS_NAMED_MAX: usize = 100;
-
 /// Puts each value that is apart into its key's row, from `rows` or from the same version in `backup`. Returns how many are
-/// in neither: [`rebuild`] leaves their keys out.
+/// in neither: [`rebuild`] gives their keys a stand-in.
 pub(crate) fn inline_values(rows: &dyn Engine, backup: Option<&dyn Engine>) -> Result<usize, ImportError> {
     let mut missing = 0;
     scan(rows, Family::Latest, b"", &mut |row, value| {
@@ -68,7 +69,7 @@ pub(crate) fn rebuild(
     into: &dyn Engine,
 ) -> Result<Rebuilt, ImportError> {
     let state = read_state(|key| rows.get(Family::Meta, key))?;
-    let (mut revision, mut keys, mut without_value) = (state.revision, 0, Vec::new());
+    let (mut revision, mut keys, mut lost_values) = (state.revision, 0, LostValues::new());
     if let Some(from) = history_from {
         let uncompacted = schema::revision(state.compaction.revision.max(0) + 1, 0);
         scan(rows, Family::History, from.max(&uncompacted), &mut |row, value| {
@@ -83,13 +84,11 @@ pub(crate) fn rebuild(
     scan(rows, Family::Latest, b"", &mut |row, value| {
         let (found, mut batch) = (read_latest(row, value)?, Batch::default());
         revision = revision.max(found.revision.main);
-        if found.parts != Parts::All {
-            if without_value.len() < KEYS_NAMED_MAX {
-                without_value.push(found.key.to_vec());
-            }
-            return Ok(());
-        }
-        batch.put(Family::Base, schema::revision(found.revision.main, found.revision.sub).to_vec(), found.kv.to_vec());
+        let record = match found.parts {
+            Parts::All => Bytes::copy_from_slice(found.kv),
+            _ => lost_values.insert(found.read()?),
+        };
+        batch.put(Family::Base, base_row(found.revision), record);
         keys += 1;
         Ok(rows.write(batch)?)
     })?;
@@ -99,7 +98,16 @@ pub(crate) fn rebuild(
         importer.push(StoredVersion { revision, tombstone: false, record })
     })?;
     importer.finish()?;
-    Ok(Rebuilt { revision, is_ahead: revision > state.revision, keys, keys_expected: state.keys, without_value })
+    Ok(Rebuilt { revision, is_ahead: revision > state.revision, keys, keys_expected: state.keys, lost_values })
+}
+
+/// Like [`rebuild`], for undamaged `rows`, of which `keys` are left out.
+pub(crate) fn rebuild_without(rows: &dyn Engine, keys: &[Bytes], into: &dyn Engine) -> Result<(), ImportError> {
+    let mut batch = Batch::default();
+    keys.iter().for_each(|key| batch.delete(Family::Latest, schema::key(key)));
+    rows.write(batch)?;
+    assert_eq!(inline_values(rows, None)?, 0, "undamaged rows have all their values");
+    rebuild(rows, None, into).map(drop)
 }
 
 /// Whether [`rebuild`] finds every change after `revision` in the history.

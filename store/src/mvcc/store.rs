@@ -77,6 +77,8 @@ pub(crate) struct Shared {
     pub work_due: Notify,
     /// Somebody walked a long range to count it.
     pub fences_wanted: AtomicBool,
+    /// Changes that were applied while there were no fences.
+    pub unfenced_changes: AtomicI64,
     pub remaining: Remaining,
     /// The revision below which no row is left.
     pub removed: watch::Sender<i64>,
@@ -155,6 +157,7 @@ impl Mvcc {
             gate: Mutex::new(()),
             work_due: Notify::new(),
             fences_wanted: AtomicBool::new(false),
+            unfenced_changes: AtomicI64::new(0),
             remaining: Remaining::default(),
             removed: watch::Sender::new(removed),
         });

@@ -18,12 +18,13 @@ use bytes::Bytes;
 use fairlead_proto::served::etcdserverpb as pb;
 
 use super::apart::record_of_event;
-use super::compact::{Progress, base_row};
+use super::compact::Progress;
 use super::count::Counting;
 use super::error::Error;
 use super::key_range::KeyRange;
 use super::key_row::{Grave, read_grave, read_latest};
 use super::live::{Live, Row, VisitRow, stop_at_error};
+use super::lookup::rows_at;
 use super::range::{self, Ranged, Spliced};
 use super::record::{KeyValue, kv_offset};
 use super::revision::{Compaction, Revision, State};
@@ -305,8 +306,7 @@ impl Live for View<'_> {
         let base = self.base()?;
         let get = |family, is_in_base: bool| {
             let wanted = revisions.iter().filter(|revision| (revision.main <= base) == is_in_base);
-            let rows: Vec<Bytes> = wanted.map(|revision| base_row(*revision)).collect();
-            if rows.is_empty() { Ok(Vec::new()) } else { self.snapshot.get_many(family, &rows) }.map(Vec::into_iter)
+            rows_at(self.snapshot, family, &wanted.copied().collect::<Vec<_>>()).map(Vec::into_iter)
         };
         let (mut kept, mut events) = (get(Family::Base, true)?, get(Family::History, false)?);
         let mut next = |revision: &Revision| {

@@ -403,14 +403,18 @@ impl<'w> Group<'w> {
     /// Publishes fences that know of the group.
     fn keep_fences(&self, revision: i64) -> Result<(), engine::Error> {
         let published = self.shared.published();
-        let Some(fenced) = &published.fenced else { return Ok(()) };
         let events = || self.group.events.iter().flat_map(|revision| &revision.events);
+        let Some(fenced) = &published.fenced else {
+            self.shared.applied_without_fences(events().count(), self.state().keys.unwrap_or(0));
+            return Ok(());
+        };
         if !events().any(|event| count_change(event.kind).is_some()) {
             fenced.still_valid(revision);
             return Ok(());
         }
-        let mut fences = fenced.fences.clone();
-        fences.apply(events(), || self.engine.snapshot())?;
+        let (mut fences, mut touched) = (fenced.fences.clone(), Vec::new());
+        fences.count_events(&self.group.events, &mut touched);
+        fences.rebalance(&touched, || self.engine.snapshot())?;
         let fenced = Some(Arc::new(Fenced::new(fences, revision)));
         self.shared.update_published(|now| Published { engine: now.engine.clone(), fenced });
         Ok(())

@@ -13,11 +13,13 @@ use crate::apply::meta;
 use crate::backup::{self, Ledger, Written};
 use crate::engine::damaged::{Damaged, Gap};
 use crate::engine::{self, Batch, Direction, Engine, Family, schema};
-use crate::mvcc::{self, Consistency};
+use crate::mvcc::{self, Consistency, LostValues, View};
 use crate::{migration, raft, rocks_engine};
 
 /// Bytes of rows that are copied in one batch.
 const BATCH_BYTES_MAX: usize = 4 << 20;
+/// Keys without a value that are named to the operator.
+const KEYS_NAMED_MAX: usize = 100;
 
 /// What the log can do to a base.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -37,6 +39,8 @@ pub(super) struct Base {
     /// What it lacks, for the operator.
     pub(super) losses: Vec<String>,
     pub(super) keys_lost: i64,
+    /// Keys that are there only for the replay, until [`Base::without_lost_values`].
+    pub(super) lost_values: LostValues,
     pub(super) replay: Replay,
     _directory: TempDir,
 }
@@ -45,7 +49,8 @@ impl Base {
     pub(super) fn empty(scratch: &Path, source: String) -> io::Result<Base> {
         let _directory = tempfile::tempdir_in(scratch)?;
         let engine = raft::open_state(&_directory.path().join("state"), rocks_engine()).map_err(failed)?;
-        Ok(Base { engine, source, losses: Vec::new(), keys_lost: 0, replay: Replay::Exact, _directory })
+        let lost_values = LostValues::new();
+        Ok(Base { engine, source, losses: Vec::new(), keys_lost: 0, lost_values, replay: Replay::Exact, _directory })
     }
 
     pub(super) fn of_backup(scratch: &Path, path: &Path, written: &Written) -> io::Result<Base> {
@@ -77,7 +82,7 @@ impl Base {
         let copy = Base::empty(scratch, "the database".to_owned())?;
         let mut gaps = BTreeMap::new();
         for family in Family::ALL {
-            gaps.insert(family, copy_rows(state, family, &*copy.engine, |_| true)?);
+            gaps.insert(family, copy_rows(state, family, &*copy.engine)?);
         }
         gaps.retain(|_, gaps| !gaps.is_empty());
         if gaps.contains_key(&Family::Meta) {
@@ -93,17 +98,29 @@ impl Base {
             return Err(io::Error::other(doubt.clone()));
         }
         let mut base = Base::rebuilt(scratch, &*copy.engine, &gaps, ledger, accepts_doubt)?;
-        let is_mvcc = |key: &[u8]| {
-            Consistency::RECORDS.contains(&key) || [schema::META_COMPACTED_HASH, schema::META_MIGRATED].contains(&key)
-        };
-        copy_rows(state, Family::Meta, &*base.engine, |key| !is_mvcc(key))?;
-        for family in [Family::Leases, Family::Members, Family::Alarms] {
-            copy_rows(state, family, &*base.engine, |_| true)?;
-        }
+        copy_tables(&*copy.engine, &*base.engine).map_err(failed)?;
         if doubt.is_some() {
             base.doubt();
         }
         Ok(base)
+    }
+
+    /// Leaves out the keys whose lost value the log has not replaced. `revision` is the one after the replay.
+    pub(super) fn without_lost_values(mut self, scratch: &Path, revision: i64) -> io::Result<Base> {
+        if self.lost_values.is_empty() {
+            return Ok(self);
+        }
+        let lost = self.lost_values.remaining(&View::at(&*self.engine.snapshot())).map_err(failed)?;
+        // Also if none remains: the history has the stand-ins.
+        let Base { engine, _directory, .. } = Base::empty(scratch, String::new())?;
+        mvcc::rebuild_without(&*self.engine, &lost, &*engine).map_err(failed)?;
+        copy_tables(&*self.engine, &*engine).map_err(failed)?;
+        self.losses[0] = lost_history(revision);
+        if !lost.is_empty() {
+            let named = lost.iter().take(KEYS_NAMED_MAX).map(|key| format!(", \"{}\"", key.escape_ascii()));
+            self.losses.push(format!("{} keys with unreadable values{}", lost.len(), named.collect::<String>()));
+        }
+        Ok(Base { engine, _directory, keys_lost: self.keys_lost + lost.len() as i64, ..self })
     }
 
     /// Notes that rows may be missing or outdated without its being known which.
@@ -156,11 +173,11 @@ impl Base {
             }
         }
         let rebuilt = mvcc::rebuild(rows, history_from, &*base.engine).map_err(failed)?;
-        base.losses.push(format!("the history before revision {}, as after a compaction", rebuilt.revision));
+        base.losses.push(lost_history(rebuilt.revision));
+        base.lost_values = rebuilt.lost_values;
         base.keys_lost = rebuilt.keys_expected.map_or(unreadable.len() as i64, |all| (all - rebuilt.keys).max(0));
         if base.keys_lost > 0 {
-            let named = rebuilt.without_value.iter().map(|key| format!(", \"{}\"", key.escape_ascii()));
-            let ranges: String = unreadable.iter().map(describe).chain(named).collect();
+            let ranges: String = unreadable.iter().map(describe).collect();
             let count = rebuilt.keys_expected.map_or("some".to_owned(), |all| format!("{} of {all}", base.keys_lost));
             base.lose(format!("{count} keys{ranges}{hint}"));
         }
@@ -175,6 +192,28 @@ impl Base {
         }
         Ok(base)
     }
+}
+
+/// The first loss of a rebuilt base.
+fn lost_history(revision: i64) -> String {
+    format!("the history before revision {revision}, as after a compaction")
+}
+
+/// Copies all that a rebuild of the keys leaves out.
+fn copy_tables(from: &dyn Engine, into: &dyn Engine) -> Result<(), engine::Error> {
+    let is_mvcc = |key: &[u8]| {
+        Consistency::RECORDS.contains(&key) || [schema::META_COMPACTED_HASH, schema::META_MIGRATED].contains(&key)
+    };
+    let mut batch = Batch::default();
+    for family in [Family::Meta, Family::Leases, Family::Members, Family::Alarms] {
+        from.snapshot().scan(family, b"", None, Direction::Ascending, &mut |key, value| {
+            if family != Family::Meta || !is_mvcc(key) {
+                batch.put(family, key.to_vec(), value.to_vec());
+            }
+            ControlFlow::Continue(())
+        })?;
+    }
+    into.write(batch)
 }
 
 /// Copies the live keys that `backup` has within `gaps`, and returns their number.
@@ -207,18 +246,11 @@ fn describe(gap: &Gap) -> String {
     format!(", between {} and {}", key(&gap.after, "the start"), key(&gap.before, "the end"))
 }
 
-fn copy_rows(
-    state: &Damaged,
-    family: Family,
-    into: &dyn Engine,
-    wants: impl Fn(&[u8]) -> bool,
-) -> io::Result<Vec<Gap>> {
+fn copy_rows(state: &Damaged, family: Family, into: &dyn Engine) -> io::Result<Vec<Gap>> {
     let (mut batch, mut bytes) = (Batch::default(), 0);
     let gaps = state.scan(family, &mut |key, value| {
-        if wants(key) {
-            batch.put(family, key.to_vec(), value.to_vec());
-            bytes += key.len() + value.len();
-        }
+        batch.put(family, key.to_vec(), value.to_vec());
+        bytes += key.len() + value.len();
         if bytes >= BATCH_BYTES_MAX {
             bytes = 0;
             into.write(std::mem::take(&mut batch)).map_err(failed)?;

@@ -19,6 +19,7 @@ use crate::log::salvage::after;
 use crate::log::{Entry, LogId};
 use crate::member::Members;
 use crate::migration;
+use crate::mvcc::LostValues;
 
 /// How much a salvage takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -200,17 +201,16 @@ impl Search<'_> {
         let later: Vec<&Entry> =
             log.entries.range(first..end).map(|(_, it)| it).filter(|it| Some(it.id) > applied).collect();
         let unbroken = later.iter().zip(first..).take_while(|(entry, index)| entry.id.index == *index).count();
+        let candidates = if base.replay == Replay::Exact { &later[..unbroken] } else { &[] };
+        let (exact, mut revision) = replay::apply(&base.engine, candidates, &base.lost_values)?;
         let taken = match base.replay {
             Replay::Impossible => 0,
             _ if self.is_best_effort => later.len(),
-            Replay::Approximate => 0,
-            Replay::Exact => unbroken,
+            Replay::Approximate | Replay::Exact => exact,
         };
         if applied.is_none() && taken == 0 && base.replay != Replay::Impossible {
             return Err(io::Error::other("it lacks the first entries"));
         }
-        let exact = if base.replay == Replay::Exact { unbroken } else { 0 };
-        let mut revision = replay::apply(&base.engine, &later[..exact])?;
         let next = later[..taken].last().map_or(first, |entry| after(Some(entry.id)));
         if taken > exact {
             let why = match next - first - taken as u64 {
@@ -221,9 +221,10 @@ impl Search<'_> {
                 "the exact history after revision {revision}: {why}, so later writes may have other revisions and outcomes \
                  than they had; check users and permissions too"
             ));
-            revision = replay::apply(&base.engine, &later[exact..taken])?;
+            (_, revision) = replay::apply(&base.engine, &later[exact..taken], &LostValues::new())?;
         }
         base.source = format!("{} and {taken} log entries", base.source);
+        let base = base.without_lost_values(self.scratch, revision)?;
         Ok(Candidate { base, revision, unapplied: (end - next, later.len() - taken) })
     }
 }

@@ -172,3 +172,43 @@ async fn the_keys_of_a_damaged_block_come_from_a_backup_if_the_history_shows_the
     node.start().await;
     assert_eq!(keys(&node.client(), 0).await.unwrap(), all, "{printed}");
 }
+
+#[tokio::test]
+async fn lost_large_values_cost_no_write_of_the_log_until_one_is_compared() {
+    let mut node = Node::new("http", "--data-dir=d --log-segment-bytes=1MiB");
+    node.start().await;
+    // Each has a block of its own.
+    let values: Vec<_> = (0..5).map(|_| Alphanumeric.sample_string(&mut rand::rng(), 5_000)).collect();
+    let client = node.client();
+    for (at, value) in values.iter().enumerate() {
+        client.put(kv::put(format!("/{at}"), value.clone())).await.unwrap();
+    }
+    compact(&node, 3).await;
+    let put_if = async |key: &str, value: &str| {
+        let compare = pb::Compare {
+            key: key.to_owned().into(),
+            target: pb::compare::CompareTarget::Value.into(),
+            target_union: Some(pb::compare::TargetUnion::Value(value.to_owned().into())),
+            ..Default::default()
+        };
+        let put = pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(kv::put("/compared", "yes"))) };
+        let txn = pb::TxnRequest { compare: vec![compare], success: vec![put], failure: Vec::new() };
+        assert!(client.txn(txn).await.unwrap().succeeded);
+    };
+    client.put(kv::put("/0", "replaced")).await.unwrap();
+    put_if("/0", "replaced").await;
+    client.put(pb::PutRequest { ignore_value: true, ..kv::put("/3", "") }).await.unwrap();
+    let mut expected = keys(&client, 0).await.unwrap();
+    expected.remove(3);
+    put_if("/3", &values[3]).await;
+    node.kill().await;
+    ["entry:0", "block:0"].iter().for_each(|what| damage(&node.path("d/member"), what, &values));
+    let printed = run(&node, "member repair --data-dir=d", 0, "saved revision 10 ").await;
+    assert!(printed.contains("history before revision 10") && !printed.contains("unreadable values"), "{printed}");
+    damage(&node.path("d/member"), "block:3", &values);
+    let printed = run(&node, "member repair --data-dir=d --output=second.db", 0, "saved revision 9 ").await;
+    assert!(printed.contains(r#"1 keys with unreadable values, "/3""#) && printed.contains("from 10 on"), "{printed}");
+    shell(&node, line_with(&printed, "snapshot restore")).await;
+    node.start().await;
+    assert_eq!(keys(&node.client(), 0).await.unwrap(), expected, "{printed}");
+}
