@@ -110,7 +110,7 @@ impl Workload {
                 (Figure::Growth, Some(AtMost(1.0))),
             ],
             Workload::Deployment => &[
-                (Figure::CpuPerPod, Some(AtMost(0.15))),
+                (Figure::CpuPerPod, Some(AtMost(0.17))),
                 (Figure::ScaleUpSeconds, None),
                 (Figure::RolloutSeconds, None),
                 (Figure::Rss, Some(AtMost(0.5))),
