@@ -120,6 +120,8 @@ impl Socket {
     fn switch(self, is_refusing: bool, address: SocketAddrV4) -> io::Result<Socket> {
         match (self, is_refusing) {
             (Socket::Listening(listener), true) => {
+                // A child process has a copy of it until its exec. If that went on listening, the bind would fail.
+                rustix::net::shutdown(&listener, rustix::net::Shutdown::Read)?;
                 drop(listener);
                 let socket = TcpSocket::new_v4()?;
                 socket.set_reuseaddr(true)?;
@@ -298,6 +300,17 @@ mod tests {
         assert!(timeout(HELD_FOR, echo(&mut second)).await.is_err());
         links.heal();
         assert_eq!(second.read_u8().await.unwrap(), 7);
+    }
+
+    #[tokio::test]
+    async fn a_port_refuses_and_listens_again_while_a_copy_of_its_socket_is_open() {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let address = v4(listener.local_addr().unwrap()).unwrap();
+        let _copy = rustix::io::fcntl_dupfd_cloexec(&listener, 0).unwrap();
+        let refusing = Socket::Listening(listener).switch(true, address).unwrap();
+        assert_eq!(TcpStream::connect(address).await.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
+        let listening = refusing.switch(false, address).unwrap();
+        tokio::try_join!(TcpStream::connect(address), listening.accept()).unwrap();
     }
 
     #[tokio::test]
