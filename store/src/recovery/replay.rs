@@ -4,12 +4,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::{Bytes, BytesMut};
 use rand::SeedableRng as _;
 
-use super::failed;
-use crate::apply::{Applier, Command, Proposal, Tables, decode_header};
+use super::base::Base;
+use super::{Salvage, failed};
+use crate::apply::{Applier, Command, Proposal, Tables, decode_header, encode_header};
 use crate::auth::Auth;
-use crate::engine::Engine;
 use crate::lease::Lessor;
 use crate::log::{Entry, LogId};
 use crate::metrics::Metrics;
@@ -17,20 +18,38 @@ use crate::mvcc::{self, LostValues, Mvcc};
 use crate::raft::offline::{Content, content};
 use crate::{member, watch};
 
-/// Stops before an entry that compares one of the `lost` values. Returns the number of applied entries and the revision afterwards.
-pub(super) fn apply(engine: &Arc<dyn Engine>, entries: &[&Entry], lost: &LostValues) -> io::Result<(usize, i64)> {
+/// What a replay has done.
+#[derive(Default)]
+pub(super) struct Replayed {
+    pub(super) entries: usize,
+    /// Transactions that were left out of those entries.
+    pub(super) skipped: u32,
+    /// The revision afterwards.
+    pub(super) revision: i64,
+}
+
+/// Nobody knows the branch of a transaction that compares a lost value. An exact replay stops before its entry; any other skips it.
+pub(super) fn apply(base: &Base, entries: &[&Entry], how: Salvage) -> io::Result<Replayed> {
+    let (engine, mut replayed) = (&base.engine, Replayed::default());
     let (mvcc, writer) = Mvcc::open(Arc::clone(engine), mvcc::Config::default()).map_err(failed)?;
     let tables = Tables::load(&**engine, Lessor::default()).map_err(failed)?;
     let hub = watch::Hub::new(Arc::new(mvcc.clone()), watch::Config::default(), rand::rngs::StdRng::seed_from_u64(0));
     let metrics = Metrics::new(prometheus::Registry::new()).map_err(failed)?;
     let applier = Applier::new(mvcc.clone(), writer, tables, hub, &metrics, Duration::MAX, Box::new(|_, _| {}));
     let mut applier = applier.with_auth(Auth::default(), &**engine).map_err(failed)?;
-    for (applied, entry) in entries.iter().enumerate() {
-        if !lost.is_empty() && compares(entry, lost, &mvcc)? {
-            return Ok((applied, mvcc.revision()));
+    for entry in entries {
+        let mut content = content(entry).map_err(failed)?;
+        if let Content::Commands(commands) = &mut content
+            && !base.lost_values.is_empty()
+        {
+            let skipped = remove_undecidable(commands, &base.lost_values, &mvcc)?;
+            if skipped > 0 && how == Salvage::Exact {
+                break;
+            }
+            replayed.skipped += skipped;
         }
         let (LogId { term, index }, mut applying) = (entry.id, applier.begin());
-        match content(entry).map_err(failed)? {
+        match content {
             Content::Blank => {}
             Content::Commands(commands) => drop(applying.proposals(term, index, commands).map_err(failed)?),
             Content::Membership(seats, record) => {
@@ -40,21 +59,29 @@ pub(super) fn apply(engine: &Arc<dyn Engine>, entries: &[&Entry], lost: &LostVal
             }
         }
         applying.write(term, index, &mut || false).map_err(failed)?;
+        replayed.entries += 1;
     }
-    Ok((entries.len(), mvcc.revision()))
+    Ok(Replayed { revision: mvcc.revision(), ..replayed })
 }
 
-fn compares(entry: &Entry, lost: &LostValues, mvcc: &Mvcc) -> io::Result<bool> {
-    let Content::Commands(mut commands) = content(entry).map_err(failed)? else { return Ok(false) };
-    let (_, count) = decode_header(&mut commands).map_err(failed)?;
+/// Removes the transactions that compare a `lost` value from an entry's `commands`, and returns their number.
+fn remove_undecidable(commands: &mut Bytes, lost: &LostValues, mvcc: &Mvcc) -> io::Result<u32> {
+    let (id, count) = decode_header(commands).map_err(failed)?;
+    let (mut kept, mut removed) = (BytesMut::new(), 0);
     for _ in 0..count {
+        let before = commands.clone();
         if let Proposal::Command(command) | Proposal::Stamped(_, command) | Proposal::Once(_, _, command) =
-            Proposal::decode(&mut commands).map_err(failed)?
+            Proposal::decode(commands).map_err(failed)?
             && let Command::Txn(txn) = command
             && mvcc.read(|view| lost.are_compared_by(&txn, view)).map_err(failed)?
         {
-            return Ok(true);
+            removed += 1;
+        } else {
+            kept.extend_from_slice(&before[..before.len() - commands.len()]);
         }
     }
-    Ok(false)
+    let mut header = BytesMut::new();
+    encode_header(id, count - removed, &mut header);
+    *commands = [&header[..], &kept[..], &commands[..]].concat().into();
+    Ok(removed)
 }

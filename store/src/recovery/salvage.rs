@@ -10,7 +10,8 @@ use std::path::Path;
 use fairlead_proto::served::etcdserverpb as pb;
 
 use super::base::{Base, Replay};
-use super::{Stopped, failed, replay};
+use super::replay::{self, Replayed};
+use super::{Stopped, failed};
 use crate::apply::meta;
 use crate::backup::{self, Ledger};
 use crate::engine::damaged::Damaged;
@@ -19,7 +20,6 @@ use crate::log::salvage::after;
 use crate::log::{Entry, LogId};
 use crate::member::Members;
 use crate::migration;
-use crate::mvcc::LostValues;
 
 /// How much a salvage takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -202,7 +202,7 @@ impl Search<'_> {
             log.entries.range(first..end).map(|(_, it)| it).filter(|it| Some(it.id) > applied).collect();
         let unbroken = later.iter().zip(first..).take_while(|(entry, index)| entry.id.index == *index).count();
         let candidates = if base.replay == Replay::Exact { &later[..unbroken] } else { &[] };
-        let (exact, mut revision) = replay::apply(&base.engine, candidates, &base.lost_values)?;
+        let Replayed { entries: exact, mut revision, .. } = replay::apply(&base, candidates, Salvage::Exact)?;
         let taken = match base.replay {
             Replay::Impossible => 0,
             _ if self.is_best_effort => later.len(),
@@ -221,7 +221,11 @@ impl Search<'_> {
                 "the exact history after revision {revision}: {why}, so later writes may have other revisions and outcomes \
                  than they had; check users and permissions too"
             ));
-            (_, revision) = replay::apply(&base.engine, &later[exact..taken], &LostValues::new())?;
+            let replayed = replay::apply(&base, &later[exact..taken], Salvage::BestEffort)?;
+            if replayed.skipped > 0 {
+                base.losses.push(format!("{} transactions that compare an unreadable value", replayed.skipped));
+            }
+            revision = replayed.revision;
         }
         base.source = format!("{} and {taken} log entries", base.source);
         let base = base.without_lost_values(self.scratch, revision)?;

@@ -191,8 +191,8 @@ async fn lost_large_values_cost_no_write_of_the_log_until_one_is_compared() {
             target_union: Some(pb::compare::TargetUnion::Value(value.to_owned().into())),
             ..Default::default()
         };
-        let put = pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(kv::put("/compared", "yes"))) };
-        let txn = pb::TxnRequest { compare: vec![compare], success: vec![put], failure: Vec::new() };
+        let put = |key| vec![pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(kv::put(key, "v"))) }];
+        let txn = pb::TxnRequest { compare: vec![compare], success: put("/compared"), failure: put("/4") };
         assert!(client.txn(txn).await.unwrap().succeeded);
     };
     client.put(kv::put("/0", "replaced")).await.unwrap();
@@ -202,10 +202,14 @@ async fn lost_large_values_cost_no_write_of_the_log_until_one_is_compared() {
     expected.remove(3);
     put_if("/3", &values[3]).await;
     node.kill().await;
-    ["entry:0", "block:0"].iter().for_each(|what| damage(&node.path("d/member"), what, &values));
+    // Otherwise the log alone would be the better source.
+    (0..values.len()).for_each(|at| damage(&node.path("d/member"), &format!("entry:{at}"), &values));
+    damage(&node.path("d/member"), "block:0", &values);
     let printed = run(&node, "member repair --data-dir=d", 0, "saved revision 10 ").await;
     assert!(printed.contains("history before revision 10") && !printed.contains("unreadable values"), "{printed}");
     damage(&node.path("d/member"), "block:3", &values);
+    let printed = run(&node, "member repair --data-dir=d --output=best.db --best-effort", 0, "saved revision 9 ").await;
+    assert!(printed.contains("1 transactions that compare an unreadable value"), "{printed}");
     let printed = run(&node, "member repair --data-dir=d --output=second.db", 0, "saved revision 9 ").await;
     assert!(printed.contains(r#"1 keys with unreadable values, "/3""#) && printed.contains("from 10 on"), "{printed}");
     shell(&node, line_with(&printed, "snapshot restore")).await;
