@@ -3,7 +3,7 @@
 #
 # Each need is found by what is used (a program, a header), so that other ways of installing count too. Installs with apt
 # as root, or through a password-less sudo; otherwise says what is missing. Never installs a Rust toolchain: that choice
-# is yours. Usage: scripts/setup.sh [store|build|compat|dist|test|conformance|machines|opensearch|proof|vm|distcheck|patroni]   (each after store includes build;
+# is yours. Usage: scripts/setup.sh [store|build|compat|dist|test|conformance|machines|opensearch|s3|proof|vm|distcheck|patroni]   (each after store includes build;
 # proof, vm and distcheck include test, the default; patroni is what scripts/patroni.sh runs, and nothing else)
 set -euo pipefail
 
@@ -180,6 +180,14 @@ install_opensearch() {
         fail 'micromamba could not install OpenSearch'
 }
 
+install_seaweedfs() {
+    local directory=${kubernetes_dir%/*}/seaweedfs
+    [ ! -x "$directory/bin/weed" ] || return 0
+    has micromamba || fail 'SeaweedFS comes from conda-forge: install micromamba'
+    micromamba create --yes --quiet --prefix "$directory" --override-channels --channel conda-forge seaweedfs=4.18 </dev/null >&2 ||
+        fail 'micromamba could not install SeaweedFS'
+}
+
 if [ "$what" = patroni ]; then
     find_missing_for_patroni
     [ ${#missing[@]} -eq 0 ] || install_missing
@@ -191,3 +199,4 @@ find_missing
 [[ $what == store || $what == build || $what == compat || $what == dist* ]] || install_kubernetes
 [ "$what" != machines ] || install_prometheus
 [ "$what" != opensearch ] || install_opensearch
+[ "$what" != s3 ] || install_seaweedfs

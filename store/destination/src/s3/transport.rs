@@ -1,0 +1,190 @@
+//! HTTP for `object_store`, with TLS from `fairlead-tls`.
+//!
+//! It limits how long a transfer stands still, not how long it takes. An error response becomes a [`Failure`] here,
+//! before `object_store` can log it. Redirects are not followed, since they would pass on the session token.
+
+use std::convert::Infallible;
+use std::fmt;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use fairlead_tls::client::{Trust, client_config};
+use futures::stream;
+use http::header::CONTENT_LENGTH;
+use http::{Method, StatusCode};
+use http_body_util::{BodyExt, StreamBody};
+use object_store::ClientOptions;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
+};
+use reqwest::{Body, Client, NoProxy, Proxy};
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+
+use super::{Failure, Settings};
+
+const CONNECT_TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
+/// Amazon closes a connection that has been idle for about 20 s.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+/// An upload makes progress each time the connection takes this much.
+const CHUNK_BYTES: usize = 8 << 10;
+/// Of an error response, or a page of a listing.
+const DOCUMENT_BYTES_MAX: usize = 16 << 20;
+
+#[derive(Clone)]
+pub(super) struct Transport {
+    client: Client,
+    /// For the link-local services that hand out a role's credentials.
+    without_proxy: Client,
+    stall_max: Duration,
+}
+
+impl Transport {
+    pub(super) fn new(settings: &Settings) -> Result<Transport, String> {
+        let tls = client_config(trust(settings)?, None, &[b"http/1.1"])
+            .map_err(|_| "no CA certificate is usable: install the system's, or set AWS_CA_BUNDLE")?;
+        let connect_timeout = settings.duration("AWS_CONNECT_TIMEOUT", CONNECT_TIMEOUT_DEFAULT)?;
+        let stall_max = settings.stall_max()?;
+        let builder = || {
+            Client::builder()
+                .tls_backend_preconfigured(tls.clone())
+                .user_agent("fairlead")
+                .redirect(reqwest::redirect::Policy::none())
+                .connect_timeout(connect_timeout)
+                .tcp_user_timeout(None)
+                .pool_idle_timeout(IDLE_TIMEOUT)
+        };
+        let mut client = builder();
+        if let Some(url) = settings.get("AWS_PROXY_URL") {
+            let proxy = Proxy::all(url).map_err(|_| "AWS_PROXY_URL is not a URL")?;
+            client = client.proxy(proxy.no_proxy(settings.get("AWS_PROXY_EXCLUDES").and_then(NoProxy::from_string)));
+        }
+        let failed = |error: reqwest::Error| format!("cannot set up HTTP: {}", error.without_url());
+        let without_proxy = builder().no_proxy().build().map_err(failed)?;
+        Ok(Transport { client: client.build().map_err(failed)?, without_proxy, stall_max })
+    }
+
+    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let (mut head, body) = request.into_parts();
+        let authority = head.uri.authority().and_then(|authority| authority.as_str().rsplit('@').next());
+        let host = authority.unwrap_or_default().to_owned();
+        let is_local = host.starts_with("169.254.") || host.starts_with("[fd00:ec2:");
+        let client = if is_local { &self.without_proxy } else { &self.client };
+        let progress = Arc::new(Notify::new());
+        let mut request = client.request(head.method.clone(), head.uri.to_string());
+        if matches!(head.method, Method::PUT | Method::POST) {
+            let bytes = body.collect().await?.to_bytes();
+            head.headers.insert(CONTENT_LENGTH, bytes.len().into());
+            request = request.body(in_chunks(bytes, progress.clone()));
+        }
+        let mut sending = pin!(request.headers(head.headers).send());
+        let response = loop {
+            tokio::select! {
+                biased;
+                response = &mut sending => break response.map_err(|error| Failure::of_connection(&host, error))?,
+                () = progress.notified() => {}
+                () = sleep(self.stall_max) => return Err(Failure::stalled(self.stall_max).into()),
+            }
+        };
+        Ok(http::Response::from(response).map(|body| limit_stalls(body, host, self.stall_max)))
+    }
+}
+
+fn trust(settings: &Settings) -> Result<Trust<'static>, String> {
+    let mut certificates = Vec::new();
+    if let Some(path) = settings.get("AWS_CA_BUNDLE") {
+        let pem = std::fs::read(path).map_err(|error| format!("cannot read the file in AWS_CA_BUNDLE: {error}"))?;
+        certificates = fairlead_tls::pem::certificates(&pem);
+        if certificates.is_empty() {
+            return Err("the file in AWS_CA_BUNDLE has no PEM certificate".into());
+        }
+    }
+    // Such a machine needs no CA certificates.
+    let never_uses_tls = settings.endpoint()?.is_some_and(|url| url.scheme() == "http")
+        && settings.get("AWS_ACCESS_KEY_ID").is_some()
+        && !has_proxy(settings);
+    if settings.flag("AWS_ALLOW_INVALID_CERTIFICATES")? || never_uses_tls {
+        return Ok(Trust::Everybody);
+    }
+    if certificates.is_empty() && !settings.flag("AWS_DISABLE_SYSTEM_CERTIFICATES")? {
+        certificates = rustls_native_certs::load_native_certs().certs;
+    }
+    let proxy = settings.get("AWS_PROXY_CA_CERTIFICATE").unwrap_or_default();
+    certificates.extend(fairlead_tls::pem::certificates(proxy.as_bytes()));
+    Ok(Trust::Certificates(certificates))
+}
+
+fn has_proxy(settings: &Settings) -> bool {
+    settings.get("AWS_PROXY_URL").is_some()
+        || ["HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"].iter().any(|name| std::env::var_os(name).is_some())
+}
+
+fn in_chunks(mut bytes: Bytes, progress: Arc<Notify>) -> Body {
+    Body::wrap_stream(stream::iter(std::iter::from_fn(move || {
+        progress.notify_one();
+        (!bytes.is_empty()).then(|| Ok::<_, Infallible>(bytes.split_to(CHUNK_BYTES.min(bytes.len()))))
+    })))
+}
+
+fn limit_stalls(body: Body, host: String, limit: Duration) -> HttpResponseBody {
+    HttpResponseBody::new(StreamBody::new(stream::try_unfold((body, host), move |(mut body, host)| async move {
+        let frame = timeout(limit, body.frame()).await.map_err(|_| Failure::stalled(limit))?;
+        let frame = frame.transpose().map_err(|error| Failure::of_connection(&host, error))?;
+        Ok::<_, HttpError>(frame.map(|frame| (frame, (body, host))))
+    })))
+}
+
+async fn read_document(mut body: HttpResponseBody) -> Result<String, HttpError> {
+    let mut bytes = Vec::new();
+    while let Some(frame) = body.frame().await {
+        bytes.extend_from_slice(&frame?.into_data().unwrap_or_default());
+        if bytes.len() > DOCUMENT_BYTES_MAX {
+            return Err(Failure::not_s3().into());
+        }
+    }
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// `object_store` takes any web page for an empty listing. It also rejects a whole page if another program has written
+/// `directory//name`; with one slash, that entry is the directory itself, which the caller leaves out.
+fn checked_listing(page: &str) -> Result<String, Failure> {
+    if !page.contains("<ListBucket") && !page.contains("<ListObjects") {
+        return Err(Failure::not_s3());
+    }
+    Ok(page.replace("//</Prefix>", "/</Prefix>"))
+}
+
+#[async_trait::async_trait]
+impl HttpService for Transport {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let is_listing = request.uri().query().is_some_and(|query| query.contains("list-type=2"));
+        let is_metadata_token = request.uri().path() == "/latest/api/token";
+        let (head, body) = self.send(request).await?.into_parts();
+        let body = match head.status {
+            status if status.is_success() && is_listing => checked_listing(&read_document(body).await?)?.into(),
+            status if status.is_success() => body,
+            // AWS_IMDSV1_FALLBACK acts on this status.
+            StatusCode::FORBIDDEN if is_metadata_token => String::from("<Code>AccessDenied</Code>").into(),
+            status => {
+                let region = head.headers.get("x-amz-bucket-region").and_then(|value| value.to_str().ok());
+                return Err(Failure::of_response(status, region, &read_document(body).await?).into());
+            }
+        };
+        Ok(HttpResponse::from_parts(head, body))
+    }
+}
+
+impl HttpConnector for Transport {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+/// A client would show its proxy's URL.
+impl fmt::Debug for Transport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Transport").finish_non_exhaustive()
+    }
+}
