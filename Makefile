@@ -31,10 +31,10 @@ scripts/setup.sh $(1)
 . scripts/rocksdb.sh "$(CARGO_TARGET_DIR)"
 endef
 
-.PHONY: help setup demo test test-all conformance machines vm network ingress opensearch patroni lint compat store build pgo dist distcheck verify fix proof fuzz
+.PHONY: help setup demo test test-all conformance machines vm network ingress opensearch s3 patroni lint compat store build pgo dist distcheck verify fix proof fuzz
 
 help: ## this list
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 20
+	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 20
 
 demo: ## a whole cluster and a prompt to break it with; ARGS="--keep DIR" goes through
 	@$(call prepare,build,debug,30)
@@ -83,6 +83,12 @@ opensearch: ## a million log lines reach OpenSearch exactly once while it and th
 	@$(call prepare,opensearch,debug)
 	cargo build $(DEV_BINARY)
 	FAIRLEAD_BIN="$(BINARY)" OPENSEARCH="$(CACHE)/opensearch" LOG_LINES=$(or $(LOG_LINES),1000000) cli/tests/machines/run.sh logs
+
+s3: ## a cluster loses a namespace and all servers' disks, and comes back from SeaweedFS, as root
+	@export FAIRLEAD_KUBERNETES_BIN=$${FAIRLEAD_KUBERNETES_BIN:-$(KUBERNETES_BIN)}
+	$(call prepare,s3,debug)
+	cargo build $(DEV_BINARY)
+	FAIRLEAD_BIN="$(BINARY)" cli/tests/machines/run.sh s3
 
 patroni: ## Patroni and PostgreSQL elect a leader and fail over through the JSON gateway
 	@$(call prepare,build,debug)

@@ -3,7 +3,7 @@
 #
 #     FAIRLEAD_BIN=PROGRAM run.sh [PART...]         FAIRLEAD_PACKAGE=FILE.deb run.sh [PART...]
 #
-# The parts are the scripts in parts/; all but `kubelet` and `fixture` run by default. FAIRLEAD_KEEP=1 keeps their files and logs.
+# The parts are the scripts in parts/; all but `kubelet`, `fixture` and `s3` run by default. FAIRLEAD_KEEP=1 keeps their files and logs.
 # The part `upgrade` starts from the program in RELEASE_BIN, and `monitoring` installs MONITORING_MANIFEST if that is set.
 # The part `logs` ships LOG_LINES lines to the OpenSearch that is installed in OPENSEARCH, or else to a mock.
 # Exit status: 0 if all passed, 77 if this machine cannot run them, otherwise 1.
@@ -33,6 +33,8 @@ fi
 [[ ! " $* " =~ \ (logs|swap)\  ]] || command -v containerd >/dev/null || cannot_run 'there is no containerd'
 [[ " $* " != *' node '* ]] || type dig dnsmasq &>/dev/null || cannot_run 'there is no dig or no dnsmasq'
 [[ " $* " != *' restart '* ]] || PATH=$PATH:/usr/local/go/bin command -v go >/dev/null || cannot_run 'there is no go'
+weed=${FAIRLEAD_WEED:-${XDG_CACHE_HOME:-$HOME/.cache}/fairlead/seaweedfs/bin/weed}
+[[ " $* " != *' s3 '* ]] || [ -x "$weed" ] || cannot_run 'there is no SeaweedFS; run scripts/setup.sh s3'
 unshare "${namespaces[@]}" true || cannot_run 'the machines need root, with the right to create namespaces'
 
 top=$(mktemp -d -t fairlead-machines-XXXXXX)
@@ -69,7 +71,7 @@ for part; do
     mkdir "$top/$part"
     SECONDS=0
     env -i -C "$top/$part" PATH="$bin:$PATH" HOME="$top/$part" TESTS="$here" CGROUP="$cgroup-$part" PLUGINS="$top/plugins" \
-        LOAD="$top/load" OPENSEARCH="${OPENSEARCH:-}" LOG_LINES="${LOG_LINES:-6000}" \
+        LOAD="$top/load" FAIRLEAD_WEED="$weed" OPENSEARCH="${OPENSEARCH:-}" LOG_LINES="${LOG_LINES:-6000}" \
         RELEASE_BIN="${RELEASE_BIN:+$(realpath "$RELEASE_BIN")}" MANIFEST="$(realpath "${MONITORING_MANIFEST:-$here/monitoring.yaml}")" \
         unshare "${namespaces[@]}" bash -Eeuo pipefail -c '. "$TESTS/machines.sh"; . "$TESTS/parts/$0.sh"' "$part" </dev/null ||
         { echo "FAILED: $part"; exit 1; }
