@@ -3,8 +3,12 @@
 //! An object appears whole or not at all. Errors name the operation and the location, and never hold a credential.
 //! Operations block, so async code must not call them; opening and dropping are safe anywhere.
 
+#[cfg(test)]
+mod destination_test;
 mod directory;
 mod location;
+#[cfg(test)]
+mod mock_test;
 mod s3;
 
 use std::fmt;
