@@ -37,7 +37,14 @@ pub(crate) fn store(data: &DataDir, state: &ServerState, secrets: &Secrets, opti
     let metrics = [LOOPBACK].into_iter().chain(options.etcd_expose_metrics.then_some(state.address));
     let metrics: Vec<_> =
         metrics.map(|address| format!("http://{}", SocketAddr::new(address, STORE_METRICS_PORT))).collect();
-    let ours = StoreFlags::default()
+    let mut flags = StoreFlags::default();
+    if let Some(location) = options.archive.location() {
+        flags.set("archive-to", &location);
+        if let Some(count) = options.archive.retention() {
+            flags.set("archive-retention", &count.to_string());
+        }
+    }
+    let ours = flags
         .set("name", &state.name)
         .data_dir(&data.file(STORE))
         .file("backup-dir", &data.file("backups"))

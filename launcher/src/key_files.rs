@@ -13,7 +13,7 @@ fn name(role: Role) -> String {
     format!("{role}-token")
 }
 
-fn stored_token(data: &DataDir, role: Role) -> Result<Option<Token>> {
+pub(crate) fn stored_token(data: &DataDir, role: Role) -> Result<Option<Token>> {
     Ok(files::read(&data.file(name(role)))?.and_then(|text| text.trim().parse().ok()))
 }
 

@@ -16,6 +16,7 @@ mod admin;
 mod agent;
 mod anonymous;
 mod approver;
+mod archive;
 mod balancer;
 mod certificates;
 mod clock;
@@ -68,6 +69,7 @@ pub fn fuzz_join(text: &str) {
     if let Ok(token) = text.parse::<token::Token>() {
         assert!(token.to_string().parse::<token::Token>().is_ok_and(|again| again == token));
     }
+    drop(archive::is_in_bucket("", text));
     drop(text.parse::<components::Machine>());
     if let Ok(url) = datastore::options::endpoint(text, "http") {
         assert_eq!(datastore::options::endpoint(&url, "https"), Ok(url));

@@ -9,11 +9,13 @@ use std::time::Duration;
 use fairlead_assembly::Component;
 use ipnet::IpNet;
 
+use crate::archive::ArchiveOptions;
 use crate::config::extra::Extra;
 use crate::datastore::DatastoreOptions;
 use crate::error::{During as _, Error, Result};
 use crate::host::APISERVER_PORT;
 use crate::kubeconfig_copy::CopyOptions;
+use crate::restore::Point;
 use crate::token::{Role, Token};
 
 pub(crate) const TOKEN_VARIABLE: &str = "FAIRLEAD_TOKEN";
@@ -162,10 +164,12 @@ pub struct ServerOptions {
     /// Lifetime of the certificates that this server issues. Its own are renewed when a third is left.
     #[arg(long, value_name = "DURATION", default_value = "8760h", value_parser = duration)]
     pub(crate) certificate_lifetime: Duration,
-    /// Replace the store by this backup, with this server as its only member, and exit.
-    #[arg(long, value_name = "FILE")]
+    /// Replace the store by a backup or an archive, at a path or an s3:// URL, with this server as its only member, and exit.
+    #[arg(long, value_name = "SOURCE")]
     pub(crate) restore: Option<PathBuf>,
-    /// A copy of cluster.json for --restore. Newer keys in the data directory stay.
+    #[command(flatten)]
+    pub(crate) point: Point,
+    /// A copy of cluster.json for --restore, in place of the servers' token. Newer keys in the data directory stay.
     #[arg(long, value_name = "FILE", requires = "restore")]
     pub(crate) restore_keys: Option<PathBuf>,
     /// Extra flag for `fairlead store`; repeatable.
@@ -196,6 +200,8 @@ pub struct ServerOptions {
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true, value_parser = dashed)]
     pub(crate) kube_scheduler_arg: Vec<OsString>,
     #[command(flatten)]
+    pub(crate) archive: ArchiveOptions,
+    #[command(flatten)]
     pub(crate) datastore: DatastoreOptions,
     #[command(flatten)]
     pub(crate) common: Common,
@@ -215,9 +221,9 @@ pub(crate) fn read_token(path: impl AsRef<Path>) -> Result<String> {
     text.during(format_args!("read {}", path.as_ref().display()))
 }
 
-fn warn_if_visible(flag: &str) {
+pub(crate) fn warn_if_visible(flag: &str, alternative: &str) {
     if std::env::args_os().any(|argument| argument.to_string_lossy().split('=').next() == Some(flag)) {
-        tracing::warn!("every user of this machine can read {flag}; use the configuration file or {flag}-file");
+        tracing::warn!("every user of this machine can read {flag}; use the configuration file or {alternative}");
     }
 }
 
@@ -235,7 +241,7 @@ impl ServerOptions {
     }
 
     pub(crate) fn agent_token(&self) -> Result<Option<Token>> {
-        warn_if_visible("--agent-token");
+        warn_if_visible("--agent-token", "--agent-token-file");
         let text = self.agent_token_file.as_ref().map(read_token).transpose()?.or_else(|| self.agent_token.clone());
         text.map(|text| Token::chosen(Role::Agent, &text)).transpose()
     }
@@ -274,15 +280,18 @@ impl Common {
         url.as_deref().map(server_address).transpose().map_err(Error::permanent)
     }
 
-    pub(crate) fn token(&self, role: Role) -> Result<Option<Token>> {
-        warn_if_visible("--token");
-        let text = match (self.token.clone(), self.token_file.clone(), variable(TOKEN_VARIABLE)) {
+    pub(crate) fn token_text(&self) -> Result<Option<String>> {
+        Ok(match (self.token.clone(), self.token_file.clone(), variable(TOKEN_VARIABLE)) {
             (Some(text), _, _) | (None, None, Some(text)) => Some(text),
             (None, file, _) => {
                 file.or_else(|| Some(variable("FAIRLEAD_TOKEN_FILE")?.into())).map(read_token).transpose()?
             }
-        };
-        match text.map(|text| Token::of_text(role, &text)).transpose()? {
+        })
+    }
+
+    pub(crate) fn token(&self, role: Role) -> Result<Option<Token>> {
+        warn_if_visible("--token", "--token-file");
+        match self.token_text()?.map(|text| Token::of_text(role, &text)).transpose()? {
             Some(token) if token.role != role => Err(Error::permanent(format_args!(
                 "this token is for {}s; `fairlead {role}` needs the one in {role}-token in a server's data directory",
                 token.role

@@ -25,7 +25,7 @@ use crate::state::{CLUSTER, DataDir, ServerState, Stage};
 use crate::supervisor::{GiveUp, Supervisor};
 use crate::token::Role;
 use crate::trust::{self, Authorities};
-use crate::{approver, clock, encryption, join, manifests, membership, objects, pool_notice, restore};
+use crate::{approver, archive, clock, encryption, join, manifests, membership, objects, pool_notice, restore};
 
 const PUBLISH_WITHIN: Duration = Duration::from_secs(3);
 const RENEWAL_CHECK_MAX: Duration = Duration::from_secs(600);
@@ -51,7 +51,7 @@ pub async fn run_server(
     if datastore.is_none() && options.restore_keys.is_none() {
         setup::check_embedded(&data)?;
     }
-    let supervisor = Supervisor::new(data.file(crate::logs::COMPONENT_LOGS))?;
+    let mut supervisor = Supervisor::new(data.file(crate::logs::COMPONENT_LOGS))?;
     match &options.restore {
         Some(backup) => {
             restore::check_caller(std::env::var_os("NOTIFY_SOCKET").as_deref())?;
@@ -60,7 +60,11 @@ pub async fn run_server(
                 .await
                 .unwrap_or_else(|| Err(Error::permanent("the restore was interrupted")))
         }
-        None => supervisor.run(stop, serve(&data, options, datastore.as_ref(), &supervisor, ready)).await,
+        None => {
+            archive::check_flags(options)?;
+            supervisor.environments = archive::environments(options, data.path())?;
+            supervisor.run(stop, serve(&data, options, datastore.as_ref(), &supervisor, ready)).await
+        }
     }
 }
 
@@ -122,6 +126,7 @@ async fn serve(
         Some(datastore) => datastore::server::Start { data, options, datastore }.load_or_create().await?,
         None => setup::load_or_create(data, options).await?,
     };
+    archive::warnings(options, secrets)?.iter().for_each(|warning| tracing::warn!("{warning}"));
     let admin = admin_client(data)?;
     let keyring = Keyring { data, state, options, supervisor, admin: &admin, secrets: secrets.clone().into() };
     Certificates { data, secrets, state, options }.refresh_certificates()?;

@@ -3,6 +3,7 @@
 //! A child never outlives the launcher, even after SIGKILL. The containers and the data plane process of the node agent do.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::{BufRead as _, BufReader, PipeReader, Read as _, Write as _};
 use std::os::unix::process::CommandExt as _;
@@ -92,6 +93,30 @@ impl Starts {
     }
 }
 
+/// How a child's variables differ from this process's. It may hold credentials, and so is not `Debug`.
+#[derive(Clone, Default)]
+pub(crate) struct Environment(BTreeMap<String, Option<String>>);
+
+impl Environment {
+    /// Without a value, the variable stays as it is.
+    pub(crate) fn set(&mut self, name: &str, value: Option<&str>) {
+        self.0.extend(value.map(|value| (name.to_owned(), Some(value.to_owned()))));
+    }
+
+    pub(crate) fn remove(&mut self, names: &[&str]) {
+        self.0.extend(names.iter().map(|name| ((*name).to_owned(), None)));
+    }
+
+    pub(crate) fn apply(&self, command: &mut Command) {
+        for (name, value) in &self.0 {
+            match value {
+                Some(value) => command.env(name, value),
+                None => command.env_remove(name),
+            };
+        }
+    }
+}
+
 struct Running {
     command: &'static str,
     stop: CancellationToken,
@@ -105,6 +130,8 @@ pub(crate) struct Supervisor {
     pub(crate) executable: PathBuf,
     /// Gets a copy of each component's log.
     logs: PathBuf,
+    /// That of the store, and that of the other components.
+    pub(crate) environments: (Environment, Environment),
     running: RefCell<Vec<Running>>,
     failure: watch::Sender<Option<Error>>,
 }
@@ -112,7 +139,13 @@ pub(crate) struct Supervisor {
 impl Supervisor {
     pub(crate) fn new(logs: PathBuf) -> Result<Supervisor> {
         let executable = std::env::current_exe().during("find the path of this program")?;
-        Ok(Supervisor { executable, logs, running: RefCell::default(), failure: watch::Sender::new(None) })
+        Ok(Supervisor {
+            executable,
+            logs,
+            environments: Default::default(),
+            running: RefCell::default(),
+            failure: watch::Sender::new(None),
+        })
     }
 
     /// Starts `fairlead COMMAND FLAGS`, and keeps it running.
@@ -120,7 +153,9 @@ impl Supervisor {
         let command = component.command();
         let (stop, flags) = (CancellationToken::new(), watch::Sender::new(flags));
         let (executable, logs) = (self.executable.clone(), self.logs.clone());
-        let process = Process { executable, logs, command, flags: flags.subscribe(), stop: stop.clone() };
+        let (store, others) = &self.environments;
+        let environment = if component == Component::Store { store } else { others }.clone();
+        let process = Process { executable, logs, environment, command, flags: flags.subscribe(), stop: stop.clone() };
         let failure = self.failure.clone();
         let task = fairlead_task::spawn(async move {
             if let Err(error) = process.keep_running(Starts { give_up, failed: 0 }).await {
@@ -170,6 +205,7 @@ impl Supervisor {
 struct Process {
     executable: PathBuf,
     logs: PathBuf,
+    environment: Environment,
     command: &'static str,
     flags: watch::Receiver<Vec<OsString>>,
     stop: CancellationToken,
@@ -219,7 +255,8 @@ impl Process {
     async fn run(&mut self) -> Result<Ended> {
         let (component, flags) = (self.command, self.flags.borrow_and_update().clone());
         // This fails for a while if memory or processes run out, or an upgrade replaces the program.
-        let (mut child, mut last_line) = match spawn(&self.executable, &self.logs, component, &flags) {
+        let (mut child, mut last_line) = match spawn(&self.executable, &self.logs, component, &flags, &self.environment)
+        {
             Ok(spawned) => spawned,
             Err(error) => return Ok(Ended::Failed(format!("cannot run {}: {error}", self.executable.display()))),
         };
@@ -255,6 +292,7 @@ fn spawn(
     logs: &Path,
     component: &'static str,
     flags: &[OsString],
+    environment: &Environment,
 ) -> std::io::Result<(Child, watch::Receiver<String>)> {
     let ((reader, writer), (sender, last_line)) = (std::io::pipe()?, watch::channel(String::new()));
     let file = ComponentLog::start(logs, component)?;
@@ -264,6 +302,7 @@ fn spawn(
     let mut command = Command::new(executable);
     command.args(["supervised", &std::process::id().to_string(), "--", component]).args(flags);
     command.env_remove("NOTIFY_SOCKET").env_remove(TOKEN_VARIABLE).stdin(Stdio::null()).stderr(writer);
+    environment.apply(&mut command);
     // Ctrl-C is for the launcher, which stops the components in order.
     Ok((command.process_group(0).kill_on_drop(true).spawn()?, last_line))
 }

@@ -15,7 +15,7 @@ use crate::secrets::Secrets;
 use crate::setup::{CLUSTER_CIDR, SERVICE_CIDR};
 use crate::state::{DataDir, ServerState, Stage};
 use crate::token::Role;
-use crate::{certificates, datastore, encryption, host};
+use crate::{archive, certificates, datastore, encryption, host};
 
 /// Parses the command line of the store or of a component of the control plane, and returns the first error.
 pub type CheckFlags = fn(Component, Vec<OsString>) -> Option<String>;
@@ -82,7 +82,10 @@ pub(super) fn agent(options: &Common) -> Result<Vec<String>> {
 pub(super) fn server(options: &ServerOptions, check: CheckFlags) -> Result<Vec<String>> {
     let (data, secrets) = (directory()?, Secrets::generate(CLUSTER_CIDR.into(), SERVICE_CIDR.into())?);
     let state = ServerState { name: "server".to_owned(), address: ADDRESS, stage: Stage::Founding };
+    let archive = archive::check_flags(options);
+    let has_archive = options.archive.location().is_some();
     let conflicts = [
+        archive.clone(),
         if options.datastore.is_given() { datastore::server::check_flags(options) } else { Ok(()) },
         encryption::check_flags(options.secrets_encryption, options),
         certificates::check_hosts(&secrets, &options.tls_san),
@@ -94,14 +97,20 @@ pub(super) fn server(options: &ServerOptions, check: CheckFlags) -> Result<Vec<S
         (Component::Controllers, flags::controllers(&data, &secrets, options)),
         (Component::Scheduler, flags::scheduler(&data, options)),
     ] {
-        if !options.extra(component).0.is_empty() {
+        let has_extra = !options.extra(component).0.is_empty();
+        // The store's error could repeat a credential in a rejected location.
+        let is_checked =
+            if component == Component::Store { archive.is_ok() && (has_extra || has_archive) } else { has_extra };
+        if is_checked {
             found.extend(fixed(component, &options.extra(component)));
             let errors = errors(line, &|line| check(component, line));
             found.extend(errors.iter().map(|error| format!("cannot configure the {}: {error}", component.command())));
         }
     }
-    if !options.disable_agent {
-        found.extend(node(&options.common, &Shared::of_server(options, SERVICE_CIDR))?);
+    let own = Shared::of_server(options, SERVICE_CIDR);
+    match options.disable_agent {
+        true => found.extend(own.backend_error()),
+        false => found.extend(node(&options.common, &own)?),
     }
     Ok(found)
 }
@@ -112,6 +121,30 @@ mod tests {
 
     fn obstacles(flags: &str) -> Vec<String> {
         server(&ServerOptions::of_line(&format!("server {flags}")), |_, _| None).unwrap()
+    }
+
+    #[test]
+    fn a_server_without_a_node_publishes_no_backend_that_nodes_reject() {
+        for right in
+            ["--kubelet-arg=network-backend=bgp", "--flannel-backend=none", "--flannel-backend=wireguard-native"]
+        {
+            assert_eq!(obstacles(&format!("--disable-agent {right}")), [""; 0]);
+        }
+        assert!(
+            obstacles("--disable-agent --kubelet-arg=network-backend=vxlna").concat().contains("--network-backend")
+        );
+    }
+
+    #[test]
+    fn the_store_gets_the_archives_location_and_no_credential() {
+        let options = ServerOptions::of_line(
+            "server --etcd-s3 --etcd-s3-bucket=b --etcd-s3-folder=/a//c/ --etcd-s3-retention=0 --etcd-s3-access-key=hunter2 \
+             --etcd-s3-secret-key=hunter2",
+        );
+        let line = server(&options, |_, line| line.join(" ".as_ref()).into_string().ok()).unwrap().remove(0);
+        assert!(line.contains("--archive-to=s3://b/a/c ") && line.contains("--archive-retention=1000000"), "{line}");
+        assert!(!line.contains("hunter2"));
+        assert!(obstacles("--archive-to=/a --datastore-endpoint=http://a:1").concat().contains("that store itself"));
     }
 
     #[test]

@@ -159,7 +159,7 @@ fn problem(key: &str, value: &str) -> Option<String> {
 /// The flags for one key, checked.
 fn flags(command: &Command, key: &str, values: &[String]) -> std::result::Result<Vec<String>, String> {
     let parse = |flags: &[String]| command.clone().try_get_matches_from(flags);
-    if ["config", "restore", "restore-keys"].contains(&key) {
+    if ["config", "restore", "restore-keys", "to-time", "to-revision", "timeline"].contains(&key) {
         return Err(format!("{key} works only on the command line"));
     }
     let Some(argument) = command.get_arguments().find(|argument| argument.get_long() == Some(key)) else {
@@ -359,6 +359,11 @@ mod tests {
             ("server", "disable: 'local-storage, metrics-server, helm-controller'", "--disable=local-storage"),
             ("server --disable=dns", "disable-kube-proxy: true\ndisable-network-policy: false", "--disable=proxy"),
             ("server", "etcd-snapshot-schedule-cron: 5 */8 * * *", "--etcd-arg=backup-interval=8h"),
+            ("server", "etcd-snapshot-retention: 0", "--etcd-arg=backup-retention=1000000"),
+            ("server", "etcd-snapshot-retention: 7", "--etcd-arg=backup-retention=7"),
+            ("server", "etcd-s3: true\netcd-s3-bucket: b\netcd-s3-timeout: ''", "--etcd-s3 --etcd-s3-bucket=b"),
+            ("server", "etcd-s3: false\netcd-s3-bucket:\netcd-s3-endpoint:", "--etcd-s3-endpoint="),
+            ("agent", "etcd-s3: true\netcd-s3-secret-key: a", ""),
             ("server", "server: https://a\ncluster-init: true", "--server=https://a"),
             ("agent", "tls-san: a\nnode-external-ip: 192.0.2.9", "--kubelet-arg=node-external-ip=192.0.2.9"),
             ("agent", "flannel-iface: lo", "--node-ip=127.0.0.1"),
@@ -395,6 +400,7 @@ mod tests {
             ("server", "node-label: {a: b}", "node-label needs a value"),
             ("server", "secrets-encryption: ture", "must be true or false"),
             ("server", "restore: backup.db", "only on the command line"),
+            ("server", "to-revision: 5", "only on the command line"),
             ("server", "token: a\ntoken: b", "\"token\" already set"),
             ("server", "token=a", "expected lines"),
         ] {

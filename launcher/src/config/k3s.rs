@@ -6,14 +6,13 @@
 use std::net::IpAddr;
 
 use super::file::{Settings, switch};
-use crate::host;
+use crate::{archive, host};
 
 /// A key, and the key and the prefix under which each of its values is passed on.
-const PASSED: [(&str, &str, &str); 10] = [
+const PASSED: [(&str, &str, &str); 9] = [
     ("service-node-port-range", "kube-apiserver-arg", "service-node-port-range="),
     ("kube-controller-arg", "kube-controller-manager-arg", ""),
     ("etcd-snapshot-dir", "etcd-arg", "backup-dir="),
-    ("etcd-snapshot-retention", "etcd-arg", "backup-retention="),
     ("node-external-ip", "kubelet-arg", "node-external-ip="),
     ("resolv-conf", "kubelet-arg", "resolv-conf="),
     ("container-runtime-endpoint", "kubelet-arg", "container-runtime-endpoint="),
@@ -58,7 +57,7 @@ const IGNORED: [(&str, &str); 13] = [
 
 /// Keys that k3s takes as unset if they are empty, as templates leave them.
 const OPTIONAL: &str = "write-kubeconfig write-kubeconfig-mode write-kubeconfig-group node-name node-ip node-label node-taint \
-    tls-san flannel-iface cluster-dns cluster-domain default-local-storage-path private-registry";
+    tls-san flannel-iface cluster-dns cluster-domain default-local-storage-path private-registry etcd-snapshot-retention";
 /// What users disable in k3s, or try to, and is no part of ours.
 const NOT_INSTALLED: &str = "metrics-server runtimes ccm cloud-controller helm-controller traefik-crd";
 
@@ -66,10 +65,9 @@ const IPV6: &str = "IPv6";
 const ONE_ADDRESS: &str = "listening on chosen addresses only";
 
 /// Keys, the values with which they ask for nothing, and the feature that they otherwise ask for.
-const ABSENT: [(&str, &str, &str); 11] = [
+const ABSENT: [(&str, &str, &str); 10] = [
     ("selinux", "", "SELinux confinement"),
     ("rootless", "", "a rootless node"),
-    ("etcd-s3", "", "uploading backups to S3"),
     ("bind-address", "0.0.0.0", ONE_ADDRESS),
     ("https-listen-port advertise-port supervisor-port", "6443 0", "another port for the API"),
     ("vpn-auth vpn-auth-file", "", "the Tailscale integration"),
@@ -147,9 +145,14 @@ fn special(key: &str, values: &[String], all: &Settings) -> Result<Option<Transl
         }
         "kube-proxy-arg" if value.contains("nodeport") => return Err(absent(key, ONE_ADDRESS)),
         "cluster-init" if all.last("server").is_some() => Translation::ignored(key, "this server joins another"),
-        _ if key.starts_with("etcd-s3-") => Translation::ignored(key, "backups are not uploaded"),
+        "etcd-s3-endpoint" if values.is_empty() => Translation::to(key, vec![value]),
+        _ if value.is_empty() && key.starts_with("etcd-s3") && key != "etcd-s3-endpoint" => Translation::default(),
         _ if is_for_backups && all.last("datastore-endpoint").is_some() => {
             Translation::ignored(key, "an external store has its own backups")
+        }
+        "etcd-snapshot-retention" => {
+            let count = archive::retention(&value).map_err(|_| format!("{key} must be a number"))?;
+            Translation::to("etcd-arg", vec![format!("backup-retention={count}")])
         }
         "etcd-snapshot-schedule-cron" => match interval(&value) {
             Some(interval) => Translation::to("etcd-arg", vec![format!("backup-interval={interval}")]),

@@ -123,6 +123,14 @@ impl Shared {
         true
     }
 
+    /// Why nodes would reject the network backend.
+    pub(crate) fn backend_error(&self) -> Option<String> {
+        let backend = self.get(BACKEND).filter(|backend| *backend != PROVIDER)?;
+        let mut flags = flags::common_node("/".as_ref(), "node", None);
+        flags.set("network", "true").set("cluster-cidr", crate::setup::CLUSTER_CIDR).set(BACKEND, backend);
+        flags::parse_node(flags.args()).err().map(|error| error.to_string())
+    }
+
     pub(crate) fn runs(&self, part: Part) -> bool {
         self.get(&format!("disable-{}", name_of(part))) != Some("true")
     }

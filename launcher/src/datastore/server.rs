@@ -33,6 +33,8 @@ pub(crate) fn check_flags(options: &ServerOptions) -> Result<()> {
     let mut extra = extra.flags().map(|(name, _)| name);
     let problem = if options.restore.is_some() {
         "--restore; restore that store itself, see docs/external-store.md#back-up-and-restore".to_owned()
+    } else if options.archive.location().is_some() {
+        "--etcd-s3 or --archive-to; archive that store itself".to_owned()
     } else if options.etcd_expose_metrics || !options.store_arg.is_empty() || !options.etcd_arg.is_empty() {
         "--store-arg, --etcd-arg or --etcd-expose-metrics, which configure the embedded store".to_owned()
     } else if let Some(flag) = extra.find(|flag| RESERVED_FLAGS.contains(&flag.as_str())) {

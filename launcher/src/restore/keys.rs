@@ -1,5 +1,5 @@
-//! Chooses the keys for a restore, and checks that they fit the backup: the newest of the data directory's, the given ones and the
-//! backup's own. Nothing is written before [`Keys::install`].
+//! Chooses the keys for a restore, and checks that they fit the backup: the newest of the data directory's, the given ones and those
+//! that are sealed under the servers' token in the backup or later in its archive. Nothing is written before [`Keys::install`].
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use fairlead_typed::core_v1::ConfigMap;
 use crate::error::{During as _, Error, Result};
 use crate::secrets::{Ca, Secrets};
 use crate::state::{CLUSTER, DataDir, keep_aside};
-use crate::token::Role;
+use crate::token::{Role, Token};
 use crate::{key_files, objects, rotation};
 
 /// The values of [`Keys::wanted`] in a backup. One that it lacks is empty.
@@ -21,15 +21,41 @@ pub(super) type Stored = Vec<Vec<u8>>;
 /// The ConfigMaps that name the cluster's CA.
 const WITH_CA: [&str; 2] = ["kube-public/cluster-info", "kube-system/kube-root-ca.crt"];
 
+/// Values of [`rotation::KEYS`] from after the restored point. One that is absent is empty.
+#[derive(Default)]
+pub(super) struct Later {
+    /// At the end of the point's timeline.
+    pub(super) own: Vec<u8>,
+    /// At the ends of other timelines, which may be those of other clusters.
+    pub(super) others: Vec<Vec<u8>>,
+}
+
+/// What the operator has kept: keys, tokens or both.
+pub(super) struct Held {
+    present: Option<Secrets>,
+    newest: Option<Secrets>,
+    tokens: Vec<Token>,
+}
+
 pub(super) struct Keys {
     /// The data directory's `cluster.json`, if it can be read.
     present: Option<Secrets>,
     newest: Secrets,
+    tokens: Vec<Token>,
+}
+
+fn generation(record: &[u8]) -> u64 {
+    record.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
+}
+
+fn unseal(record: &[u8], tokens: &[Token]) -> Option<Secrets> {
+    tokens.iter().find_map(|token| Secrets::decrypt(record.get(size_of::<u64>()..)?, token).ok())
 }
 
 fn mismatch(problem: &str) -> Error {
     Error::permanent(format_args!(
-        "{problem}, so nothing was changed; give --restore-keys the newest {CLUSTER} of the backup's cluster"
+        "{problem}, so nothing was changed; give --token-file the servers' token of the backup's cluster, or --restore-keys its \
+         newest {CLUSTER}, and move a data directory of another cluster away"
     ))
 }
 
@@ -40,8 +66,8 @@ fn read_given(path: &Path) -> Result<Secrets> {
     secrets.filter(|it| !it.has_external_store).ok_or_else(|| mismatch("the keys are for an external store"))
 }
 
-impl Keys {
-    pub(super) fn choose(data: &DataDir, given: Option<&Path>) -> Result<Keys> {
+impl Held {
+    pub(super) fn collect(data: &DataDir, given: Option<&Path>, token: Result<Option<Token>>) -> Result<Held> {
         let given = given.map(read_given).transpose()?;
         let present = match data.read_json::<Secrets>(CLUSTER) {
             // A damaged file is kept aside.
@@ -49,17 +75,78 @@ impl Keys {
             present => present?,
         };
         let newest = match (present.clone(), given) {
-            (None, None) => return Err(data.error(format_args!("has no {CLUSTER}; name a copy with --restore-keys"))),
-            (Some(only), None) | (None, Some(only)) => only,
-            (Some(present), Some(given)) if present.follows(&given) => present,
-            (Some(present), Some(given)) if given.follows(&present) => given,
+            (only, None) | (None, only) => only,
+            (Some(present), Some(given)) if present.follows(&given) => Some(present),
+            (Some(present), Some(given)) if given.follows(&present) => Some(given),
             _ => {
                 return Err(
                     data.error("has other keys than --restore-keys, so nothing was changed; move it away first")
                 );
             }
         };
-        Ok(Keys { present, newest })
+        let token = match token {
+            // The configuration may name a file that is lost.
+            Err(error) if newest.is_some() => {
+                tracing::warn!(%error, "restoring without the configured token");
+                None
+            }
+            token => token?,
+        };
+        let tokens: Vec<_> = token.into_iter().chain(key_files::stored_token(data, Role::Server)?).collect();
+        if newest.is_none() && tokens.is_empty() {
+            return Err(data.error(format_args!(
+                "has no {CLUSTER}; give --token-file the servers' token, or name a copy with --restore-keys"
+            )));
+        }
+        Ok(Held { present, newest, tokens })
+    }
+
+    pub(super) fn has_keys(&self) -> bool {
+        self.newest.is_some()
+    }
+
+    /// Without keys, takes the first that a token opens. `record` is the backup's own.
+    pub(super) fn open(self, record: &[u8], later: &Later) -> Result<Keys> {
+        let Held { present, newest, tokens } = self;
+        let mut records = [record, &later.own].into_iter().chain(later.others.iter().map(Vec::as_slice));
+        match newest.or_else(|| records.find_map(|record| unseal(record, &tokens))) {
+            Some(newest) => Ok(Keys { present, newest, tokens }),
+            None if record.is_empty() && later.own.is_empty() => Err(Error::permanent(format_args!(
+                "the backup holds no keys, so nothing was changed; name a copy of {CLUSTER} with --restore-keys"
+            ))),
+            None => Err(mismatch("the token does not decrypt the backup's keys")),
+        }
+    }
+}
+
+impl Keys {
+    fn unseal(&self, record: &[u8]) -> Option<Secrets> {
+        unseal(record, &[self.newest.token()]).or_else(|| unseal(record, &self.tokens))
+    }
+
+    fn advance(&mut self, record: &[u8]) {
+        if let Some(stored) = self.unseal(record).filter(|it| it.follows(&self.newest) && !self.newest.follows(it)) {
+            self.newest = stored;
+        }
+    }
+
+    /// A record that no token opens is harmless if its token has been rotated since.
+    fn lacks_token_of(&self, record: &[u8]) -> bool {
+        self.unseal(record).is_none() && generation(record) > self.newest.history.server_token_since
+    }
+
+    fn check_later(&self, later: &Later) -> Result<()> {
+        if self.lacks_token_of(&later.own) {
+            return Err(Error::permanent(
+                "the servers' token was rotated after that point, so nothing was changed; give --token-file the newest one, or \
+                 see docs/cluster-archive.md#rotations",
+            ));
+        }
+        if later.others.iter().any(|record| self.lacks_token_of(record)) {
+            let advice = "if it is this cluster's, restore again with the newest token";
+            tracing::warn!("another timeline has keys that the token does not decrypt; {advice}");
+        }
+        Ok(())
     }
 
     /// The keys of the store that tell whose a backup is: that of rotations, [`WITH_CA`], and the Secrets of the tokens. The names of
@@ -73,17 +160,15 @@ impl Keys {
         [rotation::KEYS.to_owned()].into_iter().chain(keys).collect()
     }
 
-    pub(super) fn fit(&mut self, data: &DataDir, stored: &[Vec<u8>]) -> Result<()> {
+    pub(super) fn fit(&mut self, data: &DataDir, stored: &[Vec<u8>], later: &Later) -> Result<()> {
         let [record, info, root_ca, tokens @ ..] = stored else { return Err(mismatch("the backup cannot be read")) };
-        if let Some((generation, encrypted)) = record.split_first_chunk() {
-            match key_files::decrypt(data, &self.newest, &|token| Secrets::decrypt(encrypted, token)) {
-                Ok(stored) if self.newest.follows(&stored) => {}
-                Ok(stored) if stored.follows(&self.newest) => self.newest = stored,
-                Ok(_) => return Err(mismatch("the backup has keys of another cluster, or of other rotations")),
-                // They are under a token that has been rotated since.
-                Err(_) if u64::from_be_bytes(*generation) <= self.newest.history.server_token_since => {}
-                Err(_) => return Err(mismatch("the backup has keys under a newer token, or another cluster's")),
-            }
+        [record, &later.own].into_iter().chain(&later.others).for_each(|record| self.advance(record));
+        if self.unseal(record).is_some_and(|stored| !self.newest.follows(&stored)) {
+            return Err(mismatch("the backup has keys of another cluster, or of other rotations"));
+        } else if self.lacks_token_of(record) {
+            return Err(mismatch("the backup has keys under a newer token, or another cluster's"));
+        } else if self.newest.has_external_store {
+            return Err(mismatch("the keys are for an external store"));
         }
         let decode = |value: &Vec<u8>| {
             [Form::Json, Form::Protobuf]
@@ -100,6 +185,7 @@ impl Keys {
                 ));
             }
         }
+        self.check_later(later)?;
         self.check_files(data)
     }
 
@@ -127,10 +213,55 @@ mod tests {
     use super::*;
     use crate::rotation::Record;
 
+    fn sealed(secrets: &Secrets) -> Vec<u8> {
+        Record::keys_entry(secrets, &secrets.token()).unwrap().value.to_vec()
+    }
+
+    fn restore(data: &DataDir, held: Held, stored: &[Vec<u8>], later: &Later) -> Result<()> {
+        let mut keys = held.open(&stored[0], later)?;
+        keys.fit(data, stored, later).and_then(|()| keys.install(data))
+    }
+
+    /// As 0.3.0 has written it.
     fn backup(secrets: &Secrets) -> Stored {
         let info = serde_json::json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"ca.crt": secrets.ca()}});
-        let record = Record::keys_entry(secrets, &secrets.token()).unwrap().value.to_vec();
-        vec![if secrets.generation == 0 { Vec::new() } else { record }, info.to_string().into_bytes(), Vec::new()]
+        vec![
+            if secrets.generation == 0 { Vec::new() } else { sealed(secrets) },
+            info.to_string().into_bytes(),
+            Vec::new(),
+        ]
+    }
+
+    #[test]
+    fn a_token_alone_restores_a_point_and_undoes_no_later_rotation() {
+        let [first, other] = [(); 2].map(|()| Secrets::generate("10.42.0.0/16".into(), "10.43.0.0/16".into()).unwrap());
+        let old = first.with_new_encryption_key().unwrap();
+        let new_cas = old.with_new_cas().unwrap().next_step().unwrap().without_old_cas().unwrap();
+        let new = new_cas.with_new_tokens(None, None).unwrap().next_step().unwrap();
+        let same_token = Secrets { token_secret: old.token_secret.clone(), generation: 99, ..other.clone() };
+        // Whose token is given; the keys at the point, at its timeline's end and in another timeline; and the result.
+        let cases = [
+            (&old, &old, None, None, Ok(&old)),
+            (&first, &first, Some(&first), None, Ok(&first)),
+            (&old, &old, Some(&new_cas), Some(&same_token), Ok(&new_cas)),
+            (&new, &old, Some(&new), Some(&other), Ok(&new)),
+            (&new, &old, Some(&new_cas), Some(&new), Ok(&new)),
+            (&old, &old, Some(&new), None, Err("rotated after that point")),
+            (&new, &old, None, None, Err("does not decrypt")),
+            (&other, &first, None, Some(&other), Err("is of another cluster")),
+            (&first, &first, None, None, Err("holds no keys")),
+        ];
+        for (case, (holder, point, own, another, expected)) in cases.into_iter().enumerate() {
+            let temporary = tempfile::TempDir::new().unwrap();
+            let data = DataDir::open(temporary.path(), Role::Server).unwrap();
+            let later = Later { own: own.map(sealed).unwrap_or_default(), others: Vec::from_iter(another.map(sealed)) };
+            let held = Held::collect(&data, None, Ok(Some(holder.token()))).unwrap();
+            match (restore(&data, held, &backup(point), &later), expected) {
+                (result, Ok(_)) => result.unwrap(),
+                (result, Err(text)) => assert!(result.unwrap_err().to_string().contains(text), "{case}"),
+            }
+            assert!(data.read_json::<Secrets>(CLUSTER).unwrap().as_ref() == expected.ok(), "{case}");
+        }
     }
 
     #[test]
@@ -139,7 +270,8 @@ mod tests {
         let temporary = tempfile::TempDir::new().unwrap();
         let data = DataDir::open(temporary.path(), Role::Server).unwrap();
         let [our_ca, other_ca] = [&ours, &other].map(|secrets| backup(secrets).remove(1));
-        let (none, encrypted, mut keys) = (Vec::new(), b"k8s:enc:".to_vec(), Keys { present: None, newest: ours });
+        let (none, encrypted, mut keys) =
+            (Vec::new(), b"k8s:enc:".to_vec(), Keys { present: None, newest: ours, tokens: Vec::new() });
         for (root_ca, token, fits) in [
             (&none, &none, false),
             (&our_ca, &none, true),
@@ -147,7 +279,10 @@ mod tests {
             (&encrypted, &encrypted, true),
             (&encrypted, &none, false),
         ] {
-            assert_eq!(keys.fit(&data, &[&none, &none, root_ca, token].map(Vec::clone)).is_ok(), fits);
+            assert_eq!(
+                keys.fit(&data, &[&none, &none, root_ca, token].map(Vec::clone), &Later::default()).is_ok(),
+                fits
+            );
         }
     }
 
@@ -176,8 +311,8 @@ mod tests {
                 data.write_json(CLUSTER, present).unwrap();
             }
             data.write_json("given", given).unwrap();
-            let result = Keys::choose(&data, Some(&data.file("given")))
-                .and_then(|mut keys| keys.fit(&data, &backup(saved)).and_then(|()| keys.install(&data)));
+            let result = Held::collect(&data, Some(&data.file("given")), Ok(None))
+                .and_then(|held| restore(&data, held, &backup(saved), &Later::default()));
             match expected {
                 Ok(_) => result.unwrap(),
                 Err(text) => assert!(result.unwrap_err().to_string().contains(text), "{case}"),

@@ -1,14 +1,14 @@
-//! `fairlead server --restore`: replaces the store by a backup. The old store is renamed, never deleted.
+//! `fairlead server --restore`: replaces the store by a backup, or by a point of an archive. The old store is renamed, never deleted.
 //!
 //! The new revision is the Unix time in microseconds. No store makes a million revisions a second, so it is above all that clients
 //! have seen, whichever backups were restored before and on whichever machine.
 
 mod keys;
+mod source;
 
-use std::ffi::{OsStr, OsString};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::ffi::OsStr;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 
 use fairlead_assembly::{Component, StoreFlags};
 use jiff::Timestamp;
@@ -19,7 +19,10 @@ use crate::error::{During as _, Error, Result};
 use crate::host::{self, PEER_PORT, https};
 use crate::options::ServerOptions;
 use crate::state::{DataDir, STORE, ServerState, Stage};
-use keys::Keys;
+use crate::token::Role;
+use keys::{Held, Keys};
+pub(crate) use source::Point;
+use source::{Backup, Source};
 
 /// The bump if the clock cannot be used: more than the writes since the backup. See `docs/backup.md`.
 const FIXED_BUMP: i64 = 1_000_000_000;
@@ -34,35 +37,20 @@ fn bump(revision: i64, now: Timestamp) -> i64 {
     FIXED_BUMP
 }
 
-/// Runs `fairlead COMMAND`, and returns its output. It prints its own errors.
-async fn run(executable: &Path, command: &str, flags: &[OsString], backup: &Path) -> Result<Vec<u8>> {
-    let mut process = tokio::process::Command::new(executable);
-    process.args(command.split(' ')).args(flags).arg("--").arg(backup).stdout(Stdio::piped()).kill_on_drop(true);
-    let output = async { process.spawn()?.wait_with_output().await };
-    let output = output.await.during(format_args!("run `fairlead {command}`"))?;
-    if !output.status.success() {
-        return Err(Error::permanent(format_args!("cannot restore {}; the store is unchanged", backup.display())));
-    }
-    Ok(output.stdout)
-}
-
-async fn revision_of(executable: &Path, backup: &Path) -> Result<i64> {
-    #[derive(serde::Deserialize)]
-    struct Status {
-        revision: i64,
-    }
-    let output = run(executable, "snapshot status", &["--write-out=json".into()], backup).await?;
-    Ok(serde_json::from_slice::<Status>(&output).during("read the backup's revision")?.revision)
-}
-
-/// The backup is loaded below `disk`, which must have room for it anyway.
-async fn stored_values(executable: &Path, backup: &Path, disk: &Path, keys: &[String]) -> Result<keys::Stored> {
-    let private = std::fs::Permissions::from_mode(0o700);
-    let scratch =
-        tempfile::Builder::new().permissions(private).tempdir_in(disk).during("create a temporary directory")?;
-    let mut flags = vec!["--scratch".into(), scratch.path().into()];
-    flags.extend(keys.iter().map(|key| OsString::from(format!("--key={key}"))));
-    serde_json::from_slice(&run(executable, "backup-values", &flags, backup).await?).during("read the backup's keys")
+/// The newest keys that fit the backup.
+async fn find_keys(
+    data: &DataDir,
+    options: &ServerOptions,
+    held: Held,
+    source: &Source<'_>,
+    backup: &Backup,
+) -> Result<Keys> {
+    let later = source.later_records(&options.point, backup).await?;
+    let record = if held.has_keys() { Vec::new() } else { source.record(&backup.file).await? };
+    let mut keys = held.open(&record, &later)?;
+    let prefix = options.extra(Component::Apiserver).value("etcd-prefix");
+    let stored = source.values(&backup.file, &keys.wanted(prefix.as_deref().unwrap_or("/registry"))).await?;
+    keys.fit(data, &stored, &later).map(|()| keys)
 }
 
 /// The store's `--wal-dir`: the given one, or that of this server's last start.
@@ -82,23 +70,23 @@ pub(crate) fn check_caller(notify_socket: Option<&OsStr>) -> Result<()> {
     Ok(())
 }
 
-pub(crate) async fn restore(data: &DataDir, options: &ServerOptions, executable: &Path, backup: &Path) -> Result<()> {
-    let mut keys = Keys::choose(data, options.restore_keys.as_deref())?;
-    let wanted =
-        keys.wanted(options.extra(Component::Apiserver).value("etcd-prefix").as_deref().unwrap_or("/registry"));
-    let (wal_dir, options) = (wal_dir(data, options)?, &options.common);
+pub(crate) async fn restore(data: &DataDir, options: &ServerOptions, executable: &Path, from: &Path) -> Result<()> {
+    let (wal_dir, common) = (wal_dir(data, options)?, &options.common);
+    let held = Held::collect(data, options.restore_keys.as_deref(), common.token(Role::Server))?;
     let old = data.load::<ServerState>()?;
-    let name = host::name(options.node_name.as_deref().or(old.as_ref().map(|old| &*old.name)))?;
+    let name = host::name(common.node_name.as_deref().or(old.as_ref().map(|old| &*old.name)))?;
     if let Some(old) = &old {
         data.check_fixed("--node-name", Some(&name), &old.name)?;
     }
-    let address = host::address(options.node_ip.or(old.map(|old| old.address)), None)?;
-    let revision = revision_of(executable, backup).await?;
-    let bump = bump(revision, Timestamp::now());
+    let address = host::address(common.node_ip.or(old.map(|old| old.address)), None)?;
     let (now, peer) = (Timestamp::now().as_millisecond(), https(address, PEER_PORT));
     let (store, staged) = (data.file(STORE), format!("{STORE}.new-{now}"));
     let disk = if is_on_own_disk(&store) { &store } else { data.path() };
-    keys.fit(data, &stored_values(executable, backup, disk, &wanted).await?)?;
+    let source = Source::new(executable, from, &options.archive, disk)?;
+    let backup = source.backup(&options.point).await?;
+    let keys = find_keys(data, options, held, &source, &backup).await?;
+    let Backup { file, revision, time, timeline, bump: bump_min } = backup;
+    let bump = bump(revision, Timestamp::now()).max(bump_min);
     let in_place = is_on_own_disk(&store) || wal_dir.is_some();
     let mut flags = StoreFlags::default()
         .data_dir(&data.file(if in_place { STORE } else { &staged }))
@@ -112,14 +100,14 @@ pub(crate) async fn restore(data: &DataDir, options: &ServerOptions, executable:
     flags.extend(in_place.then(|| "--replace".into()));
     flags.extend(wal_dir.into_iter().flat_map(|path| ["--wal-dir".into(), path.into()]));
     // Its output explains how to start a store by hand, which does not apply here.
-    run(executable, "snapshot restore", &flags, backup).await?;
+    source.run("snapshot restore", &flags, &[&file]).await?;
     keys.install(data)?;
     data.save(&ServerState { name, address, stage: Stage::Member })?;
     if !in_place {
         exchange(data, &staged, now)?;
     }
     tracing::info!(from = revision, to = revision + bump, "raised the revision");
-    tracing::info!("restored the backup; start the server without --restore");
+    tracing::info!(time, timeline, "restored the backup; start the server without --restore");
     Ok(())
 }
 

@@ -124,8 +124,8 @@ impl Keyring<'_> {
             let new = record.secrets(&own.token())?;
             let retires_cas = own.ca_rotation.is_some() && new.ca_rotation.is_none();
             if retires_cas && !hand_over_leadership(record).await? { Ok(()) } else { self.adopt(new) }
-        } else if record.generation() < own.generation {
-            // The store is an older backup.
+        } else if record.generation() < own.generation || !record.has_keys() {
+            // The store is new, or an older backup. With the keys in it, a restore needs only the token.
             record.propose(&own, &own.token()).await
         } else if record.acknowledgement(record.own_id) != Some(acknowledgement) {
             objects::update(self.admin, &own, &https(self.state.address, APISERVER_PORT)).await?;

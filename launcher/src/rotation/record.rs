@@ -12,7 +12,7 @@ use crate::state::ServerState;
 use crate::token::Token;
 
 const PREFIX: &str = "/fairlead/";
-/// The generation as 8 bytes, big-endian, and the keys under the token of the generation before. The embedded store lacks it for generation 0.
+/// The generation as 8 bytes, big-endian, and the keys under the token of the generation before. Up to 0.3.0 it was absent for generation 0.
 pub(crate) const KEYS: &str = "/fairlead/keys";
 /// The generation after which the store was last cleared of what older keys protect, as 8 bytes.
 const CLEANED: &str = "/fairlead/cleaned";
@@ -107,6 +107,10 @@ impl Record {
 
     pub(crate) fn generation(&self) -> u64 {
         self.number(KEYS)
+    }
+
+    pub(crate) fn has_keys(&self) -> bool {
+        self.entry(KEYS).is_some()
     }
 
     pub(crate) fn is_cleaned(&self) -> bool {
