@@ -294,16 +294,16 @@ async fn a_node_without_the_module_rejects_apparmor_profiles_and_drops_selinux_o
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_secret_that_is_not_text_does_not_become_a_variable() {
+async fn a_secret_that_is_not_text_becomes_a_variable_with_a_warning() {
     let node = TestNode::fake();
     node.cluster.apply("apiVersion: v1\nkind: Secret\nmetadata: {name: s}\ndata: {k: 5A==}");
     for (pod, source) in [
         ("all", "envFrom: [{secretRef: {name: s}}]"),
-        ("one", "env: [{name: A, valueFrom: {secretKeyRef: {name: s, key: k}}}]"),
+        ("one", "env: [{name: k, valueFrom: {secretKeyRef: {name: s, key: k}}}]"),
     ] {
         node.run(pod, &format!("containers: [{{name: c, image: i, {source}}}]")).await;
         node.cluster.advance(1).await;
-        assert_eq!(node.state(pod, "c"), "CreateContainerConfigError");
+        assert!(node.config(pod, "c").envs.iter().any(|it| it.key == "k" && it.value == "\u{fffd}"));
     }
-    node.assert_event("Failed: Error: key k of Secret s is not valid UTF-8");
+    node.assert_event("InvalidVariableValue: key k of Secret s is not valid UTF-8");
 }

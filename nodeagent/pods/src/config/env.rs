@@ -68,13 +68,6 @@ pub(crate) fn from_file(text: &str, key: &str) -> Result<Option<String>, String>
     Ok(None)
 }
 
-/// CRI carries a variable as UTF-8.
-fn secret_text(secret: &str, key: &str, bytes: &[u8]) -> Result<String, String> {
-    let invalid =
-        |_| format!("key {key} of Secret {secret} is not valid UTF-8, so it cannot be a variable; mount it as a file");
-    String::from_utf8(bytes.to_vec()).map_err(invalid)
-}
-
 fn add_links(variables: &mut Variables, service: &Service) {
     let ip = service.spec().cluster_ip();
     if ["", "None"].contains(&ip) {
@@ -115,6 +108,19 @@ pub(crate) struct Environment<'a> {
 }
 
 impl Environment<'_> {
+    /// A variable reaches its container through JSON, which holds only UTF-8.
+    fn secret_text(&self, secret: &str, key: &str, bytes: &[u8]) -> String {
+        if str::from_utf8(bytes).is_err() {
+            let effect = "its variable has U+FFFD for the invalid bytes; mount it as a file";
+            self.shared.warn(
+                self.pod,
+                "InvalidVariableValue",
+                format!("key {key} of Secret {secret} is not valid UTF-8, so {effect}"),
+            );
+        }
+        String::from_utf8_lossy(bytes).into_owned()
+    }
+
     async fn service_links(&self) -> Result<Variables, String> {
         let mut variables = Variables::new();
         let Some(services) = &self.shared.services else { return Ok(variables) };
@@ -142,11 +148,11 @@ impl Environment<'_> {
         if let Some(from) = source.secret_ref()
             && let Some(object) = self.sources.get::<Secret>(from.name(), from.optional()).await?
         {
-            return object
+            return Ok(object
                 .data()
                 .iter()
-                .map(|(key, value)| Ok((name(key), secret_text(from.name(), key, &value)?)))
-                .collect();
+                .map(|(key, value)| (name(key), self.secret_text(from.name(), key, &value)))
+                .collect());
         }
         Ok(Vec::new())
     }
@@ -188,7 +194,7 @@ impl Environment<'_> {
                 from.name(),
                 from.key(),
                 from.optional(),
-                value.map(|bytes| secret_text(from.name(), from.key(), &bytes)).transpose()?,
+                value.map(|bytes| self.secret_text(from.name(), from.key(), &bytes)),
             )
         } else if let Some(from) = source.field_ref() {
             return downward::field(self.pod, from.field_path()).map(Some);
