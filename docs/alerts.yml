@@ -41,3 +41,14 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} has written no backup for a day."}
+      - alert: FairleadArchiveBehind
+        expr: >-
+          time() - max by (job) (fairlead_archive_restorable_timestamp_seconds)
+          > 120 + 2 * max by (job) (fairlead_archive_interval_seconds > 0)
+        for: 3m
+        labels: {severity: critical}
+        annotations: {summary: "The newest point that the archive of {{ $labels.job }} can restore is {{ $value | humanizeDuration }} old."}
+      - alert: FairleadArchiveGap
+        expr: fairlead_archive_gaps_total > 0 unless fairlead_archive_gaps_total == fairlead_archive_gaps_total offset 15m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} found a gap in the archive; `snapshot ls` shows what can be restored."}

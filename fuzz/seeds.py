@@ -298,6 +298,15 @@ def log_open():
     return (bytes([more]) + b"\2\3abc\2\0\2\1d\x0f\0" * (more + 1) for more in range(3))
 
 
+def archive():
+    """A segment of two stamped entries, each with a lease, a put, a transaction and a compaction."""
+    put = b"\n\1k\x12\1v\x18\1"
+    commands = [(5, b"\x08\x09\x10\1"), (1, put), (3, b"\x12\x0a\x12\x08" + put), (4, b"\x08\2"), (16, struct.pack(">QQ", 200, 1))]
+    entry = struct.pack(">BQQQI", 1, 1, 1, 1, 4) + b"".join(struct.pack(">BI", kind, len(body)) + body for kind, body in commands)
+    segment = b"fairlead-changes" + struct.pack(">IBQQI", 1, 0, 1, 2, 0) + 2 * (struct.pack(">QI", 1, len(entry)) + entry)
+    return [bytes([2, point]) + segment for point in (0, 2, 130, 255)] + [b"%016x-%016x-7-rev3.seg" % (9, 2)]
+
+
 def snapshot_file():
     """A real backup as a script."""
     with tarfile.open("cli/tests/fixtures/469ad0c/backup.tar.gz") as archive:

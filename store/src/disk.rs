@@ -105,6 +105,16 @@ impl Reserve {
         Ok((is_low, is_news))
     }
 
+    /// Whether each device would still have twice its reserve with `bytes` more on it. Blocks.
+    pub(crate) fn can_spare(&self, bytes: u64) -> bool {
+        self.shared.folders.iter().all(|folder| {
+            rustix::fs::statvfs(folder).is_ok_and(|stat| {
+                let reserve = self.shared.bytes.min(stat.f_blocks * stat.f_frsize / RESERVE_DEVICE_PART_MAX);
+                stat.f_bavail * stat.f_frsize >= bytes.saturating_add(2 * reserve)
+            })
+        })
+    }
+
     #[cfg(test)]
     pub(crate) fn judge(&self, free: u64, size: u64) -> (bool, bool) {
         self.judge_all(&[(free, size)])

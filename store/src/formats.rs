@@ -13,3 +13,5 @@ pub const LOG: u32 = log::FORMAT_VERSION;
 pub const STATE: u32 = (schema::FORMAT_3[schema::FORMAT_3.len() - 1] - b'0') as u32;
 /// The snapshot files that members send each other.
 pub const SNAPSHOT: u32 = snapshot_file::VERSION;
+/// The segments of a continuous archive.
+pub const ARCHIVE: u32 = 1;

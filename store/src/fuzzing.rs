@@ -168,6 +168,11 @@ pub fn connection(data: &[u8]) {
     crate::rpc::fuzz_gzip(data);
 }
 
+/// A name or a segment of an archive.
+pub fn archive(data: &[u8]) {
+    crate::archive::fuzz(data);
+}
+
 /// A snapshot file, as a peer or a backup holds it.
 pub fn snapshot_file(data: &[u8]) {
     snapshot_file::fuzz(data);
@@ -181,7 +186,7 @@ mod tests {
     proptest! {
         #[test]
         fn no_target_panics_on_any_bytes(data in proptest::collection::vec(any::<u8>(), 0..300)) {
-            for target in [entry, peer, log_record, log_open, state, txn, token, connection, snapshot_file] {
+            for target in [entry, peer, log_record, log_open, state, txn, token, connection, snapshot_file, archive] {
                 target(&data);
             }
         }

@@ -4,6 +4,7 @@
 
 pub mod alarm;
 pub mod apply;
+pub mod archive;
 pub mod auth;
 pub mod auto_compaction;
 pub mod backup;

@@ -1,11 +1,13 @@
 //! Settings beyond [`Config`](crate::config::Config), by feature.
 
-use crate::{auth, backup, http, member};
+use crate::{archive, auth, backup, http, member};
 
 /// Settings for [`Store::build_with`](crate::Store::build_with). The defaults are etcd's.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Options {
+    /// The continuous archive.
+    pub archive: archive::Settings,
     /// Tokens and password hashes.
     pub auth: auth::Settings,
     /// Scheduled backups.

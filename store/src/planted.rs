@@ -74,6 +74,10 @@ pub enum NamedBug {
     ResendOutOfOrder,
     /// only-last-batch-remembered: a leader appends a repeated batch again unless it is the member's last.
     OnlyLastBatchRemembered,
+    /// archive-skips-entry: a leader that takes over the archive writes its first entries as blank ones.
+    ArchiveSkipsEntry,
+    /// restore-whole-batch: a restore to a revision also applies the later requests of that log entry.
+    RestoreWholeBatch,
 }
 
 impl NamedBug {
@@ -96,6 +100,8 @@ impl NamedBug {
         ("append-out-of-order", NamedBug::AppendOutOfOrder),
         ("resend-out-of-order", NamedBug::ResendOutOfOrder),
         ("only-last-batch-remembered", NamedBug::OnlyLastBatchRemembered),
+        ("archive-skips-entry", NamedBug::ArchiveSkipsEntry),
+        ("restore-whole-batch", NamedBug::RestoreWholeBatch),
     ];
 }
 

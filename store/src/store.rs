@@ -39,7 +39,7 @@ use crate::raft::{self, Handle};
 use crate::rpc;
 use crate::serving::{Listeners, Routes};
 use crate::watch::{self, Hub};
-use crate::{Options, auto_compaction, backup, migration, simulated};
+use crate::{Options, archive, auto_compaction, backup, migration, simulated};
 
 /// How long the tasks may take to end once Raft stops, and the calls that are left to get their errors.
 const DRAIN_MAX: Duration = Duration::from_millis(300);
@@ -244,6 +244,7 @@ impl Store {
         let members = rpc::ClusterService::new(context.clone()).peer_routes();
         let routes = Routes::new(&context, running.peer_routes(&config).into_axum_router().merge(members));
         let routes = routes.map_err(|reason| Error::Task { what: "setting up the routes", reason })?;
+        let archiver = archive::Archiver::start(&context, running.feed(), config.data_dir.clone())?;
         // Until it has published itself, which comes behind all that was committed before.
         context.hold_reads();
         listeners.serve_peers(&routes, &mut tasks, &stop);
@@ -289,6 +290,7 @@ impl Store {
             // It may have been a candidate, or a leader may have chosen it before it heard of the stop.
             running.step_down().await;
         }
+        archiver.stop().await;
         stop.cancel();
         context.tasks().close();
         let drained = tokio::time::timeout(DRAIN_MAX, async {

@@ -286,6 +286,7 @@ impl Applying<'_> {
             };
             answers.push(Reply { revision: self.group.revision(), index, answer });
         }
+        super::stamp::Stamp::take(&mut body);
         if let Some(raised) = entry::cluster_version(body).map_err(bad)? {
             self.raise_cluster_version(supported(raised)?, id);
         }

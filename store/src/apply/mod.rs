@@ -8,6 +8,7 @@ pub(crate) mod meta;
 mod outcome;
 mod proposal;
 pub(crate) mod requests;
+pub(crate) mod stamp;
 mod tally;
 pub(crate) mod txn;
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 pub use file::{Status, load, status, verify};
 pub(crate) use file::{load_with, unusable};
 pub(crate) use ledger::{Ledger, Written};
-pub(crate) use schedule::run;
+pub(crate) use schedule::{early_gap, run};
 
 /// Where and how often backups are written.
 #[derive(Clone, Debug)]

@@ -115,11 +115,12 @@ async fn repeat(ctx: &Context, settings: &Settings, directory: &Directory, metri
 /// The time after `newest` from which a change is saved without waiting for the interval. It is the age that the data had at that
 /// backup, so it doubles with each one, and at least a second per MiB, so that a large store is not copied over and over.
 fn gap(newest: &Backup, first_data: Option<u64>) -> Duration {
-    if newest.is_empty() {
-        return FIRST_DATA_GAP;
-    }
-    let data_age = first_data.map_or(0, |first| newest.time.abs_diff(first));
-    Duration::from_secs(data_age.max(newest.bytes >> 20)).max(EARLY_GAP_MIN)
+    early_gap(newest.revision, newest.bytes, first_data.map_or(0, |first| newest.time.abs_diff(first)))
+}
+
+/// [`gap`] for a backup of this revision and size, when the data was `data_age` seconds old.
+pub(crate) fn early_gap(revision: i64, bytes: u64, data_age: u64) -> Duration {
+    if revision <= 1 { FIRST_DATA_GAP } else { Duration::from_secs(data_age.max(bytes >> 20)).max(EARLY_GAP_MIN) }
 }
 
 /// Resolves once the [`gap`] has passed and the store differs from `newest`.

@@ -13,5 +13,7 @@ pub(crate) const VERSION_RECORD: u32 = 2;
 pub(crate) const OPERATIONS: u32 = 3;
 /// From this version on, a member applies Txns with request IDs.
 pub(crate) const REQUEST_IDS: u32 = 4;
+/// From this version on, a member applies entries with a leader's stamp.
+pub(crate) const STAMPS: u32 = 6;
 /// The version of this binary. From 5 on, a member reads states of format 3.
-pub(crate) const CURRENT: u32 = 5;
+pub(crate) const CURRENT: u32 = 6;

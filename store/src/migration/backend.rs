@@ -22,6 +22,8 @@ pub(super) struct Backend {
     pub(super) term: u64,
     /// The newest compaction, finished or not; -1 if there was none.
     pub(super) compact_revision: i64,
+    /// If set, a load leaves out the versions after this revision.
+    pub(super) until: Option<i64>,
     /// From etcd 3.6 on, and in our snapshots.
     pub(super) storage_version: Option<String>,
 }
@@ -45,8 +47,15 @@ impl Backend {
     pub(super) fn open(path: &Path) -> Result<Backend, Error> {
         let mut database = Database::open(File::open(path)?)?;
         let buckets = database.buckets()?;
-        let mut backend =
-            Backend { database, buckets, consistent_index: 0, term: 0, compact_revision: -1, storage_version: None };
+        let mut backend = Backend {
+            database,
+            buckets,
+            consistent_index: 0,
+            term: 0,
+            compact_revision: -1,
+            until: None,
+            storage_version: None,
+        };
         if let Some(name) = [buckets::KEY, buckets::META].into_iter().find(|name| backend.bucket(name).is_none()) {
             return Err(Error::Invalid(format!("it is a bbolt database, but not etcd's: it has no bucket {name:?}")));
         }

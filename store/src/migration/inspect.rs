@@ -132,7 +132,26 @@ impl History {
     }
 }
 
+/// Visits the revision and key of each change after the compact revision, and whether it is a delete.
+pub(crate) fn scan_changes(
+    path: &Path,
+    visit: &mut dyn FnMut(i64, Bytes, bool) -> std::io::Result<()>,
+) -> Result<(), Error> {
+    let mut backend = Backend::open(path)?;
+    let compacted = backend.compact_revision;
+    backend.scan(buckets::KEY, |row, value| {
+        let parsed = buckets::parse_revision_key(&row).zip(KeyValue::decode(value).ok());
+        let ((at, tombstone), version) = parsed.ok_or_else(|| Error::malformed(buckets::KEY, &row))?;
+        if at.main > compacted { Ok(visit(at.main, version.key, tombstone)?) } else { Ok(()) }
+    })
+}
+
 impl Inspected {
+    /// The revisions that can be read.
+    pub(crate) fn revisions(&self) -> std::ops::RangeInclusive<i64> {
+        self.backend.compact_revision.max(1)..=self.summary.header.revision
+    }
+
     pub(crate) fn status(mut self, progress: Option<Progress>) -> Result<DatabaseStatus, Error> {
         let version = self.backend.storage_version.clone();
         let passes = self.summary.records_of(Family::History).div_ceil(VERSIONS_PER_PASS);

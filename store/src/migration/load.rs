@@ -21,6 +21,9 @@ use crate::{alarm, lease};
 /// Records of leases, users and roles in one batch.
 const BATCH_RECORDS_MAX: usize = 4096;
 
+/// Seconds for a lease that keys had at an earlier revision, and that had ended when the backup was taken.
+pub(crate) const ENDED_LEASE_TTL: i64 = 60;
+
 /// Loads the file at `path`, which has been inspected. With `compact_at`, that becomes the revision and all history is dropped.
 pub(crate) fn load_snapshot(
     path: &Path,
@@ -33,8 +36,32 @@ pub(crate) fn load_snapshot(
     load(&mut backend, engine, Checkpoints::Kept, progress)
 }
 
+/// Like [`load_snapshot`], with the keys as of revision `until`, and with the file's position in the log.
+pub(crate) fn load_until(
+    path: &Path,
+    engine: &dyn Engine,
+    until: Option<i64>,
+    progress: Option<Progress>,
+) -> Result<(), Error> {
+    let (mut backend, mut batch) = (Backend::open(path)?, Batch::default());
+    backend.until = until;
+    load(&mut backend, engine, Checkpoints::Kept, progress)?;
+    batch.put(
+        Family::Meta,
+        meta::APPLIED,
+        meta::encode_applied(backend.term, backend.consistent_index.saturating_sub(1)),
+    );
+    Ok(engine.write(batch)?)
+}
+
+/// Loads the file at `path`, which has been inspected, so that the log entries after it have the outcomes that they had.
+pub(crate) fn load_for_replay(path: &Path, engine: &dyn Engine, progress: Option<Progress>) -> Result<(), Error> {
+    load_until(path, engine, None, progress)?;
+    Ok(engine.write(rows_for_replay(path)?)?)
+}
+
 /// The rows of the file at `path` that a restore drops, but that decide what later log entries do: alarms and request IDs.
-pub(crate) fn rows_for_replay(path: &Path) -> Result<Batch, Error> {
+pub(super) fn rows_for_replay(path: &Path) -> Result<Batch, Error> {
     let (mut backend, mut batch) = (Backend::open(path)?, Batch::default());
     backend.scan(buckets::REQUESTS, |key, value| {
         batch.put(Family::Meta, [requests::TABLE, &key].concat(), value);
@@ -72,9 +99,13 @@ pub(super) fn load(
     out.put(Family::Meta, meta::CLUSTER_VERSION, version::OPERATIONS.to_be_bytes().to_vec())?;
     out.write()?;
     let (compacted, mut meter) = (backend.compact_revision, Meter::new(progress, "loading the keys", backend.size()));
+    let until = backend.until;
     backend.scan_metered(buckets::KEY, &mut meter, &mut |key, record| {
         let parsed = buckets::parse_revision_key(&key);
         let (revision, tombstone) = parsed.ok_or_else(|| Error::malformed(buckets::KEY, &key))?;
+        if until.is_some_and(|until| revision.main > until) {
+            return Ok(());
+        }
         // See `export`: this record only states the revision.
         if tombstone && record.is_empty() && revision.main <= compacted {
             return Ok(());
@@ -85,7 +116,7 @@ pub(super) fn load(
     load_leases(backend, &mut out, checkpoints)?;
     load_auth(backend, &mut out)?;
     out.write()?;
-    grant_missing_leases(&mut out)?;
+    grant_missing_leases(&mut out, if until.is_some() { ENDED_LEASE_TTL } else { lease::TTL_MAX })?;
     out.write()
 }
 
@@ -116,8 +147,8 @@ fn load_leases(backend: &mut Backend, out: &mut Output<'_>, checkpoints: Checkpo
     })
 }
 
-/// etcd serves a key whose lease it has lost, and never deletes it. Here every such key needs its lease, so it gets the longest.
-fn grant_missing_leases(out: &mut Output<'_>) -> Result<(), Error> {
+/// etcd serves a key whose lease it has lost, and never deletes it. Here every such key needs its lease, so it gets one of `ttl`.
+fn grant_missing_leases(out: &mut Output<'_>, ttl: i64) -> Result<(), Error> {
     let snapshot = out.engine.snapshot();
     let mut from = Some([0; 8]);
     while let Some(start) = from.take() {
@@ -128,8 +159,8 @@ fn grant_missing_leases(out: &mut Output<'_>) -> Result<(), Error> {
         })?;
         let Some(id) = attached else { break };
         if snapshot.get(Family::Leases, &lease::key(id))?.is_none() {
-            tracing::warn!(target: "migration", lease = format!("{id:016x}"), "keys have a lease that does not exist; granting it with the longest TTL");
-            let (key, value) = lease::record(id, lease::TTL_MAX, 0);
+            tracing::warn!(target: "migration", lease = format!("{id:016x}"), ttl, "keys have a lease that does not exist; granting it");
+            let (key, value) = lease::record(id, ttl, 0);
             out.put(Family::Leases, key, value)?;
         }
         from = schema::lease_key_range(id).1;

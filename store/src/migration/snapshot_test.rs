@@ -216,7 +216,7 @@ fn request_ids_are_saved_without_responses_for_a_replay_and_no_restore_keeps_the
 
     case.save(&*case.state);
     let base = MemEngine::new();
-    base.write(rows_for_replay(&case.path).unwrap()).unwrap();
+    base.write(load::rows_for_replay(&case.path).unwrap()).unwrap();
     assert_eq!(base.get(Family::Meta, &slot).unwrap().as_deref(), Some(&head[..]));
     assert_none_restored();
 

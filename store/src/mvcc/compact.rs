@@ -138,6 +138,11 @@ pub struct Compactor {
 }
 
 impl Mvcc {
+    /// Removes what has been compacted, in a state without a running compactor. Blocks.
+    pub(crate) fn finish_compaction(&self) -> Result<(), Error> {
+        run_to_end(&self.shared)
+    }
+
     /// The service that removes compacted rows.
     #[must_use]
     pub fn compactor(&self) -> Compactor {
@@ -432,7 +437,6 @@ pub(crate) fn remove(shared: &Shared, engine: &Arc<dyn Engine>) -> Result<(), Er
 ///
 /// # Errors
 /// What ends the process.
-#[cfg(test)]
 pub(crate) fn run_to_end(shared: &Shared) -> Result<(), Error> {
     loop {
         match step(shared)? {

@@ -120,7 +120,7 @@ struct Call<'a> {
 impl Log for Call<'_> {
     async fn write(&self) -> Result<Write, NotProposed> {
         let (responder, committed, complete) = ProgressResponder::new();
-        let mut request = self.node.raft().write(Payload(self.entry.clone())).responder(responder);
+        let mut request = self.node.raft().write(Payload(self.node.stamped(&self.entry))).responder(responder);
         if let Some(term) = self.term {
             request = request.with_leader(*log_id(term, 0).committed_leader_id());
         }

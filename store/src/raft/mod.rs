@@ -15,6 +15,7 @@ mod catch_up;
 mod consensus;
 mod divergence;
 mod failover;
+mod feed;
 mod first_election;
 mod fitness;
 mod force;
@@ -60,6 +61,7 @@ mod peer_test;
 mod suite_test;
 
 pub use consensus::{Consensus, LeaseTime, MemberId, RaftStatus, Unserved};
+pub(crate) use feed::{Feed, History};
 pub(crate) use join::{Joined, REPLACE_ADVICE, join};
 pub(crate) use lineage::Lineage;
 pub(crate) use network::{CLUSTER_ID_HEADER, MEMBERS_PATH, put_version};

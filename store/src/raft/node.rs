@@ -67,6 +67,7 @@ pub struct Node {
     heard: Heard,
     fitness: Fitness,
     pub(super) appended: Appended,
+    pub(super) archiving: super::feed::Archiving,
     pub(super) streams: Streams,
     /// The last term in which this member has tried to hand over before it stops.
     pub(super) stepped_down_in: AtomicU64,
@@ -82,7 +83,7 @@ impl Node {
     pub(super) fn new(parts: Parts) -> Arc<Self> {
         let queue = Queue::new(parts.inflight_bytes_max);
         let (reads, incoming) = (reads::Queue::default(), Arc::new(Semaphore::new(1)));
-        let (fitness, appended, streams, stepped_down_in, founded, fatal) = Default::default();
+        let (fitness, appended, archiving, streams, stepped_down_in, founded, fatal) = Default::default();
         Arc::new(Self {
             parts,
             queue,
@@ -90,6 +91,7 @@ impl Node {
             heard: Heard::new(),
             fitness,
             appended,
+            archiving,
             streams,
             stepped_down_in,
             founded,

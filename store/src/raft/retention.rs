@@ -29,6 +29,8 @@ const ENTRIES_A_PURGE: u64 = 256;
 const REPLAYED_ENTRIES_MAX: u64 = 20_000;
 /// For a member that is catching up, the log may grow to so many times its usual limit: 1 GiB by default.
 const CATCH_UP_FACTOR: u64 = 32;
+/// The same for entries that are not yet archived: 256 MiB by default.
+const ARCHIVE_FACTOR: u64 = 8;
 
 /// How long the log may become.
 pub(super) struct Retention {
@@ -57,7 +59,7 @@ impl Retention {
                 {
                     return;
                 }
-                let upto = self.purgeable(&node, surplus, reach);
+                let upto = self.purgeable(&node, self.archived(&node, surplus, reach), reach);
                 // openraft postpones a purge until every stream has passed it, so a target that kept rising might never be met.
                 if reach.purged >= requested
                     && let Some(upto) = upto.filter(|upto| Some(*upto) > reach.purged)
@@ -73,6 +75,15 @@ impl Retention {
             biased;
             () = shutdown.cancelled() => {}
             () = purging => {}
+        }
+    }
+
+    /// The part of `surplus` that is archived; all of it once the archive has a gap anyway, or the log is far too long.
+    fn archived(&self, node: &Node, surplus: Option<u64>, reach: Reach) -> Option<u64> {
+        let fits = || self.log.excess(self.bytes_max.saturating_mul(ARCHIVE_FACTOR), self.bytes_max / KEPT).is_none();
+        match node.archiving.needed_from() {
+            Some(needed) if Some(needed) > reach.purged && Some(needed) <= surplus && fits() => needed.checked_sub(1),
+            _ => surplus,
         }
     }
 

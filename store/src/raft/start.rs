@@ -319,6 +319,10 @@ impl Running {
         self.exporter.clone()
     }
 
+    pub(crate) fn feed(&self) -> super::Feed {
+        super::Feed { node: Arc::clone(&self.handle.0), log: self.log.clone(), state: Arc::clone(&self.exporter.state) }
+    }
+
     /// The peer services, for the peer listener.
     #[must_use]
     pub fn peer_routes(&self, _config: &Config) -> tonic::service::Routes {

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use tempfile::TempDir;
 
 use super::failed;
-use crate::apply::meta;
 use crate::backup::{self, Ledger, Written};
 use crate::engine::damaged::{Damaged, Gap};
 use crate::engine::{self, Batch, Direction, Engine, Family, schema};
@@ -55,12 +54,11 @@ impl Base {
 
     pub(super) fn of_backup(scratch: &Path, path: &Path, written: &Written) -> io::Result<Base> {
         let base = Base::empty(scratch, format!("the backup {}", path.display()))?;
-        let summary = backup::load(path, &*base.engine).map_err(failed)?;
-        let applied = summary.header.applied.filter(|_| Written::of(&summary) == *written);
-        let applied = applied.ok_or_else(|| io::Error::other("it is not the file that this member wrote"))?;
-        let mut batch = migration::rows_for_replay(path).map_err(failed)?;
-        batch.put(Family::Meta, meta::APPLIED, meta::encode_applied(applied.term, applied.index));
-        base.engine.write(batch).map_err(failed)?;
+        let summary = backup::verify(path).map_err(failed)?;
+        if summary.header.applied.is_none() || Written::of(&summary) != *written {
+            return Err(io::Error::other("it is not the file that this member wrote"));
+        }
+        migration::load_for_replay(path, &*base.engine, None).map_err(failed)?;
         Ok(base)
     }
 

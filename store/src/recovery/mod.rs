@@ -19,11 +19,12 @@ mod stopped;
 use std::io;
 
 pub use position::{POSITION_PATH, Position};
+pub(crate) use replay::offline_applier;
 pub use salvage::{Salvage, Salvaged};
 pub use shell::{directory_flags, quoted, quoted_path};
 pub use stopped::Stopped;
 
-fn failed(error: impl std::error::Error) -> io::Error {
+pub(crate) fn failed(error: impl std::error::Error) -> io::Error {
     match crate::migration::with_causes(&error) {
         // So that a full scratch disk is not taken for damage.
         text if text.to_lowercase().contains("no space left") => io::Error::new(io::ErrorKind::StorageFull, text),

@@ -11,6 +11,7 @@ use super::base::Base;
 use super::{Salvage, failed};
 use crate::apply::{Applier, Command, Proposal, Tables, decode_header, encode_header};
 use crate::auth::Auth;
+use crate::engine::Engine;
 use crate::lease::Lessor;
 use crate::log::{Entry, LogId};
 use crate::metrics::Metrics;
@@ -28,15 +29,19 @@ pub(super) struct Replayed {
     pub(super) revision: i64,
 }
 
-/// Nobody knows the branch of a transaction that compares a lost value. An exact replay stops before its entry; any other skips it.
-pub(super) fn apply(base: &Base, entries: &[&Entry], how: Salvage) -> io::Result<Replayed> {
-    let (engine, mut replayed) = (&base.engine, Replayed::default());
+pub(crate) fn offline_applier(engine: &Arc<dyn Engine>) -> io::Result<(Mvcc, Applier)> {
     let (mvcc, writer) = Mvcc::open(Arc::clone(engine), mvcc::Config::default()).map_err(failed)?;
     let tables = Tables::load(&**engine, Lessor::default()).map_err(failed)?;
     let hub = watch::Hub::new(Arc::new(mvcc.clone()), watch::Config::default(), rand::rngs::StdRng::seed_from_u64(0));
     let metrics = Metrics::new(prometheus::Registry::new()).map_err(failed)?;
     let applier = Applier::new(mvcc.clone(), writer, tables, hub, &metrics, Duration::MAX, Box::new(|_, _| {}));
-    let mut applier = applier.with_auth(Auth::default(), &**engine).map_err(failed)?;
+    Ok((mvcc, applier.with_auth(Auth::default(), &**engine).map_err(failed)?))
+}
+
+/// Nobody knows the branch of a transaction that compares a lost value. An exact replay stops before its entry; any other skips it.
+pub(super) fn apply(base: &Base, entries: &[&Entry], how: Salvage) -> io::Result<Replayed> {
+    let (mvcc, mut applier) = offline_applier(&base.engine)?;
+    let mut replayed = Replayed::default();
     for entry in entries {
         let mut content = content(entry).map_err(failed)?;
         if let Content::Commands(commands) = &mut content

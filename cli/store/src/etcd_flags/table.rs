@@ -257,6 +257,9 @@ const BACKUP: &[Flag] = &[
     f("backup-dir", Path, "", Full, "directory for scheduled backups; without it none are written"),
     f("backup-interval", Duration, "12h", Full, "time between two backups"),
     f("backup-retention", Uint, "5", Full, "number of backups to retain"),
+    f("archive-to", Text, "", Full, "directory or s3:// URL for backups and every change between them"),
+    f("archive-interval", Duration, "5s", Full, "time between two uploads of changes; 0 archives only backups"),
+    f("archive-retention", Uint, "0", Full, "backup intervals that the archive retains; 0 means --backup-retention"),
 ];
 
 const SECURITY: &[Flag] = &[

@@ -45,6 +45,7 @@ struct Formats {
     log: u32,
     state: u32,
     snapshot: u32,
+    archive: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     store_history: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -65,6 +66,7 @@ impl Version {
                 log: formats::LOG,
                 state: formats::STATE,
                 snapshot: formats::SNAPSHOT,
+                archive: formats::ARCHIVE,
                 store_history: None,
                 plane_history: None,
             },
@@ -81,7 +83,7 @@ impl Version {
 
     fn text(&self) -> String {
         let Version { version, commit, etcd, kubernetes, formats } = self;
-        let Formats { cluster, identity, log, state, snapshot, store_history, plane_history } = formats;
+        let Formats { cluster, identity, log, state, snapshot, archive, store_history, plane_history } = formats;
         let commit = commit.map(|commit| format!("Commit:           {commit}\n")).unwrap_or_default();
         let kubernetes = kubernetes.as_ref().map(|level| format!("Kubernetes API:   {level}\n")).unwrap_or_default();
         let histories = store_history
@@ -92,7 +94,7 @@ impl Version {
             "Fairlead:         {version}\n{commit}\
              etcd API:         {etcd}\n\
              {kubernetes}\
-             Store formats:    cluster {cluster}, identity {identity}, log {log}, state {state}, snapshot {snapshot}\n\
+             Store formats:    cluster {cluster}, identity {identity}, log {log}, state {state}, snapshot {snapshot}, archive {archive}\n\
              {histories}"
         )
     }

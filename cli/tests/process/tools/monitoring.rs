@@ -233,3 +233,23 @@ async fn every_metric_of_the_rules_is_served_and_every_panel_has_data() {
         evaluate(&[scrape], &named, &expected);
     }
 }
+
+#[test]
+fn archive_alerts_go_by_the_member_that_led_last() {
+    if !has_promtool() {
+        return;
+    }
+    let series = |name, at| format!(r#"fairlead_archive_{name}{{job="fairlead",instance="m{at}"}}"#);
+    let time = "restorable_timestamp_seconds";
+    let scrape = |gaps: usize| {
+        let values = [(time, 0, 0), (time, 1, 60 * PHASE_MINUTES), ("interval_seconds", 1, 5), ("gaps_total", 1, gaps)];
+        Scrape::from(values.map(|(name, at, value)| (series(name, at), value.to_string())))
+    };
+    let behind = r#"group(ALERTS{alertname="FairleadArchiveBehind",alertstate="firing"})"#;
+    let expected = [
+        alerts(PHASE_MINUTES - 1, "pending|firing", &[]),
+        alerts(PHASE_MINUTES + 1, "pending|firing", &[("FairleadArchiveGap", 1)]),
+        (PHASE_MINUTES + 7, behind.to_owned(), vec!["{}".to_owned()]),
+    ];
+    evaluate(&[scrape(0), scrape(1)], &metrics([std::fs::read_to_string(RULES).unwrap().as_str()]), &expected);
+}

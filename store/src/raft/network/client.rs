@@ -135,7 +135,7 @@ impl Peers {
         Self { lineage, ..self }
     }
 
-    pub(super) fn lineage(&self) -> &lineage::Shared {
+    pub(crate) fn lineage(&self) -> &lineage::Shared {
         &self.lineage
     }
 

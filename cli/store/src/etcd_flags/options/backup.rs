@@ -10,6 +10,10 @@ use crate::etcd_flags::settings::Settings;
 pub(super) fn read(flags: &Settings) -> Result<backup::Settings, Invalid> {
     let rejected =
         |name, why, remedy| Invalid::new(format!("{:?}", flags.text(name)), why, remedy).at(flags.place(name));
+    if fairlead_destination::is_url(flags.text("backup-dir")) {
+        let invalid = Invalid::new("a URL", "it must be a local directory", "--archive-to for a bucket");
+        return Err(invalid.at(flags.place("backup-dir")));
+    }
     let mut settings = backup::Settings::default();
     settings.directory = Some(flags.text("backup-dir")).filter(|path| !path.is_empty()).map(Into::into);
     settings.interval = flags.time("backup-interval")?;

@@ -2,9 +2,13 @@
 //!
 //! Source of flags and output: etcd `etcdutl/etcdutl/{snapshot_command,printer*}.go`.
 
+mod changes;
+mod extract;
+mod list;
 mod output;
 mod restore;
 mod save;
+mod source;
 mod status;
 
 use std::io::Write;
@@ -15,7 +19,7 @@ pub(crate) use output::{Column, Form, print};
 /// Saves, verifies or restores a snapshot.
 #[derive(Debug, clap::Args)]
 pub struct Snapshot {
-    /// The output format of `status`.
+    /// The output format of `status`; `ls`, `changes` and `extract` have simple and json.
     #[arg(short, long, global = true, value_enum, default_value_t = Form::Simple)]
     write_out: Form,
     #[command(subcommand)]
@@ -24,12 +28,19 @@ pub struct Snapshot {
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// Saves a snapshot of a running member to a file, and verifies it.
+    /// Saves a snapshot of a running member to a file or a bucket, and verifies it.
     Save(Box<save::Save>),
-    /// Verifies a snapshot file and prints its hash, revision, key count and size.
+    /// Verifies a snapshot file and prints its hash, revision, key count and size; or verifies an archive.
     Status(status::Status),
-    /// Creates the data directory of a new cluster's member from a snapshot file.
-    Restore(restore::Restore),
+    /// Creates the data directory of a new cluster's member from a snapshot or an archive.
+    Restore(Box<restore::Restore>),
+    /// Lists the revisions and times that can be restored.
+    #[command(alias = "list")]
+    Ls(list::List),
+    /// Lists the changes of keys with their times and revisions, to find the point to restore.
+    Changes(changes::Changes),
+    /// Writes one point of an archive or a snapshot as a new snapshot file.
+    Extract(extract::Extract),
 }
 
 impl Command {
@@ -38,6 +49,9 @@ impl Command {
             Command::Save(flags) => save::run(flags, out),
             Command::Status(flags) => status::run(flags, form, out),
             Command::Restore(flags) => restore::run(flags, out),
+            Command::Ls(flags) => list::run(flags, form, out),
+            Command::Changes(flags) => changes::run(flags, form, out),
+            Command::Extract(flags) => extract::run(flags, form, out),
         }
     }
 }

@@ -1,28 +1,32 @@
 //! `fairlead snapshot restore FILE --data-dir …`: a new member's data dir out of a snapshot, under a new cluster's membership.
 //!
 //! Run it once for each member of the new cluster, from the same file and with the same `--initial-cluster`. Flags and
-//! defaults are etcdutl's. Does not: touch a data dir that is not empty without `--replace`, or fetch the file.
+//! defaults are etcdutl's. Does not: touch a data dir that is not empty without `--replace`.
 
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use fairlead_store::archive::{Extracted, Point};
 use fairlead_store::config::{Config, InitialCluster, Invalid, Url};
 use fairlead_store::data_dir::initial_ids;
 use fairlead_store::recovery::{directory_flags, quoted};
-use fairlead_store::restore::{Options, restore_with};
+use fairlead_store::restore::{Error, Options, restore_with};
 use fairlead_store::rocks_engine;
 use fairlead_store::snapshot_file::Summary;
 use serde_json::json;
 
+use super::source::{PointFlags, Scratch, Source, describe};
 use crate::role::member::location::{JOURNAL, Location};
 
 /// Flags.
 #[derive(Debug, clap::Args)]
 #[command(args_override_self = true)]
 pub(crate) struct Restore {
-    /// The snapshot file.
+    /// A snapshot or an archive: a path or an s3:// URL.
     file: PathBuf,
+    #[command(flatten)]
+    point: PointFlags,
     /// The data directory to create; must be empty or not exist. Default: NAME.etcd.
     #[arg(long)]
     data_dir: Option<PathBuf>,
@@ -48,6 +52,7 @@ pub(crate) struct Restore {
     #[arg(long, default_value = "http://localhost:2380", value_parser = urls)]
     initial_advertise_peer_urls: Urls,
     /// Add this to the revision, so that it is above any that clients have seen. Requires --mark-compacted.
+    /// With an archive or --to-revision, a safe bump is the default.
     #[arg(long, default_value_t = 0)]
     bump_revision: u64,
     /// Mark the bumped revision as compacted, so that watchers list again. Requires --bump-revision.
@@ -86,8 +91,17 @@ pub(crate) fn run(flags: &Restore, out: &mut impl Write) -> Result<()> {
     let mut options = Options::default();
     (options.bump_revision, options.skip_hash_check) = (flags.bump_revision, flags.skip_hash_check);
     options.progress = Some(super::report_progress);
-    let summary =
-        restore(flags, &config, options).with_context(|| format!("cannot restore {}", flags.file.display()))?;
+    let failed = || format!("cannot restore {}", flags.file.display());
+    let mut scratch = Scratch::new(Some(&config.data_dir));
+    let (file, extracted) = match Source::open(&flags.file, &mut scratch)? {
+        Source::File(file) if flags.point.point() == Point::Newest && flags.point.timeline.is_none() => (file, None),
+        source => {
+            let (file, extracted) = extract(flags, &config, source, scratch.path()?).with_context(failed)?;
+            options.bump_revision = bump(flags, &extracted);
+            (file, Some(extracted))
+        }
+    };
+    let summary = restore(flags, &file, &config, options).with_context(failed)?;
     let ids = initial_ids(&config);
     for (_, id, urls) in &ids {
         super::log("added member", &json!({"added-peer-id": format!("{id:x}"), "added-peer-peer-urls": urls}));
@@ -102,9 +116,20 @@ pub(crate) fn run(flags: &Restore, out: &mut impl Write) -> Result<()> {
         config.data_dir.display(),
         config.name
     )?;
-    if flags.mark_compacted {
-        let bumped = summary.header.revision.saturating_add_unsigned(flags.bump_revision);
+    if options.bump_revision > 0 {
+        let bumped = summary.header.revision.saturating_add_unsigned(options.bump_revision);
         writeln!(out, "bumped the revision to {bumped} and marked it as compacted")?;
+    }
+    if let Some(extracted) = extracted {
+        writeln!(out, "the data is {}", describe(&extracted))?;
+        if ids.len() > 1 {
+            let same = same_point(flags.point.point(), &extracted);
+            writeln!(
+                out,
+                "restore the other members with:\n  {same} --bump-revision {} --mark-compacted",
+                options.bump_revision
+            )?;
+        }
     }
     if flags.replace {
         return Ok(writeln!(out, "next, once every member of --initial-cluster is restored, start this one as usual")?);
@@ -134,9 +159,46 @@ fn config(flags: &Restore) -> Config {
     }
 }
 
-fn restore(flags: &Restore, config: &Config, options: Options) -> Result<Summary> {
+/// Writes a snapshot of the chosen point below `scratch`.
+fn extract(flags: &Restore, config: &Config, source: Source, scratch: &Path) -> Result<(PathBuf, Extracted)> {
+    // The restore checks this too, but only after a replay that may be long.
+    if flags.replace {
+        Location::new(&config.data_dir, config.wal_dir.as_deref()).open()?;
+    } else {
+        ensure!(!config.data_dir.join("member").exists(), Error::Exists(config.data_dir.display().to_string()));
+    }
+    let path = scratch.join("point.db");
+    let extracted =
+        source.extract(&flags.point, flags.skip_hash_check, scratch, &mut std::fs::File::create_new(&path)?)?;
+    Ok((path, extracted))
+}
+
+fn bump(flags: &Restore, extracted: &Extracted) -> u64 {
+    if flags.bump_revision == 0 {
+        return extracted.bump();
+    }
+    // It is no error: the other members may have been started already, and have begun their timeline.
+    if extracted.revision.saturating_add_unsigned(flags.bump_revision) <= extracted.newest_revision {
+        eprintln!(
+            "warning: the source has revisions up to {}, above the bumped one; restart any client that has seen them",
+            extracted.newest_revision
+        );
+    }
+    flags.bump_revision
+}
+
+/// Flags that choose the same point, even if the archive grows.
+fn same_point(point: Point, extracted: &Extracted) -> String {
+    let timeline = extracted.timeline.as_ref().map(|name| format!("--timeline {} ", quoted(name))).unwrap_or_default();
+    match (point, extracted.time) {
+        (Point::Time(time), _) | (Point::Newest, Some(time)) => format!("{timeline}--to-time {time}"),
+        _ => format!("{timeline}--to-revision {}", extracted.revision),
+    }
+}
+
+fn restore(flags: &Restore, file: &Path, config: &Config, options: Options) -> Result<Summary> {
     if !flags.replace {
-        return Ok(restore_with(&flags.file, config, rocks_engine(), options)?);
+        return Ok(restore_with(file, config, rocks_engine(), options)?);
     }
     let location = Location::new(&config.data_dir, config.wal_dir.as_deref());
     let stopped = location.open()?;
@@ -146,7 +208,7 @@ fn restore(flags: &Restore, config: &Config, options: Options) -> Result<Summary
          and this command may have run before. To keep its newer writes, salvage it again",
         stopped.last_index()
     );
-    let (summary, moved) = stopped.replace(&flags.file, config, options)?;
+    let (summary, moved) = stopped.replace(file, config, options)?;
     if moved.is_empty() {
         let directory = location.data_dir.display();
         eprintln!("warning: {directory} had no member to replace; unless its disk was lost, check --data-dir");

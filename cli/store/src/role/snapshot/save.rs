@@ -3,15 +3,17 @@
 //! The bytes go to `FILE.part`, which gets its final name only after it is synced and verified.
 
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{self, IsTerminal as _, Write};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use fairlead_destination::Destination;
 use fairlead_store::backup;
 use futures::future::join_all;
 
+use super::source::{self, Scratch};
 use crate::etcd_flags::Connection;
 use crate::role::member::etcdctl::Flags;
 use crate::role::member::survey;
@@ -25,7 +27,7 @@ const TRANSFER_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Save {
-    /// The snapshot file to create.
+    /// The snapshot to create: a path, an s3:// URL, or - for standard output.
     file: PathBuf,
     /// Replace the file if it exists, once the new one is verified.
     #[arg(long)]
@@ -36,11 +38,36 @@ pub(crate) struct Save {
 
 pub(super) fn run(flags: &Save, out: &mut impl Write) -> Result<()> {
     let (path, shown) = (&flags.file, flags.file.display());
-    ensure!(path != Path::new("-"), "a snapshot cannot be saved to standard output; name a file");
-    if path.try_exists().with_context(|| format!("cannot access {shown}"))? {
-        ensure!(path.is_file(), "{shown} is not a regular file");
-        ensure!(flags.overwrite, "{shown} exists; choose another name, or add --overwrite");
+    if path == Path::new("-") {
+        ensure!(!io::stdout().is_terminal(), "standard output is a terminal; redirect it, or name a file");
+        let mut file = fetch_unnamed(flags)?;
+        return io::copy(&mut file, out).and_then(|_| out.flush()).context("cannot write to standard output");
     }
+    let exists = || format!("{shown} exists; choose another name, or add --overwrite");
+    if let Some(url) = source::url(path) {
+        let (destination, name) = Destination::of_object(url)?;
+        ensure!(flags.overwrite || !destination.exists(&name)?, exists());
+        let file = fetch_unnamed(flags)?;
+        if flags.overwrite { destination.upload(&name, &file) } else { destination.upload_new(&name, &file) }?;
+    } else {
+        if path.try_exists().with_context(|| format!("cannot access {shown}"))? {
+            ensure!(path.is_file(), "{shown} is not a regular file");
+            ensure!(flags.overwrite, exists());
+        }
+        fetch_to(flags, path)?;
+    }
+    Ok(writeln!(out, "Snapshot saved at {shown}")?)
+}
+
+/// A verified snapshot in a file that has been deleted.
+fn fetch_unnamed(flags: &Save) -> Result<File> {
+    let mut scratch = Scratch::new(None);
+    let path = scratch.path()?.join("snapshot.db");
+    fetch_to(flags, &path)?;
+    Ok(File::open(path)?)
+}
+
+fn fetch_to(flags: &Save, path: &Path) -> Result<()> {
     let mut connection = flags.connection.settings()?;
     if connection.endpoints.is_empty() {
         connection.endpoints.push(DEFAULT_ENDPOINT.to_owned());
@@ -48,22 +75,39 @@ pub(super) fn run(flags: &Save, out: &mut impl Write) -> Result<()> {
     let limit = if flags.connection.has_command_timeout() { connection.request_timeout } else { TRANSFER_MAX };
     let runtime = runtime("snapshot")?;
     let url = runtime.block_on(choose(&connection))?;
-    let mut part = path.clone().into_os_string();
-    part.push(".part");
-    let mut file = create(part.as_ref()).with_context(|| format!("cannot create {}", part.display()))?;
-    // Removes the partial file after a failure.
-    let part = tempfile::TempPath::try_from_path(part)?;
-    let fetched = runtime.block_on(async { tokio::time::timeout(limit, fetch(connection, &url, &mut file)).await });
+    let mut partial = PartialFile::create(path)?;
+    let fetched =
+        runtime.block_on(async { tokio::time::timeout(limit, fetch(connection, &url, &mut partial.file)).await });
     fetched.context("timed out").flatten().with_context(|| format!("cannot save a snapshot of {url}"))?;
-    let revision = backup::verify(&part)?.header.revision;
-    let renamed = if flags.overwrite { part.persist(path) } else { part.persist_noclobber(path) };
-    renamed.with_context(|| format!("cannot create {shown}"))?;
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(directory)
-        .and_then(|it| it.sync_all())
-        .with_context(|| format!("cannot sync {}", directory.display()))?;
-    eprintln!("verified revision {revision} from {url}");
-    Ok(writeln!(out, "Snapshot saved at {shown}")?)
+    eprintln!("verified revision {} from {url}", partial.finish(path, flags.overwrite)?);
+    Ok(())
+}
+
+/// `FILE.part`, which is removed after a failure.
+pub(super) struct PartialFile {
+    part: tempfile::TempPath,
+    pub(super) file: File,
+}
+
+impl PartialFile {
+    pub(super) fn create(path: &Path) -> Result<PartialFile> {
+        let mut part = path.as_os_str().to_owned();
+        part.push(".part");
+        let file = create(part.as_ref()).with_context(|| format!("cannot create {}", part.display()))?;
+        Ok(PartialFile { part: tempfile::TempPath::try_from_path(part)?, file })
+    }
+
+    /// Syncs, verifies and renames the snapshot, and returns its revision.
+    pub(super) fn finish(self, path: &Path, overwrite: bool) -> Result<i64> {
+        self.file.sync_all().context("cannot sync the file")?;
+        let revision = backup::verify(&self.part)?.header.revision;
+        let renamed = if overwrite { self.part.persist(path) } else { self.part.persist_noclobber(path) };
+        renamed.with_context(|| format!("cannot create {}", path.display()))?;
+        let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let synced = File::open(directory).and_then(|it| it.sync_all());
+        synced.with_context(|| format!("cannot sync {}", directory.display()))?;
+        Ok(revision)
+    }
 }
 
 /// The endpoint that has applied the most.
@@ -91,8 +135,14 @@ async fn choose(connection: &Connection) -> Result<String> {
 /// Takes over the file of an interrupted run, but not that of a running one.
 fn create(part: &Path) -> Result<File> {
     let no_links = rustix::fs::OFlags::NOFOLLOW.bits().cast_signed();
-    let file =
-        File::options().write(true).create(true).truncate(false).mode(0o600).custom_flags(no_links).open(part)?;
+    let file = File::options()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(0o600)
+        .custom_flags(no_links)
+        .open(part)?;
     ensure!(!matches!(file.try_lock(), Err(fs::TryLockError::WouldBlock)), "another process is writing it");
     if file.metadata()?.len() > 0 {
         file.set_permissions(fs::Permissions::from_mode(0o600))?;
@@ -108,5 +158,5 @@ async fn fetch(connection: Connection, url: &str, file: &mut File) -> Result<()>
     while let Some(part) = parts.next().await? {
         file.write_all(&part.blob).context("cannot write the file")?;
     }
-    file.sync_all().context("cannot sync the file")
+    Ok(())
 }

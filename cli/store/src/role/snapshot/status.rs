@@ -13,11 +13,12 @@ use fairlead_store::snapshot_file::{Summary, VERSION};
 use serde_json::json;
 
 use super::output::{self, Column, Form};
+use super::source::{Scratch, Source};
 
 /// Flags.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Status {
-    /// The snapshot file.
+    /// A snapshot or an archive: a path or an s3:// URL.
     file: PathBuf,
 }
 
@@ -26,7 +27,12 @@ pub(crate) struct Status {
 /// # Errors
 /// Where the file is not a sound snapshot, or `out` fails.
 pub(crate) fn run(status: &Status, form: Form, out: &mut impl Write) -> Result<()> {
-    match backup::status(&status.file, Some(super::report_progress))? {
+    let mut scratch = Scratch::new(None);
+    let file = match Source::open(&status.file, &mut scratch)? {
+        Source::File(file) => file,
+        Source::Directory(directory) => return super::list::verify(&directory, scratch.path()?, form, out),
+    };
+    match backup::status(&file, Some(super::report_progress))? {
         backup::Status::Etcd(status) => Ok(output::print(&columns(status), form, out)?),
         backup::Status::Fairlead(summary) => print(&summary, form, out),
     }

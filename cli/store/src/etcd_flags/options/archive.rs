@@ -1,0 +1,29 @@
+//! The flags of the continuous archive.
+
+use std::time::Duration;
+
+use fairlead_destination::Destination;
+use fairlead_store::archive;
+use fairlead_store::config::Invalid;
+
+use crate::etcd_flags::settings::Settings;
+
+pub(super) fn read(flags: &Settings, backup_retention: usize) -> Result<archive::Settings, Invalid> {
+    let mut settings = archive::Settings::default();
+    let destination = Some(flags.text("archive-to")).filter(|text| !text.is_empty()).map(Destination::open);
+    // The value is not repeated, because it may have a password.
+    settings.destination = destination.transpose().map_err(|error| {
+        Invalid::new("the destination", error.to_string(), "a directory, or s3://BUCKET/PREFIX")
+            .at(flags.place("archive-to"))
+    })?;
+    settings.interval = flags.time("archive-interval")?;
+    if !settings.interval.is_zero() && settings.interval < Duration::from_millis(100) {
+        let given = format!("{:?}", flags.text("archive-interval"));
+        return Err(Invalid::new(given, "the shortest interval is 100ms", "5s").at(flags.place("archive-interval")));
+    }
+    settings.retention = match flags.unsigned("archive-retention")? {
+        0 => backup_retention,
+        count => usize::try_from(count).unwrap_or(usize::MAX),
+    };
+    Ok(settings)
+}

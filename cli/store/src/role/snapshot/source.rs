@@ -1,0 +1,146 @@
+//! What the commands read: a snapshot or an archive, on this machine or in a bucket.
+
+use std::fs::{File, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use fairlead_destination::{Destination, is_url};
+use fairlead_store::archive::{Archive, Extracted, LoneBackup, Point, Time};
+use tempfile::TempDir;
+
+/// The flags that choose a point.
+#[derive(Debug, clap::Args)]
+pub(super) struct PointFlags {
+    /// Restore an archive as of this time, such as 2026-05-04T13:20:59Z.
+    #[arg(long, value_name = "TIME", conflicts_with = "to_revision")]
+    to_time: Option<Time>,
+    /// Restore this revision.
+    #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
+    to_revision: Option<i64>,
+    /// The archive's timeline, if it has several; `snapshot ls` lists them.
+    #[arg(long)]
+    pub(super) timeline: Option<String>,
+}
+
+impl PointFlags {
+    pub(super) fn point(&self) -> Point {
+        self.to_time.map(Point::Time).or(self.to_revision.map(Point::Revision)).unwrap_or(Point::Newest)
+    }
+}
+
+pub(super) fn url(path: &Path) -> Option<&str> {
+    path.to_str().filter(|text| is_url(text))
+}
+
+/// A private directory for large temporary files, which is created when it is first needed.
+pub(super) struct Scratch {
+    near: Option<PathBuf>,
+    directory: Option<TempDir>,
+}
+
+impl Scratch {
+    /// In `TMPDIR`, else beside `near`, else in /var/tmp: /tmp is often in memory.
+    pub(super) fn new(near: Option<&Path>) -> Scratch {
+        Scratch { near: near.and_then(|path| std::path::absolute(path).ok()), directory: None }
+    }
+
+    pub(super) fn path(&mut self) -> Result<&Path> {
+        let directory = self.directory.take().map_or_else(|| self.create(), Ok)?;
+        Ok(self.directory.insert(directory).path())
+    }
+
+    fn create(&self) -> Result<TempDir> {
+        let mut builder = tempfile::Builder::new();
+        builder.prefix("fairlead-scratch-").permissions(Permissions::from_mode(0o700));
+        if let Some(chosen) = std::env::var_os("TMPDIR").filter(|it| !it.is_empty()) {
+            return builder.tempdir_in(chosen).context("cannot create a directory in TMPDIR");
+        }
+        let near = self.near.as_ref().and_then(|path| path.ancestors().skip(1).find(|it| it.is_dir()));
+        let mut parents = near.into_iter().chain(["/var/tmp", "/tmp"].map(Path::new));
+        parents.find_map(|it| builder.tempdir_in(it).ok()).context("cannot create a temporary directory; set TMPDIR")
+    }
+}
+
+pub(super) enum Source {
+    /// It may have been downloaded.
+    File(PathBuf),
+    Directory(Destination),
+}
+
+impl Source {
+    pub(super) fn open(given: &Path, scratch: &mut Scratch) -> Result<Source> {
+        let Some(url) = url(given) else {
+            if !given.is_dir() {
+                return Ok(Source::File(given.to_owned()));
+            }
+            return Ok(Source::Directory(Destination::open(given.to_str().context("the path is not UTF-8")?)?));
+        };
+        let directory = Destination::open(url)?;
+        if let Some(path) = directory.local_path() {
+            return Source::open(path, scratch);
+        }
+        match Destination::of_object(url) {
+            Ok((parent, name)) if !url.ends_with('/') && parent.exists(&name)? => {
+                let path = scratch.path()?.join("download.db");
+                let mut file = File::create_new(&path)?;
+                parent.download(&name, &mut file)?;
+                // Some servers have an empty object for each directory.
+                Ok(if file.metadata()?.len() == 0 { Source::Directory(directory) } else { Source::File(path) })
+            }
+            _ => Ok(Source::Directory(directory)),
+        }
+    }
+
+    /// Writes a snapshot of the chosen point into the empty `file`.
+    pub(super) fn extract(
+        self,
+        flags: &PointFlags,
+        skip_hash_check: bool,
+        scratch: &Path,
+        file: &mut File,
+    ) -> Result<Extracted> {
+        let timeline = flags.timeline.as_deref();
+        let extracted = match self {
+            Source::File(path) => {
+                backup(&path, timeline, skip_hash_check, scratch)?.extract(flags.point(), scratch, file)
+            }
+            Source::Directory(directory) => archive(&directory, timeline)?.extract(flags.point(), scratch, file),
+        }?;
+        warn(&extracted.warnings);
+        Ok(extracted)
+    }
+}
+
+pub(super) fn backup(path: &Path, timeline: Option<&str>, skip_hash_check: bool, scratch: &Path) -> Result<LoneBackup> {
+    let backup = LoneBackup::open(path, skip_hash_check, scratch, Some(super::report_progress))?;
+    ensure!(timeline.is_none(), "--timeline needs an archive, and this is one snapshot");
+    Ok(backup)
+}
+
+/// An archive that has at least one backup.
+pub(super) fn archive(directory: &Destination, timeline: Option<&str>) -> Result<Archive> {
+    let mut archive = Archive::open(directory.clone(), Some(super::report_progress))?;
+    if archive.ranges().is_empty() {
+        bail!(nothing_in(directory));
+    }
+    timeline.map_or(Ok(()), |name| archive.select(name))?;
+    Ok(archive)
+}
+
+pub(super) fn nothing_in(directory: &Destination) -> String {
+    format!(
+        "{directory} is neither a snapshot nor an archive with a backup; name one file, or the members' --archive-to"
+    )
+}
+
+pub(super) fn warn(warnings: &[String]) {
+    warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+}
+
+/// Such as "revision 7 of timeline-…, as of …".
+pub(super) fn describe(extracted: &Extracted) -> String {
+    let timeline = extracted.timeline.as_ref().map(|name| format!(" of {name}")).unwrap_or_default();
+    let time = extracted.time.map(|time| format!(", as of {time}")).unwrap_or_default();
+    format!("revision {}{timeline}{time}", extracted.revision)
+}

@@ -1,0 +1,249 @@
+//! What the names of a timeline's files say: which points can be restored, and which files have expired.
+
+use std::io;
+use std::time::Duration;
+
+use fairlead_destination::Destination;
+
+use super::{Point, Range, Time};
+
+pub(super) const TIMELINE_PREFIX: &str = "timeline-";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    Backup,
+    Segment,
+}
+
+impl Kind {
+    fn directory(self, timeline: &str) -> String {
+        format!("{timeline}/{}", if self == Kind::Backup { "backups" } else { "changes" })
+    }
+}
+
+/// A file with the log entries from `first` to before `end`, or a backup of their result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Part {
+    /// 0 for a backup.
+    pub(super) first: u64,
+    pub(super) end: u64,
+    /// No entry in it is later.
+    pub(super) time: Time,
+    /// The store had at least this revision at `end`.
+    pub(super) revision: i64,
+    pub(super) kind: Kind,
+    /// Not in the name.
+    pub(super) bytes: u64,
+}
+
+impl Part {
+    /// Names sort by `end`.
+    pub(super) fn name(&self) -> String {
+        let Part { first, end, time: Time(time), revision, .. } = self;
+        match self.kind {
+            Kind::Backup => format!("{end:016x}-{time}-rev{revision}.db"),
+            Kind::Segment => format!("{end:016x}-{first:016x}-{time}-rev{revision}.seg"),
+        }
+    }
+
+    pub(super) fn path(&self, timeline: &str) -> String {
+        format!("{}/{}", self.kind.directory(timeline), self.name())
+    }
+
+    /// Accepts only what [`Part::name`] writes, so that no other file is ever read or deleted.
+    pub(super) fn parse(kind: Kind, name: &str, bytes: u64) -> Option<Part> {
+        let mut fields = name.split(['-', '.']);
+        let mut index = || u64::from_str_radix(fields.next()?, 16).ok();
+        let (end, first) = (index()?, if kind == Kind::Segment { index()? } else { 0 });
+        let time = Time(fields.next()?.parse().ok()?);
+        let revision = fields.next()?.strip_prefix("rev")?.parse().ok()?;
+        Some(Part { first, end, time, revision, kind, bytes }).filter(|part| first <= end && part.name() == name)
+    }
+
+    /// An empty segment says that nothing has happened until its time.
+    pub(super) fn is_empty(&self) -> bool {
+        self.first == self.end
+    }
+}
+
+/// The files of one kind whose names follow `after`.
+pub(super) fn list(destination: &Destination, timeline: &str, kind: Kind, after: &str) -> io::Result<Vec<Part>> {
+    let objects = destination.list(&kind.directory(timeline), after)?;
+    let mut parts: Vec<_> = objects.iter().filter_map(|it| Part::parse(kind, &it.name, it.bytes)).collect();
+    parts.sort();
+    Ok(parts)
+}
+
+/// One history of one cluster. Both lists are sorted. Segments overlap if a deposed leader's upload was late.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Timeline {
+    pub(super) name: String,
+    pub(super) backups: Vec<Part>,
+    pub(super) segments: Vec<Part>,
+}
+
+/// A backup, and the segments that continue it without a gap.
+pub(super) struct Chain {
+    pub(super) backup: Part,
+    /// Without the empty ones.
+    pub(super) segments: Vec<Part>,
+    pub(super) end: u64,
+    pub(super) revision: i64,
+    pub(super) time: Time,
+}
+
+impl Timeline {
+    pub(super) fn list(destination: &Destination, name: String) -> io::Result<Timeline> {
+        let backups = list(destination, &name, Kind::Backup, "")?;
+        Ok(Timeline { segments: list(destination, &name, Kind::Segment, "")?, backups, name })
+    }
+
+    pub(super) fn parts(&self) -> impl Iterator<Item = &Part> {
+        self.backups.iter().chain(&self.segments)
+    }
+
+    pub(super) fn insert(&mut self, part: Part) {
+        let parts = if part.kind == Kind::Backup { &mut self.backups } else { &mut self.segments };
+        if let Err(at) = parts.binary_search(&part) {
+            parts.insert(at, part);
+        }
+    }
+
+    pub(super) fn remove(&mut self, part: &Part) {
+        self.backups.retain(|it| it != part);
+        self.segments.retain(|it| it != part);
+    }
+
+    pub(super) fn chain(&self, backup: &Part) -> Chain {
+        let Part { end, revision, time, .. } = *backup;
+        let mut chain = Chain { backup: *backup, segments: Vec::new(), end, revision, time };
+        for segment in &self.segments {
+            if segment.first <= chain.end && (segment.end, segment.time) > (chain.end, chain.time) {
+                chain.segments.extend((segment.end > chain.end).then_some(*segment));
+                (chain.end, chain.time) = (segment.end, segment.time);
+                chain.revision = chain.revision.max(segment.revision);
+            }
+        }
+        chain
+    }
+
+    /// Oldest first, with a gap between any two.
+    pub(super) fn ranges(&self) -> Vec<Range> {
+        let (mut ranges, mut end) = (Vec::<Range>::new(), 0);
+        for backup in &self.backups {
+            let (chain, path) = (self.chain(backup), backup.path(&self.name));
+            let last = (chain.revision, chain.time);
+            match ranges.last_mut().filter(|_| backup.end <= end) {
+                Some(range) => {
+                    range.last = last;
+                    range.backups.push(path);
+                }
+                None => {
+                    let first = (backup.revision, backup.time);
+                    ranges.push(Range { timeline: self.name.clone(), first, last, backups: vec![path] });
+                }
+            }
+            end = chain.end;
+        }
+        ranges
+    }
+
+    /// The shortest chain that reaches `point`.
+    pub(super) fn chain_to(&self, point: Point) -> Option<Chain> {
+        let range = self.ranges().into_iter().rfind(|range| range.contains(point))?;
+        let backups = || self.backups.iter().filter(|it| range.backups.contains(&it.path(&self.name)));
+        let before = backups().rfind(|backup| match point {
+            Point::Newest => true,
+            // A backup of this very revision may also have later changes of leases and auth.
+            Point::Revision(revision) => backup.revision < revision,
+            Point::Time(time) => backup.time <= time,
+        });
+        Some(self.chain(before.or(backups().next())?))
+    }
+
+    /// What neither the newest `count` backups nor any point of the last `window` needs, in the order of deletion.
+    pub(super) fn expired(&self, count: usize, window: Duration, now: Time) -> Vec<Part> {
+        let by_time = self.backups.iter().skip(1).take_while(|next| now.since(next.time) >= window).count();
+        let (expired, kept) = self.backups.split_at(by_time.min(self.backups.len().saturating_sub(count.max(1))));
+        // The newest segment stays, because it proves whose timeline this is.
+        let needed_from = kept.first().map(|it| it.end).min(self.segments.iter().map(|it| it.end).max());
+        expired.iter().chain(self.segments.iter().filter(|it| Some(it.end) < needed_from)).copied().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::StdRng;
+    use rand::{Rng as _, SeedableRng as _};
+
+    use super::*;
+
+    /// Entry N - 1 makes revision N, at time N.
+    fn part(kind: Kind, first: u64, end: u64) -> Part {
+        Part { first, end, time: Time(end), revision: end.cast_signed(), kind, bytes: 0 }
+    }
+
+    /// With gaps, overlaps and empty segments.
+    fn random(rng: &mut StdRng) -> Timeline {
+        let mut timeline = Timeline::default();
+        for _ in 0..rng.random_range(0..30) {
+            let first = rng.random_range(1..50);
+            timeline.insert(part(Kind::Segment, first, first + rng.random_range(0..8)));
+        }
+        for _ in 0..rng.random_range(0..7) {
+            timeline.insert(part(Kind::Backup, 0, rng.random_range(1..60)));
+        }
+        timeline
+    }
+
+    fn reaches(backup: &Part, segments: &[Part], end: u64) -> bool {
+        backup.end <= end && (backup.end..end).all(|at| segments.iter().any(|it| (it.first..it.end).contains(&at)))
+    }
+
+    #[test]
+    fn a_point_has_a_chain_exactly_if_a_backup_and_all_entries_up_to_it_exist() {
+        for seed in 0..100 {
+            let timeline = random(&mut StdRng::seed_from_u64(seed));
+            for end in 0..62 {
+                let exists = timeline.backups.iter().any(|backup| reaches(backup, &timeline.segments, end));
+                for point in [Point::Revision(end.cast_signed()), Point::Time(Time(end))] {
+                    let found = timeline.chain_to(point).map(|chain| reaches(&chain.backup, &chain.segments, end));
+                    assert_eq!(found, exists.then_some(true), "seed {seed}: {point}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn retention_breaks_no_chain_that_it_keeps_wherever_it_is_interrupted() {
+        let mut deleted = 0;
+        for seed in 0..200 {
+            let rng = &mut StdRng::seed_from_u64(seed);
+            let (before, count, window) = (random(rng), rng.random_range(1..4), rng.random_range(0..60));
+            let mut after = before.clone();
+            for part in before.expired(count, Duration::from_micros(window), Time(60)) {
+                after.remove(&part);
+                deleted += 1;
+                assert!(after.backups.iter().all(|it| after.chain(it).end == before.chain(it).end), "seed {seed}");
+            }
+            assert!(after.backups.len() >= count.min(before.backups.len()), "seed {seed}");
+            assert!(after.backups.len() <= count || after.backups[1].end > 60 - window, "seed {seed}");
+            assert_eq!(after.segments.is_empty(), before.segments.is_empty(), "seed {seed}");
+            for point in (60 - window..=60).map(|time| Point::Time(Time(time))) {
+                assert_eq!(after.chain_to(point).is_some(), before.chain_to(point).is_some(), "seed {seed}: {point}");
+            }
+        }
+        assert!(deleted > 200);
+    }
+
+    #[test]
+    fn only_our_own_names_are_parsed() {
+        for part in [part(Kind::Backup, 0, 30), part(Kind::Segment, 7, 30)] {
+            let name = part.name();
+            assert_eq!(Part::parse(part.kind, &name, 0), Some(part));
+            for other in [format!("{name}.keep"), name[1..].to_owned(), name.replace("rev", "rev+"), String::new()] {
+                assert_eq!(Part::parse(part.kind, &other, 0), None, "{other}");
+            }
+        }
+    }
+}

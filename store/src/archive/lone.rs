@@ -1,0 +1,127 @@
+//! A backup without an archive. It has the keys' history since the last compaction, but no times, and only the last leases and auth.
+
+use std::fs::File;
+use std::io;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use tempfile::{NamedTempFile, TempDir};
+
+use super::point::Visit;
+use super::{Change, Extracted, Point};
+use crate::engine::Engine;
+use crate::migration::{self, Digest, Progress};
+use crate::recovery::failed;
+use crate::{backup, raft, rocks_engine};
+
+/// An empty state that is deleted when this is dropped.
+pub(super) struct Scratch {
+    pub(super) engine: Arc<dyn Engine>,
+    directory: TempDir,
+}
+
+impl Scratch {
+    pub(super) fn new(parent: &Path) -> io::Result<Scratch> {
+        let directory = tempfile::tempdir_in(parent)?;
+        Ok(Scratch {
+            engine: raft::open_state(&directory.path().join("state"), rocks_engine()).map_err(failed)?,
+            directory,
+        })
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        self.directory.path()
+    }
+}
+
+/// A verified backup. All calls block.
+pub struct LoneBackup {
+    /// In etcd's form.
+    path: PathBuf,
+    _converted: Option<NamedTempFile>,
+    revisions: RangeInclusive<i64>,
+    progress: Option<Progress>,
+}
+
+impl LoneBackup {
+    /// Verifies the backup at `path`. One of release 0.1.0 is converted, below `scratch`.
+    ///
+    /// # Errors
+    /// As [`backup::verify`].
+    pub fn open(
+        path: &Path,
+        skip_hash_check: bool,
+        scratch: &Path,
+        progress: Option<Progress>,
+    ) -> io::Result<LoneBackup> {
+        let mut converted = None;
+        if !migration::is_database(path) {
+            let state = Scratch::new(scratch)?;
+            backup::load(path, &*state.engine).map_err(failed)?;
+            let file = converted.insert(NamedTempFile::new_in(scratch)?);
+            migration::export(&*state.engine.snapshot(), file.as_file_mut())?;
+        }
+        let path = converted.as_ref().map_or(path, |file| file.path()).to_owned();
+        let digest = if skip_hash_check { Digest::Ignored } else { Digest::Required };
+        let revisions = migration::inspect(&path, digest, progress).map_err(failed)?.revisions();
+        Ok(LoneBackup { path, _converted: converted, revisions, progress })
+    }
+
+    /// The revisions that can be restored.
+    #[must_use]
+    pub fn revisions(&self) -> RangeInclusive<i64> {
+        self.revisions.clone()
+    }
+
+    /// Writes a snapshot of `point` into the empty `file`, with temporary files below `scratch`.
+    ///
+    /// # Errors
+    /// If the point is a time or outside the history; the message names the nearest revision.
+    pub fn extract(&self, point: Point, scratch: &Path, file: &mut File) -> io::Result<Extracted> {
+        let (first, last) = self.revisions().into_inner();
+        let revision = match point {
+            Point::Newest => last,
+            Point::Revision(revision) if self.revisions.contains(&revision) => revision,
+            Point::Revision(revision) => {
+                let nearest = revision.clamp(first, last);
+                return Err(io::Error::other(format!(
+                    "the backup has revisions {first} to {last}, not {revision}; the nearest point is revision {nearest}"
+                )));
+            }
+            Point::Time(_) => {
+                return Err(io::Error::other(format!(
+                    "a backup has no times; name an archive, or use --to-revision with {first} to {last}"
+                )));
+            }
+        };
+        let mut warnings = Vec::new();
+        if point == Point::Newest {
+            io::copy(&mut File::open(&self.path)?, file)?;
+        } else {
+            let state = Scratch::new(scratch)?;
+            let until = Some(revision).filter(|_| revision < last);
+            migration::load_until(&self.path, &*state.engine, until, self.progress).map_err(failed)?;
+            migration::export(&*state.engine.snapshot(), file)?;
+            warnings.extend(until.map(|_| {
+                format!(
+                    "users, roles and leases are those of revision {last}; a lease that had ended by then gets {} seconds",
+                    migration::ENDED_LEASE_TTL
+                )
+            }));
+        }
+        Ok(Extracted { revision, time: None, timeline: None, newest_revision: last, warnings })
+    }
+
+    /// Visits the changes since the last compaction, in order.
+    ///
+    /// # Errors
+    /// If the file cannot be read, or `visit` fails.
+    pub fn changes(&self, visit: &mut Visit<'_>) -> io::Result<()> {
+        let mut visit = |revision, key, is_delete| visit(Change { time: None, revision, key, is_delete });
+        migration::scan_changes(&self.path, &mut visit).map_err(|error| match error {
+            migration::Error::Io(error) => error,
+            error => failed(error),
+        })
+    }
+}
