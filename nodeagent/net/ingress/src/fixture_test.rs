@@ -362,13 +362,17 @@ impl Proxy {
 
     /// Sends bytes, and reads until the proxy closes the connection.
     pub(crate) async fn raw(&self, request: &str) -> String {
+        self.raw_bytes(request.as_bytes()).await
+    }
+
+    pub(crate) async fn raw_bytes(&self, request: &[u8]) -> String {
         drop(self.tcp(HTTP).await);
         // The proxy accepts on this thread, so its idle timeout cannot begin before the first bytes are sent.
         let mut stream = std::net::TcpStream::connect((self.ip, HTTP)).unwrap();
         stream.set_nonblocking(true).unwrap();
-        let sent = stream.write(request.as_bytes()).unwrap();
+        let sent = stream.write(request).unwrap();
         let (mut stream, mut response) = (TcpStream::from_std(stream).unwrap(), Vec::new());
-        drop(stream.write_all(&request.as_bytes()[sent..]).await);
+        drop(stream.write_all(&request[sent..]).await);
         drop(tokio::time::timeout(PATIENCE, stream.read_to_end(&mut response)).await.expect("it is closed"));
         String::from_utf8_lossy(&response).into()
     }

@@ -495,10 +495,16 @@ async fn quotes_are_encoded_over_http2() {
     let _backend = cluster.service("a").await;
     cluster.catch_all("a");
     let proxy = cluster.start("n", |config| config.idle_timeout = Duration::from_secs(1));
-    let (preface, block) =
-        ("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0", "\x02\x03GET\x06\x04http\x01\x01x\x44\x03/?\"");
-    let response = proxy.raw(&format!("{preface}\0\0\x13\x01\x05\0\0\0\x01{block}")).await;
-    assert!(response.contains("a GET /?%22 "), "{response:?}");
+    let mut sent = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();
+    // `/?q="é日"` in the Huffman code.
+    let coded = b"\x94\x63\xFC\xED\x07\xF3\xFF\xFC\x7F\xFF\xDD\xFF\xFF\x47\xFF\xFE\x3F\xFF\xFD\x1F\xCF";
+    for (stream, path) in [(1, &b"\x03/?\""[..]), (3, coded)] {
+        let block = [b"\x02\x03GET\x06\x04http\x01\x01x\x44", path].concat();
+        sent.extend([0, 0, block.len() as u8, 1, 5, 0, 0, 0, stream]);
+        sent.extend(block);
+    }
+    let response = proxy.raw_bytes(&sent).await;
+    assert!(response.contains("a GET /?%22 ") && response.contains("a GET /?q=%22é日%22 "), "{response:?}");
 }
 
 #[tokio::test]
