@@ -63,6 +63,11 @@ pub(crate) fn generation() -> io::Result<u32> {
     Ok(generation)
 }
 
+pub(crate) fn is_missing(socket: &Socket, table: &str) -> bool {
+    let found = socket.request((GET_TABLE, ACK, INET), &string(TABLE, table), |_| ControlFlow::Continue(()));
+    found.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+}
+
 /// `None` if the table does not exist, is dormant, or has a name in it that we cannot have written.
 pub(crate) fn read(table: &str) -> io::Result<Option<Inventory>> {
     let (socket, filter) = (Socket::open()?, string(TABLE, table));

@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use rustix::fs::{MemfdFlags, memfd_create};
 
+use crate::netlink::Socket;
 use crate::ruleset::{Body, Id, SetKind};
 use crate::{Item, Ruleset, inventory, script};
 
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(300);
+const PRESENCE_INTERVAL: Duration = Duration::from_millis(100);
 /// nft quotes the failed command, which can have thousands of elements.
 const MESSAGE_CHARACTERS_MAX: usize = 500;
 
@@ -168,6 +170,20 @@ impl Table {
             Err(error) => tracing::warn!(table, %error, "cannot verify an nftables table"),
         }
         self.journal.is_some()
+    }
+
+    /// Returns within 0.1 s of the table's deletion, as by `nft flush ruleset`. It never returns after a failed commit.
+    ///
+    /// It polls, because a subscriber would make the kernel report every element of every table's transactions.
+    pub async fn deleted(&self) {
+        // One socket for all polls: closing one waits for a transaction in progress.
+        let (Some(_), Ok(socket)) = (&self.journal, Socket::open()) else { return std::future::pending().await };
+        loop {
+            tokio::time::sleep(PRESENCE_INTERVAL).await;
+            if inventory::is_missing(&socket, self.name) {
+                return;
+            }
+        }
     }
 }
 

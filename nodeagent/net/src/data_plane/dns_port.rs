@@ -7,6 +7,7 @@ use fairlead_cni::{During as _, Result};
 use fairlead_nft::{Item, Name, Table, delete_table, text};
 
 use crate::DNS_ADDRESS;
+use crate::problems::CHECK_INTERVAL;
 
 pub(crate) const TABLE: &str = "fairlead-dns";
 pub(super) const PUBLIC: u16 = 53;
@@ -39,6 +40,11 @@ impl Translation {
         self.0.verify().await;
         self.0.commit().await.map(drop).during("write the rules for the DNS port")
     }
+
+    /// Waits for the next check, which is due at once if the rules are gone.
+    pub(super) async fn check_due(&self) {
+        let _ = tokio::time::timeout(CHECK_INTERVAL, self.0.deleted()).await;
+    }
 }
 
 /// Frees port 53 for the next server on the address, which may be an earlier version or another program.
@@ -54,6 +60,28 @@ mod tests {
     use fairlead_nft::lab::{Namespace, Outcome, PATIENCE};
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_flush_is_repaired_without_waiting_for_the_periodic_check() {
+        fairlead_nft::skip_without_root!();
+        let (node, mut translation) = (Namespace::enter(), Translation::new());
+        let wait = async |translation: &Translation| {
+            tokio::time::pause();
+            let start = tokio::time::Instant::now();
+            translation.check_due().await;
+            let waited = start.elapsed();
+            tokio::time::resume();
+            waited
+        };
+        assert!(wait(&translation).await >= CHECK_INTERVAL);
+        translation.ensure().await.unwrap();
+        let intact = node.listing(TABLE);
+        assert!(wait(&translation).await >= CHECK_INTERVAL);
+        node.shell("nft flush ruleset");
+        assert!(wait(&translation).await.as_millis() < 110);
+        translation.ensure().await.unwrap();
+        assert_eq!(node.listing(TABLE), intact);
+    }
 
     #[tokio::test]
     async fn only_the_cluster_address_is_taken_from_a_server_on_all_addresses() {

@@ -194,7 +194,10 @@ async fn run_dns(spec: &Spec, context: &Context, problems: &Problems<'_>) {
             problems.set("dns", add_address().await.and(translated).err());
             let open = |file: &PathBuf| File::open(file).during(format_args!("read {}", file.display())).err();
             problems.set("dns forwarding", dns.resolv_conf.as_ref().and_then(open));
-            sleep(CHECK_INTERVAL).await;
+            match &translation {
+                Some(translation) => translation.check_due().await,
+                None => sleep(CHECK_INTERVAL).await,
+            }
         }
     };
     let listen = || async {
