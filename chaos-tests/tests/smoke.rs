@@ -59,6 +59,36 @@ async fn each_member_starts_on_the_older_binary_until_it_is_upgraded() -> anyhow
     Ok(())
 }
 
+#[cfg(feature = "planted")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restores_from_an_archive_equal_the_history_unless_a_bug_is_planted() -> anyhow::Result<()> {
+    let (folder, other) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let (script, sound) = (other.path().join("planted"), Candidate::find("fairlead", folder.path())?);
+    std::os::unix::fs::symlink(fs::canonicalize(sound.program.program())?, script.with_extension("real"))?;
+    fs::write(&script, "#!/bin/sh\nexport FAIRLEAD_PLANTED=restore-whole-batch\nexec \"$0.real\" \"$@\"\n")?;
+    fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
+    let planted = Candidate { program: fairlead_chaos_tests::cluster::process::Target::Fairlead(script), ..sound };
+    let plan = find("archive-short").and_then(|it| it.plan(&Setting { seed: SEED, ours: true }, None));
+    let (plan, options) = (plan.expect("there is a plan"), options("planted", other.path()));
+    let (history, ran) = tokio::join!(play("archive-short", folder.path(), None), run(&plan, &planted, &options));
+
+    let judged = fairlead_chaos_tests::check::judge(&history?);
+    let verdicts: Vec<_> = judged.iter().filter(|it| ["archive", "backup"].contains(&it.checker)).collect();
+    assert!(verdicts.len() == 2 && verdicts.iter().all(|it| it.verdict.is_valid()), "{verdicts:?}");
+    let found: Vec<_> = ran?.violated().map(|it| format!("{}: {}", it.checker, it.verdict)).collect();
+    assert!(found.iter().any(|it| it.starts_with("archive") && it.contains("differs from the history")), "{found:?}");
+    Ok(())
+}
+
+fn options(name: &str, folder: &Path) -> Options {
+    Options {
+        history: folder.join(format!("{name}.jsonl")),
+        ledgers: folder.join("ledgers"),
+        argv: Vec::new(),
+        keep: None,
+    }
+}
+
 async fn play(name: &str, folder: &Path, upgrade_from: Option<&Path>) -> anyhow::Result<History> {
     let candidate = Candidate::find("fairlead", folder)?;
     let plan = find(name).and_then(|scenario| scenario.plan(&Setting { seed: SEED, ours: true }, upgrade_from));
@@ -68,13 +98,7 @@ async fn play(name: &str, folder: &Path, upgrade_from: Option<&Path>) -> anyhow:
         // Lagging takes thousands of writes, and `S-08` covers it.
         plan.schedule.retain(|planned| planned.fault.id() != "F-73");
     }
-    let options = Options {
-        history: folder.join(format!("{name}.jsonl")),
-        ledgers: folder.join("ledgers"),
-        argv: Vec::new(),
-        keep: None,
-    };
-    let ran = run(&plan, &candidate, &options).await?;
+    let ran = run(&plan, &candidate, &options(name, folder)).await?;
     let violated: Vec<_> = ran.violated().collect();
     assert!(violated.is_empty(), "{name}: {violated:#?}");
     assert_ne!(ran.verdict(), Verdict::Violated, "{name}");

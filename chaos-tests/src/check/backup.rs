@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use super::agree::{Agreement, read_agreement, told_key};
 use super::evidence::{Evidence, Mark, Op, Run};
 use super::verdict::{Findings, Verdict};
+use crate::history::archive::BUMPED_FROM;
 use crate::history::{MemberStep, Outcome, Request, WatchEvent};
 
 /// The fault that saves backups.
@@ -18,7 +19,7 @@ pub(super) fn check(evidence: &Evidence<'_>) -> Verdict {
     let restored = &evidence.restored;
     let mut findings = Findings::default();
     let mut revisions = BTreeMap::new();
-    for (mark, member) in &restored.members {
+    for (mark, member) in restored.members.iter().filter(|(_, member)| member.id < BUMPED_FROM) {
         match &member.step {
             MemberStep::Status { revision, .. } => _ = revisions.insert(member.id, *revision),
             MemberStep::Ended { expected: false, status } => {
@@ -27,7 +28,7 @@ pub(super) fn check(evidence: &Evidence<'_>) -> Verdict {
             _ => {}
         }
     }
-    restored.ops.iter().for_each(|op| check_response(evidence, op, &mut findings));
+    restored.ops.iter().filter(|op| op.member < BUMPED_FROM).for_each(|op| check_response(evidence, op, &mut findings));
     let mut compared = 0;
     for run in restored.watches.iter().filter(|_| evidence.settled.exact) {
         let Some(revision) = revisions.get(&run.open.member) else { continue };

@@ -6,6 +6,7 @@
 
 mod ack_floor;
 mod agree;
+mod archive;
 mod backup;
 mod compacted;
 mod coverage;
@@ -212,6 +213,12 @@ const CHECKERS: &[Checker] = &[
         "lease survives",
         "a lease and its lock survive sick members while the client keeps trying to renew it",
         lease::survives::check,
+    ),
+    checker(
+        42,
+        "archive",
+        "an archive covers the run, and restores to exactly the history at a revision or time",
+        archive::check,
     ),
     checker(44, "learner", "a learner does not count toward a quorum", membership::learner),
     checker(47, "terms", "a member's term never decreases, even across restarts and power cuts", terms::check),

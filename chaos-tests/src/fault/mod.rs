@@ -6,6 +6,7 @@
 //! started, and through etcd's API; none needs a target's source.
 
 mod activity;
+pub(crate) mod archive;
 mod backup;
 mod bandwidth;
 mod clock;

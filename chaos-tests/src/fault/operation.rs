@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Incident, figures};
+use super::{Incident, archive, figures};
 use crate::history::Figures;
 
 /// What an operator does. Only a backup acts on the members that the schedule names; the others choose when it is their turn.
@@ -50,6 +50,18 @@ pub enum Operation {
     },
     /// A fault of disks, firewalls or restarts.
     Incident(Incident),
+    /// The members archive throughout the run. At its end, random points are restored into clusters of one. Not in simulation.
+    Archive {
+        /// How many revisions to restore.
+        revisions: u8,
+        /// How many times to restore.
+        times: u8,
+    },
+    /// The destination of [`Operation::Archive`] fails. Outages must not overlap. Not in simulation.
+    ArchiveOutage {
+        /// Log to write during the outage, before the fault's time begins. More than members keep causes a gap.
+        flood_mib: u32,
+    },
 }
 
 impl Operation {
@@ -61,6 +73,8 @@ impl Operation {
             Operation::Auth => "F-78",
             Operation::Restore { .. } => "F-79",
             Operation::Incident(incident) => incident.id(),
+            Operation::Archive { .. } => archive::ARCHIVE,
+            Operation::ArchiveOutage { .. } => archive::OUTAGE,
             _ => "F-71",
         }
     }
@@ -90,6 +104,10 @@ impl Operation {
             Operation::UpdatePeerUrl { leader } => figures([("update", 1), ("leader", leader.into())]),
             Operation::RemoveMember { leader } => figures([("remove", 1), ("leader", leader.into())]),
             Operation::ReplaceMember { leader } => figures([("replace", 1), ("leader", leader.into())]),
+            Operation::Archive { revisions, times } => {
+                figures([("revisions", revisions.into()), ("times", times.into())])
+            }
+            Operation::ArchiveOutage { flood_mib } => figures([("flood_mib", flood_mib.into())]),
             Operation::Auth => Figures::new(),
             Operation::Incident(incident) => incident.figures(),
             Operation::Restore { bump } => figures([("bump", bump.into())]),

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Fault, MemberFlags, Operation, backup, bandwidth, clock, compaction, corrupt, delay, disk_full, fail_fsync,
-    figures, flags, half_open, kill, lag, late_link, no_space, one_way, partition, pause, power_cut, reset, ring,
-    round_trip, slow_fsync, stale_replies, terminate, transfer, upgrade,
+    Fault, MemberFlags, Operation, archive, backup, bandwidth, clock, compaction, corrupt, delay, disk_full,
+    fail_fsync, figures, flags, half_open, kill, lag, late_link, no_space, one_way, partition, pause, power_cut, reset,
+    ring, round_trip, slow_fsync, stale_replies, terminate, transfer, upgrade,
 };
 use crate::history::Figures;
 
@@ -144,6 +144,7 @@ pub const NAMES: &[(&str, &str)] = &[
     ("F-36", "stale replies to a deposed leader"),
     ("F-37", "steady round trip"),
     ("F-38", "slow snapshot transfer"),
+    ("F-39", "outage of the archive's destination"),
     ("F-40", "clock jump"),
     ("F-50", "power cut"),
     ("F-52", "disk full"),
@@ -166,6 +167,7 @@ pub const NAMES: &[(&str, &str)] = &[
     ("F-77", "backup and restore"),
     ("F-78", "auth changes"),
     ("F-79", "cluster restored from a backup"),
+    ("F-99", "archive and point-in-time restores"),
 ];
 
 impl Spec {
@@ -236,6 +238,7 @@ impl Spec {
                 | Spec::Flags(_)
                 | Spec::StaleReplies { .. }
                 | Spec::Upgrade { .. }
+                | Spec::Operation(Operation::ArchiveOutage { flood_mib: 1.. })
         ) || matches!(self, Spec::Operation(Operation::Incident(incident)) if incident.stops_members())
     }
 
@@ -275,6 +278,8 @@ impl Spec {
             Spec::Operation(Operation::Backup { ballast_mib, count }) => {
                 Box::new(backup::Backup::new(number, *ballast_mib, *count))
             }
+            Spec::Operation(Operation::Archive { .. }) => Box::new(archive::Archive),
+            Spec::Operation(Operation::ArchiveOutage { flood_mib }) => Box::new(archive::Outage::new(*flood_mib)),
             Spec::Operation(_) => return None,
             Spec::Upgrade { .. } => Box::new(upgrade::Upgrade::default()),
         })
@@ -316,6 +321,8 @@ mod tests {
             Spec::RoundTrip { ms: 1, idle: true },
             Spec::Operation(Operation::Backup { ballast_mib: 1, count: 1 }),
             Spec::Operation(Operation::AddVoter),
+            Spec::Operation(Operation::Archive { revisions: 1, times: 1 }),
+            Spec::Operation(Operation::ArchiveOutage { flood_mib: 1 }),
             Spec::Operation(Operation::Auth),
             Spec::Operation(Operation::Restore { bump: true }),
             Spec::Upgrade { from: PathBuf::new() },

@@ -12,6 +12,7 @@
 
 pub(crate) mod admin;
 mod answer;
+pub(crate) mod archive;
 mod event;
 pub(crate) mod external;
 mod file;

@@ -6,6 +6,7 @@
 //! is told to).
 
 pub mod generate;
+pub(crate) mod log_facts;
 pub mod mutate;
 pub mod random;
 mod store;

@@ -8,7 +8,7 @@ use pb::kv_client::KvClient;
 use tokio::time::{sleep, timeout};
 use tonic::{Code as GrpcCode, Response, Status};
 
-use crate::history::admin::ADMIN_FROM;
+use crate::history::admin::{ADMIN_FROM, change};
 use crate::history::{Answer, Answered, Code, Failure, Outcome, Request};
 use crate::record::Recorder;
 use crate::traffic::etcd::Seat;
@@ -70,6 +70,12 @@ pub(super) async fn record<T>(
 /// Records a change that the harness has just made itself.
 pub(super) fn note(recorder: &Recorder, request: Request) {
     recorder.returned(recorder.invoke(recorder.client(), ADMIN_FROM, request), succeeded(0, Answer::Done));
+}
+
+/// Records a value in a register, as JSON.
+pub(crate) fn note_json(recorder: &Recorder, register: String, value: &impl serde::Serialize) {
+    let json = serde_json::to_string(value).expect("the history's types are valid JSON");
+    note(recorder, change([(register, Some(json.as_str()))]));
 }
 
 pub(super) fn succeeded(revision: i64, answer: Answer) -> Outcome {

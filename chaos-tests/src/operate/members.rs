@@ -143,6 +143,7 @@ pub(super) async fn change(
         Operation::Backup { .. } | Operation::Auth | Operation::Restore { .. } | Operation::Incident(_) => {
             bail!("it is no membership change")
         }
+        Operation::Archive { .. } | Operation::ArchiveOutage { .. } => bail!("an archive needs real processes"),
     };
     Ok(figures([
         ("member", member as u64 + 1),

@@ -21,7 +21,7 @@ use futures::FutureExt as _;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-pub(crate) use call::until_serving;
+pub(crate) use call::{note_json, until_serving};
 pub(crate) use incident::hosts;
 #[cfg(feature = "simulation")]
 pub(crate) use restore::Restore;

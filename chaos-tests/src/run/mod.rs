@@ -8,6 +8,7 @@
 //! nothing either.
 //! Does not: choose what to do ([`crate::scenario`]), know what a report looks like ([`crate::report`]).
 
+mod archive;
 pub(crate) mod committed;
 mod error;
 mod finals;

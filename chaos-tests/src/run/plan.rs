@@ -66,6 +66,14 @@ impl Plan {
         })
     }
 
+    /// How many revisions and times are restored, if the members archive.
+    pub(crate) fn archive_points(&self) -> Option<(usize, usize)> {
+        self.operations().find_map(|operation| match operation {
+            Operation::Archive { revisions, times } => Some((revisions.into(), times.into())),
+            _ => None,
+        })
+    }
+
     /// The operator's work in it.
     pub(crate) fn operations(&self) -> impl Iterator<Item = Operation> {
         self.schedule.iter().filter_map(|planned| planned.fault.operation())

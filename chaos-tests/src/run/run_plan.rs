@@ -11,12 +11,13 @@ use tokio::time::{Instant, sleep};
 
 use super::outcome::{is_logged, judge_history};
 use super::target::Candidate;
-use super::{Error, Plan, Ran, finals, left, liveness, logs, restore, watcher};
+use super::{Error, Plan, Ran, archive, finals, left, liveness, logs, restore, watcher};
 use crate::cluster::process::{Cluster, Config, State, Target};
 use crate::fault::ledger::{Ledger, Process, Undo, undo_abandoned};
 use crate::fault::{self, Ground, Incident, Operation, Sickness};
+use crate::history::archive::Listing;
 use crate::history::external::External;
-use crate::history::{Event, Header, MemberStep, Phase, SCHEMA};
+use crate::history::{Entry, Event, Header, MemberStep, Phase, SCHEMA};
 use crate::nemesis::{Done, Planned, execute};
 use crate::operate::{Epoch, epochs};
 use crate::record::Recorder;
@@ -148,6 +149,9 @@ fn first_program(plan: &Plan, candidate: &Candidate) -> Result<Target, Error> {
     if !candidate.is_ours() && plan.sicknesses().contains(&Sickness::StalledApply) {
         return missing("it depends on fairlead's threads".to_owned());
     }
+    if plan.archive_points().is_some() && !candidate.can_archive() {
+        return missing(format!("{} has no --archive-to", candidate.name));
+    }
     let tool = restore::restore_tool(&candidate.program);
     for operation in plan.operations() {
         match (operation, &tool) {
@@ -180,8 +184,9 @@ pub(super) async fn start(plan: &Plan, program: Target, options: &Options) -> Re
     config.args = plan.flags.clone();
     config.disk_mib = plan.disk_mib;
     config.dir = options.keep.clone();
-    if plan.clocks {
-        // The members' clock files lie in the cluster's folder, which has to be known before.
+    let archives = plan.archive_points().is_some();
+    if plan.clocks || archives {
+        // The members' clock files and their archive lie in the cluster's folder, which has to be known before.
         let dir = match &config.dir {
             Some(dir) => dir.clone(),
             None => tempfile::Builder::new()
@@ -190,7 +195,13 @@ pub(super) async fn start(plan: &Plan, program: Target, options: &Options) -> Re
                 .map(tempfile::TempDir::keep)
                 .map_err(|source| Error::File { path: std::env::temp_dir(), source })?,
         };
-        config.env = fault::clock_environment(&dir);
+        if plan.clocks {
+            config.env = fault::clock_environment(&dir);
+        }
+        if archives {
+            fault::archive::create(&dir).map_err(|source| Error::File { path: dir.clone(), source })?;
+            config.args.push(format!("--archive-to={}", fault::archive::location(&dir).display()));
+        }
         config.dir = Some(dir);
     }
     match Cluster::start_with_spares(config, plan.operations().map(Operation::spares).sum()).await {
@@ -216,12 +227,14 @@ async fn play_epochs(
     for (number, epoch) in epochs(&plan.schedule, plan.safety_ms, describe).iter().enumerate() {
         let mut playing = Playing::start(ground)?;
         let played = playing.play(plan, number, epoch).await;
+        let listing = std::mem::take(&mut playing.listing);
         processes.extend(playing.end().await);
         doubts.extend(played?);
         if ground.logs.lock().unwrap_or_else(PoisonError::into_inner).is_some() || epoch.restore.is_some() {
             stop_members(ground).await?;
         }
-        record_logs(ground, &mut doubts);
+        let log = record_logs(ground, &mut doubts);
+        archive::restore_points(ground, plan, &listing, &log).await?;
         if let Some(bump) = epoch.restore
             && !restore::replace_cluster(ground, number, bump).await
         {
@@ -245,6 +258,8 @@ struct Playing {
     seats: Arc<Vec<Seat>>,
     /// Every process that has been seen.
     processes: HashSet<Process>,
+    /// What the archive holds at the end, if there is one.
+    listing: Listing,
 }
 
 impl Playing {
@@ -257,6 +272,7 @@ impl Playing {
             scribes: Some(Scribes::start(&ground.recorder, &seats)?),
             seats: Arc::new(seats),
             processes: HashSet::new(),
+            listing: Listing::default(),
         };
         playing.note_processes();
         Ok(playing)
@@ -322,6 +338,9 @@ impl Playing {
             }
             scribes.stop().await;
         }
+        if plan.archive_points().is_some() {
+            self.listing = archive::list(&ground, revision, Duration::from_millis(plan.limits.converge_ms)).await;
+        }
         restore::restore_all(&ground, number).await?;
         self.note_processes();
         Ok(doubts)
@@ -365,8 +384,8 @@ async fn stop_members(ground: &Ground) -> Result<(), Error> {
     Ok(())
 }
 
-/// Records the committed logs of the epoch, if the run uses them.
-fn record_logs(ground: &Ground, doubts: &mut Vec<String>) {
+/// Records and returns the committed logs of the epoch, if the run uses them.
+fn record_logs(ground: &Ground, doubts: &mut Vec<String>) -> Vec<Entry> {
     for name in ground.voters() {
         if let Err(error) = ground.read_log(&name) {
             doubt(&ground.recorder, doubts, format!("the log of {name}: {error}"));
@@ -378,10 +397,12 @@ fn record_logs(ground: &Ground, doubts: &mut Vec<String>) {
         fs::rename(member.data_dir(), member.data_dir().with_extension("removed")).ok();
     }
     let logs = ground.logs.lock().unwrap_or_else(PoisonError::into_inner).as_mut().map(std::mem::take);
-    match logs.unwrap_or_default().into_entries() {
-        Ok(entries) => entries.into_iter().for_each(|entry| ground.recorder.record(&Event::Entry(entry))),
-        Err(error) => doubt(&ground.recorder, doubts, format!("the members' logs: {error}")),
-    }
+    let entries = logs.unwrap_or_default().into_entries().unwrap_or_else(|error| {
+        doubt(&ground.recorder, doubts, format!("the members' logs: {error}"));
+        Vec::new()
+    });
+    entries.iter().for_each(|entry| ground.recorder.record(&Event::Entry(entry.clone())));
+    entries
 }
 
 /// Ends the members that still run, and closes the ledger.

@@ -29,6 +29,13 @@ impl Candidate {
         matches!(self.program, Target::Fairlead(_))
     }
 
+    /// Whether it has `--archive-to`, which etcd and older builds lack.
+    #[must_use]
+    pub fn can_archive(&self) -> bool {
+        let help = || self.program.command(&[]).arg("--help").output();
+        self.is_ours() && help().is_ok_and(|help| String::from_utf8_lossy(&help.stdout).contains("--archive-to"))
+    }
+
     /// Finds `fairlead`, `etcd`, `etcd-3.5.1` (fetched into `cache` when first used) or `NAME=PATH`, which is ours where the
     /// program is called `fairlead`, whatever follows, or is our `etcd`.
     ///

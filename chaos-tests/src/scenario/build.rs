@@ -52,6 +52,8 @@ const SUBJECTS: &[(&str, &[u8])] = &[
     ("single-restart", &[19]),
     ("clocks", &[30]),
     ("backup", &[14]),
+    ("archive", &[14, 42]),
+    ("archive-short", &[14, 42]),
     ("distance", &[15]),
     ("mixed", &[1, 4, 6, 23, 30, 34]),
     ("mixed-long", &[1, 4, 6, 23, 30, 34]),
@@ -126,6 +128,7 @@ fn election_ms(planned: &Planned) -> u64 {
 fn bulk_mib(planned: &Planned) -> u32 {
     match &planned.fault {
         Spec::Operation(Operation::Backup { ballast_mib, .. }) => *ballast_mib,
+        Spec::Operation(Operation::ArchiveOutage { flood_mib }) => *flood_mib,
         Spec::Flags(flags) => flags.large_put_bytes().div_ceil(1 << 20),
         _ => 0,
     }

@@ -3,6 +3,7 @@
 //! A name is the catalogue's id, such as `S-08`, or one of ours. Every store scenario of the catalogue is in [`ALL`]: either
 //! as a plan or with the reason why it is none here.
 
+mod archive;
 mod build;
 mod expected;
 mod incidents;

@@ -60,8 +60,8 @@ pub static PROFILES: &[Profile] = &[
     },
     Profile {
         name: "operator",
-        about: "before a release: membership changes, auth and restores; at most 6 minutes",
-        scenarios: &["members", "auth", "restore", "operations"],
+        about: "before a release: membership changes, auth, restores and the archive; at most 9 minutes",
+        scenarios: &["members", "auth", "restore", "operations", "archive"],
         is_control: false,
     },
     Profile {

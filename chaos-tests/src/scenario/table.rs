@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::build::{Setting, crowd, everybody, lag, plan, schedule, snapshots_often, some};
-use super::{How, Scenario, incidents, operations, uneven};
+use super::{How, Scenario, archive, incidents, operations, uneven};
 use crate::fault::{Damage, Sickness, Spec};
 use crate::model::random::Random;
 use crate::nemesis::{Menu, Planned, Role, expand};
@@ -85,6 +85,12 @@ pub static ALL: &[Scenario] = &[
     planned("stale-read", "a deposed leader gets replies that are older than a linearizable read", uneven::stale_read),
     planned("distance", "steady round trips of 50 to 300 ms: one term, and responses in time", uneven::distance),
     planned("backup", "backups beside compactions are restored and compared with the history", uneven::backup),
+    planned(
+        "archive",
+        "restores to 50 revisions and 10 times of an archive that was written under faults",
+        archive::full,
+    ),
+    planned("archive-short", "a few restores from an archive, after an outage and a kill", archive::short),
     planned("upgrade", "a rolling upgrade under load and faults; needs --upgrade-from", uneven::upgrade),
     planned(
         "uneven",

@@ -1,7 +1,8 @@
 //! The client's side of a backup: saves one beside maintenance, and reads back a member that was restored from it.
 //!
-//! A restored member is recorded like any other, under an id from [`RESTORED_FROM`] on. Only the checker of I-14 sees it.
+//! A restored member is recorded like any other, under an id from [`RESTORED_FROM`] on. Only I-14 and I-42 check it.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -14,12 +15,15 @@ use fairlead_client::etcd::{Channel, ConnectOptions, Error};
 use fairlead_proto::etcd::etcdserverpb as pb;
 use fairlead_store::snapshot_file;
 use pb::kv_client::KvClient;
+use pb::lease_client::LeaseClient;
 use pb::maintenance_client::MaintenanceClient;
 use tokio::time::{sleep, timeout};
 
 use super::{Seat, Session, watch};
+use crate::history::admin::register;
+use crate::history::archive::LEASES;
 use crate::history::{Compact, MemberStep, RESTORED_FROM, Range, Request};
-use crate::operate::until_serving;
+use crate::operate::{note_json, until_serving};
 use crate::record::Recorder;
 
 /// The prefix of ballast keys. It sorts after every key of the traffic.
@@ -48,6 +52,11 @@ pub(crate) struct Saved {
 }
 
 impl Saved {
+    /// A file that no member has sent.
+    pub(crate) fn of(file: PathBuf) -> Saved {
+        Saved { file, at_least: 0 }
+    }
+
     /// The revision that a member restored from this backup has to serve. A restore reports an unreadable file.
     pub(crate) fn revision(&self) -> i64 {
         let header = snapshot_file::read_header(&self.file);
@@ -129,6 +138,33 @@ pub(crate) async fn read_back(recorder: &Arc<Recorder>, seat: &Seat, saved: &Sav
         session.ask(read(BALLAST, revision)).await;
     }
     Ok(())
+}
+
+/// Records the leases of a member that was restored with a bump, and its keys at the oldest revision that it serves.
+/// Later revisions lack the keys of leases that have expired since.
+///
+/// # Errors
+/// When the member does not list its leases.
+pub(crate) async fn read_bumped(recorder: &Arc<Recorder>, seat: &Seat) -> anyhow::Result<()> {
+    let channel = seat.channel(ConnectOptions::default())?;
+    let listed = timeout(RESTORED_TIMEOUT, leases(channel.clone())).await;
+    let (newest, leases) = listed.context("list the leases")?.context("list the leases")?;
+    note_json(recorder, register(LEASES, seat.member), &leases);
+    let (key, end, revision) = ("\0".to_owned(), Some("\0".to_owned()), oldest_revision(channel, newest).await);
+    let mut session = Session::open(recorder, std::slice::from_ref(seat), 0, true, RESTORED_TIMEOUT)?;
+    session.ask(Request::Range(Range { key, end, revision, limit: KEYS_MAX, ..Range::default() })).await;
+    Ok(())
+}
+
+/// A member's revision, and the granted TTL of each lease that has not expired.
+async fn leases(channel: Channel) -> Result<(i64, BTreeMap<i64, i64>), tonic::Status> {
+    let (mut client, mut leases) = (LeaseClient::<Channel>::new(channel), BTreeMap::new());
+    let listed = client.lease_leases(pb::LeaseLeasesRequest {}).await?.into_inner();
+    for pb::LeaseStatus { id } in listed.leases {
+        let left = client.lease_time_to_live(pb::LeaseTimeToLiveRequest { id, keys: false }).await?.into_inner();
+        leases.extend((left.ttl >= 0).then_some((id, left.granted_ttl)));
+    }
+    Ok((listed.header.unwrap_or_default().revision, leases))
 }
 
 /// The oldest revision up to `newest` that is not compacted, by bisection.

@@ -20,7 +20,7 @@ use super::token::Token;
 use super::{Scope, Stage, Standing, wire};
 use crate::history::{
     Answer, Answered, Campaign, Code, Failure, Grant, Granted, Held, KeptAlive, Lock, Outcome, Put, Request, TtlLeft,
-    text,
+    Txn, text,
 };
 use crate::record::Recorder;
 
@@ -186,6 +186,10 @@ impl Session {
 fn recorded(request: &Request) -> Request {
     match request {
         Request::Put(put) => Request::Put(Put { value: text(put.value.as_bytes()), ..put.clone() }),
+        Request::Txn(txn) => {
+            let [success, failure] = [&txn.success, &txn.failure].map(|branch| branch.iter().map(recorded).collect());
+            Request::Txn(Txn { compares: txn.compares.clone(), success, failure })
+        }
         other => other.clone(),
     }
 }

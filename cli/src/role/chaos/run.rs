@@ -148,6 +148,10 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
     let has_plane = names.iter().any(|name| plane::plan(name, args.seed).is_some());
     let target = has_plane.then(|| Target::find(asked, &places.cache)).transpose()?;
     let candidate = target.as_ref().map_or_else(|| find(asked), |target| Ok(target.store().clone()))?;
+    if args.names == ["operator"] && !candidate.can_archive() {
+        println!("skipped  archive: {} has no --archive-to", candidate.name);
+        names.retain(|name| name != "archive");
+    }
     let expected = is_control.then(|| Expected::of(&candidate.version));
     let work = async {
         let (mut worst, mut reports, mut planes) = (0, Vec::new(), Vec::new());

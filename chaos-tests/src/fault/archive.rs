@@ -1,0 +1,119 @@
+//! F-99: the members archive to a directory, from which the run restores at its end (I-42). F-39: an outage of that directory.
+//!
+//! Members reach the directory through a symbolic link. An outage points the link at a file, which also stops root.
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use super::{Error, Fault, Ground, figures};
+use crate::history::{Figures, Put, Request, Txn};
+
+pub(crate) const ARCHIVE: &str = "F-99";
+pub(crate) const OUTAGE: &str = "F-39";
+/// The unarchived log that members keep.
+pub(crate) const UNARCHIVED_MIB_MAX: u32 = 256;
+
+const LINK: &str = "destination";
+const UP: &str = "destination.up";
+const DOWN: &str = "destination.down";
+const FAILURES: &str = "fairlead_archive_failures_total";
+
+/// The archive of the cluster in `dir`.
+pub(crate) fn location(dir: &Path) -> PathBuf {
+    dir.join(LINK).join("archive")
+}
+
+/// Creates the destination in a cluster's directory.
+pub(crate) fn create(dir: &Path) -> io::Result<()> {
+    fs::create_dir_all(dir.join(UP))?;
+    fs::write(dir.join(DOWN), "")?;
+    link(dir, UP)
+}
+
+/// Replaces the link atomically, or a member would create a directory in its place.
+fn link(dir: &Path, to: &str) -> io::Result<()> {
+    let new = dir.join(LINK).with_extension("new");
+    std::os::unix::fs::symlink(to, &new)?;
+    fs::rename(new, dir.join(LINK))
+}
+
+fn switch(ground: &Ground, to: &str) -> Result<(), Error> {
+    link(ground.cluster.dir(), to).map_err(|source| Error::Io { what: format!("link {LINK} to {to}"), source })
+}
+
+/// A metric of each member that responds. It is keyed by pid, because a restart resets a counter.
+pub(crate) async fn by_process(ground: &Ground, metric: &str) -> HashMap<u32, u64> {
+    let mut values = HashMap::new();
+    for member in ground.cluster.members() {
+        values.extend(member.pid().zip(ground.metric(member.name(), metric).await.ok()));
+    }
+    values
+}
+
+/// Witnesses that the archive has begun.
+pub(super) struct Archive;
+
+#[tonic::async_trait]
+impl Fault for Archive {
+    async fn apply(&mut self, _: &Ground, _: &[String]) -> Result<Figures, Error> {
+        Ok(Figures::new())
+    }
+
+    async fn witness(&mut self, ground: &Ground) -> Result<Figures, Error> {
+        match by_process(ground, "fairlead_archive_restorable_revision").await.into_values().max() {
+            None | Some(0) => Err(Error::NoEffect("no member reports a restorable revision".to_owned())),
+            Some(revision) => Ok(figures([("restorable_revision", revision)])),
+        }
+    }
+
+    async fn heal(&mut self, _: &Ground) -> Result<Figures, Error> {
+        Ok(Figures::new())
+    }
+}
+
+pub(super) struct Outage {
+    flood_mib: u32,
+    failures_before: HashMap<u32, u64>,
+}
+
+impl Outage {
+    pub(super) fn new(flood_mib: u32) -> Outage {
+        Outage { flood_mib, failures_before: HashMap::new() }
+    }
+
+    /// Fills the log but not the store: each value is in the branch of a transaction that is not taken.
+    async fn flood(&self, ground: &Ground) -> Result<(), Error> {
+        let mut session = ground.session(ground.leader().await.map_or(0, |name| ground.index(&name)))?;
+        let mut flooded_mib = 0;
+        while flooded_mib < self.flood_mib {
+            let put = Put { key: "flood".to_owned(), value: "\0".repeat(1 << 20), ..Put::default() };
+            let txn = Txn { failure: vec![Request::Put(put)], ..Txn::default() };
+            flooded_mib += u32::from(session.ask(Request::Txn(txn)).await.ok().is_some());
+        }
+        Ok(())
+    }
+}
+
+#[tonic::async_trait]
+impl Fault for Outage {
+    async fn apply(&mut self, ground: &Ground, _: &[String]) -> Result<Figures, Error> {
+        self.failures_before = by_process(ground, FAILURES).await;
+        let began_ms = ground.recorder.now() / 1_000_000;
+        switch(ground, DOWN)?;
+        self.flood(ground).await?;
+        Ok(figures([("began_ms", began_ms)]))
+    }
+
+    async fn witness(&mut self, ground: &Ground) -> Result<Figures, Error> {
+        let new = |(pid, count): (u32, u64)| count.saturating_sub(self.failures_before.get(&pid).copied().unwrap_or(0));
+        match by_process(ground, FAILURES).await.into_iter().map(new).sum() {
+            0 => Err(Error::NoEffect("no member counts a failure of the archive".to_owned())),
+            failures => Ok(figures([("failures", failures)])),
+        }
+    }
+
+    async fn heal(&mut self, ground: &Ground) -> Result<Figures, Error> {
+        switch(ground, UP).map(|()| Figures::new())
+    }
+}
