@@ -153,6 +153,8 @@ pub const AIMS: &[Aim] = &[
     at_most("delay-get-follower", Figure::P50, 1.0),
     at_least("delay-put-32-leader", Figure::Rate, 1.0),
     at_least("delay-put-32-follower", Figure::Rate, 1.0),
+    Aim { workload: "archive-put-ratio", figure: Figure::Rate, bound: Bound::OursAtLeast(0.9) },
+    ours_at_most("archive-restore-ratio", Figure::Rate, 1.25),
     at_most("api-lease-64", Figure::Cpu, 0.1),
     at_most("api-get-pod", Figure::Cpu, 0.1),
     at_most("api-list-json", Figure::Cpu, 0.1),

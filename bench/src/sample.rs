@@ -11,7 +11,7 @@ pub const ERRORS_PART_MAX: f64 = 0.001;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Figure {
-    /// Operations, keys or events a second: the workload says which.
+    /// Operations, keys or events a second: the workload says which. In a workload that counts nothing: a ratio of two others.
     Rate,
     /// Half took no longer, milliseconds. In a workload that counts nothing: the one time that it measures.
     P50,
@@ -39,7 +39,7 @@ pub enum Figure {
     Start,
     /// Resident memory of an apiserver that nobody asks, in MB (10⁶ bytes).
     Idle,
-    /// The same with as many pods as there are to be.
+    /// The same with as many pods as there are to be. In a workload that counts nothing: the peak of the command that it runs.
     Loaded,
 }
 
@@ -47,6 +47,7 @@ impl Figure {
     /// Its name in a table, with the unit; `counted` is what the workload counts.
     pub fn label(self, counted: &str) -> String {
         match self {
+            Figure::Rate if counted.is_empty() => "ratio".to_owned(),
             Figure::Rate => format!("{counted}s/s"),
             Figure::P50 if counted.is_empty() => "ms".to_owned(),
             Figure::P50 => "p50 ms".to_owned(),
@@ -62,6 +63,7 @@ impl Figure {
             Figure::Restart => "kill -9 to serving ms".to_owned(),
             Figure::Start => "start to ready ms".to_owned(),
             Figure::Idle => "resident, idle MB".to_owned(),
+            Figure::Loaded if counted.is_empty() => "peak resident MB".to_owned(),
             Figure::Loaded => "resident, with pods MB".to_owned(),
         }
     }

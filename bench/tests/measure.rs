@@ -71,7 +71,7 @@ async fn a_short_run_has_sane_figures_of_an_apiserver_and_leaves_none_behind() -
 async fn every_step_of_every_scenario_has_figures_at_a_tiny_scale() -> anyhow::Result<()> {
     let targets = vec![Target::find("fairlead", Path::new("no cache is needed"))?];
     let mut runs = tokio::task::JoinSet::new();
-    for scenario in ["aged", "delay", "queue", "expiry", "cold", "pods-mix"] {
+    for scenario in ["aged", "delay", "queue", "expiry", "cold", "pods-mix", "archive-put", "archive-restore"] {
         let options = Options {
             workloads: workload::chosen(&[scenario.to_owned()], &targets)?,
             repetitions: 1,

@@ -98,7 +98,7 @@ const fn fan_out(name: &'static str, watchers: usize, pace: Pace, about: &'stati
     workload(name, "event", How::Watch(FanOut { watchers, pace }), about)
 }
 
-/// `counted` is empty for a row that is a single time.
+/// `counted` is empty for a row that is a single time or a ratio.
 const fn step(name: &'static str, counted: &'static str, scenario: Scenario, about: &'static str) -> Workload {
     workload(name, counted, How::Step(scenario), about)
 }
@@ -174,6 +174,12 @@ pub const ALL: &[Workload] = &[
     step("pods-mix-rate", "request", Scenario::Pods, "five minutes of a Kubernetes mix with real objects, 64 clients"),
     step("pods-mix-worst", "request", Scenario::Pods, "its worst second"),
     step("pods-mix-p999", "", Scenario::Pods, "its p99.9"),
+    step("archive-put-off", "put", Scenario::ArchivePuts, "puts of 256 B, 64 clients, without an archive"),
+    step("archive-put-on", "put", Scenario::ArchivePuts, "the same with --archive-to a directory"),
+    step("archive-put-ratio", "", Scenario::ArchivePuts, "the rate with the archive, divided by the rate without"),
+    step("archive-restore-small", "", Scenario::ArchiveRestore, "a restore from an archive of 40,000 puts of 4 KiB"),
+    step("archive-restore-large", "", Scenario::ArchiveRestore, "the same with ten times the puts"),
+    step("archive-restore-ratio", "", Scenario::ArchiveRestore, "its peak memory, divided by that of the small one"),
     api("api-lease-64", "renewal", Ask::RenewLease { clients: 64 }, "64 clients that renew a Lease each"),
     api("api-get-pod", "get", Ask::GetPod { clients: 16 }, "gets of a pod, 16 clients"),
     api("api-list-json", "list", Ask::List(kube::Way::Json), "all pods in one response, JSON, 1 client"),

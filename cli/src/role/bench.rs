@@ -57,7 +57,7 @@ pub(crate) struct Args {
     /// Number of keys in the memory, disk and restart workloads (default 100000), or of pods (default 10000).
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     keys: Option<u64>,
-    /// Multiply the default of --keys by this. The data of the aged, queue, expiry, cold and pods-mix workloads scales with it.
+    /// Multiply the default of --keys by this. The data of the aged, queue, expiry, cold, pods-mix and archive-restore workloads scales with it.
     #[arg(long, value_parser = scale, conflicts_with = "keys")]
     scale: Option<f64>,
     /// Write every sample to this file.

@@ -4,6 +4,7 @@
 //! and the later steps still run. A row that is a single time, such as a p99.9 or a longest wait, keeps it as [`Figure::P50`].
 
 mod aged;
+mod archive;
 mod cold;
 mod delayed;
 mod expiry;
@@ -46,7 +47,7 @@ const BYSTANDER_PAUSE: Duration = Duration::from_millis(2);
 type Kv = KvClient<Channel>;
 type Step<'a> = std::pin::Pin<Box<dyn Future<Output = Result<Sample, Error>> + Send + 'a>>;
 
-/// A sequence of steps on the same members.
+/// A sequence of steps that share a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scenario {
     Aged,
@@ -55,6 +56,8 @@ pub(crate) enum Scenario {
     Expiry,
     Cold,
     Pods,
+    ArchivePuts,
+    ArchiveRestore,
 }
 
 impl Scenario {
@@ -83,6 +86,11 @@ impl Scenario {
             ..Config::new(candidate.program.clone())
         };
         let (cluster, relays) = match self {
+            Scenario::ArchivePuts | Scenario::ArchiveRestore if !candidate.can_archive() => {
+                return Err(Error::Unable("the target has no --archive-to".to_owned()));
+            }
+            Scenario::ArchivePuts => return archive::puts::run(config, steps).await,
+            Scenario::ArchiveRestore => return archive::restore::run(config, steps).await,
             Scenario::Delayed => delayed::start(config).await?,
             Scenario::Pods => (Cluster::start(Config { members: steps.settings.members, ..config }).await?, Vec::new()),
             _ => (Cluster::start(config).await?, Vec::new()),
@@ -96,6 +104,7 @@ impl Scenario {
             Scenario::Expiry => expiry::run(&running, steps).await,
             Scenario::Pods => pods::run(&running, steps).await,
             Scenario::Cold => cold::run(&running, steps).await,
+            Scenario::ArchivePuts | Scenario::ArchiveRestore => unreachable!("they start their own members"),
         };
         running.end().await?;
         for relay in relays {
