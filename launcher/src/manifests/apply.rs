@@ -5,11 +5,12 @@
 use fairlead_api::object::{Map, Object, Value};
 use fairlead_api::status::Cause;
 use fairlead_client::rest::discovery::Discovery;
-use fairlead_client::rest::{Client, chain};
+use fairlead_client::rest::{Client, Resource, chain};
 use fairlead_typed::Struct as _;
 use fairlead_typed::meta_v1::ObjectMeta;
 
-const FIELD_MANAGER: &str = "fairlead-manifests";
+use super::write::{FIELD_MANAGER, write};
+
 /// An annotation that no controller takes over. A manager that has lost all its fields is forgotten, and the object would seem new.
 const MARK: &str = "fairlead.io/from-manifest";
 /// How the field managers of people's tools begin. Dashboards have a browser's.
@@ -18,7 +19,7 @@ const PEOPLE: [&str; 5] = ["kubectl", "helm", "k9s", "Mozilla", "before-first-ap
 fn is_controllers(conflict: &Cause, is_managed: bool) -> bool {
     let manager = conflict.message.split('"').nth(1).unwrap_or_default();
     let is_scale = conflict.message.contains(r#"subresource "scale""#);
-    (is_managed || is_scale) && !PEOPLE.iter().any(|tool| manager.starts_with(tool))
+    (is_managed || is_scale) && manager != FIELD_MANAGER && !PEOPLE.iter().any(|tool| manager.starts_with(tool))
 }
 
 /// Whether an item has keys such as `port=80,protocol="TCP"`. One that it lacks has its default.
@@ -44,10 +45,22 @@ fn remove(fields: &mut Map, path: &str) -> bool {
         })
 }
 
+fn resource<'a>(discovery: &'a Discovery, object: &Object) -> Option<&'a Resource> {
+    discovery.offers.iter().map(|offer| &offer.resource).find(|it| it.gvk() == object.kind && !it.name.contains('/'))
+}
+
+/// Equal for two definitions of one object, whatever their versions.
+pub(super) fn identity(discovery: &Discovery, object: &Object) -> String {
+    let name = format!("{}/{} {}", object.kind.group, object.kind.kind, object.name());
+    let name = name.trim_start_matches('/');
+    if matches!(object.namespace(), "" | "default") || resource(discovery, object).is_some_and(|it| !it.namespaced) {
+        return name.to_owned();
+    }
+    format!("{name} in {}", object.namespace())
+}
+
 pub(super) async fn apply(client: &Client, discovery: &Discovery, mut object: Object) -> Result<(), String> {
-    let offer =
-        discovery.offers.iter().find(|offer| offer.resource.gvk() == object.kind && !offer.resource.name.contains('/'));
-    let resource = &offer.ok_or_else(|| format!("the cluster does not serve {}", object.kind))?.resource;
+    let resource = resource(discovery, &object).ok_or_else(|| format!("the cluster does not serve {}", object.kind))?;
     if !resource.namespaced {
         object.set_namespace("");
     } else if object.namespace().is_empty() {
@@ -57,9 +70,9 @@ pub(super) async fn apply(client: &Client, discovery: &Discovery, mut object: Ob
     let api = client.api(resource).keeping_unknown().within(object.namespace());
     let title = format!("{} {}", resource.kind, object.name());
     let failed = |error: fairlead_client::rest::Error| format!("{title}: {}", chain(&error));
-    let refusal = match api.apply(&object, FIELD_MANAGER, false).await {
+    let refusal = match write(&api, &object, false).await {
         Err(error) if error.is_conflict() => error,
-        applied => return applied.map(drop).map_err(failed),
+        applied => return applied.map_err(failed),
     };
     let conflicts = refusal.status().and_then(|status| status.details.clone()).unwrap_or_default().causes;
     if conflicts.is_empty() {
@@ -74,7 +87,7 @@ pub(super) async fn apply(client: &Client, discovery: &Discovery, mut object: Ob
         }
         tracing::warn!(object = title, field, cause = message, "a manifest's field is left to its controller");
     }
-    api.apply(&object, FIELD_MANAGER, true).await.map(drop).map_err(failed)
+    write(&api, &object, true).await.map_err(failed)
 }
 
 #[cfg(test)]

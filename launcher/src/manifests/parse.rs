@@ -12,7 +12,21 @@ use fairlead_typed::{Bytes, Kind as _};
 /// The metadata of an exported object that only holds in the cluster and at the time of the export.
 const EXPORTED: [&str; 6] = ["uid", "resourceVersion", "generation", "creationTimestamp", "selfLink", "managedFields"];
 /// The versions of the built-in kinds that have containers.
-const WORKLOADS: [&str; 3] = ["v1", "apps/v1", "batch/v1"];
+pub(super) const WORKLOADS: [&str; 3] = ["v1", "apps/v1", "batch/v1"];
+
+/// Drops the directives at the end of a document, which belong to the next. kubectl does not act on them either.
+fn without_directives(document: &str) -> &str {
+    let (mut start, mut end) = (document.len(), document.len());
+    for line in document.split_inclusive('\n').rev() {
+        start -= line.len();
+        match line.split_whitespace().next() {
+            Some("%YAML" | "%TAG") if line.starts_with('%') => end = start,
+            Some(word) if !word.starts_with('#') => break,
+            _ => {}
+        }
+    }
+    &document[..end]
+}
 
 /// The documents of a YAML stream, each with the number of its first line.
 pub(crate) fn documents(text: &str) -> Vec<(usize, &str)> {
@@ -21,7 +35,7 @@ pub(crate) fn documents(text: &str) -> Vec<(usize, &str)> {
         let is_marker =
             |marker| line.strip_prefix(marker).is_some_and(|rest| rest.chars().next().is_none_or(char::is_whitespace));
         if is_marker("---") || is_marker("...") {
-            found.push((first_line, &text[start..end]));
+            found.push((first_line, without_directives(&text[start..end])));
             (first_line, start) = (number, if is_marker("...") { end + 3 } else { end });
         }
         end += line.len();
@@ -125,6 +139,15 @@ mod tests {
         let objects = parse(&format!("# comment\n---\r\n{GOOD}--- # empty\n--- {list}\n---")).unwrap();
         assert_eq!(objects.iter().map(Object::name).collect::<Vec<_>>(), ["a", "b"]);
         assert_eq!(parse("apiVersion: v1\nkind: List\nitems:\n"), Ok(Vec::new()));
+    }
+
+    #[test]
+    fn directives_are_ignored_but_not_inside_a_value() {
+        let text =
+            format!("# c\n%YAML 1.2\r\n\n# c\n---\n{GOOD}...\n%YAML 1.1\n%TAG ! a:\n---\n{GOOD}%YAML 1.1\n---\n{GOOD}");
+        assert_eq!(parse(&text).unwrap(), parse(&[GOOD; 3].join("---\n")).unwrap());
+        let inside = format!("{GOOD}    %YAML 1.1\n");
+        assert_eq!(documents(&format!("{inside}---"))[0].1, inside);
     }
 
     #[test]

@@ -72,7 +72,8 @@ spec:
   selector: {matchLabels: {app: app}}
   template:
     metadata: {labels: {app: app}}
-    spec: {nodeName: n1, containers: [{name: app, image: "$IMAGE", env: [{name: A, value: a}, {name: A, value: b\$(A)}]}]}
+    spec: {nodeName: n1, containers: [{name: app, image: "$IMAGE", env: [{name: A, value: a}, {name: A, value: b\$(A)}],
+      ports: [{name: web, containerPort: 80}, {name: metrics, containerPort: 80}]}]}
 ---
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
@@ -93,6 +94,7 @@ on 1 'kubectl delete configmap first; kubectl create namespace late' >/dev/null
 eventually on 1 'kubectl get configmap -n late second'
 rejects 1 'kubectl get configmap first' NotFound
 eventually prints 1 "$APP" 'two 3 2'
+prints 1 "kubectl get deployment app -o jsonpath='{..ports[*].name}'" 'web metrics'
 on 1 'kubectl label --overwrite deployment app version=edited' >/dev/null
 
 step 'an outdated cluster.json destroys no key'
