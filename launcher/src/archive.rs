@@ -113,9 +113,11 @@ fn is_bucket(name: &str) -> bool {
 
 /// Whether a location is in a bucket, and not a path. A URL with credentials must not reach a child's arguments.
 pub(crate) fn is_in_bucket(flag: &str, location: &str) -> Result<bool> {
+    let is_plain =
+        |rest: &str| rest.split_terminator('/').all(|part| !["", ".", ".."].contains(&part) && !part.contains('?'));
     match location.split_once("://") {
-        None | Some(("file", _)) if !location.is_empty() => Ok(false),
-        Some(("s3", rest)) if rest.split('/').next().is_some_and(is_bucket) && !rest.contains('?') => Ok(true),
+        None | Some(("file", _)) if !location.is_empty() && !location.starts_with("s3:") => Ok(false),
+        Some(("s3", rest)) if rest.split('/').next().is_some_and(is_bucket) && is_plain(rest) => Ok(true),
         _ => Err(Error::permanent(format_args!("{flag} must be a path or s3://BUCKET/PATH, without credentials"))),
     }
 }
@@ -364,6 +366,8 @@ mod tests {
             ("server", "--archive-to=s3://id:hunter2@b/f", "without credentials"),
             ("server", "--etcd-arg=archive-to=https://s3.test/b?hunter2", "must be a path or"),
             ("server", "--archive-to=", "must be a path or"),
+            ("server", "--archive-to=s3:/b", "must be a path or"),
+            (ON, "--etcd-s3-folder=../a", "must be a path or"),
             (ON, "--etcd-s3-endpoint=", "must be HOST"),
             (ON, "--etcd-s3-endpoint=id:hunter2@s3.test", "must be HOST"),
             (ON, "--etcd-s3-endpoint=s3.test:99999", "must be HOST"),

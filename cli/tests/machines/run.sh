@@ -11,7 +11,7 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 readonly here namespaces=(--net --uts --mount --pid --fork --mount-proc --kill-child --propagation private)
 if [ $# = 0 ]; then
-    set -- store agents failures servers changes clock dev logs monitoring features node production rotation k3s \
+    set -- store agents failures servers changes clock dev logs monitoring features node production rotation archive k3s \
         readme external components released datastore swap chaos listwatch restart ${RELEASE_BIN:+upgrade}
     [ -n "${RELEASE_BIN:-}" ] || echo 'skipped: upgrade, because RELEASE_BIN is not set'
 fi

@@ -82,26 +82,22 @@ pub(super) fn agent(options: &Common) -> Result<Vec<String>> {
 pub(super) fn server(options: &ServerOptions, check: CheckFlags) -> Result<Vec<String>> {
     let (data, secrets) = (directory()?, Secrets::generate(CLUSTER_CIDR.into(), SERVICE_CIDR.into())?);
     let state = ServerState { name: "server".to_owned(), address: ADDRESS, stage: Stage::Founding };
-    let archive = archive::check_flags(options);
-    let has_archive = options.archive.location().is_some();
+    // The store's parser would look for the bucket's settings in this process's environment.
+    let store = Extra(flags::store(&data, &state, &secrets, options)).filter(&|name| name != "archive-to").0;
     let conflicts = [
-        archive.clone(),
+        archive::check_flags(options),
         if options.datastore.is_given() { datastore::server::check_flags(options) } else { Ok(()) },
         encryption::check_flags(options.secrets_encryption, options),
         certificates::check_hosts(&secrets, &options.tls_san),
     ];
     let mut found: Vec<_> = conflicts.into_iter().filter_map(|result| Some(result.err()?.to_string())).collect();
     for (component, line) in [
-        (Component::Store, flags::store(&data, &state, &secrets, options)),
+        (Component::Store, store),
         (Component::Apiserver, flags::apiserver(&data, &state, &secrets, options)),
         (Component::Controllers, flags::controllers(&data, &secrets, options)),
         (Component::Scheduler, flags::scheduler(&data, options)),
     ] {
-        let has_extra = !options.extra(component).0.is_empty();
-        // The store's error could repeat a credential in a rejected location.
-        let is_checked =
-            if component == Component::Store { archive.is_ok() && (has_extra || has_archive) } else { has_extra };
-        if is_checked {
+        if !options.extra(component).0.is_empty() {
             found.extend(fixed(component, &options.extra(component)));
             let errors = errors(line, &|line| check(component, line));
             found.extend(errors.iter().map(|error| format!("cannot configure the {}: {error}", component.command())));
@@ -139,9 +135,14 @@ mod tests {
     fn the_store_gets_the_archives_location_and_no_credential() {
         let options = ServerOptions::of_line(
             "server --etcd-s3 --etcd-s3-bucket=b --etcd-s3-folder=/a//c/ --etcd-s3-retention=0 --etcd-s3-access-key=hunter2 \
-             --etcd-s3-secret-key=hunter2",
+             --etcd-s3-secret-key=hunter2 --etcd-arg=archive-interval=1s",
         );
-        let line = server(&options, |_, line| line.join(" ".as_ref()).into_string().ok()).unwrap().remove(0);
+        let needs_variables: CheckFlags = |_, line| Extra(line).value("archive-to");
+        assert_eq!(server(&options, needs_variables).unwrap(), [""; 0]);
+        let secrets = Secrets::generate(CLUSTER_CIDR.into(), SERVICE_CIDR.into()).unwrap();
+        let state = ServerState { name: "server".to_owned(), address: ADDRESS, stage: Stage::Founding };
+        let line =
+            flags::store(&directory().unwrap(), &state, &secrets, &options).join(" ".as_ref()).into_string().unwrap();
         assert!(line.contains("--archive-to=s3://b/a/c ") && line.contains("--archive-retention=1000000"), "{line}");
         assert!(!line.contains("hunter2"));
         assert!(obstacles("--archive-to=/a --datastore-endpoint=http://a:1").concat().contains("that store itself"));
