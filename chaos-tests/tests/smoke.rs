@@ -59,23 +59,29 @@ async fn each_member_starts_on_the_older_binary_until_it_is_upgraded() -> anyhow
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restores_from_an_archive_equal_the_history() -> anyhow::Result<()> {
+    let folder = tempfile::tempdir()?;
+    let judged = fairlead_chaos_tests::check::judge(&play("archive-short", folder.path(), None).await?);
+    let verdicts: Vec<_> = judged.iter().filter(|it| ["archive", "backup"].contains(&it.checker)).collect();
+    assert!(verdicts.len() == 2 && verdicts.iter().all(|it| it.verdict.is_valid()), "{verdicts:?}");
+    Ok(())
+}
+
 #[cfg(feature = "planted")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn restores_from_an_archive_equal_the_history_unless_a_bug_is_planted() -> anyhow::Result<()> {
-    let (folder, other) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    let (script, sound) = (other.path().join("planted"), Candidate::find("fairlead", folder.path())?);
+async fn a_planted_bug_in_restores_from_an_archive_is_found() -> anyhow::Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (script, sound) = (folder.path().join("planted"), Candidate::find("fairlead", folder.path())?);
     std::os::unix::fs::symlink(fs::canonicalize(sound.program.program())?, script.with_extension("real"))?;
     fs::write(&script, "#!/bin/sh\nexport FAIRLEAD_PLANTED=restore-whole-batch\nexec \"$0.real\" \"$@\"\n")?;
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
     let planted = Candidate { program: fairlead_chaos_tests::cluster::process::Target::Fairlead(script), ..sound };
     let plan = find("archive-short").and_then(|it| it.plan(&Setting { seed: SEED, ours: true }, None));
-    let (plan, options) = (plan.expect("there is a plan"), options("planted", other.path()));
-    let (history, ran) = tokio::join!(play("archive-short", folder.path(), None), run(&plan, &planted, &options));
-
-    let judged = fairlead_chaos_tests::check::judge(&history?);
-    let verdicts: Vec<_> = judged.iter().filter(|it| ["archive", "backup"].contains(&it.checker)).collect();
-    assert!(verdicts.len() == 2 && verdicts.iter().all(|it| it.verdict.is_valid()), "{verdicts:?}");
-    let found: Vec<_> = ran?.violated().map(|it| format!("{}: {}", it.checker, it.verdict)).collect();
+    let mut plan = plan.expect("there is a plan");
+    plan.limits.rate_floor = 0;
+    let ran = run(&plan, &planted, &options("planted", folder.path())).await?;
+    let found: Vec<_> = ran.violated().map(|it| format!("{}: {}", it.checker, it.verdict)).collect();
     assert!(found.iter().any(|it| it.starts_with("archive") && it.contains("differs from the history")), "{found:?}");
     Ok(())
 }

@@ -4,7 +4,11 @@
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::{fs, io};
+
+use futures::future::try_join_all;
+use tokio::sync::OwnedMutexGuard;
 
 use super::{Error, Fault, Ground, figures};
 use crate::history::{Figures, Put, Request, Txn};
@@ -14,6 +18,7 @@ pub(crate) const OUTAGE: &str = "F-39";
 /// The unarchived log that members keep.
 pub(crate) const UNARCHIVED_MIB_MAX: u32 = 256;
 
+const FLOOD_CLIENTS: u32 = 4;
 const LINK: &str = "destination";
 const UP: &str = "destination.up";
 const DOWN: &str = "destination.down";
@@ -75,33 +80,35 @@ impl Fault for Archive {
 pub(super) struct Outage {
     flood_mib: u32,
     failures_before: HashMap<u32, u64>,
+    turn: Option<OwnedMutexGuard<()>>,
 }
 
 impl Outage {
     pub(super) fn new(flood_mib: u32) -> Outage {
-        Outage { flood_mib, failures_before: HashMap::new() }
+        Outage { flood_mib, failures_before: HashMap::new(), turn: None }
     }
+}
 
-    /// Fills the log but not the store: each value is in the branch of a transaction that is not taken.
-    async fn flood(&self, ground: &Ground) -> Result<(), Error> {
-        let mut session = ground.session(ground.leader().await.map_or(0, |name| ground.index(&name)))?;
-        let mut flooded_mib = 0;
-        while flooded_mib < self.flood_mib {
-            let put = Put { key: "flood".to_owned(), value: "\0".repeat(1 << 20), ..Put::default() };
-            let txn = Txn { failure: vec![Request::Put(put)], ..Txn::default() };
-            flooded_mib += u32::from(session.ask(Request::Txn(txn)).await.ok().is_some());
-        }
-        Ok(())
+/// Fills the log but not the store: each value is in the branch of a transaction that is not taken.
+async fn flood(ground: &Ground, mut mib: u32) -> Result<(), Error> {
+    let mut session = ground.session(ground.leader().await.map_or(0, |name| ground.index(&name)))?;
+    while mib > 0 {
+        let put = Put { key: "flood".to_owned(), value: "\0".repeat(1 << 20), ..Put::default() };
+        let txn = Txn { failure: vec![Request::Put(put)], ..Txn::default() };
+        mib -= u32::from(session.ask(Request::Txn(txn)).await.ok().is_some());
     }
+    Ok(())
 }
 
 #[tonic::async_trait]
 impl Fault for Outage {
     async fn apply(&mut self, ground: &Ground, _: &[String]) -> Result<Figures, Error> {
+        self.turn = Some(Arc::clone(&ground.archive_outage).lock_owned().await);
         self.failures_before = by_process(ground, FAILURES).await;
         let began_ms = ground.recorder.now() / 1_000_000;
         switch(ground, DOWN)?;
-        self.flood(ground).await?;
+        let clients = 0..FLOOD_CLIENTS.min(self.flood_mib);
+        try_join_all(clients.map(|_| flood(ground, self.flood_mib.div_ceil(FLOOD_CLIENTS)))).await?;
         Ok(figures([("began_ms", began_ms)]))
     }
 
@@ -114,6 +121,9 @@ impl Fault for Outage {
     }
 
     async fn heal(&mut self, ground: &Ground) -> Result<Figures, Error> {
-        switch(ground, UP).map(|()| Figures::new())
+        if let Some(_turn) = self.turn.take() {
+            switch(ground, UP)?;
+        }
+        Ok(Figures::new())
     }
 }

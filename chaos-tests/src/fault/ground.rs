@@ -45,6 +45,8 @@ pub(crate) struct Ground {
     pub(crate) logs: Mutex<Option<Logs>>,
     /// The tracers that delay or fail syncs for an incident.
     pub(super) tracers: tokio::sync::Mutex<Vec<Tracer>>,
+    /// Held during an outage of the archive's destination, so that the end of a late one does not end the next.
+    pub(super) archive_outage: Arc<tokio::sync::Mutex<()>>,
     /// All members past their proxies, spares included.
     seats: Vec<Seat>,
     /// The election timeouts that faults have set, by member.
@@ -99,6 +101,7 @@ impl Ground {
             operator,
             logs: Mutex::new(logged.then(Logs::default)),
             tracers: tokio::sync::Mutex::default(),
+            archive_outage: Arc::default(),
             seats,
             election_ms: Mutex::default(),
             backups: Mutex::default(),

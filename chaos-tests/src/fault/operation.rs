@@ -57,7 +57,7 @@ pub enum Operation {
         /// How many times to restore.
         times: u8,
     },
-    /// The destination of [`Operation::Archive`] fails. Outages must not overlap. Not in simulation.
+    /// The destination of [`Operation::Archive`] fails. Outages wait for each other. Not in simulation.
     ArchiveOutage {
         /// Log to write during the outage, before the fault's time begins. More than members keep causes a gap.
         flood_mib: u32,

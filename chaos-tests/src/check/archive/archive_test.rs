@@ -20,6 +20,8 @@ struct Case {
     restores: Vec<(Point, i64, Value)>,
     bumped_to: i64,
     starts: bool,
+    /// The index at which a second member's log begins.
+    log_from: u64,
 }
 
 fn good() -> Case {
@@ -32,6 +34,7 @@ fn good() -> Case {
         restores: vec![(Point::Revision(3), 3, json!({"7": 60})), (time, 8, json!({}))],
         bumped_to: 100,
         starts: true,
+        log_from: 1,
     }
 }
 
@@ -63,13 +66,17 @@ impl Script {
         self.add(8, Event::Fault(Fault { id, step: FaultStep::Healed { figures: Figures::new() } }));
     }
 
-    fn traffic(&mut self) {
+    fn traffic(&mut self, case: &Case) {
         (2..=9).for_each(|at| self.call(at as u64, 1, put(at), at, Answer::Put(PutDone::default())));
         let (grant, revoke) = (Request::Grant(Grant { lease: 7, ttl: 60 }), Request::Revoke(Revoke { lease: 7 }));
         let entries = [vec![put(2), grant], vec![put(3), put(4)], vec![put(5), revoke]];
         for (index, requests) in (1..).zip(entries.into_iter().chain((6..=9).map(|at| vec![put(at)]))) {
             let changes = requests.into_iter().map(Change::Apply).collect();
-            self.add(10, Event::Entry(Entry { member: 1, index, term: 1, revision: None, changes }));
+            let entry = Entry { member: 1, index, term: 1, revision: None, changes };
+            if index >= case.log_from {
+                self.add(10, Event::Entry(Entry { member: 2, ..entry.clone() }));
+            }
+            self.add(10, Event::Entry(entry));
         }
     }
 
@@ -95,7 +102,7 @@ fn verdict(spoil: Spoil) -> Verdict {
     spoil(&mut case);
     script.fault(1, "F-99", figures([("revisions", 1), ("times", 1), ("restorable_revision", 2)]));
     script.fault(2, "F-39", figures([("flood_mib", case.flood_mib), ("began_ms", 6 * 60_000)]));
-    script.traffic();
+    script.traffic(&case);
     let range = |it: &(&str, i64, i64)| json!({"timeline": it.0, "firstRevision": it.1, "lastRevision": it.2});
     script.note(LISTING, &json!({"Ok": {"ranges": case.ranges.iter().map(range).collect::<Vec<_>>()}}));
     script.note(GAPS_REPORTED, &json!(case.gaps_reported));
@@ -150,6 +157,7 @@ fn a_run_that_exercised_too_little_is_inconclusive() {
         (|it| _ = it.restores.remove(1), "0 times"),
         (|it| (it.restores[0].0, it.restores[0].1) = (Point::Revision(4), 4), "0 of them inside"),
         (|it| it.ranges = vec![("one", 2, 9)], "caused no gap"),
+        (|it| (it.flood_mib, it.log_from) = (0, 5), "a snapshot install may explain"),
     ];
     for (spoil, words) in cases {
         let verdict = verdict(*spoil);

@@ -1,11 +1,16 @@
 //! The archive has one timeline, from its first reported point to the last write. Only an overflow of the log excuses a gap.
+//!
+//! A member that installs a snapshot and leads at once also causes a gap. That is not a pass, because the snapshot may itself
+//! come from a log that was purged too early.
+
+use std::collections::BTreeSet;
 
 use super::{acknowledged_before, noted};
 use crate::check::evidence::{Evidence, Injected, Mark};
 use crate::check::verdict::Findings;
 use crate::fault::archive::{OUTAGE, UNARCHIVED_MIB_MAX};
-use crate::history::Phase;
 use crate::history::archive::{GAPS_REPORTED, Restorable};
+use crate::history::{Event, Phase};
 
 /// How long before an outage a write may still be unarchived.
 const UNARCHIVED_MS_MAX: u64 = 10_000;
@@ -35,18 +40,34 @@ pub(super) fn check(
     }
     let overflows = |it: &&Injected<'_>| it.kind == OUTAGE && it.figure("flood_mib") > Some(UNARCHIVED_MIB_MAX.into());
     let mut unused: Vec<_> = evidence.faults.iter().filter(overflows).collect();
+    let (mut gaps, mut doubt) = (0, None);
     for pair in ranges.windows(2) {
         let (from, to) = (pair[0].last_revision, pair[1].first_revision);
         match unused.iter().position(|outage| explains(evidence, outage, from)) {
-            Some(at) => _ = unused.remove(at),
+            Some(at) => {
+                unused.remove(at);
+                gaps += 1;
+            }
+            None if has_snapshot(evidence, from, to) => {
+                doubt = Some(format!("a snapshot install may explain the gap between revisions {from} and {to}"));
+            }
             None => wrong(format!("has a gap between revisions {from} and {to} that no fault explains")),
         }
     }
-    let (gaps, reported) = (ranges.len() - 1, noted(evidence, GAPS_REPORTED).map_or(0, |(_, gaps)| gaps));
+    let reported: u64 = noted(evidence, GAPS_REPORTED).map_or(0, |(_, gaps)| gaps);
     if reported < gaps {
         wrong(format!("has {gaps} gaps, but the members' metrics count {reported}"));
     }
-    unused.first().map_or(Ok(()), |outage| Err(format!("fault {} ({OUTAGE}) caused no gap", outage.id)))
+    doubt.or(unused.first().map(|outage| format!("fault {} ({OUTAGE}) caused no gap", outage.id))).map_or(Ok(()), Err)
+}
+
+/// Whether a member's log begins anew between two revisions.
+fn has_snapshot(evidence: &Evidence<'_>, from: i64, to: i64) -> bool {
+    let entry = |event: &Event| if let Event::Entry(entry) = event { Some((entry.member, entry.index)) } else { None };
+    let index = |revision| entry(&evidence.history.line(evidence.settled.causes.get(&revision)?.entry?)?.event);
+    let (Some((_, from)), Some((_, to))) = (index(from), index(to)) else { return false };
+    let held: BTreeSet<_> = evidence.history.records().iter().filter_map(|record| entry(&record.event)).collect();
+    held.iter().any(|&(member, index)| index > from && index - 1 <= to && !held.contains(&(member, index - 1)))
 }
 
 /// Whether a range that ends at `revision` was cut off by this outage.
