@@ -24,6 +24,11 @@ BINARY := $(CARGO_TARGET_DIR)/debug/fairlead
 # Where scripts/setup.sh installs Kubernetes' own programs.
 KUBERNETES_BIN := $(CACHE)/kubernetes/bin
 
+# Links `etcd` statically, and `fairlead` for glibc 2.34.
+PORTABLE_LINK := RUSTC_WRAPPER="$(CURDIR)/scripts/rustc-portable.sh"
+# $(call release,ARGUMENTS): a release build of one binary. The --cfg only makes cargo tell a portable one from the other.
+release = FAIRLEAD_COMMIT=$$(scripts/commit.sh) $(if $(filter yes,$(PORTABLE)),$(PORTABLE_LINK) cargo rustc --release $(1) -- --cfg portable,cargo build --release $(1))
+
 # $(call prepare,NEEDS,PROFILE[,CPU_MINUTES]): warns of a first build, installs what is missing, builds RocksDB and points cargo at it.
 define prepare
 [ -d "$(CARGO_TARGET_DIR)/$(2)" ] || echo "make: the first build is long$(if $(3), ($(3) CPU-minutes on a 2.4 GHz AMD EPYC)); later ones reuse $(CARGO_TARGET_DIR)"
@@ -103,17 +108,17 @@ compat: ## check every library's public API against the releases, with cargo-sem
 	@$(call prepare,compat,compat)
 	scripts/compat.py $(RELEASES)
 
-store: ## bin/etcd: the store and its commands, without Kubernetes (release profile)
+store: ## bin/etcd: the store and its commands, without Kubernetes (release profile); PORTABLE=yes links it statically
 	@$(call prepare,store,release,17)
-	FAIRLEAD_COMMIT=$$(scripts/commit.sh) cargo build --release --config profile.release.lto=false --locked --package fairlead-store-cli --bin etcd
+	$(call release,--config profile.release.lto=false --locked --package fairlead-store-cli --bin etcd)
 	mkdir -p bin
 	# `make build` leaves a link to bin/fairlead here.
 	rm -f bin/etcd
 	install -m 755 "$(CARGO_TARGET_DIR)/release/etcd" bin/etcd
 
-build: ## bin/fairlead, and bin/etcd, a link to it (release profile)
+build: ## bin/fairlead, and bin/etcd, a link to it (release profile); PORTABLE=yes links it for glibc 2.34
 	@$(call prepare,build,release,46)
-	FAIRLEAD_COMMIT=$$(scripts/commit.sh) cargo build --release --locked --package fairlead-cli --bin fairlead
+	$(call release,--locked --package fairlead-cli --bin fairlead)
 	mkdir -p bin
 	install -m 755 "$(CARGO_TARGET_DIR)/release/fairlead" bin/fairlead
 	ln -sfn fairlead bin/etcd
@@ -125,7 +130,7 @@ pgo: ## `make build` with profile-guided optimization: builds twice; `make dist 
 dist: ## tarballs, a Debian package and OCI images in DIST (~/.cache/fairlead/dist); FROM=fairlead or STORE_FROM=etcd skips the build
 ifeq ($(FROM)$(STORE_FROM),)
 	@$(call prepare,dist,dist)
-	export FAIRLEAD_COMMIT=$$(scripts/commit.sh)
+	export FAIRLEAD_COMMIT=$$(scripts/commit.sh) $(PORTABLE_LINK)
 	if [ "$(PGO)" != no ] && command -v "$${LLVM_PROFDATA:-micromamba}" >/dev/null; then
 		PGO_PROFILE=dist scripts/pgo.sh
 		built="$(CARGO_TARGET_DIR)/pgo/dist"
@@ -159,7 +164,7 @@ fix: ## let the tools repair format and lints
 	cargo clippy $(DEV) --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
-proof: build ## the long test runs, hours in all, with results in ~/.cache/fairlead/proof; PROOF=name runs one
+proof: ## write the results of docs/reliability.md, in two hours after the builds; resumes. PROOF=names runs those at full length instead
 	@$(call prepare,proof,release)
 	scripts/proof.sh $(PROOF)
 

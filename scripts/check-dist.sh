@@ -8,7 +8,7 @@
 # `chaos run smoke` (4 minutes). The sources are tarball, deb, image and cargo. The last is `cargo install --git` of this
 # checkout's HEAD, a release build from nothing that takes about an hour on two cores.
 # The steps store and kubeadm check the store-only tarball and image in DIRECTORY/store, and store:smoke runs the full tarball's
-# `chaos run smoke` against that binary. Without steps, all run.
+# `chaos run smoke` against that binary. tarball:portable and store:portable run scripts/check-portable.sh. Without steps, all run.
 set -euo pipefail
 shopt -s inherit_errexit
 
@@ -29,11 +29,31 @@ artifact() {
 
 offline() { unshare --net sh -c 'ip link set lo up && exec "$@"' sh "$@"; }
 
+# inspect_notices DIRECTORY [COMPONENT...]: these components, and those of every artifact, are listed with their licences.
+inspect_notices() {
+    local name
+    for name in tokio openraft rocksdb lz4 mimalloc "${@:2}"; do
+        expect "$name in the bill of materials" jq -e --arg name "$name" 'any(.components[]; .name == $name)' "$1/sbom.cdx.json" >/dev/null
+        expect "a licence text of $name" grep -q 'licence: .*\[[0-9]' <<<"$(grep -A1 "^$name [0-9]" "$1/THIRD-PARTY-LICENSES")"
+    done
+    expect "the notices of bundled C++ code" grep -q 'The LevelDB Authors' "$1/THIRD-PARTY-LICENSES"
+    expect "the notices of Rust's library" test -s "$1/RUST-COPYRIGHT.html"
+}
+
+# inspect_image PRODUCT [COMPONENT...]
+inspect_image() {
+    local layer
+    layer=$(skopeo inspect "oci-archive:$(artifact .oci.tar)" | jq -r '.Layers[0]') || fail "expected: an archive that other tools read"
+    tar --extract --to-stdout --file "$(artifact .oci.tar)" "blobs/${layer/://}" | tar --extract --gzip --directory "$work" "./usr/share/doc/$1"
+    inspect_notices "$work/usr/share/doc/$1" ca-certificates "${@:2}"
+}
+
 # Checks the files below a prefix.
 inspect() {
     local prefix=$1 fairlead=$1/bin/fairlead link unit page
     expect "a stripped binary" test -z "$(readelf --sections "$fairlead" | grep -E '\.symtab|\.debug_info')"
-    expect "only fairlead in bin, so that it shadows no other program" test "$(ls "$prefix/bin")" = fairlead
+    expect "only fairlead and its kubectl plugins in bin, so that it shadows no other program" test "$(ls -I 'kubectl-*' "$prefix/bin")" = fairlead
+    inspect_notices "$prefix/share/doc/fairlead" libbpf zstd
     for link in "$prefix"/lib/fairlead/bin/*; do
         "$link" --help >"$work/help"
         expect "$link to act as that program" test -z "$(grep -w completion "$work/help" || true)"
@@ -69,7 +89,8 @@ run_tarball() { offline "$work/tarball/bin/fairlead" "$@"; }
 
 # dpkg on the temporary root. It runs the package's scripts with DPKG_ROOT set, and without a chroot.
 dpkg_root() {
-    dpkg --root "$work/deb" --log "$work/dpkg.log" --force-script-chrootless --force-depends "$@" >"$work/dpkg.out" 2>&1 ||
+    # The dpkg of many container images leaves out documents.
+    dpkg --root "$work/deb" --path-include '*' --log "$work/dpkg.log" --force-script-chrootless --force-depends "$@" >"$work/dpkg.out" 2>&1 ||
         fail "dpkg $*: $(<"$work/dpkg.out")"
 }
 
@@ -168,7 +189,7 @@ store_in_container() {
 }
 
 install_image() {
-    expect "an archive that other tools read" skopeo inspect "oci-archive:$(artifact .oci.tar)" >/dev/null
+    inspect_image fairlead libc6 busybox-static strace
     with_containerd store_in_container
 }
 
@@ -186,6 +207,12 @@ install_store() {
     for command in snapshot member certs doctor; do
         expect "the command $command" grep -q "^Usage: etcd $command" <("$etcd" $command --help)
     done
+    inspect_notices "$work/store/share/doc/fairlead-store"
+    sed "s,=/usr/local/,=$work/store/," "$work/store/lib/systemd/system/fairlead-store.service" >"$work/alone.service"
+    expect "a unit that runs this binary" grep -q "^ExecStart=$etcd --config-file " "$work/alone.service"
+    systemd-analyze verify "$work/alone.service" 2>&1 | tee "$work/findings"
+    expect "a valid unit" test -z "$(grep alone.service "$work/findings" || true)"
+    expect "the unit's user and directories" ls "$work"/store/lib/{sysusers,tmpfiles}.d/fairlead.conf >/dev/null
 }
 
 run_store() {
@@ -228,7 +255,7 @@ kubeadm_pod() {
 
 install_kubeadm() {
     local dist=$dist/store
-    expect "an archive that other tools read" skopeo inspect "oci-archive:$(artifact .oci.tar)" >/dev/null
+    inspect_image fairlead-store
     with_containerd kubeadm_pod
 }
 
@@ -250,6 +277,18 @@ demo() {
 
 smoke() { "run_$1" chaos run smoke </dev/null; }
 
+portable() {
+    if [ "$1" = store ]; then
+        cp "$(dist=$dist/store artifact .debug)" "$work/store/bin/etcd.debug"
+        "$checkout/scripts/check-portable.sh" "$work/store/bin/etcd"
+        inspect_notices "$work/store/share/doc/fairlead-store" libc6-dev
+    else
+        local sysroot=${XDG_CACHE_HOME:-$HOME/.cache}/fairlead/glibc-2.34/$HOSTTYPE-conda-linux-gnu/sysroot
+        cp "$(artifact .debug)" "$work/tarball/bin/fairlead.debug"
+        "$checkout/scripts/check-portable.sh" "$work/tarball/bin/fairlead" "${GLIBC_DIR:-$sysroot/lib64}"
+    fi
+}
+
 if [ "${1:-}" = --containerd ]; then
     dist=$2 work=$3
     start_containerd </dev/null
@@ -263,14 +302,14 @@ script=$(realpath "$0") dist=$(realpath -m "$1")
 checkout=$(dirname "$(dirname "$script")")
 shift
 if [ $# -eq 0 ] && [ -d "$dist/store" ] && [ ! -e "$dist/SHA256SUMS" ]; then
-    set -- store kubeadm
+    set -- store store:portable kubeadm
 elif [ $# -eq 0 ]; then
-    set -- {tarball,deb,image,cargo}{,:demo,:smoke}
+    set -- tarball:portable {tarball,deb,image,cargo}{,:demo,:smoke}
     # `make dist FROM=` writes no store-only artifacts.
-    if [ -d "$dist/store" ]; then set -- store kubeadm store:smoke "$@"; else echo "check-dist: store and kubeadm skipped: $dist/store does not exist"; fi
+    if [ -d "$dist/store" ]; then set -- store store:portable kubeadm store:smoke "$@"; else echo "check-dist: store and kubeadm skipped: $dist/store does not exist"; fi
 fi
 for step in "$@"; do
-    [[ $step =~ ^((tarball|deb|image|cargo)(:demo|:smoke)?|store(:smoke)?|kubeadm)$ ]] || fail "unknown step $step: see the head of $0"
+    [[ $step =~ ^((tarball|deb|image|cargo)(:demo|:smoke)?|store(:smoke)?|(tarball|store):portable|kubeadm)$ ]] || fail "unknown step $step: see the head of $0"
 done
 [[ ! $* =~ tarball|deb|image|store:smoke ]] || verify_sums "$dist"
 [[ ! $* =~ store|kubeadm ]] || verify_sums "$dist/store"

@@ -2,8 +2,8 @@
 # Packages a binary that was built on this machine, as a tarball, a Debian package and an OCI image archive. The store-only
 # binary gets a tarball and an image, named fairlead-store.
 #
-# The version, the man pages and the completions come from the binary. The package's dependencies and the image's libraries are
-# this machine's, so build on the oldest system that should run them. scripts/check-dist.sh tests the results.
+# The version, the man pages and the completions come from the binary, and the bill of materials from this tree. The image's
+# libraries are this machine's. scripts/check-dist.sh tests the results.
 # Usage: scripts/dist.sh BINARY DIRECTORY [tarball] [deb] [image]      (default: all that the binary gets)
 set -euo pipefail
 umask 022
@@ -21,7 +21,7 @@ for kind in "$@"; do
     [[ $kind =~ ^(tarball|deb|image)$ ]] || fail "unknown artifact $kind: choose from tarball, deb and image"
 done
 cd "$(dirname "$0")/.."
-for tool in strip objcopy jq dpkg-deb dpkg-shlibdeps; do
+for tool in strip objcopy jq python3 dpkg-deb dpkg-shlibdeps; do
     command -v $tool >/dev/null || fail "$tool is missing: run scripts/setup.sh dist"
 done
 
@@ -48,9 +48,20 @@ mkdir -p "$work/out" "$out"
 # Equal files give an equal archive.
 archive() { tar --create --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" "$@"; }
 
+# The Debian package of a file. dpkg may know it with or without /usr.
+package_of() { dpkg-query --search "*$(realpath "$1" | sed s,^/usr,,)" | cut -d: -f1 | tail -n1; }
+
+shared_libraries() { ldd "$1" 2>/dev/null | grep -o '/[^ ]*' || true; }
+
+# The packages whose code is linked into the binary, and those whose files are in the image.
+linked=() borrowed=()
+for pair in libc.so:libc.a libstdc++.so:libstdc++.a libgcc_s.so:libgcc_eh.a; do
+    [[ $(shared_libraries "$binary") == *"/${pair%:*}"* ]] || linked+=("$(package_of "$("${CXX:-c++}" -print-file-name="${pair#*:}")")")
+done
+
 # The files below a prefix such as /usr or /usr/local.
 stage() (
-    local prefix=$work/prefix docs=$work/prefix/share/doc/fairlead other
+    local prefix=$work/prefix docs=$work/prefix/share/doc/$product units=$work/prefix/lib/systemd/system other
     mkdir -p "$prefix/bin"
     objcopy --strip-debug "$binary" "$work/named"
     objcopy --only-keep-debug "$work/named" "$work/out/$name.debug"
@@ -60,16 +71,22 @@ stage() (
     install -Dm644 -t "$prefix/share/fairlead" docs/alerts.yml docs/dashboard.json
     install -Dm644 -t "$docs" README.md ARCHITECTURE.md CONTRIBUTING.md CHANGELOG.md LICENSE
     cp -r --no-preserve=mode docs "$docs"
+    scripts/notices.py $program "$docs" "${linked[@]}"
+    install -Dm644 packaging/systemd/sysusers.conf "$prefix/lib/sysusers.d/fairlead.conf"
+    install -Dm644 packaging/systemd/tmpfiles.conf "$prefix/lib/tmpfiles.d/fairlead.conf"
     if [ $program = etcd ]; then
         ln -s etcd "$prefix/bin/etcdutl"
+        mkdir -p "$units"
+        # With its path, because systemd could otherwise find the system's etcd.
+        sed -e 's,^ExecStart=fairlead store,ExecStart=/usr/local/bin/etcd,' \
+            -e "s,^Documentation=.*,Documentation=file:/usr/local/share/doc/$product/docs/production.md," \
+            packaging/systemd/fairlead-store.service >"$units/fairlead-store.service"
         return
     fi
     mkdir -p "$prefix"/{lib/fairlead/bin,share/{bash-completion/completions,zsh/site-functions,fish/vendor_completions.d}}
     for other in "${other_names[@]}"; do ln -s ../../../bin/fairlead "$prefix/lib/fairlead/bin/$other"; done
     for other in why trace history; do ln -s fairlead "$prefix/bin/kubectl-$other"; done
-    install -Dm644 -t "$prefix/lib/systemd/system" packaging/systemd/*.service
-    install -Dm644 packaging/systemd/sysusers.conf "$prefix/lib/sysusers.d/fairlead.conf"
-    install -Dm644 packaging/systemd/tmpfiles.conf "$prefix/lib/tmpfiles.d/fairlead.conf"
+    install -Dm644 -t "$units" packaging/systemd/*.service
     cd "$prefix/share"
     "$binary" man man/man1
     gzip -9n man/man1/*.1
@@ -102,14 +119,11 @@ deb() {
     dpkg-deb --root-owner-group -Zgzip -z6 --build "$root" "$work/out/fairlead_${version}_$architecture.deb" >/dev/null
 }
 
-# Copies a file of this machine into the image, with the licence of its package.
+# borrow FILE [PACKAGE]: copies a file of this machine into the image.
 borrow() {
-    local package
     mkdir -p "$work/image$(dirname "$1")"
     cp -L "$1" "$work/image$1"
-    # dpkg may know it with or without /usr. Generated files belong to no package.
-    package=$(dpkg-query --search "*$(realpath "$1" | sed s,^/usr,,)" 2>/dev/null | cut -d: -f1 | tail -n1) || return 0
-    install -Dm644 "/usr/share/doc/$package/copyright" "$work/image/usr/share/doc/$package/copyright" 2>/dev/null || true
+    borrowed+=("${2:-$(package_of "$1")}")
 }
 
 # Stores standard input as a blob of this media type, and prints its descriptor.
@@ -128,7 +142,7 @@ add_tools() {
     strace=$(command -v strace) || fail "the image needs strace: run scripts/setup.sh dist"
     borrow "$busybox"
     # The chaos suite injects faults of disk syncs with it.
-    for file in $(ldd "$strace" | grep -o '/[^ ]*') "$strace"; do borrow "$file"; done
+    for file in $(shared_libraries "$strace") "$strace"; do borrow "$file"; done
     [ -e "$root/bin/strace" ] || ln -s "$strace" "$root/bin/strace"
     # The demo and the chaos suite need a shell, and health checks an HTTP client.
     for file in $("$busybox" --list); do [ -e "$root/bin/$file" ] || ln -s "$busybox" "$root/bin/$file"; done
@@ -141,9 +155,11 @@ image() {
     ln "$work/prefix/bin/$program" "$root/usr/local/bin"
     # Charts and kubeadm expect etcd there.
     for file in "${other_names[@]}"; do ln -s $program "$root/usr/local/bin/$file"; done
-    for file in $(ldd "$binary" | grep -o '/[^ ]*') /etc/ssl/certs/ca-certificates.crt; do borrow "$file"; done
+    for file in $(shared_libraries "$binary"); do borrow "$file"; done
+    borrow /etc/ssl/certs/ca-certificates.crt ca-certificates
     [ $program = etcd ] || add_tools
-    install -Dm644 LICENSE "$root/usr/share/doc/fairlead/copyright"
+    install -Dm644 LICENSE "$root/usr/share/doc/$product/copyright"
+    scripts/notices.py $program "$root/usr/share/doc/$product" "${linked[@]}" "${borrowed[@]}"
     printf 'root:x:0:0::/:/bin/sh\nnonroot:x:65532:65532::/tmp:/bin/sh\n' >"$root/etc/passwd"
     printf 'root:x:0:\nnonroot:x:65532:\n' >"$root/etc/group"
     echo 'hosts: files dns' >"$root/etc/nsswitch.conf"

@@ -55,6 +55,7 @@ find_missing() {
     # Slow and failing disk syncs, in `fairlead chaos run smoke` too.
     has strace || need strace
     if [[ $what == dist* || $what == vm ]]; then
+        has python3 || need python3
         has dpkg-shlibdeps || need dpkg-dev
         has jq || need jq
         [ -e /etc/ssl/certs/ca-certificates.crt ] || need ca-certificates
@@ -100,7 +101,8 @@ find_missing() {
     [ "$what" != conformance ] || /usr/bin/python3 -c 'import cryptography, jwt, websocket, yaml' 2>/dev/null ||
         need python3-{cryptography,jwt,websocket,yaml}
     [ "$what" != machines ] || has prometheus-node-exporter || need prometheus-node-exporter
-    [ "$what" != machines ] || [ -x /usr/sbin/dnsmasq ] || need dnsmasq-base
+    [ "$what" != proof ] || has jq || need jq
+    [[ $what != machines && $what != distcheck ]] || [ -x /usr/sbin/dnsmasq ] || need dnsmasq-base
     [ "$what" != machines ] || has dbus-daemon || need dbus-daemon
     if [ "$what" = distcheck ]; then
         has systemd-analyze || need systemd
@@ -188,6 +190,23 @@ install_seaweedfs() {
         fail 'micromamba could not install SeaweedFS'
 }
 
+# For scripts/notices.py. Debian 12 has no package of it.
+install_cyclonedx() {
+    local directory=${kubernetes_dir%/*}/cyclonedx
+    has cargo-cyclonedx || [ -x "$directory/bin/cargo-cyclonedx" ] ||
+        env -u CARGO_TARGET_DIR cargo install --locked --debug --config profile.dev.debug=false --root "$directory" cargo-cyclonedx@0.5.9 ||
+        fail 'cargo could not install cargo-cyclonedx'
+}
+
+# The oldest glibc that the packaged `fairlead` runs on. Without it, the step tarball:portable fails.
+install_old_glibc() {
+    local directory=${kubernetes_dir%/*}/glibc-2.34
+    [ -z "${GLIBC_DIR:-}" ] && has micromamba || return 0
+    ! compgen -G "$directory/conda-meta/sysroot_*" >/dev/null || return 0
+    micromamba create --yes --quiet --prefix "$directory" --override-channels --channel conda-forge \
+        "sysroot_linux-${HOSTTYPE#x86_}=2.34" </dev/null >&2 || fail 'micromamba could not install glibc 2.34'
+}
+
 if [ "$what" = patroni ]; then
     find_missing_for_patroni
     [ ${#missing[@]} -eq 0 ] || install_missing
@@ -197,6 +216,8 @@ check_rust
 find_missing
 [ ${#missing[@]} -eq 0 ] || install_missing
 [[ $what == store || $what == build || $what == compat || $what == dist* ]] || install_kubernetes
+[[ $what != dist && $what != vm ]] || install_cyclonedx
+[ "$what" != distcheck ] || install_old_glibc
 [ "$what" != machines ] || install_prometheus
 [ "$what" != opensearch ] || install_opensearch
 [ "$what" != s3 ] || install_seaweedfs

@@ -1,0 +1,181 @@
+#!/usr/bin/env python3
+"""Writes a program's bill of materials and its dependencies' licences into a directory.
+
+cargo-cyclonedx lists the crates and their licences. This adds what cargo does not know: the C and C++ libraries inside crates,
+Rust's standard library, and Debian packages. The licence texts are the files that each of them ships.
+Usage: scripts/notices.py fairlead|etcd DIRECTORY [DEBIAN_PACKAGE...]
+"""
+
+import json
+import os
+import platform
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from urllib.parse import quote
+
+TOP = Path(__file__).resolve().parent.parent
+TOOLS = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "fairlead/cyclonedx/bin"
+PACKAGES = {"fairlead": "cli", "etcd": "cli/store"}
+LICENCE_FILE = re.compile(r"(licen[sc]e|unlicense|copying|copyright|notice)(?!.*\.(rs|yml)$)", re.I)
+NOT_LINKED = {"benches", "contrib", "examples", "tests"}
+
+# The library that a crate bundles: its repository, the licence under which we use it, and the texts of the parts that are linked.
+# The crate's version ends with the library's. ring's C code is its own.
+BUNDLED = {
+    "libbpf-sys": ("libbpf/libbpf", "BSD-2-Clause", ["libbpf/LICENSE.BSD-2-Clause"]),
+    "libmimalloc-sys": ("microsoft/mimalloc", "MIT", ["mimalloc/LICENSE"]),
+    "librocksdb-sys": (
+        "facebook/rocksdb",
+        "Apache-2.0 AND BSD-3-Clause AND BSD-2-Clause",
+        ["rocksdb/LICENSE.Apache", "rocksdb/LICENSE.leveldb", "rocksdb/util/xxhash.h"],
+    ),
+    "lz4-sys": ("lz4/lz4", "BSD-2-Clause", ["liblz4/lib/LICENSE"]),
+    "ring": None,
+    "zstd-sys": ("facebook/zstd", "BSD-3-Clause", ["zstd/LICENSE"]),
+}
+# Of the libraries that portable binaries link statically, by Debian's source package.
+SYSTEM_LICENCES = {"glibc": "LGPL-2.1-or-later", "gcc": "GPL-3.0-or-later WITH GCC-exception-3.1"}
+
+PREFACE = """\
+Third-party software in {program}
+
+Each component is listed with its licence, its source and the numbers of its texts, which follow the list.
+The notices of Rust's standard library are in RUST-COPYRIGHT.html.
+
+Where the GNU C Library is listed, it is used unmodified under the GNU Lesser General Public License, version 2.1
+or later. You may change it and link this program with your version: install that, and run `make dist` in
+Fairlead's source, which is under the Apache License 2.0. `{program} version` names the commit.
+"""
+
+
+def output(*command, cwd=TOP):
+    return subprocess.check_output(command, cwd=cwd, text=True).strip()
+
+
+def read(path):
+    """A licence file, or the comment of a C header that has the licence."""
+    text = path.read_text(errors="replace")
+    if path.suffix == ".h":
+        text = next(comment for comment in re.findall(r"/\*.*?\*/", text, re.S) if "Redistribution" in comment)
+    return text.strip("\n")
+
+
+def bill_of_crates(program):
+    # The tool writes beside each manifest, so it gets a copy of the tree.
+    with tempfile.TemporaryDirectory() as scratch:
+        tree = Path(scratch).resolve() / "tree"
+        shutil.copytree(TOP, tree, symlinks=True, ignore=shutil.ignore_patterns(".git", "bin", "target", "fixtures", "corpus"))
+        flags = ["--quiet", "--format=json", "--spec-version=1.5", "--describe=binaries", "--no-build-deps"]
+        output("cargo", "cyclonedx", *flags, cwd=tree)
+        text = (tree / PACKAGES[program] / f"{program}_bin.cdx.json").read_text()
+    return json.loads(text.replace(tree.as_uri(), "file://."))
+
+
+def only_linked(bill):
+    """The tool also lists macros, and what only tests or unused features need. `make dist` builds both packages at once."""
+    packages = ["--package=fairlead-cli", "--package=fairlead-store-cli"]
+    tree = output("cargo", "tree", "--locked", "--edges=normal,no-proc-macro", "--prefix=none", *packages)
+    crates = set(re.findall(r"^(\S+) v(\S+)", tree, re.M))
+    built = {it["bom-ref"] for it in bill["components"] if (it["name"], it["version"]) in crates}
+    edges = {node["ref"]: sorted(built.intersection(node.get("dependsOn", []))) for node in bill["dependencies"]}
+    linked = [bill["metadata"]["component"]["bom-ref"]]
+    for ref in linked:
+        linked += [used for used in edges[ref] if used not in linked]
+    components = [it for it in bill["components"] if it["bom-ref"] in linked]
+    return bill | {"components": components, "dependencies": [{"ref": ref, "dependsOn": edges[ref]} for ref in linked]}
+
+
+class Notices:
+    def __init__(self, program):
+        self.program = program
+        self.bill = only_linked(bill_of_crates(program))
+        self.rust_docs = Path(output("rustc", "--print", "sysroot")) / "share/doc/rust"
+        self.entries, self.numbers = [], {}
+
+    def add_entry(self, title, licence, source, files):
+        numbers = sorted({self.numbers.setdefault(read(file), len(self.numbers) + 1) for file in files})
+        texts = " ".join(f"[{number}]" for number in numbers)
+        self.entries.append(f"{title}\n    licence: {licence or 'see'} {texts}\n    source: {source}\n")
+
+    def add_component(self, name, version, purl, licence, parent=None):
+        component = {"type": "library", "bom-ref": purl, "name": name, "version": version, "purl": purl}
+        self.bill["components"].append(component | ({"licenses": [{"expression": licence}]} if licence else {}))
+        parent = (parent or self.bill["metadata"]["component"])["bom-ref"]
+        node = next(node for node in self.bill["dependencies"] if node["ref"] == parent)
+        node["dependsOn"].append(purl)
+
+    def standard_texts(self, name, licence):
+        """For a crate that ships no licence file. The WTFPL asks for no notice."""
+        if licence == "WTFPL":
+            return []
+        choices = [self.rust_docs / f"licenses/{choice}.txt" for choice in str(licence).split(" OR ")]
+        if not any(map(Path.exists, choices)):
+            sys.exit(f"notices: {name} ships no licence file, and {self.rust_docs}/licenses has none for {licence}")
+        return filter(Path.exists, choices)
+
+    def add_crate(self, component, package):
+        name, version, directory = package["name"], package["version"], Path(package["manifest_path"]).parent
+        if package["links"] and name not in BUNDLED:
+            sys.exit(f"notices: {name} links a native library: add it to BUNDLED in scripts/notices.py")
+        bundled = BUNDLED.get(name)
+        paths = sorted(path for path in directory.glob("*" if bundled else "**/*") if LICENCE_FILE.match(path.name))
+        files = [path for path in paths if path.is_file() and path.relative_to(directory).parts[0] not in NOT_LINKED]
+        licence = component.get("licenses", [{}])[0].get("expression")
+        title = f"{name} {version}" + (f", by {component['author']}" if component.get("author") else "")
+        self.add_entry(title, licence, package["repository"] or component["purl"], files or self.standard_texts(name, licence))
+        if bundled:
+            repository, licence, files = bundled
+            library, version = repository.split("/")[1], re.search(r"\d+\.\d+\.\d+$", version)[0]
+            self.add_component(library, version, f"pkg:github/{repository}@v{version}", licence, component)
+            source = f"https://github.com/{repository}"
+            self.add_entry(f"{library} {version}, in {name}", licence, source, [directory / file for file in files])
+
+    def add_debian_package(self, name):
+        fields = "${Version} ${source:Package} ${source:Version}\n"
+        version, source, source_version = output("dpkg-query", "--show", "--showformat", fields, name).split()[:3]
+        system = platform.freedesktop_os_release()
+        licence = SYSTEM_LICENCES.get(source.split("-")[0])
+        distro = f"{system['ID']}-{system.get('VERSION_ID', 'unstable')}"
+        purl = f"pkg:deb/{system['ID']}/{quote(name)}@{quote(version)}?distro={distro}&upstream={quote(source)}"
+        self.add_component(name, version, purl, licence)
+        notice = Path("/usr/share/doc", name, "copyright")
+        cited = map(Path, sorted(set(re.findall(r"/usr/share/common-licenses/[\w.-]*\w", read(notice)))))
+        where = f"apt-get source {source}={source_version}, on {system['PRETTY_NAME']}"
+        self.add_entry(f"{name} {version}", licence, where, [notice, *filter(Path.exists, cited)])
+
+    def write(self, directory):
+        directory.mkdir(parents=True, exist_ok=True)
+        texts = [f"{'=' * 40} [{number}]\n\n{text}\n" for text, number in self.numbers.items()]
+        (directory / "THIRD-PARTY-LICENSES").write_text("\n".join([PREFACE.format(program=self.program), *self.entries, *texts]))
+        (directory / "sbom.cdx.json").write_text(json.dumps(self.bill, indent=2) + "\n")
+        shutil.copyfile(self.rust_docs / "COPYRIGHT-library.html", directory / "RUST-COPYRIGHT.html")
+
+
+def main(program, directory, *debian_packages):
+    os.environ["PATH"] += f":{TOOLS}"
+    if not shutil.which("cargo-cyclonedx"):
+        sys.exit("notices: cargo-cyclonedx is missing: run scripts/setup.sh dist")
+    host, rust = output("rustc", "--print", "host-tuple"), output("rustc", "--version").split()[1]
+    metadata = json.loads(output("cargo", "metadata", "--locked", "--format-version=1", f"--filter-platform={host}"))
+    packages = {package["id"]: package for package in metadata["packages"]}
+    notices = Notices(program)
+    for component in list(notices.bill["components"]):
+        if not component["bom-ref"].startswith("path+"):
+            notices.add_crate(component, packages[component["bom-ref"]])
+    notices.add_component("rust-std", rust, f"pkg:github/rust-lang/rust@{rust}#library", "MIT OR Apache-2.0")
+    for name in sorted(set(debian_packages)):
+        notices.add_debian_package(name)
+    notices.write(Path(directory))
+
+
+if __name__ == "__main__":
+    if len(sys.argv) < 3 or sys.argv[1] not in PACKAGES:
+        sys.exit(__doc__.splitlines()[-1])
+    try:
+        main(*sys.argv[1:])
+    except (OSError, subprocess.CalledProcessError) as error:
+        sys.exit(f"notices: {error}")
