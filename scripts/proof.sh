@@ -1,20 +1,72 @@
 #!/usr/bin/env bash
-# Runs the long tests (or those named) on the release build. Output, benchmark tables and chaos histories go to PROOF_DIR,
-# by default a directory per commit in the user's cache. docs/testing.md lists the names and the other variables.
+# Without arguments, renews the results of docs/reliability.md within a time limit: see scripts/results. With names, runs those long
+# tests at their full length. docs/testing.md lists the names and the variables.
 #
-# Most are tests of `make test`, which FAIRLEAD_PROOF=1 makes run all their rounds. A tree with uncommitted changes is
-# rejected, because results are labelled with their commit.
+# Programs, output, benchmark tables and chaos histories go to PROOF_DIR, by default a directory per commit in the user's cache.
+# Most runs are tests of `make test`, which FAIRLEAD_PROOF=1 makes run all their rounds.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-[ -z "$(git status --porcelain)" ] || {
-    echo "proof: the tree has uncommitted changes; commit them first, because results are labelled with their commit" >&2
+readonly dev=(--workspace --features failpoints --locked)
+# Documents may change, so that a run can be resumed after it has written its page.
+readonly code=(-- . ':!*.md')
+
+fail() {
+    printf 'proof: %s\n' "$*" >&2
     exit 1
 }
-commit=$(git rev-parse --short=12 HEAD)
-export FAIRLEAD_PROOF=1 FAIRLEAD_BIN=$PWD/bin/fairlead RUST_BACKTRACE=0
-out=${PROOF_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/fairlead/proof/$commit}
-mkdir -p "$out"
+
+# Copies a program into PROOF_DIR under a name, where later builds leave it alone.
+keep() { install -D "$1" "$PROOF_DIR/bin/$2.partial" && mv "$PROOF_DIR/bin/$2"{.partial,}; }
+
+check_build() {
+    local built
+    built=$("$1" version -o json | sed -n 's/.*"commit": "\(.*\)".*/\1/p')
+    [[ $built =~ ^[0-9a-f]+$ ]] && git diff --quiet "$built" "$commit" "${code[@]}" ||
+        fail "$1 is not a build of $commit, but of ${built:-an unknown commit}"
+}
+
+release_build() {
+    if [ ! -e "$FAIRLEAD_BIN" ]; then
+        if [ -z "${FROM:-}" ]; then
+            [ -z "$(git status --porcelain)" ] || fail "commit the changed documents first, or the build is marked as dirty"
+            make --no-print-directory build
+        fi
+        check_build "${FROM:-bin/fairlead}"
+        keep "${FROM:-bin/fairlead}" fairlead
+    fi
+    check_build "$FAIRLEAD_BIN"
+}
+
+# Tests, simulations and planted bugs: each program's root file, and cargo's selection. These are the units of `make test`, so that
+# after it only the example is compiled.
+declare -rA programs=(
+    [chaos-tests]='chaos-tests/tests/main.rs --test=integration'
+    [cli-tests]='cli/tests/main.rs --test=integration'
+    [simulation-tests]='chaos-tests/tests/simulation/main.rs --test=simulation'
+    [mutation-tests]='chaos-tests/plane/run/src/lib.rs --tests'
+    [history]='chaos-tests/examples/history.rs --example=history'
+    [fairlead-dev]='cli/src/main.rs --bin=fairlead'
+    [fairlead-plane-sim]='chaos-tests/plane/sim/src/main.rs --bin=fairlead-plane-sim'
+)
+
+development_build() {
+    local executable
+    [ ! -e "$PROOF_DIR/bin/$1" ] || return 0
+    executable=$(FAIRLEAD_BUILD_ONCE=1 RUSTC_WRAPPER=$PWD/scripts/rustc-for-tests.sh \
+        cargo build "${dev[@]}" --test=tidy "${programs[$1]#* }" --message-format=json-render-diagnostics |
+        jq -r --arg root "$(pwd -P)/${programs[$1]% *}" 'select(.target.src_path == $root).executable // empty') &&
+        keep "$executable" "$1"
+}
+
+# Runs one of `programs` in the directory of its crate, as cargo would.
+program() (
+    development_build "$1" && cd "$(sed -E 's,/(src|tests|examples)/.*,,' <<<"${programs[$1]}")" &&
+        CARGO_MANIFEST_DIR=$PWD exec "$PROOF_DIR/bin/$1" "${@:2}"
+)
+
+# tests PROGRAM FILTER: runs tests one at a time.
+tests() { program "$1" --nocapture --test-threads 1 "$2"; }
 
 # Runs `fairlead bench` with the arguments after the first, which names the Markdown table.
 bench() {
@@ -41,10 +93,21 @@ seeds() {
     return "$status"
 }
 
-# Simulated clusters in a release build: three times as many a minute, at the price of one more build. Takes the tests' name.
-simulated() {
-    cargo test --release --locked --package fairlead-chaos-tests --features failpoints --test simulation \
-        -- "$1" --nocapture 2>/dev/null | grep -E '^(simulation|test |    )'
+# simulate SEEDS [ARGUMENT...]: the control plane's simulation.
+simulate() {
+    program fairlead-plane-sim --jobs "$(nproc)" --out "$out/simulation" --seed "${SIMULATION_SEED:-1}" --seeds "${SIMULATION_SEEDS:-$1}" "${@:2}"
+}
+
+federation_planted() {
+    local row scenario bug guarantee seed
+    for row in federation:{drift-ignored:members-converge,absence-deletes:deletions-are-ordered}:1 \
+        federation:{restore-ignored:restored-hub-deletes-nothing,permit-outlives-lease:at-most-one}:1 \
+        federation-edits:{reuse-destroys:claims-are-kept:5,override-destroys:claims-are-kept:4,ready-is-gated:status-is-in-force:22}; do
+        IFS=: read -r scenario bug guarantee seed <<<"$row"
+        grep "  $guarantee: " <(FAIRLEAD_PLANTED_FEDERATION=$bug program fairlead-plane-sim "$scenario" --seed "$seed" --out "$out/$bug") ||
+            { echo "missed $bug" && return 1; }
+        echo "found $bug"
+    done
 }
 
 # Runs scenarios on RELEASE_BIN, the binary of commit 993ad326. Each has to find the bug that this release is known to have.
@@ -61,14 +124,7 @@ known_bugs() {
 
 # Runs tests one at a time. The first argument names their binary, and the others are filters.
 serially() {
-    cargo test --workspace --features failpoints --locked --no-fail-fast --test "$1" -- --nocapture --test-threads 1 "${@:2}" 2>/dev/null
-}
-
-# Runs the integration tests' module of that name, or else the test binary.
-tests() {
-    local -a selection=("$1")
-    ! grep -qx "mod $1;" ./*/tests/main.rs || selection=(integration "$1::")
-    serially "${selection[@]}" | grep -E "^($1|test )"
+    cargo test "${dev[@]}" --no-fail-fast --test "$1" -- --nocapture --test-threads 1 "${@:2}" 2>/dev/null
 }
 
 # The real-time bounds that `make test` asserts only in simulated time. That of a failover is in `failover`.
@@ -86,72 +142,76 @@ say() {
     incidents) CHAOS_SEEDS=${CHAOS_SEEDS:-5} CHAOS_JOBS=${CHAOS_JOBS:-2} seeds incidents ;;
     incidents-control) known_bugs ;;
     sick-members) CHAOS_SEEDS=${CHAOS_SEEDS:-3} CHAOS_JOBS=${CHAOS_JOBS:-1} seeds sick-members ;;
-    sick-simulation) simulated every_cell ;;
-    lying-detector) simulated lying_detector ;;
+    sick-simulation) tests simulation-tests every_cell ;;
+    lying-detector) tests simulation-tests lying_detector ;;
     hung-leader) scripts/hung-leader.py "$FAIRLEAD_BIN" "$out/$1" ;;
     bounds) bounds ;;
     controller) scripts/operator-proof.sh "$FAIRLEAD_BIN" "$out/controller" ;;
-    extremes) cargo test --workspace --features failpoints --locked --lib -- extremes_test --nocapture 2>/dev/null | grep -E '^extremes' ;;
-    mutation) cargo test --workspace --features failpoints --locked --lib -- no_mutant_of --nocapture 2>&1 | grep -E '^mutation| \| line ' ;;
+    extremes) cargo test "${dev[@]}" --lib -- extremes_test --nocapture 2>/dev/null | grep -E '^extremes' ;;
+    mutation) tests mutation-tests no_mutant_of ;;
     # A skipped test prints no count of seeds.
     layers) serially conformance _layers_ | awk '{ print } /^layers: 500 seeds/ { ran = 1 } END { exit !ran }' ;;
     damage) serially process damage:: ;;
-    checkers) cargo run --release --locked --package fairlead-chaos-tests --example history -- time 100000 2>/dev/null ;;
+    checkers) program history time 100000 ;;
     control) "${chaos[@]}" control --target etcd && "${chaos[@]}" control --target etcd-3.5.1 ;;
     fuzz) scripts/fuzz.sh ;;
     performance) bench performance ;;
     apiserver) bench apiserver --target kube ${KUBE_APISERVER:+--target "kube=$KUBE_APISERVER"} ;;
     plane)
         "${chaos[@]}" listwatch --seeds 5 && "${chaos[@]}" election --seeds 5 && "${chaos[@]}" plane --seeds 5 &&
-            "${chaos[@]}" containers && "${chaos[@]}" 200-elections && "${chaos[@]}" plane --for "${CHAOS_SOAK:-1h}"
+            "${chaos[@]}" containers && say 200-elections && say plane-soak
         ;;
-    # With the binary's package, so that its build of the dependencies is reused.
-    plane-simulation)
-        cargo build --release --locked --package fairlead-cli --package fairlead-plane-sim --bin fairlead-plane-sim &&
-            "${CARGO_TARGET_DIR:-target}/release/fairlead-plane-sim" --jobs "$(nproc)" --out "$out/$1" \
-                --seed "${SIMULATION_SEED:-1}" --seeds "${SIMULATION_SEEDS:-500}" ${SIMULATION_WAVES:+--waves "$SIMULATION_WAVES"}
-        ;;
-    federation)
-        local target=${CARGO_TARGET_DIR:-target} flags=(federation --jobs "$(nproc)" --out "$out/$1") pair
-        cargo build --locked --workspace --features failpoints --bin fairlead-plane-sim --test tidy || return
-        for pair in drift-ignored:members-converge absence-deletes:deletions-are-ordered \
-            restore-ignored:restored-hub-deletes-nothing permit-outlives-lease:at-most-one; do
-            grep "  ${pair#*:}: " <(FAIRLEAD_PLANTED_FEDERATION=${pair%:*} "$target/debug/fairlead-plane-sim" "${flags[@]}") || return
-        done
-        local edits=(federation-edits "${flags[@]:1}") bug guarantee seed
-        for pair in reuse-destroys:claims-are-kept:5 override-destroys:claims-are-kept:4 ready-is-gated:status-is-in-force:22; do
-            IFS=: read -r bug guarantee seed <<<"$pair"
-            grep "  $guarantee: " <(FAIRLEAD_PLANTED_FEDERATION=$bug "$target/debug/fairlead-plane-sim" "${edits[@]}" --seed "$seed") || return
-        done
-        cargo build --release --locked --package fairlead-cli --package fairlead-plane-sim --bin fairlead-plane-sim &&
-            "$target/release/fairlead-plane-sim" "${flags[@]}" --seed "${SIMULATION_SEED:-1}" --seeds "${SIMULATION_SEEDS:-200}" &&
-            "$target/release/fairlead-plane-sim" "${edits[@]}" --seed "${SIMULATION_SEED:-1}" --seeds "${SIMULATION_SEEDS:-300}" &&
-            "${chaos[@]}" federation --seeds 2
-        ;;
-    simulation) simulated every_seed ;;
-    planted) simulated planted ;;
+    plane-soak) "${chaos[@]}" plane --for "${CHAOS_SOAK:-1h}" ;;
+    200-elections) "${chaos[@]}" "$1" ;;
+    archive | overload) CHAOS_SEEDS=${CHAOS_SEEDS:-3} CHAOS_JOBS=${CHAOS_JOBS:-1} seeds "$1" ;;
+    plane-planted) FAIRLEAD_BIN=$PROOF_DIR/bin/fairlead-dev program fairlead-dev chaos planted --out "$out/$1" ;;
+    plane-simulation) simulate 500 ${SIMULATION_WAVES:+--waves "$SIMULATION_WAVES"} ;;
+    federation) federation_planted && say federation-faults && say federation-edits && "${chaos[@]}" federation --seeds 2 ;;
+    federation-planted) federation_planted ;;
+    federation-faults) simulate 200 federation ;;
+    federation-edits) simulate 300 federation-edits ;;
+    simulation) tests simulation-tests every_seed_keeps ;;
+    planted) tests simulation-tests every_planted_bug ;;
     endurance) "${chaos[@]}" endurance --for "${CHAOS_ENDURANCE:-2h}" ;;
     soak) "${chaos[@]}" soak --for "${CHAOS_SOAK:-1h}" ;;
-    # Without the programs its tests pass, and prove nothing.
-    upstream | differential) "${FAIRLEAD_KUBERNETES_BIN:?names no folder}/kube-apiserver" --version && tests "$1" ;;
-    *) tests "$1" ;;
+    durability | power | informers | capacity) tests chaos-tests "$1::" ;;
+    failover) "${FAIRLEAD_ETCD_BIN:-etcd}" --version && tests chaos-tests failover::writes_go_on ;;
+    upstream | differential)
+        # Without the programs its tests pass, and prove nothing. 4 is the chaos suite's status for that.
+        "$FAIRLEAD_KUBERNETES_BIN/kube-apiserver" --version || return 4
+        tests cli-tests "$1::"
+        ;;
+    *) fail "there is no long run named $1: see docs/testing.md" ;;
     esac
 }
 
-proofs=("$@")
-if [ ${#proofs[@]} = 0 ]; then
-    proofs=(durability power damage failover bounds simulation planted capacity informers extremes checkers mutation fuzz performance apiserver chaos control soak plane
-        endurance plane-simulation federation controller layers incidents sick-members sick-simulation hung-leader lying-detector)
-    [ -z "${RELEASE_BIN:-}" ] || proofs+=(incidents-control)
-    [ -z "${FAIRLEAD_KUBERNETES_BIN:-}" ] || proofs+=(upstream differential)
+# A step of scripts/results, which has the variables below already.
+if [ "${1:-}" = --step ]; then
+    out=$OUT
+    say "$2" || exit
+    exit
 fi
-status=0
 
-for proof in "${proofs[@]}"; do
+[ -z "$(git status --porcelain "${code[@]}")" ] ||
+    fail "the tree has uncommitted changes; commit them first, because results are labelled with their commit"
+commit=$(git log -1 --format=%h --abbrev=12 "${code[@]}")
+cache=${XDG_CACHE_HOME:-~/.cache}/fairlead
+out=$(realpath -m "${PROOF_DIR:-$cache/proof/$commit}")
+export PROOF_DIR=$out FAIRLEAD_PROOF=1 FAIRLEAD_BIN=$out/bin/fairlead RUST_BACKTRACE=0
+export FAIRLEAD_KUBERNETES_BIN=${FAIRLEAD_KUBERNETES_BIN:-$cache/kubernetes/bin}
+release_build
+
+if [ $# = 0 ]; then
+    for name in "${!programs[@]}"; do development_build "$name"; done
+    exec python3 -B scripts/results/main.py "$out" "$commit"
+fi
+
+status=0
+for proof; do
     printf '== %s\n' "$proof"
     log=$out/$proof.txt
     {
-        printf 'commit %s, release build, %s, %s\n' "$commit" "$(date -u +%Y-%m-%d)" "$(uname -srm)"
+        printf 'commit %s, %s, %s\n' "$commit" "$(date -u +%Y-%m-%d)" "$(uname -srm)"
         printf '%s cores, %s, %s\n\n' "$(nproc)" "$(rustc --version)" "$(etcd --version | head -n 1)"
     } >"$log"
     if ! say "$proof" | tee -a "$log" >&2; then

@@ -9,5 +9,6 @@ mod dev;
 mod differential;
 mod envtest;
 mod kubectl;
+mod proof;
 mod swap;
 mod upstream;
