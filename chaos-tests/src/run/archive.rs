@@ -35,15 +35,20 @@ pub(super) async fn list(ground: &Ground, revision: i64, within: Duration) -> Li
         ls.args(["snapshot", "ls", "-w", "json"]).arg(location(ground.cluster.dir()));
         let output = restore::output(ls, "snapshot ls").await;
         let listed = output.and_then(|json| serde_json::from_slice::<Listing>(&json).map_err(|it| it.to_string()));
-        let is_behind = listed.as_ref().is_ok_and(|it| it.ranges.iter().all(|range| range.last_revision < revision));
+        let gaps: u64 = by_process(ground, "fairlead_archive_gaps_total").await.into_values().sum();
+        let is_behind = listed.as_ref().is_ok_and(|listing| is_behind(&listing.ranges, revision, gaps));
         if !is_behind || Instant::now() > until {
-            let gaps: u64 = by_process(ground, "fairlead_archive_gaps_total").await.into_values().sum();
             note_json(&ground.recorder, GAPS_REPORTED.to_owned(), &gaps);
             note_json(&ground.recorder, LISTING.to_owned(), &listed);
             return listed.unwrap_or_default();
         }
         sleep(LOOK_EVERY).await;
     }
+}
+
+/// A backup can overtake a backlog of segments. Until they arrive, the listing has a gap that no member reports.
+fn is_behind(ranges: &[Restorable], revision: i64, gaps_reported: u64) -> bool {
+    ranges.iter().all(|range| range.last_revision < revision) || ranges.len() as u64 > gaps_reported + 1
 }
 
 /// Restores the plan's points. `log` has all members' entries, in the order of their indexes.
@@ -100,4 +105,16 @@ fn draw_times(random: &mut Random, ranges: &[Restorable], count: usize, recorder
         Some(Point::Time { time, earliest: before.checked_sub(age)?, latest: after - age })
     };
     (0..count).filter_map(point).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_run_waits_for_segments_that_a_backup_has_overtaken() {
+        let ranges = [5, 9].map(|last_revision| Restorable { last_revision, ..Restorable::default() });
+        assert!(is_behind(&ranges, 9, 0) && is_behind(&ranges, 10, 1));
+        assert!(!is_behind(&ranges, 9, 1));
+    }
 }
