@@ -52,3 +52,8 @@ groups:
         expr: fairlead_archive_gaps_total > 0 unless fairlead_archive_gaps_total == fairlead_archive_gaps_total offset 15m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} found a gap in the archive; `snapshot ls` shows what can be restored."}
+      - alert: FairleadArchiveFailing
+        expr: increase(fairlead_archive_failures_total[10m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} keeps failing to archive backups or changes; its log has the reason."}

@@ -301,10 +301,10 @@ def log_open():
 def archive():
     """A segment of two stamped entries, each with a lease, a put, a transaction and a compaction."""
     put = b"\n\1k\x12\1v\x18\1"
-    commands = [(5, b"\x08\x09\x10\1"), (1, put), (3, b"\x12\x0a\x12\x08" + put), (4, b"\x08\2"), (16, struct.pack(">QQ", 200, 1))]
+    commands = [(5, b"\x08\x09\x10\1"), (1, put), (3, b"\x12\x0a\x12\x08" + put), (4, b"\x08\2"), (16, struct.pack(">QQQ", 200, 1, 1))]
     entry = struct.pack(">BQQQI", 1, 1, 1, 1, 4) + b"".join(struct.pack(">BI", kind, len(body)) + body for kind, body in commands)
     segment = b"fairlead-changes" + struct.pack(">IBQQI", 1, 0, 1, 2, 0) + 2 * (struct.pack(">QI", 1, len(entry)) + entry)
-    return [bytes([2, point]) + segment for point in (0, 2, 130, 255)] + [b"%016x-%016x-7-rev3.seg" % (9, 2)]
+    return [bytes([2, point]) + segment for point in (0, 2, 130, 255)] + [b"%016x-%016x-7-99-rev3.seg" % (9, 2), b"file:///a/b%20c", b"s3://a:b@bucket//c?d"]
 
 
 def snapshot_file():

@@ -33,7 +33,8 @@ use crate::etcd_flags::{LogFormat, LogLevel};
 pub use crate::etcd_flags::{LogOutput, Logging};
 
 /// Libraries whose own tale is told only from warnings on; `FAIRLEAD_LOG` changes that.
-const LIBRARIES: [&str; 7] = ["axum", "h2", "hyper", "hyper_util", "rustls", "tonic", "tower"];
+const LIBRARIES: [&str; 9] =
+    ["axum", "h2", "hyper", "hyper_util", "object_store", "reqwest", "rustls", "tonic", "tower"];
 
 /// The layer that [`start`] has installed.
 static INSTALLED: OnceLock<Lines> = OnceLock::new();

@@ -1,7 +1,7 @@
 //! The record that a leader with an archive adds to each entry. Apply ignores it.
 //!
 //! ```text
-//! 16 u8 | 16 u32 | time u64 | archived u64        big-endian; last in the entry, and not counted as a command
+//! 16 u8 | 24 u32 | time u64 | archived u64 | revision i64        big-endian; last in the entry, and not counted as a command
 //! ```
 
 use bytes::{Buf as _, Bytes};
@@ -10,20 +10,24 @@ use super::decode_header;
 use crate::archive::Time;
 
 /// The kind and the length of the record.
-const HEAD: [u8; 5] = [16, 0, 0, 0, 16];
-const BYTES: usize = HEAD.len() + 16;
+const HEAD: [u8; 5] = [16, 0, 0, 0, 24];
+const BYTES: usize = HEAD.len() + 24;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stamp {
     /// When the leader appended the entry.
     pub(crate) time: Time,
-    /// The archive needs no entry below this index.
+    /// The end of the newest segment that the leader knew of, or 0.
     pub(crate) archived: u64,
+    /// A revision that the leader had applied shortly before.
+    pub(crate) revision: i64,
 }
 
 impl Stamp {
     pub(crate) fn add_to(self, entry: &[u8]) -> Bytes {
-        [entry, &HEAD, &self.time.0.to_be_bytes(), &self.archived.to_be_bytes()].concat().into()
+        [entry, &HEAD, &self.time.0.to_be_bytes(), &self.archived.to_be_bytes(), &self.revision.to_be_bytes()]
+            .concat()
+            .into()
     }
 
     /// The stamp of a whole entry.
@@ -38,7 +42,7 @@ impl Stamp {
     pub(super) fn take(rest: &mut Bytes) -> Option<Stamp> {
         let at = rest.len().checked_sub(BYTES)?;
         let mut fields = rest[at..].strip_prefix(&HEAD)?;
-        let stamp = Stamp { time: Time(fields.get_u64()), archived: fields.get_u64() };
+        let stamp = Stamp { time: Time(fields.get_u64()), archived: fields.get_u64(), revision: fields.get_i64() };
         rest.truncate(at);
         Some(stamp)
     }

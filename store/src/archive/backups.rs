@@ -24,8 +24,11 @@ pub(super) struct Backups {
     running: Option<(String, BoxFuture<'static, io::Result<Part>>)>,
     not_before: Option<Instant>,
     failures: u32,
+    made_room: Option<Instant>,
     /// Where the last gap that was reported begins.
     gap: Option<u64>,
+    /// Where the last loss that was reported ends.
+    loss: Option<u64>,
 }
 
 impl Backups {
@@ -51,6 +54,14 @@ impl Backups {
         }
     }
 
+    /// Reports once that the segment that ended at `end` is gone.
+    pub(super) fn report_loss(&mut self, member: &Member, end: u64) {
+        if self.loss.replace(end) != Some(end) {
+            member.metrics.gaps.inc();
+            tracing::error!(target: "archive", destination = %member.target.destination, "the destination lacks changes that were archived: it was emptied, damaged, changed or unmounted, or the members do not share it");
+        }
+    }
+
     /// Whether the newest backup is too old, or does not lead to the `end` of the segments.
     pub(super) fn is_due(&self, member: &Member, timeline: &Timeline, end: Option<u64>) -> bool {
         if self.running.is_some() || self.not_before.is_some_and(|at| Instant::now() < at) {
@@ -69,11 +80,18 @@ impl Backups {
         is_behind || age >= member.ctx.extras().options.backup.interval
     }
 
+    /// Deletes what has expired after a failed upload: a full destination would never get the backup that does so.
+    pub(super) fn make_room(&mut self, member: &Member, timeline: &str) {
+        if self.made_room.is_none_or(|at| at.elapsed() >= PAUSE_MAX) {
+            self.made_room = Some(Instant::now());
+            // The upload's error is reported.
+            drop(detached(pruning(member, timeline)));
+        }
+    }
+
     pub(super) fn begin(&mut self, member: &Member, timeline: &str) {
         let (ctx, target, name) = (member.ctx.clone(), member.target.clone(), timeline.to_owned());
-        let (options, failures) = (&member.ctx.extras().options, member.metrics.failures.clone());
-        let count = options.archive.retention;
-        let window = options.backup.interval.saturating_mul(count.try_into().unwrap_or(u32::MAX));
+        let (prune, failures) = (pruning(member, timeline), member.metrics.failures.clone());
         let running = detached(move || {
             let uploaded = write(ctx, &target).and_then(|(part, file)| {
                 target.require_room(part.bytes)?;
@@ -88,7 +106,7 @@ impl Backups {
                     tracing::error!(target: "archive", destination = %target.destination, %error, "cannot archive a backup");
                 }
             }
-            if let Err(error) = prune(&target, name, count, window) {
+            if let Err(error) = prune() {
                 failures.inc();
                 tracing::warn!(target: "archive", %error, "cannot delete expired files");
             }
@@ -115,6 +133,13 @@ fn write(ctx: crate::rpc::Context, target: &Target) -> io::Result<(Part, File)> 
     let summary = backup::verify(&path).map_err(failed)?;
     let (end, revision) = (summary.header.applied.map_or(0, |it| it.index + 1), summary.header.revision);
     Ok((Part { first: 0, end, time, revision, kind: Kind::Backup, bytes: summary.file_bytes }, file))
+}
+
+fn pruning(member: &Member, timeline: &str) -> impl FnOnce() -> io::Result<()> + use<> {
+    let (options, target, timeline) = (&member.ctx.extras().options, member.target.clone(), timeline.to_owned());
+    let count = options.archive.retention;
+    let window = options.backup.interval.saturating_mul(count.try_into().unwrap_or(u32::MAX));
+    move || prune(&target, timeline, count, window)
 }
 
 fn prune(target: &Target, timeline: String, count: usize, window: Duration) -> io::Result<()> {

@@ -32,17 +32,16 @@ pub(super) struct Part {
     /// The store had at least this revision at `end`.
     pub(super) revision: i64,
     pub(super) kind: Kind,
-    /// Not in the name.
     pub(super) bytes: u64,
 }
 
 impl Part {
     /// Names sort by `end`.
     pub(super) fn name(&self) -> String {
-        let Part { first, end, time: Time(time), revision, .. } = self;
+        let Part { first, end, time: Time(time), revision, bytes, .. } = self;
         match self.kind {
-            Kind::Backup => format!("{end:016x}-{time}-rev{revision}.db"),
-            Kind::Segment => format!("{end:016x}-{first:016x}-{time}-rev{revision}.seg"),
+            Kind::Backup => format!("{end:016x}-{time}-{bytes}-rev{revision}.db"),
+            Kind::Segment => format!("{end:016x}-{first:016x}-{time}-{bytes}-rev{revision}.seg"),
         }
     }
 
@@ -51,13 +50,19 @@ impl Part {
     }
 
     /// Accepts only what [`Part::name`] writes, so that no other file is ever read or deleted.
-    pub(super) fn parse(kind: Kind, name: &str, bytes: u64) -> Option<Part> {
+    pub(super) fn parse(kind: Kind, name: &str) -> Option<Part> {
         let mut fields = name.split(['-', '.']);
         let mut index = || u64::from_str_radix(fields.next()?, 16).ok();
         let (end, first) = (index()?, if kind == Kind::Segment { index()? } else { 0 });
         let time = Time(fields.next()?.parse().ok()?);
+        let bytes = fields.next()?.parse().ok()?;
         let revision = fields.next()?.strip_prefix("rev")?.parse().ok()?;
         Some(Part { first, end, time, revision, kind, bytes }).filter(|part| first <= end && part.name() == name)
+    }
+
+    /// An archive of backups alone has such an empty segment before each, to show the next leader whose timeline it is.
+    pub(super) fn is_marker(&self) -> bool {
+        self.is_empty() && self.revision == 0
     }
 
     /// An empty segment says that nothing has happened until its time.
@@ -66,20 +71,30 @@ impl Part {
     }
 }
 
-/// The files of one kind whose names follow `after`.
-pub(super) fn list(destination: &Destination, timeline: &str, kind: Kind, after: &str) -> io::Result<Vec<Part>> {
-    let objects = destination.list(&kind.directory(timeline), after)?;
-    let mut parts: Vec<_> = objects.iter().filter_map(|it| Part::parse(kind, &it.name, it.bytes)).collect();
-    parts.sort();
-    Ok(parts)
+/// The files of one kind whose names follow `after`: those that have their size, and the others.
+pub(super) fn list(
+    destination: &Destination,
+    timeline: &str,
+    kind: Kind,
+    after: &str,
+) -> io::Result<(Vec<Part>, Vec<Part>)> {
+    let (mut whole, mut cut) = (Vec::new(), Vec::new());
+    for object in destination.list(&kind.directory(timeline), after)? {
+        let Some(part) = Part::parse(kind, &object.name) else { continue };
+        if part.bytes == object.bytes { whole.push(part) } else { cut.push(part) }
+    }
+    whole.sort();
+    Ok((whole, cut))
 }
 
-/// One history of one cluster. Both lists are sorted. Segments overlap if a deposed leader's upload was late.
+/// One history of one cluster. The lists are sorted. Segments overlap if a deposed leader's upload was late.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Timeline {
     pub(super) name: String,
     pub(super) backups: Vec<Part>,
     pub(super) segments: Vec<Part>,
+    /// The files that do not have the size in their name.
+    pub(super) cut: Vec<Part>,
 }
 
 /// A backup, and the segments that continue it without a gap.
@@ -94,8 +109,36 @@ pub(super) struct Chain {
 
 impl Timeline {
     pub(super) fn list(destination: &Destination, name: String) -> io::Result<Timeline> {
-        let backups = list(destination, &name, Kind::Backup, "")?;
-        Ok(Timeline { segments: list(destination, &name, Kind::Segment, "")?, backups, name })
+        let (backups, cut_backups) = list(destination, &name, Kind::Backup, "")?;
+        let (segments, cut_segments) = list(destination, &name, Kind::Segment, "")?;
+        Ok(Timeline { name, backups, segments, cut: [cut_backups, cut_segments].concat() })
+    }
+
+    pub(super) fn is_fork(&self) -> bool {
+        self.name.strip_prefix(TIMELINE_PREFIX).is_some_and(|id| id.contains('-'))
+    }
+
+    /// A sentence about each file that is cut.
+    pub(super) fn damage(&self) -> impl Iterator<Item = String> {
+        self.cut.iter().map(|it| format!("{} is damaged: it does not have {} bytes", it.path(&self.name), it.bytes))
+    }
+
+    /// The times between which changes are missing, each with a sentence about it.
+    pub(super) fn gaps(&self) -> Vec<(Time, Time, String)> {
+        let (ranges, mut gaps) = (self.ranges(), Vec::new());
+        let end = self.chain_to(Point::Newest).map_or(0, |chain| chain.end);
+        let beyond = self.segments.last().filter(|it| it.end > end).map(|it| (it.revision, it.time));
+        for (range, (revision, time)) in ranges.iter().zip(ranges.iter().skip(1).map(|it| it.first).chain(beyond)) {
+            let (name, (last, after)) = (&self.name, range.last);
+            if !self.segments.iter().any(|it| it.is_marker() && (after..=time).contains(&it.time)) {
+                gaps.push((
+                    after,
+                    time,
+                    format!("{name} has a gap from revision {last} ({after}) to {revision} ({time})"),
+                ));
+            }
+        }
+        gaps
     }
 
     pub(super) fn parts(&self) -> impl Iterator<Item = &Part> {
@@ -167,7 +210,8 @@ impl Timeline {
         let (expired, kept) = self.backups.split_at(by_time.min(self.backups.len().saturating_sub(count.max(1))));
         // The newest segment stays, because it proves whose timeline this is.
         let needed_from = kept.first().map(|it| it.end).min(self.segments.iter().map(|it| it.end).max());
-        expired.iter().chain(self.segments.iter().filter(|it| Some(it.end) < needed_from)).copied().collect()
+        let unneeded = self.segments.iter().chain(&self.cut).filter(|it| Some(it.end) < needed_from);
+        expired.iter().chain(unneeded).copied().collect()
     }
 }
 
@@ -240,9 +284,9 @@ mod tests {
     fn only_our_own_names_are_parsed() {
         for part in [part(Kind::Backup, 0, 30), part(Kind::Segment, 7, 30)] {
             let name = part.name();
-            assert_eq!(Part::parse(part.kind, &name, 0), Some(part));
+            assert_eq!(Part::parse(part.kind, &name), Some(part));
             for other in [format!("{name}.keep"), name[1..].to_owned(), name.replace("rev", "rev+"), String::new()] {
-                assert_eq!(Part::parse(part.kind, &other, 0), None, "{other}");
+                assert_eq!(Part::parse(part.kind, &other), None, "{other}");
             }
         }
     }

@@ -14,10 +14,10 @@ use super::lone::Scratch;
 use super::point::Visit;
 use super::replay::Replay;
 use super::segment::{Segment, damaged, is_damage};
-use super::{Extracted, Point, Range, Time};
-use crate::backup;
+use super::{Change, Extracted, Point, Range, Time};
 use crate::migration::{self, Progress, with_causes};
 use crate::recovery::failed;
+use crate::{backup, snapshot_file};
 
 /// Segments are fetched at once up to this number and size.
 const FETCHED_MAX: usize = 32;
@@ -57,8 +57,7 @@ impl Archive {
         let names = destination.directories()?.into_iter().filter(|name| name.starts_with(TIMELINE_PREFIX));
         let mut timelines = names.map(|name| Timeline::list(&destination, name)).collect::<io::Result<Vec<_>>>()?;
         let newest_revision = timelines.iter().flat_map(Timeline::parts).map(|it| it.revision).max().unwrap_or(1);
-        timelines.retain(|timeline| !timeline.backups.is_empty());
-        timelines.sort_by_key(|timeline| timeline.backups[0].time);
+        timelines.sort_by_key(|timeline| timeline.parts().next().map(|it| it.time));
         Ok(Archive { destination, timelines, newest_revision, progress })
     }
 
@@ -88,8 +87,9 @@ impl Archive {
     /// If the point cannot be restored; the message names the nearest that can.
     pub fn extract(mut self, point: Point, scratch: &Path, file: &mut File) -> io::Result<Extracted> {
         self.choose(point, &|range| range.contains(point))?;
-        let newest = self.timelines[0].parts().map(|part| part.end).max().filter(|_| point == Point::Newest);
-        let mut warnings = Vec::new();
+        let timeline = &self.timelines[0];
+        let ends = timeline.parts().chain(&timeline.cut).filter(|part| !part.is_marker()).map(|part| part.end);
+        let (newest, mut warnings) = (ends.max().filter(|_| point == Point::Newest), Vec::new());
         loop {
             let Some(chain) = self.timelines[0].chain_to(point).filter(|chain| Some(chain.end) >= newest) else {
                 return Err(self.unreachable(point, &warnings));
@@ -114,7 +114,7 @@ impl Archive {
     /// Visits the changes between two times, both included, in order. Returns a warning for each part that is missing.
     ///
     /// # Errors
-    /// If no range has any of that time, a file cannot be read, or `visit` fails.
+    /// If no range has any of that time, the destination fails, or `visit` fails.
     pub fn changes(
         mut self,
         (since, until): (Option<Time>, Option<Time>),
@@ -124,34 +124,52 @@ impl Archive {
         let (from, to) = (since.unwrap_or(Time(0)), until.unwrap_or(Time(u64::MAX)));
         let overlaps = |range: &Range| range.first.1 <= to && from <= range.last.1;
         self.choose(since.or(until).map_or(Point::Newest, Point::Time), &overlaps)?;
-        let (timeline, ranges) = (&self.timelines[0], self.ranges());
-        for range in ranges.iter().filter(|range| overlaps(range)) {
+        let (point, mut warnings) = (until.map_or(Point::Newest, Point::Time), Vec::new());
+        // Up to which revision the changes have been visited, and up to which backup the ranges.
+        let (mut visited, mut done) = (0, None);
+        loop {
+            let timeline = &self.timelines[0];
+            let Some(range) = self.ranges().into_iter().find(|it| overlaps(it) && Some(it.first) > done) else { break };
             let backups = || timeline.backups.iter().filter(|it| range.backups.contains(&it.path(&timeline.name)));
-            let Some(backup) = backups().rfind(|it| it.time < from).or(backups().next()) else { continue };
-            let mut recent =
-                |it: super::Change| if it.time.is_none_or(|time| time >= from) { visit(it) } else { Ok(()) };
-            let point = until.map_or(Point::Newest, Point::Time);
-            self.replay(&timeline.chain(backup), point, &Scratch::new(scratch)?, &mut recent).map_err(|it| it.0)?;
-        }
-        let gaps = self.gaps().into_iter().filter(|(after, before, _)| *after < to && from < *before);
-        Ok(gaps.map(|(.., text)| text).collect())
-    }
-
-    /// The times between which changes are missing, each with a sentence about it.
-    #[must_use]
-    pub fn gaps(&self) -> Vec<(Time, Time, String)> {
-        let mut gaps = Vec::new();
-        for timeline in &self.timelines {
-            let ranges = timeline.ranges();
-            let end = timeline.chain_to(Point::Newest).map_or(0, |chain| chain.end);
-            let beyond = timeline.segments.last().filter(|it| it.end > end).map(|it| (it.revision, it.time));
-            for (range, (revision, time)) in ranges.iter().zip(ranges.iter().skip(1).map(|it| it.first).chain(beyond)) {
-                let (name, (last, after)) = (&timeline.name, range.last);
-                let text = format!("{name} has a gap from revision {last} ({after}) to {revision} ({time})");
-                gaps.push((after, time, text));
+            let Some(backup) = backups().rfind(|it| it.time < from).or(backups().next()) else { break };
+            let repeated = visited;
+            let mut unseen = |change: Change| {
+                visited = visited.max(change.revision);
+                if change.revision > repeated && change.time.is_none_or(|it| it >= from) {
+                    visit(change)
+                } else {
+                    Ok(())
+                }
+            };
+            match self.replay(&timeline.chain(backup), point, &Scratch::new(scratch)?, &mut unseen) {
+                Ok(_) => done = Some(range.first),
+                Err(Failure(error, Some(part))) => {
+                    warnings.push(format!("changes may be missing: {error}"));
+                    self.timelines[0].remove(&part);
+                }
+                Err(Failure(error, None)) => return Err(error),
             }
         }
-        gaps
+        let gaps = self.timelines[0].gaps().into_iter().filter(|(after, before, _)| *after < to && from < *before);
+        warnings.extend(gaps.map(|(.., text)| text).chain(self.timelines[0].damage()));
+        Ok(warnings)
+    }
+
+    /// What the listing shows to be missing: gaps, cut files, and timelines without a backup.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let gaps = self.timelines.iter().flat_map(Timeline::gaps).map(|(.., text)| text);
+        gaps.chain(self.timelines.iter().flat_map(Timeline::damage))
+            .chain(self.without_backup().map(|it| it.1))
+            .collect()
+    }
+
+    /// The last time of each timeline that has only segments, and a sentence about it.
+    fn without_backup(&self) -> impl Iterator<Item = (Time, String)> {
+        self.timelines.iter().filter(|it| it.backups.is_empty()).filter_map(|timeline| {
+            let time = timeline.segments.last()?.time;
+            Some((time, format!("{} ran until {time}, but has no backup to restore it from", timeline.name)))
+        })
     }
 
     /// Reads every file, and returns what is wrong with each damaged one. The ranges then leave those out.
@@ -159,7 +177,7 @@ impl Archive {
     /// # Errors
     /// Those of the destination and of `scratch`.
     pub fn verify(&mut self, scratch: &Path) -> io::Result<Vec<String>> {
-        let mut problems = Vec::new();
+        let mut problems: Vec<String> = self.timelines.iter().flat_map(Timeline::damage).collect();
         for (at, timeline) in self.timelines.clone().iter().enumerate() {
             let backups = timeline.backups.iter().map(|it| self.fetch_backup(&timeline.name, it, scratch).err());
             let segments = self.fetch_segments(&timeline.name, &timeline.segments).map(Result::err);
@@ -187,7 +205,8 @@ impl Archive {
         let Some(found) = ranges.iter().find(|range| fits(range)) else { return Err(self.unreachable(point, &[])) };
         let (own, others): (Vec<_>, Vec<_>) = ranges.iter().partition(|range| range.timeline == found.timeline);
         let (first, last) = (own[0].first.1, own[own.len() - 1].last.1);
-        if others.iter().any(|other| fits(other) || (other.first.1 <= last && first <= other.last.1)) {
+        let has_successor = point == Point::Newest && self.without_backup().any(|(time, _)| time > first);
+        if has_successor || others.iter().any(|other| fits(other) || (other.first.1 <= last && first <= other.last.1)) {
             return Err(self.with_ranges("the archive has several timelines; choose one with --timeline".to_owned()));
         }
         self.select(&found.timeline)
@@ -197,6 +216,7 @@ impl Archive {
         for Range { timeline, first, last, .. } in self.ranges() {
             write!(text, "\n  {timeline}: revisions {} to {}, {} to {}", first.0, last.0, first.1, last.1).ok();
         }
+        text.extend(self.without_backup().map(|(_, line)| format!("\n  {line}")));
         io::Error::other(text)
     }
 
@@ -210,7 +230,15 @@ impl Archive {
         let ranges = self.ranges();
         let before = ranges.iter().map(|it| (order(it.last), it.last, &it.timeline)).filter(|it| it.0 < 0).max();
         let after = ranges.iter().map(|it| (order(it.first), it.first, &it.timeline)).filter(|it| it.0 > 0).min();
-        let gap = self.gaps().into_iter().find(|gap| before.is_some_and(|(_, last, _)| last.1 == gap.0));
+        let is_between = |at| before.map_or(at <= 0, |it| it.0 <= at) && after.is_none_or(|it| at <= it.0);
+        let cut = self.timelines.iter().flat_map(|timeline| timeline.cut.iter().zip(timeline.damage()));
+        let cut = cut.filter(|(part, _)| is_between(order((part.revision, part.time)))).map(|(_, text)| text);
+        let damage: Vec<String> = damage.iter().cloned().chain(cut).collect();
+        let gap = self
+            .timelines
+            .iter()
+            .flat_map(Timeline::gaps)
+            .find(|gap| before.is_some_and(|(_, last, _)| last.1 == gap.0));
         let mut text = match gap {
             _ if !damage.is_empty() => format!("{point} cannot be restored: {}", damage.join("; ")),
             Some((.., gap)) => format!("{point} cannot be restored: {gap}, where segments are missing"),
@@ -256,8 +284,13 @@ impl Archive {
         let (name, (mut file, path)) =
             (part.path(timeline), tempfile::NamedTempFile::new_in(scratch).map_err(failed)?.into_parts());
         self.destination.download(&name, &mut file)?;
-        let reason = |error| with_causes(&error).replace(&*path.to_string_lossy(), "it");
-        let header = backup::verify(&path).map_err(|error| damaged(&name, &reason(error)))?.header;
+        let header = match backup::verify(&path) {
+            Ok(summary) => summary.header,
+            Err(snapshot_file::Error::File { source, .. }) if source.raw_os_error().is_some() => {
+                return Err(failed(source));
+            }
+            Err(error) => return Err(damaged(&name, &with_causes(&error).replace(&*path.to_string_lossy(), "it"))),
+        };
         if (header.applied.map(|it| it.index + 1), header.revision) != (Some(part.end), part.revision) {
             return Err(damaged(&name, "it is not the backup that its name describes"));
         }

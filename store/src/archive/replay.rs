@@ -157,14 +157,15 @@ impl<'a, 'v> Replay<'a, 'v> {
     }
 }
 
-/// Reads `data` as a name, and as a segment with a valid checksum, which it replays. The first byte has the number of entries,
+/// Reads `data` as a name, as a URL, and as a segment with a valid checksum, which it replays. The first byte has the number of entries,
 /// and the second the point.
 #[cfg(any(test, fuzzing))]
 pub(crate) fn fuzz(data: &[u8]) {
     use super::catalog::Kind;
     for kind in [Kind::Backup, Kind::Segment] {
-        Part::parse(kind, &String::from_utf8_lossy(data), 0).map(|part| part.time.to_string());
+        Part::parse(kind, &String::from_utf8_lossy(data)).map(|part| part.time.to_string());
     }
+    drop(fairlead_destination::Destination::of_object(&String::from_utf8_lossy(data)));
     let [count, point, content @ ..] = data else { return };
     let backup = Part { first: 0, end: 1, time: Time(0), revision: 1, kind: Kind::Backup, bytes: 0 };
     let part = Part { first: 1, end: 1 + u64::from(*count), kind: Kind::Segment, ..backup };

@@ -30,7 +30,9 @@ struct Candidate {
 pub(super) async fn find(member: &Member) -> io::Result<(Timeline, Option<Part>)> {
     let (ctx, destination) = (&member.ctx, member.target.destination.clone());
     let epoch = ctx.members.request_epoch().filter(|_| ctx.members.cluster_version() >= version::STAMPS);
-    let epoch = epoch.ok_or_else(|| io::Error::other("the archive begins once every member has run this version"))?;
+    let epoch = epoch.ok_or_else(|| {
+        io::Error::other("the archive begins once every member runs this version; upgrade, start or remove the others")
+    })?;
     let name = format!("{TIMELINE_PREFIX}{epoch:016x}");
     let prefix = name.clone();
     let candidates = detached(move || {
@@ -59,13 +61,13 @@ pub(super) async fn find(member: &Member) -> io::Result<(Timeline, Option<Part>)
 }
 
 fn list_recent(destination: &Destination, name: String) -> io::Result<Timeline> {
-    let backups = catalog::list(destination, &name, Kind::Backup, "")?;
+    let backups = catalog::list(destination, &name, Kind::Backup, "")?.0;
     let after = backups.last().map(|backup| format!("{:016x}", backup.end)).unwrap_or_default();
-    let mut segments = catalog::list(destination, &name, Kind::Segment, &after)?;
+    let mut segments = catalog::list(destination, &name, Kind::Segment, &after)?.0;
     if segments.len() < 2 && !after.is_empty() {
-        segments = catalog::list(destination, &name, Kind::Segment, "")?;
+        segments = catalog::list(destination, &name, Kind::Segment, "")?.0;
     }
-    Ok(Timeline { name, backups, segments })
+    Ok(Timeline { name, backups, segments, cut: Vec::new() })
 }
 
 impl Candidate {

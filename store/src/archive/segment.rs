@@ -18,6 +18,9 @@ use crate::raft::{History, Lineage};
 
 const MAGIC: &[u8; 16] = b"fairlead-changes";
 
+/// All but the lineage and the entries.
+const FIXED_BYTES: usize = MAGIC.len() + 4 + 1 + 16 + 4 + 4;
+
 /// A segment ends with the entry that reaches this size.
 pub(super) const FULL_BYTES: usize = 16 << 20;
 
@@ -56,9 +59,14 @@ impl Segment {
         Segment::decode(&path, part, destination.get(&path, BYTES_MAX)?)
     }
 
+    /// The size of its file.
+    pub(super) fn bytes(&self) -> usize {
+        FIXED_BYTES + self.history.lineage.encode().len() + self.entries.iter().map(entry_bytes).sum::<usize>()
+    }
+
     pub(super) fn encode(&self, path: &str) -> Bytes {
         let lineage = self.history.lineage.encode();
-        let mut out = Vec::with_capacity(64 + lineage.len() + self.entries.iter().map(entry_bytes).sum::<usize>());
+        let mut out = Vec::with_capacity(self.bytes());
         out.put_slice(MAGIC);
         out.put_u32(formats::ARCHIVE);
         out.put_u8(self.is_exact.into());

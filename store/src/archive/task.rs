@@ -15,6 +15,7 @@ use super::backups::Backups;
 use super::metrics::Metrics;
 use super::writer::Writer;
 use crate::disk::Reserve;
+use crate::log::LogId;
 use crate::raft::Feed;
 use crate::rpc::Context;
 
@@ -25,7 +26,10 @@ const POLL: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(3);
 
 /// How long a stop waits for the last segment.
-const LAST_SEGMENT_MAX: Duration = Duration::from_secs(2);
+const LAST_SEGMENT_MAX: Duration = Duration::from_secs(6);
+
+/// Entries without a stamp that a follower sees in one term before it warns. One or two may precede the cluster version.
+const UNSTAMPED_MAX: usize = 3;
 
 /// A running archiver. Dropping it ends it.
 #[derive(Default)]
@@ -82,9 +86,7 @@ impl Archiver {
         let (metrics, interval) = (Metrics::register(ctx.metrics.registry())?, options.archive.interval);
         let Some(destination) = options.archive.destination.clone() else { return Ok(archiver) };
         metrics.interval.set(if interval.is_zero() { options.backup.interval } else { interval }.as_secs_f64());
-        if !interval.is_zero() {
-            feed.enable();
-        }
+        feed.enable(!interval.is_zero());
         let target = Target { destination, data_dir, reserve: ctx.disk.clone() };
         let (member, stopping) = (Member { ctx: ctx.clone(), feed, target, metrics }, archiver.stopping.clone());
         archiver.task.spawn_boxed(async move {
@@ -101,7 +103,7 @@ impl Archiver {
     pub(crate) async fn stop(mut self) {
         self.stopping.cancel();
         if tokio::time::timeout(LAST_SEGMENT_MAX, self.task.join_next()).await.is_err() {
-            tracing::warn!(target: "archive", "stopping before the last changes are archived; the next leader continues");
+            tracing::warn!(target: "archive", "the destination is too slow for the last changes; they are not in the archive until a member leads again");
         }
         self.task.shutdown().await;
     }
@@ -109,9 +111,16 @@ impl Archiver {
 
 impl Member {
     async fn hold_log(&self) {
+        let (mut unstamped, mut count) = (None::<LogId>, 0);
         loop {
             let reserve = self.target.reserve.clone();
-            self.feed.follow(crate::simulated::blocking(move || reserve.can_spare(0)).await.unwrap_or(false));
+            let has_room = crate::simulated::blocking(move || reserve.can_spare(0)).await.unwrap_or(false);
+            if let Some(id) = self.feed.follow(self.ctx.mvcc.revision(), has_room).filter(|id| Some(*id) != unstamped) {
+                count = if unstamped.replace(id).is_some_and(|last| last.term == id.term) { count + 1 } else { 1 };
+                if count == UNSTAMPED_MAX {
+                    tracing::warn!(target: "archive", term = id.term, "the leader archives no changes; give every member the same --archive-to and --archive-interval");
+                }
+            }
             tokio::time::sleep(2 * POLL).await;
         }
     }
@@ -141,11 +150,11 @@ impl Member {
         let term = self.feed.leading();
         let mut writer = match (kept.take().filter(|writer| writer.is_current(term)), term) {
             (Some(writer), _) => writer,
-            (None, Some(term)) => Writer::resume(self, term).await?,
+            (None, Some(term)) => Writer::resume(self, term, backups).await?,
             (None, None) => return Ok(()),
         };
         let is_last = is_stopping || term.is_none();
-        writer.step(self, backups, is_last).await?;
+        writer.step(self, backups, is_last).await.inspect_err(|_| backups.make_room(self, writer.timeline()))?;
         *kept = (!is_last).then_some(writer);
         Ok(())
     }

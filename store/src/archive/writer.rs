@@ -50,13 +50,26 @@ async fn position(member: &Member) -> io::Result<(u64, i64)> {
     simulated::blocking(move || feed.position()).await?
 }
 
+/// Whether the state has every write that was acknowledged before the call.
+async fn has_quorum(member: &Member) -> bool {
+    tokio::time::timeout(BARRIER_MAX, member.ctx.consensus.read_barrier()).await == Ok(Ok(()))
+}
+
 impl Writer {
-    pub(super) async fn resume(member: &Member, term: u64) -> io::Result<Writer> {
+    pub(super) async fn resume(member: &Member, term: u64, backups: &mut Backups) -> io::Result<Writer> {
+        let archived = member.feed.archived();
         let (timeline, head) = resume::find(member).await?;
+        if head.map_or(0, |head| head.end) < archived && (head.is_some() || !timeline.is_fork()) {
+            backups.report_loss(member, archived);
+        }
         let head = head.unwrap_or(nothing_before(position(member).await?));
-        member.feed.archived(head.end);
+        member.feed.keep_from(head.end);
         let (relist_at, stepped) = (Instant::now() + RELIST, Time::now());
         Ok(Writer { term, timeline, head, pending: Vec::new(), pending_bytes: 0, relist_at, uploaded: None, stepped })
+    }
+
+    pub(super) fn timeline(&self) -> &str {
+        &self.timeline.name
     }
 
     /// Whether it may go on without listing the archive again. `term` is the one that the member leads.
@@ -80,7 +93,7 @@ impl Writer {
             // Only after an upload, so that no backup is prepared for a destination that is down.
             if self.uploaded != uploaded && !is_last {
                 backups.report_gap(member, &self.timeline, self.head.end);
-                if backups.is_due(member, &self.timeline, Some(self.head.end)) {
+                if backups.is_due(member, &self.timeline, Some(self.head.end)) && has_quorum(member).await {
                     backups.begin(member, &self.timeline.name);
                 }
             }
@@ -91,9 +104,9 @@ impl Writer {
     }
 
     async fn step_without_changes(&mut self, member: &Member, backups: &mut Backups, is_last: bool) -> io::Result<()> {
-        if !is_last && backups.is_due(member, &self.timeline, None) {
-            // It shows the next leader whose timeline this is.
-            self.upload(member, nothing_before(position(member).await?), true).await?;
+        if !is_last && backups.is_due(member, &self.timeline, None) && has_quorum(member).await {
+            let marker = Part { revision: 0, ..nothing_before(position(member).await?) };
+            self.upload(member, marker, false).await?;
             backups.begin(member, &self.timeline.name);
         }
         Ok(())
@@ -102,8 +115,7 @@ impl Writer {
     /// Uploads a segment if it `is_due` or large enough. Returns `false` if entries were left for the next one.
     async fn upload_changes(&mut self, member: &Member, is_due: bool) -> io::Result<bool> {
         let began = Time::now();
-        let barrier = async { tokio::time::timeout(BARRIER_MAX, member.ctx.consensus.read_barrier()).await };
-        let is_current = is_due && barrier.await == Ok(Ok(()));
+        let is_current = is_due && has_quorum(member).await;
         let (applied, revision) = position(member).await?;
         if !self.read_log(member, applied).await? && self.pending.is_empty() {
             self.head = nothing_before((applied, revision));
@@ -116,7 +128,8 @@ impl Writer {
         let commands = self.pending.iter().filter(|entry| entry.payload.first() == Some(&VERSION));
         let newest = commands.map(|entry| Stamp::of(&entry.payload).map_or_else(Time::now, |it| it.time)).max();
         let time = newest.max((is_exact && is_current).then_some(began)).unwrap_or(self.head.time);
-        let revision = if is_exact { revision } else { self.head.revision };
+        let stamped = || self.pending.iter().filter_map(|entry| Stamp::of(&entry.payload)).map(|it| it.revision);
+        let revision = if is_exact { revision } else { stamped().fold(self.head.revision, i64::max) };
         self.upload(member, Part { first: self.head.end, end, time, revision, ..self.head }, is_exact).await?;
         Ok(is_exact)
     }
@@ -147,6 +160,7 @@ impl Writer {
         if is_first && planted::is(NamedBug::ArchiveSkipsEntry) {
             segment.entries.iter_mut().take(8).for_each(|entry| entry.payload = raft::seed::blank_entry());
         }
+        let part = Part { bytes: segment.bytes() as u64, ..part };
         let is_replaced = |it: &&Part| it.is_empty() && it.end == part.first && it.name() != part.name();
         let replaced: Vec<Part> = self.timeline.segments.iter().filter(is_replaced).copied().collect();
         let paths: Vec<String> = replaced.iter().map(|it| it.path(&self.timeline.name)).collect();
@@ -155,7 +169,7 @@ impl Writer {
         let (target, timeline) = (member.target.clone(), self.timeline.name.clone());
         let upload = detached(move || {
             if let Some(head) = idle_at {
-                let later = catalog::list(&target.destination, &timeline, Kind::Segment, &head.name())?;
+                let later = catalog::list(&target.destination, &timeline, Kind::Segment, &head.name())?.0;
                 if later.iter().any(|it| it.end > head.end) {
                     return Err(io::Error::other(format!("another leader has written to {timeline}")));
                 }
@@ -175,7 +189,7 @@ impl Writer {
         replaced.iter().for_each(|part| self.timeline.remove(part));
         self.timeline.insert(part);
         self.head = part;
-        member.feed.archived(part.end);
+        member.feed.set_archived(part.end);
         Ok(())
     }
 

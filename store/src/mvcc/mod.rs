@@ -82,6 +82,7 @@ pub(crate) use lost_values::LostValues;
 pub use metrics::Metrics;
 pub use range::{Ranged, Spliced};
 pub(crate) use rebuild::{has_history_after, inline_values, rebuild, rebuild_without};
+pub(crate) use revision::State;
 pub use revision::{Revision, revision_of};
 pub use size::Sizes;
 pub use store::{Config, Mvcc};

@@ -5,7 +5,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver as _;
@@ -13,8 +13,8 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use super::state_dir::StateDir;
 use super::types::{log_id, term_of};
 use super::{Lineage, Node, wire};
-use crate::apply::meta;
 use crate::apply::stamp::Stamp;
+use crate::apply::{decode_header, meta};
 use crate::archive::Time;
 use crate::log::{self, Entry, Log, LogId};
 use crate::member::version;
@@ -22,13 +22,22 @@ use crate::member::version;
 /// Shared by the archive, the appender and the log's retention.
 #[derive(Default)]
 pub(super) struct Archiving {
+    is_configured: AtomicBool,
+    /// Whether changes are archived, and not only backups.
     is_enabled: AtomicBool,
     lacks_room: AtomicBool,
-    /// The first entry that is not known to be archived.
+    /// The first entry that the archive may still need.
     next: AtomicU64,
+    /// The end of the newest segment that is known to have been uploaded, or 0.
+    archived: AtomicU64,
+    revision: AtomicI64,
 }
 
 impl Archiving {
+    pub(super) fn is_configured(&self) -> bool {
+        self.is_configured.load(Relaxed)
+    }
+
     /// The first entry that the log should keep.
     pub(super) fn needed_from(&self) -> Option<u64> {
         (self.is_enabled.load(Relaxed) && !self.lacks_room.load(Relaxed)).then(|| self.next.load(Relaxed))
@@ -36,12 +45,21 @@ impl Archiving {
 }
 
 impl Node {
+    fn stamps(&self) -> bool {
+        self.archiving.is_enabled.load(Relaxed) && self.cluster_version() >= version::STAMPS
+    }
+
     /// The entry as the leader appends it.
     pub(super) fn stamped(&self, entry: &Bytes) -> Bytes {
-        if !self.archiving.is_enabled.load(Relaxed) || self.cluster_version() < version::STAMPS {
+        if !self.stamps() {
             return entry.clone();
         }
-        Stamp { time: Time::now(), archived: self.archiving.next.load(Relaxed) }.add_to(entry)
+        Stamp {
+            time: Time::now(),
+            archived: self.archiving.archived.load(Relaxed),
+            revision: self.archiving.revision.load(Relaxed),
+        }
+        .add_to(entry)
     }
 }
 
@@ -69,23 +87,44 @@ pub(crate) struct Feed {
 }
 
 impl Feed {
-    /// Begins to stamp entries, and keeps the whole log until more is known.
-    pub(crate) fn enable(&self) {
-        self.archived(self.log.state().purged.map_or(0, |id| id.index + 1));
-        self.node.archiving.is_enabled.store(true, Relaxed);
+    /// With `has_changes`, begins to stamp entries and to keep them. Reads one entry.
+    pub(crate) fn enable(&self, has_changes: bool) {
+        let state = self.log.state();
+        self.keep_from(state.purged.map_or(0, |id| id.index + 1));
+        let last = state.last.and_then(|id| self.read(id.index, id.index + 1, 0).ok()?.pop());
+        self.set_archived(last.and_then(|entry| Stamp::of(&entry.payload)).map_or(0, |stamp| stamp.archived));
+        self.node.archiving.is_configured.store(true, Relaxed);
+        self.node.archiving.is_enabled.store(has_changes, Relaxed);
     }
 
     /// Lets the entries before `next` go.
-    pub(crate) fn archived(&self, next: u64) {
+    pub(crate) fn keep_from(&self, next: u64) {
         self.node.archiving.next.fetch_max(next, Relaxed);
     }
 
-    /// Reads the newest stamp. Unless the disk `has_room`, no entry is kept for the archive.
-    pub(crate) fn follow(&self, has_room: bool) {
+    pub(crate) fn set_archived(&self, end: u64) {
+        self.node.archiving.archived.fetch_max(end, Relaxed);
+        self.keep_from(end);
+    }
+
+    /// The end of the newest segment that any leader is known to have uploaded, or 0.
+    pub(crate) fn archived(&self) -> u64 {
+        self.node.archiving.archived.load(Relaxed)
+    }
+
+    /// Reads the newest entry's stamp, and returns the entry if it should have had one. Unless the disk `has_room`, no entry
+    /// is kept for the archive. `revision` goes into later stamps.
+    pub(crate) fn follow(&self, revision: i64, has_room: bool) -> Option<LogId> {
+        self.node.archiving.revision.store(revision, Relaxed);
         self.node.archiving.lacks_room.store(!has_room, Relaxed);
         let applied = self.node.applied();
-        let newest = self.log.read_cached(applied.saturating_sub(1), applied, usize::MAX).unwrap_or_default();
-        newest.iter().filter_map(|entry| Stamp::of(&entry.payload)).for_each(|stamp| self.archived(stamp.archived));
+        let mut newest = self.log.read_cached(applied.saturating_sub(1), applied, usize::MAX)?.pop()?;
+        if let Some(stamp) = Stamp::of(&newest.payload) {
+            self.set_archived(stamp.archived);
+            return None;
+        }
+        let (_, count) = decode_header(&mut newest.payload).ok()?;
+        (count > 0 && self.node.stamps() && self.leading().is_none()).then_some(newest.id)
     }
 
     /// The term that this member leads.

@@ -1,6 +1,7 @@
 //! Raises the cluster version: the leader does so to the lowest version that its members report, from version 3 on.
 //!
 //! A founder that has never started counts as version 3. It has no data yet, and is admitted only with at least that version.
+//! With an archive it counts as current: the archive needs that version, and must not wait for a machine that is down.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,11 +82,12 @@ async fn next_version(node: &Node, except: Option<u64>) -> Option<u32> {
     }
     // A member may have been stopped and replaced by an older binary since its last call.
     let versions = join_all(others.iter().map(|id| node.peers().probe(*id, node.timing().election))).await;
+    let unstarted = if node.archiving.is_configured() { version::CURRENT } else { version::OPERATIONS };
     // A new leader may not have applied the entry with which a member published itself.
-    if versions.contains(&None) && (least > version::OPERATIONS || !node.lead_barrier().await) {
+    if versions.contains(&None) && (least > unstarted || !node.lead_barrier().await) {
         return None;
     }
-    let silent = |id: u64| if has_started(id) { version::FIRST } else { version::OPERATIONS };
+    let silent = |id: u64| if has_started(id) { version::FIRST } else { unstarted };
     let versions = others.iter().zip(versions).map(|(id, reported)| reported.unwrap_or_else(|| silent(*id)));
     Some(versions.fold(version::CURRENT, u32::min)).filter(|common| *common >= least)
 }

@@ -93,7 +93,8 @@ async fn three_lost_disks_come_back_to_the_moment_before_a_delete() {
         assert_eq!(fs::read_dir(server.path(".")).unwrap().count(), 1, "only the data directory is left");
         server.flags += " --backup-interval=1s --archive-retention=1";
     }
-    start(&mut new, archive).await;
+    // The new timeline does not wait for the third machine.
+    start(&mut new[1..], archive).await;
     let root = new[2].login("root");
     assert_eq!(root.range(kv::prefix("/")).await.unwrap().kvs, before);
     assert_eq!(root.lease_time_to_live(lease, true).await.unwrap().keys, ["/app/leased"]);
@@ -108,6 +109,13 @@ async fn three_lost_disks_come_back_to_the_moment_before_a_delete() {
     assert!(snapshot(archive, "extract . newest.db").await.unwrap_err().contains("--timeline"));
     let again = snapshot(archive, &format!("extract . again.db --to-revision {newest} -w json")).await.unwrap();
     assert!(newest + serde_json::from_str::<Value>(&again).unwrap()["bump"].as_i64().unwrap() > revision);
+
+    for server in &mut new[1..] {
+        server.stop(Signal::KILL).await;
+    }
+    let successor = archive.join(ranges(archive).await[1]["timeline"].as_str().unwrap());
+    fs::remove_dir_all(successor.join("backups")).unwrap();
+    assert!(snapshot(archive, "extract . newest.db").await.unwrap_err().contains("has no backup"));
 }
 
 #[tokio::test]
@@ -152,6 +160,18 @@ async fn bad_points_and_damaged_files_name_the_nearest_point_and_change_nothing(
     fs::write(ranges(&archive).await[1]["backups"][0].as_str().unwrap(), "cut").unwrap();
     fs::write(path, intact).unwrap();
     assert!(snapshot(&archive, "extract . ../newest.db").await.unwrap().contains("has revision 4 "));
+
+    fs::write(path, changed).unwrap();
+    assert_eq!(snapshot(&archive, "changes .").await.unwrap().lines().count(), 1, "the change before the damage");
+    fs::write(of("-rev1.db").0, "").unwrap();
+    server.start(&fairlead()).await;
+    archived(&archive, 1, put(&server.client(), "/after-cut-backups").await).await;
+    server.stop(Signal::TERM).await;
+    snapshot(&archive, "extract . ../replaced.db").await.unwrap();
+    fs::remove_dir_all(&archive).unwrap();
+    server.start(&fairlead()).await;
+    archived(&archive, 1, 5).await;
+    assert!(server.log().contains("lacks changes that were archived"), "{}", server.log());
 }
 
 #[tokio::test]
@@ -208,6 +228,9 @@ async fn the_log_bridges_an_outage_up_to_its_limit_and_a_backup_closes_the_gap()
     let (client, large) = (server.client(), pb::TxnRequest { failure, ..Default::default() });
     for (mebibytes, gaps) in [(64, 0), (300, 1)] {
         point_at("/dev/null");
+        put(&client, "/first").await;
+        // A stamp's revision is up to 0.2 s old.
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         for _ in 0..mebibytes {
             client.txn(large.clone()).await.unwrap();
         }
@@ -218,7 +241,12 @@ async fn the_log_bridges_an_outage_up_to_its_limit_and_a_backup_closes_the_gap()
         archived(&real, 1 + gaps, revision).await;
         assert_eq!(Page::of(&server.url()).await.unwrap().sum("fairlead_archive_gaps_total"), gaps as f64);
     }
-    assert!(snapshot(&real, "extract . ../bridged.db --to-revision 2").await.is_ok());
+    assert!(snapshot(&real, "extract . ../bridged.db --to-revision 3").await.is_ok());
+    server.stop(Signal::KILL).await;
+    let is_named = |(path, content): (PathBuf, Vec<u8>)| {
+        content.len() >= 16 << 20 && path.to_str().unwrap().ends_with("-rev2.seg")
+    };
+    assert!(files(&real, &ranges(&real).await[0]).into_iter().any(is_named), "a full segment names its revision");
 }
 
 #[tokio::test]
@@ -237,14 +265,34 @@ async fn a_lone_backup_restores_the_revisions_of_its_history() {
     let error = snapshot(&directory, "restore piped.db --to-revision 2").await.unwrap_err();
     assert!(error.contains(&format!("the nearest point is revision {first}")), "{error}");
     for revision in [first, last - 1] {
-        let restored = Server::restored(&fairlead(), &file, &format!("--to-revision {revision}")).await;
+        let mut restored = Server::restored(&fairlead(), &file, &format!("--to-revision {revision}")).await;
         let old = pb::RangeRequest { revision, ..kv::prefix("/") };
         let now = restored.client().range(kv::prefix("/")).await.unwrap();
         assert_eq!(now.kvs, server.client().range(old).await.unwrap().kvs);
         assert!(now.header.unwrap().revision > last);
         let revoked = now.kvs.last().unwrap().lease;
         assert_eq!(restored.client().lease_time_to_live(revoked, false).await.unwrap().granted_ttl, 60);
+        restored.stop(Signal::KILL).await;
+        let again =
+            format!("restore {} --to-revision {revision} --replace --initial-cluster-token=again", file.display());
+        let printed = snapshot(&restored.path("."), &format!("{again} {}", restored.flags)).await.unwrap();
+        assert!(printed.contains("bumped the revision to 4000000000"), "{printed}");
     }
+}
+
+#[tokio::test]
+async fn a_follower_warns_of_a_leader_without_the_archive() {
+    let mut servers = Server::cluster(2);
+    servers[0].spawn(&fairlead());
+    start(&mut servers[1..], Path::new("archive")).await;
+    let without = servers[0].client().status().await.unwrap().header.unwrap().member_id;
+    let has_warned = eventually(async || {
+        // It fails once that member leads.
+        servers[1].client().move_leader(without).await.ok();
+        put(&servers[0].client(), "/k").await;
+        servers[1].log().contains("the leader archives no changes")
+    });
+    assert!(has_warned.await, "{}", servers[1].log());
 }
 
 pub(super) async fn backups_only(seen: &mut Seen) {

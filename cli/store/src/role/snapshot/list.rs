@@ -81,9 +81,9 @@ fn range_of_file(path: &Path, name: String, scratch: &Path) -> Result<Range> {
 }
 
 impl Listing {
-    /// Warns of the gaps.
+    /// Warns of what is missing.
     fn of(archive: &Archive, directory: &Destination) -> Listing {
-        source::warn(&archive.gaps().into_iter().map(|(.., text)| text).collect::<Vec<_>>());
+        source::warn(&archive.warnings());
         let root = directory.to_string();
         let ranges = archive.ranges().into_iter().map(|range| Range {
             timeline: Some(range.timeline),

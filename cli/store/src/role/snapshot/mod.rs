@@ -45,6 +45,8 @@ pub(crate) enum Command {
 
 impl Command {
     pub(crate) fn execute(&self, form: Form, out: &mut impl Write) -> anyhow::Result<()> {
+        #[cfg(feature = "failpoints")]
+        fairlead_store::planted::from_environment()?;
         match self {
             Command::Save(flags) => save::run(flags, out),
             Command::Status(flags) => status::run(flags, form, out),

@@ -162,14 +162,17 @@ fn config(flags: &Restore) -> Config {
 /// Writes a snapshot of the chosen point below `scratch`.
 fn extract(flags: &Restore, config: &Config, source: Source, scratch: &Path) -> Result<(PathBuf, Extracted)> {
     // The restore checks this too, but only after a replay that may be long.
+    let mut replaced = None;
     if flags.replace {
-        Location::new(&config.data_dir, config.wal_dir.as_deref()).open()?;
+        replaced = Location::new(&config.data_dir, config.wal_dir.as_deref()).open()?.flushed_revision();
     } else {
         ensure!(!config.data_dir.join("member").exists(), Error::Exists(config.data_dir.display().to_string()));
     }
     let path = scratch.join("point.db");
-    let extracted =
+    let mut extracted =
         source.extract(&flags.point, flags.skip_hash_check, scratch, &mut std::fs::File::create_new(&path)?)?;
+    // An earlier restore has bumped it, and the source need not know.
+    extracted.newest_revision = extracted.newest_revision.max(replaced.unwrap_or(0));
     Ok((path, extracted))
 }
 
@@ -180,7 +183,7 @@ fn bump(flags: &Restore, extracted: &Extracted) -> u64 {
     // It is no error: the other members may have been started already, and have begun their timeline.
     if extracted.revision.saturating_add_unsigned(flags.bump_revision) <= extracted.newest_revision {
         eprintln!(
-            "warning: the source has revisions up to {}, above the bumped one; restart any client that has seen them",
+            "warning: revisions up to {} have existed, above the bumped one; restart any client that has seen them before this restore",
             extracted.newest_revision
         );
     }

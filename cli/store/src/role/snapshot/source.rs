@@ -122,6 +122,7 @@ pub(super) fn backup(path: &Path, timeline: Option<&str>, skip_hash_check: bool,
 pub(super) fn archive(directory: &Destination, timeline: Option<&str>) -> Result<Archive> {
     let mut archive = Archive::open(directory.clone(), Some(super::report_progress))?;
     if archive.ranges().is_empty() {
+        warn(&archive.warnings());
         bail!(nothing_in(directory));
     }
     timeline.map_or(Ok(()), |name| archive.select(name))?;
@@ -129,9 +130,20 @@ pub(super) fn archive(directory: &Destination, timeline: Option<&str>) -> Result
 }
 
 pub(super) fn nothing_in(directory: &Destination) -> String {
-    format!(
-        "{directory} is neither a snapshot nor an archive with a backup; name one file, or the members' --archive-to"
-    )
+    let below = directory.directories().unwrap_or_default();
+    let advice = "name one snapshot, or the members' --archive-to";
+    if below == ["backups", "changes"] {
+        format!("{directory} is one timeline; name the directory above it, and choose it with --timeline")
+    } else if !below.is_empty() {
+        format!(
+            "{directory} has no archived backup; {advice}. Its directories include {:?}",
+            &below[..below.len().min(10)]
+        )
+    } else if directory.list("", "").is_ok_and(|files| files.is_empty()) {
+        format!("{directory} does not exist or is empty; {advice}")
+    } else {
+        format!("{directory} is a directory, and not an archive; {advice}")
+    }
 }
 
 pub(super) fn warn(warnings: &[String]) {
