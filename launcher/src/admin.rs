@@ -21,7 +21,7 @@ use crate::datastore::registration;
 use crate::error::{During as _, Error, Result, retry};
 use crate::objects::SERVER_LABEL;
 use crate::options::{SERVER_DIR, duration, read_token};
-use crate::rotation::Record;
+use crate::rotation::{HandoverKey, Record};
 use crate::secrets::Secrets;
 use crate::server::admin_client;
 use crate::state::{CLUSTER, DataDir, ServerState};
@@ -194,7 +194,10 @@ impl Rotation {
     }
 
     async fn run(&self, next: &Secrets) -> Result<()> {
-        self.record.propose(next, &self.secrets.token()).await?;
+        match next.token_secret == self.secrets.token_secret {
+            true => self.record.propose(next).await?,
+            false => self.record.propose_token(next, &HandoverKey::load_or_create(&self.data)?).await?,
+        }
         print("The rotation has begun. The servers complete it, also if this command is interrupted.");
         wait(&self.data, self.deadline, "the rotation goes on, see `fairlead secrets-encrypt status`").await?;
         print(format_args!("Done. Back up {} again.", self.data.file(CLUSTER).display()));
@@ -227,6 +230,7 @@ pub async fn run_admin(command: &AdminCommand) -> Result<()> {
             let (server, agent) = (chosen(Role::Server, new_token_file)?, chosen(Role::Agent, new_agent_token_file)?);
             let rotation = Rotation::prepare(waiting).await?;
             rotation.run(&rotation.secrets.with_new_tokens(server, agent)?).await?;
+            print("An archive now needs the new servers' token, so keep a copy away from these machines.");
             print(
                 "Each server has the current tokens in server-token and agent-token. Update the machines' configuration.",
             );

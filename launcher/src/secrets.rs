@@ -2,6 +2,7 @@
 
 use fairlead_pki::{Authority, DAY, Pair};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::hmac;
 use serde::{Deserialize, Serialize};
 
 use crate::clock::CLOCK_MIN;
@@ -102,9 +103,23 @@ pub(crate) fn random<const N: usize>() -> Result<[u8; N]> {
         .expose())
 }
 
-fn cipher(token: &Token) -> Result<LessSafeKey> {
-    let key = UnboundKey::new(&AES_256_GCM, token.derive("keys").as_ref());
-    Ok(LessSafeKey::new(key.map_err(|_| Error::permanent("cannot derive a key from the token"))?))
+fn cipher(key: &hmac::Tag) -> Option<LessSafeKey> {
+    UnboundKey::new(&AES_256_GCM, key.as_ref()).ok().map(LessSafeKey::new)
+}
+
+/// A random nonce, followed by the text under AES-256-GCM.
+pub(crate) fn seal(key: &hmac::Tag, mut text: Vec<u8>) -> Result<Vec<u8>> {
+    let nonce = random::<NONCE_LEN>()?;
+    cipher(key)
+        .and_then(|it| it.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut text).ok())
+        .ok_or_else(|| Error::permanent("cannot encrypt the cluster's keys"))?;
+    Ok([&nonce, &text[..]].concat())
+}
+
+pub(crate) fn open(key: &hmac::Tag, sealed: &[u8]) -> Option<Vec<u8>> {
+    let (nonce, text) = sealed.split_first_chunk::<NONCE_LEN>()?;
+    let mut text = text.to_vec();
+    Some(cipher(key)?.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), &mut text).ok()?.to_vec())
 }
 
 impl Secrets {
@@ -181,21 +196,14 @@ impl Secrets {
         Token::of_server(self.ca(), &self.token_secret)
     }
 
-    /// A random nonce, followed by the JSON under AES-256-GCM.
     pub(crate) fn encrypt(&self, token: &Token) -> Result<Vec<u8>> {
-        let (nonce, mut text) = (random::<NONCE_LEN>()?, serde_json::to_vec(self).during("encode the cluster's keys")?);
-        cipher(token)?
-            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut text)
-            .map_err(|_| Error::permanent("cannot encrypt the cluster's keys"))?;
-        Ok([&nonce, &text[..]].concat())
+        seal(&token.derive("keys"), serde_json::to_vec(self).during("encode the cluster's keys")?)
     }
 
     pub(crate) fn decrypt(encrypted: &[u8], token: &Token) -> Result<Secrets> {
         let rejected = || Error::permanent("the token does not decrypt the cluster's keys");
-        let (nonce, text) = encrypted.split_first_chunk::<NONCE_LEN>().ok_or_else(rejected)?;
-        let mut text = text.to_vec();
-        let text = cipher(token)?.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), &mut text);
-        serde_json::from_slice(text.map_err(|_| rejected())?).during("decode the cluster's keys")
+        let text = open(&token.derive("keys"), encrypted).ok_or_else(rejected)?;
+        serde_json::from_slice(&text).during("decode the cluster's keys")
     }
 }
 

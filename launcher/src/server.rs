@@ -18,7 +18,7 @@ use crate::error::{During as _, Error, Result, repeat, retry};
 use crate::flags::{self, Node};
 use crate::host::{APISERVER_PORT, LOOPBACK, https};
 use crate::options::{Part, ServerOptions};
-use crate::rotation::Keyring;
+use crate::rotation::{HandoverKey, Keyring};
 use crate::secrets::Secrets;
 use crate::setup::{self, check_address};
 use crate::state::{CLUSTER, DataDir, ServerState, Stage};
@@ -48,7 +48,8 @@ pub async fn run_server(
     }
     let data = DataDir::open(&options.data_dir, Role::Server)?;
     datastore::check_unbound(&data)?;
-    if datastore.is_none() && options.restore_keys.is_none() {
+    // A restore may replace a damaged file.
+    if datastore.is_none() && (options.restore.is_none() || data.read_json::<Secrets>(CLUSTER).is_ok()) {
         setup::check_embedded(&data)?;
     }
     let mut supervisor = Supervisor::new(data.file(crate::logs::COMPONENT_LOGS))?;
@@ -127,8 +128,9 @@ async fn serve(
         None => setup::load_or_create(data, options).await?,
     };
     archive::warnings(options, secrets)?.iter().for_each(|warning| tracing::warn!("{warning}"));
-    let admin = admin_client(data)?;
-    let keyring = Keyring { data, state, options, supervisor, admin: &admin, secrets: secrets.clone().into() };
+    let (admin, handover_key) = (admin_client(data)?, HandoverKey::load_or_create(data)?);
+    let keyring =
+        Keyring { data, state, options, supervisor, admin: &admin, handover_key, secrets: secrets.clone().into() };
     Certificates { data, secrets, state, options }.refresh_certificates()?;
     let own = Shared::of_server(options, &secrets.service_cidr);
     let node_flags = |shared: &Shared| {

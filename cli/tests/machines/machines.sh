@@ -7,7 +7,8 @@ readonly PATIENCE=180
 export IMAGE=localhost:1/web:1 TOKEN=''
 declare -a init=() profile=()
 ip link set lo up
-ip link add lan up type bridge
+# Without an address of its own a bridge takes that of a port, and a power cut would leave the others with a stale ARP entry.
+ip link add lan up address 02:00:00:00:00:fe type bridge
 ip address add 10.0.0.254/24 dev lan
 
 fail() {

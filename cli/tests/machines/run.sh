@@ -3,8 +3,8 @@
 #
 #     FAIRLEAD_BIN=PROGRAM run.sh [PART...]         FAIRLEAD_PACKAGE=FILE.deb run.sh [PART...]
 #
-# The parts are the scripts in parts/; all but `kubelet`, `fixture` and `s3` run by default. FAIRLEAD_KEEP=1 keeps their files and logs.
-# The part `upgrade` starts from the program in RELEASE_BIN, and `monitoring` installs MONITORING_MANIFEST if that is set.
+# The parts are the scripts in parts/; all but `kubelet`, `fixture`, `mixed` and `s3` run by default. FAIRLEAD_KEEP=1 keeps their files and logs.
+# The parts `upgrade` and `mixed` start from the program in RELEASE_BIN, and `monitoring` installs MONITORING_MANIFEST if that is set.
 # The part `logs` ships LOG_LINES lines to the OpenSearch that is installed in OPENSEARCH, or else to a mock.
 # Exit status: 0 if all passed, 77 if this machine cannot run them, otherwise 1.
 set -euo pipefail

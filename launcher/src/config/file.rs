@@ -186,6 +186,28 @@ fn flags(command: &Command, key: &str, values: &[String]) -> std::result::Result
     }
 }
 
+/// Rewrites Go's `--switch=true` and `--switch=false`, of which the last counts. Also returns the switches that are off.
+fn with_plain_switches(command: &Command, line: Vec<OsString>) -> Result<(Vec<OsString>, Vec<String>)> {
+    let (mut words, mut plain, mut off) = (line.into_iter(), Vec::<Vec<OsString>>::new(), Vec::new());
+    while let Some(word) = words.next() {
+        let flag = word.to_str().and_then(|it| it.strip_prefix("--")).unwrap_or_default().to_owned();
+        let (key, value) = flag.split_once('=').map_or((flag.as_str(), None), |(key, value)| (key, Some(value)));
+        match command.get_arguments().find(|it| it.get_long() == Some(key)).map(|it| it.get_action().takes_values()) {
+            Some(false) => {
+                let bare = vec![OsString::from(format!("--{key}"))];
+                plain.retain(|earlier| *earlier != bare);
+                match switch(&format!("--{key}"), &[value.unwrap_or("true").to_owned()]).map_err(Error::permanent)? {
+                    true => plain.push(bare),
+                    false => off.push(key.to_owned()),
+                }
+            }
+            Some(true) if value.is_none() => plain.push([word].into_iter().chain(words.next()).collect()),
+            _ => plain.push(vec![word]),
+        }
+    }
+    Ok((plain.concat(), off))
+}
+
 /// Whether a flag or a variable takes the place of a key.
 fn is_replaced(key: &str, given: &ArgMatches) -> bool {
     let is_given = |key: &str| given.value_source(&key.replace('-', "_")) == Some(ValueSource::CommandLine);
@@ -260,7 +282,7 @@ fn check_line(role: Role, line: &[OsString], check: CheckFlags) -> Result<Vec<St
 }
 
 /// Adds the settings of the configuration file to the command line of `fairlead server` or `fairlead agent`, program included.
-/// Any other command line, or a wrong one, is returned unchanged. Keys without effect are named on standard error.
+/// Any other command line, or a wrong one, gets none. Keys without effect are named on standard error.
 ///
 /// # Errors
 /// If a file cannot be read, or with all unknown keys, invalid values and wrong flags of the node agent.
@@ -282,8 +304,11 @@ pub fn with_checked_config_file(mut arguments: Vec<OsString>, check: CheckFlags)
         Some("agent") => Role::Agent,
         _ => return Ok(arguments),
     };
+    let (line, off) = with_plain_switches(&command(role), arguments.split_off(2))?;
+    arguments.extend(line);
     let Ok(given) = command(role).try_get_matches_from(&arguments[2..]) else { return Ok(arguments) };
-    let settings = Settings::load(given.get_one("config").cloned())?;
+    let mut settings = Settings::load(given.get_one("config").cloned())?;
+    settings.keys.retain(|key, _| !off.contains(key));
     let Outcome { flags, warnings, mut obstacles } = Outcome::of(&settings, role, &given);
     for warning in warnings {
         drop(writeln!(std::io::stderr(), "warning: {warning}"));
@@ -347,6 +372,26 @@ mod tests {
         ] {
             assert_eq!(added(line, main, drop_in).unwrap(), expected);
         }
+    }
+
+    #[test]
+    fn a_switch_takes_a_value_that_replaces_the_files() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "etcd-s3: true\netcd-s3-bucket: b").unwrap();
+        let start = format!("-c {}", file.path().display());
+        let parsed = |flags: &str| {
+            let all = with_config_file(format!("fairlead server {start} {flags}").split(' ').map(Into::into).collect());
+            all.map(|all| all[2..].join(" ".as_ref()).into_string().unwrap())
+        };
+        for (flags, expected) in [
+            ("--etcd-s3=true --secrets-encryption=1", " --etcd-s3 --secrets-encryption"),
+            ("--etcd-s3 --etcd-s3=false", ""),
+            ("--etcd-s3=false --etcd-s3", " --etcd-s3"),
+            ("--store-arg --etcd-s3=true --etcd-s3=false", " --store-arg --etcd-s3=true"),
+        ] {
+            assert_eq!(parsed(flags).unwrap(), format!("--etcd-s3-bucket=b {start}{expected}"));
+        }
+        assert_eq!(parsed("--etcd-s3=").unwrap_err().to_string(), "--etcd-s3 must be true or false");
     }
 
     #[test]

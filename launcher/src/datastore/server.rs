@@ -92,7 +92,7 @@ impl Start<'_> {
     }
 
     async fn claim(&self, secrets: &Secrets) -> Result<Content> {
-        self.datastore.claim(&claim_of(secrets), &[Record::keys_entry(secrets, &secrets.token())?], self.limit()).await
+        self.datastore.claim(&claim_of(secrets), &[Record::keys_entry(secrets)?], self.limit()).await
     }
 
     fn save(&self, mut state: ServerState, secrets: Secrets, is_founding: bool) -> Result<(ServerState, Secrets)> {

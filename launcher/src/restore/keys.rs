@@ -71,7 +71,7 @@ impl Held {
         let given = given.map(read_given).transpose()?;
         let present = match data.read_json::<Secrets>(CLUSTER) {
             // A damaged file is kept aside.
-            Err(_) if given.is_some() => None,
+            Err(_) if given.is_some() || matches!(token, Ok(Some(_))) => None,
             present => present?,
         };
         let newest = match (present.clone(), given) {
@@ -114,7 +114,7 @@ impl Held {
             None if record.is_empty() && later.own.is_empty() => Err(Error::permanent(format_args!(
                 "the backup holds no keys, so nothing was changed; name a copy of {CLUSTER} with --restore-keys"
             ))),
-            None => Err(mismatch("the token does not decrypt the backup's keys")),
+            None => Err(mismatch("the token does not decrypt the backup's keys (a rotation may have replaced it)")),
         }
     }
 }
@@ -181,7 +181,7 @@ impl Keys {
             None if tokens.iter().any(|secret| !secret.is_empty()) => {}
             None => {
                 return Err(mismatch(
-                    "the backup has no CA and no token of this cluster below the apiserver's --etcd-prefix",
+                    "the backup is from before this cluster was ready, or has no CA and no token of it below the apiserver's --etcd-prefix",
                 ));
             }
         }
@@ -214,7 +214,7 @@ mod tests {
     use crate::rotation::Record;
 
     fn sealed(secrets: &Secrets) -> Vec<u8> {
-        Record::keys_entry(secrets, &secrets.token()).unwrap().value.to_vec()
+        Record::keys_entry(secrets).unwrap().value.to_vec()
     }
 
     fn restore(data: &DataDir, held: Held, stored: &[Vec<u8>], later: &Later) -> Result<()> {
@@ -262,6 +262,18 @@ mod tests {
             }
             assert!(data.read_json::<Secrets>(CLUSTER).unwrap().as_ref() == expected.ok(), "{case}");
         }
+    }
+
+    #[test]
+    fn a_token_replaces_a_damaged_file_of_keys() {
+        let first = Secrets::generate("10.42.0.0/16".into(), "10.43.0.0/16".into()).unwrap();
+        let (secrets, temporary) = (first.with_new_encryption_key().unwrap(), tempfile::TempDir::new().unwrap());
+        let data = DataDir::open(temporary.path(), Role::Server).unwrap();
+        data.write(CLUSTER, "damaged").unwrap();
+        let held = Held::collect(&data, None, Ok(Some(secrets.token()))).unwrap();
+        restore(&data, held, &backup(&secrets), &Later::default()).unwrap();
+        assert!(data.read_json::<Secrets>(CLUSTER).unwrap() == Some(secrets));
+        assert_eq!(std::fs::read(data.file("cluster.json.old-1")).unwrap(), b"damaged");
     }
 
     #[test]

@@ -21,7 +21,7 @@ const JSON: &str = "--write-out=json";
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Point {
     /// With --restore: the moment to go back to, such as 2026-03-01T12:00:00Z [default: the newest].
-    #[arg(long, value_name = "TIME", requires = "restore")]
+    #[arg(long, value_name = "TIME", value_parser = time, requires = "restore")]
     to_time: Option<Timestamp>,
     /// With --restore: the revision to go back to.
     #[arg(long, value_name = "N", requires = "restore", conflicts_with = "to_time")]
@@ -29,6 +29,10 @@ pub(crate) struct Point {
     /// With --restore: the archive's timeline, if several have the point.
     #[arg(long, value_name = "ID", requires = "restore")]
     timeline: Option<String>,
+}
+
+fn time(text: &str) -> std::result::Result<Timestamp, &'static str> {
+    text.trim().parse().map_err(|_| "expected a date and time with Z or an offset, such as 2026-03-01T12:00:00Z")
 }
 
 impl Point {
@@ -146,19 +150,24 @@ impl<'a> Source<'a> {
         Ok(self.values(backup, &[rotation::KEYS.to_owned()]).await?.concat())
     }
 
-    async fn last_record(&self, from: &Path, timeline: Option<String>) -> Result<Vec<u8>> {
+    async fn record_at(&self, from: &Path, point: &Point) -> Result<Vec<u8>> {
         let scratch = private_directory(self.scratch.path())?;
-        self.record(&self.extract(from, &Point { timeline, ..Point::default() }, &scratch).await?.file).await
+        self.record(&self.extract(from, point, &scratch).await?.file).await
     }
 
     /// Damage after the chosen point must not prevent its restore.
     async fn readable_record(&self, range: &Range) -> Option<Vec<u8>> {
-        if let Ok(record) = self.last_record(self.location, range.timeline.clone()).await {
+        let newest = Point { timeline: range.timeline.clone(), ..Point::default() };
+        if let Ok(record) = self.record_at(self.location, &newest).await {
             return Some(record);
         }
         let advice = "if keys were rotated after the chosen point, restore again with --restore-keys";
         tracing::warn!(timeline = range.timeline, "cannot read the keys at the end of a timeline; {advice}");
-        self.last_record(range.backups.last()?, None).await.ok()
+        let before_gap = Point { to_revision: Some(range.last_revision.unsigned_abs()), ..newest };
+        match self.record_at(self.location, &before_gap).await {
+            Ok(record) => Some(record),
+            Err(_) => self.record_at(range.backups.last()?, &Point::default()).await.ok(),
+        }
     }
 
     /// The sealed keys from after `backup`, so that a restore undoes no rotation.

@@ -11,9 +11,10 @@ use fairlead_client::typed::Api;
 use fairlead_typed::core_v1::ConfigMap;
 use tokio::time::sleep;
 
+use super::HandoverKey;
 use super::record::{Acknowledgement, Record};
 use crate::certificates::Certificates;
-use crate::error::{During as _, Result, repeat, retry};
+use crate::error::{During as _, Error, Result, repeat, retry};
 use crate::host::{APISERVER_PORT, https};
 use crate::options::ServerOptions;
 use crate::secrets::{Ca, Secrets};
@@ -34,6 +35,7 @@ pub(crate) struct Keyring<'a> {
     pub(crate) options: &'a ServerOptions,
     pub(crate) supervisor: &'a Supervisor,
     pub(crate) admin: &'a Client,
+    pub(crate) handover_key: HandoverKey,
     /// The content of `cluster.json`.
     pub(crate) secrets: RefCell<Secrets>,
 }
@@ -83,15 +85,40 @@ impl Keyring<'_> {
         Ok(())
     }
 
+    fn acknowledgement(&self) -> Acknowledgement {
+        Acknowledgement {
+            generation: self.secrets.borrow().generation,
+            wants_encryption: self.options.secrets_encryption,
+            handover_key: Some(self.handover_key.public.clone()),
+        }
+    }
+
+    /// Decrypts the store's keys. If their token was not handed to this server, it asks the others, and the error is transient.
+    async fn receive(&self, record: &Record) -> Result<Secrets> {
+        let (own, handover) = (self.current(), record.handover());
+        if let Some(token) = handover.as_ref().and_then(|it| it.open(&own, &self.handover_key)) {
+            return record.secrets(&token);
+        }
+        let stored = key_files::decrypt(self.data, &own, &|token| record.secrets(token));
+        if stored.is_ok() || handover.is_none_or(|it| it.is_for(&self.handover_key.public)) {
+            return stored;
+        }
+        if record.acknowledgement(record.own_id) != Some(self.acknowledgement()) {
+            record.acknowledge(self.acknowledgement()).await?;
+        }
+        Err(Error::transient("the servers' token was rotated; start a server that has it, or copy its server-token"))
+    }
+
     /// Adopts the store's keys if they are newer, before the apiserver starts.
     pub(crate) async fn catch_up(&self) -> Result<Secrets> {
         let own = self.current();
         let client = Record::connect(self.state, &own)?;
-        let record =
-            retry("a majority of the store's members", Duration::MAX, async || Record::read(&client, self.state).await)
-                .await?;
-        if record.generation() > own.generation {
-            self.adopt(key_files::decrypt(self.data, &own, &|token| record.secrets(token))?)?;
+        let newer = retry("the cluster's keys in the store", Duration::MAX, async || {
+            let record = Record::read(&client, self.state).await?;
+            if record.generation() > own.generation { self.receive(&record).await.map(Some) } else { Ok(None) }
+        });
+        if let Some(new) = newer.await? {
+            self.adopt(new)?;
         }
         self.refresh()?;
         Ok(self.current())
@@ -116,21 +143,20 @@ impl Keyring<'_> {
     /// `applied` is what the components use.
     async fn step(&self, record: &Record, applied: &Secrets) -> Result<()> {
         let own = self.current();
-        let acknowledgement =
-            Acknowledgement { generation: own.generation, wants_encryption: self.options.secrets_encryption };
         if own.generation != applied.generation {
             Ok(())
         } else if record.generation() > own.generation {
-            let new = record.secrets(&own.token())?;
+            let new = self.receive(record).await?;
             let retires_cas = own.ca_rotation.is_some() && new.ca_rotation.is_none();
             if retires_cas && !hand_over_leadership(record).await? { Ok(()) } else { self.adopt(new) }
         } else if record.generation() < own.generation || !record.has_keys() {
             // The store is new, or an older backup. With the keys in it, a restore needs only the token.
-            record.propose(&own, &own.token()).await
-        } else if record.acknowledgement(record.own_id) != Some(acknowledgement) {
+            record.propose(&own).await
+        } else if record.acknowledgement(record.own_id) != Some(self.acknowledgement()) {
             objects::update(self.admin, &own, &https(self.state.address, APISERVER_PORT)).await?;
-            record.acknowledge(acknowledgement).await
+            record.acknowledge(self.acknowledgement()).await
         } else {
+            record.complete_handover(&own).await?;
             self.lead(record, &own).await
         }
     }
@@ -163,7 +189,7 @@ impl Keyring<'_> {
         }
         let next = if enables { Some(secrets.with_new_encryption_key()?) } else { secrets.next_step() };
         match next {
-            Some(next) => record.propose(&next, &secrets.token()).await,
+            Some(next) => record.propose(&next).await,
             None => self.clean(record, secrets).await,
         }
     }

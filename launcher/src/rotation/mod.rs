@@ -9,12 +9,14 @@
 //! Each generation works beside the one before, and follows only when every server has that one. So a rotation can stop anywhere, for
 //! any time, and goes on by itself. It does not cover the key of ServiceAccount tokens.
 
+mod handover;
 mod keyring;
 mod plan;
 mod record;
 #[cfg(test)]
 mod rotation_test;
 
+pub(crate) use handover::HandoverKey;
 pub(crate) use keyring::{Keyring, save};
 pub(crate) use plan::{CaRotation, History};
 pub(crate) use record::{KEYS, Record};

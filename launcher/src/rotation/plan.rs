@@ -106,8 +106,8 @@ impl Secrets {
             next.history.chain.truncate(CHAIN_MAX);
             return Some(next);
         }
-        // The generation with a new token is stored under the old token, so another one must replace it.
-        let is_under_old_token = self.generation > 0 && self.generation == self.history.server_token_since;
-        (next.encryption.activate() || is_under_old_token).then_some(next)
+        // One more generation ends the hand-over of a new token, which 0.3.0 has even stored under the old one.
+        let has_new_token = self.generation > 0 && self.generation == self.history.server_token_since;
+        (next.encryption.activate() || has_new_token).then_some(next)
     }
 }

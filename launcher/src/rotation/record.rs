@@ -4,6 +4,7 @@ use fairlead_client::etcd::pb::request_op::Request;
 use fairlead_client::etcd::{Client, kv, mvccpb, pb};
 use serde::{Deserialize, Serialize};
 
+use super::handover::{Handover, HandoverKey};
 use crate::datastore::{if_unchanged, registration};
 use crate::error::{During as _, Error, Result};
 use crate::membership;
@@ -12,17 +13,22 @@ use crate::state::ServerState;
 use crate::token::Token;
 
 const PREFIX: &str = "/fairlead/";
-/// The generation as 8 bytes, big-endian, and the keys under the token of the generation before. Up to 0.3.0 it was absent for generation 0.
+/// The generation as 8 bytes, big-endian, and the keys under their token. 0.3.0 used the token of the generation before, and
+/// left out generation 0.
 pub(crate) const KEYS: &str = "/fairlead/keys";
+/// The [`Handover`] of the last new token.
+const HANDOVER: &str = "/fairlead/handover";
 /// The generation after which the store was last cleared of what older keys protect, as 8 bytes.
 const CLEANED: &str = "/fairlead/cleaned";
 
 /// What a server reports about itself.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Acknowledgement {
     /// The generation that its components use.
     pub(crate) generation: u64,
     pub(crate) wants_encryption: bool,
+    /// The public half of its [`HandoverKey`]. 0.3.0 has none.
+    pub(crate) handover_key: Option<String>,
 }
 
 fn server_key(id: u64) -> String {
@@ -31,6 +37,10 @@ fn server_key(id: u64) -> String {
 
 fn encrypted_keys(entry: Option<&mvccpb::KeyValue>) -> &[u8] {
     entry.and_then(|entry| entry.value.get(size_of::<u64>()..)).unwrap_or_default()
+}
+
+fn handover_entry(secrets: &Secrets, recipients: Vec<String>) -> Result<pb::PutRequest> {
+    Ok(kv::put(HANDOVER, serde_json::to_vec(&Handover::new(secrets, recipients)?).during("encode the new token")?))
 }
 
 pub(crate) struct Server {
@@ -79,9 +89,9 @@ impl Record {
         Ok(Record { client: client.clone(), own_id, servers, entries: response.kvs })
     }
 
-    /// The entry that stores `secrets` under `token`.
-    pub(crate) fn keys_entry(secrets: &Secrets, token: &Token) -> Result<pb::PutRequest> {
-        Ok(kv::put(KEYS, [&secrets.generation.to_be_bytes()[..], &secrets.encrypt(token)?].concat()))
+    /// The entry that stores `secrets`.
+    pub(crate) fn keys_entry(secrets: &Secrets) -> Result<pb::PutRequest> {
+        Ok(kv::put(KEYS, [&secrets.generation.to_be_bytes()[..], &secrets.encrypt(&secrets.token())?].concat()))
     }
 
     /// The encrypted keys, for a server that has none yet. Empty if the store has none either.
@@ -150,25 +160,54 @@ impl Record {
         self.client.put(kv::put(server_key(self.own_id), value)).await.map(drop).during("acknowledge the keys")
     }
 
-    /// Stores `next` under `token`.
-    pub(crate) async fn propose(&self, next: &Secrets, token: &Token) -> Result<()> {
-        self.put_unless_changed(Record::keys_entry(next, token)?).await
+    /// Stores keys whose token the other servers have.
+    pub(crate) async fn propose(&self, next: &Secrets) -> Result<()> {
+        self.put_unless_changed(vec![Record::keys_entry(next)?]).await
+    }
+
+    /// Stores keys with a new token. The `own` key is on disk, so this server gets the token even if its acknowledgement is stale.
+    pub(crate) async fn propose_token(&self, next: &Secrets, own: &HandoverKey) -> Result<()> {
+        let outdated = self.names(|id| self.recipient(id).is_none());
+        if !outdated.is_empty() {
+            return Err(Error::permanent(format_args!(
+                "nothing was changed, because 0.3.0 cannot receive the new token; upgrade and start the servers {}",
+                outdated.join(", ")
+            )));
+        }
+        let recipients = self.recipients().chain([own.public.clone()]).collect();
+        self.put_unless_changed(vec![Record::keys_entry(next)?, handover_entry(next, recipients)?]).await
+    }
+
+    fn recipient(&self, id: u64) -> Option<String> {
+        self.acknowledgement(id)?.handover_key
+    }
+
+    fn recipients(&self) -> impl Iterator<Item = String> {
+        self.servers.iter().filter_map(|server| self.recipient(server.id))
+    }
+
+    /// That of the current generation.
+    pub(super) fn handover(&self) -> Option<Handover> {
+        let stored: Handover = serde_json::from_slice(&self.entry(HANDOVER)?.value).ok()?;
+        (stored.generation == self.generation()).then_some(stored)
+    }
+
+    /// Hands the token of `current` also to a server that was joining when it was rotated, or has lost its key.
+    pub(super) async fn complete_handover(&self, current: &Secrets) -> Result<()> {
+        if self.handover().is_none_or(|handover| self.recipients().all(|it| handover.is_for(&it))) {
+            return Ok(());
+        }
+        self.put_unless_changed(vec![handover_entry(current, self.recipients().collect())?]).await
     }
 
     pub(crate) async fn mark_cleaned(&self) -> Result<()> {
-        self.put_unless_changed(kv::put(CLEANED, self.generation().to_be_bytes().to_vec())).await
+        self.put_unless_changed(vec![kv::put(CLEANED, self.generation().to_be_bytes().to_vec())]).await
     }
 
-    async fn put_unless_changed(&self, put: pb::PutRequest) -> Result<()> {
-        let operation = format!("write {} to the store", put.key.escape_ascii());
+    async fn put_unless_changed(&self, puts: Vec<pb::PutRequest>) -> Result<()> {
         let revision = self.entry(KEYS).map_or(0, |entry| entry.mod_revision);
-        match self
-            .client
-            .txn(if_unchanged(KEYS, revision, vec![Request::RequestPut(put)]))
-            .await
-            .during(operation)?
-            .succeeded
-        {
+        let request = if_unchanged(KEYS, revision, puts.into_iter().map(Request::RequestPut).collect());
+        match self.client.txn(request).await.during("write the state of the keys to the store")?.succeeded {
             true => Ok(()),
             false => Err(Error::transient("another rotation has just changed the keys")),
         }

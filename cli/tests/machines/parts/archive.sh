@@ -37,11 +37,19 @@ step 'a second restore keeps the CAs of the timeline in between'
 on 1 'fairlead certificate rotate-ca' &>>commands.log
 cp n1$DATA/{admin.kubeconfig,cluster.json} .
 stop 1
+cp -a archive gap
 rejects 1 'fairlead server --restore archive' --timeline
 restore archive --to-revision "$second"
 cmp {n1$DATA/,}cluster.json
 prints 1 'kubectl get secrets -o name' 'secret/first secret/second'
 stop 1
+
+step 'also with a gap after the rotation, and a damaged cluster.json'
+rm "$(printf '%s\n' gap/*/changes/* | grep -v "$old" | tail -n 2 | head -n 1)"
+echo damaged >n1$DATA/cluster.json
+on 1 "fairlead server --restore gap --to-revision $second" &>restore.log
+grep -q 'cannot read the keys at the end of a timeline' restore.log
+cmp {n1$DATA/,}cluster.json
 
 step 'damage after the point'
 segment=$(grep -la /registry/secrets/default/third "damaged/$old"/changes/*)

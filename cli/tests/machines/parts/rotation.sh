@@ -41,9 +41,14 @@ on 1 'fairlead certificate rotate-ca' &>>commands.log
 rejects 1 'fairlead certificate rotate-ca --finish' 'the nodes n4 are not ready'
 on 1 'fairlead certificate rotate-ca --finish --force' &>>commands.log
 
-step 'new tokens, and an agent that has missed all of it'
+step 'new tokens, a server that returns without its key for them, and an agent that has missed all of it'
 cp n1$DATA/server-token former-token
-on 2 "$(manual secrets-and-keys.md 'token rotate')" &>>commands.log
+stop 3
+rm n3$DATA/pki/handover.key
+rejects 2 "$(manual secrets-and-keys.md 'token rotate') --timeout 5s" 'the rotation goes on'
+start_node 3 "$(manual cluster.md "$JOIN")" --disable=servicelb
+logs 3 'the server is ready'
+eventually prints 2 "$STATUS" "$ENCRYPTED"
 boot 4
 rejects 4 "$JOIN https://10.0.0.1:6443 --data-dir other --token-file former-token" 'rejects the token'
 rejects 4 "$JOIN https://10.0.0.1:6443 --data-dir other --token not-the-chosen-token" 'has another token for servers'

@@ -103,6 +103,11 @@ changes_nothing "${RESTORE/--token-file server-token/--token not-the-token-of-th
 changes_nothing "${RESTORE/server-token/first-token}" 'rotated after that point'
 changes_nothing "NOTIFY_SOCKET=/absent $RESTORE" 'cannot run in a systemd service'
 
+step 'the old token does not open the generation that has replaced it'
+handed=$(operator "fairlead snapshot changes $ARCHIVE --prefix /fairlead/handover" | awk 'NR == 1 { print $2 }')
+operator "fairlead snapshot extract $ARCHIVE handed.db --to-revision $handed" &>>commands.log
+changes_nothing 'fairlead server --etcd-s3=false --restore handed.db --token-file first-token' 'does not decrypt'
+
 step "back to $MOMENT, with the command pasted twice"
 for _ in 1 2; do on 1 "$RESTORE" &>>commands.log; done
 sha256sum --quiet --check keys.sum
