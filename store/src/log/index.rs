@@ -170,6 +170,13 @@ impl Table {
         self.segments.iter().map(|segment| self.bytes_of(segment)).sum()
     }
 
+    /// About how many bytes of records there are from the entry at `index` on.
+    pub(super) fn bytes_from(&self, index: u64) -> u64 {
+        let Some(span) = self.locate(index) else { return 0 };
+        let from = self.segments.iter().filter(|segment| segment.number >= span.segment.number);
+        from.map(|segment| self.bytes_of(segment)).sum::<u64>().saturating_sub(span.offset.unwrap_or(0))
+    }
+
     /// The lowest index in the newest segments that together hold no more than `bytes_max`; of the one being written alone
     /// where that holds more. `None`: no entry is in them.
     pub(super) fn first_within(&self, bytes_max: u64) -> Option<u64> {

@@ -297,6 +297,11 @@ impl Log {
         (first > tail.first_index()).then(|| first - 1)
     }
 
+    /// About how many bytes the entries from `index` on take on disk.
+    pub(crate) fn bytes_from(&self, index: u64) -> u64 {
+        self.inner.shared.lock().table.bytes_from(index)
+    }
+
     /// All entries go and the log stands at `purged`, as if it had been purged up to it. Returns when that is durable.
     ///
     /// # Errors

@@ -78,11 +78,13 @@ impl Retention {
         }
     }
 
-    /// The part of `surplus` that is archived; all of it once the archive has a gap anyway, or the log is far too long.
+    /// The part of `surplus` that is archived; all of it once the archive has a gap anyway, or is far behind.
     fn archived(&self, node: &Node, surplus: Option<u64>, reach: Reach) -> Option<u64> {
-        let fits = || self.log.excess(self.bytes_max.saturating_mul(ARCHIVE_FACTOR), self.bytes_max / KEPT).is_none();
+        let fits = |needed| self.log.bytes_from(needed) <= self.bytes_max.saturating_mul(ARCHIVE_FACTOR);
         match node.archiving.needed_from() {
-            Some(needed) if Some(needed) > reach.purged && Some(needed) <= surplus && fits() => needed.checked_sub(1),
+            Some(needed) if Some(needed) > reach.purged && Some(needed) <= surplus && fits(needed) => {
+                needed.checked_sub(1)
+            }
             _ => surplus,
         }
     }

@@ -19,6 +19,9 @@ use crate::mvcc::{self, LostValues, Mvcc};
 use crate::raft::offline::{Content, content};
 use crate::{member, watch};
 
+/// Far less than a member's, so that memory does not grow with the keys that are replayed.
+const HEADER_CACHE_BYTES: usize = 4 << 20;
+
 /// What a replay has done.
 #[derive(Default)]
 pub(super) struct Replayed {
@@ -30,7 +33,8 @@ pub(super) struct Replayed {
 }
 
 pub(crate) fn offline_applier(engine: &Arc<dyn Engine>) -> io::Result<(Mvcc, Applier)> {
-    let (mvcc, writer) = Mvcc::open(Arc::clone(engine), mvcc::Config::default()).map_err(failed)?;
+    let config = mvcc::Config { header_cache_bytes_max: HEADER_CACHE_BYTES, ..mvcc::Config::default() };
+    let (mvcc, writer) = Mvcc::open(Arc::clone(engine), config).map_err(failed)?;
     let tables = Tables::load(&**engine, Lessor::default()).map_err(failed)?;
     let hub = watch::Hub::new(Arc::new(mvcc.clone()), watch::Config::default(), rand::rngs::StdRng::seed_from_u64(0));
     let metrics = Metrics::new(prometheus::Registry::new()).map_err(failed)?;

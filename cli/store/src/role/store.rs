@@ -7,7 +7,7 @@
 //! Exit status: 0 after `--help` and `--version`, 2 for a wrong command line, 1 for a wrong setting or a failure,
 //! 143 or 130 after a signal. Under systemd it is 0 after a signal, because a unit written for etcd counts 143 as a failure.
 
-mod allocator;
+pub(super) mod allocator;
 mod bootstrap;
 mod memory_lock;
 

@@ -45,6 +45,7 @@ pub(crate) enum Command {
 
 impl Command {
     pub(crate) fn execute(&self, form: Form, out: &mut impl Write) -> anyhow::Result<()> {
+        super::store::allocator::limit_page_reclaim();
         #[cfg(feature = "failpoints")]
         fairlead_store::planted::from_environment()?;
         match self {

@@ -10,7 +10,7 @@ use std::ffi::c_long;
 const RECLAIMED_PAGES_MAX: c_long = 4;
 
 /// Keeps freed memory available to all threads.
-pub(super) fn limit_page_reclaim() {
+pub(crate) fn limit_page_reclaim() {
     mimalloc::option_set(mimalloc::sys::mi_option_page_max_reclaim, RECLAIMED_PAGES_MAX);
 }
 
