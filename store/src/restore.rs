@@ -15,7 +15,7 @@ use bytes::Bytes;
 use crate::apply::{meta, requests};
 use crate::config::Config;
 use crate::data_dir::{self, DataDir};
-use crate::engine::{self, Batch, Engine, Family, schema};
+use crate::engine::{self, Batch, Engine, Family, rocks, schema};
 use crate::log::{self, Log, LogId, RealDisk};
 use crate::member::version;
 use crate::migration::{self, Digest, Progress};
@@ -73,6 +73,16 @@ const UNFINISHED_CHANGES: [&[u8]; 2] = [meta::DOWNGRADE, meta::MEMBER_CHANGE];
 
 /// The keys of `Family::Meta`, as [from, to), for the members that the old cluster had removed.
 const REMOVED_IDS: (&[u8], &[u8]) = (b"removed/", b"removed0");
+
+/// A restore reads little twice, and would only fill a member's cache.
+const BLOCK_CACHE_BYTES: usize = 8 << 20;
+
+/// Like [`rocks_engine`](crate::rocks_engine), with the small cache that a restore needs.
+#[must_use]
+pub fn engine() -> OpenEngine {
+    let config = rocks::Config { block_cache_bytes: BLOCK_CACHE_BYTES, ..rocks::Config::default() };
+    Arc::new(move |folder| Ok(Arc::new(rocks::RocksEngine::open(folder, &config)?)))
+}
 
 /// The form of a verified file.
 enum Form {

@@ -11,13 +11,9 @@ use tempfile::{NamedTempFile, TempDir};
 use super::point::Visit;
 use super::{Change, Extracted, Point};
 use crate::engine::Engine;
-use crate::engine::rocks::{self, RocksEngine};
 use crate::migration::{self, Digest, Progress};
 use crate::recovery::failed;
-use crate::{backup, raft};
-
-/// Of a scratch state, which is read about once.
-const BLOCK_CACHE_BYTES: usize = 16 << 20;
+use crate::{backup, raft, restore};
 
 /// An empty state that is deleted when this is dropped.
 pub(super) struct Scratch {
@@ -28,9 +24,10 @@ pub(super) struct Scratch {
 impl Scratch {
     pub(super) fn new(parent: &Path) -> io::Result<Scratch> {
         let directory = tempfile::tempdir_in(parent)?;
-        let config = rocks::Config { block_cache_bytes: BLOCK_CACHE_BYTES, ..rocks::Config::default() };
-        let open: raft::OpenEngine = Arc::new(move |folder| Ok(Arc::new(RocksEngine::open(folder, &config)?)));
-        Ok(Scratch { engine: raft::open_state(&directory.path().join("state"), open).map_err(failed)?, directory })
+        Ok(Scratch {
+            engine: raft::open_state(&directory.path().join("state"), restore::engine()).map_err(failed)?,
+            directory,
+        })
     }
 
     pub(super) fn path(&self) -> &Path {

@@ -10,8 +10,7 @@ use super::set_aside::{move_entries, unix_millis};
 use super::{Stopped, failed};
 use crate::config::Config;
 use crate::data_dir::{self, identity, is_present, log_dir};
-use crate::restore::{Options, restore_with};
-use crate::rocks_engine;
+use crate::restore::{self, Options, restore_with};
 use crate::snapshot_file::Summary;
 
 impl Stopped {
@@ -32,7 +31,7 @@ impl Stopped {
         let staged_log = wal_dir.map(|it| it.join(format!("log.new-{now}")));
         let had_wal_dir = wal_dir.is_some_and(is_present);
         let config = Config { data_dir: staged.clone(), wal_dir: inner_log.or(staged_log.clone()), ..config.clone() };
-        let summary = restore_with(backup, &config, rocks_engine(), options).map_err(failed)?;
+        let summary = restore_with(backup, &config, restore::engine(), options).map_err(failed)?;
 
         let mut moved = Vec::new();
         if let Some((wal_dir, staged_log)) = wal_dir.zip(staged_log.as_deref()) {

@@ -11,8 +11,7 @@ use fairlead_store::archive::{Extracted, Point};
 use fairlead_store::config::{Config, InitialCluster, Invalid, Url};
 use fairlead_store::data_dir::initial_ids;
 use fairlead_store::recovery::{directory_flags, quoted};
-use fairlead_store::restore::{Error, Options, restore_with};
-use fairlead_store::rocks_engine;
+use fairlead_store::restore::{self, Error, Options, restore_with};
 use fairlead_store::snapshot_file::Summary;
 use serde_json::json;
 
@@ -201,7 +200,7 @@ fn same_point(point: Point, extracted: &Extracted) -> String {
 
 fn restore(flags: &Restore, file: &Path, config: &Config, options: Options) -> Result<Summary> {
     if !flags.replace {
-        return Ok(restore_with(file, config, rocks_engine(), options)?);
+        return Ok(restore_with(file, config, restore::engine(), options)?);
     }
     let location = Location::new(&config.data_dir, config.wal_dir.as_deref());
     let stopped = location.open()?;
