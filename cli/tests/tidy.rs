@@ -215,7 +215,10 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("dashboard", &["api", "typed", "streams", "client", "explain", "inspect", "log-query", "federation-api"]),
     ("assembly", &[]),
     ("bench-common", &["typed", "client", "assembly"]),
-    ("launcher", &["api", "typed", "tls", "pki", "client", "harness", "logs", "net", "nodeagent", "assembly"]),
+    (
+        "launcher",
+        &["api", "typed", "tls", "pki", "client", "harness", "logs", "net", "nodeagent", "assembly", "federation-api"],
+    ),
     ("cluster-bench", &["federation-api", "federation", "api", "typed", "client", "assembly", "bench-common"]),
     (
         "testing",

@@ -8,7 +8,7 @@ use fairlead_api::object::Object;
 use fairlead_client::rest::{Client, DeleteOptions};
 use fairlead_client::typed::Api;
 use fairlead_typed::authorization_v1::{ResourceAttributes, SubjectAccessReview};
-use fairlead_typed::core_v1::{ConfigMap, Node, Secret};
+use fairlead_typed::core_v1::{ConfigMap, Namespace, Node, Secret};
 use fairlead_typed::rbac_v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject};
 use fairlead_typed::{Bytes, Kind as _, ResourceKind};
 use serde_json::json;
@@ -241,6 +241,13 @@ pub(crate) async fn update(client: &Client, secrets: &Secrets, server: &str) -> 
     api.update(&keys_secret(secrets)?).await.during(format_args!("update the Secret {KEYS}"))?;
     fill_info(&mut info, secrets, server);
     Api::new(client).update(&info).await.map(drop).during("update cluster-info")
+}
+
+/// Fails until a hub's controllers have installed their CRDs and roles. They create the namespace last.
+pub(crate) async fn check_hub(client: &Client) -> Result<()> {
+    let name = fairlead_federation_api::NAMESPACE;
+    let namespace = Api::<Namespace>::new(client).get(name).await.during("read the federation's namespace")?;
+    namespace.map(drop).ok_or_else(|| Error::transient(format_args!("the namespace {name} does not exist yet")))
 }
 
 /// Gives a server's Node the roles that it has under k3s, which a node may not give itself.

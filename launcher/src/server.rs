@@ -33,7 +33,8 @@ const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const ROLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Runs a server until `stop` is cancelled. `ready` is awaited once the API serves and the node agent, if any, has a certificate.
+/// Runs a server until `stop` is cancelled. `ready` is awaited once the API serves, the node agent, if any, has a certificate,
+/// and a hub can invite members.
 ///
 /// # Errors
 /// If the cluster cannot be created or joined, or a component fails to start repeatedly.
@@ -208,6 +209,9 @@ async fn serve(
                 // The cluster's quorum may depend on this server's store, whatever is wrong with its node.
                 supervisor.start(Component::NodeAgent, node_flags(&settings.borrow()), GiveUp::Never);
                 wait_for_node(data).await?;
+            }
+            if secrets.is_hub {
+                retry("the federation's controllers", Duration::MAX, async || objects::check_hub(&admin).await).await?;
             }
             tracing::info!(url, kubeconfig = %data.file(ADMIN_KUBECONFIG).display(), "the server is ready");
             ready.await;

@@ -12,7 +12,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 readonly here namespaces=(--net --uts --mount --pid --fork --mount-proc --kill-child --propagation private)
 if [ $# = 0 ]; then
     set -- store agents failures servers changes clock dev logs monitoring features node production rotation archive k3s \
-        readme external components released datastore swap chaos listwatch restart ${RELEASE_BIN:+upgrade}
+        readme external components released datastore swap chaos listwatch restart federation ${RELEASE_BIN:+upgrade}
     [ -n "${RELEASE_BIN:-}" ] || echo 'skipped: upgrade, because RELEASE_BIN is not set'
 fi
 [ -n "${FAIRLEAD_BIN:-}${FAIRLEAD_PACKAGE:-}" ] || { echo 'set FAIRLEAD_BIN or FAIRLEAD_PACKAGE' >&2; exit 1; }

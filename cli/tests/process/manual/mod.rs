@@ -74,6 +74,11 @@ fn a_server_and_two_agents_run_a_deployment() {
 }
 
 #[test]
+fn a_hub_that_is_ready_takes_a_member() {
+    run_on_machines("federation");
+}
+
+#[test]
 fn a_rolling_restart_of_three_servers_fails_no_request() {
     run_on_machines("restart");
 }
