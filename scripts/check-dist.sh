@@ -106,6 +106,7 @@ install_deb() {
     dpkg_root --install "$deb"
     expect "the user fairlead" grep -q '^fairlead:' "$root/etc/passwd"
     expect "a backup directory of that user" test "$(stat -c%u "$root/var/backups/fairlead")" = "$(grep '^fairlead:' "$root/etc/passwd" | cut -d: -f3)"
+    expect "a way for that user to its data" test "$(stat -c%a "$root/var/lib/fairlead")" = 755
     expect "no enabled service" test -z "$(find "$root" -name '*.wants')"
     inspect "$root/usr"
 
@@ -114,7 +115,9 @@ install_deb() {
     dpkg_root --purge fairlead
     expect "a purge to remove the program" test ! -e "$root/usr/bin/fairlead"
     expect "a purge to keep data, backups and keys" ls "${kept[@]}" >/dev/null
+    chmod 700 "$root/var/lib/fairlead"
     dpkg_root --install "$deb"
+    expect "an existing directory to keep its mode" test "$(stat -c%a "$root/var/lib/fairlead")" = 700
 }
 
 run_deb() { offline "$work/deb/usr/bin/fairlead" "$@"; }
