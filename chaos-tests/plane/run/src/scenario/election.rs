@@ -56,6 +56,8 @@ pub(super) fn prompt_takeover() -> Plan {
     };
     let steps = [(CONTROLLERS, "controllers-*"), (SCHEDULERS, "scheduler-*")].into_iter().flat_map(ends);
     let mut plan = with_default_lease(steps.collect(), &["prompt-takeover"]);
+    // At the default period, a candidate that only polls would meet the bounds with their slack.
+    plan.layout.timing.retry_period_ms = 6_000;
     (plan.limits.min_elections, plan.calm_ms) = (6, 5_000);
     plan
 }
