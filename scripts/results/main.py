@@ -19,15 +19,19 @@ from pathlib import Path
 
 import page
 import rows
-from step import FAILED, NOT_RUN, PASSED, Outcome
+from step import FAILED, NOT_RUN, PASSED, UNFINISHED, Outcome
 
 # Most steps wait more than they compute.
 JOBS = len(os.sched_getaffinity(0)) + 1
+SIGNALS = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
+SIGNALLED = [code for number in SIGNALS for code in (-number, 128 + number)]
 # The time that a step has to clean up after SIGTERM.
 STOP_SECONDS = 30
 STEP_SECONDS_MAX = 45 * 60
 # How much longer than in the last round a step is expected to take.
 MARGIN = 1.25
+# A step hangs if it takes this much longer than three times what is expected.
+HANG_SECONDS = 300
 
 
 class Journal:
@@ -46,6 +50,9 @@ class Journal:
     def log(self, key):
         return self.directory / "steps" / key / "output.txt"
 
+    def output(self, key):
+        return self.log(key).read_text(errors="replace") if self.log(key).exists() else ""
+
     def record(self, key, status, seconds):
         self.steps[key] = {"status": status, "seconds": seconds}
         page.replace(self.path, json.dumps({"seconds": self.seconds(), "steps": self.steps}, indent=1))
@@ -57,16 +64,19 @@ class Journal:
                 key = row.key(step, number)
                 status = self.steps.get(key, {}).get("status", NOT_RUN)
                 if status != NOT_RUN:
-                    yield Outcome(step, number, status, self.log(key).read_text(errors="replace"))
+                    yield Outcome(step, number, status, self.output(key))
                     continue
                 if number == 1:
                     yield Outcome(step, number, NOT_RUN, "")
+                elif self.log(key).exists():
+                    yield Outcome(step, number, UNFINISHED, "")
                 break
 
 
 class Job:
-    def __init__(self, key, step, number, log):
-        self.key, self.step, self.log, self.start = key, step, log, time.monotonic()
+    def __init__(self, key, step, number, log, expected, lock):
+        self.key, self.step, self.start = key, step, time.monotonic()
+        self.seconds_max = min(3 * expected + HANG_SECONDS, STEP_SECONDS_MAX) if expected else STEP_SECONDS_MAX
         log.parent.mkdir(parents=True, exist_ok=True)
         with log.open("w") as file:
             self.process = subprocess.Popen(
@@ -76,13 +86,12 @@ class Job:
                 stdout=file,
                 stderr=file,
                 start_new_session=True,
+                # A step that outlives a killed run keeps the next one out.
+                pass_fds=[lock.fileno()],
             )
 
     def seconds(self):
         return time.monotonic() - self.start
-
-    def output(self):
-        return self.log.read_text(errors="replace")
 
     def send(self, number):
         """Signals the job's processes, and returns whether there are any."""
@@ -103,9 +112,9 @@ def stop(jobs):
 
 
 class Runner:
-    def __init__(self, journal, seconds):
-        self.journal, self.seconds, self.running, self.is_interrupted = journal, seconds, [], False
-        for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
+    def __init__(self, journal, seconds, lock):
+        self.journal, self.seconds, self.lock, self.running, self.is_interrupted = journal, seconds, lock, [], False
+        for number in SIGNALS:
             if signal.getsignal(number) != signal.SIG_IGN:
                 signal.signal(number, lambda *_: setattr(self, "is_interrupted", True))
 
@@ -117,8 +126,11 @@ class Runner:
             time.sleep(0.05)
             for job in list(self.running):
                 if job.process.poll() is not None:
-                    status = job.step.judge(job.process.returncode, job.output())
-                elif job.seconds() > STEP_SECONDS_MAX:
+                    # A shutdown signals the steps too.
+                    if self.is_interrupted and job.process.returncode in SIGNALLED:
+                        continue
+                    status = job.step.judge(job.process.returncode, self.journal.output(job.key))
+                elif job.seconds() > job.seconds_max:
                     print(f"{job.key} does not end")
                     status = FAILED
                 else:
@@ -137,10 +149,13 @@ class Runner:
         for row, step in steps:
             key = row.key(step, number)
             expected = MARGIN * records.get(row.key(step, number - 1), {}).get("seconds", 0)
+            # A run that was killed has not recorded what its steps had found.
+            if key not in records and step.shows_violation(self.journal.output(key)):
+                self.journal.record(key, FAILED, 0)
             if key not in records:
                 self.wait_until(lambda: self.has_room(step) or self.seconds_left() <= expected)
                 if self.seconds_left() > expected:
-                    self.running.append(Job(key, step, number, self.journal.log(key)))
+                    self.running.append(Job(key, step, number, self.journal.log(key), expected, self.lock))
         self.wait_until(lambda: not self.running)
         return [(row, step) for row, step in steps if step.seeds and records.get(row.key(step, number), {}).get("status") == PASSED]
 
@@ -151,10 +166,10 @@ class Runner:
                 if not (steps := self.run_round(steps, number)):
                     break
         finally:
-            # A stop must not hide a violation that a step has already found.
-            statuses = [FAILED if job.step.shows_violation(job.output()) else NOT_RUN for job in self.running]
             stop(self.running)
-            for job, status in zip(self.running, statuses):
+            for job in self.running:
+                # A stop must not hide a violation that a step has already found.
+                status = FAILED if job.step.shows_violation(self.journal.output(job.key)) else NOT_RUN
                 self.journal.record(job.key, status, job.seconds())
 
 
@@ -166,7 +181,7 @@ def main(directory, commit):
     try:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
-        sys.exit(f"proof: another run is using {directory}")
+        sys.exit(f"proof: another run, or a step of a killed one, is using {directory}")
     table, journal = rows.table(), Journal(directory)
 
     def results():
@@ -174,10 +189,10 @@ def main(directory, commit):
 
     # A page that lacks a row fails now, and not after the run.
     page.render(results(), commit, 0)
-    runner = Runner(journal, float(minutes) * 60)
+    runner = Runner(journal, float(minutes) * 60, lock)
     runner.run(table)
     page.replace(page.PATH, page.render(results(), commit, journal.seconds()))
-    unproven = [row.name for row, outcomes in results() if any(it.status != PASSED for it in outcomes)]
+    unproven = [row.name for row, outcomes in results() if any(it.status not in (PASSED, UNFINISHED) for it in outcomes)]
     print(f"proof: wrote {page.PATH}; each step's output is in {directory / 'steps'}")
     if runner.is_interrupted:
         sys.exit("proof: stopped; the same command resumes")

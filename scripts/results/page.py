@@ -7,7 +7,7 @@ import sys
 from collections import Counter
 from pathlib import Path
 
-from step import FAILED, INCONCLUSIVE, NOT_RUN, PASSED
+from step import FAILED, INCONCLUSIVE, NOT_RUN, PASSED, UNFINISHED
 
 PATH = Path("docs/reliability.md")
 FAULTS = {"Kill": "killed", "Pause": "paused", "Partition": "partitioned", "Mute": "cannot send", "Deafen": "cannot receive"}
@@ -53,6 +53,8 @@ def result(row, outcomes):
     # The store's checkers may leave a guarantee open in a run that passes.
     if partial := sum(bool(re.search(r"^pass .*\n +I-\d+ ", it.output, re.M)) for it in outcomes if it.status == PASSED):
         parts.append(f"In {partial} of the steps a guarantee could not be checked")
+    if labels := [it.label() for it in outcomes if it.status == UNFINISHED]:
+        parts.append(f"Unfinished: {', '.join(labels)}")
     return ". ".join(parts)
 
 

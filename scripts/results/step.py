@@ -5,6 +5,10 @@ from dataclasses import dataclass
 from typing import Callable
 
 PASSED, FAILED, INCONCLUSIVE, NOT_RUN = "passed", "failed", "inconclusive", "not run"
+# Further seeds that were begun and gave no result. The page names them, and the row can still pass.
+UNFINISHED = "unfinished"
+# What the suites, the simulations and Rust's tests print as soon as they find something.
+VIOLATION = re.compile(r"\bVIOLATED\b|\bseed \d+ fails|(^|\.\.\. )FAILED$", re.M)
 # The exit statuses of `fairlead chaos`.
 STATUSES = {0: PASSED, 3: INCONCLUSIVE, 4: NOT_RUN}
 
@@ -28,7 +32,7 @@ class Step:
         return {"SEED": str(first), "SEEDS": str(self.seeds), "SEED_RANGE": f"{first}..{first + self.seeds}"}
 
     def shows_violation(self, output):
-        return not self.expects_violations and bool(re.search(r"\bVIOLATED\b|\bseed \d+ fails|^FAILED$", output, re.M))
+        return not self.expects_violations and bool(VIOLATION.search(output))
 
     def judge(self, code, output):
         status = FAILED if self.shows_violation(output) else STATUSES.get(code, FAILED)

@@ -1,7 +1,9 @@
 """Tests `make proof`'s bookkeeping, in a repository of its own with stand-ins for the programs. cli/tests/proof.rs runs it."""
 
+import fcntl
 import os
 import shutil
+import signal
 import subprocess
 import tempfile
 import unittest
@@ -87,6 +89,40 @@ class Proof(unittest.TestCase):
         self.given(a="echo VIOLATED; " + STOP)
         self.prove(1)
         self.assertEqual(self.results(), ["**failed**: `a`"])
+
+    def test_a_stop_keeps_a_failure_that_is_printed_meanwhile(self):
+        self.given(a="trap 'echo test a ... FAILED; exit' TERM; kill $PPID; while :; do sleep 1; done")
+        self.prove(1)
+        self.assertEqual(self.results(), ["**failed**: `a`"])
+
+    def test_a_killed_run_resumes_after_its_step_and_keeps_the_violation(self):
+        os.mkfifo(self.out / "end")
+        self.given(a="echo VIOLATED; kill -KILL $PPID; timeout 300 cat $PROOF_DIR/end")
+        self.prove(-signal.SIGKILL)
+        self.assertIn("a step of a killed one", self.prove(1))
+        (self.out / "end").write_text("")
+        with (self.out / "lock").open() as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+        self.prove(1)
+        self.assertEqual((self.results(), self.ran()), (["**failed**: `a`"], "a"))
+
+    def test_a_signal_to_all_processes_fails_no_step(self):
+        self.given(a="mkdir $OUT/stopped && kill $PPID $$; " + PASS)
+        self.prove(1)
+        self.prove(0)
+        self.assertEqual((self.results(), self.ran()), (["5 writes"], "aa"))
+
+    def test_further_seeds_without_a_result_are_named(self):
+        self.given(seeds=1, a="[ $SEED = 1 ] || exit 4; " + PASS)
+        self.prove(0)
+        self.assertEqual(self.results(), ["5 writes. Unfinished: `a` (seed 2)"])
+
+    def test_further_seeds_that_hang_fail(self):
+        main = self.tree / "scripts/results/main.py"
+        main.write_text(main.read_text().replace("HANG_SECONDS = 300", "HANG_SECONDS = 0"))
+        self.given(seeds=1, a="[ $SEED = 1 ] || exec sleep 600; " + PASS)
+        self.prove(1)
+        self.assertEqual(self.results(), ["**failed**: `a` (seed 2). The rest: 5 writes"])
 
     def test_rounds_take_new_seeds_until_one_fails(self):
         self.given(seeds=10, a="echo $SEED writes; [ $SEED_RANGE != 21..31 ]")

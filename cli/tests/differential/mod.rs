@@ -46,7 +46,10 @@ async fn generated_workloads_settle_as_on_upstream() -> Result<()> {
         tokio::try_join!(Plane::start(&programs, Origin::Ours), Plane::start(&programs, Origin::Upstream))?;
     let planes = [&ours, &upstream];
     let runs = stream::iter(seeds).map(|seed| async move {
-        play(planes, &Scenario::generate(seed)).await.inspect_err(|error| println!("seed {seed}: {error:#}\n")).ok()
+        play(planes, &Scenario::generate(seed))
+            .await
+            .inspect_err(|error| println!("seed {seed} fails: {error:#}\n"))
+            .ok()
     });
     let results: Vec<Option<usize>> = tokio::select! {
         results = runs.buffer_unordered(CONCURRENT_SEEDS).collect() => results,

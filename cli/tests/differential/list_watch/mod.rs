@@ -27,7 +27,7 @@ async fn generated_lists_and_watches_get_upstreams_responses() -> Result<()> {
     };
     let (ours, upstream) = tokio::try_join!(start(Origin::Ours), start(Origin::Upstream))?;
     let runs = stream::iter(super::seeds("0..4")?).map(async |seed| {
-        compare(&ours, &upstream, seed).await.inspect_err(|error| println!("seed {seed}: {error:#}\n")).ok()
+        compare(&ours, &upstream, seed).await.inspect_err(|error| println!("seed {seed} fails: {error:#}\n")).ok()
     });
     let results: Vec<Option<usize>> = runs.buffer_unordered(CONCURRENT_SEEDS).collect().await;
     let failed = results.iter().filter(|result| result.is_none()).count();
