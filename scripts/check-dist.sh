@@ -36,7 +36,9 @@ inspect_notices() {
         expect "$name in the bill of materials" jq -e --arg name "$name" 'any(.components[]; .name == $name)' "$1/sbom.cdx.json" >/dev/null
         expect "a licence text of $name" grep -q 'licence: .*\[[0-9]' <<<"$(grep -A1 "^$name [0-9]" "$1/THIRD-PARTY-LICENSES")"
     done
-    expect "the notices of bundled C++ code" grep -q 'The LevelDB Authors' "$1/THIRD-PARTY-LICENSES"
+    for name in 'Facebook, Inc.' 'The '{LevelDB,etcd,Kubernetes}' Authors'; do
+        expect "the notice of $name" grep -qF "$name" "$1/THIRD-PARTY-LICENSES"
+    done
     expect "the notices of Rust's library" test -s "$1/RUST-COPYRIGHT.html"
 }
 

@@ -31,12 +31,16 @@ BUNDLED = {
     "librocksdb-sys": (
         "facebook/rocksdb",
         "Apache-2.0 AND BSD-3-Clause AND BSD-2-Clause",
-        ["rocksdb/LICENSE.Apache", "rocksdb/LICENSE.leveldb", "rocksdb/util/xxhash.h"],
+        ["rocksdb/include/rocksdb/db.h", "rocksdb/LICENSE.Apache", "rocksdb/LICENSE.leveldb", "rocksdb/util/xxhash.h"],
     ),
     "lz4-sys": ("lz4/lz4", "BSD-2-Clause", ["liblz4/lib/LICENSE"]),
     "ring": None,
     "zstd-sys": ("facebook/zstd", "BSD-3-Clause", ["zstd/LICENSE"]),
 }
+# Crates whose manifest names only a licence file.
+LICENCES = {"rust-criu": "MIT"}
+# Whose API definitions are compiled in, all under Apache-2.0. The bill omits them: scanners would report the flaws of code that is not here.
+API_DEFINITIONS = {"etcd": "etcd-io/etcd", "gRPC": "grpc/grpc-proto", "Kubernetes": "kubernetes/kubernetes"}
 # Of the libraries that portable binaries link statically, by Debian's source package.
 SYSTEM_LICENCES = {"glibc": "LGPL-2.1-or-later", "gcc": "GPL-3.0-or-later WITH GCC-exception-3.1"}
 
@@ -60,8 +64,10 @@ def read(path):
     """A licence file, or the comment of a C header that has the licence."""
     text = path.read_text(errors="replace")
     if path.suffix == ".h":
-        text = next(comment for comment in re.findall(r"/\*.*?\*/", text, re.S) if "Redistribution" in comment)
-    return text.strip("\n")
+        comments = re.findall(r"(?s:/\*.*?\*/)|(?://.*\n)+", text)
+        text = next(comment for comment in comments if re.search("Redistribution|LevelDB Authors", comment))
+    # The toolchain's standard texts have a placeholder.
+    return text.replace("<year> <copyright holders>", "the authors of each component that cites this text").strip("\n")
 
 
 def bill_of_crates(program):
@@ -112,7 +118,7 @@ class Notices:
         """For a crate that ships no licence file. The WTFPL asks for no notice."""
         if licence == "WTFPL":
             return []
-        choices = [self.rust_docs / f"licenses/{choice}.txt" for choice in str(licence).split(" OR ")]
+        choices = [self.rust_docs / f"licenses/{choice}.txt" for choice in licence.split(" OR ")]
         if not any(map(Path.exists, choices)):
             sys.exit(f"notices: {name} ships no licence file, and {self.rust_docs}/licenses has none for {licence}")
         return filter(Path.exists, choices)
@@ -124,7 +130,11 @@ class Notices:
         bundled = BUNDLED.get(name)
         paths = sorted(path for path in directory.glob("*" if bundled else "**/*") if LICENCE_FILE.match(path.name))
         files = [path for path in paths if path.is_file() and path.relative_to(directory).parts[0] not in NOT_LINKED]
+        if name in LICENCES:
+            component["licenses"] = [{"expression": LICENCES[name]}]
         licence = component.get("licenses", [{}])[0].get("expression")
+        if not licence:
+            sys.exit(f"notices: {name} names no licence: add it to LICENCES in scripts/notices.py")
         title = f"{name} {version}" + (f", by {component['author']}" if component.get("author") else "")
         self.add_entry(title, licence, package["repository"] or component["purl"], files or self.standard_texts(name, licence))
         if bundled:
@@ -166,6 +176,9 @@ def main(program, directory, *debian_packages):
     for component in list(notices.bill["components"]):
         if not component["bom-ref"].startswith("path+"):
             notices.add_crate(component, packages[component["bom-ref"]])
+    for name, repository in API_DEFINITIONS.items():
+        title, texts = f"API definitions of {name}, Copyright The {name} Authors", notices.standard_texts(name, "Apache-2.0")
+        notices.add_entry(title, "Apache-2.0", f"https://github.com/{repository}", texts)
     notices.add_component("rust-std", rust, f"pkg:github/rust-lang/rust@{rust}#library", "MIT OR Apache-2.0")
     for name in sorted(set(debian_packages)):
         notices.add_debian_package(name)
