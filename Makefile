@@ -31,7 +31,7 @@ release = FAIRLEAD_COMMIT=$$(scripts/commit.sh) $(if $(filter yes,$(PORTABLE)),$
 
 # $(call prepare,NEEDS,PROFILE[,CPU_MINUTES]): warns of a first build, installs what is missing, builds RocksDB and points cargo at it.
 define prepare
-[ -d "$(CARGO_TARGET_DIR)/$(2)" ] || echo "make: the first build is long$(if $(3), ($(3) CPU-minutes on a 2.4 GHz AMD EPYC)); later ones reuse $(CARGO_TARGET_DIR)"
+[ -d "$(CARGO_TARGET_DIR)/$(2)" ] || echo "make: the first build is long$(if $(3), ($(3) CPU-minutes on a 2 GHz Xeon)); later ones reuse $(CARGO_TARGET_DIR)"
 scripts/setup.sh $(1)
 . scripts/rocksdb.sh "$(CARGO_TARGET_DIR)"
 endef
@@ -42,7 +42,7 @@ help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 20
 
 demo: ## a whole cluster and a prompt to break it with; ARGS="--keep DIR" goes through
-	@$(call prepare,build,debug,30)
+	@$(call prepare,build,debug,44)
 	cargo build $(DEV_BINARY)
 	exec "$(BINARY)" demo $(ARGS)
 
@@ -109,7 +109,7 @@ compat: ## check every library's public API against the releases, with cargo-sem
 	scripts/compat.py $(RELEASES)
 
 store: ## bin/etcd: the store and its commands, without Kubernetes (release profile); PORTABLE=yes links it statically
-	@$(call prepare,store,release,17)
+	@$(call prepare,store,release,36)
 	$(call release,--config profile.release.lto=false --locked --package fairlead-store-cli --bin etcd)
 	mkdir -p bin
 	# `make build` leaves a link to bin/fairlead here.
@@ -117,14 +117,14 @@ store: ## bin/etcd: the store and its commands, without Kubernetes (release prof
 	install -m 755 "$(CARGO_TARGET_DIR)/release/etcd" bin/etcd
 
 build: ## bin/fairlead, and bin/etcd, a link to it (release profile); PORTABLE=yes links it for glibc 2.34
-	@$(call prepare,build,release,46)
+	@$(call prepare,build,release,80)
 	$(call release,--locked --package fairlead-cli --bin fairlead)
 	mkdir -p bin
 	install -m 755 "$(CARGO_TARGET_DIR)/release/fairlead" bin/fairlead
 	ln -sfn fairlead bin/etcd
 
 pgo: ## `make build` with profile-guided optimization: builds twice; `make dist FROM=bin/fairlead` packages it
-	@$(call prepare,build,release,70)
+	@$(call prepare,build,release)
 	FAIRLEAD_COMMIT=$$(scripts/commit.sh) scripts/pgo.sh $(STEPS)
 
 dist: ## tarballs, a Debian package and OCI images in DIST (~/.cache/fairlead/dist); FROM=fairlead or STORE_FROM=etcd skips the build
