@@ -108,7 +108,7 @@ install_deb() {
     dpkg_root --install "$deb"
     expect "the user fairlead" grep -q '^fairlead:' "$root/etc/passwd"
     expect "a backup directory of that user" test "$(stat -c%u "$root/var/backups/fairlead")" = "$(grep '^fairlead:' "$root/etc/passwd" | cut -d: -f3)"
-    expect "a way for that user to its data" test "$(stat -c%a "$root/var/lib/fairlead")" = 755
+    expect "a state directory that this user can enter" test "$(stat -c%a "$root/var/lib/fairlead")" = 755
     expect "no enabled service" test -z "$(find "$root" -name '*.wants')"
     inspect "$root/usr"
 

@@ -30,7 +30,7 @@ STOP_SECONDS = 30
 STEP_SECONDS_MAX = 45 * 60
 # How much longer than in the last round a step is expected to take.
 MARGIN = 1.25
-# A step hangs if it takes this much longer than three times what is expected.
+# A step counts as hung after three times its expected duration, plus this.
 HANG_SECONDS = 300
 
 
