@@ -381,6 +381,10 @@ def mountinfo():
     yield "36 35 98:0 /a /b\\040c rw,noatime shared:1 master:2 - ext4 /dev/root rw,errors=continue\n"
 
 
+def hosts():
+    return ["n1.test\0# a comment\n127.0.0.1\tn1.test n1 # n2\r\n::1 N1.test\n"]
+
+
 def passwd():
     return (user + "\0web:x:1000:2::/srv:/bin/sh\n\0logs:x:7:web\n" for user in ("web", "web:logs", "1000:7"))
 

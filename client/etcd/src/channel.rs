@@ -10,12 +10,11 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use fairlead_http::client::Connector;
-use fairlead_http::{Stream, grpc};
+use fairlead_http::{Stream, grpc, resolve};
 use fairlead_proto::gather::Gather;
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response, Uri};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tonic::body::Body;
 use tower::util::BoxCloneSyncService;
 use tower::{Service, ServiceExt};
@@ -220,7 +219,7 @@ impl Target {
 
     async fn connect(self, timeout: Duration) -> std::io::Result<Stream> {
         let connecting = async {
-            let stream = TcpStream::connect((self.host.as_str(), self.port)).await?;
+            let stream = resolve::connect(&self.host, self.port).await?;
             stream.set_nodelay(true)?;
             let stream: Stream = match &self.tls {
                 None => Box::new(stream),

@@ -6,7 +6,6 @@ use fairlead_http::{Body, BoxError, Stream};
 use http::{Request, Uri};
 use http_body_util::{BodyExt as _, Limited};
 use rustls::ClientConfig;
-use tokio::net::TcpStream;
 
 use super::{Role, State};
 use crate::problem::{Cause, Result};
@@ -80,9 +79,10 @@ pub(crate) fn parse(url: &str, text: &str) -> Result<Metrics> {
 async fn fetch(url: &str, https: Option<Arc<ClientConfig>>) -> Result<String, BoxError> {
     let uri: Uri = url.parse()?;
     let authority = uri.authority().ok_or("the URL has no host")?;
-    let mut stream: Stream = Box::new(TcpStream::connect(authority.as_str()).await?);
+    let (host, port) = (authority.host().trim_matches(['[', ']']), authority.port_u16().ok_or("the URL has no port")?);
+    let mut stream: Stream = Box::new(fairlead_http::resolve::connect(host, port).await?);
     if uri.scheme_str() == Some("https") {
-        let name = authority.host().trim_matches(['[', ']']).to_owned().try_into()?;
+        let name = host.to_owned().try_into()?;
         let config = https.ok_or("no endpoint has TLS settings")?;
         stream = fairlead_http::tls::connect(config, name, stream).await?.0;
     }

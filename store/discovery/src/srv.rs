@@ -72,8 +72,8 @@ pub async fn discover(
 }
 
 async fn resolve(host: &str, port: u16) -> Vec<SocketAddr> {
-    match tokio::net::lookup_host((host, port)).await {
-        Ok(addresses) => addresses.collect(),
+    match fairlead_http::resolve::lookup(host, port).await {
+        Ok(addresses) => addresses,
         Err(error) => {
             tracing::warn!(host, %error, "a member's host does not resolve yet");
             Vec::new()

@@ -3,7 +3,7 @@
 //! Source: etcd `server/embed/config.go` `Validate`, `server/config/config.go` `VerifyBootstrap`.
 
 use std::collections::BTreeSet;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{AutoCompaction, Config, Invalid, Url};
@@ -214,7 +214,8 @@ pub(crate) fn same_addresses(left: &[Url], right: &[Url]) -> bool {
 fn resolved(urls: &[Url]) -> Option<Vec<BTreeSet<SocketAddr>>> {
     urls.iter()
         .map(|url| {
-            (!url.is_unix()).then(|| (url.host(), url.port()).to_socket_addrs().ok().map(Iterator::collect)).flatten()
+            let addresses = (!url.is_unix()).then(|| fairlead_http::resolve::lookup_blocking(url.host(), url.port()));
+            addresses?.ok().map(BTreeSet::from_iter)
         })
         .collect()
 }

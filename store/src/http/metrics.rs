@@ -17,7 +17,9 @@ pub(super) async fn show(State(ctx): State<Context>, method: Method) -> Response
     }
     let encoded = fairlead_task::spawn_blocking(move || {
         refresh(&ctx);
-        TextEncoder::new().encode_to_string(&ctx.metrics.registry().gather())
+        let mut families = ctx.metrics.registry().gather();
+        families.retain(|family| !ctx.metrics.process.is_unknown(family.name()));
+        TextEncoder::new().encode_to_string(&families)
     });
     match encoded.await {
         Ok(Ok(text)) => ([(header::CONTENT_TYPE, TEXT_FORMAT)], text).into_response(),

@@ -42,6 +42,18 @@ impl Process {
         self.set_limits();
     }
 
+    /// Whether `family` comes from `/proc`, and that could never be read, as in an empty root. Its 0 would pass for a measurement.
+    pub(crate) fn is_unknown(&self, family: &str) -> bool {
+        match family {
+            "process_resident_memory_bytes" | "process_virtual_memory_bytes" | "process_cpu_seconds_total" => {
+                self.virtual_memory_bytes.get() == 0
+            }
+            "process_start_time_seconds" => self.start_time_seconds.get() == 0.0,
+            "process_open_fds" | "os_fd_used" => self.open_fds.get() == 0,
+            _ => false,
+        }
+    }
+
     fn set_limits(&self) {
         let limit = |resource| rustix::process::getrlimit(resource).current;
         // No limit is shown as Go's client shows it: the largest number.

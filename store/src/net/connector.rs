@@ -175,10 +175,9 @@ impl Dial {
 
 /// Tries each address of the host in turn, first those of the IP family of `from`.
 async fn dial_tcp(url: &Url, from: Option<IpAddr>) -> Result<TcpStream, Error> {
-    let addresses = tokio::net::lookup_host((url.host(), url.port()))
+    let mut addresses = fairlead_http::resolve::lookup(url.host(), url.port())
         .await
         .map_err(|source| Error::Resolve { url: url.clone(), source })?;
-    let mut addresses: Vec<_> = addresses.collect();
     addresses.sort_by_key(|address| from.is_some_and(|from| from.is_ipv4() != address.is_ipv4()));
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name resolves to no address");
     for address in addresses {

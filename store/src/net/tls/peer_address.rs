@@ -40,7 +40,7 @@ struct SystemResolver;
 
 impl Resolver for SystemResolver {
     async fn addresses(&self, name: &str) -> Vec<IpAddr> {
-        let found = tokio::net::lookup_host((name, 0)).await;
+        let found = fairlead_http::resolve::lookup(name, 0).await;
         found.into_iter().flatten().map(|address| address.ip().to_canonical()).collect()
     }
 

@@ -1,8 +1,8 @@
 //! Checks of a running cluster: quorum, each member's status and ports, and round trips and clocks as seen from this machine.
 
+use fairlead_http::resolve;
 use fairlead_store::config::{Config, Url};
 use futures::future::join_all;
-use tokio::net::TcpStream;
 
 use super::report::{Check, Level};
 use super::{network, replicas, sampling};
@@ -45,7 +45,7 @@ async fn check_member(each: &Surveyed, connection: &Connection, config: &Config)
     let mut checks = vec![status(each)];
     for url in each.member.peer_ur_ls.iter().filter_map(|url| Url::parse(url).ok()).filter(|url| !url.is_unix()) {
         let connected =
-            tokio::time::timeout(connection.connect.timeout, TcpStream::connect((url.host(), url.port()))).await;
+            tokio::time::timeout(connection.connect.timeout, resolve::connect(url.host(), url.port())).await;
         checks.push(match connected.unwrap_or_else(|late| Err(late.into())) {
             Ok(_) => Check::new("port", &url, "accepts connections"),
             Err(error) => Check::new("port", &url, error)

@@ -7,14 +7,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use fairlead_http::{Body, client, tls};
+use fairlead_http::{Body, client, resolve, tls};
 use fairlead_store::config::Url;
 use fairlead_store::net::Stream;
 use fairlead_tls::Certificate;
 use fairlead_tls::client::client_config;
 use http_body_util::{BodyExt as _, Limited};
 use rustls::pki_types::ServerName;
-use tokio::net::TcpStream;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::etcd_flags::Connection;
@@ -59,7 +58,7 @@ pub(crate) async fn get(url: &Url, path: &str, connection: &Connection) -> anyho
 
 async fn connect(url: &Url, connection: &Connection) -> anyhow::Result<(Stream, Option<Certificate>)> {
     anyhow::ensure!(!url.is_unix(), "Unix sockets are not measured");
-    let stream = TcpStream::connect((url.host(), url.port())).await?;
+    let stream = resolve::connect(url.host(), url.port()).await?;
     stream.set_nodelay(true)?;
     if !url.is_tls() {
         return Ok((Box::new(stream), None));
