@@ -5,7 +5,7 @@
 #        scripts/check-portable.sh FAIRLEAD GLIBC_DIRECTORY  they have the glibc 2.34 of that directory, and libseccomp
 #
 # Members know each other only by name. n1 has /etc/hosts, and n2 asks DNS. n3 is like a real host: it also has /proc, /tmp and an
-# nsswitch.conf with other modules. Everything runs in namespaces that end with the script.
+# nsswitch.conf with other modules. n2's peer URL has a trailing dot. Everything runs in namespaces that end with the script.
 set -euo pipefail
 shopt -s inherit_errexit
 PATH=$PATH:/usr/sbin
@@ -41,10 +41,10 @@ make_base() {
 inside() { env -i LD_BIND_NOW=1 "$(command -v chroot)" "$1" /etcd "${@:2}"; }
 
 start() {
-    local name=n$1 address=127.0.0.1$1
+    local name=n$1 address=127.0.0.1$1 peers=([1]=https://n1.test:2380 https://n2.test.:2380 https://n3.test:2380)
     inside "$name" --name "$name" --data-dir /data --enable-pprof \
-        --initial-cluster n1=https://n1.test:2380,n2=https://n2.test:2380,n3=https://n3.test:2380 \
-        --listen-peer-urls "https://$address:2380" --initial-advertise-peer-urls "https://$name.test:2380" \
+        --initial-cluster "n1=${peers[1]},n2=${peers[2]},n3=${peers[3]}" \
+        --listen-peer-urls "https://$address:2380" --initial-advertise-peer-urls "${peers[$1]}" \
         --listen-client-urls "https://$address:2379" --advertise-client-urls "https://$name.test:2379" \
         --{,peer-}cert-file="/pki/$name.crt" --{,peer-}key-file="/pki/$name.key" \
         --{,peer-}trusted-ca-file=/pki/ca.crt --{,peer-}client-cert-auth >"$name.log" 2>&1 &
@@ -90,6 +90,16 @@ for i in 1 2 3; do
         [[ $(call $reader /v3/kv/range --data "{\"key\": \"key$i\"}") == *\"val$i\"* ]] || fail "n$reader lacks the write to n$i"
     done
 done
+
+grep -q '^process_resident_memory_bytes [1-9]' <(call 3 /metrics) || fail "n3 does not report its memory"
+metrics=$(call 1 /metrics)
+[[ $metrics != *process_resident_memory_bytes* ]] || fail "n1 reports memory that it cannot measure without /proc"
+
+# A member with default flags and its client, in a root with nothing in /etc.
+inside base --data-dir /data >lone.log 2>&1 &
+curl --fail --silent --noproxy '*' --retry 60 --retry-delay 1 --retry-connrefused http://127.0.0.1:2379/readyz >/dev/null ||
+    fail "a member with default flags did not get ready"
+inside base snapshot save /backup.db --endpoints localhost:2379 >client.log 2>&1 || fail "a client does not find localhost"
 
 # The profiler uses the unwinder that is linked in. A thread's outermost Rust frame shows that it has walked a whole stack.
 call 3 '/debug/pprof/profile?seconds=2' --output profile &
