@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
 """Writes a program's bill of materials and its dependencies' licences into a directory.
 
-cargo-cyclonedx lists the crates and their licences. This adds what cargo does not know: the C and C++ libraries inside crates,
-Rust's standard library, and Debian packages. The licence texts are the files that each of them ships.
+cargo-cyclonedx lists the crates. cargo-about checks their licences against packaging/about.toml, and gives the texts. This adds what
+those miss: a crate's other notices, the C and C++ libraries inside crates, Rust's standard library, and Debian packages.
 Usage: scripts/notices.py fairlead|etcd DIRECTORY [DEBIAN_PACKAGE...]
 """
 
+import hashlib
 import json
 import os
 import platform
@@ -18,7 +19,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 TOP = Path(__file__).resolve().parent.parent
-TOOLS = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "fairlead/cyclonedx/bin"
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "fairlead"
 PACKAGES = {"fairlead": "cli", "etcd": "cli/store"}
 LICENCE_FILE = re.compile(r"(licen[sc]e|unlicense|copying|copyright|notice)(?!.*\.(rs|yml)$)", re.I)
 NOT_LINKED = {"benches", "contrib", "examples", "tests"}
@@ -37,8 +38,6 @@ BUNDLED = {
     "ring": None,
     "zstd-sys": ("facebook/zstd", "BSD-3-Clause", ["zstd/LICENSE"]),
 }
-# Crates whose manifest names only a licence file.
-LICENCES = {"rust-criu": "MIT"}
 # Whose API definitions are compiled in, all under Apache-2.0. The bill omits them: scanners would report the flaws of code that is not here.
 API_DEFINITIONS = {"etcd": "etcd-io/etcd", "gRPC": "grpc/grpc-proto", "Kubernetes": "kubernetes/kubernetes"}
 # Of the libraries that portable binaries link statically, by Debian's source package.
@@ -66,8 +65,23 @@ def read(path):
     if path.suffix == ".h":
         comments = re.findall(r"(?s:/\*.*?\*/)|(?://.*\n)+", text)
         text = next(comment for comment in comments if re.search("Redistribution|LevelDB Authors", comment))
-    # The toolchain's standard texts have a placeholder.
-    return text.replace("<year> <copyright holders>", "the authors of each component that cites this text").strip("\n")
+    return text
+
+
+def licences_of_crates(host):
+    """cargo-about's report on the crates of both programs. It takes a minute, so it is kept while its inputs stay the same."""
+    config = TOP / "packaging/about.toml"
+    tree = output("cargo", "tree", "--locked", "--edges=normal", "--package=fairlead-cli")
+    inputs = "\n".join([output("cargo", "about", "--version"), host, config.read_text(), tree])
+    report = CACHE / "about" / f"{hashlib.sha256(inputs.encode()).hexdigest()}.json"
+    if not report.exists():
+        # With --frozen, it reads only the published crates, and none of their repositories.
+        output("cargo", "fetch", "--locked", "--quiet")
+        flags = ["--frozen", "--fail", "--format=json", f"--config={config}", f"--target={host}", "--manifest-path=cli/Cargo.toml"]
+        report.parent.mkdir(parents=True, exist_ok=True)
+        output("cargo", "about", "generate", *flags, f"--output-file={report}.partial")
+        os.replace(f"{report}.partial", report)
+    return json.loads(report.read_text())
 
 
 def bill_of_crates(program):
@@ -96,16 +110,16 @@ def only_linked(bill):
 
 
 class Notices:
-    def __init__(self, program):
-        self.program = program
+    def __init__(self, program, about):
+        self.program, self.about = program, about
         self.bill = only_linked(bill_of_crates(program))
         self.rust_docs = Path(output("rustc", "--print", "sysroot")) / "share/doc/rust"
         self.entries, self.numbers = [], {}
 
-    def add_entry(self, title, licence, source, files):
-        numbers = sorted({self.numbers.setdefault(read(file), len(self.numbers) + 1) for file in files})
-        texts = " ".join(f"[{number}]" for number in numbers)
-        self.entries.append(f"{title}\n    licence: {licence or 'see'} {texts}\n    source: {source}\n")
+    def add_entry(self, title, licence, source, texts):
+        numbers = sorted({self.numbers.setdefault(text.strip("\n"), len(self.numbers) + 1) for text in texts})
+        cited = " ".join(f"[{number}]" for number in numbers)
+        self.entries.append(f"{title}\n    licence: {licence or 'see'} {cited}\n    source: {source}\n")
 
     def add_component(self, name, version, purl, licence, parent=None):
         component = {"type": "library", "bom-ref": purl, "name": name, "version": version, "purl": purl}
@@ -114,14 +128,12 @@ class Notices:
         node = next(node for node in self.bill["dependencies"] if node["ref"] == parent)
         node["dependsOn"].append(purl)
 
-    def standard_texts(self, name, licence):
-        """For a crate that ships no licence file. The WTFPL asks for no notice."""
-        if licence == "WTFPL":
-            return []
-        choices = [self.rust_docs / f"licenses/{choice}.txt" for choice in licence.split(" OR ")]
-        if not any(map(Path.exists, choices)):
-            sys.exit(f"notices: {name} ships no licence file, and {self.rust_docs}/licenses has none for {licence}")
-        return filter(Path.exists, choices)
+    def texts_of(self, package):
+        """Where cargo-about has identified no file, it gives the standard text, with a placeholder for the authors."""
+        texts = [it["text"] for it in self.about["licenses"] if any(use["crate"]["id"] == package["id"] for use in it["used_by"])]
+        if not texts:
+            sys.exit(f"notices: cargo-about has no licence text for {package['name']}: clarify it in packaging/about.toml")
+        return [text.replace("<year> <copyright holders>", "the authors of each component that cites this text") for text in texts]
 
     def add_crate(self, component, package):
         name, version, directory = package["name"], package["version"], Path(package["manifest_path"]).parent
@@ -130,19 +142,17 @@ class Notices:
         bundled = BUNDLED.get(name)
         paths = sorted(path for path in directory.glob("*" if bundled else "**/*") if LICENCE_FILE.match(path.name))
         files = [path for path in paths if path.is_file() and path.relative_to(directory).parts[0] not in NOT_LINKED]
-        if name in LICENCES:
-            component["licenses"] = [{"expression": LICENCES[name]}]
-        licence = component.get("licenses", [{}])[0].get("expression")
-        if not licence:
-            sys.exit(f"notices: {name} names no licence: add it to LICENCES in scripts/notices.py")
+        texts = self.texts_of(package) + [read(file) for file in files]
+        licence = next(it["license"] for it in self.about["crates"] if it["package"]["id"] == package["id"])
+        component["licenses"] = [{"expression": licence}]
         title = f"{name} {version}" + (f", by {component['author']}" if component.get("author") else "")
-        self.add_entry(title, licence, package["repository"] or component["purl"], files or self.standard_texts(name, licence))
+        self.add_entry(title, licence, package["repository"] or component["purl"], texts)
         if bundled:
             repository, licence, files = bundled
             library, version = repository.split("/")[1], re.search(r"\d+\.\d+\.\d+$", version)[0]
             self.add_component(library, version, f"pkg:github/{repository}@v{version}", licence, component)
             source = f"https://github.com/{repository}"
-            self.add_entry(f"{library} {version}, in {name}", licence, source, [directory / file for file in files])
+            self.add_entry(f"{library} {version}, in {name}", licence, source, [read(directory / file) for file in files])
 
     def add_debian_package(self, name):
         fields = "${Version} ${source:Package} ${source:Version}\n"
@@ -155,7 +165,7 @@ class Notices:
         notice = Path("/usr/share/doc", name, "copyright")
         cited = map(Path, sorted(set(re.findall(r"/usr/share/common-licenses/[\w.-]*\w", read(notice)))))
         where = f"apt-get source {source}={source_version}, on {system['PRETTY_NAME']}"
-        self.add_entry(f"{name} {version}", licence, where, [notice, *filter(Path.exists, cited)])
+        self.add_entry(f"{name} {version}", licence, where, map(read, [notice, *filter(Path.exists, cited)]))
 
     def write(self, directory):
         directory.mkdir(parents=True, exist_ok=True)
@@ -166,19 +176,20 @@ class Notices:
 
 
 def main(program, directory, *debian_packages):
-    os.environ["PATH"] += f":{TOOLS}"
-    if not shutil.which("cargo-cyclonedx"):
-        sys.exit("notices: cargo-cyclonedx is missing: run scripts/setup.sh dist")
+    os.environ["PATH"] = f"{CACHE}/tools/bin:{os.environ['PATH']}"
+    for tool in "cargo-cyclonedx", "cargo-about":
+        if not shutil.which(tool):
+            sys.exit(f"notices: {tool} is missing: run scripts/setup.sh dist")
     host, rust = output("rustc", "--print", "host-tuple"), output("rustc", "--version").split()[1]
     metadata = json.loads(output("cargo", "metadata", "--locked", "--format-version=1", f"--filter-platform={host}"))
     packages = {package["id"]: package for package in metadata["packages"]}
-    notices = Notices(program)
+    notices = Notices(program, licences_of_crates(host))
     for component in list(notices.bill["components"]):
         if not component["bom-ref"].startswith("path+"):
             notices.add_crate(component, packages[component["bom-ref"]])
     for name, repository in API_DEFINITIONS.items():
-        title, texts = f"API definitions of {name}, Copyright The {name} Authors", notices.standard_texts(name, "Apache-2.0")
-        notices.add_entry(title, "Apache-2.0", f"https://github.com/{repository}", texts)
+        title, text = f"API definitions of {name}, Copyright The {name} Authors", read(notices.rust_docs / "licenses/Apache-2.0.txt")
+        notices.add_entry(title, "Apache-2.0", f"https://github.com/{repository}", [text])
     notices.add_component("rust-std", rust, f"pkg:github/rust-lang/rust@{rust}#library", "MIT OR Apache-2.0")
     for name in sorted(set(debian_packages)):
         notices.add_debian_package(name)

@@ -190,12 +190,18 @@ install_seaweedfs() {
         fail 'micromamba could not install SeaweedFS'
 }
 
-# For scripts/notices.py. Debian 12 has no package of it.
-install_cyclonedx() {
-    local directory=${kubernetes_dir%/*}/cyclonedx
-    has cargo-cyclonedx || [ -x "$directory/bin/cargo-cyclonedx" ] ||
-        env -u CARGO_TARGET_DIR cargo install --locked --debug --config profile.dev.debug=false --root "$directory" cargo-cyclonedx@0.5.9 ||
-        fail 'cargo could not install cargo-cyclonedx'
+# install_cargo_tool NAME VERSION [ARGUMENT...]: for scripts/notices.py. Debian 12 has no packages of these.
+install_cargo_tool() {
+    local directory=${kubernetes_dir%/*}/tools
+    [ -x "$directory/bin/$1" ] ||
+        env -u CARGO_TARGET_DIR cargo install --locked --debug --config profile.dev.debug=false --root "$directory" "$1@$2" "${@:3}" ||
+        fail "cargo could not install $1"
+}
+
+install_notice_tools() {
+    install_cargo_tool cargo-cyclonedx 0.5.9
+    # Unoptimized, it takes minutes to identify the texts.
+    install_cargo_tool cargo-about 0.9.3 --features cli --config=profile.dev.package.{spdx,regex-automata}.opt-level=3
 }
 
 # The oldest glibc that the packaged `fairlead` runs on. Without it, the step tarball:portable fails.
@@ -216,7 +222,7 @@ check_rust
 find_missing
 [ ${#missing[@]} -eq 0 ] || install_missing
 [[ $what == store || $what == build || $what == compat || $what == dist* ]] || install_kubernetes
-[[ $what != dist && $what != vm ]] || install_cyclonedx
+[[ $what != dist && $what != vm ]] || install_notice_tools
 [ "$what" != distcheck ] || install_old_glibc
 [ "$what" != machines ] || install_prometheus
 [ "$what" != opensearch ] || install_opensearch
