@@ -69,7 +69,8 @@ for i in 1 2 3; do
     echo "127.0.0.1$i n$i.test" >>hosts
 done
 echo '127.0.0.1 source.test' >>hosts
-cp hosts n1/etc
+# Nothing listens at the first address of each name.
+{ echo '::1 n2.test n3.test' && cat hosts; } >n1/etc/hosts
 echo 'nameserver 127.0.0.53' | tee n2/etc/resolv.conf >n3/etc/resolv.conf
 # If the static binary tried to load the module, its search would end there.
 if [ -z "$glibc" ]; then action='UNAVAIL=return'; else action='!UNAVAIL=return'; fi
@@ -100,6 +101,9 @@ inside base --data-dir /data >lone.log 2>&1 &
 curl --fail --silent --noproxy '*' --retry 60 --retry-delay 1 --retry-connrefused http://127.0.0.1:2379/readyz >/dev/null ||
     fail "a member with default flags did not get ready"
 inside base snapshot save /backup.db --endpoints localhost:2379 >client.log 2>&1 || fail "a client does not find localhost"
+
+inside n1 snapshot save /backup.db --endpoints https://n3.test:2379 --cacert /pki/ca.crt --cert /pki/admin.crt --key /pki/admin.key \
+    >client.log 2>&1 || fail "a client does not try a name's second address"
 
 # The profiler uses the unwinder that is linked in. A thread's outermost Rust frame shows that it has walked a whole stack.
 call 3 '/debug/pprof/profile?seconds=2' --output profile &

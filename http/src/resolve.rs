@@ -1,6 +1,7 @@
-//! Host names of store members. This is the C library's resolver, with two additions:
+//! Host names for the store and its clients. This is the C library's resolver, corrected where etcd's would find more:
 //!
-//! - A name with a trailing dot is found in `/etc/hosts`, as in Go. glibc would ask only DNS.
+//! - A name has all its addresses in `/etc/hosts`. Without `multi on` in `/etc/host.conf`, glibc stops at the first.
+//! - A trailing dot makes no difference in that file. glibc would ask only DNS.
 //! - `localhost` is the loopback address when nothing resolves it (RFC 6761), as in a root without `/etc`.
 
 use std::io;
@@ -14,22 +15,37 @@ use tokio::net::TcpStream;
 /// # Errors
 /// The resolver's.
 pub fn lookup_blocking(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    let relative = host.strip_suffix('.');
     // Like the C library, this goes on to DNS if the file cannot be read.
-    if let Some(name) = relative
-        && let Ok(hosts) = std::fs::read("/etc/hosts")
-    {
-        let listed = find_in_hosts(&hosts, name);
-        if !listed.is_empty() {
-            return Ok(listed.into_iter().map(|address| SocketAddr::new(address, port)).collect());
-        }
+    let listed = std::fs::read("/etc/hosts").map(|hosts| find_in_hosts(&hosts, host)).unwrap_or_default();
+    let listed = listed.into_iter().map(|address| SocketAddr::new(address, port)).collect();
+    combine(host, port, listed, || (host, port).to_socket_addrs().map(Iterator::collect))
+}
+
+/// Combines the addresses of the hosts file with the C library's, whose order and choice of sources stand.
+fn combine(
+    host: &str,
+    port: u16,
+    listed: Vec<SocketAddr>,
+    system: impl FnOnce() -> io::Result<Vec<SocketAddr>>,
+) -> io::Result<Vec<SocketAddr>> {
+    if host.ends_with('.') && !listed.is_empty() {
+        return Ok(listed);
     }
-    match (host, port).to_socket_addrs() {
-        Err(_) if relative.unwrap_or(host).eq_ignore_ascii_case("localhost") => {
-            Ok(vec![(Ipv4Addr::LOCALHOST, port).into()])
+    match system() {
+        Ok(mut found) if found.iter().all(|address| listed.contains(address)) => {
+            let missed: Vec<_> = listed.into_iter().filter(|address| !found.contains(address)).collect();
+            found.extend(missed);
+            Ok(found)
         }
-        found => found.map(Iterator::collect),
+        Err(_) if !listed.is_empty() => Ok(listed),
+        Err(_) if is_same_name(host, "localhost") => Ok(vec![(Ipv4Addr::LOCALHOST, port).into()]),
+        found => found,
     }
+}
+
+fn is_same_name(left: &str, right: &str) -> bool {
+    let [left, right] = [left, right].map(|name| name.strip_suffix('.').unwrap_or(name));
+    left.eq_ignore_ascii_case(right)
 }
 
 /// As [`lookup_blocking`], without blocking.
@@ -55,7 +71,7 @@ pub fn find_in_hosts(hosts: &[u8], name: &str) -> Vec<IpAddr> {
     let address_in = |line: &str| {
         let mut fields = line.split('#').next()?.split_ascii_whitespace();
         let address = fields.next()?.parse().ok()?;
-        fields.any(|listed| listed.eq_ignore_ascii_case(name)).then_some(address)
+        fields.any(|listed| is_same_name(listed, name)).then_some(address)
     };
     String::from_utf8_lossy(hosts).lines().filter_map(address_in).collect()
 }
@@ -67,18 +83,34 @@ mod tests {
     #[test]
     fn a_hosts_file_gives_every_address_of_a_name() {
         let hosts =
-            b"# caf\xe9\n192.0.2.1\tn1.test n1 # n2.test\r\n2001:db8::1 N1.Test\r\nn2.test n1.test\n\n192.0.2.3";
+            b"# caf\xe9\n192.0.2.1\tn1.test n1 # n2.test\r\n2001:db8::1 N1.Test.\r\nn2.test n1.test\n\n192.0.2.3";
         let find = |name| find_in_hosts(hosts, name).iter().map(IpAddr::to_string).collect::<Vec<_>>().join(" ");
         assert_eq!(find("n1.test"), "192.0.2.1 2001:db8::1");
-        assert_eq!(find("n1"), "192.0.2.1");
+        assert_eq!(find("n1."), "192.0.2.1");
         for absent in ["n2.test", "test", "192.0.2.3", ""] {
             assert_eq!(find(absent), "", "{absent}");
         }
     }
 
     #[test]
-    fn localhost_resolves_with_a_trailing_dot() {
-        let found = lookup_blocking("localhost.", 2379).unwrap();
-        assert!(found.contains(&(Ipv4Addr::LOCALHOST, 2379).into()), "{found:?}");
+    fn the_hosts_file_completes_the_c_library() {
+        let parse = |text: &str| -> Vec<SocketAddr> {
+            text.split_whitespace().map(|address| SocketAddr::new(address.parse().unwrap(), 1)).collect()
+        };
+        // The name, its addresses in the file, the C library's, and the result.
+        for (host, listed, system, expected) in [
+            ("a", "::1 127.0.0.1", Some("::1"), Some("::1 127.0.0.1")),
+            ("a", "::1 127.0.0.1", Some("127.0.0.1 ::1"), Some("127.0.0.1 ::1")),
+            ("a", "127.0.0.1", Some("192.0.2.1"), Some("192.0.2.1")),
+            ("a.", "127.0.0.1", Some("192.0.2.1"), Some("127.0.0.1")),
+            ("a.", "", Some("192.0.2.1"), Some("192.0.2.1")),
+            ("a", "::1", None, Some("::1")),
+            ("a", "", None, None),
+            ("localhost", "", Some("::1"), Some("::1")),
+            ("LocalHost.", "", None, Some("127.0.0.1")),
+        ] {
+            let found = combine(host, 1, parse(listed), || system.map(parse).ok_or(io::ErrorKind::NotFound.into()));
+            assert_eq!(found.ok(), expected.map(parse), "{host}: {listed}; {system:?}");
+        }
     }
 }

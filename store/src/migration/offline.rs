@@ -31,7 +31,9 @@ pub fn hash_kv(path: &Path, revision: i64, progress: Option<Progress>) -> io::Re
         let (engine, _lock) = open_state(data_dir)?;
         return hash(engine);
     }
-    let scratch = tempfile::tempdir()?;
+    let scratch = tempfile::tempdir().map_err(|error| {
+        io::Error::new(error.kind(), format!("cannot create a temporary directory; set TMPDIR: {error}"))
+    })?;
     let engine = raft::open_state(scratch.path(), rocks_engine()).map_err(failed)?;
     backup::load_with(path, &*engine, Digest::IfPresent, progress).map_err(failed)?;
     hash(engine)

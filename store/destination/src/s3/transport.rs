@@ -19,6 +19,7 @@ use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
 };
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::{Body, Client, NoProxy, Proxy};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
@@ -32,6 +33,17 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 const CHUNK_BYTES: usize = 8 << 10;
 /// Of an error response, or a page of a listing.
 const DOCUMENT_BYTES_MAX: usize = 16 << 20;
+
+/// Finds a host as members find each other.
+struct Resolver;
+
+impl Resolve for Resolver {
+    fn resolve(&self, name: Name) -> Resolving {
+        // reqwest replaces port 0 by the URL's.
+        let found = fairlead_http::resolve::lookup(name.as_str(), 0);
+        Box::pin(async move { Ok(Box::new(found.await?.into_iter()) as Addrs) })
+    }
+}
 
 #[derive(Clone)]
 pub(super) struct Transport {
@@ -50,6 +62,7 @@ impl Transport {
         let builder = || {
             Client::builder()
                 .tls_backend_preconfigured(tls.clone())
+                .dns_resolver(Arc::new(Resolver))
                 .user_agent("fairlead")
                 .redirect(reqwest::redirect::Policy::none())
                 .connect_timeout(connect_timeout)
