@@ -2,7 +2,7 @@
 //! the time allowed for an orderly end.
 //!
 //! A thread of its own listens, so that a runtime that hangs can still be told to end.
-//! The exit status afterwards is 128 + the signal's number (143, 130), which is what a shell or a container runtime shows
+//! The exit status afterwards is 128 + the signal's number (143, 130), which is what a shell shows
 //! for etcd, whose process dies of the re-raised signal. Ours exits with the number instead: raising a signal with its
 //! default action needs unsafe code. A systemd unit counts 143 as a failure, so under one the store exits with 0.
 //! Source: etcd `pkg/osutil/interrupt_unix.go`.

@@ -6,6 +6,7 @@
 //! where they can be armed) and `GOFAIL_FAILPOINTS`.
 //! Exit status: 0 after `--help` and `--version`, 2 for a wrong command line, 1 for a wrong setting or a failure,
 //! 143 or 130 after a signal. Under systemd it is 0 after a signal, because a unit written for etcd counts 143 as a failure.
+//! So it is as a container's first process, where etcd's is 0 too.
 
 pub(super) mod allocator;
 mod bootstrap;
@@ -90,8 +91,8 @@ fn run_server(serve: Serve) -> anyhow::Result<u8> {
     }
     offer_failpoints()?;
     let runtime = runtime("store")?;
-    let shutdown =
-        Shutdown::listen_with(SHUTDOWN_MAX, systemd::is_supervising()).context("cannot listen for signals")?;
+    let exits_with_zero = systemd::is_supervising() || std::process::id() == 1;
+    let shutdown = Shutdown::listen_with(SHUTDOWN_MAX, exits_with_zero).context("cannot listen for signals")?;
     let result = runtime.block_on(serve_store(config, options, client_policy, discovery, shutdown.token()));
     if let Err(error) = &result {
         tracing::error!(error = format!("{error:#}"), "the store exited with an error");
