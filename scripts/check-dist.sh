@@ -33,7 +33,8 @@ offline() { unshare --net sh -c 'ip link set lo up && exec "$@"' sh "$@"; }
 inspect_notices() {
     local name
     for name in tokio openraft rocksdb lz4 mimalloc "${@:2}"; do
-        expect "$name in the bill of materials" jq -e --arg name "$name" 'any(.components[]; .name == $name)' "$1/sbom.cdx.json" >/dev/null
+        expect "$name and its licence in the bill of materials" \
+            jq -e --arg name "$name" 'any(.components[]; .name == $name and .licenses[0])' "$1/sbom.cdx.json" >/dev/null
         expect "a licence text of $name" grep -q 'licence: .*\[[0-9]' <<<"$(grep -A1 "^$name [0-9]" "$1/THIRD-PARTY-LICENSES")"
     done
     for name in 'Facebook, Inc.' 'The '{LevelDB,etcd,Kubernetes}' Authors'; do
@@ -46,7 +47,9 @@ inspect_notices() {
 inspect_image() {
     local layer
     layer=$(skopeo inspect "oci-archive:$(artifact .oci.tar)" | jq -r '.Layers[0]') || fail "expected: an archive that other tools read"
-    tar --extract --to-stdout --file "$(artifact .oci.tar)" "blobs/${layer/://}" | tar --extract --gzip --directory "$work" "./usr/share/doc/$1"
+    tar --extract --to-stdout --file "$(artifact .oci.tar)" "blobs/${layer/://}" | tar --extract --gzip --directory "$work" "./usr/share/doc/$1" ./etc/ssl
+    expect "Mozilla's CAs, and none that was added to this machine" cmp <(sort "$work/etc/ssl/certs/ca-certificates.crt") \
+        <(sort /usr/share/ca-certificates/mozilla/*.crt)
     inspect_notices "$work/usr/share/doc/$1" ca-certificates "${@:2}"
 }
 
@@ -187,7 +190,7 @@ store_in_container() {
         expect "the value in the $round container" test "$(etcdctl get greeting --print-value-only)" = hello
         expect "a health check inside" ctr tasks exec --exec-id health "$name" wget -q -O /dev/null http://127.0.0.1:2379/readyz </dev/null
         ctr tasks kill "$name"
-        wait $run || expect "exit status 143 after SIGTERM" test $? = 143
+        expect "exit status 0 after SIGTERM" wait $run
     done
     container /usr/local/bin/etcd --version </dev/null >"$work/version"
     expect "etcd under its name" grep -q '^etcd Version: ' "$work/version"
@@ -254,7 +257,7 @@ kubeadm_pod() {
         [ $round = second ] || etcdctl put greeting hello >/dev/null
         expect "the value in the $round container" test "$(etcdctl get greeting --print-value-only)" = hello
         ctr tasks kill "$name"
-        wait $run || expect "exit status 143 after SIGTERM" test $? = 143
+        expect "exit status 0 after SIGTERM" wait $run
     done
 }
 

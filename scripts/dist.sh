@@ -119,11 +119,11 @@ deb() {
     dpkg-deb --root-owner-group -Zgzip -z6 --build "$root" "$work/out/fairlead_${version}_$architecture.deb" >/dev/null
 }
 
-# borrow FILE [PACKAGE]: copies a file of this machine into the image.
+# borrow FILE: copies a file of this machine into the image.
 borrow() {
     mkdir -p "$work/image$(dirname "$1")"
     cp -L "$1" "$work/image$1"
-    borrowed+=("${2:-$(package_of "$1")}")
+    borrowed+=("$(package_of "$1")")
 }
 
 # Stores standard input as a blob of this media type, and prints its descriptor.
@@ -150,19 +150,22 @@ add_tools() {
 
 image() {
     local root=$work/image file layer config manifest
-    mkdir -p "$root"/{bin,etc,tmp,usr/local/bin,var/lib/etcd} "$work/oci/blobs/sha256"
+    mkdir -p "$root"/{bin,etc/ssl/certs,tmp,usr/local/bin,var/lib/etcd} "$work/oci/blobs/sha256"
     chmod 1777 "$root/tmp"
     ln "$work/prefix/bin/$program" "$root/usr/local/bin"
     # Charts and kubeadm expect etcd there.
     for file in "${other_names[@]}"; do ln -s $program "$root/usr/local/bin/$file"; done
     for file in $(shared_libraries "$binary"); do borrow "$file"; done
-    borrow /etc/ssl/certs/ca-certificates.crt ca-certificates
+    # Not the bundle in /etc, which also has the private CAs of this machine.
+    awk 1 /usr/share/ca-certificates/mozilla/*.crt >"$root/etc/ssl/certs/ca-certificates.crt"
+    borrowed+=(ca-certificates)
     [ $program = etcd ] || add_tools
     install -Dm644 LICENSE "$root/usr/share/doc/$product/copyright"
     scripts/notices.py $program "$root/usr/share/doc/$product" "${linked[@]}" "${borrowed[@]}"
     printf 'root:x:0:0::/:/bin/sh\nnonroot:x:65532:65532::/tmp:/bin/sh\n' >"$root/etc/passwd"
     printf 'root:x:0:\nnonroot:x:65532:\n' >"$root/etc/group"
     echo 'hosts: files dns' >"$root/etc/nsswitch.conf"
+    echo 'multi on' >"$root/etc/host.conf"
 
     archive --directory "$root" . >"$work/layer"
     layer=$(gzip -n <"$work/layer" | blob layer.v1.tar+gzip)

@@ -21,7 +21,7 @@ from urllib.parse import quote
 TOP = Path(__file__).resolve().parent.parent
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "fairlead"
 PACKAGES = {"fairlead": "cli", "etcd": "cli/store"}
-LICENCE_FILE = re.compile(r"(licen[sc]e|unlicense|copying|copyright|notice)(?!.*\.(rs|yml)$)", re.I)
+LICENCE_FILE = re.compile(r"(licen[sc]e|unlicense|copying|copyright|notice)(?!.*\.(rs|toml|yml)$)", re.I)
 NOT_LINKED = {"benches", "contrib", "examples", "tests"}
 
 # The library that a crate bundles: its repository, the licence under which we use it, and the texts of the parts that are linked.
@@ -40,8 +40,17 @@ BUNDLED = {
 }
 # Whose API definitions are compiled in, all under Apache-2.0. The bill omits them: scanners would report the flaws of code that is not here.
 API_DEFINITIONS = {"etcd": "etcd-io/etcd", "gRPC": "grpc/grpc-proto", "Kubernetes": "kubernetes/kubernetes"}
-# Of the libraries that portable binaries link statically, by Debian's source package.
-SYSTEM_LICENCES = {"glibc": "LGPL-2.1-or-later", "gcc": "GPL-3.0-or-later WITH GCC-exception-3.1"}
+# Of the files that are linked in or copied into an image, by Debian's source package.
+SYSTEM_LICENCES = {
+    "busybox": "GPL-2.0-only",
+    "ca-certificates": "MPL-2.0",
+    "gcc": "GPL-3.0-or-later WITH GCC-exception-3.1",
+    "glibc": "LGPL-2.1-or-later",
+    "libseccomp": "LGPL-2.1-only",
+    "libunwind": "MIT",
+    "strace": "LGPL-2.1-or-later",
+    "xz-utils": "LicenseRef-public-domain",
+}
 
 PREFACE = """\
 Third-party software in {program}
@@ -106,6 +115,8 @@ def only_linked(bill):
     for ref in linked:
         linked += [used for used in edges[ref] if used not in linked]
     components = [it for it in bill["components"] if it["bom-ref"] in linked]
+    # Under its binary's name, a scanner would take the store for etcd 0.x.
+    bill["metadata"]["component"]["name"] = bill["metadata"]["component"]["name"].replace("etcd", "fairlead-store")
     return bill | {"components": components, "dependencies": [{"ref": ref, "dependsOn": edges[ref]} for ref in linked]}
 
 
@@ -158,7 +169,7 @@ class Notices:
         fields = "${Version} ${source:Package} ${source:Version}\n"
         version, source, source_version = output("dpkg-query", "--show", "--showformat", fields, name).split()[:3]
         system = platform.freedesktop_os_release()
-        licence = SYSTEM_LICENCES.get(source.split("-")[0])
+        licence = SYSTEM_LICENCES.get(re.sub(r"-\d+$", "", source))
         distro = f"{system['ID']}-{system.get('VERSION_ID', 'unstable')}"
         purl = f"pkg:deb/{system['ID']}/{quote(name)}@{quote(version)}?distro={distro}&upstream={quote(source)}"
         self.add_component(name, version, purl, licence)
