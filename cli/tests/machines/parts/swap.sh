@@ -6,20 +6,18 @@ for machine in 4 5; do run_nodeagent $machine; done
 deploy_application ours n4
 check_application ours ours
 
-for pair in scheduler:kube-scheduler controllers:kube-controller-manager apiserver:kube-apiserver; do
+for pair in apiserver:kube-apiserver scheduler:kube-scheduler controllers:kube-controller-manager; do
     name=${pair%:*} program=${pair#*:}
     step "$program"
     stop_component 4 "$name"
     run_component 4 "$name" "$program"
     [ "$name" != controllers ] || run_component 4 provisioner local-volume-provisioner
     eventually on 4 'kubectl get --raw /readyz'
-    # Upstream's programs exit if they lose their Lease while no apiserver runs.
-    for other in scheduler:kube-scheduler controllers:kube-controller-manager; do
-        [ "$name" != apiserver ] || on 4 "kill -0 \$(cat n4-${other%:*}.pid)" 2>/dev/null || run_component 4 "${other%:*}" "${other#*:}"
-    done
     deploy_application "$program" n5
     check_application "$program" ours
 done
+# Any other controller of ours would work against upstream's, and hide whether those work.
+prints 4 "grep -c 'starting a controller' n4-provisioner.log" 1
 
 step 'kubelet and kube-proxy'
 on 4 'kubectl delete deployment kube-{scheduler,controller-manager,apiserver}; kubectl drain n5; kubectl uncordon n5' &>drain.log
