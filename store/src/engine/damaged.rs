@@ -114,18 +114,34 @@ impl Damaged {
                 before = Some(key.to_vec());
                 back.prev();
             }
-            let end = before.clone().unwrap_or(vec![0xff]);
-            if let Some(first) = bisect(&seek, after.as_deref().unwrap_or_default(), &end)
-                && let Some((key, value)) = first.item()
-            {
-                visit(key, value)?;
-                before = Some(key.to_vec());
-            }
-            gaps.push(Gap { after: after.clone(), before });
+            gaps.extend(narrow(&seek, Gap { after: after.clone(), before }, visit)?);
             let Some(next) = next else { return Ok(gaps) };
             rows = next;
         }
     }
+}
+
+/// Visits the rows that can be found within `gap`, which may span several damaged blocks. Returns the gaps that are left, in order.
+fn narrow<'a>(seek: &dyn Fn(&[u8]) -> DBRawIterator<'a>, gap: Gap, visit: &mut Row<'_>) -> io::Result<Vec<Gap>> {
+    let (mut left, mut pending) = (Vec::new(), vec![gap]);
+    while let Some(Gap { after, before }) = pending.pop() {
+        let found = bisect(seek, after.as_deref().unwrap_or_default(), before.as_deref().unwrap_or(&[0xff]));
+        let Some(mut rows) = found else {
+            left.push(Gap { after, before });
+            continue;
+        };
+        let (first, mut last) = (rows.key().map(<[u8]>::to_vec), None);
+        while let Some((key, value)) = rows.item().filter(|(key, _)| before.as_deref().is_none_or(|end| *key < end)) {
+            visit(key, value)?;
+            last = Some(key.to_vec());
+            rows.next();
+        }
+        if rows.status().is_err() {
+            pending.push(Gap { after: last, before });
+        }
+        pending.push(Gap { after, before: first });
+    }
+    Ok(left)
 }
 
 /// Finds a readable row between two keys. A step backwards looks beyond its row, so it fails at the first one after a damaged block.

@@ -179,11 +179,15 @@ async fn lost_large_values_cost_no_write_of_the_log_until_one_is_compared() {
     node.start().await;
     // Each has a block of its own.
     let values: Vec<_> = (0..5).map(|_| Alphanumeric.sample_string(&mut rand::rng(), 5_000)).collect();
-    let client = node.client();
     for (at, value) in values.iter().enumerate() {
-        client.put(kv::put(format!("/{at}"), value.clone())).await.unwrap();
+        node.client().put(kv::put(format!("/{at}"), value.clone())).await.unwrap();
     }
     compact(&node, 3).await;
+    // The next writes must be only in the log, but a compaction flushes once more in the background. So this state is put back.
+    node.kill().await;
+    shell(&node, "cp -r d/member/state flushed").await;
+    node.start().await;
+    let client = node.client();
     let put_if = async |key: &str, value: &str| {
         let compare = pb::Compare {
             key: key.to_owned().into(),
@@ -202,6 +206,7 @@ async fn lost_large_values_cost_no_write_of_the_log_until_one_is_compared() {
     expected.remove(3);
     put_if("/3", &values[3]).await;
     node.kill().await;
+    shell(&node, "rm -r d/member/state && mv flushed d/member/state").await;
     // Otherwise the log alone would be the better source.
     (0..values.len()).for_each(|at| damage(&node.path("d/member"), &format!("entry:{at}"), &values));
     damage(&node.path("d/member"), "block:0", &values);
