@@ -6,7 +6,7 @@
 //! where they can be armed) and `GOFAIL_FAILPOINTS`.
 //! Exit status: 0 after `--help` and `--version`, 2 for a wrong command line, 1 for a wrong setting or a failure,
 //! 143 or 130 after a signal. Under systemd it is 0 after a signal, because a unit written for etcd counts 143 as a failure.
-//! So it is as a container's first process, where etcd's is 0 too.
+//! It is also 0 for a container's first process, like etcd's.
 
 pub(super) mod allocator;
 mod bootstrap;
