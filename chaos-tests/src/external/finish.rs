@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use fairlead_client::etcd::{Client, Error, kv};
+use fairlead_etcd_client::{Client, Error, kv};
 use futures::future::{join_all, select_ok};
 use tokio::time::{Instant, sleep};
 

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use fairlead_client::etcd::{Channel, Client, Error, Options, kv, pb};
+use fairlead_etcd_client::{Channel, Client, Error, Options, kv, pb};
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 

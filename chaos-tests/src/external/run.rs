@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairlead_client::etcd::{self, kv};
+use fairlead_etcd_client::{self as etcd, kv};
 use fairlead_task::SpawnBoxed as _;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;

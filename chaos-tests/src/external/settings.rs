@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fairlead_client::etcd::{Credentials, Options};
+use fairlead_etcd_client::{Credentials, Options};
 
 use super::Schedule;
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fairlead_client::etcd::pb;
+use fairlead_etcd_client::pb;
 use futures::future::join_all;
 use tokio::time::sleep;
 

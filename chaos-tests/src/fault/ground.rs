@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use fairlead_client::etcd::{Client, ConnectOptions, Options};
+use fairlead_etcd_client::{Client, ConnectOptions, Options};
 use futures::future::join_all;
 use tokio::time::timeout;
 
@@ -76,7 +76,7 @@ impl Ground {
         let seats: Vec<Seat> = (1..).zip(cluster.client_urls()).map(|(member, url)| Seat::at(member, url)).collect();
         seats.iter().skip(plan.members).for_each(|seat| seat.standing.set(Stage::Spare));
         let admin = |seat: &Seat| {
-            let refused = |error: fairlead_client::etcd::Error| Error::Member {
+            let refused = |error: fairlead_etcd_client::Error| Error::Member {
                 member: format!("n{}", seat.member),
                 what: "have a usable address",
                 why: error.to_string(),

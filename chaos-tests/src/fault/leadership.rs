@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fairlead_client::etcd::Client;
+use fairlead_etcd_client::Client;
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 

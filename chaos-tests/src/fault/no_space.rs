@@ -2,7 +2,7 @@
 //!
 //! A run that has it starts its members with a small quota. What it writes is recorded, as digests.
 
-use fairlead_client::etcd::Error as ClientError;
+use fairlead_etcd_client::Error as ClientError;
 use fairlead_proto::etcd::etcdserverpb as pb;
 use pb::alarm_request::AlarmAction;
 use pb::maintenance_client::MaintenanceClient;

@@ -78,7 +78,7 @@ pub(crate) struct Schedule<'a> {
 pub(crate) async fn play(
     schedule: Schedule<'_>,
     links: &impl PeerLinks,
-) -> Result<Played, fairlead_client::etcd::Error> {
+) -> Result<Played, fairlead_etcd_client::Error> {
     let Schedule { recorder, seats, leader, number, elect_within, releases_max } = schedule;
     let followers: Vec<usize> = (0..seats.len()).filter(|member| *member != leader).collect();
     let follower_seats: Vec<Seat> = followers.iter().map(|member| seats[*member].clone()).collect();
@@ -181,7 +181,7 @@ impl StaleReplies {
         };
         let played = play(schedule, &Proxied { ground, names, number: self.number }).await;
         ground.cluster.links().lift(self.number);
-        let unusable = |error: fairlead_client::etcd::Error| Error::Member {
+        let unusable = |error: fairlead_etcd_client::Error| Error::Member {
             member: "the cluster".to_owned(),
             what: "have usable addresses",
             why: error.to_string(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use fairlead_client::etcd::Client;
+use fairlead_etcd_client::Client;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use fairlead_client::etcd::Channel;
+use fairlead_etcd_client::Channel;
 use fairlead_proto::etcd::authpb::{Permission, permission};
 use fairlead_proto::etcd::etcdserverpb as pb;
 use pb::auth_client::AuthClient;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fairlead_client::etcd::{Channel, ConnectOptions};
+use fairlead_etcd_client::{Channel, ConnectOptions};
 use fairlead_proto::etcd::etcdserverpb as pb;
 use pb::kv_client::KvClient;
 use tokio::time::{sleep, timeout};

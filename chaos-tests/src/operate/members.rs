@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use fairlead_client::etcd::Channel;
+use fairlead_etcd_client::Channel;
 use fairlead_proto::etcd::etcdserverpb as pb;
 use futures::future::{BoxFuture, join_all};
 use pb::cluster_client::ClusterClient;

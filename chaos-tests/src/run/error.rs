@@ -25,7 +25,7 @@ pub enum Error {
     Fault(#[from] fault::Error),
     /// Clients could not be made.
     #[error("failed to create a client")]
-    Client(#[from] fairlead_client::etcd::Error),
+    Client(#[from] fairlead_etcd_client::Error),
     /// A file of the run could not be written or read.
     #[error("{}", path.display())]
     File {

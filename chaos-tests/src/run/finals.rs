@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::fault::{Error, Ground};
 use crate::history::{Event, HashKv, MemberStep, Range, Request};
-use fairlead_client::etcd::pb;
+use fairlead_etcd_client::pb;
 
 /// Keys of one final read: its answer has to fit a line of the history.
 const KEYS_MAX: i64 = 5_000;

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::anyhow;
-use fairlead_client::etcd::Client;
+use fairlead_etcd_client::Client;
 use fairlead_store::config;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -310,7 +310,7 @@ fn end(stage: &mut Stage, mut scribes: Scribes) -> anyhow::Result<Vec<String>> {
         }
         let late = scribes.reach(revision, Duration::from_secs(10)).await;
         scribes.stop().await;
-        Ok::<_, fairlead_client::etcd::Error>((read, late))
+        Ok::<_, fairlead_etcd_client::Error>((read, late))
     })?;
     let (read, late) = ended?;
     if !read {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use anyhow::{Context as _, ensure};
-use fairlead_client::etcd::{Channel, Client, ConnectOptions, Options};
+use fairlead_etcd_client::{Channel, Client, ConnectOptions, Options};
 use fairlead_store::config::Config;
 
 use super::call::Caller;

@@ -11,8 +11,8 @@ mod stop_test;
 
 use std::time::Duration;
 
-use fairlead_client::etcd::kv::{key, put};
-use fairlead_client::etcd::{Client, pb};
+use fairlead_etcd_client::kv::{key, put};
+use fairlead_etcd_client::{Client, pb};
 use fairlead_store::config::Config;
 use fairlead_task::SpawnBoxed as _;
 use futures::FutureExt as _;
@@ -123,7 +123,7 @@ impl Cluster {
     /// Steps until a request to a member has its response.
     fn call<T: Send + 'static, F>(&mut self, host: Host, request: impl FnOnce(Client) -> F) -> T
     where
-        F: Future<Output = Result<T, fairlead_client::etcd::Error>> + Send + 'static,
+        F: Future<Output = Result<T, fairlead_etcd_client::Error>> + Send + 'static,
     {
         self.stage.until_done(PATIENCE, request(self.clients[host].clone()).boxed()).unwrap().unwrap()
     }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use fairlead_client::etcd::kv::key;
-use fairlead_client::etcd::{Client, Options};
+use fairlead_etcd_client::kv::key;
+use fairlead_etcd_client::{Client, Options};
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;

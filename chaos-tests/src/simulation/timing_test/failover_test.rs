@@ -1,6 +1,6 @@
 //! Fail-over at the default timeouts: its bounds, writes that are applied exactly once, and the planted bug of each rule.
 
-use fairlead_client::etcd::kv::delete;
+use fairlead_etcd_client::kv::delete;
 
 use super::*;
 

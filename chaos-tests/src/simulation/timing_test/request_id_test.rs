@@ -1,6 +1,6 @@
 //! Clients with request IDs lose the members that have their writes.
 
-use fairlead_client::etcd::{ConnectOptions, Error, FirstCluster, Options, kv};
+use fairlead_etcd_client::{ConnectOptions, Error, FirstCluster, Options, kv};
 
 use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use fairlead_client::etcd::{Channel, Error, Options};
+use fairlead_etcd_client::{Channel, Error, Options};
 use http::{HeaderValue, Request};
 use tonic::body::Body;
 use tower::ServiceExt as _;

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use fairlead_client::etcd::{Channel, ConnectOptions, Error};
+use fairlead_etcd_client::{Channel, ConnectOptions, Error};
 use fairlead_proto::etcd::etcdserverpb as pb;
 use fairlead_store::snapshot_file;
 use pb::kv_client::KvClient;

@@ -24,7 +24,7 @@ mod wire;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairlead_client::etcd::Error;
+use fairlead_etcd_client::Error;
 use fairlead_task::SpawnBoxed as _;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairlead_client::etcd::Error;
+use fairlead_etcd_client::Error;
 use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio::time::sleep;

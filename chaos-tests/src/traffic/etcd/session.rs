@@ -8,7 +8,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairlead_client::etcd::{Channel, Client, ConnectOptions, Error, Options};
+use fairlead_etcd_client::{Channel, Client, ConnectOptions, Error, Options};
 use fairlead_proto::etcd::etcdserverpb as pb;
 use fairlead_proto::etcd::v3electionpb as election;
 use fairlead_proto::etcd::v3lockpb as lock;

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use fairlead_client::etcd::{Channel, Client, Credentials};
+use fairlead_etcd_client::{Channel, Client, Credentials};
 use fairlead_proto::etcd::etcdserverpb as pb;
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response};

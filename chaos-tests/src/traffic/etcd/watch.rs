@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use fairlead_client::etcd::{Channel, ConnectOptions, Error};
+use fairlead_etcd_client::{Channel, ConnectOptions, Error};
 use fairlead_proto::etcd::etcdserverpb as pb;
 use fairlead_task::SpawnBoxed as _;
 use pb::watch_client::WatchClient;
