@@ -309,7 +309,7 @@ def archive():
 
 def snapshot_file():
     """A real backup as a script."""
-    with tarfile.open("cli/tests/fixtures/469ad0c/backup.tar.gz") as archive:
+    with tarfile.open("cli/store/tests/fixtures/469ad0c/backup.tar.gz") as archive:
         rest, script = archive.extractfile("backup.snap").read()[20:], b""
     while (kind := rest[0]) != 4:
         end = 9 + int.from_bytes(rest[1:5], "big")

@@ -1,14 +1,37 @@
-//! Tests of whole clusters and of `fairlead chaos`, linked as one binary. The store's process tests are in `process`.
+//! Tests of `fairlead` and of Kubernetes on our store, linked as one binary. The store's own are in `cli/store/tests`.
 
 mod bench;
 mod chaos;
 mod chaos_controller;
+mod chaos_kubeconfig;
+mod damage;
 mod dashboard;
 mod demo;
 mod dev;
 mod differential;
 mod envtest;
+mod informers;
 mod kubectl;
+mod kubernetes;
+mod manual;
+mod migration;
 mod proof;
+mod storage;
 mod swap;
+mod tools;
 mod upstream;
+
+#[allow(dead_code, clippy::unwrap_used, reason = "a helper of the store's tests")]
+#[path = "../store/tests/process/member.rs"]
+mod member;
+#[allow(dead_code, clippy::unwrap_used, reason = "a helper of the store's tests")]
+#[path = "../store/tests/process/node.rs"]
+mod node;
+#[allow(dead_code, reason = "a helper of the store's tests")]
+#[path = "../store/tests/cluster/settings.rs"]
+mod settings;
+
+/// The binary under test. Files that are shared with the store's tests take it, and `TOP`, from the crate's root.
+const PROGRAM: &str = env!("CARGO_BIN_EXE_fairlead");
+/// The top of the tree, from the directory in which the tests run.
+const TOP: &str = "..";

@@ -1,0 +1,21 @@
+//! Tests of store clusters in real time, linked as one binary. Simulated ones are in `chaos-tests/tests/simulation`.
+
+mod capacity;
+mod clients;
+mod conformance;
+mod deadline;
+mod durability;
+mod etcdctl;
+mod failover;
+mod failpoints;
+mod harness;
+mod metrics;
+mod power;
+mod raft;
+mod settings;
+mod smoke;
+mod snapshot;
+mod start;
+mod terminate;
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_etcd");

@@ -1,0 +1,20 @@
+//! The binary under test, election timing and the switch for long runs, shared by the test binaries.
+
+pub(crate) use fairlead_chaos_tests::cluster::process::PATIENT;
+use fairlead_chaos_tests::cluster::process::{Config, Target};
+
+/// Our store: `FAIRLEAD_BIN`, which `make proof` sets, or the binary that cargo has built for this test.
+pub(crate) fn ours() -> Target {
+    Target::Fairlead(std::env::var_os("FAIRLEAD_BIN").unwrap_or_else(|| crate::PROGRAM.into()).into())
+}
+
+/// Three members that keep their leader on a busy machine, with the default heartbeat interval.
+pub(crate) fn steady() -> anyhow::Result<Config> {
+    let [_, election_timeout] = PATIENT;
+    Ok(Config { args: vec![election_timeout.to_owned()], ..Config::new(ours()) })
+}
+
+/// Whether this is `make proof`, which runs one test at a time on a release build and so can assert real-time bounds.
+pub(crate) fn is_proof() -> bool {
+    std::env::var_os("FAIRLEAD_PROOF").is_some()
+}

@@ -1,0 +1,13 @@
+//! Moving from etcd and back, and scheduled backups. etcd is the one in `FAIRLEAD_ETCD_BIN`, or else on the `PATH`.
+
+mod archive;
+mod backups;
+mod directories;
+mod harness;
+mod served;
+mod snapshots;
+
+crate::flags::scenarios! {
+    archive::backups_only => "archive-to archive-interval archive-retention";
+    backups::scheduled_backups => "backup-dir backup-interval backup-retention";
+}

@@ -1,0 +1,147 @@
+//! A member process with a directory, ports and a log file of its own, for tests that poll its state.
+
+use std::cell::RefCell;
+use std::net::TcpStream;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use fairlead_chaos_tests::cluster::process::Port;
+use fairlead_chaos_tests::page::Page;
+use fairlead_etcd_client as etcd;
+use tempfile::TempDir;
+
+use super::member::{Member, addresses, as_flags};
+
+/// How long anything may take on a loaded machine.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+
+pub(crate) const READY: &str = "ready to serve client requests";
+
+/// Ports that stay reserved until the test's thread ends. The kernel would hand an ephemeral one out again before it is bound.
+pub(crate) fn ports<const N: usize>() -> [u16; N] {
+    thread_local!(static RESERVED: RefCell<Vec<Port>> = const { RefCell::new(Vec::new()) });
+    let reserved = [(); N].map(|()| Port::reserve().unwrap());
+    let numbers = reserved.each_ref().map(|port| port.address().port());
+    RESERVED.with_borrow_mut(|all| all.extend(reserved));
+    numbers
+}
+
+/// Polls until `condition` holds, and returns whether it did in time.
+pub(crate) async fn eventually(mut condition: impl AsyncFnMut() -> bool) -> bool {
+    let begun = Instant::now();
+    while !condition().await {
+        if begun.elapsed() > PATIENCE {
+            return false;
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    true
+}
+
+/// One member. Its process is killed when it is dropped.
+pub(crate) struct Node {
+    member: Option<Member>,
+    directory: TempDir,
+    pub(crate) client_port: u16,
+    pub(crate) peer_port: u16,
+    pub(crate) args: Vec<String>,
+    pub(crate) environment: Vec<(String, String)>,
+}
+
+impl Node {
+    /// A member that is not started yet, with client and peer URLs of `scheme` and the flags in `args`.
+    pub(crate) fn new(scheme: &str, args: &str) -> Node {
+        let [client_port, peer_port] = ports();
+        let directory = tempfile::tempdir().unwrap();
+        let urls = as_flags(&addresses(scheme, (client_port, peer_port)));
+        let mut node = Node { member: None, directory, client_port, peer_port, args: urls, environment: Vec::new() };
+        node.add("--log-outputs=member.log");
+        node.add(args);
+        node
+    }
+
+    /// Adds flags, separated by white space.
+    pub(crate) fn add(&mut self, args: &str) {
+        self.args.extend(args.split_whitespace().map(str::to_owned));
+    }
+
+    /// Kills the process, if it runs.
+    pub(crate) async fn kill(&mut self) {
+        if let Some(mut member) = self.member.take() {
+            member.process.kill().await.unwrap();
+        }
+    }
+
+    /// Starts the process with an empty log, in place of one that runs, and waits until its client port is bound.
+    pub(crate) async fn spawn(&mut self) {
+        self.kill().await;
+        std::fs::write(self.path("member.log"), "").unwrap();
+        let mut member = Member::start(self.directory.path(), &self.args, &self.environment);
+        let bound = eventually(async || {
+            assert!(member.process.try_wait().unwrap().is_none(), "{:?} exited: {}", self.args, self.log());
+            TcpStream::connect(("127.0.0.1", self.client_port)).is_ok()
+        });
+        assert!(bound.await, "{}", self.log());
+        self.member = Some(member);
+    }
+
+    /// Like [`Node::spawn`], and waits until the member is ready.
+    pub(crate) async fn start(&mut self) {
+        self.spawn().await;
+        assert!(self.logs(&[READY]).await, "{}", self.log());
+    }
+
+    /// Runs the member with `args` added, expects exit status 1, and returns its standard error.
+    pub(crate) async fn fails_with(&self, args: &str) -> String {
+        let mut command = tokio::process::Command::new(crate::PROGRAM);
+        command.arg("store").args(&self.args).args(args.split_whitespace()).current_dir(self.directory.path());
+        let output = tokio::time::timeout(PATIENCE, command.kill_on_drop(true).output()).await;
+        let output = output.expect("the member exits").unwrap();
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(1), "{stderr}");
+        stderr
+    }
+
+    /// A path in the member's working directory.
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    pub(crate) fn log(&self) -> String {
+        String::from_utf8_lossy(&std::fs::read(self.path("member.log")).unwrap()).into_owned()
+    }
+
+    /// Whether a line that contains all of `parts` is logged in time.
+    pub(crate) async fn logs(&self, parts: &[&str]) -> bool {
+        eventually(async || self.log().lines().any(|line| parts.iter().all(|part| line.contains(part)))).await
+    }
+
+    pub(crate) fn client(&self) -> etcd::Client {
+        let options = etcd::Options { request_timeout: PATIENCE, read_attempt_timeout: PATIENCE, ..Default::default() };
+        etcd::Client::connect([format!("http://127.0.0.1:{}", self.client_port)], options).unwrap()
+    }
+
+    pub(crate) async fn metrics(&self) -> Page {
+        Page::of(&format!("http://127.0.0.1:{}", self.client_port)).await.unwrap()
+    }
+}
+
+pub(crate) fn url(port: u16) -> String {
+    format!("http://127.0.0.1:{port}")
+}
+
+/// A stall of the machine must not cause an election, which would fail a command that is run only once.
+pub(crate) fn patient() -> String {
+    format!("--unsafe-no-fsync {}", fairlead_chaos_tests::cluster::process::PATIENT.join(" "))
+}
+
+/// The members `m0`, `m1`, … of one cluster, not started yet.
+pub(crate) fn cluster<const N: usize>() -> [Node; N] {
+    let flags = |at| format!("--name=m{at} {}", patient());
+    let mut nodes: [Node; N] = std::array::from_fn(|at| Node::new("http", &flags(at)));
+    let members: Vec<_> = nodes.iter().enumerate().map(|(at, node)| format!("m{at}={}", url(node.peer_port))).collect();
+    for node in &mut nodes {
+        node.add(&format!("--initial-cluster={}", members.join(",")));
+    }
+    nodes
+}

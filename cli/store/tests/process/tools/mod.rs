@@ -1,0 +1,95 @@
+//! Discovery, `member`, `snapshot save`, `doctor`, `--memory-mlock`, and the start under Debian's systemd unit.
+
+mod directories;
+mod discovery;
+mod doctor;
+mod memory;
+mod quorum;
+mod recover;
+mod replace;
+mod salvage;
+mod systemd;
+
+use std::process::Stdio;
+
+use tokio::process::{Child, Command};
+
+use crate::node::{Node, PATIENCE, cluster, eventually, patient, ports, url};
+
+crate::flags::scenarios! {
+    memory::locked_memory => "memory-mlock";
+    discovery::srv_records => "discovery-srv discovery-srv-name";
+    discovery::registry_in_etcd => "discovery-token discovery-endpoints";
+    discovery::secured_registry => "discovery-cacert discovery-cert discovery-key discovery-user discovery-password
+        discovery-insecure-skip-tls-verify";
+    discovery::silent_registry => "discovery-insecure-transport discovery-dial-timeout discovery-request-timeout
+        discovery-keepalive-time discovery-keepalive-timeout";
+}
+
+/// What a program has printed, and its exit status.
+#[derive(Debug)]
+struct Finished {
+    status: Option<i32>,
+    stdout: String,
+    stderr: String,
+}
+
+async fn finish(command: &mut Command) -> Finished {
+    let output = tokio::time::timeout(PATIENCE, command.kill_on_drop(true).output()).await.expect("it exits").unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    Finished { status: output.status.code(), stdout: text(output.stdout), stderr: text(output.stderr) }
+}
+
+/// The binary with the arguments of `line`, in the directory of `node`.
+fn fairlead(node: &Node, line: &str) -> Command {
+    let mut command = Command::new(crate::PROGRAM);
+    command.args(line.split_whitespace()).env_clear().current_dir(node.path("")).kill_on_drop(true);
+    command
+}
+
+/// Runs a command that must end with `status` and print `expected`, and returns its standard output.
+async fn run(node: &Node, line: &str, status: i32, expected: &str) -> String {
+    let finished = finish(&mut fairlead(node, line)).await;
+    let is_printed = finished.stdout.contains(expected) || finished.stderr.contains(expected);
+    assert!(finished.status == Some(status) && is_printed, "{line}: {finished:?}");
+    finished.stdout
+}
+
+/// The first line of `output` that contains `part`.
+fn line_with<'a>(output: &'a str, part: &str) -> &'a str {
+    output.lines().find(|line| line.contains(part)).expect(output)
+}
+
+/// Runs a script that must succeed in the directory of `node`, with the binary on its path, and returns its output.
+async fn shell(node: &Node, script: &str) -> String {
+    let mut command = Command::new("sh");
+    command.args(["-ec", &format!("PATH=${{0%/*}}:$PATH\n{script}"), crate::PROGRAM]);
+    let finished = finish(command.current_dir(node.path(""))).await;
+    assert_eq!(finished.status, Some(0), "{script}: {finished:?}");
+    finished.stdout
+}
+
+/// Runs etcdctl until it succeeds, and returns its output.
+async fn etcdctl(line: &str) -> String {
+    let mut last = None;
+    let succeeds = eventually(async || {
+        last.insert(finish(Command::new("etcdctl").arg("--command-timeout=50s").args(line.split_whitespace())).await)
+            .status
+            == Some(0)
+    });
+    assert!(succeeds.await, "etcdctl {line}: {last:?}");
+    last.unwrap().stdout
+}
+
+/// Starts a real etcd with the URLs and the directory of `node`.
+fn real_etcd(node: &Node) -> Child {
+    let args = node.args.iter().filter(|arg| !arg.starts_with("--log-outputs"));
+    let mut command = Command::new(std::env::var("FAIRLEAD_ETCD_BIN").unwrap_or_else(|_| "etcd".to_owned()));
+    command.args(args).current_dir(node.path("")).stdout(Stdio::null()).stderr(Stdio::null());
+    command.kill_on_drop(true).spawn().expect("etcd is installed (apt-get install etcd-server)")
+}
+
+/// A URL that nothing listens on.
+fn unused_url() -> String {
+    url(ports::<1>()[0])
+}
