@@ -8,6 +8,7 @@
 
 pub mod client;
 pub mod grpc;
+pub mod http2;
 pub mod resolve;
 pub mod server;
 pub mod tls;

@@ -99,7 +99,7 @@ impl<S: AsyncWrite + Unpin> PingLimit<S> {
         if self.outgoing.is_between_frames() {
             let payload = [&self.last_stream.to_be_bytes()[..], &ENHANCE_YOUR_CALM.to_be_bytes(), b"too_many_pings"];
             let payload = payload.concat();
-            let header = Header { length: payload.len(), kind: GOAWAY, flags: 0, stream: 0 }.encode();
+            let header = Header::new(GOAWAY, 0, 0, payload.len()).encode();
             drop(Pin::new(&mut self.inner).poll_write(cx, &[&header[..], &payload].concat()));
             drop(Pin::new(&mut self.inner).poll_flush(cx));
         }

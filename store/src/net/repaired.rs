@@ -9,11 +9,12 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
+use fairlead_http::http2::{self, Extent};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 use tokio_util::io::poll_read_buf;
 
-use super::authority::{self, Extent, Filter};
+use super::authority::Filter;
 use super::frame::{HEADER_BYTES as FRAME_HEADER_BYTES, HEADERS, Header, PREFACE};
 use super::resets::Resets;
 use super::{Remote, small_frames};
@@ -111,10 +112,10 @@ impl<S> Repaired<S> {
                         self.state = State::Payload(FRAME_HEADER_BYTES + header.length);
                         continue;
                     }
-                    match authority::extent(&self.input) {
-                        Extent::Incomplete => break,
-                        Extent::Invalid => self.state = State::Through,
+                    match http2::extent(&self.input) {
+                        Extent::Incomplete(_) => break,
                         Extent::Bytes(bytes) => self.output = self.authorities.apply(self.input.split_to(bytes)),
+                        _ => self.state = State::Through,
                     }
                 }
                 State::Payload(0) => (self.state, self.opening) = (State::FrameHeader, None),
@@ -241,10 +242,10 @@ mod tests {
     async fn malformed_input_and_http1_pass_unchanged() {
         let mut http2 = PREFACE.to_vec();
         http2.extend(encode(HEADERS, END_HEADERS, 1, &[0x41, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]));
-        http2.extend(encode(HEADERS, END_HEADERS | PADDED, 1, &[200, 1]));
+        let padded = [PREFACE, &encode(HEADERS, END_HEADERS | PADDED, 1, &[200, 1])].concat();
         http2.extend(encode(HEADERS, 0, 1, b"\x41\x01#").repeat(2));
         http2.extend([0, 0, 9, 1]);
-        for bytes in [&b"GET / HTTP/1.1\r\n\r\n"[..], b"", b"PRI * nonsense", &http2] {
+        for bytes in [&b"GET / HTTP/1.1\r\n\r\n"[..], b"", b"PRI * nonsense", &http2, &padded] {
             assert_becomes(bytes, bytes).await;
         }
     }

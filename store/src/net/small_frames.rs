@@ -37,7 +37,7 @@ pub(super) fn merge(input: &mut BytesMut) -> Option<BytesMut> {
         return None;
     }
     let mut merged = BytesMut::with_capacity(HEADER_BYTES + length);
-    merged.extend_from_slice(&Header { length, ..first }.encode());
+    merged.extend_from_slice(&Header::new(first.kind, first.flags, first.stream, length).encode());
     for _ in 0..frames {
         let end = HEADER_BYTES + Header::parse(input).expect("the frame was parsed above").length;
         merged.extend_from_slice(&input[HEADER_BYTES..end]);

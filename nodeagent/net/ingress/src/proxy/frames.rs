@@ -1,35 +1,27 @@
 //! Finds the header blocks among a client's HTTP/2 frames (RFC 9113), and has their paths encoded. All else passes as it is. No I/O.
 
-use super::hpack::{BLOCK_MAX, Table};
+use std::borrow::Cow;
 
-const PREFACE_BYTES: usize = 24;
-const HEAD_BYTES: usize = 9;
-const PAYLOAD_MAX: usize = 16 << 10;
-const HEADERS: u8 = 1;
-const CONTINUATION: u8 = 9;
-const END_HEADERS: u8 = 0x04;
-const PADDED: u8 = 0x08;
-const PRIORITY: u8 = 0x20;
+use fairlead_http::http2::frame::{HEADER_BYTES, HEADERS, Header, PREFACE};
+use fairlead_http::http2::{Block, Edit, Extent, PseudoHeader, Rewriter, extent};
 
-fn frame_bytes(head: &[u8]) -> usize {
-    HEAD_BYTES + u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize
-}
+use super::escape::encode_target;
 
 pub(super) struct Frames {
     /// How many of the next bytes pass as they are.
     passing: usize,
-    /// The part of a frame that has arrived.
-    frame: Vec<u8>,
-    /// The HEADERS frame of an unfinished block without its padding, and the payloads that continue it.
-    block: Vec<u8>,
-    /// The size of the frames that `block` came in.
-    block_bytes: usize,
-    table: Table,
+    /// The part of a frame header, or of a header block's frames, that has arrived.
+    held: Vec<u8>,
+    /// How many further bytes belong to `held`, at least.
+    wanted: usize,
+    paths: Rewriter,
 }
 
 impl Frames {
     pub(super) fn new() -> Frames {
-        Frames { passing: PREFACE_BYTES, frame: Vec::new(), block: Vec::new(), block_bytes: 0, table: Table::default() }
+        let paths =
+            Rewriter::new(PseudoHeader::Path, |path| path.and_then(encode_target).map_or(Edit::Keep, Edit::Replace));
+        Frames { passing: PREFACE.len(), held: Vec::new(), wanted: HEADER_BYTES, paths }
     }
 
     /// Returns how many of the next `count` bytes pass as they are.
@@ -45,69 +37,54 @@ impl Frames {
             output.extend(input.split_off(..self.pass(input.len()))?);
             return Some(());
         }
-        let wanted = self.frame.get(..HEAD_BYTES).map_or(HEAD_BYTES, frame_bytes) - self.frame.len();
-        self.frame.extend(input.split_off(..wanted.min(input.len()))?);
-        let Some(head) = self.frame.get(..HEAD_BYTES) else { return Some(()) };
-        let (size, kind) = (frame_bytes(head), head[3]);
-        if self.block.is_empty() && kind != HEADERS {
-            self.passing = size - HEAD_BYTES;
-            output.append(&mut self.frame);
+        let count = self.wanted.min(input.len());
+        self.held.extend(input.split_off(..count)?);
+        self.wanted -= count;
+        if self.wanted > 0 {
             return Some(());
         }
-        let is_in_order = self.block.is_empty() || kind == CONTINUATION && head[5..] == self.block[5..HEAD_BYTES];
-        if !is_in_order || size > HEAD_BYTES + PAYLOAD_MAX || self.block_bytes + size > BLOCK_MAX {
-            return None;
+        let header = Header::parse(&self.held)?;
+        if header.kind != HEADERS {
+            (self.passing, self.wanted) = (header.length, HEADER_BYTES);
+            output.append(&mut self.held);
+            return Some(());
         }
-        if self.frame.len() == size { self.add_frame(output) } else { Some(()) }
-    }
-
-    fn add_frame(&mut self, output: &mut Vec<u8>) -> Option<()> {
-        let frame = std::mem::take(&mut self.frame);
-        let (head, mut payload) = frame.split_at(HEAD_BYTES);
-        if self.block.is_empty() {
-            let padding = if head[4] & PADDED == 0 { 0 } else { *payload.split_off_first()? };
-            payload = &payload[..payload.len().checked_sub(padding.into())?];
-            self.block.extend(head);
+        match extent(&self.held) {
+            Extent::Incomplete(wanted) => self.wanted = wanted,
+            Extent::Bytes(_) => self.end_block(output)?,
+            _ => return None,
         }
-        self.block.extend(payload);
-        self.block_bytes += frame.len();
-        if head[4] & END_HEADERS == 0 { Some(()) } else { self.end_block(output) }
+        Some(())
     }
 
     fn end_block(&mut self, output: &mut Vec<u8>) -> Option<()> {
-        let block = std::mem::take(&mut self.block);
-        self.block_bytes = 0;
-        let (head, payload) = block.split_at(HEAD_BYTES);
-        let (priority, fields) = payload.split_at_checked(if head[4] & PRIORITY == 0 { 0 } else { 5 })?;
-        let mut rewritten = Vec::with_capacity(payload.len());
-        rewritten.extend(priority);
-        self.table.rewrite(fields, &mut rewritten)?;
-        let (mut rest, mut kind, mut flags) = (&rewritten[..], HEADERS, head[4] & !(PADDED | END_HEADERS));
-        while kind == HEADERS || !rest.is_empty() {
-            let part = rest.split_off(..rest.len().min(PAYLOAD_MAX))?;
-            output.extend(&(part.len() as u32).to_be_bytes()[1..]);
-            output.extend([kind, if rest.is_empty() { flags | END_HEADERS } else { flags }]);
-            output.extend(&head[5..]);
-            output.extend(part);
-            (kind, flags) = (CONTINUATION, 0);
+        let frames = std::mem::take(&mut self.held);
+        self.wanted = HEADER_BYTES;
+        let mut block = Block::parse(&frames)?;
+        if let Cow::Owned(fields) = self.paths.rewrite(&block.fields)? {
+            block.fields = fields.into();
         }
+        block.encode(output);
         Some(())
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use fairlead_http::http2::BLOCK_BYTES_MAX;
+    use fairlead_http::http2::frame::{CONTINUATION, END_HEADERS, PADDED, PRIORITY, encode};
+
     use super::*;
     use crate::fuzzing::{escaped_http2, request};
 
     fn frame(kind: u8, flags: u8, payload: &[u8]) -> Vec<u8> {
-        [&(payload.len() as u32).to_be_bytes()[1..], &[kind, flags, 0, 0, 0, 1], payload].concat()
+        encode(kind, flags, 1, payload)
     }
 
     fn rewritten(frames: &[Vec<u8>]) -> Option<Vec<u8>> {
-        let bytes = [vec![0; PREFACE_BYTES], frames.concat()].concat();
+        let bytes = [vec![0; PREFACE.len()], frames.concat()].concat();
         request(&bytes[..bytes.len().min(4096)]);
-        Some(escaped_http2(&bytes, 4096)?.split_off(PREFACE_BYTES))
+        Some(escaped_http2(&bytes, 4096)?.split_off(PREFACE.len()))
     }
 
     #[test]
@@ -142,7 +119,7 @@ mod tests {
             vec![frame(HEADERS, END_HEADERS, &repeated)],
             vec![frame(HEADERS, PADDED, b"\x01")],
             vec![frame(HEADERS, 0, b""), frame(0, 0, b"")],
-            vec![frame(HEADERS, 0, b""), frame(CONTINUATION, 0, b"").repeat(BLOCK_MAX / HEAD_BYTES)],
+            vec![frame(HEADERS, 0, b""), frame(CONTINUATION, 0, b"").repeat(BLOCK_BYTES_MAX / HEADER_BYTES)],
         ] {
             assert_eq!(rewritten(&frames), None);
         }

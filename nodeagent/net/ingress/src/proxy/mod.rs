@@ -9,7 +9,6 @@ pub(crate) mod escape;
 mod forward;
 mod frames;
 pub(crate) mod headers;
-mod hpack;
 mod policy;
 mod pool;
 mod ports;
