@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use fairlead_etcd_client::{self as etcd, Update};
 use fairlead_proto::etcd::{etcdserverpb as pb, mvccpb};
+use fairlead_store::engine::rocks::{self, RocksEngine};
+use fairlead_store::engine::{Engine as _, Family, schema};
 use serde::Deserialize;
 use tempfile::TempDir;
 
@@ -15,17 +17,26 @@ use super::member::{Member, free_ports};
 /// Relative to the crate, where cargo runs its tests.
 const FIXTURES: &str = "tests/fixtures";
 
-pub(crate) const RELEASES: [&str; 3] = ["469ad0c", "993ad326", "c4f97095"];
+pub(crate) const RELEASES: [&str; 4] = ["469ad0c", "993ad326", "c4f97095", "b2f8f472"];
+
+/// A longer value that repeats one byte is written as `BYTE*LENGTH`.
+const SPELLED_BYTES_MAX: usize = 192;
 
 /// What the released binary served.
 #[derive(Deserialize)]
 pub(crate) struct Expected {
     /// The flags of each member, without client URLs.
     #[serde(default)]
-    flags: Vec<Vec<String>>,
+    pub(crate) flags: Vec<Vec<String>>,
     #[serde(default)]
     members: Vec<String>,
     pub(crate) state: State,
+    /// For an archive: all keys at some revisions that were compacted later.
+    #[serde(default)]
+    pub(crate) compacted_keys: BTreeMap<i64, Vec<String>>,
+    /// For an archive: the lines of `snapshot changes`.
+    #[serde(default)]
+    pub(crate) changes: Vec<String>,
 }
 
 #[derive(Debug, PartialEq, Deserialize)]
@@ -61,7 +72,13 @@ pub(crate) fn start(directory: &Path, flags: &[impl ToString]) -> (Member, etcd:
 }
 
 fn shown(kv: &mvccpb::KeyValue) -> String {
-    let (key, value) = (kv.key.escape_ascii(), kv.value.escape_ascii());
+    let key = kv.key.escape_ascii();
+    let value = match &kv.value[..] {
+        [first, rest @ ..] if kv.value.len() > SPELLED_BYTES_MAX && rest.iter().all(|byte| byte == first) => {
+            format!("{}*{}", first.escape_ascii(), kv.value.len())
+        }
+        value => value.escape_ascii().to_string(),
+    };
     let (created, modified) = (kv.create_revision, kv.mod_revision);
     format!("{key}={value} created {created} modified {modified} version {} lease {:x}", kv.version, kv.lease)
 }
@@ -136,6 +153,19 @@ async fn assert_opens_whole(name: &str) {
     }
 }
 
+#[test]
+fn fixtures_of_0_4_0_have_its_formats() {
+    for name in ["stopped", "killed", "cluster", "scheduled", "archive"] {
+        let directory = unpack(&format!("b2f8f472/{name}"));
+        let state = directory.path().join("m1.etcd/member/state/gen-0000000001");
+        let engine = RocksEngine::open(&state, &rocks::Config::default()).unwrap();
+        let meta = |key: &[u8]| engine.get(Family::Meta, key).unwrap();
+        assert_eq!(meta(schema::META_FORMAT).unwrap(), "fairlead state 3", "{name}");
+        assert_eq!(meta(b"cluster-version").unwrap()[..], 6_u32.to_be_bytes(), "{name}");
+        assert!(meta(b"lineage").is_some(), "{name}");
+    }
+}
+
 #[tokio::test]
 async fn directory_of_a_stopped_member_opens_whole() {
     assert_opens_whole("stopped").await;
@@ -156,6 +186,7 @@ async fn directory_with_auth_opens_whole_and_its_scheduled_backups_are_kept() {
     // Retention never deletes the backups of 0.2.0. Those of later releases count towards it.
     assert_auth_and_backups_open("993ad326/scheduled", true).await;
     assert_auth_and_backups_open("c4f97095/scheduled", false).await;
+    assert_auth_and_backups_open("b2f8f472/scheduled", false).await;
 }
 
 async fn assert_auth_and_backups_open(name: &str, is_exempt: bool) {

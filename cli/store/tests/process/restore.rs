@@ -17,7 +17,7 @@ pub(crate) fn snapshot(directory: &Path, arguments: &str) -> Result<String, Stri
 }
 
 /// Starts a member on the directory `d`, with a name, a token and a peer URL that differ from those of the restore.
-async fn start_restored(directory: &Path, name: &str) -> (Member, etcd::Client) {
+pub(crate) async fn start_restored(directory: &Path, name: &str) -> (Member, etcd::Client) {
     let flags = format!(
         "--data-dir=d --name={name} --initial-cluster-token=old --initial-cluster={name}=unix://peer:1 \
          --listen-peer-urls=unix://peer:1 --initial-advertise-peer-urls=unix://peer:1"
