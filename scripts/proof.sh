@@ -41,7 +41,7 @@ release_build() {
 # Tests, simulations and planted bugs: each program's root file, and cargo's selection. These are the units of `make test`, so that
 # after it only the example is compiled.
 declare -rA programs=(
-    [chaos-tests]='chaos-tests/tests/main.rs --test=integration'
+    [cluster-tests]='cli/store/tests/cluster/main.rs --test=cluster'
     [cli-tests]='cli/tests/main.rs --test=integration'
     [simulation-tests]='chaos-tests/tests/simulation/main.rs --test=simulation'
     [mutation-tests]='chaos-tests/plane/run/src/lib.rs --tests'
@@ -129,7 +129,7 @@ serially() {
 
 # The real-time bounds that `make test` asserts only in simulated time. That of a failover is in `failover`.
 bounds() {
-    serially integration terminate:: raft::a_follower_cut_off conformance::fairlead_answers_every_lease_row etcdctl::etcdctl_check_perf &&
+    serially cluster terminate:: raft::a_follower_cut_off conformance::fairlead_answers_every_lease_row etcdctl::etcdctl_check_perf &&
         serially process a_lone_member_gets_ready_and_ends_in_time
 }
 
@@ -151,7 +151,7 @@ say() {
     mutation) tests mutation-tests no_mutant_of ;;
     # A skipped test prints no count of seeds.
     layers) serially conformance _layers_ | awk '{ print } /^layers: 500 seeds/ { ran = 1 } END { exit !ran }' ;;
-    damage) serially process damage:: ;;
+    damage) serially process damage:: && serially integration damage::server:: ;;
     checkers) program history time 100000 ;;
     control) "${chaos[@]}" control --target etcd && "${chaos[@]}" control --target etcd-3.5.1 ;;
     fuzz) scripts/fuzz.sh ;;
@@ -174,8 +174,9 @@ say() {
     planted) tests simulation-tests every_planted_bug ;;
     endurance) "${chaos[@]}" endurance --for "${CHAOS_ENDURANCE:-2h}" ;;
     soak) "${chaos[@]}" soak --for "${CHAOS_SOAK:-1h}" ;;
-    durability | power | informers | capacity) tests chaos-tests "$1::" ;;
-    failover) "${FAIRLEAD_ETCD_BIN:-etcd}" --version && tests chaos-tests failover::writes_go_on ;;
+    durability | power | capacity) tests cluster-tests "$1::" ;;
+    informers) tests cli-tests informers:: ;;
+    failover) "${FAIRLEAD_ETCD_BIN:-etcd}" --version && tests cluster-tests failover::writes_go_on ;;
     upstream | differential)
         # Without the programs its tests pass, and prove nothing. 4 is the chaos suite's status for that.
         "$FAIRLEAD_KUBERNETES_BIN/kube-apiserver" --version || return 4

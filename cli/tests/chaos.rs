@@ -1,99 +1,36 @@
-//! `fairlead chaos` as a command: its exit statuses and what it says; the runs themselves are in `chaos-tests`.
+//! `fairlead chaos` as a command: its exit statuses and what it says. `cli/store/tests` has more on the store's scenarios.
+
+#[allow(clippy::unwrap_used, reason = "a helper of the store's tests")]
+#[path = "../store/tests/process/chaos/command.rs"]
+mod command;
 
 use std::fs;
-use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-fn chaos(args: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_fairlead")).arg("chaos").args(args).output().expect("the binary runs")
-}
+use fairlead_chaos_tests::cluster::process::Port;
 
-#[track_caller]
-fn assert_status(args: &[&str], status: i32, words: &str) {
-    let output = chaos(args);
-    let said = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert_eq!(output.status.code(), Some(status), "{args:?}: {said}");
-    assert!(said.contains(words), "{args:?}: {said}");
+use command::{assert_clocks_pass, assert_status, kept};
+
+#[test]
+fn members_run_under_the_library_that_moves_their_clocks() {
+    assert_clocks_pass();
 }
 
 #[test]
-fn exit_statuses_tell_usage_from_what_is_missing_and_from_what_cannot_be_judged() {
+fn each_command_also_takes_the_stores_scenarios_and_histories() {
+    let (folder, port) = (tempfile::tempdir().unwrap(), Port::reserve().unwrap());
+    let (out, bad) = (folder.path().to_str().unwrap(), kept("watch-steps-back.jsonl"));
     assert_status(&["--help"], 0, "Exit status:");
     assert_status(&["list"], 0, "S-08");
     assert_status(&["list", "faults"], 0, "F-50");
     assert_status(&["run"], 2, "SCENARIO");
     assert_status(&["run", "S-99"], 2, "no scenario");
-    assert_status(&["run", "S-03"], 2, "failpoints");
     assert_status(&["run", "soak"], 2, "--for");
-    assert_status(&["run", "short", "--target", "nobody"], 4, "no target");
-    assert_status(&["run", "upgrade"], 4, "--upgrade-from");
-    assert_status(&["run", "upgrade", "--upgrade-from", "no-such-binary"], 4, "no-such-binary");
-    assert_status(
-        &["run", "upgrade", "--upgrade-from", "/bin/echo", "--target", "echo=/bin/echo"],
-        4,
-        "the target itself",
-    );
-    assert_status(&["check", "no-such-history"], 3, "no-such-history");
-}
-
-/// libfaketime calls `free` before the binary's allocator is set up, and the allocator asks it for the time.
-#[test]
-fn members_run_under_the_library_that_moves_their_clocks() {
-    let folder = tempfile::tempdir().unwrap();
-    let output = chaos(&["run", "clocks", "--out", folder.path().to_str().unwrap()]);
-    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    assert!(said.contains("2 faults"), "{said}");
-    // A machine that stalls may miss the minimum rate of traffic. Nothing else may be in doubt.
-    let is_about_rate = |line: &str| line.split("; ").all(|reason| reason.contains("operations per second"));
-    let doubts: Vec<&str> =
-        said.lines().filter(|line| line.starts_with(' ') && !line.contains(folder.path().to_str().unwrap())).collect();
-    let was_slow = output.status.code() == Some(3) && matches!(doubts[..], [line] if is_about_rate(line));
-    assert!(output.status.success() || was_slow, "{}: {said}", output.status);
-}
-
-/// A history that is kept in the tree.
-fn kept(name: &str) -> String {
-    let path = Path::new("../chaos-tests/histories").join(name);
-    path.to_str().expect("the tree has a name").to_owned()
-}
-
-#[test]
-fn a_report_is_a_page_with_junit_and_json_beside_it_and_ends_with_the_verdict() {
-    let folder = tempfile::tempdir().unwrap();
-    let out = folder.path().to_str().unwrap();
-    assert_status(&["report", out], 2, "contains no history");
+    assert_status(&["run", "--endpoints", &port.address().to_string(), "--rate=0"], 2, "--rate must be");
+    assert_status(&["check", &bad], 1, "goes back from revision 36 to 33");
     assert_status(&["report", &kept("mixed.jsonl"), "--out", out], 0, "mixed.html");
-    assert_status(&["report", &kept("watch-steps-back.jsonl"), "--out", out], 1, "I-20");
-    for (file, words) in [
-        ("mixed.html", "\u{2713} passed"),
-        ("mixed.xml", "failures=\"0\""),
-        ("mixed.json", "\"verdict\": \"pass\""),
-        ("watch-steps-back.html", "watch 1 goes back from revision 36 to 33"),
-        ("watch-steps-back.xml", "failures=\"2\""),
-        ("watch-steps-back.json", "\"verdict\": \"violated\""),
-    ] {
-        let text = fs::read_to_string(folder.path().join(file)).unwrap();
-        assert!(text.contains(words), "{file}");
-    }
-    fs::copy(kept("mixed.jsonl"), folder.path().join("again.jsonl")).unwrap();
-    assert_status(&["report", out], 0, "index.html");
-    assert!(fs::read_to_string(folder.path().join("index.html")).unwrap().contains("href=\"again.html\""));
-}
-
-#[test]
-fn a_history_is_cut_down_to_the_records_that_show_it_and_those_show_it_alone() {
-    let folder = tempfile::tempdir().unwrap();
-    let (out, bad) = (folder.path().to_str().unwrap(), kept("watch-steps-back.jsonl"));
-    let minimize = ["minimize", "--history", &bad, "--guarantee", "I-20", "--out", out];
-    assert_status(&minimize, 0, "7 of 892 records reproduce the violation");
-    let small = folder.path().join("watch-steps-back.min.jsonl");
-    assert_eq!(fs::read_to_string(&small).unwrap().lines().count(), 1 + 7);
-    assert_status(&["check", small.to_str().unwrap()], 1, "goes back from revision 36 to 33");
-    assert!(folder.path().join("watch-steps-back.min.html").exists());
-    assert_status(&["minimize", "--history", &kept("mixed.jsonl")], 2, "violates a guarantee");
-    assert_status(&["minimize", "--history", &bad, "--guarantee", "I-05"], 2, "violates I-05");
-    assert_status(&["minimize", &bad, "--out", out], 3, "no plan");
+    assert_status(&["minimize", "--history", &bad, "--guarantee", "I-20", "--out", out], 0, "7 of 892 records");
 }
 
 #[test]
@@ -143,7 +80,6 @@ fn a_run_of_the_control_plane_passes_and_its_history_is_checked_and_reported() {
     assert_status(&["check", path], 3, "line 2");
 }
 
-#[cfg(feature = "failpoints")]
 #[test]
 fn a_planted_bug_of_the_control_plane_is_found() {
     let folder = tempfile::tempdir().unwrap();

@@ -10,7 +10,7 @@ import unittest
 from pathlib import Path
 
 TOP = Path(__file__).resolve().parents[2]
-PROGRAMS = "chaos-tests cli-tests simulation-tests mutation-tests history fairlead-dev fairlead-plane-sim".split()
+PROGRAMS = "cluster-tests cli-tests simulation-tests mutation-tests history fairlead-dev fairlead-plane-sim".split()
 ROWS = """
 from step import Row, Step
 def table():

@@ -27,9 +27,6 @@ fn trace_follows_a_deployment_to_real_containers() {
 
 #[test]
 fn trace_charges_delays_and_history_names_users() {
-    if !cfg!(feature = "failpoints") {
-        return println!("skipped: a slow disk needs the feature failpoints");
-    }
     run(&["suites.py", "Processes"], Path::new(""));
 }
 

@@ -13,9 +13,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
-/// Debian's `etcd-server`; `FAIRLEAD_ETCD` names another one.
+/// Debian's `etcd-server`; `FAIRLEAD_ETCD_BIN` names another one.
 pub(crate) fn program() -> String {
-    std::env::var("FAIRLEAD_ETCD").unwrap_or_else(|_| "/usr/bin/etcd".to_owned())
+    std::env::var("FAIRLEAD_ETCD_BIN").unwrap_or_else(|_| "/usr/bin/etcd".to_owned())
 }
 
 /// The port is left in TIME_WAIT: for a minute the kernel assigns it to no other test, but etcd can bind it.

@@ -143,11 +143,11 @@ async fn a_damaged_state_is_refused_with_its_folder_and_costs_nothing_once_undon
 #[tokio::test]
 async fn real_etcd_exits_on_our_data_directory_and_changes_nothing() {
     let written = Written::new().await;
-    let mut etcd = tokio::process::Command::new("etcd");
+    let mut etcd = tokio::process::Command::new(crate::real_etcd());
     etcd.args(written.flags()).arg(format!("--initial-cluster=default=http://127.0.0.1:{}", written.ports.1));
     let ended = etcd.current_dir(written.folder.path()).kill_on_drop(true).output();
     let ended = tokio::time::timeout(Duration::from_secs(60), ended).await.expect("etcd exits");
-    let output = ended.expect("Debian's etcd-server is installed by `make test`");
+    let output = ended.unwrap();
     let text = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && text.contains("invalid datadir"), "{text}");
     written.assert_whole().await;

@@ -4,9 +4,11 @@
 
 mod auth;
 mod binary;
+mod chaos;
 mod chaos_endpoints;
 mod damage;
 mod data;
+mod demo;
 mod flags;
 mod gateway;
 mod guards;
@@ -18,6 +20,7 @@ mod migration;
 mod node;
 mod pki;
 mod released;
+mod released_archive;
 mod restore;
 #[allow(dead_code, reason = "the tests of clusters use the rest")]
 #[path = "../cluster/settings.rs"]
@@ -27,8 +30,11 @@ mod tools;
 mod wire;
 
 use std::net::TcpListener;
+use std::path::PathBuf;
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
+
+use fairlead_chaos_tests::cluster::process::Target;
 
 use member::{Member, addresses, as_flags, free_ports};
 
@@ -36,6 +42,11 @@ use member::{Member, addresses, as_flags, free_ports};
 const PROGRAM: &str = env!("CARGO_BIN_EXE_etcd");
 /// The top of the tree, from the directory in which the tests run.
 const TOP: &str = "../..";
+
+/// `FAIRLEAD_ETCD_BIN`, or `etcd` in `PATH`.
+fn real_etcd() -> PathBuf {
+    Target::etcd().expect("etcd is installed (apt-get install etcd-server)").program().to_owned()
+}
 
 fn fairlead(args: &[&str]) -> Output {
     Command::new(PROGRAM).arg("store").args(args).output().unwrap()

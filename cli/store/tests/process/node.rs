@@ -3,14 +3,16 @@
 use std::cell::RefCell;
 use std::net::TcpStream;
 use std::path::PathBuf;
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use fairlead_chaos_tests::cluster::process::Port;
 use fairlead_chaos_tests::page::Page;
 use fairlead_etcd_client as etcd;
 use tempfile::TempDir;
+use tokio::process::{Child, Command};
 
-use super::member::{Member, addresses, as_flags};
+use super::member::{addresses, as_flags};
 
 /// How long anything may take on a loaded machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -40,10 +42,11 @@ pub(crate) async fn eventually(mut condition: impl AsyncFnMut() -> bool) -> bool
 
 /// One member. Its process is killed when it is dropped.
 pub(crate) struct Node {
-    member: Option<Member>,
+    process: Option<Child>,
     directory: TempDir,
     pub(crate) client_port: u16,
     pub(crate) peer_port: u16,
+    pub(crate) peer_url: String,
     pub(crate) args: Vec<String>,
     pub(crate) environment: Vec<(String, String)>,
 }
@@ -54,7 +57,9 @@ impl Node {
         let [client_port, peer_port] = ports();
         let directory = tempfile::tempdir().unwrap();
         let urls = as_flags(&addresses(scheme, (client_port, peer_port)));
-        let mut node = Node { member: None, directory, client_port, peer_port, args: urls, environment: Vec::new() };
+        let peer_url = format!("{scheme}://127.0.0.1:{peer_port}");
+        let mut node =
+            Node { process: None, directory, client_port, peer_port, peer_url, args: urls, environment: Vec::new() };
         node.add("--log-outputs=member.log");
         node.add(args);
         node
@@ -67,33 +72,54 @@ impl Node {
 
     /// Kills the process, if it runs.
     pub(crate) async fn kill(&mut self) {
-        if let Some(mut member) = self.member.take() {
-            member.process.kill().await.unwrap();
+        if let Some(mut process) = self.process.take() {
+            process.kill().await.unwrap();
         }
     }
 
-    /// Starts the process with an empty log, in place of one that runs, and waits until its client port is bound.
-    pub(crate) async fn spawn(&mut self) {
+    /// Starts the process with an empty log, in place of one that runs, and does not wait for it.
+    pub(crate) async fn launch(&mut self) {
+        self.launch_with(Command::new(crate::PROGRAM).arg("store")).await;
+    }
+
+    /// Like [`Node::launch`], with any program that takes etcd's flags.
+    pub(crate) async fn launch_with(&mut self, command: &mut Command) {
         self.kill().await;
         std::fs::write(self.path("member.log"), "").unwrap();
-        let mut member = Member::start(self.directory.path(), &self.args, &self.environment);
+        command.args(&self.args).envs(self.environment.iter().cloned()).current_dir(self.directory.path());
+        self.process = Some(command.stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap());
+    }
+
+    /// Like [`Node::launch`], and waits until its client port is bound.
+    pub(crate) async fn spawn(&mut self) {
+        self.launch().await;
         let bound = eventually(async || {
-            assert!(member.process.try_wait().unwrap().is_none(), "{:?} exited: {}", self.args, self.log());
+            let status = self.process.as_mut().unwrap().try_wait().unwrap();
+            assert!(status.is_none(), "{:?} exited: {}", self.args, self.log());
             TcpStream::connect(("127.0.0.1", self.client_port)).is_ok()
         });
         assert!(bound.await, "{}", self.log());
-        self.member = Some(member);
+    }
+
+    pub(crate) async fn ready(&self) {
+        assert!(self.logs(&[READY]).await, "{}", self.log());
     }
 
     /// Like [`Node::spawn`], and waits until the member is ready.
     pub(crate) async fn start(&mut self) {
         self.spawn().await;
-        assert!(self.logs(&[READY]).await, "{}", self.log());
+        self.ready().await;
+    }
+
+    /// Waits until the process exits by itself, and returns its status.
+    pub(crate) async fn exit(&mut self) -> Option<i32> {
+        let status = tokio::time::timeout(PATIENCE, self.process.take().unwrap().wait()).await;
+        status.unwrap_or_else(|_| panic!("it does not exit: {}", self.log())).unwrap().code()
     }
 
     /// Runs the member with `args` added, expects exit status 1, and returns its standard error.
     pub(crate) async fn fails_with(&self, args: &str) -> String {
-        let mut command = tokio::process::Command::new(crate::PROGRAM);
+        let mut command = Command::new(crate::PROGRAM);
         command.arg("store").args(&self.args).args(args.split_whitespace()).current_dir(self.directory.path());
         let output = tokio::time::timeout(PATIENCE, command.kill_on_drop(true).output()).await;
         let output = output.expect("the member exits").unwrap();

@@ -2,10 +2,10 @@
 //!
 //! The paths of auth and of membership changes are compared where those features are tested.
 
-use std::io::ErrorKind;
 use std::net::TcpStream;
 use std::process::Stdio;
 
+use fairlead_chaos_tests::cluster::process::Target;
 use serde_json::{Value, json};
 
 use super::wire::{TEXT, member, request, websocket};
@@ -134,13 +134,11 @@ fn has_fields_of(ours: &Value, theirs: &Value) -> bool {
 async fn the_gateway_responds_as_etcds_does() {
     let directory = tempfile::tempdir().unwrap();
     let [port, peer_port] = ports();
-    let mut etcd = tokio::process::Command::new(std::env::var_os("FAIRLEAD_ETCD_BIN").unwrap_or_else(|| "etcd".into()));
+    let Ok(target) = Target::etcd() else { return println!("skipped: no etcd to compare with") };
+    let mut etcd = tokio::process::Command::new(target.program());
     etcd.args(as_flags(&addresses("http", (port, peer_port))));
     etcd.arg(format!("--initial-cluster=default=http://127.0.0.1:{peer_port}"));
-    let _etcd = match etcd.current_dir(&directory).stderr(Stdio::null()).kill_on_drop(true).spawn() {
-        Err(error) if error.kind() == ErrorKind::NotFound => return println!("skipped: no etcd to compare with"),
-        etcd => etcd.unwrap(),
-    };
+    let _etcd = etcd.current_dir(&directory).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
     let node = member("").await;
     assert!(eventually(async || TcpStream::connect(("127.0.0.1", port)).is_ok()).await);
     let is_new = request(port, "POST /v3/nothing", "", "").text().starts_with('{');

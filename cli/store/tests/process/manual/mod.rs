@@ -27,7 +27,7 @@ fn single_machine() -> Machines {
 #[test]
 fn an_etcd_data_directory_is_imported_with_the_same_hash() {
     let (mut page, machines) = (Page::open("moving-from-etcd.md"), single_machine());
-    let etcd = machines.start(1, "exec etcd --config-file /etc/etcd/etcd.yml");
+    let etcd = machines.start(1, &format!("exec {} --config-file /etc/etcd/etcd.yml", crate::real_etcd().display()));
     machines.wait_until("etcdctl endpoint health");
     machines.run(1, "etcdctl put greeting hello");
     let hash = format!("REVISION=2\n{}", page.next("hashkv"));

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use fairlead_etcd_client::{self as etcd, kv};
 
-use super::harness::{Server, found, id_of, remove};
-use crate::node::{PATIENCE, eventually};
+use super::harness::{found, id_of, named, remove};
+use crate::node::{Node, PATIENCE, eventually};
 use crate::pki::Pki;
 
 /// With fsync, a slow disk would take longer to save a vote than an election lasts.
@@ -24,7 +24,7 @@ async fn between_elections<T>(request: impl AsyncFn() -> Result<T, etcd::Error>)
 async fn every_member_is_replaced_under_load_and_no_write_is_lost() {
     let mut servers = Vec::from(found::<1>(FAST).await);
     let mut ids = vec![id_of(&servers[0]).await];
-    let (clients, done) = (RefCell::new(vec![servers[0].node.client()]), Cell::new(false));
+    let (clients, done) = (RefCell::new(vec![servers[0].client()]), Cell::new(false));
     let acknowledged = RefCell::new(BTreeSet::new());
     let write = async |writer: usize| {
         for n in (0..).take_while(|_| !done.get()) {
@@ -41,17 +41,17 @@ async fn every_member_is_replaced_under_load_and_no_write_is_lost() {
     let change = async {
         // To three and five members, then without the first three.
         for removed in [None, None, None, None, Some(0), Some(1), None, Some(2)] {
-            let via = servers.last().unwrap().node.client();
+            let via = servers.last().unwrap().client();
             if let Some(n) = removed {
                 remove(&via, ids[n]).await;
                 clients.borrow_mut().remove(0);
                 assert_eq!(servers[n].exit().await, Some(0));
-                assert!(servers[n].node.log().contains("the member has been permanently removed from the cluster"));
+                assert!(servers[n].log().contains("the member has been permanently removed from the cluster"));
             } else {
                 let name = format!("m{}", servers.len());
-                let mut server = Server::new("http", &name, FAST);
+                let mut server = named("http", &name, FAST);
                 ids.push(server.join(&name, &via).await);
-                clients.borrow_mut().push(server.node.client());
+                clients.borrow_mut().push(server.client());
                 servers.push(server);
             }
             let before = acknowledged.borrow().len();
@@ -62,7 +62,7 @@ async fn every_member_is_replaced_under_load_and_no_write_is_lost() {
     tokio::join!(change, write(0), write(1), write(2));
 
     for server in &servers[3..] {
-        let client = server.node.client();
+        let client = server.client();
         let stored = between_elections(async || client.range(kv::prefix("k/")).await).await.kvs;
         let stored: BTreeSet<Vec<u8>> = stored.iter().map(|kv| kv.key.to_vec()).collect();
         assert_eq!(acknowledged.borrow().difference(&stored).count(), 0);
@@ -74,19 +74,19 @@ async fn every_member_is_replaced_under_load_and_no_write_is_lost() {
 #[tokio::test]
 async fn a_member_with_an_emptied_disk_is_replaced_as_the_error_advises() {
     let [first, _second, mut wiped] = found(FAST).await;
-    let (cluster, id) = (first.node.client(), id_of(&wiped).await);
+    let (cluster, id) = (first.client(), id_of(&wiped).await);
     between_elections(async || cluster.put(kv::put("k", "v")).await).await;
     wiped.kill().await;
-    std::fs::remove_dir_all(wiped.node.path("data")).unwrap();
-    let error = wiped.node.fails_with("--initial-cluster-state=existing").await;
+    std::fs::remove_dir_all(wiped.path("data")).unwrap();
+    let error = wiped.fails_with("--initial-cluster-state=existing").await;
     assert!(error.contains("has already been bootstrapped") && error.contains("member remove"), "{error}");
 
     remove(&cluster, id).await;
     assert_ne!(wiped.join("m2", &cluster).await, id);
     // Its flags are a founder's again, and its id is not.
-    wiped.spawn().await;
+    wiped.launch().await;
     wiped.ready().await;
-    assert_eq!(between_elections(async || wiped.node.client().range(kv::key("k")).await).await.count, 1);
+    assert_eq!(between_elections(async || wiped.client().range(kv::key("k")).await).await.count, 1);
 }
 
 #[tokio::test]
@@ -96,15 +96,15 @@ async fn kubeadm_joins_a_control_plane_with_mutual_tls() {
     let side = |p: &str| format!("{} --{p}trusted-ca-file={} --{p}client-cert-auth=true", pair.flags(p), pki.ca);
     let args =
         format!("{} {} --feature-gates=InitialCorruptCheck=true --snapshot-count=10000", side(""), side("peer-"));
-    let client = |server: &Server| {
+    let client = |server: &Node| {
         let read = |path: &str| std::fs::read(path).unwrap();
         let identity = Some(etcd::Identity { certificate: read(&pair.cert), key: read(&pair.key) });
         let tls = etcd::Tls::new(&etcd::TlsOptions { ca: read(&pki.ca), identity, server_name: None }).unwrap();
         let options = etcd::Options { tls: Some(tls), request_timeout: PATIENCE, ..Default::default() };
-        etcd::Client::connect([format!("https://127.0.0.1:{}", server.node.client_port)], options).unwrap()
+        etcd::Client::connect([format!("https://127.0.0.1:{}", server.client_port)], options).unwrap()
     };
-    let [mut first, mut second, mut third] = ["a", "b", "c"].map(|name| Server::new("https", name, &args));
-    first.spawn().await;
+    let [mut first, mut second, mut third] = ["a", "b", "c"].map(|name| named("https", name, &args));
+    first.launch().await;
     first.ready().await;
     client(&first).put(kv::put("k", "v")).await.unwrap();
     second.join("b", &client(&first)).await;

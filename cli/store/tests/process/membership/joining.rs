@@ -6,7 +6,7 @@ use fairlead_etcd_client::kv;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
 
-use super::harness::{Server, found};
+use super::harness::{found, named};
 use crate::flags::Seen;
 use crate::node::{Node, PATIENCE, eventually, ports};
 
@@ -23,28 +23,28 @@ async fn until_status(node: &Node) {
 }
 
 pub(super) async fn without_a_quorum(seen: &mut Seen) {
-    let ([serving], mut lone, [absent]) = (found("").await, Server::new("http", "a", ""), ports());
-    lone.node.add(&format!("--initial-cluster=a={},b=http://127.0.0.1:{absent}", lone.peer_url));
-    lone.spawn().await;
-    until_status(&lone.node).await;
-    assert_eq!(crate::wire::get(lone.node.client_port, "localhost", "/livez"), Some(200));
+    let ([serving], mut lone, [absent]) = (found("").await, named("http", "a", ""), ports());
+    lone.add(&format!("--initial-cluster=a={},b=http://127.0.0.1:{absent}", lone.peer_url));
+    lone.launch().await;
+    until_status(&lone).await;
+    assert_eq!(crate::wire::get(lone.client_port, "localhost", "/livez"), Some(200));
     for _ in 0..10 {
-        let output = etcdctl(&[&lone.node, &serving.node], "put k v").output().await.unwrap();
+        let output = etcdctl(&[&lone, &serving], "put k v").output().await.unwrap();
         assert!(output.status.success(), "{output:?}");
     }
 
-    lone.node.add("--wait-cluster-ready-timeout=100ms");
-    lone.spawn().await;
-    until_status(&lone.node).await;
-    let output = etcdctl(&[&lone.node], "endpoint status").output().await.unwrap();
-    seen.check(&lone.node, "wait-cluster-ready-timeout", output.status.success());
+    lone.add("--wait-cluster-ready-timeout=100ms");
+    lone.launch().await;
+    until_status(&lone).await;
+    let output = etcdctl(&[&lone], "endpoint status").output().await.unwrap();
+    seen.check(&lone, "wait-cluster-ready-timeout", output.status.success());
 }
 
 #[tokio::test]
 async fn etcdctl_watch_survives_a_restart_of_all_members() {
     let [mut first, mut second] = found("").await;
-    first.node.client().put(kv::put("k", "before")).await.unwrap();
-    let mut watch = etcdctl(&[&first.node], "watch k --rev=1").stdout(Stdio::piped()).spawn().unwrap();
+    first.client().put(kv::put("k", "before")).await.unwrap();
+    let mut watch = etcdctl(&[&first], "watch k --rev=1").stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines();
     let mut until_line = async |wanted: &str| {
         let found = async { while lines.next_line().await.unwrap().expect("the watch goes on") != wanted {} };
@@ -52,11 +52,11 @@ async fn etcdctl_watch_survives_a_restart_of_all_members() {
     };
     until_line("before").await;
     second.kill().await;
-    first.spawn().await;
-    until_status(&first.node).await;
+    first.launch().await;
+    until_status(&first).await;
     // etcdctl has dialled again by then.
-    assert!(first.node.logs(&["failed to publish the local member"]).await);
-    second.spawn().await;
-    first.node.client().put(kv::put("k", "after")).await.unwrap();
+    assert!(first.logs(&["failed to publish the local member"]).await);
+    second.launch().await;
+    first.client().put(kv::put("k", "after")).await.unwrap();
     until_line("after").await;
 }

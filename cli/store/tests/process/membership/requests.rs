@@ -1,11 +1,11 @@
 //! Good and bad membership requests get the responses that etcd gives.
 
-use std::process::Command;
-
+use fairlead_chaos_tests::cluster::process::Target;
 use fairlead_etcd_client::{self as etcd, kv};
+use tokio::process::Command;
 
-use super::harness::{Server, found, id_of};
-use crate::node::ports;
+use super::harness::{found, id_of, named};
+use crate::node::{Node, ports};
 
 const EXPECTED: &str = "\
 add without a URL: InvalidArgument given member URLs are invalid
@@ -29,8 +29,8 @@ add a second voter: 2 members
 add a third before the second has started: Unknown re-configuration failed due to not enough started members
 ";
 
-async fn responses(server: &Server) -> String {
-    let (client, voter, used) = (server.node.client(), id_of(server).await, &server.peer_url);
+async fn responses(server: &Node) -> String {
+    let (client, voter, used) = (server.client(), id_of(server).await, &server.peer_url);
     let [a, b] = ports().map(|port| format!("http://127.0.0.1:{port}"));
     let urls = |url: &str| url.split_terminator(',').map(str::to_owned).collect::<Vec<_>>();
     // etcd drops a change that directly follows another (etcd#14040). A write in between orders them.
@@ -81,13 +81,12 @@ async fn the_table_holds_here() {
 
 #[tokio::test]
 async fn the_table_holds_on_etcd() {
-    let program = std::env::var_os("FAIRLEAD_ETCD_BIN").unwrap_or("etcd".into());
-    if Command::new(&program).arg("--version").output().is_err() {
+    let Ok(etcd) = Target::etcd() else {
         return eprintln!("skipped: no etcd here (on PATH, or FAIRLEAD_ETCD_BIN=program)");
-    }
-    let mut server = Server::new("http", "m0", "--logger=zap");
-    server.node.add(&format!("--initial-cluster=m0={}", server.peer_url));
-    server.spawn_command(Command::new(program)).await;
-    assert!(server.node.logs(&["serving client traffic"]).await, "{}", server.node.log());
+    };
+    let mut server = named("http", "m0", "--logger=zap");
+    server.add(&format!("--initial-cluster=m0={}", server.peer_url));
+    server.launch_with(&mut Command::new(etcd.program())).await;
+    assert!(server.logs(&["serving client traffic"]).await, "{}", server.log());
     assert_eq!(responses(&server).await, EXPECTED);
 }

@@ -5,8 +5,8 @@ use std::process::Command;
 
 use fairlead_etcd_client::kv;
 
-use super::harness::{Server, found, id_of};
-use crate::node::{eventually, ports};
+use super::harness::{found, id_of, named};
+use crate::node::{Node, eventually, ports};
 
 fn http(port: u16, request_line: &str, body: &str) -> String {
     let (mut stream, mut response) = (std::net::TcpStream::connect(("127.0.0.1", port)).unwrap(), String::new());
@@ -17,40 +17,39 @@ fn http(port: u16, request_line: &str, body: &str) -> String {
 }
 
 /// Returns whether it succeeded, and all that it printed.
-fn etcdctl(servers: &[Server], args: &[&str]) -> (bool, String) {
-    let endpoints: Vec<_> = servers.iter().map(|it| format!("127.0.0.1:{}", it.node.client_port)).collect();
+fn etcdctl(servers: &[Node], args: &[&str]) -> (bool, String) {
+    let endpoints: Vec<_> = servers.iter().map(|it| format!("127.0.0.1:{}", it.client_port)).collect();
     let flags = ["--dial-timeout=30s", "--command-timeout=30s", "--endpoints", &endpoints.join(",")];
     let output = Command::new("etcdctl").args(flags).args(args).output().unwrap();
     (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
-async fn make_first_lead(servers: &[Server]) {
+async fn make_first_lead(servers: &[Node]) {
     let id = id_of(&servers[0]).await;
     assert!(eventually(async || etcdctl(servers, &["move-leader", &format!("{id:x}")]).0).await);
 }
 
-async fn assert_hands_over(server: &Server, reason: &str) {
-    assert!(server.node.logs(&["transferring leadership to a fitter member", reason]).await, "{}", server.node.log());
-    let page = http(server.node.client_port, "GET /readyz", "");
+async fn assert_hands_over(server: &Node, reason: &str) {
+    assert!(server.logs(&["transferring leadership to a fitter member", reason]).await, "{}", server.log());
+    let page = http(server.client_port, "GET /readyz", "");
     assert!(page.contains(" 503 ") && page.contains(&format!("[-]fitness failed: {reason}")), "{page}");
-    let metrics = http(server.node.client_port, "GET /metrics", "");
+    let metrics = http(server.client_port, "GET /metrics", "");
     assert!(metrics.contains(r#"etcd_server_healthcheck{name="fitness",type="readyz"} 0"#));
 }
 
 #[tokio::test]
 async fn a_leader_whose_apply_stalls_hands_over_and_sends_etcds_client_to_the_others() {
     let (mut servers, [failpoints]) = (found::<3>("").await, ports());
-    let mut command = Command::new(crate::PROGRAM);
-    command.arg("store").env("GOFAIL_HTTP", format!("127.0.0.1:{failpoints}"));
-    servers[0].spawn_command(command).await;
+    servers[0].environment.push(("GOFAIL_HTTP".to_owned(), format!("127.0.0.1:{failpoints}")));
+    servers[0].launch().await;
     servers[0].ready().await;
     make_first_lead(&servers).await;
     let (_, granted) = etcdctl(&servers, &["lease", "grant", "600"]);
     http(failpoints, "PUT /beforeApplyGroup", "sleep(600000)");
-    servers[1].node.client().put(kv::put("k", "v")).await.unwrap();
+    servers[1].client().put(kv::put("k", "v")).await.unwrap();
     assert_hands_over(&servers[0], "apply has not advanced").await;
 
-    assert!(servers[0].node.logs(&["cannot follow the leader"]).await);
+    assert!(servers[0].logs(&["cannot follow the leader"]).await);
     let was_sent_away = eventually(async || {
         let (succeeded, printed) = etcdctl(&servers, &["put", "k", "w"]);
         assert!(succeeded, "{printed}");
@@ -65,12 +64,12 @@ async fn a_leader_whose_apply_stalls_hands_over_and_sends_etcds_client_to_the_ot
 async fn a_leader_that_meets_a_damaged_table_hands_over() {
     let servers = found::<3>("--snapshot-count=5").await;
     make_first_lead(&servers).await;
-    let state = servers[0].node.path("data/member/state");
+    let state = servers[0].path("data/member/state");
     let generation = state.join(std::fs::read_to_string(state.join("CURRENT")).unwrap().trim());
     let mut tables = Vec::new();
     // Large and hard to compress, so that it fills the middle of its tables.
     let value: String = (1..20_000u64).map(|n| format!("{:x}", n.wrapping_pow(9))).collect();
-    let client = servers[0].node.client();
+    let client = servers[0].client();
     client.put(kv::put("large", value)).await.unwrap();
     let is_unreadable = eventually(async || {
         client.put(kv::put("small", "")).await.ok();
@@ -92,9 +91,9 @@ async fn a_leader_that_meets_a_damaged_table_hands_over() {
 #[tokio::test]
 async fn a_member_that_was_restored_without_the_others_bump_exits() {
     let source = found::<1>("").await;
-    let backup = source[0].node.path("backup.db");
+    let backup = source[0].path("backup.db");
     assert!(etcdctl(&source, &["snapshot", "save", backup.to_str().unwrap()]).0);
-    let mut servers = [0, 1, 2].map(|n| Server::new("http", &format!("m{n}"), ""));
+    let mut servers = [0, 1, 2].map(|n| named("http", &format!("m{n}"), ""));
     let initial: Vec<_> = servers.iter().enumerate().map(|(n, it)| format!("m{n}={}", it.peer_url)).collect();
     for (n, server) in servers.iter_mut().enumerate() {
         let bump = if n == 0 { "" } else { "--bump-revision=1000 --mark-compacted" };
@@ -103,10 +102,10 @@ async fn a_member_that_was_restored_without_the_others_bump_exits() {
             format!("--data-dir=data --name=m{n} --initial-cluster={all} --initial-advertise-peer-urls={own} {bump}");
         let mut restore = Command::new(crate::PROGRAM);
         restore.args(["snapshot", "restore"]).arg(&backup).args(flags.split_whitespace());
-        assert!(restore.current_dir(server.node.path("")).output().unwrap().status.success());
-        server.spawn().await;
+        assert!(restore.current_dir(server.path("")).output().unwrap().status.success());
+        server.launch().await;
     }
     assert_eq!(servers[0].exit().await, Some(1));
-    assert!(servers[0].node.log().contains("the same --bump-revision"), "{}", servers[0].node.log());
-    assert_eq!(servers[1].node.client().put(kv::put("k", "v")).await.unwrap().header.unwrap().revision, 1002);
+    assert!(servers[0].log().contains("the same --bump-revision"), "{}", servers[0].log());
+    assert_eq!(servers[1].client().put(kv::put("k", "v")).await.unwrap().header.unwrap().revision, 1002);
 }

@@ -84,9 +84,9 @@ async fn etcdctl(line: &str) -> String {
 /// Starts a real etcd with the URLs and the directory of `node`.
 fn real_etcd(node: &Node) -> Child {
     let args = node.args.iter().filter(|arg| !arg.starts_with("--log-outputs"));
-    let mut command = Command::new(std::env::var("FAIRLEAD_ETCD_BIN").unwrap_or_else(|_| "etcd".to_owned()));
+    let mut command = Command::new(crate::real_etcd());
     command.args(args).current_dir(node.path("")).stdout(Stdio::null()).stderr(Stdio::null());
-    command.kill_on_drop(true).spawn().expect("etcd is installed (apt-get install etcd-server)")
+    command.kill_on_drop(true).spawn().unwrap()
 }
 
 /// A URL that nothing listens on.
