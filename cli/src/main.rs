@@ -197,10 +197,7 @@ fn run(role: Role) -> ExitCode {
         Role::Dev(args) => role::dev::run(&args),
         Role::DevNode(args) => role::dev::node::run(&args),
         Role::Envtest(args) => role::envtest::run(&args),
-        Role::Demo(args) => role::demo::run(&args).unwrap_or_else(|error| {
-            eprintln!("fairlead demo: {error:#}");
-            ExitCode::FAILURE
-        }),
+        Role::Demo(args) => role::demo::run(&args),
         Role::Why(args) => role::why::run(&args),
         Role::Trace(args) => role::trace::run(&args),
         Role::History(args) => role::history::run(&args),

@@ -12,7 +12,7 @@ pub enum Error {
     #[error(transparent)]
     Cluster(#[from] process::Error),
     /// This machine cannot do it.
-    #[error("{fault} cannot be done here: {why}; `fairlead chaos doctor` tells what can")]
+    #[error("{fault} cannot be done here: {why}; `{} chaos doctor` tells what can", crate::program::name())]
     Unavailable {
         /// Which.
         fault: &'static str,

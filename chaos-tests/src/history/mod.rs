@@ -17,6 +17,7 @@ mod event;
 pub(crate) mod external;
 mod file;
 pub(crate) mod incident;
+mod plane;
 mod request;
 mod watch;
 
@@ -31,6 +32,7 @@ pub use event::{
     Change, Entry, Event, Fault, FaultStep, Figures, HashKv, Invoke, Member, MemberStep, Panic, Phase, Return,
 };
 pub use file::{LINE_BYTES_MAX, ReadError, SCHEMA, WriteError, Writer};
+pub use plane::is_plane_history;
 pub(crate) use request::covers;
 pub use request::{
     Campaign, Compact, Compare, Delete, Grant, KeepAlive, KeyValue, Lock, Put, Range, Relation, Request, Resign,

@@ -70,7 +70,7 @@ fn framed(pages: &[(u32, &str)], after: &str) -> String {
 #[test]
 fn a_page_fits_narrow_and_wide_screens_and_shows_something() {
     let Some(browser) = chromium() else {
-        eprintln!("skipped: no Chromium here (Debian's package `chromium`, or FAIRLEAD_CHROMIUM=program)");
+        fairlead_dev::skip!("no Chromium here (Debian's package `chromium`, or FAIRLEAD_CHROMIUM=program)");
         return;
     };
     let good = generate(&Plan { ops: 600, ..Plan::mixed(1) });

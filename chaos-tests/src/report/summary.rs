@@ -188,6 +188,7 @@ fn word(judged: &Judged, all: &[Judged], logged: bool) -> Word {
 fn reproduce(facts: &Facts<'_>, scenario: &str, judged: &[Judged], file: &str) -> Vec<Reproduce> {
     let header = facts.history.header();
     let target = format!("--target {}", quoted(&header.target));
+    let program = crate::program::name();
     let command = |what, command| Reproduce { what, command };
     let can_replay = header.plan.is_some() && External::of(header).is_none();
     let mut all = Vec::new();
@@ -196,20 +197,20 @@ fn reproduce(facts: &Facts<'_>, scenario: &str, judged: &[Judged], file: &str) -
         all.push(command("repeat the run deterministically", run));
     } else if can_replay {
         let seed = header.seed;
-        let run = format!("fairlead chaos run {} {target} --seed {seed}", quoted(scenario));
+        let run = format!("{program} chaos run {} {target} --seed {seed}", quoted(scenario));
         all.push(command("run again with the same seed", run));
-        let replay = format!("fairlead chaos replay {} {target}", quoted(file));
+        let replay = format!("{program} chaos replay {} {target}", quoted(file));
         all.push(command("replay the same faults at the same times", replay));
     }
     if judged.iter().any(|it| it.verdict.violation().is_some()) {
-        let minimize = format!("fairlead chaos minimize --history {}", quoted(file));
+        let minimize = format!("{program} chaos minimize --history {}", quoted(file));
         all.push(command("find the fewest records that show the violation", minimize));
         if can_replay && header.target != SIMULATION {
-            let minimize = format!("fairlead chaos minimize {} {target}", quoted(file));
+            let minimize = format!("{program} chaos minimize {} {target}", quoted(file));
             all.push(command("find the fewest faults that reproduce the violation", minimize));
         }
     }
-    all.push(command("check the history again", format!("fairlead chaos check {}", quoted(file))));
+    all.push(command("check the history again", format!("{program} chaos check {}", quoted(file))));
     all
 }
 

@@ -54,7 +54,7 @@ pub enum Error {
         path: PathBuf,
     },
     /// The run has left something behind.
-    #[error("the run did not clean up: {}; run `fairlead chaos doctor --undo`", left.join(", "))]
+    #[error("the run did not clean up: {}; run `{} chaos doctor --undo`", left.join(", "), crate::program::name())]
     Left {
         /// What.
         left: Vec<String>,

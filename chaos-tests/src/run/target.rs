@@ -59,11 +59,18 @@ impl Candidate {
             },
         };
         let name = name.split_once('=').map_or(name, |(name, _)| name);
-        let name = if name == "ours" { "fairlead" } else { name }.to_owned();
-        let version = version(&program).map_err(|error| {
-            precondition(format!("{} does not report its version: {error}", program.program().display()))
+        Candidate::of(if name == "ours" { "fairlead" } else { name }, program)
+    }
+
+    /// Asks a program for its version.
+    ///
+    /// # Errors
+    /// When it reports none.
+    pub fn of(name: &str, program: Target) -> Result<Candidate, Error> {
+        let version = version(&program).map_err(|error| Error::Precondition {
+            what: format!("{} does not report its version: {error}", program.program().display()),
         })?;
-        Ok(Candidate { name, version, program })
+        Ok(Candidate { name: name.to_owned(), version, program })
     }
 }
 

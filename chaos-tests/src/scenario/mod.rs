@@ -3,6 +3,7 @@
 //! A name is the catalogue's id, such as `S-08`, or one of ours. Every store scenario of the catalogue is in [`ALL`]: either
 //! as a plan or with the reason why it is none here.
 
+mod aliases;
 mod archive;
 mod build;
 mod expected;
@@ -14,6 +15,7 @@ mod uneven;
 
 use std::path::Path;
 
+pub use aliases::ALIASES;
 pub use build::Setting;
 pub use expected::{Expectation, Expected};
 pub use profile::{PROFILES, Profile};

@@ -15,9 +15,10 @@ use fairlead_bench::run::{self, Options};
 use fairlead_bench::target::Target;
 use fairlead_bench::workload::{self, Settings};
 use fairlead_bench::{Error, report::Report};
+use fairlead_store_cli::chaos::cache;
+use fairlead_store_cli::chaos::play::until_interrupted;
 
 use super::bench_cluster;
-use super::chaos::{cache, until_interrupted};
 
 const INVALID: u8 = 1;
 const USAGE: u8 = 2;

@@ -9,9 +9,9 @@ use fairlead_dashboard::{Cluster, Dashboard, Settings, Store};
 use fairlead_explain::text::printable;
 use fairlead_inspect::Flags;
 use fairlead_store_cli::access::{Access, AccessFlags};
+use fairlead_store_cli::demo::{Signals, obey_signals};
 use tokio_util::sync::CancellationToken;
 
-use super::demo::{Signals, obey_signals};
 use super::process::runtime;
 
 #[derive(Debug, clap::Args)]

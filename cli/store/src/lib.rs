@@ -2,8 +2,14 @@
 //!
 //! It depends on no Kubernetes crate. The commands' entry points are neither generic nor async, so their code is generated here,
 //! and not again in each binary.
+//!
+//! `chaos` and `demo` are public only so that `fairlead` can add Kubernetes to them. They are no part of the released API.
 
 pub mod access;
+#[doc(hidden)]
+pub mod chaos;
+#[doc(hidden)]
+pub mod demo;
 mod etcd_flags;
 mod program;
 mod role;

@@ -1,7 +1,7 @@
 //! What a run came to: the checks of its history and of the store's, and the files of its report.
 
-use std::fs::{self, File};
-use std::io::{self, Read as _};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -14,9 +14,6 @@ use fairlead_plane_history::{EXTERNAL, Event, Fault, FaultStep, Recording};
 use crate::cluster::store_history;
 use crate::error::During as _;
 use crate::{Error, Plan};
-
-/// How every header starts, whatever its version.
-const HEADER_START: &[u8] = br#"{"format":"fairlead-plane-history/"#;
 
 /// A run that was checked.
 #[derive(Clone, Debug)]
@@ -39,12 +36,6 @@ pub struct Ran {
     pub report: Report,
     /// The same for the store, if the run had clients of the store's API.
     pub store: Option<(Verdict, Vec<Judged>)>,
-}
-
-/// Whether a file starts like a history of the control plane, and not like one of the store.
-pub fn is_plane_history(path: &Path) -> bool {
-    let mut start = [0; HEADER_START.len()];
-    File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok() && start == HEADER_START
 }
 
 fn open(path: &Path) -> Result<Recording, Error> {
@@ -167,6 +158,7 @@ mod tests {
     use fairlead_plane_history::{Header, History};
 
     use super::*;
+    use crate::is_plane_history;
 
     #[test]
     fn a_history_is_recognised_and_gives_its_plan_back() {
@@ -174,7 +166,7 @@ mod tests {
         let path = directory.path().join("run.plane.jsonl");
         let write = |plan| {
             let history = History { header: Header { plan, ..Header::new("run", 1) }, records: Vec::new() };
-            history.write(File::create(&path).unwrap()).unwrap();
+            history.write(fs::File::create(&path).unwrap()).unwrap();
         };
         let plan = crate::scenario::find("plane-mixed").unwrap().plan(3);
         write(serde_json::to_value(&plan).unwrap());

@@ -107,7 +107,10 @@ pub enum Error {
         tail: String,
     },
     /// A member's own disk could not be had or changed.
-    #[error("{what}: {said}; a disk for each member needs root and a loop device; see `fairlead chaos doctor`")]
+    #[error(
+        "{what}: {said}; a disk for each member needs root and a loop device; see `{} chaos doctor`",
+        crate::program::name()
+    )]
     Disk {
         /// What was tried.
         what: String,

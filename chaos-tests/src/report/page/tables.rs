@@ -150,7 +150,7 @@ pub(super) fn members(facts: &Facts<'_>) -> String {
 /// What the run was made of.
 pub(super) fn made_of(facts: &Facts<'_>) -> String {
     let header = facts.history.header();
-    let argv: Vec<&str> = ["fairlead"].into_iter().chain(header.argv.iter().map(String::as_str)).collect();
+    let argv: Vec<&str> = [crate::program::name()].into_iter().chain(header.argv.iter().map(String::as_str)).collect();
     let plan = header.plan.as_ref().and_then(|plan| serde_json::to_string_pretty(plan).ok());
     let mut plan = plan.unwrap_or_else(|| "This history was recorded without a plan.".to_owned());
     if plan.len() > PLAN_BYTES_MAX {

@@ -9,9 +9,8 @@ use fairlead_plane_run::Target;
 use fairlead_plane_subject::{
     BUILTINS, Error, Outcome, Perturbation, Report, RunOptions, Session, Settings, Summary, Workload,
 };
-
-use super::play::{Places, until_interrupted};
-use super::{INCONCLUSIVE, INTERRUPTED, PRECONDITION, USAGE, Usage, VIOLATED};
+use fairlead_store_cli::chaos::play::{Places, until_interrupted};
+use fairlead_store_cli::chaos::{INCONCLUSIVE, INTERRUPTED, PRECONDITION, USAGE, Usage, VIOLATED};
 
 /// The scenario name that selects this command.
 pub(super) const NAME: &str = "controller";
@@ -78,7 +77,7 @@ pub(super) fn run(args: &Args, target: Option<&str>, places: &Places) -> anyhow:
             (builtin.command(&format!("{} controllers", quoted(&binary.to_string_lossy()))), builtin.workload())
         }
         (None, Some(subject), Some(file)) => (subject.clone(), Workload::read(file)),
-        _ => return Err(Usage(format!("`run {NAME}` needs --subject and --workload, or --builtin")).into()),
+        _ => return Err(Usage::new(format!("`run {NAME}` needs --subject and --workload, or --builtin")).into()),
     };
     let work = async {
         let settings = Settings {

@@ -5,9 +5,8 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use fairlead_federation_chaos::{Processes, play};
-
-use super::run::worse;
-use super::{INTERRUPTED, status, until_interrupted};
+use fairlead_store_cli::chaos::play::until_interrupted;
+use fairlead_store_cli::chaos::{INTERRUPTED, status, worse};
 
 pub(super) fn run(seeds: Range<u64>, out: &Path, keep: Option<&Path>) -> anyhow::Result<u8> {
     let work = async {

@@ -1,194 +1,122 @@
-//! `fairlead chaos minimize`: the fewest faults that still bring a violation about, or the fewest records that still show it.
+//! `fairlead chaos minimize`, which also takes a history of the control plane.
 
 use std::fs::{self, File};
-use std::io::{BufWriter, Write};
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::io::BufWriter;
+use std::path::Path;
+use std::time::Instant;
 
-use anyhow::Context;
-use fairlead_chaos_tests::check::Judged;
-use fairlead_chaos_tests::history::History;
-use fairlead_chaos_tests::report::{self, Files};
-use fairlead_chaos_tests::run::minimize::{Bounds, Minimized, minimize};
-use fairlead_chaos_tests::run::target::Candidate;
-use fairlead_chaos_tests::run::{self, Options, Plan};
-use fairlead_chaos_tests::shrink::shrink;
-use fairlead_plane_run::is_plane_history;
-
-use super::play::{Places, until_interrupted};
-use super::report::histories;
-use super::{INCONCLUSIVE, INTERRUPTED, Usage, minimize_plane, run::time};
-
-/// What a smaller history is called: the ending of what it was made of gives way to it.
-const SMALLER: &str = "min.jsonl";
-/// What is being tried.
-const TRIED: &str = "try.jsonl";
-
-#[derive(Debug, clap::Args)]
-pub(super) struct Args {
-    /// The history of a run with a violation, or a directory that contains one.
-    #[arg(value_name = "HISTORY|DIR")]
-    path: PathBuf,
-    /// Reduce the recorded history with its checker, without running a cluster.
-    #[arg(long)]
-    pub(super) history: bool,
-    /// The guarantee to minimize for, such as I-20 or watch-complete; by default the first one that was violated.
-    #[arg(long, value_name = "ID")]
-    pub(super) guarantee: Option<String>,
-    /// The programs to run, as for `run`; by default the history's target.
-    #[arg(long, value_name = "TARGET")]
-    pub(super) target: Option<String>,
-    /// Maximum number of runs.
-    #[arg(long, default_value_t = 40, value_name = "COUNT")]
-    pub(super) runs: u64,
-    /// Time limit, after which no run or check starts: 90s, 20m, 1h.
-    #[arg(long = "for", default_value = "30m", value_name = "TIME", value_parser = time)]
-    pub(super) length: Duration,
-    /// Number of runs without a violation before a fault schedule counts as passing.
-    #[arg(long, default_value_t = 2, value_name = "COUNT")]
-    pub(super) tries: u64,
-    /// Directory for the minimized history; by default that of the original.
-    #[arg(long, value_name = "DIR")]
-    pub(super) out: Option<PathBuf>,
-}
-
-pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
-    let (path, history, broken) = match find(args)? {
-        (path, Found::Plane(guarantee)) => return minimize_plane::run(args, &path, guarantee),
-        (path, Found::Store(history, broken)) => (path, history, broken),
-    };
-    println!("{} is violated: {}", broken.invariant, broken.verdict);
-    let folder = args.out.clone().or_else(|| path.parent().map(Path::to_owned)).unwrap_or_default();
-    if !folder.as_os_str().is_empty() {
-        fs::create_dir_all(&folder).with_context(|| folder.display().to_string())?;
-    }
-    let stem = path.file_stem().unwrap_or_default().to_string_lossy();
-    let name = |ending: &str| folder.join(format!("{stem}.{ending}"));
-    if args.history { records(args, &history, &broken, &name(SMALLER)) } else { schedule(args, &path, &broken, &name) }
-}
+use anyhow::Context as _;
+use fairlead_plane_history::{Header, Recording};
+use fairlead_plane_run::minimize::{PlanSearch, shrink_history};
+use fairlead_plane_run::{self as plane, Options, Plan, Target};
+use fairlead_store_cli::chaos::minimize::{self, Args, SMALLER_PLANE};
+use fairlead_store_cli::chaos::play::{Places, until_interrupted};
+use fairlead_store_cli::chaos::{INCONCLUSIVE, INTERRUPTED, Usage};
 
 /// What a history violates.
 enum Found {
-    Store(Box<History>, Judged),
+    Store(minimize::Violation),
     Plane(&'static str),
 }
 
-/// The history that is meant, and what it breaks.
-fn find(args: &Args) -> anyhow::Result<(PathBuf, Found)> {
-    let candidates = if args.path.is_dir() { histories(&args.path)? } else { vec![args.path.clone()] };
-    let mut found = Vec::new();
-    let is_result =
-        |it: &Path| [SMALLER, minimize_plane::SMALLER].iter().any(|end| it.to_string_lossy().ends_with(end));
-    for path in candidates.into_iter().filter(|it| *it == args.path || !is_result(it)) {
-        if is_plane_history(&path) {
-            found.extend(minimize_plane::violated(args, &path)?.map(|guarantee| (path, Found::Plane(guarantee))));
-            continue;
-        }
-        let (history, judged) = run::judge_history(&path)?;
-        let mut broken: Vec<Judged> = judged.into_iter().filter(|it| it.verdict.violation().is_some()).collect();
-        if let Some(wanted) = &args.guarantee {
-            broken.retain(|it| it.invariant.to_string().eq_ignore_ascii_case(wanted));
-        }
-        let at = |it: &Judged| it.verdict.violation().and_then(|it| history.line(it.first)).map(|record| record.at);
-        if let Some(first) = broken.into_iter().min_by_key(at) {
-            found.push((path, Found::Store(Box::new(history), first)));
-        }
-    }
-    let names: Vec<String> = found.iter().map(|(path, ..)| path.display().to_string()).collect();
-    let mut found = found.into_iter();
-    match (found.next(), names.as_slice()) {
-        (Some(only), [_]) => Ok(only),
-        (_, []) => {
-            let what = args.guarantee.as_deref().unwrap_or("a guarantee");
-            Err(Usage(format!("nothing in {} violates {what}", args.path.display())).into())
-        }
-        (_, several) => {
-            Err(Usage(format!("several histories have a violation; specify one of: {}", several.join(", "))).into())
-        }
+pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
+    let violation = |path: &Path| match plane::is_plane_history(path) {
+        true => Ok(violated(args, path)?.map(Found::Plane)),
+        false => Ok(minimize::violation(args, path)?.map(Found::Store)),
+    };
+    match minimize::find(args, violation)? {
+        (path, Found::Store(violation)) => minimize::reduce(args, &path, &violation),
+        (path, Found::Plane(guarantee)) => reduce(args, &path, guarantee),
     }
 }
 
-/// Cuts a history down.
-fn records(args: &Args, history: &History, broken: &Judged, to: &Path) -> anyhow::Result<u8> {
-    let until = Instant::now() + args.length;
-    let small = shrink(history, broken, || Instant::now() < until);
-    write(&small.history, to)?;
-    println!(
-        "{} of {} records reproduce the violation{}; {} checks",
-        small.history.records().len(),
-        history.records().len(),
-        if small.complete { "" } else { " (stopped at the time limit)" },
-        small.judgements
+/// The first violated guarantee among those that are asked for. A violation of the store belongs to the store's history.
+fn violated(args: &Args, path: &Path) -> anyhow::Result<Option<&'static str>> {
+    let recording = Recording::open(path).with_context(|| path.display().to_string())?;
+    let results = fairlead_plane_check::check_recording(&recording).results.into_iter();
+    let wanted = results.filter(|it| {
+        args.guarantee.as_ref().is_none_or(|name| {
+            [it.guarantee.name, it.guarantee.id].iter().any(|known| known.eq_ignore_ascii_case(name))
+        })
+    });
+    Ok(wanted.filter_map(|it| Some((it.violations.first()?.line, it.guarantee.name))).min().map(|(_, name)| name))
+}
+
+fn reduce(args: &Args, path: &Path, guarantee: &str) -> anyhow::Result<u8> {
+    println!("{guarantee} is violated");
+    let whole = Recording::open(path).with_context(|| path.display().to_string())?;
+    let name = format!(
+        "{}.{SMALLER_PLANE}",
+        path.file_stem().unwrap_or_default().to_string_lossy().trim_end_matches(".plane")
     );
-    report_of(to)?;
-    Ok(0)
-}
-
-fn write(history: &History, to: &Path) -> anyhow::Result<()> {
-    let mut file = BufWriter::new(File::create(to).with_context(|| to.display().to_string())?);
-    history.write(&mut file)?;
-    Ok(file.flush()?)
-}
-
-/// Judges and reports a history that has its last name.
-fn report_of(path: &Path) -> anyhow::Result<()> {
-    let (history, judged) = run::judge_history(path)?;
-    let files = Files::beside(path);
-    report::write(&files, path, &history, &judged)?;
-    println!("history: {}\nreport:  {}", path.display(), files.html.display());
-    Ok(())
-}
-
-/// Searches for a smaller schedule, a run for each question.
-fn schedule(args: &Args, path: &Path, broken: &Judged, name: &dyn Fn(&str) -> PathBuf) -> anyhow::Result<u8> {
-    let plan = run::replay_plan(path)?;
-    let places = Places::new(None, None)?;
-    let target = match &args.target {
-        Some(target) => target.clone(),
-        None => run::judge_history(path)?.0.header().target.clone(),
-    };
-    let candidate = Candidate::find(&target, &places.cache)?;
-    let (tried, smaller) = (name(TRIED), name(SMALLER));
-    let bounds = Bounds { runs_max: args.runs, tries: args.tries, length: args.length };
-    let one = |plan: Plan| {
-        let (candidate, tried, smaller, ledgers) = (&candidate, tried.clone(), smaller.clone(), places.ledgers());
-        async move {
-            let argv = std::env::args().skip(1).collect();
-            let options = Options { history: tried.clone(), ledgers, argv, keep: None };
-            let ran = run::run(&plan, candidate, &options).await?;
-            let still = ran.violated().any(|it| it.invariant == broken.invariant);
-            println!("{} {}", if still { "violates:" } else { "passes:   " }, told(&plan));
-            if still {
-                fs::rename(&tried, &smaller).map_err(|source| run::Error::File { path: smaller.clone(), source })?;
-            }
-            Ok(still)
-        }
-    };
-    let done = until_interrupted(minimize(plan, bounds, one))?;
-    for left in Files::beside(&tried).all().into_iter().chain([tried.as_path()]) {
-        if left.exists() {
-            fs::remove_file(left).with_context(|| left.display().to_string())?;
+    let smaller = args.out.as_ref().map_or_else(|| path.with_file_name(&name), |out| out.join(&name));
+    args.out.iter().try_for_each(|out| fs::create_dir_all(out).with_context(|| out.display().to_string()))?;
+    let until = Instant::now() + args.length;
+    if args.history {
+        let small = shrink_history(&whole, guarantee, &mut || Instant::now() < until);
+        File::create(&smaller)
+            .and_then(|file| small.write(BufWriter::new(file)))
+            .with_context(|| smaller.display().to_string())?;
+        let limit = if Instant::now() < until { "" } else { " (stopped at the time limit)" };
+        println!(
+            "{} of {} records reproduce the violation{limit}",
+            small.history.records.len(),
+            whole.history.records.len()
+        );
+    } else {
+        let target = args.target.as_deref().map_or_else(|| recorded_target(&whole.history.header), Ok)?;
+        match until_interrupted(search(args, plane::replay_plan(path)?, target, guarantee, &smaller))?.transpose()? {
+            None => return Ok(INTERRUPTED),
+            Some(false) => return Ok(INCONCLUSIVE),
+            Some(true) => {}
         }
     }
-    let Some(done) = done else { return Ok(INTERRUPTED) };
-    let Minimized { smallest, runs, complete } = done?;
-    let Some(smallest) = smallest else {
-        println!("{} was not violated again in {runs} runs of the whole schedule", broken.invariant);
-        return Ok(INCONCLUSIVE);
-    };
-    println!("after {runs} runs{}: {}", if complete { "" } else { " (stopped at the limit)" }, told(&smallest));
-    report_of(&smaller)?;
+    let page = plane::write_report(&smaller, None)?.page.unwrap_or_default();
+    println!("history: {}\nreport:  {}", smaller.display(), page.display());
     Ok(0)
 }
 
-/// A plan in a line.
-fn told(plan: &Plan) -> String {
-    let clients: u32 = plan.crowds.iter().map(|crowd| crowd.clients).sum();
-    let faults: Vec<String> = plan
-        .schedule
-        .iter()
-        .map(|it| format!("#{} {} at {} for {} ms", it.number, it.fault.id(), it.at_ms, it.for_ms))
-        .collect();
-    let faults = if faults.is_empty() { "no faults".to_owned() } else { faults.join(", ") };
-    format!("{clients} clients, {} ms, {faults}", plan.safety_ms)
+/// A history may come from anyone, so the programs that it names are not run.
+fn recorded_target(header: &Header) -> Result<&'static str, Usage> {
+    match header.argv.iter().any(|argument| argument.starts_with("--target")) {
+        true => Err(Usage::new("the run had a --target; give it again")),
+        false => Ok("fairlead"),
+    }
+}
+
+/// Leaves the history of the smallest plan that violates at `smaller`, and returns whether there is one.
+async fn search(args: &Args, plan: Plan, target: &str, guarantee: &str, smaller: &Path) -> anyhow::Result<bool> {
+    let (places, scratch) = (Places::new(None, None)?, tempfile::tempdir()?);
+    let target = Target::find(target, &places.cache)?;
+    let (history, argv) = (scratch.path().join("try.plane.jsonl"), std::env::args().skip(1).collect());
+    let options = Options { history, ledgers: places.ledgers(), argv, ..Options::default() };
+    let (mut search, until) = (PlanSearch::new(plan), Instant::now() + args.length);
+    let (mut runs, mut passes) = (0, 0);
+    while let Some(plan) = search.question().filter(|_| runs < args.runs && Instant::now() < until) {
+        let violates = plane::run(&plan, &target, &options).await?.report.violated().contains(&guarantee);
+        println!("{} {}", if violates { "violates:" } else { "passes:  " }, describe(&plan));
+        (runs, passes) = (runs + 1, passes + 1);
+        if violates {
+            fs::copy(&options.history, smaller).with_context(|| smaller.display().to_string())?;
+            if plan.layout.store_clients {
+                fs::copy(scratch.path().join("try.jsonl"), smaller.with_extension("").with_extension("jsonl"))?;
+            }
+        }
+        if violates || passes >= args.tries {
+            search.answer(violates);
+            passes = 0;
+        }
+    }
+    let limit = if search.question().is_some() { " (stopped at the limit)" } else { "" };
+    match search.smallest() {
+        Some(smallest) => println!("after {runs} runs{limit}: {}", describe(&smallest)),
+        None => println!("{guarantee} was not violated again in {runs} runs of the whole plan"),
+    }
+    Ok(search.smallest().is_some())
+}
+
+fn describe(plan: &Plan) -> String {
+    let faults: Vec<String> = plan.steps().iter().map(|step| step.fault.name()).collect();
+    let clients: u32 = plan.workloads.iter().map(|workload| workload.clients).sum();
+    format!("{clients} clients, {}", if faults.is_empty() { "no faults".to_owned() } else { faults.join(", ") })
 }

@@ -7,9 +7,8 @@ use std::time::Duration;
 use fairlead_chaos_tests::run::Verdict;
 use fairlead_plane_run::scenario::{self, PROFILES};
 use fairlead_plane_run::{self as plane, IndexRow, Plan, Ran, Target};
-
-use super::play::{Places, until_interrupted};
-use super::{INTERRUPTED, say, status};
+use fairlead_store_cli::chaos::play::{Places, until_interrupted};
+use fairlead_store_cli::chaos::{INTERRUPTED, say, status};
 
 /// The scenarios of a profile of the control plane.
 pub(super) fn profile(name: &str) -> Option<Vec<String>> {

@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use fairlead_client::planted::{AVAILABLE, Bug};
 use fairlead_plane_run::{Error, PLANTED, Planted};
-
-use super::play::{Places, until_interrupted};
-use super::{INTERRUPTED, VIOLATED};
+use fairlead_store_cli::chaos::play::{Places, until_interrupted};
+use fairlead_store_cli::chaos::{INTERRUPTED, VIOLATED};
 
 #[derive(Debug, clap::Args)]
 #[command(

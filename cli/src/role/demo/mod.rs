@@ -1,58 +1,39 @@
-//! `fairlead demo`: three members, a control plane and nodes to break, and a prompt to break them with.
-//!
-//! Promises: the members are real processes with a fault proxy before each peer port; the first Ctrl-C (or SIGTERM) stops
-//! all of it and leaves no process and no folder behind, the second ends at once and leaves the rest to the harness's
-//! guard, which also steps in should this process be killed.
-//! Does not: serve other machines, keep a cluster for a later run.
+//! `fairlead demo`: the store's demo, with a dashboard, a control plane and nodes added.
 
-mod actor;
-mod command;
-mod editor;
+mod node;
 mod overview;
-mod partition;
 mod plane;
-mod prompt;
 mod relay;
-mod screen;
-mod session;
 mod start;
-mod status;
 mod web;
-mod workload;
 
-use std::path::PathBuf;
+use std::convert::Infallible;
+use std::io;
 use std::process::ExitCode;
-use std::time::Instant;
+use std::sync::Arc;
 
-use anyhow::Context;
-use fairlead_chaos_tests::cluster::process::{Cluster, State};
-use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio_util::sync::CancellationToken;
+use fairlead_chaos_tests::cluster::process::Cluster;
+use fairlead_plane_run::busybox;
+use fairlead_store_cli::demo::{self as store, Actor, Extension, Faults, Screen, Stats};
+use futures::future::LocalBoxFuture;
+use tokio::sync::mpsc;
 
 use super::dev::node::{NetworkArgs, Runtime};
-use plane::Plane;
-use screen::Screen;
-use session::Session;
+use plane::{Place, Plane};
 use web::Web;
 
-/// What a shell reports for a process that Ctrl-C has ended.
-const INTERRUPTED: i32 = 130;
+const STRICT_PORTS_HELP: &str = "Fail when 2379, 22379, 32379, 6443 or 6444 is in use, instead of taking a free port";
 
 /// Three members of the store, two apiservers, controllers, schedulers and nodes in a temporary directory, with a prompt for injecting faults.
 ///
 /// If its input or output is a pipe, it prints one line per event, starting with `ok` or `fail`, reads commands from
 /// standard input, and runs until SIGTERM.
 #[derive(Clone, Debug, clap::Args)]
+#[group(skip)]
+#[command(mut_arg("strict_ports", |arg| arg.help(STRICT_PORTS_HELP)))]
 pub(crate) struct Args {
-    /// Keep data and logs in this directory, which must be empty or not exist.
-    #[arg(long, value_name = "DIR")]
-    keep: Option<PathBuf>,
-    /// Fail when 2379, 22379, 32379, 6443 or 6444 is in use, instead of taking a free port.
-    #[arg(long)]
-    strict_ports: bool,
-    /// Run this program instead of Fairlead's own store: any that takes etcd's flags, such as etcd itself.
-    #[arg(long, value_name = "PATH")]
-    store_binary: Option<PathBuf>,
+    #[command(flatten)]
+    store: store::Args,
     /// Run the store alone, without apiservers and controllers.
     #[arg(long)]
     store_only: bool,
@@ -69,126 +50,94 @@ pub(crate) struct Args {
     network: NetworkArgs,
 }
 
-/// Runs the demo to its end. What fails is shown as all else is; nothing is left behind then either.
-///
-/// # Errors
-/// When a failure cannot be shown.
-pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("start the runtime")?;
-    let mut screen = Screen::of_process();
-    let result = runtime.block_on(demo(args, &mut screen));
-    // Not waited for: the thread that reads standard input cannot be called off.
-    runtime.shutdown_background();
-    match result {
-        Ok(()) => Ok(ExitCode::SUCCESS),
-        // Nobody reads any more: not our failure.
-        Err(error) if is_broken_pipe(&error) => Ok(ExitCode::SUCCESS),
-        Err(error) => screen.fail("demo", &format!("{error:#}")).map(|()| ExitCode::FAILURE).map_err(|_| error),
-    }
+/// Runs the demo to its end.
+pub(crate) fn run(args: &Args) -> ExitCode {
+    let demo = Demo { args: args.clone(), runtime: None, places: Vec::new(), web: None, clicks: None, plane: None };
+    store::run(&args.store, Box::new(demo))
 }
 
-async fn demo(args: &Args, screen: &mut Screen) -> anyhow::Result<()> {
-    let shutdown = CancellationToken::new();
-    let signals = fairlead_task::spawn(obey_signals(Signals::listen()?, shutdown.clone()));
-    let result = match shutdown.run_until_cancelled(start::start(args, screen)).await {
-        None => screen.ok("stop", "while starting; no process is left", None).map_err(Into::into),
-        Some(Err(error)) => Err(error),
-        Some(Ok((cluster, plane))) => play(args, cluster, plane, screen, &shutdown).await,
-    };
-    signals.abort();
-    result
-}
-
-async fn play(
-    args: &Args,
-    cluster: Cluster,
+struct Demo {
+    args: Args,
+    /// What runs pods, and why it is not containers; `None` without nodes.
+    runtime: Option<(Runtime, Option<String>)>,
+    /// The apiservers' ports, until they start.
+    places: Vec<Place>,
+    web: Option<Web>,
+    /// The commands of the dashboard's buttons, until the prompt takes them.
+    clicks: Option<mpsc::Receiver<String>>,
     plane: Option<Plane>,
-    screen: &mut Screen,
-    shutdown: &CancellationToken,
-) -> anyhow::Result<()> {
-    let played = serve(args, &cluster, plane.as_ref(), screen, shutdown).await;
-    let (begun, folder) = (Instant::now(), cluster.dir().to_owned());
-    // Its processes keep nothing, so they need no good order.
-    drop(plane);
-    match args.keep {
-        // Nothing of what they would save on SIGTERM is kept, so nobody need wait for it.
-        None => kill_all(&cluster),
-        Some(_) => screen.text("Shutting down; press Ctrl-C again to exit immediately.")?,
-    }
-    let stopped = cluster.shutdown().await;
-    played?;
-    stopped.context("stop the members")?;
-    let rest = match &args.keep {
-        Some(_) => format!("data and logs are in {}", folder.display()),
-        None if folder.exists() => anyhow::bail!("{} could not be removed", folder.display()),
-        None => "no process and no directory is left".to_owned(),
-    };
-    screen.ok("stop", &format!("n1 n2 n3 gone; {rest}"), Some(begun.elapsed()))?;
-    Ok(())
 }
 
-/// Runs the prompt and the dashboard.
-async fn serve(
-    args: &Args,
-    cluster: &Cluster,
-    plane: Option<&Plane>,
-    screen: &mut Screen,
-    shutdown: &CancellationToken,
-) -> anyhow::Result<()> {
-    let (web, clicks) = Web::bind(cluster, plane).await?;
-    screen.ok("dashboard", &web.dashboard.url().replace("/#", "/demo#"), None)?;
-    start::introduce(args, cluster, plane, screen)?;
-    screen.mirror_to(web.demo.clone());
-    tokio::select! {
-        played = Session::new(cluster, plane, screen, &web, clicks)?.run(shutdown) => played,
-        never = web.run(cluster, plane) => match never {},
-    }
-}
-
-fn kill_all(cluster: &Cluster) {
-    for member in cluster.members().iter().filter(|member| member.state() != State::Stopped) {
-        if let Err(error) = member.kill_now() {
-            tracing::warn!(member = member.name(), %error, "failed to kill a member; sending SIGTERM");
+impl Extension for Demo {
+    fn prepare(&mut self) -> anyhow::Result<Vec<(&'static str, u16, u16)>> {
+        if !self.args.store_only {
+            self.runtime = (self.args.nodes > 0).then(|| Runtime::choose(self.args.runtime)).transpose()?;
+            self.places = plane::places()?;
         }
+        Ok(self.places.iter().map(|place| (place.name, place.port.address().port(), place.wanted)).collect())
     }
-}
 
-fn is_broken_pipe(error: &anyhow::Error) -> bool {
-    error.chain().any(|cause| {
-        cause.downcast_ref::<std::io::Error>().is_some_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe)
-    })
-}
-
-/// Those that end a demo: Ctrl-C, SIGTERM, a terminal that goes away.
-pub(super) struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-    hangup: Signal,
-}
-
-impl Signals {
-    pub(super) fn listen() -> anyhow::Result<Self> {
-        let listen = |kind| signal(kind).context("listen for signals");
-        Ok(Signals {
-            interrupt: listen(SignalKind::interrupt())?,
-            terminate: listen(SignalKind::terminate())?,
-            hangup: listen(SignalKind::hangup())?,
+    fn start<'a>(&'a mut self, cluster: &'a Cluster, screen: &'a mut Screen) -> LocalBoxFuture<'a, anyhow::Result<()>> {
+        Box::pin(async move {
+            if !self.args.store_only {
+                let (places, has_nodes) = (std::mem::take(&mut self.places), self.runtime.is_some());
+                let plane = start::control_plane(cluster, places, has_nodes, &self.args.controllers, screen).await?;
+                let plane = self.plane.insert(plane);
+                if let Some(runtime) = self.runtime.take() {
+                    start::nodes(&self.args, cluster, plane, runtime, screen).await?;
+                }
+            }
+            let (web, clicks) = Web::bind(cluster, self.plane.as_ref()).await?;
+            screen.ok("dashboard", &web.dashboard.url().replace("/#", "/demo#"), None)?;
+            (self.web, self.clicks) = (Some(web), Some(clicks));
+            Ok(())
         })
     }
 
-    async fn next(&mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-            _ = self.hangup.recv() => {}
+    fn client(&self) -> Option<(&'static str, String, Vec<String>)> {
+        let setup = format!("export KUBECONFIG={}", self.plane.as_ref()?.kubeconfig().display());
+        let example = match self.args.nodes {
+            0 => "kubectl get namespaces && kubectl create configmap greeting --from-literal=to=you".to_owned(),
+            _ => format!("kubectl create deployment web --image={} --replicas=3 -- httpd -f", busybox::NAME),
+        };
+        Some(("kubectl", setup, vec![example, "a2.kubeconfig beside it asks the other apiserver".to_owned()]))
+    }
+
+    fn attach(&mut self, screen: &mut Screen) -> Option<mpsc::Receiver<String>> {
+        let page = Arc::clone(&self.web.as_ref()?.demo);
+        screen.mirror_to(Box::new(move |is_ok, what, details| page.report(is_ok, what, details)));
+        self.clicks.take()
+    }
+
+    fn serve<'a>(&'a self, cluster: &'a Cluster) -> LocalBoxFuture<'a, Infallible> {
+        Box::pin(self.web.as_ref().expect("the demo has started").run(cluster, self.plane.as_ref()))
+    }
+
+    fn actors(&self) -> Vec<&dyn Actor> {
+        let parts = self.plane.iter().flat_map(Plane::parts).map(|part| -> &dyn Actor { part });
+        parts.chain(self.plane.iter().flat_map(Plane::nodes).map(|node| -> &dyn Actor { node })).collect()
+    }
+
+    fn links(&self) -> Vec<(&str, &str)> {
+        self.plane.iter().flat_map(|plane| plane.relays().links()).collect()
+    }
+
+    fn set_faults(&self, faults: &Faults) {
+        if let Some(plane) = &self.plane {
+            plane.relays().set_faults(faults.clone());
         }
     }
-}
 
-/// The first ends the demo in good order, the second at once; the guard kills what is left then.
-pub(super) async fn obey_signals(mut signals: Signals, shutdown: CancellationToken) {
-    signals.next().await;
-    shutdown.cancel();
-    signals.next().await;
-    std::process::exit(INTERRUPTED);
+    fn set_workload(&self, stats: Option<Arc<Stats>>) {
+        if let Some(web) = &self.web {
+            web.writes.replace(stats);
+        }
+    }
+
+    fn show_status<'a>(&'a self, has_quorum: bool, screen: &'a mut Screen) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            let Some(plane) = &self.plane else { return Ok(()) };
+            overview::show(plane, has_quorum, screen).await
+        })
+    }
 }

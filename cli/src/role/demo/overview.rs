@@ -1,14 +1,15 @@
 //! The Kubernetes half of `status`: components and their leaders, nodes and pods.
 
+use std::io;
 use std::time::Duration;
 
 use fairlead_client::rest::{Client, ListOptions, chain};
 use fairlead_client::typed::Api;
+use fairlead_store_cli::demo::{Actor, Child as _, Screen, describe};
 use fairlead_typed::coordination_v1::Lease;
 use fairlead_typed::core_v1::{Node, Pod};
 use fairlead_typed::{Kind as _, ResourceKind};
 
-use super::actor::Actor;
 use super::plane::{Part, Plane};
 
 /// How long to wait for the API. On a busy machine a late response must not be taken for an outage.
@@ -18,14 +19,14 @@ const NO_QUORUM_ANSWER_WITHIN: Duration = Duration::from_secs(2);
 const PODS_SHOWN_MAX: usize = 50;
 
 /// Things of one kind. The first column is the name.
-pub(crate) struct Table {
-    pub(crate) columns: &'static [&'static str],
+struct Table {
+    columns: &'static [&'static str],
     rows: Vec<Vec<String>>,
 }
 
 impl Table {
     /// For people; `None` without rows.
-    pub(crate) fn text(&self) -> Option<String> {
+    fn text(&self) -> Option<String> {
         let header: Vec<String> = self.columns.iter().map(|column| (*column).to_owned()).collect();
         let rows = || std::iter::once(&header).chain(&self.rows);
         let width = |column: usize| rows().map(|row| row[column].chars().count()).max().unwrap_or(0) + 3;
@@ -38,7 +39,7 @@ impl Table {
     }
 
     /// For programs: a line for each row.
-    pub(crate) fn lines(&self) -> impl Iterator<Item = String> {
+    fn lines(&self) -> impl Iterator<Item = String> {
         self.rows.iter().map(|row| {
             let fields = self.columns.iter().zip(row).skip(1).map(|(column, cell)| format!(" {column}={cell}"));
             row[0].clone() + &fields.collect::<String>()
@@ -46,8 +47,24 @@ impl Table {
     }
 }
 
+/// Shows the tables and their summary.
+pub(crate) async fn show(plane: &Plane, has_quorum: bool, screen: &mut Screen) -> io::Result<()> {
+    let (tables, summary) = overview(plane, has_quorum).await;
+    for table in tables {
+        if !screen.is_interactive() {
+            table.lines().try_for_each(|line| screen.ok(table.columns[0], &line, None))?;
+        } else if let Some(text) = table.text() {
+            screen.text(&text)?;
+        }
+    }
+    match summary {
+        Ok(summary) => screen.ok("api", &summary, None),
+        Err(error) => screen.fail("api", &error),
+    }
+}
+
 /// The tables, and a last line: `Err` if the API does not respond, and then only the processes are listed.
-pub(crate) async fn overview(plane: &Plane, has_quorum: bool) -> (Vec<Table>, Result<String, String>) {
+async fn overview(plane: &Plane, has_quorum: bool) -> (Vec<Table>, Result<String, String>) {
     let client = plane.client();
     let lists = async {
         tokio::try_join!(list::<Lease>(client, "kube-system"), list::<Node>(client, ""), list::<Pod>(client, ""))
@@ -71,9 +88,7 @@ pub(crate) async fn overview(plane: &Plane, has_quorum: bool) -> (Vec<Table>, Re
 /// The processes that hold a Lease; `None` if the API does not respond.
 pub(crate) async fn leaders(plane: &Plane) -> Option<Vec<&str>> {
     let leases = tokio::time::timeout(ANSWER_WITHIN, list::<Lease>(plane.client(), "kube-system")).await.ok()?.ok()?;
-    Some(
-        plane.parts().iter().filter(|part| role(part, &leases) == "leader").map(|part| part.process().name()).collect(),
-    )
+    Some(plane.parts().iter().filter(|part| role(part, &leases) == "leader").map(|part| part.name()).collect())
 }
 
 async fn list<K: ResourceKind>(client: &Client, namespace: &str) -> Result<Vec<K>, String> {
@@ -84,7 +99,7 @@ async fn list<K: ResourceKind>(client: &Client, namespace: &str) -> Result<Vec<K
 fn role(part: &Part, leases: &[Lease]) -> &'static str {
     let Some(lease) = leases.iter().find(|lease| lease.name() == part.program()) else { return "-" };
     let holder = lease.spec().holder_identity().filter(|holder| !holder.is_empty());
-    let log = std::fs::read(part.process().log_path()).unwrap_or_default();
+    let log = std::fs::read(part.log()).unwrap_or_default();
     let log = String::from_utf8_lossy(&log);
     let candidacy = log.lines().rev().find(|line| line.contains(super::plane::CANDIDATE_READY));
     match holder.zip(candidacy) {
@@ -95,12 +110,11 @@ fn role(part: &Part, leases: &[Lease]) -> &'static str {
 
 fn components(plane: &Plane, leases: &[Lease]) -> Table {
     let row = |part: &Part| {
-        let actor = Actor::Part(part);
-        let pid = part.process().pid().filter(|_| !actor.is_stopped()).map_or("-".to_owned(), |pid| pid.to_string());
+        let pid = part.supervised().pid().filter(|_| !part.is_stopped()).map_or("-".to_owned(), |pid| pid.to_string());
         let role = role(part, leases);
-        let role = if actor.is_stopped() && role != "leader" { "-" } else { role };
+        let role = if part.is_stopped() && role != "leader" { "-" } else { role };
         let url = part.url().unwrap_or("-".to_owned());
-        [actor.name(), part.program(), actor.state(), role, &pid, &url].map(str::to_owned).to_vec()
+        [part.name(), part.program(), describe(part.state()), role, &pid, &url].map(str::to_owned).to_vec()
     };
     Table {
         columns: &["component", "program", "state", "role", "pid", "url"],
@@ -109,7 +123,7 @@ fn components(plane: &Plane, leases: &[Lease]) -> Table {
 }
 
 fn node_table(plane: &Plane, nodes: &[Node], pods: &[Pod]) -> Table {
-    let row = |actor: Actor<'_>| {
+    let row = |actor: &dyn Actor| {
         let status = match nodes.iter().find(|node| node.name() == actor.name()) {
             None => "-",
             Some(node) if !node.is_ready() => "NotReady",
@@ -117,9 +131,9 @@ fn node_table(plane: &Plane, nodes: &[Node], pods: &[Pod]) -> Table {
             Some(_) => "Ready",
         };
         let pods = pods.iter().filter(|pod| pod.spec().node_name() == actor.name() && !pod.is_finished()).count();
-        [actor.name(), actor.state(), status, &pods.to_string()].map(str::to_owned).to_vec()
+        [actor.name(), describe(actor.state()), status, &pods.to_string()].map(str::to_owned).to_vec()
     };
-    Table { columns: &["node", "agent", "status", "pods"], rows: plane.nodes().map(Actor::Node).map(row).collect() }
+    Table { columns: &["node", "agent", "status", "pods"], rows: plane.nodes().map(|node| row(node)).collect() }
 }
 
 fn pod_table(pods: &[Pod]) -> Table {

@@ -14,6 +14,7 @@ use fairlead_assembly::{ApiserverFlags, Component, ManagerFlags, NodeFlags};
 use fairlead_chaos_tests::cluster::process::{Cluster, Error, Port, Supervised};
 use fairlead_client::rest::{self, Client, Options};
 use fairlead_plane_run::busybox;
+use fairlead_store_cli::demo::Child;
 use fairlead_testing::{NodeWaiter, Pki};
 use futures::future::try_join_all;
 
@@ -59,25 +60,27 @@ pub(crate) struct Part {
 }
 
 impl Part {
-    pub(crate) fn process(&self) -> &Supervised {
-        &self.process
-    }
-
     /// Upstream's name for it, which is also the name of its Lease.
     pub(crate) fn program(&self) -> &'static str {
         self.component.upstream()
     }
 
-    pub(crate) fn spawn(&self) -> Result<(), Error> {
+    pub(crate) fn url(&self) -> Option<String> {
+        self.port.as_ref().map(|port| format!("https://{}", port.address()))
+    }
+}
+
+impl Child for Part {
+    fn supervised(&self) -> &Supervised {
+        &self.process
+    }
+
+    fn launch(&self) -> Result<(), Error> {
         let program = std::env::current_exe()
             .map_err(|source| Error::Spawn { program: "this program's own file".to_owned(), source })?;
         let mut command = Command::new(program);
         command.arg(self.component.command()).args(&self.words);
         self.process.spawn(command, |_| {}, || {})
-    }
-
-    pub(crate) fn url(&self) -> Option<String> {
-        self.port.as_ref().map(|port| format!("https://{}", port.address()))
     }
 }
 
@@ -122,7 +125,7 @@ impl Plane {
             parts.push(part);
         }
         // The first makes what all share.
-        parts[0].spawn()?;
+        parts[0].launch()?;
         parts[0].process.ready().await?;
         let kubeconfig = keep_kubeconfig(&folder, "a1")?;
         for (index, name) in ["c1", "c2"].into_iter().enumerate() {
@@ -138,7 +141,7 @@ impl Plane {
             parts.push(part);
         }
         for part in &parts[1..] {
-            part.spawn()?;
+            part.launch()?;
         }
         try_join_all(parts[1..].iter().map(|part| part.process.ready())).await?;
         // An apiserver listens before it has created the first namespaces and roles.
@@ -168,7 +171,7 @@ impl Plane {
             let words = self.pki.scheduler_flags(name, relay.port())?;
             let process = cluster.beside(name, CANDIDATE_READY, READY_WITHIN);
             let part = Part { process, component: Component::Scheduler, words, port: None };
-            part.spawn()?;
+            part.launch()?;
             self.parts.push(part);
         }
         try_join_all(self.parts.iter().map(|part| part.process.ready())).await?;
@@ -184,7 +187,7 @@ impl Plane {
     ) -> anyhow::Result<bool> {
         // A temporary one is apart from the cluster's, whose removal does not wait for the nodes.
         let mut directory = std::path::absolute(cluster.dir())?;
-        if args.keep.is_none() {
+        if args.store.keep.is_none() {
             let (temporary, guard) = Guard::temporary("fairlead-nodes-")?;
             (directory, self.guard) = (temporary, Some(guard));
         }

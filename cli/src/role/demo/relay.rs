@@ -3,13 +3,13 @@
 //! Each client connects to a relay of its own, which acts as a load balancer: it prefers healthy servers, closes a connection
 //! when its link is cut, and rejects connections while it reaches no server. A write is then known not to have been sent.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use fairlead_chaos_tests::cluster::process::Port;
+use fairlead_store_cli::demo::Faults;
 use fairlead_task::SpawnBoxed as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -23,16 +23,6 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A server's name and address.
 pub(crate) type Server = (String, SocketAddr);
-
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Faults {
-    /// Clients and servers between which nothing passes.
-    pub(crate) cut: BTreeSet<(String, String)>,
-    pub(crate) stopped: BTreeSet<String>,
-    pub(crate) paused: BTreeSet<String>,
-    /// Apiservers that are cut off from the store's majority.
-    pub(crate) without_store: BTreeSet<String>,
-}
 
 struct Route {
     client: String,
@@ -81,8 +71,8 @@ impl Relays {
         self.faults.borrow().clone()
     }
 
-    pub(crate) fn change(&self, change: impl FnOnce(&mut Faults)) {
-        self.faults.send_modify(change);
+    pub(crate) fn set_faults(&self, faults: Faults) {
+        self.faults.send_replace(faults);
     }
 }
 

@@ -9,14 +9,12 @@ use fairlead_assembly::Component;
 use fairlead_chaos_tests::cluster::process::Cluster;
 use fairlead_dashboard::{Dashboard, Demo, Snapshot, Tier};
 use fairlead_store_cli::access::Access;
+use fairlead_store_cli::demo::{Actor as _, Clients, Report, Stats, describe};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::actor::Actor;
 use super::overview::leaders;
 use super::plane::Plane;
-use super::status::{Clients, Report};
-use super::workload::Stats;
 use crate::role::dashboard;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
@@ -37,8 +35,7 @@ impl Web {
         plane: Option<&Plane>,
     ) -> anyhow::Result<(Web, mpsc::Receiver<String>)> {
         let kubernetes = plane.map(|plane| {
-            let apiservers =
-                plane.parts().iter().filter_map(|part| Some((part.process().name().to_owned(), part.url()?)));
+            let apiservers = plane.parts().iter().filter_map(|part| Some((part.name().to_owned(), part.url()?)));
             let cluster = dashboard::of_kubeconfig(plane.kubeconfig())?.with_server(&plane.config().server)?;
             anyhow::Ok(cluster.with_apiservers(apiservers.collect()))
         });
@@ -86,7 +83,7 @@ fn store_snapshot(cluster: &Cluster, report: &Report) -> Snapshot {
     snapshot.verdict = report.verdict().map_or_else(|text| (false, text), |text| (true, text));
     let leader = report.leader().filter(|_| snapshot.verdict.0).map(|(name, _)| name);
     for (index, member) in cluster.members().iter().enumerate() {
-        snapshot.add(member.name(), Tier::Store, Actor::Member(member).state(), leader == Some(member.name()));
+        snapshot.add(member.name(), Tier::Store, describe(member.state()), leader == Some(member.name()));
         for peer in &cluster.members()[..index] {
             let is_cut = faults.iter().any(|(from, to, _)| from == member.name() && to == peer.name());
             snapshot.links.push((member.name().to_owned(), peer.name().to_owned(), is_cut));
@@ -100,11 +97,10 @@ fn add_plane(snapshot: &mut Snapshot, plane: &Plane, holders: &[&str]) {
         let tiers = [(Component::Apiserver, Tier::Apiserver), (Component::Scheduler, Tier::Scheduler)];
         let tier =
             tiers.into_iter().find(|each| each.0.upstream() == part.program()).map_or(Tier::Controllers, |each| each.1);
-        let actor = Actor::Part(part);
-        snapshot.add(actor.name(), tier, actor.state(), holders.contains(&actor.name()) && !actor.is_stopped());
+        snapshot.add(part.name(), tier, describe(part.state()), holders.contains(&part.name()) && !part.is_stopped());
     }
-    for node in plane.nodes().map(Actor::Node) {
-        snapshot.add(node.name(), Tier::Node, node.state(), false);
+    for node in plane.nodes() {
+        snapshot.add(node.name(), Tier::Node, describe(node.state()), false);
     }
     let cut = plane.relays().faults().cut;
     for link in plane.relays().links().map(|(client, server)| (client.to_owned(), server.to_owned())) {

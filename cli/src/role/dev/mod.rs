@@ -21,11 +21,11 @@ use fairlead_client::rest::DeleteOptions;
 use fairlead_client::typed::Api;
 use fairlead_launcher::{Attachment, Datastore, DatastoreOptions};
 use fairlead_store_cli::access::Access;
+use fairlead_store_cli::demo::{Signals, obey_signals};
 use fairlead_testing::{Builder, NodeWaiter, TestCluster, node_name};
 use futures::future::try_join_all;
 use tokio_util::sync::CancellationToken;
 
-use super::demo::{Signals, obey_signals};
 use super::process::{complain, logging, raise_open_files_limit};
 use crate::telemetry::{self, LogOutput};
 use guard::Guard;

@@ -9,13 +9,17 @@ use clap::{Parser, Subcommand as _};
 
 use super::version::{self, Version};
 use super::{Tool, store};
-use crate::program;
+use crate::{chaos, demo, program};
 
 #[derive(Debug, Parser)]
 #[command(name = "etcd")]
 enum Command {
     #[command(flatten)]
     Tool(Box<Tool>),
+    /// Run three members on this machine, with a prompt for injecting faults.
+    Demo(demo::Args),
+    /// Inject faults into a store under load and check its guarantees.
+    Chaos(chaos::Chaos),
     /// Print the version, the commit, the API levels, and the format versions.
     Version(version::Args),
 }
@@ -27,6 +31,8 @@ pub fn run(args: Vec<OsString>, versions: &Version) -> ExitCode {
         Some(first) if Command::has_subcommand(first) => {
             match Command::parse_from(std::iter::once(OsString::from(program::name())).chain(args)) {
                 Command::Tool(tool) => tool.run(),
+                Command::Demo(args) => demo::run(&args, Box::new(demo::StoreAlone)),
+                Command::Chaos(args) => chaos::run(&args),
                 Command::Version(args) => version::run(&args, versions),
             }
         }

@@ -67,7 +67,7 @@ impl Version {
                 state: formats::STATE,
                 snapshot: formats::SNAPSHOT,
                 archive: formats::ARCHIVE,
-                store_history: None,
+                store_history: Some(fairlead_chaos_tests::history::SCHEMA),
                 plane_history: None,
             },
         }
@@ -86,10 +86,9 @@ impl Version {
         let Formats { cluster, identity, log, state, snapshot, archive, store_history, plane_history } = formats;
         let commit = commit.map(|commit| format!("Commit:           {commit}\n")).unwrap_or_default();
         let kubernetes = kubernetes.as_ref().map(|level| format!("Kubernetes API:   {level}\n")).unwrap_or_default();
-        let histories = store_history
-            .zip(*plane_history)
-            .map(|(store, plane)| format!("Chaos histories:  store {store}, plane {plane}\n"))
-            .unwrap_or_default();
+        let plane = plane_history.map(|plane| format!(", plane {plane}")).unwrap_or_default();
+        let histories =
+            store_history.map(|store| format!("Chaos histories:  store {store}{plane}\n")).unwrap_or_default();
         format!(
             "Fairlead:         {version}\n{commit}\
              etcd API:         {etcd}\n\

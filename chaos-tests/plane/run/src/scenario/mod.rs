@@ -17,8 +17,9 @@ use std::time::Duration;
 use fairlead_plane_workload::Objects;
 
 pub use endurance::ENDURANCE;
+pub use fairlead_chaos_tests::scenario::ALIASES as STORE_NAMES;
 pub use random::add_false_deaths;
-pub use table::{ALL, PROFILES, STORE_NAMES};
+pub use table::{ALL, PROFILES};
 
 use crate::Plan;
 

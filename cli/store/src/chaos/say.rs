@@ -9,7 +9,7 @@ use fairlead_chaos_tests::run::{Ran, Verdict};
 /// Lines of doubt that are shown of one run.
 const DOUBTS_MAX: usize = 5;
 
-pub(super) fn word(verdict: Verdict) -> &'static str {
+pub fn word(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Pass => "pass",
         Verdict::Inconclusive => "unknown",
@@ -45,7 +45,7 @@ pub(super) fn ran(out: &mut impl Write, ran: &Ran, took: Duration) -> io::Result
 }
 
 /// The guarantees that were not kept or not judged; with `all`, every one.
-pub(super) fn judged(out: &mut impl Write, judged: &[Judged], all: bool) -> io::Result<()> {
+pub fn judged(out: &mut impl Write, judged: &[Judged], all: bool) -> io::Result<()> {
     for it in judged.iter().filter(|it| all || !it.verdict.is_valid()) {
         let idle = if matches!(it.verdict, check::Verdict::Valid { judged: 0, .. }) { ", not exercised" } else { "" };
         writeln!(out, "         {:8} {:18} {}{idle}", it.invariant.to_string(), it.checker, it.verdict)?;

@@ -1,19 +1,19 @@
-//! `fairlead chaos doctor`.
+//! `chaos doctor`.
 
 use fairlead_chaos_tests::fault::doctor;
 use fairlead_chaos_tests::fault::ledger::{Undo, undo_abandoned};
-use fairlead_chaos_tests::run::target::Candidate;
 
 use super::play::Places;
 
 #[derive(Debug, clap::Args)]
-pub(super) struct Args {
+#[non_exhaustive]
+pub struct Args {
     /// Clean up after killed runs instead of checking the machine.
     #[arg(long)]
     undo: bool,
 }
 
-pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
+pub fn run(args: &Args) -> anyhow::Result<u8> {
     let places = Places::new(None, None)?;
     if args.undo {
         let undone = undo_abandoned(&places.ledgers())?;
@@ -35,7 +35,7 @@ pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
         }
     }
     for name in ["fairlead", "etcd"] {
-        match Candidate::find(name, &places.cache) {
+        match places.find(name) {
             Ok(found) => println!("yes  target {name:17} {} at {}", found.version, found.program.program().display()),
             Err(error) => println!("no   target {name:17} {error}"),
         }

@@ -18,19 +18,42 @@ pub(crate) enum Command {
     Quit,
 }
 
-pub(crate) const HELP: &str = "\
-  status                  members and whether writes can succeed; components and their leaders; nodes; pods
-  kill n2                 kill -9; `kill leader` kills the store's leader; a1, a2 are apiservers, c1, c2 controllers, s1, s2 schedulers, w1, w2, w3 node agents
-  restart n2              start it again on its data, killing it first if it runs; a node's containers keep running
-  pause n1                suspend its process (SIGSTOP); its connections stay open
-  resume n1               continue it (SIGCONT)
-  partition n1 | n2 n3    cut the links between groups of members (unnamed members form one more); replaces an earlier partition; clients reach all
-  partition w1            cut any component off from the rest; `partition c1 | a1` cuts only the links between the groups
-  heal                    restore all links
-  workload on | off       writers on every member: writes/s, failures, the longest gap, the leader
-  failover                kill the store's leader under writes to the other members, count the failures, and restart it
-  help                    show this list
-  quit                    stop everything and clean up (also Ctrl-C)";
+/// Each command's example, its effect, and what Kubernetes adds to that. A row without an effect is only for Kubernetes.
+const HELP: [[&str; 3]; 12] = [
+    ["status", "members and whether writes can succeed", "; components and their leaders; nodes; pods"],
+    [
+        "kill n2",
+        "kill -9; `kill leader` kills the store's leader",
+        "; a1, a2 are apiservers, c1, c2 controllers, s1, s2 schedulers, w1, w2, w3 node agents",
+    ],
+    ["restart n2", "start it again on its data, killing it first if it runs", "; a node's containers keep running"],
+    ["pause n1", "suspend its process (SIGSTOP); its connections stay open", ""],
+    ["resume n1", "continue it (SIGCONT)", ""],
+    [
+        "partition n1 | n2 n3",
+        "cut the links between groups of members (unnamed members form one more); replaces an earlier partition; \
+         clients reach all",
+        "",
+    ],
+    [
+        "partition w1",
+        "",
+        "cut any component off from the rest; `partition c1 | a1` cuts only the links between the groups",
+    ],
+    ["heal", "restore all links", ""],
+    ["workload on | off", "writers on every member: writes/s, failures, the longest gap, the leader", ""],
+    ["failover", "kill the store's leader under writes to the other members, count the failures, and restart it", ""],
+    ["help", "show this list", ""],
+    ["quit", "stop everything and clean up (also Ctrl-C)", ""],
+];
+
+/// Each command's example and effect.
+pub(crate) fn help(has_kubernetes: bool) -> Vec<(&'static str, String)> {
+    let row = |[example, effect, more]: [&'static str; 3]| {
+        (example, if has_kubernetes { format!("{effect}{more}") } else { effect.to_owned() })
+    };
+    HELP.into_iter().map(row).filter(|(_, effect)| !effect.is_empty()).collect()
+}
 
 /// Reads one line; `None` when it is blank or a comment.
 ///
@@ -70,7 +93,7 @@ pub(crate) fn complete(line: &str, names: &[String]) -> (usize, Vec<String>) {
     let start = line.rfind([' ', '|']).map_or(0, |separator| separator + 1);
     let names = names.iter().map(String::as_str);
     let mut words: Vec<&str> = match line[..start].split_whitespace().next() {
-        None => HELP.lines().filter_map(|line| line.split_whitespace().next()).collect(),
+        None => HELP.iter().filter_map(|[example, ..]| example.split(' ').next()).collect(),
         Some("kill" | "restart" | "pause" | "resume") => names.chain(["leader"]).collect(),
         Some("partition") => names.collect(),
         Some("workload") => vec!["on", "off"],
@@ -131,6 +154,14 @@ mod tests {
         }
         assert_eq!(parse(" "), Ok(None));
         assert_eq!(parse("# then"), Ok(None));
+    }
+
+    #[test]
+    fn the_help_names_kubernetes_only_where_it_runs() {
+        let text = |has_kubernetes| format!("{:?}", help(has_kubernetes));
+        for word in ["w1", "apiservers", "pods"] {
+            assert!(text(true).contains(word) && !text(false).contains(word), "{word}");
+        }
     }
 
     #[test]

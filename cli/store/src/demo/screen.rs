@@ -8,11 +8,8 @@
 //! On a terminal the live line stays above the prompt, and what is being typed is not disturbed by it.
 
 use std::io::{self, IsTerminal, Write};
-use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 use std::time::Duration;
-
-use fairlead_dashboard::Demo;
 
 use super::command;
 use super::editor::Request;
@@ -22,7 +19,11 @@ const ERASE_LIVE: &str = "\x1b[1A\x1b[K";
 /// Longer live lines would wrap, and the cursor would no longer find its way.
 const LIVE_COLUMNS_MAX: usize = 79;
 
-pub(crate) struct Screen<W = io::Stdout> {
+/// Takes whether something succeeded, what it was, and the details.
+type Mirror = Box<dyn Fn(bool, &str, &str)>;
+
+#[non_exhaustive]
+pub struct Screen<W = io::Stdout> {
     out: W,
     interactive: bool,
     colour: bool,
@@ -31,7 +32,7 @@ pub(crate) struct Screen<W = io::Stdout> {
     /// While the prompt is shown, output goes through it.
     editor: Option<SyncSender<Request>>,
     /// Receives a copy of each result.
-    dashboard: Option<Arc<Demo>>,
+    dashboard: Option<Mirror>,
 }
 
 impl Screen {
@@ -52,28 +53,28 @@ impl<W: Write> Screen<W> {
         self.editor = Some(editor);
     }
 
-    pub(crate) fn mirror_to(&mut self, dashboard: Arc<Demo>) {
+    pub fn mirror_to(&mut self, dashboard: Mirror) {
         self.dashboard = Some(dashboard);
     }
 
-    pub(crate) fn is_interactive(&self) -> bool {
+    pub fn is_interactive(&self) -> bool {
         self.interactive
     }
 
     /// Something was done.
-    pub(crate) fn ok(&mut self, what: &str, details: &str, took: Option<Duration>) -> io::Result<()> {
+    pub fn ok(&mut self, what: &str, details: &str, took: Option<Duration>) -> io::Result<()> {
         self.say(true, what, details, took)
     }
 
     /// Something failed, or broke by itself.
-    pub(crate) fn fail(&mut self, what: &str, details: &str) -> io::Result<()> {
+    pub fn fail(&mut self, what: &str, details: &str) -> io::Result<()> {
         self.say(false, what, details, None)
     }
 
     fn say(&mut self, ok: bool, what: &str, details: &str, took: Option<Duration>) -> io::Result<()> {
         // The page has its own timeline in place of the live line.
         if let Some(dashboard) = self.dashboard.as_ref().filter(|_| what != "workload") {
-            dashboard.report(ok, what, details);
+            dashboard(ok, what, details);
         }
         let line = if self.interactive {
             let mark = match (ok, self.colour) {
@@ -93,16 +94,17 @@ impl<W: Write> Screen<W> {
     }
 
     /// For people only.
-    pub(crate) fn text(&mut self, text: &str) -> io::Result<()> {
+    pub fn text(&mut self, text: &str) -> io::Result<()> {
         if self.interactive { self.above_prompt(text) } else { Ok(()) }
     }
 
-    pub(crate) fn help(&mut self) -> io::Result<()> {
+    pub(crate) fn help(&mut self, has_kubernetes: bool) -> io::Result<()> {
+        let rows = command::help(has_kubernetes).into_iter();
         if self.interactive {
-            return self.text(command::HELP);
+            let lines: Vec<_> = rows.map(|(example, effect)| format!("  {example:24}{effect}")).collect();
+            return self.text(&lines.join("\n"));
         }
-        let commands: Vec<_> = command::HELP.lines().filter_map(|line| line.trim().split("  ").next()).collect();
-        self.ok("help", &commands.join(", "), None)
+        self.ok("help", &rows.map(|(example, _)| example).collect::<Vec<_>>().join(", "), None)
     }
 
     /// Shows or replaces the live line; on a pipe it is a line like any other.
@@ -187,7 +189,7 @@ mod tests {
             screen.live("7 writes/s")
         });
         assert_eq!(text, "ok store n1 n2 n3 ready ms=412\nfail kill no such member; n9\nok workload 7 writes/s\n");
-        let text = shown(false, false, Screen::help);
+        let text = shown(false, false, |screen| screen.help(false));
         assert!(text.starts_with("ok help status, kill n2, restart n2"), "{text}");
         assert_eq!(text.lines().count(), 1);
     }

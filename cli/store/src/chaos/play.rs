@@ -4,27 +4,38 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use fairlead_chaos_tests::cluster::process::Target;
 use fairlead_chaos_tests::run::target::Candidate;
 use fairlead_chaos_tests::run::{self, Options, Plan, Ran};
 
 use super::cache;
 
 /// Where things of a command go.
-pub(super) struct Places {
-    pub(super) out: PathBuf,
-    pub(super) cache: PathBuf,
-    pub(super) keep: Option<PathBuf>,
+#[non_exhaustive]
+pub struct Places {
+    pub out: PathBuf,
+    pub cache: PathBuf,
+    pub keep: Option<PathBuf>,
 }
 
 impl Places {
-    pub(super) fn new(out: Option<&Path>, keep: Option<&Path>) -> anyhow::Result<Places> {
+    pub fn new(out: Option<&Path>, keep: Option<&Path>) -> anyhow::Result<Places> {
         let cache = cache()?;
         let out = out.map_or_else(|| cache.join("histories"), Path::to_owned);
         Ok(Places { out, cache, keep: keep.map(std::path::absolute).transpose()? })
     }
 
-    pub(super) fn ledgers(&self) -> PathBuf {
+    pub fn ledgers(&self) -> PathBuf {
         self.cache.join("ledgers")
+    }
+
+    /// Finds a store under test. Ours is this program, whatever its name, unless `FAIRLEAD_BIN` names another.
+    pub(super) fn find(&self, target: &str) -> Result<Candidate, run::Error> {
+        let means_itself = ["fairlead", "ours"].contains(&target) && std::env::var_os("FAIRLEAD_BIN").is_none();
+        match std::env::current_exe() {
+            Ok(itself) if means_itself => Candidate::of("fairlead", Target::Fairlead(itself)),
+            _ => Candidate::find(target, &self.cache),
+        }
     }
 
     fn options(&self, plan: &Plan, candidate: &Candidate) -> Options {
@@ -46,7 +57,7 @@ pub(super) async fn play(plan: &Plan, candidate: &Candidate, places: &Places) ->
 }
 
 /// Runs until it is done or Ctrl-C or SIGTERM comes; `None` for those. What is dropped leaves nothing behind.
-pub(crate) fn until_interrupted<T>(work: impl Future<Output = T>) -> anyhow::Result<Option<T>> {
+pub fn until_interrupted<T>(work: impl Future<Output = T>) -> anyhow::Result<Option<T>> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("start the runtime")?;
     runtime.block_on(async {
         let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;

@@ -9,22 +9,17 @@ use anyhow::Context;
 use fairlead_chaos_tests::cluster::process::{Cluster, State};
 use fairlead_chaos_tests::cluster::proxy::LinkState;
 use futures::StreamExt;
-use futures::future::{BoxFuture, FutureExt};
+use futures::future::{FutureExt, LocalBoxFuture};
 use futures::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-use super::actor::Actor;
 use super::command::{Command, parse};
-use super::overview::overview;
-use super::plane::Plane;
-use super::relay::Faults;
 use super::screen::Screen;
 use super::status::{Clients, Report};
-use super::web::Web;
 use super::workload::{PATIENCE, Workload};
-use super::{editor, partition, prompt};
+use super::{Actor, Extension, Faults, editor, partition, prompt};
 
 /// How long a new leader may take before it is called missing.
 const LEADER_WITHIN: Duration = Duration::from_secs(10);
@@ -38,23 +33,23 @@ const FAILOVER_MARGIN: Duration = Duration::from_secs(1);
 
 /// A process has ended.
 struct Ended<'a> {
-    actor: Actor<'a>,
+    actor: &'a dyn Actor,
     status: String,
 }
 
 pub(crate) struct Session<'a> {
     cluster: &'a Cluster,
-    plane: Option<&'a Plane>,
+    extension: &'a dyn Extension,
     /// Members, processes of the control plane, and nodes.
-    actors: Vec<Actor<'a>>,
+    actors: Vec<&'a dyn Actor>,
     clients: Clients,
     screen: &'a mut Screen,
-    web: &'a Web,
     /// Commands from the dashboard.
-    clicks: mpsc::Receiver<String>,
+    clicks: Option<mpsc::Receiver<String>>,
+    faults: Faults,
     workload: Option<Workload>,
     /// One a running process.
-    exits: FuturesUnordered<BoxFuture<'a, Ended<'a>>>,
+    exits: FuturesUnordered<LocalBoxFuture<'a, Ended<'a>>>,
     /// Processes that we have killed, and whose end is no news.
     killed: Vec<&'a str>,
 }
@@ -72,20 +67,27 @@ impl<'a> Session<'a> {
     /// When a member's URL cannot be used.
     pub(crate) fn new(
         cluster: &'a Cluster,
-        plane: Option<&'a Plane>,
+        extension: &'a dyn Extension,
         screen: &'a mut Screen,
-        web: &'a Web,
-        clicks: mpsc::Receiver<String>,
+        clicks: Option<mpsc::Receiver<String>>,
     ) -> anyhow::Result<Self> {
-        let clients = Clients::of(cluster)?;
-        let parts = plane.into_iter().flat_map(Plane::parts).map(Actor::Part);
-        let nodes = plane.into_iter().flat_map(Plane::nodes).map(Actor::Node);
-        let actors: Vec<Actor<'a>> = cluster.members().iter().map(Actor::Member).chain(parts).chain(nodes).collect();
-        let exits = actors.iter().copied().map(until_ended).collect();
-        Ok(Session { cluster, plane, actors, clients, screen, web, clicks, workload: None, exits, killed: Vec::new() })
+        let members = cluster.members().iter().map(|member| -> &dyn Actor { member });
+        let actors: Vec<_> = members.chain(extension.actors()).collect();
+        Ok(Session {
+            cluster,
+            extension,
+            exits: actors.iter().copied().map(until_ended).collect(),
+            actors,
+            clients: Clients::of(cluster)?,
+            screen,
+            clicks,
+            faults: Faults::default(),
+            workload: None,
+            killed: Vec::new(),
+        })
     }
 
-    fn actor(&self, name: &str) -> anyhow::Result<Actor<'a>> {
+    fn actor(&self, name: &str) -> anyhow::Result<&'a dyn Actor> {
         let found = self.actors.iter().find(|actor| actor.name() == name).copied();
         found.with_context(|| {
             let names: Vec<_> = self.actors.iter().map(|actor| actor.name()).collect();
@@ -128,7 +130,7 @@ impl<'a> Session<'a> {
                         }
                     }
                 }
-                Some(line) = self.clicks.recv() => {
+                Some(line) = async { self.clicks.as_mut()?.recv().await } => {
                     shutdown.run_until_cancelled(self.obey(&line)).await.transpose()?;
                     live.reset();
                 }
@@ -168,11 +170,11 @@ impl<'a> Session<'a> {
             }
             Command::Workload(on) => {
                 self.switch_workload(on).await?;
-                self.web.writes.replace(self.workload.as_ref().map(Workload::stats));
+                self.extension.set_workload(self.workload.as_ref().map(Workload::stats));
                 return Ok(Next::ShowLive);
             }
             Command::Failover => self.failover().await?,
-            Command::Help => self.screen.help()?,
+            Command::Help => self.screen.help(!self.extension.actors().is_empty())?,
             Command::Quit => return Ok(Next::Quit),
         }
         Ok(Next::GoOn)
@@ -181,7 +183,7 @@ impl<'a> Session<'a> {
     /// Carries an operation out on each member named, and says how it went; then whether the leader has changed.
     async fn each<F>(&mut self, names: Vec<String>, verb: &str, act: F) -> io::Result<()>
     where
-        F: AsyncFn(&mut Self, Actor<'a>) -> anyhow::Result<&'static str>,
+        F: AsyncFn(&mut Self, &'a dyn Actor) -> anyhow::Result<&'static str>,
     {
         let report = match names.iter().any(|name| name == "leader") {
             true => self.after_election().await,
@@ -203,14 +205,12 @@ impl<'a> Session<'a> {
         self.await_leader(before.as_deref()).await
     }
 
-    /// Tells the relays, as a load balancer's health checks would.
-    fn change_faults(&self, change: impl FnOnce(&mut Faults)) {
-        if let Some(plane) = self.plane {
-            plane.relays().change(change);
-        }
+    fn change_faults(&mut self, change: impl FnOnce(&mut Faults)) {
+        change(&mut self.faults);
+        self.extension.set_faults(&self.faults);
     }
 
-    fn set_stopped(&self, name: &str, is_stopped: bool) {
+    fn set_stopped(&mut self, name: &str, is_stopped: bool) {
         self.change_faults(|faults| {
             faults.paused.remove(name);
             if is_stopped {
@@ -221,20 +221,20 @@ impl<'a> Session<'a> {
         });
     }
 
-    async fn kill(&mut self, actor: Actor<'a>) -> anyhow::Result<&'static str> {
+    async fn kill(&mut self, actor: &'a dyn Actor) -> anyhow::Result<&'static str> {
         let was_running = !actor.is_stopped();
         self.set_stopped(actor.name(), true);
-        actor.kill().await?;
+        if let Ok(member) = self.cluster.member(actor.name()) {
+            member.refuse_peers();
+        }
+        let result = actor.kill().await?;
         if was_running {
             self.killed.push(actor.name());
         }
-        Ok(match actor {
-            Actor::Node(_) => "killed with SIGKILL; its containers keep running",
-            _ => "killed with SIGKILL",
-        })
+        Ok(result)
     }
 
-    async fn restart(&mut self, actor: Actor<'a>) -> anyhow::Result<&'static str> {
+    async fn restart(&mut self, actor: &'a dyn Actor) -> anyhow::Result<&'static str> {
         if !actor.is_stopped() {
             self.kill(actor).await?;
         }
@@ -244,19 +244,16 @@ impl<'a> Session<'a> {
         let ready = actor.ready().await;
         self.set_stopped(actor.name(), actor.is_stopped());
         ready?;
-        Ok(match actor {
-            Actor::Member(_) => "restarted on its existing data",
-            Actor::Part(_) | Actor::Node(_) => "restarted",
-        })
+        Ok(if self.cluster.member(actor.name()).is_ok() { "restarted on its existing data" } else { "restarted" })
     }
 
-    async fn pause(&mut self, actor: Actor<'a>) -> anyhow::Result<&'static str> {
+    async fn pause(&mut self, actor: &'a dyn Actor) -> anyhow::Result<&'static str> {
         actor.set_paused(true)?;
         self.change_faults(|faults| faults.paused.extend([actor.name().to_owned()]));
         Ok("paused; `resume` continues it")
     }
 
-    async fn resume(&mut self, actor: Actor<'a>) -> anyhow::Result<&'static str> {
+    async fn resume(&mut self, actor: &'a dyn Actor) -> anyhow::Result<&'static str> {
         actor.set_paused(false)?;
         self.change_faults(|faults| faults.paused.retain(|name| name != actor.name()));
         Ok("resumed")
@@ -268,7 +265,7 @@ impl<'a> Session<'a> {
             return self.screen.fail("partition", &error.to_string());
         }
         let members: Vec<&str> = self.cluster.members().iter().map(|member| member.name()).collect();
-        let links = self.plane.into_iter().flat_map(|plane| plane.relays().links());
+        let links = self.extension.links().into_iter();
         let links: Vec<_> = links.filter(|(client, _)| self.actor(client).is_ok()).collect();
         let partition = partition::plan(&groups, &members, &links);
         if partition.peers.is_empty() && partition.relayed.is_empty() {
@@ -286,7 +283,7 @@ impl<'a> Session<'a> {
     }
 
     /// Replaces the earlier cut.
-    fn cut(&self, partition: partition::Partition) {
+    fn cut(&mut self, partition: partition::Partition) {
         self.cluster.heal();
         for (from, to) in &partition.peers {
             self.cluster.links().set(from, to, LinkState::Hold);
@@ -330,19 +327,7 @@ impl<'a> Session<'a> {
             Ok(verdict) => self.screen.ok("quorum", &verdict, None)?,
             Err(verdict) => self.screen.fail("quorum", &verdict)?,
         }
-        let Some(plane) = self.plane else { return Ok(()) };
-        let (tables, summary) = overview(plane, report.has_majority()).await;
-        for table in tables {
-            if !self.screen.is_interactive() {
-                table.lines().try_for_each(|line| self.screen.ok(table.columns[0], &line, None))?;
-            } else if let Some(text) = table.text() {
-                self.screen.text(&text)?;
-            }
-        }
-        match summary {
-            Ok(summary) => self.screen.ok("api", &summary, None),
-            Err(error) => self.screen.fail("api", &error),
-        }
+        self.extension.show_status(report.has_majority(), self.screen).await
     }
 
     /// Kills the leader under writes to the other members, says what that cost, and restarts it.
@@ -411,6 +396,6 @@ impl<'a> Session<'a> {
 }
 
 /// Its process is up when this is called.
-fn until_ended(actor: Actor<'_>) -> BoxFuture<'_, Ended<'_>> {
-    actor.exited().map(move |status| Ended { actor, status }).boxed()
+fn until_ended(actor: &dyn Actor) -> LocalBoxFuture<'_, Ended<'_>> {
+    actor.exited().map(move |status| Ended { actor, status }).boxed_local()
 }

@@ -1,4 +1,4 @@
-//! `fairlead chaos run --endpoints`: its settings and its output.
+//! `chaos run --endpoints`: its settings and its output.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -8,10 +8,10 @@ use anyhow::{Context as _, ensure};
 use fairlead_chaos_tests::check;
 use fairlead_chaos_tests::external::{Schedule, Settings};
 use fairlead_chaos_tests::run::{Ran, Verdict};
-use fairlead_store_cli::access::AccessFlags;
 use tokio_util::sync::CancellationToken;
 
 use super::{Usage, external, say};
+use crate::access::AccessFlags;
 
 /// Only the flag selects a store: a variable that was exported for etcdctl must not put load on one.
 pub(super) fn settings(flags: &AccessFlags, prefix: Option<String>, schedule: Schedule) -> anyhow::Result<Settings> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fairlead_chaos_tests::cluster::process::{Cluster, State};
-use fairlead_client::etcd::{Client, Options, pb};
+use fairlead_etcd_client::{Client, Options, pb};
 use futures::future::join_all;
 use tokio::time::timeout;
 
@@ -13,12 +13,13 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 const STARTING_ANSWER_WITHIN: Duration = Duration::from_millis(500);
 
 /// A client of each member, by name.
-pub(crate) struct Clients(Vec<(String, Client)>);
+#[non_exhaustive]
+pub struct Clients(Vec<(String, Client)>);
 
 impl Clients {
     /// # Errors
     /// When a member's URL cannot be used.
-    pub(crate) fn of(cluster: &Cluster) -> anyhow::Result<Self> {
+    pub fn of(cluster: &Cluster) -> anyhow::Result<Self> {
         let client = |url| Client::connect([url], Options::default());
         let all = cluster.members().iter().map(|member| Ok((member.name().to_owned(), client(member.client_url())?)));
         Ok(Clients(all.collect::<anyhow::Result<_>>()?))
@@ -33,7 +34,7 @@ impl Clients {
     }
 
     /// Asks all members at once.
-    pub(crate) async fn ask(&self, cluster: &Cluster) -> Report {
+    pub async fn ask(&self, cluster: &Cluster) -> Report {
         let ask = async |(name, client): &(String, Client)| {
             let member = cluster.member(name).ok();
             let state = member.map_or(State::Stopped, |member| member.state());
@@ -84,10 +85,7 @@ impl Row {
     fn state(&self) -> &'static str {
         match (self.state, &self.status) {
             (State::Running, None) => "silent",
-            (State::Running, Some(_)) => "running",
-            (State::Starting, _) => "starting",
-            (State::Paused, _) => "paused",
-            (State::Stopped, _) => "stopped",
+            (state, _) => super::describe(state),
         }
     }
 
@@ -105,7 +103,8 @@ impl Row {
 }
 
 /// All members at one time.
-pub(crate) struct Report {
+#[non_exhaustive]
+pub struct Report {
     pub(crate) rows: Vec<Row>,
     /// Directed links that carry nothing.
     cut: Vec<(String, String)>,
@@ -113,7 +112,7 @@ pub(crate) struct Report {
 
 impl Report {
     /// Who leads in the newest term.
-    pub(crate) fn leader(&self) -> Option<(&str, u64)> {
+    pub fn leader(&self) -> Option<(&str, u64)> {
         let leading = self.rows.iter().filter_map(|row| Some((row.leads_in()?, row.name.as_str())));
         leading.max().map(|(term, name)| (name, term))
     }
@@ -149,7 +148,7 @@ impl Report {
     }
 
     /// Whether writes can succeed, in a sentence; `Err` when they cannot.
-    pub(crate) fn verdict(&self) -> Result<String, String> {
+    pub fn verdict(&self) -> Result<String, String> {
         let members = self.rows.len();
         let quorum = members / 2 + 1;
         let answering = self.rows.iter().filter(|row| row.status.is_some()).count();

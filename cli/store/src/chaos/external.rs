@@ -1,4 +1,4 @@
-//! What `fairlead chaos run --endpoints` and `--kubeconfig` share: flags, the fault file, signals and exit statuses.
+//! What `chaos run --endpoints` and `--kubeconfig` share: flags, the fault file, signals and exit statuses.
 //!
 //! Failed writes to standard output are ignored: Ctrl-C also ends the other side of a pipe, and the clean-up has to go on.
 
@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, anyhow, ensure};
 use fairlead_chaos_tests::external::{Faults, Schedule};
 use fairlead_chaos_tests::run::Verdict;
+use fairlead_yaml::Value as Yaml;
 use futures::future::LocalBoxFuture;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use super::run::time;
-use super::{INTERRUPTED, status};
+use super::{INTERRUPTED, status, time};
 
 const FAULT_FILE_BYTES_MAX: u64 = 64 << 10;
 /// Signals within this time of the first count as one: `timeout` signals both its child and the process group.
@@ -23,20 +23,12 @@ const SAME_SIGNAL_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
 #[group(id = "external-options")]
-#[command(
-    next_help_heading = "Options of `run --endpoints` and `run listwatch --kubeconfig`, which check what you have started"
-)]
+#[command(next_help_heading = "Options of `run --endpoints`, which checks a store that you have started")]
 pub(super) struct Args {
-    /// Check the cluster of this file's current context, in a new namespace. $KUBECONFIG is not used
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["etcdctl", "prefix"])]
-    pub(super) kubeconfig: Option<PathBuf>,
-    /// The context of --kubeconfig to use instead of its current one
-    #[arg(long, value_name = "NAME", requires = "kubeconfig", conflicts_with = "etcdctl")]
-    pub(super) context: Option<String>,
     /// YAML file with your commands that start and end each fault. Without --for, each runs once
     #[arg(long, value_name = "FILE")]
     faults: Option<PathBuf>,
-    /// Requests a second at most [default: 200, or 50 with --kubeconfig]
+    /// Requests a second at most [default: 200]
     #[arg(long, value_name = "COUNT")]
     rate: Option<u32>,
     /// The run's keys start with this and a random ID; only those are read and removed [default: /fairlead-chaos/]
@@ -48,9 +40,8 @@ pub(super) struct Args {
 }
 
 impl Args {
-    pub(super) fn schedule(&self, out: &Path) -> anyhow::Result<Schedule> {
-        let rate = self.rate.unwrap_or(if self.kubeconfig.is_some() { 50 } else { 200 });
-        let mut schedule = Schedule::new(rate, out.to_owned());
+    pub(super) fn schedule(&self, default_rate: u32, out: &Path) -> anyhow::Result<Schedule> {
+        let mut schedule = Schedule::new(self.rate.unwrap_or(default_rate), out.to_owned());
         if let Some(path) = &self.faults {
             schedule.faults = read_faults(path).with_context(|| format!("--faults {}", path.display()))?;
         }
@@ -68,17 +59,29 @@ fn read_faults(path: &Path) -> anyhow::Result<Faults> {
     let lines = String::from_utf8_lossy(&text);
     let mut body = lines.lines().skip_while(|line| line.starts_with('#') || !line.contains("faults"));
     ensure!(!body.any(|line| line.starts_with("---")), "the file has more than one YAML document");
-    let converted = fairlead_api::yaml::to_json(&text).map_err(|error| anyhow!("{error}"))?;
-    converted.duplicates.map_or(Ok(()), |duplicates| Err(anyhow!(duplicates)))?;
-    Faults::from_value(&serde_json::from_slice(&converted.json)?).map_err(anyhow::Error::msg)
+    let document = fairlead_yaml::parse(&text)?;
+    ensure!(document.duplicates.is_empty(), "yaml: unmarshal errors:\n  {}", document.duplicates.join("\n  "));
+    Faults::from_value(&to_json(document.root)).map_err(anyhow::Error::msg)
 }
 
-pub(super) fn show(line: &str) {
+fn to_json(value: Yaml) -> serde_json::Value {
+    match value {
+        Yaml::Null => serde_json::Value::Null,
+        Yaml::Bool(value) => value.into(),
+        Yaml::Int(number) => number.into(),
+        Yaml::Float(number) => number.into(),
+        Yaml::String(text) => text.into(),
+        Yaml::List(elements) => elements.into_iter().map(to_json).collect(),
+        Yaml::Map(entries) => entries.into_iter().map(|(key, value)| (key, to_json(value))).collect(),
+    }
+}
+
+pub fn show(line: &str) {
     writeln!(io::stdout(), "{line}").ok();
 }
 
 /// Runs `work`, cancels `interrupt` at the first signal, and returns the exit status. A second signal leaves `remains` behind.
-pub(super) fn run(
+pub fn run(
     work: LocalBoxFuture<'_, anyhow::Result<Verdict>>,
     interrupt: &CancellationToken,
     remains: &str,

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use fairlead_client::etcd::{Client, Error, kv};
+use fairlead_etcd_client::{Client, Error, kv};
 use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -36,7 +36,8 @@ struct Shown {
     succeeded: u64,
 }
 
-pub(crate) struct Stats {
+#[non_exhaustive]
+pub struct Stats {
     begun: Instant,
     succeeded: AtomicU64,
     failed: AtomicU64,
@@ -138,7 +139,7 @@ impl Stats {
     }
 
     /// Successful writes, and those that failed or have an unknown outcome.
-    pub(crate) fn totals(&self) -> (u64, u64) {
+    pub fn totals(&self) -> (u64, u64) {
         let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         (load(&self.succeeded), load(&self.failed) + load(&self.unknown))
     }

@@ -1,4 +1,4 @@
-//! `fairlead chaos run` on a target that is known to be bad: it passes when it violates what it is known to, and nothing else.
+//! `chaos run` on a target that is known to be bad: it passes when it violates what it is known to, and nothing else.
 
 use std::io::{self, Write};
 
@@ -6,7 +6,7 @@ use fairlead_chaos_tests::run::target::Candidate;
 use fairlead_chaos_tests::scenario::Expected;
 
 use super::play::{Places, play};
-use super::run::{Reports, plan};
+use super::scenarios::{Reports, plan};
 use super::{INCONCLUSIVE, VIOLATED, say, status};
 
 /// How often a scenario may be run until what must be found is found.
