@@ -1,6 +1,6 @@
 # Fairlead: everything starts here. `make help` lists it. Nothing needs more than a Rust toolchain; the rest is installed.
 #
-# `demo` and `test` build the same units (dev profile, failpoints), so neither compiles anything twice. The target folder
+# The demos and the tests build the same units (dev profile, failpoints), so none compiles anything twice. The target folder
 # is outside the tree and shared by clones; CARGO_TARGET_DIR chooses another.
 
 SHELL := bash
@@ -14,12 +14,12 @@ export CARGO_TARGET_DIR ?= $(CACHE)/target
 export FUZZ_SECONDS ?= 600
 DIST ?= $(CACHE)/dist
 # The released commits, whose public Rust API must keep working.
-RELEASES := 469ad0c 993ad326 c4f97095
+RELEASES := 469ad0c 993ad326 c4f97095 b2f8f472
 
-# What developers and the demo run: crash points in, debug assertions on.
-DEV := --workspace --features failpoints --locked
-# Naming a test makes cargo take the dev-dependencies' features too: the same units as `cargo test`.
-DEV_BINARY := $(DEV) --bin fairlead --test tidy
+# $(call dev_build,PROGRAM): what developers and the demo run. Naming a test makes cargo take the dev-dependencies' features, among
+# them crash points and planted bugs: the same units as `cargo test`.
+dev_build = cargo build --locked --workspace --bin $(1) --test tidy
+BINARY := --locked --workspace --bin fairlead --test tidy
 BINARY := $(CARGO_TARGET_DIR)/debug/fairlead
 # Where scripts/setup.sh installs Kubernetes' own programs.
 KUBERNETES_BIN := $(CACHE)/kubernetes/bin
@@ -33,23 +33,36 @@ release = FAIRLEAD_COMMIT=$$(scripts/commit.sh) $(if $(filter yes,$(PORTABLE)),$
 define prepare
 [ -d "$(CARGO_TARGET_DIR)/$(2)" ] || echo "make: the first build is long$(if $(3), ($(3) CPU-minutes on a 2 GHz Xeon)); later ones reuse $(CARGO_TARGET_DIR)"
 scripts/setup.sh $(1)
+scripts/configure-cargo.sh "$(CARGO_TARGET_DIR)"
 . scripts/rocksdb.sh "$(CARGO_TARGET_DIR)"
 endef
 
-.PHONY: help setup demo test test-all conformance machines vm network ingress opensearch s3 patroni lint compat store build pgo dist distcheck verify fix proof fuzz
+.PHONY: help setup demo test store-demo store-test test-all conformance machines vm network ingress opensearch s3 patroni lint compat store build pgo dist distcheck verify fix proof fuzz
 
 help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 20
 
 demo: ## a whole cluster and a prompt to break it with; ARGS="--keep DIR" goes through
 	@$(call prepare,build,debug,44)
-	cargo build $(DEV_BINARY)
+	$(call dev_build,fairlead)
 	exec "$(BINARY)" demo $(ARGS)
 
-test: ## the tests of CI; TEST=words runs those whose names hold them, ARGS="--only cli:tidy" one binary
+test: ## the tests of CI; TEST=words runs those whose names hold them, ARGS="--only store:lib" one binary, ARGS=--resume the rest
 	@$(call prepare,test,debug)
 	[ ! -x "$(KUBERNETES_BIN)/kube-apiserver" ] || export FAIRLEAD_KUBERNETES_BIN=$${FAIRLEAD_KUBERNETES_BIN:-$(KUBERNETES_BIN)}
-	exec scripts/test.py --cargo='$(DEV)' $(ARGS) -- $(TEST)
+	exec scripts/test.py --cargo=--locked $(ARGS) -- $(TEST)
+
+store-demo: ## three members of the store and a prompt to break them with; builds no Kubernetes
+	@$(call prepare,store-demo,debug,22)
+	$(call dev_build,etcd)
+	exec "$(CARGO_TARGET_DIR)/debug/etcd" demo $(ARGS)
+
+store-test: ## the tests of the store and its chaos suite; builds no Kubernetes. Takes TEST and ARGS as `make test` does
+	@$(call prepare,store-test,debug)
+	exec scripts/test.py --cargo=--locked --package=fairlead-store-cli $(ARGS) -- $(TEST)
+
+setup: ## install the build's tools and build RocksDB, for plain cargo and rust-analyzer
+	@$(call prepare,build,debug)
 
 test-all: ## `make test` with further seeds, and the long comparisons with other programs
 	@$(MAKE) --no-print-directory test ARGS="--all $(ARGS)"
@@ -60,7 +73,7 @@ conformance: ## mixes of our components and upstream's, then our cases for Kuber
 	fi
 	[ -z "$(MIXES)" ] || [ -n "$(CLUSTERS)" ] || exit 0
 	$(call prepare,conformance,debug)
-	cargo build $(DEV_BINARY)
+	$(call dev_build,fairlead)
 	export FAIRLEAD_BIN="$(BINARY)" FAIRLEAD_KUBERNETES_BIN=$${FAIRLEAD_KUBERNETES_BIN:-$(KUBERNETES_BIN)}
 	for cluster in $(or $(CLUSTERS),ours); do cli/tests/conformance/run.sh $$cluster "$${CASES:-}"; done
 
@@ -68,13 +81,13 @@ machines: ## follow the manual on three machines in network namespaces, as root;
 	@export FAIRLEAD_KUBERNETES_BIN=$${FAIRLEAD_KUBERNETES_BIN:-$(KUBERNETES_BIN)}
 	if [ -n "$(PACKAGE)" ]; then FAIRLEAD_PACKAGE="$(PACKAGE)" exec cli/tests/machines/run.sh $(ARGS); fi
 	$(call prepare,machines,debug)
-	cargo build $(DEV_BINARY)
+	$(call dev_build,fairlead)
 	FAIRLEAD_BIN="$(BINARY)" cli/tests/machines/run.sh $(ARGS)
 
 vm: ## the package on two Debian machines with systemd and cgroup v2 under qemu, as root; PACKAGE=FILE.deb, ARGS=parts
 	@[ -n "$(PACKAGE)" ] || $(MAKE) --no-print-directory build
 	$(call prepare,vm,debug)
-	tests=$$(cargo build $(DEV) --test conformance --message-format=json-render-diagnostics |
+	tests=$$(cargo build --locked --workspace --test conformance --message-format=json-render-diagnostics |
 		jq -r 'select(.target.name == "conformance").executable')
 	FAIRLEAD_PACKAGE="$(PACKAGE)" FAIRLEAD_BIN=bin/fairlead FAIRLEAD_CONTAINER_TESTS=$$tests cli/tests/vm/run.sh $(ARGS)
 
@@ -86,23 +99,23 @@ ingress: ## random Ingresses give the same results as on nginx; SEEDS=500
 
 opensearch: ## a million log lines reach OpenSearch exactly once while it and the agents are killed, as root; LOG_LINES=N
 	@$(call prepare,opensearch,debug)
-	cargo build $(DEV_BINARY)
+	$(call dev_build,fairlead)
 	FAIRLEAD_BIN="$(BINARY)" OPENSEARCH="$(CACHE)/opensearch" LOG_LINES=$(or $(LOG_LINES),1000000) cli/tests/machines/run.sh logs
 
 s3: ## a cluster loses a namespace and all servers' disks, and comes back from SeaweedFS, as root
 	@export FAIRLEAD_KUBERNETES_BIN=$${FAIRLEAD_KUBERNETES_BIN:-$(KUBERNETES_BIN)}
 	$(call prepare,s3,debug)
-	cargo build $(DEV_BINARY)
+	$(call dev_build,fairlead)
 	FAIRLEAD_BIN="$(BINARY)" cli/tests/machines/run.sh s3
 
 patroni: ## Patroni and PostgreSQL elect a leader and fail over through the JSON gateway
 	@$(call prepare,build,debug)
-	cargo build $(DEV_BINARY)
+	$(call dev_build,fairlead)
 	FAIRLEAD_BIN="$(BINARY)" scripts/patroni.sh $(ARGS)
 
 lint: ## rustfmt's check and clippy, tests included
 	@$(call prepare,build,debug)
-	scripts/lint.sh $(DEV)
+	scripts/lint.sh --locked --workspace
 
 compat: ## check every library's public API against the releases, with cargo-semver-checks
 	@$(call prepare,compat,compat)
@@ -152,16 +165,17 @@ distcheck: ## install and run what `make dist` wrote, and `cargo install`, as ro
 	@scripts/setup.sh distcheck
 	scripts/check-dist.sh "$(DIST)" $(STEPS)
 
-verify: ## what a change must pass: format, lints, documentation, tests and tidy; writes nothing here
+verify: ## what a change must pass: format, lints, documentation, tests and tidy; changes no source file
 	@$(call prepare,test,debug)
-	scripts/lint.sh $(DEV)
-	RUSTDOCFLAGS='-D warnings' cargo doc $(DEV) --no-deps --document-private-items
+	scripts/lint.sh --locked --workspace
+	scripts/features.py
+	RUSTDOCFLAGS='-D warnings' cargo doc --locked --workspace --no-deps --document-private-items
 	$(MAKE) --no-print-directory test
 
 fix: ## let the tools repair format and lints
 	@$(call prepare,build,debug)
 	cargo fmt --all
-	cargo clippy $(DEV) --all-targets --fix --allow-dirty --allow-staged
+	cargo clippy --locked --workspace --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
 proof: ## write the results of docs/reliability.md, in two hours after the builds; resumes. PROOF=names runs those at full length instead

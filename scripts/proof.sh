@@ -7,7 +7,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-readonly dev=(--workspace --features failpoints --locked)
+readonly dev=(--workspace --locked)
 # Documents may change, so that a run can be resumed after it has written its page.
 readonly code=(-- . ':!*.md')
 
@@ -53,7 +53,7 @@ declare -rA programs=(
 development_build() {
     local executable
     [ ! -e "$PROOF_DIR/bin/$1" ] || return 0
-    executable=$(FAIRLEAD_BUILD_ONCE=1 RUSTC_WRAPPER=$PWD/scripts/rustc-for-tests.sh \
+    executable=$(FAIRLEAD_BUILD_ONCE=1 \
         cargo build "${dev[@]}" --test=tidy "${programs[$1]#* }" --message-format=json-render-diagnostics |
         jq -r --arg root "$(pwd -P)/${programs[$1]% *}" 'select(.target.src_path == $root).executable // empty') &&
         keep "$executable" "$1"

@@ -3,7 +3,7 @@
 #
 # Each need is found by what is used (a program, a header), so that other ways of installing count too. Installs with apt
 # as root, or through a password-less sudo; otherwise says what is missing. Never installs a Rust toolchain: that choice
-# is yours. Usage: scripts/setup.sh [store|build|compat|dist|test|conformance|machines|opensearch|s3|proof|vm|distcheck|patroni]   (each after store includes build;
+# is yours. Usage: scripts/setup.sh [store|store-demo|store-test|build|compat|dist|test|conformance|machines|opensearch|s3|proof|vm|distcheck|patroni]   (each after store-test includes build;
 # proof, vm and distcheck include test, the default; patroni is what scripts/patroni.sh runs, and nothing else)
 set -euo pipefail
 
@@ -37,6 +37,17 @@ check_rust() {
 missing=()
 need() { missing+=("$@"); }
 
+find_missing_for_store_tests() {
+    # The real etcd and its client: the conformance tests compare with them.
+    has etcd || need etcd-server
+    has etcdctl || need etcd-client
+    has curl || need curl
+    has python3 || need python3
+    python3 -c 'import ensurepip, venv' 2>/dev/null || need python3-venv
+    # Faults of the clock and of the disk: `chaos doctor` says what they need.
+    compgen -G '/usr/lib*/*/faketime/libfaketimeMT.so.1' >/dev/null || need libfaketime
+}
+
 find_missing() {
     has c++ || need g++
     has clang || need clang
@@ -44,6 +55,10 @@ find_missing() {
     has protoc || need protobuf-compiler
     [ -e /usr/include/google/protobuf/descriptor.proto ] || [ -e /usr/local/include/google/protobuf/descriptor.proto ] || need libprotobuf-dev
     [ "$what" != store ] || return 0
+    # Slow and failing disk syncs, in `chaos run smoke` too.
+    has strace || need strace
+    [[ $what == store-demo || $what == build || $what == compat || $what == dist ]] || find_missing_for_store_tests
+    [[ $what != store-* ]] || return 0
     # The embedded container runtime, and the demo's image.
     has pkg-config || need pkg-config
     [ -e /usr/include/seccomp.h ] || need libseccomp-dev
@@ -52,8 +67,6 @@ find_missing() {
     has_static_busybox || need busybox-static
     # Services and NetworkPolicy, in the demo too.
     has nft || [ -x /usr/sbin/nft ] || need nftables
-    # Slow and failing disk syncs, in `fairlead chaos run smoke` too.
-    has strace || need strace
     if [[ $what == dist* || $what == vm ]]; then
         has python3 || need python3
         has dpkg-shlibdeps || need dpkg-dev
@@ -72,9 +85,6 @@ find_missing() {
     has catatonit || need catatonit
     has docker-registry || need docker-registry
     has skopeo || need skopeo
-    # The real etcd and its client: the conformance tests compare with them.
-    has etcd || need etcd-server
-    has etcdctl || need etcd-client
     # Plays the apiserver's transcripts; any version since 1.20 will do.
     has kubectl || need kubernetes-client
     # Evaluates the alert rules and the dashboard.
@@ -83,15 +93,10 @@ find_missing() {
     [ -x /usr/sbin/nginx ] || need nginx
     has dig || need bind9-dnsutils
     has openssl || need openssl
-    has curl || need curl
-    has python3 || need python3
-    python3 -c 'import ensurepip, venv' 2>/dev/null || need python3-venv
     # The dashboard's tests drive a browser.
     has chromium || need chromium
     has chromedriver || need chromium-driver
     /usr/bin/python3 -c 'import selenium' 2>/dev/null || need python3-selenium
-    # Faults of the clock and of the disk: `fairlead chaos doctor` says what they need.
-    compgen -G '/usr/lib*/*/faketime/libfaketimeMT.so.1' >/dev/null || need libfaketime
     if [ "$what" = vm ]; then
         has qemu-system-x86_64 || need qemu-system-x86
         has debootstrap || need debootstrap
@@ -221,7 +226,7 @@ fi
 check_rust
 find_missing
 [ ${#missing[@]} -eq 0 ] || install_missing
-[[ $what == store || $what == build || $what == compat || $what == dist* ]] || install_kubernetes
+[[ $what == store* || $what == build || $what == compat || $what == dist* ]] || install_kubernetes
 [[ $what != dist && $what != vm ]] || install_notice_tools
 [ "$what" != distcheck ] || install_old_glibc
 [ "$what" != machines ] || install_prometheus

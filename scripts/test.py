@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Builds the workspace's tests and runs them side by side. docs/testing.md describes the schedule and the report.
 
-Most integration tests wait more than they compute. So they are built first, and the unit tests compile beside them at a low
-priority. No test is run twice. A build error, a crash, a timeout and an empty selection all fail the run.
+It builds only the binaries that the selection needs, and starts each as soon as it is built. No test is run twice.
+A build error, a crash, a timeout and an empty selection all fail the run.
 """
 
 import argparse
@@ -18,6 +18,9 @@ import sys
 import time
 from pathlib import Path
 
+from runner import selection
+from runner.passes import Passes
+
 CORES = len(os.sched_getaffinity(0))
 # Beyond one job per core, another starts only while less than this share of the CPU is used at normal priority.
 BUSY_MAX = 0.65
@@ -30,9 +33,11 @@ REPORTED_JOBS = 15
 
 # The patterns below match a job's name: `DIRECTORY:TARGET`, followed by the test's name if the job is a single test.
 # Binaries whose tests each start their own servers. Each of these tests gets a process.
-SPLIT = r"^(cli:(integration|process)|chaos-tests:integration)$"
+SPLIT = r"^(cli:integration|cli/store:(process|cluster))$"
 # Whole Kubernetes clusters. Their load comes in bursts that BUSY_MAX does not foresee, so at most one runs per core.
 CLUSTERS = r"^cli:integration (swap|upstream|differential|kubectl|dashboard|dev::network)::"
+# They read the Rust sources, so any change of those ends their pass.
+READS_RUST = r"^tidy:"
 # Long jobs start first, in this order, so that none is left to run alone at the end.
 LONG = [
     r" swap::the_script",
@@ -42,7 +47,8 @@ LONG = [
     r"^\S+$",
     r" (conformance|etcdctl|informers|power|demo|chaos)::",
 ]
-# Left to `make test-all`: long comparisons with other programs. Each names the test that covers its feature in every run.
+# Left to `make test-all`: long comparisons with other programs. Each names the test that covers its feature in every run,
+# after its binary if that is another one.
 EXTENDED = {
     "kubernetes::kube_rs_": "kubernetes::python_s_client",
     "kubernetes::client_go_": "kubernetes::python_s_client",
@@ -57,7 +63,7 @@ EXTENDED = {
     "etcdctl::etcd_can_play": "etcdctl::etcdctl_says_the_same_of_keys",
     "conformance::etcd_answers": "conformance::fairlead_answers",
     "chaos_endpoints::etcd_passes": "chaos_endpoints::our_store_passes",
-    "migration::kubernetes::": "migration::directories::",
+    "migration::kubernetes::": "cli/store:process migration::directories::",
     "manual::a_rolling_restart": "manual::a_server_and_two_agents",
 }
 
@@ -113,23 +119,23 @@ class Job:
 
 
 class Build(Job):
-    """`cargo build`. Its progress and errors go to the terminal, and its JSON messages to the log."""
+    """Builds test binaries. Cargo's progress and errors go to the terminal, and its JSON messages to the log."""
 
     def __init__(self, name, arguments, niceness=0):
-        command = ["cargo", "build", "--keep-going", "--message-format=json-render-diagnostics", *arguments]
+        command = ["cargo", "test", "--no-run", "--message-format=json-render-diagnostics", *arguments]
         super().__init__(name, command, niceness=niceness)
         self.bytes_read = 0
 
     def spawn(self, stdout, stderr):
         super().spawn(stdout, None)
 
-    def new_test_binaries(self):
+    def new_executables(self):
         with self.log.open("rb") as log:
             log.seek(self.bytes_read)
             lines = [line for line in log if line.endswith(b"\n")]
         self.bytes_read += sum(map(len, lines))
         messages = [json.loads(line) for line in lines if line.startswith(b"{")]
-        return [message for message in messages if message.get("executable") and message["profile"]["test"]]
+        return [message for message in messages if message.get("executable")]
 
     def finish(self):
         pass
@@ -141,6 +147,8 @@ class Build(Job):
 class Tests(Job):
     """A command that prints libtest's output, with `--show-output`."""
 
+    key = None
+    is_late = False
     passed = failed = 0
     skipped = failures = ()
 
@@ -201,47 +209,62 @@ class Run:
     """Runs the steps that need cargo's lock one after another, and the tests beside them."""
 
     def __init__(self, options):
-        metadata = json.loads(subprocess.check_output(["cargo", "metadata", "--no-deps", "--format-version=1"]))
+        self.metadata = metadata = json.loads(subprocess.check_output(["cargo", "metadata", "--no-deps", "--format-version=1"]))
         self.options, self.root, self.started = options, metadata["workspace_root"], time.monotonic()
         self.logs = new_log_directory(Path(metadata["target_directory"], "test-logs"))
-        self.unbuilt, self.left_out = set(), []
-        self.step, self.steps = None, list(self.plan(metadata["packages"]))
+        self.passes, self.passed_before = Passes(Path(metadata["target_directory"], "test-passes"), self.root), 0
+        targets = selection.select(metadata, options.package, options.only, options.filter)
+        self.unbuilt = {target.name for target in targets if target.kind != "doc"}
+        self.left_out, self.held = [], []
+        # The path of each package's programs, once they are built.
+        self.programs = {
+            package["manifest_path"]: {target["name"]: None for target in package["targets"] if target["kind"] == ["bin"]}
+            for package in metadata["packages"]
+        }
+        self.step, self.steps = None, list(self.plan(targets))
         self.waiting, self.running, self.finished = [], [], []
         self.load = Load()
 
-    def name(self, manifest, target):
-        suffix = target["name"] if target["kind"][0] in ("test", "bin") else "lib"
-        return f"{os.path.relpath(Path(manifest).parent, self.root)}:{suffix}"
+    def plan(self, targets):
+        def build(name, kinds, niceness):
+            selected = [target for target in targets if target.kind in kinds]
+            return [Build(name, [*self.options.cargo, *selection.cargo_arguments(selected)], niceness)] if selected else []
 
-    def is_selected(self, name):
-        return not self.options.only or any(re.fullmatch(pattern, name) for pattern in self.options.only)
-
-    def plan(self, packages):
-        cargo = self.options.cargo
-        named = {
-            self.name(package["manifest_path"], target): target
-            for package in packages
-            for target in package["targets"]
-            if target["test"]
-        }
-        for pattern in self.options.only or ():
-            if not any(re.fullmatch(pattern, name) for name in [*named, "doc"]):
-                sys.exit(f"tests: --only {pattern} matches none of: doc {' '.join(sorted(named))}")
-        self.unbuilt.update(filter(self.is_selected, named))
-        targets = [named[name] for name in self.unbuilt]
-        integration = sorted({f"--test={target['name']}" for target in targets if target["kind"] == ["test"]})
-        if integration:
-            yield Build("build programs and integration tests", [*cargo, "--bins", *integration])
-        if any(target["kind"] != ["test"] for target in targets):
-            yield Build("build unit tests", [*cargo, "--tests"], LOW_PRIORITY)
-        if self.is_selected("doc"):
-            command = ["cargo", "test", "--doc", "--no-fail-fast", *cargo, "--", "--show-output", *self.options.filter]
-            yield Tests("doc", command, niceness=LOW_PRIORITY)
+        # Most integration tests wait more than they compute, so a run is shortest if the unit tests compile beside them.
+        units = build("build unit tests", ("lib", "bin"), LOW_PRIORITY if self.options.units_last else 0)
+        integration = build("build programs and integration tests", ("test",), 0 if self.options.units_last else LOW_PRIORITY)
+        yield from integration + units if self.options.units_last else units + integration
+        if libraries := [target for target in targets if target.kind == "doc"]:
+            cargo = [*self.options.cargo, *selection.cargo_arguments(libraries)]
+            job = Tests("doc", ["cargo", "test", "--no-fail-fast", *cargo, "--", "--show-output", *self.options.filter])
+            job.niceness, job.key = LOW_PRIORITY, self.passes.key(job.command, [shutil.which("rustc")], True)
+            yield from self.unless_passed(job)
         if self.options.lint:
-            yield Job("lint", ["scripts/lint.sh", *cargo], self.root, LOW_PRIORITY)
+            yield Job("lint", ["scripts/lint.sh", "--workspace", *self.options.cargo], self.root, LOW_PRIORITY)
+            yield Job("features", ["scripts/features.py"], self.root, LOW_PRIORITY)
 
-    def add(self, binary):
-        name, program = self.name(binary["manifest_path"], binary["target"]), binary["executable"]
+    def unless_passed(self, job):
+        count = self.passes.count(job.name, job.key) if self.options.resume else None
+        self.passed_before += count or 0
+        return [job] if count is None else []
+
+    def take(self, executables):
+        """Takes what cargo has built. Integration tests wait until their package's programs are up to date."""
+        for binary in executables:
+            if binary["profile"]["test"]:
+                self.held.append(binary)
+            else:
+                self.programs[binary["manifest_path"]][binary["target"]["name"]] = binary["executable"]
+        held, self.held = self.held, []
+        for binary in held:
+            programs = list(self.programs[binary["manifest_path"]].values()) if binary["target"]["kind"] == ["test"] else []
+            if all(programs):
+                self.add(binary, programs)
+            else:
+                self.held.append(binary)
+
+    def add(self, binary, programs):
+        name, program = selection.binary_name(self.root, binary["manifest_path"], binary["target"]), binary["executable"]
         if name not in self.unbuilt:
             return
         self.unbuilt.remove(name)
@@ -251,29 +274,38 @@ class Run:
             flags = [word for word in self.options.filter if word in ("--nocapture", "--ignored", "--include-ignored")]
             tests = self.choose(re.findall(r"^(.*): test$", listed, re.M))
             jobs = {f"{name} {test}": [*flags, "--exact", test] for test in tests}
-        for job, arguments in jobs.items():
-            self.waiting.append(Tests(job, [program, "--show-output", *arguments], directory))
-        self.waiting.sort(key=lambda job: [not re.search(pattern, job.name) for pattern in LONG])
+        is_unit = binary["target"]["kind"] != ["test"]
+        for job_name, arguments in jobs.items():
+            job = Tests(job_name, [program, "--show-output", *arguments], directory)
+            job.key = self.passes.key(job.command, [program, *programs], bool(re.search(READS_RUST, name)))
+            job.is_late = is_unit == self.options.units_last
+            self.waiting += self.unless_passed(job)
+        self.waiting.sort(key=lambda job: [job.is_late, *(not re.search(pattern, job.name) for pattern in LONG)])
 
     def choose(self, tests):
         """Leaves out a binary's extended tests, but none whose substitute has gone."""
         if not self.options.is_quick:
             return tests
-        covered = tuple(name for name, other in EXTENDED.items() if any(test.startswith(other) for test in tests))
+
+        def exists(substitute):
+            binary, _, prefix = substitute.rpartition(" ")
+            if binary:
+                return bool(selection.select(self.metadata, [], [binary], [prefix]))
+            return any(test.startswith(prefix) for test in tests)
+
+        covered = tuple(name for name, substitute in EXTENDED.items() if exists(substitute))
         self.left_out += [test for test in tests if test.startswith(covered)]
         return [test for test in tests if not test.startswith(covered)]
 
     def advance_steps(self):
         if not self.step and self.steps:
             self.step = self.steps.pop(0)
-            self.step.start(self.logs)
+            self.start(self.step)
         if not self.step:
             return
         has_exited, is_build = self.step.has_exited(), isinstance(self.step, Build)
-        # Integration tests find the programs by path, so they wait until all of those are up to date.
-        if is_build and ("--bins" not in self.step.command or has_exited and not self.step.error):
-            for binary in self.step.new_test_binaries():
-                self.add(binary)
+        if is_build:
+            self.take(self.step.new_executables())
         if has_exited:
             if is_build and self.step.error:
                 self.steps.clear()
@@ -295,18 +327,29 @@ class Run:
         job = next((job for job in self.waiting if clusters < CORES or not re.search(CLUSTERS, job.name)), None)
         if job:
             self.waiting.remove(job)
-            job.start(self.logs)
+            self.start(job)
             self.running.append(job)
+
+    def start(self, job):
+        self.passes.forget(job.name)
+        job.start(self.logs)
+
+    def remaining(self):
+        jobs = len(self.waiting) + len(self.running) + sum(not isinstance(step, Build) for step in self.steps)
+        return f"{jobs} left" + (f", {len(self.unbuilt)} to build" if self.unbuilt else "")
 
     def finish(self, job):
         job.finish()
         self.finished.append(job)
+        if isinstance(job, Tests) and not job.error and not job.skipped:
+            self.passes.record(job.name, job.key, job.passed)
         verdict = "FAILED" if job.error else "ok"
         if isinstance(job, Tests) and not job.error and not job.passed:
             if not job.skipped:
                 return
             verdict = "skipped"
-        print(f"[{time.monotonic() - self.started:4.0f} s] {verdict} {job.name} ({job.wall:.1f} s, CPU {job.cpu:.1f} s)")
+        progress = f"{time.monotonic() - self.started:4.0f} s; {self.remaining()}"
+        print(f"[{progress}] {verdict} {job.name} ({job.wall:.1f} s, CPU {job.cpu:.1f} s)")
 
     def execute(self):
         """Returns the number of the signal that interrupted the run, if one did."""
@@ -342,10 +385,12 @@ class Run:
         if self.unbuilt:
             print("FAILED: not built:", *sorted(self.unbuilt))
         skipped = sorted(line for job in tests for line in job.skipped)
-        passed, failed = sum(job.passed for job in tests), sum(job.failed for job in tests)
+        passed, failed = self.passed_before + sum(job.passed for job in tests), sum(job.failed for job in tests)
         is_empty = not (passed or skipped or errors)
         if is_empty:
             print("FAILED: no test matches the selection")
+        if self.options.resume:
+            print(f"{self.passed_before} of the tests had passed on the same binaries before, and did not run again")
         if self.options.is_quick:
             print(f"`make test-all` runs further seeds and {len(self.left_out)} more tests")
         print(*skipped, f"tests: {passed} passed, {failed} failed, {len(skipped)} skipped", sep="\n")
@@ -389,18 +434,22 @@ def set_environment(options):
     # Incremental state pays only where a few tests are built again and again.
     if not (options.only or options.filter):
         os.environ["FAIRLEAD_BUILD_ONCE"] = "1"
-    os.environ.setdefault("FAIRLEAD_RUSTC_WRAPPER", os.environ.get("RUSTC_WRAPPER", ""))
-    os.environ["RUSTC_WRAPPER"] = str(Path(__file__).resolve().with_name("rustc-for-tests.sh"))
+    # It would replace the wrapper of .cargo/config.toml, which calls it instead.
+    if wrapper := os.environ.pop("RUSTC_WRAPPER", None):
+        os.environ["FAIRLEAD_RUSTC_WRAPPER"] = wrapper
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--cargo", type=shlex.split, default="--workspace", help="cargo's package and feature flags")
-    parser.add_argument("--only", action="append", metavar="REGEX", help="binaries to run, such as cli:tidy, store:lib or doc")
+    parser.add_argument("--cargo", type=shlex.split, default=[], help="further flags for cargo")
+    parser.add_argument("--package", action="append", default=[], metavar="NAME", help="only this package and those that it links")
+    parser.add_argument("--only", action="append", default=[], metavar="REGEX", help="binaries to run, such as store:lib, tidy:.* or doc")
     parser.add_argument("--jobs", type=int, default=2 * CORES, help="the most test processes at once (%(default)s)")
     parser.add_argument("--timeout", type=float, default="inf", metavar="SECONDS", help="the time limit of a test process")
     parser.add_argument("--all", action="store_true", help="also the extended tests and further seeds; a filter implies it")
-    parser.add_argument("--lint", action="store_true", help="run scripts/lint.sh beside the last tests")
+    parser.add_argument("--lint", action="store_true", help="run scripts/lint.sh and scripts/features.py beside the last tests")
+    parser.add_argument("--resume", action="store_true", help="leave out what has passed on the same binaries")
+    parser.add_argument("--units-last", action="store_true", help="build the unit tests beside the others, which shortens a full run")
     parser.add_argument("filter", nargs="*", help="libtest's filters, after --")
     options = parser.parse_args()
     if options.jobs < 1:
@@ -408,10 +457,14 @@ def main():
     options.is_quick = not (options.all or options.filter)
     set_environment(options)
     sys.stdout.reconfigure(line_buffering=True)
-    run = Run(options)
+    try:
+        run = Run(options)
+    except selection.NoMatch as error:
+        sys.exit(f"tests: {error}")
     interrupted = run.execute()
     if interrupted:
-        print("tests: interrupted", *(f"  was running: {job.name}" for job in run.running), sep="\n")
+        print(f"tests: interrupted with {run.remaining()}", *(f"  was running: {job.name}" for job in run.running), sep="\n")
+        print("To go on from here, repeat the command with --resume in ARGS.")
         return 128 + interrupted
     return 0 if run.report() else 1
 

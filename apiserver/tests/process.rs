@@ -188,7 +188,7 @@ impl Apiserver {
         let mut command = Command::new("kubectl");
         command.arg("--kubeconfig").arg(&self.admin).args(words).env("HOME", self.admin.parent().unwrap());
         let output = fairlead_task::spawn_blocking(move || command.output()).await.unwrap();
-        output.inspect_err(|_| println!("skipped: there is no kubectl here")).ok()
+        output.inspect_err(|_| fairlead_dev::skip!("there is no kubectl here")).ok()
     }
 }
 

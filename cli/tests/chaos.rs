@@ -98,7 +98,7 @@ fn a_planted_bug_of_the_control_plane_is_found() {
 #[test]
 fn real_containers_match_the_history_and_none_is_left() {
     if let Some(obstacle) = crate::dev::containers::obstacle() {
-        return println!("skipped: {obstacle}");
+        return fairlead_dev::skip!("{obstacle}");
     }
     let folder = tempfile::tempdir().unwrap();
     let out = folder.path().to_str().unwrap();

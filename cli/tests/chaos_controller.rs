@@ -75,7 +75,7 @@ fn build(source: &str, name: &str) -> Option<PathBuf> {
     // An old Go cannot even read `go.mod`.
     let module = Command::new("go").args(["list", "-m"]).current_dir(source).output();
     if !module.is_ok_and(|module| module.status.success()) {
-        println!("skipped: there is no Go here that is new enough");
+        fairlead_dev::skip!("there is no Go here that is new enough");
         return None;
     }
     let built = Command::new("../scripts/go-build.sh").arg(source).arg(&operator).status();
@@ -86,7 +86,7 @@ fn build(source: &str, name: &str) -> Option<PathBuf> {
 #[test]
 fn a_kubebuilder_project_runs_as_it_is_and_its_first_failure_is_reported() {
     if !Command::new("unshare").args(["--map-root-user", "--mount", "true"]).status().is_ok_and(|it| it.success()) {
-        return println!("skipped: there are no user namespaces here");
+        return fairlead_dev::skip!("there are no user namespaces here");
     }
     let Some(manager) = build(&format!("{WEBSITE}/cmd"), "website-operator") else { return };
     let flags = "--leader-elect --health-probe-bind-address=127.0.0.1:$CHAOS_PORT --webhook-port=$CHAOS_WEBHOOK_PORT";

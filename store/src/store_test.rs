@@ -48,11 +48,11 @@ async fn a_member_starts_although_the_disks_of_its_data_and_its_log_are_full() {
         && cp -r --sparse=never $it/. full/$it && ! cat /dev/zero >full/$it/filler 2>&- || exit; done; echo; read it";
     let mut shell = Command::new("unshare");
     shell.args(["-rm", "sh", "-c", script]).current_dir(&directory).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let Ok(mut shell) = shell.spawn() else { return println!("skipped: unshare is not installed") };
+    let Ok(mut shell) = shell.spawn() else { return fairlead_dev::skip!("unshare is not installed") };
     if shell.stdout.take().unwrap().read_exact(&mut [0]).is_ok() {
         run_until_ready(under(Path::new(&format!("/proc/{}/cwd/full", shell.id())))).await;
     } else {
-        println!("skipped: cannot mount a tmpfs");
+        fairlead_dev::skip!("cannot mount a tmpfs");
     }
     shell.wait().unwrap();
 }

@@ -1,7 +1,6 @@
 //! Crashes at MVCC's named failpoints: `cargo test -p fairlead-store --features failpoints --test mvcc_failpoints`.
 //!
 //! One test in a binary of its own, for failpoints are the process's.
-#![cfg(feature = "failpoints")]
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;

@@ -10,7 +10,7 @@ use fairlead_store::simulated::{DiskFaults, replace_disk_faults};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{Rng, SeedableRng};
-use tokio::runtime::{Builder, RngSeed, Runtime};
+use tokio::runtime::{Builder, Runtime};
 use tokio_util::sync::CancellationToken;
 
 use super::network::{Host, Network};
@@ -62,11 +62,7 @@ impl World {
     /// A machine has power from now on; its runtime, and what halts it.
     pub(crate) fn power_on(&mut self, host: Host) -> anyhow::Result<(&Runtime, CancellationToken)> {
         let seed: [u8; 8] = self.chance.random();
-        let runtime = Builder::new_current_thread()
-            .enable_time()
-            .start_paused(true)
-            .rng_seed(RngSeed::from_bytes(&seed))
-            .build()?;
+        let runtime = seeded(Builder::new_current_thread().enable_time().start_paused(true), seed)?.build()?;
         self.network.up(host, runtime.handle().clone());
         let machine = &mut self.machines[host];
         *machine = Machine { held: machine.held, ..Machine::default() };
@@ -145,4 +141,14 @@ impl Drop for World {
             self.power_off(host, true);
         }
     }
+}
+
+#[cfg(tokio_unstable)]
+fn seeded(builder: &mut Builder, seed: [u8; 8]) -> anyhow::Result<&mut Builder> {
+    Ok(builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed)))
+}
+
+#[cfg(not(tokio_unstable))]
+fn seeded(_: &mut Builder, _: [u8; 8]) -> anyhow::Result<&mut Builder> {
+    anyhow::bail!("a simulation needs `--cfg tokio_unstable` in RUSTFLAGS, or the rustc wrapper of .cargo/config.toml")
 }

@@ -56,7 +56,7 @@ async fn each_file_of_a_server() {
         printed.lines().filter_map(|line| line.split_once("damage: ")).for_each(|(_, sum)| println!("damage: {sum}"));
         assert!(printed.contains(" 1 passed;"), "{}", String::from_utf8_lossy(&inner.stderr));
     } else {
-        println!("skipped: a server needs ip, curl and the right to create a network namespace");
+        fairlead_dev::skip!("a server needs ip, curl and the right to create a network namespace");
     }
 }
 

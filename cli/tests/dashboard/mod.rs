@@ -9,7 +9,7 @@ fn run(class: &str) {
     let succeeds =
         |program: &str, args: &[&str]| Command::new(program).args(args).output().is_ok_and(|out| out.status.success());
     if !succeeds(PYTHON, &["-c", "import selenium"]) || !succeeds("chromedriver", &["--version"]) {
-        return println!("skipped: needs Debian's chromium, chromium-driver and python3-selenium");
+        return fairlead_dev::skip!("needs Debian's chromium, chromium-driver and python3-selenium");
     }
     let mut command = Command::new(PYTHON);
     command.args(["-B", "tests/dashboard/cases.py", "-v", class]).env("FAIRLEAD_BIN", env!("CARGO_BIN_EXE_fairlead"));
@@ -17,7 +17,7 @@ fn run(class: &str) {
     let report = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{report}");
     if let Some((_, reason)) = report.lines().find_map(|line| line.split_once("skipped '")) {
-        println!("skipped: {}", reason.trim_end_matches('\''));
+        fairlead_dev::skip!("{}", reason.trim_end_matches('\''));
     }
 }
 

@@ -51,7 +51,7 @@ struct Cluster {
 impl Cluster {
     fn start(nodes: &str) -> Option<Cluster> {
         if let Some(obstacle) = obstacle() {
-            println!("skipped: {obstacle}");
+            fairlead_dev::skip!("{obstacle}");
             return None;
         }
         let scratch = TempDir::new().unwrap();
@@ -197,7 +197,7 @@ fn everyday_kubectl_commands_work_and_nothing_is_left() {
 #[test]
 fn an_image_is_pulled_from_a_registry_on_the_hosts_loopback() {
     if let Some(missing) = ["docker-registry", "skopeo"].into_iter().find(|program| find(program).is_none()) {
-        return println!("skipped: there is no {missing}");
+        return fairlead_dev::skip!("there is no {missing}");
     }
     let Some(mut cluster) = Cluster::start("1") else { return };
     let scratch = cluster.scratch.path();

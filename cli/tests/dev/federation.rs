@@ -8,7 +8,7 @@ use super::containers::{IMAGE, find, obstacle, write_image};
 use super::harness::Dev;
 
 fn play(script: &str, args: &[&str]) {
-    let Some(kubectl) = find("kubectl") else { return println!("skipped: there is no kubectl") };
+    let Some(kubectl) = find("kubectl") else { return fairlead_dev::skip!("there is no kubectl") };
     let (scratch, ports) = (tempfile::TempDir::new().unwrap(), [(); 5].map(|()| Port::reserve().unwrap()));
     let mut dev = Dev::spawn(args);
     let mut command = Command::new(format!("{}/tests/federation/{script}.sh", env!("CARGO_MANIFEST_DIR")));
@@ -23,7 +23,7 @@ fn play(script: &str, args: &[&str]) {
 #[test]
 fn nine_replicas_and_their_service_survive_the_loss_of_a_cluster() {
     if let Some(obstacle) = obstacle() {
-        return println!("skipped: {obstacle}");
+        return fairlead_dev::skip!("{obstacle}");
     }
     let scratch = tempfile::TempDir::new().unwrap();
     let archive = scratch.path().join("busybox.tar");

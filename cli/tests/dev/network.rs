@@ -476,7 +476,7 @@ fn machine_network() -> String {
 fn an_application_works_across_nodes_through_faults_and_leaves_nothing() {
     let missing = || ["nft", "curl", "nsenter", "ip"].into_iter().find(|program| find(program).is_none());
     if let Some(obstacle) = obstacle().or_else(|| missing().map(|program| format!("there is no {program}"))) {
-        return println!("skipped: {obstacle}");
+        return fairlead_dev::skip!("{obstacle}");
     }
     let requested = std::env::var("FAIRLEAD_BACKENDS").ok();
     for case in requested.as_deref().unwrap_or("vxlan").split([' ', ',']) {

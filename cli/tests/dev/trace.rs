@@ -6,7 +6,7 @@ use std::process::Command;
 use super::containers::{IMAGE, find, obstacle, write_image};
 
 fn run(suite: &[&str], archive: &Path) {
-    let Some(kubectl) = find("kubectl") else { return println!("skipped: there is no kubectl") };
+    let Some(kubectl) = find("kubectl") else { return fairlead_dev::skip!("there is no kubectl") };
     let path = format!("{}:{}", kubectl.parent().unwrap().display(), std::env::var("PATH").unwrap());
     let mut script = Command::new("python3");
     script.current_dir("tests/trace").arg("-B").args(suite).env("PATH", path).env("IMAGE_ARCHIVE", archive);
@@ -17,7 +17,7 @@ fn run(suite: &[&str], archive: &Path) {
 #[test]
 fn trace_follows_a_deployment_to_real_containers() {
     if let Some(obstacle) = obstacle() {
-        return println!("skipped: {obstacle}");
+        return fairlead_dev::skip!("{obstacle}");
     }
     let scratch = tempfile::TempDir::new().unwrap();
     let archive = scratch.path().join("busybox.tar");
@@ -38,7 +38,7 @@ fn kubeconfigs_work_as_in_kubectl() {
 #[test]
 fn a_pod_needs_no_kubeconfig() {
     if let Some(obstacle) = obstacle() {
-        return println!("skipped: {obstacle}");
+        return fairlead_dev::skip!("{obstacle}");
     }
     run(&["kubeconfigs.py", "Pod"], Path::new(""));
 }

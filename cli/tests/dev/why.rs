@@ -8,7 +8,7 @@ use super::harness::Dev;
 #[test]
 fn why_gives_the_root_cause_first() {
     if let Some(obstacle) = obstacle() {
-        return println!("skipped: {obstacle}");
+        return fairlead_dev::skip!("{obstacle}");
     }
     let scratch = tempfile::TempDir::new().unwrap();
     let archive = scratch.path().join("busybox.tar");

@@ -56,7 +56,7 @@ fn play_all(store: Option<&str>, update: bool) {
 #[test]
 fn kubectl_says_what_it_says_of_upstreams_server_whatever_the_store() {
     if Command::new("kubectl").args(["version", "--client"]).output().is_err() {
-        return println!("skipped: there is no kubectl here");
+        return fairlead_dev::skip!("there is no kubectl here");
     }
     if std::env::var_os("UPDATE").is_some() {
         return play_all(None, true);

@@ -30,7 +30,7 @@ async fn client_go_s_informers_and_leaders_do_not_notice_a_rolling_restart() -> 
     match go::program().await? {
         Some(program) => go::play(&program, &Stage::set().await?).await,
         None => {
-            println!("skipped: there is no Go here that is new enough");
+            fairlead_dev::skip!("there is no Go here that is new enough");
             Ok(())
         }
     }

@@ -17,7 +17,7 @@ fn run_on_machines(part: &str) {
     let output = command.arg(part).env("FAIRLEAD_BIN", env!("CARGO_BIN_EXE_fairlead")).output().unwrap();
     let [stdout, stderr] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
     if output.status.code() == Some(77) {
-        return println!("skipped: {stderr}");
+        return fairlead_dev::skip!("{stderr}");
     }
     assert!(output.status.success() && stdout.contains(&format!("passed: {part}")), "{stdout}{stderr}");
 }

@@ -104,7 +104,7 @@ impl Apiserver {
 #[tokio::test]
 async fn cluster_of_kube_apiserver_keeps_its_hash_and_objects_through_every_move() {
     let Some(programs) = std::env::var_os("FAIRLEAD_KUBERNETES_BIN") else {
-        return println!("skipped: set FAIRLEAD_KUBERNETES_BIN to a directory with kube-apiserver and kubectl");
+        return fairlead_dev::skip!("set FAIRLEAD_KUBERNETES_BIN to a directory with kube-apiserver and kubectl");
     };
     let Some(etcd) = real_etcd() else { return };
     let (api, mut store) = (Apiserver::new(programs.into()), Server::alone());

@@ -53,7 +53,7 @@ fn compare(test: &str, mixes: &str, transcripts: &[&str]) -> anyhow::Result<()> 
         return play(&programs, Mix::named(&mix)?, &directory, transcripts);
     }
     if let Some(obstacle) = isolation::obstacle() {
-        println!("skipped: {obstacle}");
+        fairlead_dev::skip!("{obstacle}");
         return Ok(());
     }
     let mut failed = Vec::new();

@@ -101,7 +101,7 @@ fn count(scrape: &Scrape, metric: &str, value: &str) -> usize {
 fn has_promtool() -> bool {
     let is_there = Command::new("promtool").arg("--version").output().is_ok();
     if !is_there {
-        println!("skipped: promtool is not installed (apt-get install prometheus)");
+        fairlead_dev::skip!("promtool is not installed (apt-get install prometheus)");
     }
     is_there
 }

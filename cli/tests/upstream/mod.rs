@@ -55,7 +55,7 @@ async fn upstream_s_controllers_and_scheduler_do_the_same_on_our_apiserver_as_on
 async fn upstream_s_kubelet_joins_our_apiserver_as_it_joins_theirs_and_runs_pods() -> anyhow::Result<()> {
     let Some(programs) = programs::folder() else { return Ok(()) };
     if let Some(obstacle) = join::obstacle() {
-        println!("upstream: skipped: {obstacle}");
+        fairlead_dev::skip!("{obstacle}");
         return Ok(());
     }
     on_both(&programs, join).await

@@ -16,8 +16,8 @@ pub(crate) fn folder() -> Option<PathBuf> {
         Some(folder) if lacks(&folder).is_none() => Some(folder),
         Some(folder) => panic!("{VARIABLE}: no {} in {}", lacks(&folder).unwrap_or_default(), folder.display()),
         None => {
-            println!(
-                "upstream: skipped: set {VARIABLE} to a folder with {} of Kubernetes 1.34 or newer \
+            fairlead_dev::skip!(
+                "set {VARIABLE} to a folder with {} of Kubernetes 1.34 or newer \
                  (conda-forge: kubernetes)",
                 NAMES.join(", ")
             );

@@ -80,7 +80,7 @@ fn owners(store: &Store, image: &Image) -> [u32; 2] {
 #[test]
 fn a_shared_layer_inherits_directories_from_each_of_its_images() {
     if !rustix::process::geteuid().is_root() {
-        return println!("skipped: owners need root");
+        return fairlead_dev::skip!("owners need root");
     }
     let (_directory, store) = store();
     let top = layer(&[(Regular, "a/f", ""), (Regular, "b/f", "")]);

@@ -92,7 +92,7 @@ fn plain_http_is_for_loopback_and_configured_registries() {
 #[test]
 fn a_layer_keeps_owners_links_attributes_and_whiteouts() {
     if !rustix::process::geteuid().is_root() {
-        return println!("skipped: whiteouts and owners need root");
+        return fairlead_dev::skip!("whiteouts and owners need root");
     }
     let (_directory, store) = store();
     let records = "25 SCHILY.xattr.user.a=b\n43 SCHILY.xattr.trusted.overlay.redirect=x\n";
@@ -239,7 +239,7 @@ fn archives_written_by_skopeo_are_imported() {
         let Ok(output) =
             std::process::Command::new("skopeo").args(["copy", "--insecure-policy", &source, &target]).output()
         else {
-            return println!("skipped: skopeo is not installed");
+            return fairlead_dev::skip!("skopeo is not installed");
         };
         assert!(output.status.success(), "{output:?}");
         store.import(&path).unwrap();

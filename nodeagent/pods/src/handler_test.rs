@@ -52,7 +52,7 @@ async fn a_probe_accepts_a_short_rsa_key() {
         command
     };
     if openssl("req -x509 -newkey rsa:1024 -nodes -subj /CN=a -keyout key -out crt").output().await.is_err() {
-        return println!("skipped: openssl is not installed");
+        return fairlead_dev::skip!("openssl is not installed");
     }
     for version in ["-tls1_2", "-tls1_3"] {
         let line = format!("s_server -www -accept 127.0.0.1:0 -key key -cert crt -cipher ALL:@SECLEVEL=0 {version}");

@@ -112,7 +112,7 @@ mod tests {
     fn only_the_named_devices_are_denied() {
         let hierarchy = crate::mount::table().unwrap().into_iter().find(|mount| mount.kind == "cgroup2");
         let Some(Ok(cgroup)) = hierarchy.map(|mount| tempfile::tempdir_in(mount.point)) else {
-            return println!("skipped: no cgroup v2 can be created");
+            return fairlead_dev::skip!("no cgroup v2 can be created");
         };
         let (cgroup, directory) = (cgroup.keep(), tempfile::tempdir().unwrap());
         let access = || {
@@ -124,7 +124,7 @@ mod tests {
         let after = access();
         std::fs::remove_dir(&cgroup).unwrap();
         if before != "rw,".repeat(5) {
-            return println!("skipped: this process's own device rules deny the test's nodes");
+            return fairlead_dev::skip!("this process's own device rules deny the test's nodes");
         }
         denied.unwrap();
         assert_eq!(after, ",rw,rw,,rw,");

@@ -169,7 +169,7 @@ fn invalid_and_unsupported_settings_are_rejected_by_name() {
 fn every_flag_of_the_kubelet_is_known() {
     let kubelet = PathBuf::from(std::env::var_os("FAIRLEAD_KUBERNETES_BIN").unwrap_or_default()).join("kubelet");
     let Ok(help) = std::process::Command::new(kubelet).arg("--help").output() else {
-        return println!("skipped: kubelet is neither in FAIRLEAD_KUBERNETES_BIN nor on the PATH");
+        return fairlead_dev::skip!("kubelet is neither in FAIRLEAD_KUBERNETES_BIN nor on the PATH");
     };
     let help = String::from_utf8_lossy(&help.stdout);
     let flags: Vec<&str> =

@@ -22,7 +22,7 @@ fn in_mount_namespace(test: &str) -> bool {
         return true;
     }
     if !Command::new("unshare").args(["-m", "true"]).output().is_ok_and(|output| output.status.success()) {
-        println!("skipped: cannot create a mount namespace; this needs root and unshare");
+        fairlead_dev::skip!("cannot create a mount namespace; this needs root and unshare");
         return false;
     }
     let mut command = Command::new("unshare");

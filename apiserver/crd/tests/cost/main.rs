@@ -110,7 +110,7 @@ fn estimate_equals_recorded_upstream_estimate() {
 #[test]
 fn estimate_equals_live_upstream_estimate() {
     let Some(programs) = std::env::var_os("FAIRLEAD_KUBERNETES_BIN") else {
-        println!("skipped: set FAIRLEAD_KUBERNETES_BIN to a directory with kube-apiserver and kubectl");
+        fairlead_dev::skip!("set FAIRLEAD_KUBERNETES_BIN to a directory with kube-apiserver and kubectl");
         return;
     };
     let seed = std::env::var("FAIRLEAD_SEED").map_or(1, |seed| seed.parse().unwrap());

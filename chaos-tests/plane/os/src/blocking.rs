@@ -29,9 +29,19 @@ impl Gate {
 
     /// Runs the work that is queued, and returns when it is done.
     pub(crate) fn run_queued(&self, runtime: &Handle) {
-        if runtime.metrics().num_blocking_threads() > 0 {
+        if blocking_threads(runtime) > 0 {
             self.0.wait();
             self.0.wait();
         }
     }
+}
+
+#[cfg(tokio_unstable)]
+fn blocking_threads(runtime: &Handle) -> usize {
+    runtime.metrics().num_blocking_threads()
+}
+
+#[cfg(not(tokio_unstable))]
+fn blocking_threads(_: &Handle) -> usize {
+    panic!("a simulation needs `--cfg tokio_unstable` in RUSTFLAGS, or the rustc wrapper of .cargo/config.toml")
 }

@@ -41,7 +41,6 @@ fn several_seeds_pass_and_leave_no_files() {
     assert_eq!(fs::read_dir(out.path()).unwrap().count(), 0);
 }
 
-#[cfg(feature = "failpoints")]
 #[test]
 fn a_planted_bug_is_found_and_its_history_is_kept() {
     let out = tempdir().unwrap();
@@ -61,7 +60,6 @@ fn a_dead_leader_is_replaced_at_once_and_a_false_death_is_safe() {
     }
 }
 
-#[cfg(feature = "failpoints")]
 #[test]
 fn two_acting_leaders_are_found() {
     let (status, printed) = simulate(tempdir().unwrap().path(), "unfenced-apiserver", Some("fence-not-required"));

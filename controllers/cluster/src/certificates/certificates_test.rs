@@ -164,7 +164,7 @@ fn openssl_accepts_certificates_from_every_form_of_key_without_requested_extensi
     let directory = TempDir::new().unwrap();
     let run = |line: &str| Command::new("openssl").args(line.split(' ')).current_dir(&directory).output();
     if !run("version").is_ok_and(|output| output.stdout.starts_with(b"OpenSSL 3")) {
-        return println!("skipped: OpenSSL 3 is not installed");
+        return fairlead_dev::skip!("OpenSSL 3 is not installed");
     }
     let openssl = |line: &str| {
         let output = run(line).unwrap();

@@ -29,6 +29,9 @@ const BIND_RETRY_DELAY: Duration = Duration::from_millis(1);
 macro_rules! skip_without_root {
     () => {
         if !$crate::lab::is_root() {
+            // libtest shows a direct write, and `make test` counts the printed line.
+            let line = b"SKIPPED, though counted as passed: a test that needs root\n";
+            drop(::std::io::Write::write_all(&mut ::std::io::stderr(), line));
             return eprintln!("skipped: network namespaces need root");
         }
     };

@@ -134,7 +134,7 @@ fn wireguard_carries_pod_traffic_only_between_nodes_that_have_each_others_keys()
     fairlead_nft::skip_without_root!();
     let one = Namespace::enter();
     if !one.shell("ip link add probe type wireguard 2>&1 || true").is_empty() {
-        return eprintln!("skipped: the kernel has no WireGuard");
+        return fairlead_dev::skip!("the kernel has no WireGuard");
     }
     let (two, runtime) = (one.another(), tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap());
     one.shell(&format!("ip link add eth1 type veth peer name eth1 netns {}", two.path()));

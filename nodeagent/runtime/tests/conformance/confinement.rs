@@ -81,7 +81,7 @@ pub(crate) async fn the_shims_program_is_read_only(f: Fixture) {
 
 pub(crate) async fn the_nodes_console_is_denied(f: Fixture) {
     if is_unified() {
-        return println!("skipped: device rules can only be read with cgroup v1");
+        return fairlead_dev::skip!("device rules can only be read with cgroup v1");
     }
     let rules = f.output(&f.pod().await, "cat /sys/fs/cgroup/devices/devices.list", |_| {}).await;
     assert!(rules.contains("c 1:3 rwm") && !rules.contains("c 5:1 "), "{rules}");

@@ -89,7 +89,7 @@ async fn the_common_name_is_the_user_only_under_client_cert_auth() {
             let response = String::from_utf8_lossy(&output.stdout);
             assert!(response.starts_with("CommonName of client") && response.ends_with("400"), "{response}");
         }
-        Err(error) => println!("skipped: the gateway's rule for certificates needs curl: {error}"),
+        Err(error) => fairlead_dev::skip!("the gateway's rule for certificates needs curl: {error}"),
     }
     node.args.pop();
     node.start().await;

@@ -55,7 +55,7 @@ async fn our_store_passes_while_in_use_and_its_history_can_be_checked_again() {
 
 #[tokio::test]
 async fn etcd_passes_while_in_use() {
-    let Ok(target) = Target::etcd() else { return println!("skipped: no etcd to check") };
+    let Ok(target) = Target::etcd() else { return fairlead_dev::skip!("no etcd to check") };
     passes_while_in_use(Config { target, args: Vec::new(), ..config(3) }).await;
 }
 

@@ -134,7 +134,7 @@ fn has_fields_of(ours: &Value, theirs: &Value) -> bool {
 async fn the_gateway_responds_as_etcds_does() {
     let directory = tempfile::tempdir().unwrap();
     let [port, peer_port] = ports();
-    let Ok(target) = Target::etcd() else { return println!("skipped: no etcd to compare with") };
+    let Ok(target) = Target::etcd() else { return fairlead_dev::skip!("no etcd to compare with") };
     let mut etcd = tokio::process::Command::new(target.program());
     etcd.args(as_flags(&addresses("http", (port, peer_port))));
     etcd.arg(format!("--initial-cluster=default=http://127.0.0.1:{peer_port}"));

@@ -82,7 +82,7 @@ async fn the_table_holds_here() {
 #[tokio::test]
 async fn the_table_holds_on_etcd() {
     let Ok(etcd) = Target::etcd() else {
-        return eprintln!("skipped: no etcd here (on PATH, or FAIRLEAD_ETCD_BIN=program)");
+        return fairlead_dev::skip!("no etcd here (on PATH, or FAIRLEAD_ETCD_BIN=program)");
     };
     let mut server = named("http", "m0", "--logger=zap");
     server.add(&format!("--initial-cluster=m0={}", server.peer_url));

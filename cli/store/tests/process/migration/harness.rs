@@ -19,7 +19,7 @@ pub(super) fn fairlead() -> Target {
 }
 
 pub(super) fn real_etcd() -> Option<Target> {
-    Target::etcd().inspect_err(|error| println!("skipped: {error}")).ok()
+    Target::etcd().inspect_err(|error| fairlead_dev::skip!("{error}")).ok()
 }
 
 /// Returns the standard output of a success, or the standard error of a failure.

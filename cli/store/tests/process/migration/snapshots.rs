@@ -97,8 +97,8 @@ async fn etcd_restores_an_empty_store_a_final_tombstone_and_a_bumped_revision() 
     assert_restores(&bumped).await;
 
     if !ours.etcdutl(&etcd, "snapshot restore --help").await.unwrap().contains("--bump-revision") {
-        return println!(
-            "skipped: the restore of a snapshot that etcd has bumped, as this etcd has no --bump-revision"
+        return fairlead_dev::skip!(
+            "the restore of a snapshot that etcd has bumped, as this etcd has no --bump-revision"
         );
     }
     let theirs = Server::restored(&etcd, &bumped.path("saved.db"), BUMP).await;

@@ -13,7 +13,7 @@ pub(super) async fn locked_memory(seen: &mut Seen) {
     let locked = status.lines().find_map(|line| line.strip_prefix("VmLck:")).unwrap().trim();
     let is_limited = node.log().contains("locked memory is limited");
     if is_limited {
-        println!("skipped: locking memory needs CAP_IPC_LOCK or no limit; only the warning was checked");
+        fairlead_dev::skip!("locking memory needs CAP_IPC_LOCK or no limit; only the warning was checked");
     }
     seen.check(&node, "memory-mlock", (locked == "0 kB") == is_limited);
 }

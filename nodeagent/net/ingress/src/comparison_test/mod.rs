@@ -102,7 +102,7 @@ async fn compare(request: &(String, String), proxy: SocketAddr, nginx: [SocketAd
 #[tokio::test]
 async fn random_ingresses_route_and_refuse_as_in_nginx() {
     if !Path::new(NGINX).exists() {
-        return println!("skipped: nginx is not installed");
+        return fairlead_dev::skip!("nginx is not installed");
     }
     let seeds = std::env::var("FAIRLEAD_INGRESS_SEEDS").map_or(16, |count| count.parse().unwrap());
     let (cluster, directory, mut backends) = (Cluster::new(), tempfile::tempdir().unwrap(), Vec::new());

@@ -11,6 +11,7 @@ use std::process::Command;
 
 /// Which of our crates each may use, at run time or in tests. A new crate gets a row; `cli` may use all, nothing uses `cli`.
 const ARROWS: &[(&str, &[&str])] = &[
+    ("tidy", &[]),
     ("gocompat", &[]),
     ("http", &[]),
     ("metrics", &[]),
@@ -33,7 +34,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("gateway", &[]),
     ("store", &["proto", "tls", "destination", "diagnostics", "etcdfile", "gateway"]),
     ("etcd-client", &["proto", "tls"]),
-    ("store-cli", &["yaml", "tls", "pki", "store", "destination", "etcd-client", "discovery", "chaos-tests"]),
+    ("store-cli", &["yaml", "tls", "pki", "store", "destination", "etcd-client", "discovery", "chaos-tests", "proto"]),
     ("discovery", &["etcd-client"]),
     ("typed", &["api"]),
     ("streams", &[]),
@@ -161,7 +162,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "journal",
         ],
     ),
-    ("chaos-tests", &["proto", "api", "client", "store", "apiserver"]),
+    ("chaos-tests", &["proto", "etcd-client", "store"]),
     ("plane-history", &[]),
     ("plane-check", &["plane-history"]),
     ("plane-proxy", &["api", "typed", "tls", "client", "plane-history"]),
@@ -245,6 +246,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "api",
             "typed",
             "store",
+            "etcd-client",
             "client",
             "apiserver",
             "apiserver-base",
@@ -282,9 +284,10 @@ const ARROWS: &[(&str, &[&str])] = &[
 /// Small crates without dependencies of ours, which any other may use.
 const SHARED: [&str; 5] = ["gocompat", "http", "metrics", "task", "task-macros"];
 
-/// The crates of `make store`, besides the shared ones.
+/// The crates of `make store` and `make store-test`, besides the shared ones.
 const STORE_ONLY: &[&str] = &[
     "store-cli",
+    "chaos-tests",
     "store",
     "destination",
     "diagnostics",
@@ -315,6 +318,7 @@ const ROOMS: &[(&str, &[&str])] = &[
             "client/",
             "journal/otlp/",
             "cli/tests/",
+            "cli/store/tests/",
             "nodeagent/",
             "chaos-tests/",
             "bench/",
@@ -336,7 +340,7 @@ const ROOMS: &[(&str, &[&str])] = &[
     ),
     (
         "anyhow::",
-        &["cli/", "chaos-tests/", "bench/tests/", "client/tests/", "client/examples/", "controllers/examples/"],
+        &["cli/", "chaos-tests/", "client/tests/", "client/examples/", "controllers/examples/"],
     ),
 ];
 
@@ -387,7 +391,7 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
 fn top() -> PathBuf {
     // Not the folder of the build: clones share their target folder. Cargo runs tests in the folder of their crate.
     let crate_dir = std::env::current_dir().expect("a test has a folder");
-    crate_dir.parent().expect("cli is a folder of the tree").to_owned()
+    crate_dir.parent().expect("tidy is a folder of the tree").to_owned()
 }
 
 /// Every text file of the tree, as (path from the top, content), but what is built, ignored or not text.
@@ -445,20 +449,41 @@ fn packages(with_tests: bool) -> BTreeMap<String, BTreeSet<String>> {
             let name = ours(&package["name"]).expect("our packages are named fairlead-…");
             let uses = package["dependencies"].as_array().expect("dependencies");
             let uses = uses.iter().filter(|dependency| with_tests || dependency["kind"] != "dev");
-            (name, uses.filter_map(|dependency| ours(&dependency["name"])).collect())
+            (name, uses.filter_map(|dependency| ours(&dependency["name"])).filter(|used| used != "dev").collect())
         })
         .collect()
+}
+
+/// The packages of `from`, and all that they link.
+fn reached<'a>(
+    linked: &'a BTreeMap<String, BTreeSet<String>>,
+    from: impl Iterator<Item = &'a String>,
+) -> BTreeSet<String> {
+    let (mut pending, mut reached) = (Vec::from_iter(from), BTreeSet::new());
+    while let Some(used) = pending.pop() {
+        if reached.insert(used.clone()) {
+            pending.extend(&linked[used]);
+        }
+    }
+    reached
 }
 
 #[test]
 fn arrows_between_crates_go_one_way() {
     let mut offenders = Vec::new();
-    for (package, uses) in packages(true) {
-        match ARROWS.iter().find(|(name, _)| *name == package) {
+    let (linked, tested) = (packages(false), packages(true));
+    for (package, uses) in &tested {
+        // Tests also name the crate itself and those that it links anyway, to give them their features.
+        let is_implied = |used: &String| {
+            let others = uses.iter().filter(|other| *other != used && *other != package);
+            used == package || !linked[package].contains(used) && reached(&linked, others.flat_map(|it| &linked[it])).contains(used)
+        };
+        let uses: Vec<_> = uses.iter().filter(|used| !is_implied(used)).collect();
+        match ARROWS.iter().find(|(name, _)| name == package) {
             None => offenders.push(format!("{package} has no row")),
             Some((_, allowed)) => {
                 let shared = if SHARED.contains(&package.as_str()) { &[][..] } else { &SHARED };
-                let forbidden = uses.iter().filter(|used| !allowed.iter().chain(shared).any(|name| name == used));
+                let forbidden = uses.iter().filter(|used| !allowed.iter().chain(shared).any(|name| name == *used));
                 offenders.extend(forbidden.map(|used| format!("{package} → {used}")));
             }
         }
@@ -468,14 +493,14 @@ fn arrows_between_crates_go_one_way() {
 
 #[test]
 fn store_only_binary_depends_on_no_kubernetes_crate() {
-    let packages = packages(false);
+    let packages = packages(true);
     let allowed: BTreeSet<&str> = STORE_ONLY.iter().chain(&SHARED).copied().collect();
     let mut offenders = Vec::new();
     for package in &allowed {
         let forbidden = packages[*package].iter().filter(|used| !allowed.contains(used.as_str()));
         offenders.extend(forbidden.map(|used| format!("{package} → {used}")));
     }
-    assert_none(&offenders, "`make store` would build these crates; move the shared code into one of STORE_ONLY:");
+    assert_none(&offenders, "`make store-test` would build these crates; move the shared code into one of STORE_ONLY:");
 }
 
 /// The packages in a top-level directory.
@@ -496,13 +521,7 @@ fn controllers_and_nodeagent_do_not_depend_on_each_other() {
         let forbidden = packages_in(to);
         assert!(forbidden.contains(to), "Cargo.toml has no path for {to}");
         for package in packages_in(from) {
-            let mut pending: Vec<_> = tested[&package].union(&linked[&package]).collect();
-            let mut reached = BTreeSet::new();
-            while let Some(used) = pending.pop() {
-                if reached.insert(used.clone()) {
-                    pending.extend(&linked[used]);
-                }
-            }
+            let reached = reached(&linked, tested[&package].union(&linked[&package]));
             offenders.extend(reached.intersection(&forbidden).map(|used| format!("{package} → {used}")));
         }
     }
@@ -606,7 +625,7 @@ fn every_dependency_comes_from_the_public_registry() {
 #[test]
 fn every_crate_takes_the_lints_and_versions_of_the_workspace() {
     let mut offenders = Vec::new();
-    let is_member = |path: &str| !path.starts_with("fuzz/") && !path.starts_with("store/histogram/");
+    let is_member = |path: &str| !["fuzz/", "store/histogram/", "testing/dev/"].iter().any(|it| path.starts_with(it));
     for (path, text) in
         texts().into_iter().filter(|(path, _)| path.ends_with("/Cargo.toml") && !is_test(path) && is_member(path))
     {
@@ -711,7 +730,7 @@ fn each_release_in_the_changelog_is_short_and_in_order() {
 fn the_readmes_commands_exist() {
     let read = |name: &str| fs::read_to_string(top().join(name)).expect("readable");
     let (readme, makefile) = (read("README.md"), read("Makefile"));
-    for command in ["demo", "test"] {
+    for command in ["demo", "test", "store-demo", "store-test"] {
         assert!(readme.contains(&format!("make {command}")), "README.md does not show `make {command}`");
         assert!(makefile.contains(&format!("\n{command}:")), "the Makefile has no `{command}`");
     }
