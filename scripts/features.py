@@ -2,7 +2,7 @@
 """Checks that `cargo test -p NAME` gives every library the features that it has in `cargo test --workspace`.
 
 Then a crate's tests reuse what any other selection has built. Other projects' libraries get their features from the crate
-testing/dev, whose manifest --write generates. For the workspace's own libraries it prints the dev-dependency to add.
+devdeps, whose manifest --write generates. For the workspace's own libraries it prints the dev-dependency to add.
 Cargo's unit graph is unstable, and is only read here: no build depends on it.
 """
 
@@ -14,7 +14,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-DEV_MANIFEST = Path("testing/dev/Cargo.toml")
+DEV_MANIFEST = Path("devdeps/Cargo.toml")
 # It should build in seconds from nothing.
 EXEMPT = {"fairlead-tidy"}
 HEADER = """\

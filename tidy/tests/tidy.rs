@@ -625,7 +625,7 @@ fn every_dependency_comes_from_the_public_registry() {
 #[test]
 fn every_crate_takes_the_lints_and_versions_of_the_workspace() {
     let mut offenders = Vec::new();
-    let is_member = |path: &str| !["fuzz/", "store/histogram/", "testing/dev/"].iter().any(|it| path.starts_with(it));
+    let is_member = |path: &str| !["fuzz/", "store/histogram/", "devdeps/"].iter().any(|it| path.starts_with(it));
     for (path, text) in
         texts().into_iter().filter(|(path, _)| path.ends_with("/Cargo.toml") && !is_test(path) && is_member(path))
     {
