@@ -16,10 +16,14 @@ DIST ?= $(CACHE)/dist
 # The released commits, whose public Rust API must keep working.
 RELEASES := 469ad0c 993ad326 c4f97095 b2f8f472
 
+# RUSTFLAGS replaces the flags of .cargo/config.toml, and RUSTC_WRAPPER its wrapper, which would otherwise add this one.
+ifneq ($(and $(RUSTC_WRAPPER),$(RUSTFLAGS),$(if $(findstring tokio_unstable,$(RUSTFLAGS)),,missing)),)
+override export RUSTFLAGS += --cfg tokio_unstable
+endif
+
 # $(call dev_build,PROGRAM): what developers and the demo run. Naming a test makes cargo take the dev-dependencies' features, among
 # them crash points and planted bugs: the same units as `cargo test`.
 dev_build = cargo build --locked --workspace --bin $(1) --test tidy
-BINARY := --locked --workspace --bin fairlead --test tidy
 BINARY := $(CARGO_TARGET_DIR)/debug/fairlead
 # Where scripts/setup.sh installs Kubernetes' own programs.
 KUBERNETES_BIN := $(CACHE)/kubernetes/bin

@@ -8,8 +8,14 @@ cd "$(dirname "$0")/.."
 
 quoted() { printf '"%s"' "$(sed 's/[\\"]/\\&/g' <<<"$1")"; }
 
+readonly link=.cargo/local.toml
+# `make` itself works without the link: in a tree that cannot be written, and beside a file of the user's.
+[ -w .cargo ] && { [ -L $link ] || [ ! -e $link ]; } || exit 0
 # A library of the user's own is theirs to configure, and on other systems the crate builds one.
-[ -z "${ROCKSDB_LIB_DIR:-}" ] && [ "$(uname -s)" = Linux ] || exit 0
+if [[ $(uname -s) != Linux || (-n ${ROCKSDB_LIB_DIR:-} && ! -e $ROCKSDB_LIB_DIR/cargo.toml) ]]; then
+    rm -f $link
+    exit 0
+fi
 library=$(scripts/build-rocksdb.sh "$1")
 version=$(grep -A1 '^name = "librocksdb-sys"$' Cargo.lock | sed -n 's/^version = //p')
 
@@ -23,5 +29,4 @@ ROCKSDB_STATIC = "1"
 FAIRLEAD_ROCKSDB_VERSION = $version
 END
 mv "$library/cargo.toml.$$" "$library/cargo.toml"
-# `make` itself works without the link, in a tree that cannot be written.
-[ ! -w .cargo ] || ln -sfn "$library/cargo.toml" .cargo/local.toml
+ln -sfn "$library/cargo.toml" $link

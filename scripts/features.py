@@ -15,8 +15,8 @@ import sys
 from pathlib import Path
 
 DEV_MANIFEST = Path("devdeps/Cargo.toml")
-# It should build in seconds from nothing.
-EXEMPT = {"fairlead-tidy"}
+# The first should build in seconds from nothing, and the second has only benchmarks.
+EXEMPT = {"fairlead-tidy", "fairlead-micro-bench"}
 HEADER = """\
 # Written by `scripts/features.py --write`.
 [package]

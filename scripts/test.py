@@ -36,8 +36,8 @@ REPORTED_JOBS = 15
 SPLIT = r"^(cli:integration|cli/store:(process|cluster))$"
 # Whole Kubernetes clusters. Their load comes in bursts that BUSY_MAX does not foresee, so at most one runs per core.
 CLUSTERS = r"^cli:integration (swap|upstream|differential|kubectl|dashboard|dev::network)::"
-# They read the Rust sources, so any change of those ends their pass.
-READS_RUST = r"^tidy:"
+# They read Rust sources, such as examples, so any change of those ends their pass.
+READS_RUST = r"^(tidy:|cli:integration$)"
 # Long jobs start first, in this order, so that none is left to run alone at the end.
 LONG = [
     r" swap::the_script",

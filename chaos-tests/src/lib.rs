@@ -19,7 +19,7 @@ pub mod model;
 pub mod nemesis;
 mod operate;
 pub mod page;
-mod program;
+pub mod program;
 pub mod record;
 pub mod report;
 pub mod run;

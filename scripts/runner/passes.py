@@ -1,19 +1,19 @@
 """Remembers which jobs have passed, and on what, so that an interrupted run can be resumed.
 
-A pass counts only for the same command, binaries, files other than Rust's, and FAIRLEAD_ variables. Starting a job forgets its
-earlier pass, so that a failure or an interruption is never hidden by one.
+A pass counts only for the same command, binaries, files other than Rust's, and environment variables that the tree names.
+Starting a job forgets its earlier pass, so that a failure or an interruption is never hidden by one.
 """
 
-import functools
 import hashlib
 import json
 import os
+import re
 from pathlib import Path
 
 # Written by builds and tests, and read by none.
 IGNORED = {".git", "target", "bin", "corpus", "artifacts", "__pycache__", "local.toml"}
-# They change how a binary is built, which its own stamp shows.
-BUILD_VARIABLES = {"FAIRLEAD_BUILD_ONCE", "FAIRLEAD_RUSTC_WRAPPER"}
+# They describe the command line, the terminal or the build, and no test's result depends on them.
+IGNORED_VARIABLES = r"ARGS|TEST|MAKE.*|MFLAGS|(OLD)?PWD|SHLVL|TERM|COLUMNS|LINES|SSH_.*|FAIRLEAD_(BUILD_ONCE|RUSTC_WRAPPER)"
 
 
 def digest(value):
@@ -22,39 +22,36 @@ def digest(value):
 
 def stamp(path):
     """Changes when the file is built or installed again."""
-    try:
-        status = os.stat(path)
-    except OSError:
-        return None
-    return status.st_size, status.st_mtime_ns
+    status = os.stat(path) if os.path.isfile(path) else None
+    return status and (status.st_size, status.st_mtime_ns)
 
 
-@functools.cache
-def tree_digests(root):
-    """The digests of the tree's files: without Rust's, which a binary's stamp covers, and with them."""
-    data, everything = hashlib.sha256(), hashlib.sha256()
+def scan(root):
+    """Digests of the tree's files without Rust's, which a binary's stamp covers, and with them; the variables that they name."""
+    data, everything, words = hashlib.sha256(), hashlib.sha256(), set()
     for directory, directories, files in os.walk(root):
         directories[:] = sorted(set(directories) - IGNORED)
         for path in (Path(directory, name) for name in sorted(set(files) - IGNORED)):
-            content = hashlib.sha256(path.read_bytes() if path.is_file() else b"").digest()
+            content = path.read_bytes() if path.is_file() else b""
+            words.update(re.findall(rb"[A-Z][A-Z0-9_]+", content))
             for total in [everything] if path.suffix == ".rs" else [everything, data]:
-                total.update(bytes(path) + content)
-    return data.hexdigest(), everything.hexdigest()
+                total.update(bytes(path) + hashlib.sha256(content).digest())
+    names = sorted(name for name in os.environ if os.fsencode(name) in words or name.startswith("FAIRLEAD_"))
+    variables = [(name, os.environ[name]) for name in names if not re.fullmatch(IGNORED_VARIABLES, name)]
+    return data.hexdigest(), everything.hexdigest(), [(name, value, stamp(value)) for name, value in variables]
 
 
 class Passes:
     def __init__(self, directory, root):
         # Clones share the target directory.
-        self.directory, self.root = directory / digest(root)[:16], root
+        self.directory = directory / digest(root)[:16]
         self.directory.mkdir(parents=True, exist_ok=True)
-        tree_digests(root)
+        self.data, self.everything, self.variables = scan(root)
 
     def key(self, command, programs, reads_rust):
         """What a pass of `command` is valid for. `programs` are the executables that it may run."""
-        names = sorted(name for name in os.environ if name.startswith("FAIRLEAD_") and name not in BUILD_VARIABLES)
-        variables = [(name, os.environ[name], stamp(os.environ[name])) for name in names]
-        stamps = [stamp(program) for program in programs]
-        return digest([command, stamps, tree_digests(self.root)[reads_rust], variables, os.getuid()])
+        files = self.everything if reads_rust else self.data
+        return digest([command, [stamp(program) for program in programs], files, self.variables, os.getuid()])
 
     def path(self, name):
         return self.directory / digest(name)[:32]

@@ -68,7 +68,9 @@ def sources(directory):
         if path not in texts and path.is_file():
             texts[path] = path.read_text(errors="replace")
             for name in re.findall(r'(?:#\[path = |include!\()"([^"]+)"', texts[path]):
-                pending += (path.parent / name).parent.rglob("*.rs")
+                included = path.parent / name
+                is_leaf = included.is_file() and not re.search(r"mod \w+;", included.read_text(errors="replace"))
+                pending += [included] if is_leaf else included.parent.rglob("*.rs")
     return texts
 
 
@@ -78,10 +80,16 @@ def may_contain(target, filters, macros):
     if target.kind == "doc":
         # Their names start with the file's path, and end with a line number.
         texts = [f"{path}\n{text}" for path, text in texts.items() if "```" in text or "#[doc" in text]
-        filters = [re.sub(r"\(?line \d*", "", text) for text in filters]
+        filters, before_module = [re.sub(r"\(?line \d*", "", text) for text in filters], ""
     else:
-        texts = [*texts.values(), *macros]
-    return any(all(any(word in text for text in texts) for word in re.findall(r"\w+", each)) for each in filters)
+        # A macro or a harness of the target's own may make any word a module's name.
+        is_plain = not any("mod $" in text for text in texts.values()) and "test result: " not in texts[target.source.resolve()]
+        texts, before_module = [*texts.values(), *macros], r"mod \w*" if is_plain else ""
+
+    def has(word, is_module):
+        return any(word in text and (not is_module or re.search(rf"{before_module}{word}\b", text)) for text in texts)
+
+    return any(all(has(word, colons) for word, colons in re.findall(r"(\w+)(::)?", each)) for each in filters)
 
 
 def select(metadata, packages, only, arguments):

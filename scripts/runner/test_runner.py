@@ -91,7 +91,11 @@ class Runner(unittest.TestCase):
         self.check(["--resume"], 0, ["beta"])
         self.append("a/src/main.rs", "pub fn new() {}\n")
         self.check(["--resume"], 0, ["gamma"])
-        self.append("script.sh", "true\n")
+        self.append("script.sh", "echo $ROW\n")
+        self.check(["--resume"], 0, ALL)
+        self.environment["NAMED_NOWHERE"] = "1"
+        self.check(["--resume"], 0, [])
+        self.environment["ROW"] = "1"
         self.check(["--resume"], 0, ALL)
 
     def test_no_failure_or_skip_hides_behind_an_earlier_pass(self):
@@ -106,5 +110,6 @@ class Runner(unittest.TestCase):
         self.check(["--only=a:lib"], 0, ["alpha"])
         self.check(["--package=a"], 0, ["alpha", "gamma"])
         self.check(["--", "amm"], 0, ["gamma"])
+        self.check(["--", "beta::"], 1, [], "no test matches")
         self.check(["--", "nothing_has_this_name"], 1, [], "no test matches")
         self.check(["--", "beta"], 1, [], "not built: b:lib")

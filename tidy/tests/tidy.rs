@@ -163,12 +163,13 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("chaos-tests", &["proto", "etcd-client", "store"]),
+    ("micro-bench", &["proto", "store"]),
     ("plane-history", &[]),
     ("plane-check", &["plane-history"]),
     ("plane-proxy", &["api", "typed", "tls", "client", "plane-history"]),
     ("plane-workload", &["api", "typed", "client", "plane-history", "plane-proxy", "harness"]),
     // Of the apiserver only the maker of certificates.
-    ("bench", &["proto", "client", "store", "apiserver", "chaos-tests"]),
+    ("bench", &["proto", "client", "apiserver", "chaos-tests"]),
     (
         "plane-run",
         &[

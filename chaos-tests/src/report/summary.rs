@@ -188,7 +188,7 @@ fn word(judged: &Judged, all: &[Judged], logged: bool) -> Word {
 fn reproduce(facts: &Facts<'_>, scenario: &str, judged: &[Judged], file: &str) -> Vec<Reproduce> {
     let header = facts.history.header();
     let target = format!("--target {}", quoted(&header.target));
-    let program = crate::program::name();
+    let program = quoted(crate::program::name());
     let command = |what, command| Reproduce { what, command };
     let can_replay = header.plan.is_some() && External::of(header).is_none();
     let mut all = Vec::new();

@@ -35,6 +35,7 @@ pub use plane::{Apiserver, Plane};
 pub use ports::Port;
 pub use supervised::{State, Supervised, Terminated};
 pub use target::Target;
+pub(crate) use target::is_our_etcd;
 
 /// Store flags for tests that wait for no election. With the defaults, a machine that stalls for a second can cause one.
 pub const PATIENT: [&str; 2] = ["--heartbeat-interval=300", "--election-timeout=3000"];

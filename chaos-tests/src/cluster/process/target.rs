@@ -17,7 +17,8 @@ pub enum Target {
 }
 
 impl Target {
-    /// Our binary: `FAIRLEAD_BIN`, or beside the running executable (where `cargo build` puts it).
+    /// Our binary: `FAIRLEAD_BIN`, or beside the running executable (where `cargo build` puts it). The store's own binary
+    /// finds itself.
     ///
     /// # Errors
     /// When there is none.
@@ -26,12 +27,15 @@ impl Target {
         if candidates.is_empty() {
             // A test runs from `target/<profile>/deps`, a binary from `target/<profile>`.
             let running = env::current_exe().unwrap_or_default();
+            if crate::program::is_store() {
+                return Ok(Target::Fairlead(running));
+            }
             candidates.extend(running.ancestors().skip(1).take(2).map(|folder| folder.join("fairlead")));
         }
         find("fairlead", "FAIRLEAD_BIN", candidates).map(Target::Fairlead)
     }
 
-    /// A real etcd: `FAIRLEAD_ETCD_BIN`, or `etcd` in `PATH`.
+    /// A real etcd: `FAIRLEAD_ETCD_BIN`, or the first `etcd` in `PATH` that is not ours.
     ///
     /// # Errors
     /// When there is none.
@@ -39,7 +43,7 @@ impl Target {
         let mut candidates: Vec<PathBuf> = env::var_os("FAIRLEAD_ETCD_BIN").map(PathBuf::from).into_iter().collect();
         if candidates.is_empty() {
             let path = env::var_os("PATH").unwrap_or_default();
-            candidates.extend(env::split_paths(&path).map(|folder| folder.join("etcd")));
+            candidates.extend(env::split_paths(&path).map(|folder| folder.join("etcd")).filter(|it| !is_our_etcd(it)));
         }
         find("etcd", "FAIRLEAD_ETCD_BIN", candidates).map(Target::Etcd)
     }
@@ -73,6 +77,14 @@ impl Target {
         }
         command
     }
+}
+
+/// Whether the program is our store and has its commands, which a wrapper script or an older `etcd` link may lack.
+pub(crate) fn is_our_etcd(path: &Path) -> bool {
+    [&["--version"][..], &["store", "--version"]].into_iter().all(|args| {
+        let output = Command::new(path).args(args).output();
+        output.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("Git SHA: fairlead-"))
+    })
 }
 
 fn find(program: &'static str, variable: &'static str, candidates: Vec<PathBuf>) -> Result<PathBuf, Error> {

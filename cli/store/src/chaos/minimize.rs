@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use fairlead_chaos_tests::check::Judged;
-use fairlead_chaos_tests::history::History;
+use fairlead_chaos_tests::history::{History, is_plane_history};
 use fairlead_chaos_tests::report::{self, Files};
 use fairlead_chaos_tests::run::minimize::{Bounds, Minimized, minimize};
 use fairlead_chaos_tests::run::{self, Options, Plan};
@@ -54,7 +54,8 @@ pub struct Args {
 }
 
 pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
-    let (path, violation) = find(args, |path| violation(args, path))?;
+    reject_plane_history(&args.path)?;
+    let (path, violation) = find(args, |path| if is_plane_history(path) { Ok(None) } else { violation(args, path) })?;
     reduce(args, &path, &violation)
 }
 
@@ -79,7 +80,6 @@ pub struct Violation {
 
 /// The first violation among the guarantees that are asked for.
 pub fn violation(args: &Args, path: &Path) -> anyhow::Result<Option<Violation>> {
-    reject_plane_history(path)?;
     let (history, judged) = run::judge_history(path)?;
     let mut broken: Vec<Judged> = judged.into_iter().filter(|it| it.verdict.violation().is_some()).collect();
     if let Some(wanted) = &args.guarantee {

@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use fairlead_chaos_tests::history::is_plane_history;
+use fairlead_chaos_tests::program::declare_store;
 use fairlead_chaos_tests::run::{Error, Verdict};
 
 use crate::program;
@@ -74,6 +75,7 @@ enum Command {
 
 /// Runs the role.
 pub(crate) fn run(chaos: &Chaos) -> ExitCode {
+    declare_store(program::name());
     let done = match &chaos.command {
         Command::Run(args) => run::run(args),
         Command::Check(args) => check::run(args),

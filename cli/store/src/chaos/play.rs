@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use fairlead_chaos_tests::cluster::process::Target;
 use fairlead_chaos_tests::run::target::Candidate;
 use fairlead_chaos_tests::run::{self, Options, Plan, Ran};
 
@@ -29,13 +28,8 @@ impl Places {
         self.cache.join("ledgers")
     }
 
-    /// Finds a store under test. Ours is this program, whatever its name, unless `FAIRLEAD_BIN` names another.
     pub(super) fn find(&self, target: &str) -> Result<Candidate, run::Error> {
-        let means_itself = ["fairlead", "ours"].contains(&target) && std::env::var_os("FAIRLEAD_BIN").is_none();
-        match std::env::current_exe() {
-            Ok(itself) if means_itself => Candidate::of("fairlead", Target::Fairlead(itself)),
-            _ => Candidate::find(target, &self.cache),
-        }
+        Candidate::find(target, &self.cache)
     }
 
     fn options(&self, plan: &Plan, candidate: &Candidate) -> Options {

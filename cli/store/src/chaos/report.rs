@@ -63,8 +63,18 @@ impl Args {
 }
 
 pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
-    let runs = args.histories()?.iter().map(|path| args.write(path)).collect::<anyhow::Result<Vec<_>>>()?;
-    let worst = runs.iter().map(|(_, summary)| summary.verdict).max();
+    let (mut runs, mut worst) = (Vec::new(), None);
+    for path in &args.histories()? {
+        match reject_plane_history(path) {
+            // Both programs write to the same directory by default.
+            Err(reason) if args.path.is_dir() => {
+                println!("{:8} {reason}", "skipped");
+                worst = Some(Verdict::Inconclusive);
+            }
+            _ => runs.push(args.write(path)?),
+        }
+    }
+    let worst = worst.max(runs.iter().map(|(_, summary)| summary.verdict).max());
     args.finish(worst, &report::index(&rows(&runs))).map(status)
 }
 

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use fairlead_chaos_tests::external::Schedule;
 use fairlead_chaos_tests::history::is_plane_history;
+use fairlead_chaos_tests::program::is_store;
 use fairlead_chaos_tests::report;
 use fairlead_chaos_tests::run::target::Candidate;
 use fairlead_chaos_tests::run::{self, Ran, soak};
@@ -92,7 +93,7 @@ impl Args {
     pub fn schedule(&self, default_rate: u32) -> anyhow::Result<Schedule> {
         if self.target.is_some() || self.upgrade_from.is_some() || self.keep.is_some() || self.seeds != 1 {
             let flags = "--target, --upgrade-from, --keep or --seeds";
-            return Err(Usage(format!("a run with --endpoints or --kubeconfig takes no {flags}")).into());
+            return Err(Usage(format!("a run with {} takes no {flags}", external_flags())).into());
         }
         let mut schedule = self.external.schedule(default_rate, &self.places()?.out).map_err(usage)?;
         (schedule.length, schedule.seed) = (self.length, self.seed);
@@ -104,6 +105,10 @@ impl Args {
         let end = self.seed.checked_add(self.seeds).filter(|end| *end > self.seed);
         Ok(self.seed..end.ok_or_else(|| Usage::new("--seeds has to be at least 1, and the last seed below 2^64"))?)
     }
+}
+
+fn external_flags() -> &'static str {
+    if is_store() { "--endpoints" } else { "--endpoints or --kubeconfig" }
 }
 
 fn usage(error: anyhow::Error) -> Usage {
@@ -153,7 +158,7 @@ pub fn run(args: &Args) -> anyhow::Result<u8> {
 fn external(args: &Args) -> anyhow::Result<u8> {
     let schedule = args.schedule(ENDPOINTS_RATE)?;
     if !args.names.is_empty() {
-        return Err(Usage::new("--faults, --rate and --recovery-timeout need --endpoints or --kubeconfig").into());
+        return Err(Usage(format!("--faults, --rate and --recovery-timeout need {}", external_flags())).into());
     }
     endpoints::run(&endpoints::settings(&args.access, args.external.prefix.clone(), schedule).map_err(usage)?)
 }

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 
+use fairlead_chaos_tests::program::is_store;
 use fairlead_chaos_tests::report::{Files, Summary};
 use fairlead_chaos_tests::run::target::Candidate;
 use fairlead_chaos_tests::run::{Error, Plan};
@@ -32,7 +33,7 @@ pub fn resolve(name: &str) -> Result<String, Usage> {
         Some(How::Not(reason)) => Err(Usage(format!("scenario {name} is not implemented: {reason}"))),
         None => {
             let program = program::name();
-            let hint = if program == "fairlead" { "" } else { ". The control plane's scenarios need `fairlead`" };
+            let hint = if is_store() { ". The control plane's scenarios need `fairlead`" } else { "" };
             Err(Usage(format!("no scenario {name:?}; see `{program} chaos list`{hint}")))
         }
     }

@@ -35,6 +35,38 @@ fn scenarios_of_the_control_plane_are_referred_to_fairlead() {
 }
 
 #[test]
+fn under_any_name_it_tests_itself_suggests_itself_and_is_not_taken_for_etcd() {
+    let directory = tempfile::tempdir().unwrap();
+    let run = |name: &str, arguments: &[&str]| {
+        let link = directory.path().join(name);
+        std::os::unix::fs::symlink(crate::PROGRAM, &link).unwrap();
+        let mut command = std::process::Command::new(link);
+        command.arg("chaos").args(arguments).current_dir(&directory).env("XDG_CACHE_HOME", directory.path());
+        command.env("PATH", directory.path()).env_remove("FAIRLEAD_BIN").env_remove("FAIRLEAD_ETCD_BIN");
+        String::from_utf8(command.output().unwrap().stdout).unwrap()
+    };
+    let doctor = run("etcd", &["doctor"]);
+    assert!(doctor.contains(&format!(" at {}\n", fs::canonicalize(crate::PROGRAM).unwrap().display())), "{doctor}");
+    assert!(doctor.contains("no   target etcd "), "{doctor}");
+    fs::copy(kept("mixed.jsonl"), directory.path().join("mixed.jsonl")).unwrap();
+    run("etcd-new", &["report", "mixed.jsonl"]);
+    assert!(fs::read_to_string(directory.path().join("mixed.html")).unwrap().contains("etcd-new chaos check"));
+}
+
+#[test]
+fn a_history_of_the_control_plane_is_rejected_or_in_a_directory_skipped() {
+    let directory = tempfile::tempdir().unwrap();
+    let plane = directory.path().join("a.plane.jsonl");
+    fs::write(&plane, r#"{"format":"fairlead-plane-history/1"}"#).unwrap();
+    for command in ["check", "report", "replay", "minimize"] {
+        assert_status(&[command, plane.to_str().unwrap()], 2, "needs `fairlead`");
+    }
+    fs::copy(kept("mixed.jsonl"), directory.path().join("b.jsonl")).unwrap();
+    assert_status(&["report", directory.path().to_str().unwrap()], 3, "skipped");
+    assert!(fs::read_to_string(directory.path().join("index.html")).unwrap().contains("b.html"));
+}
+
+#[test]
 fn members_run_under_the_library_that_moves_their_clocks() {
     assert_clocks_pass();
 }
