@@ -20,7 +20,9 @@ fn test_features(packages: &str, edges: &str) -> Vec<&'static str> {
 
 #[test]
 fn no_release_has_a_feature_for_tests() {
-    for packages in ["--package=fairlead-cli", "--package=fairlead-store-cli", "--workspace"] {
+    // The harness is a library for tests, which no program links.
+    let workspace = "--workspace --exclude=fairlead-harness";
+    for packages in ["--package=fairlead-cli", "--package=fairlead-store-cli", workspace] {
         assert_eq!(test_features(packages, "normal,build"), [""; 0], "a release build of {packages}");
         assert_eq!(test_features(packages, "normal,build,dev"), TEST_FEATURES, "the tests of {packages}");
     }

@@ -339,10 +339,7 @@ const ROOMS: &[(&str, &[&str])] = &[
             "apiserver/",
         ],
     ),
-    (
-        "anyhow::",
-        &["cli/", "chaos-tests/", "client/tests/", "client/examples/", "controllers/examples/"],
-    ),
+    ("anyhow::", &["cli/", "chaos-tests/", "client/tests/", "client/examples/", "controllers/examples/"]),
 ];
 
 /// Calls that compile another copy of hyper's connections into the calling crate.
@@ -397,7 +394,7 @@ fn top() -> PathBuf {
 
 /// Every text file of the tree, as (path from the top, content), but what is built, ignored or not text.
 fn texts() -> Vec<(String, String)> {
-    const SKIPPED: [&str; 6] = [".git", "target", "bin", "corpus", "artifacts", "__pycache__"];
+    const SKIPPED: [&str; 7] = [".git", "target", "bin", "corpus", "artifacts", "__pycache__", "local.toml"];
     let (top, mut folders, mut texts) = (top(), vec![top()], Vec::new());
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(&folder).expect("a folder of the tree") {
@@ -477,7 +474,8 @@ fn arrows_between_crates_go_one_way() {
         // Tests also name the crate itself and those that it links anyway, to give them their features.
         let is_implied = |used: &String| {
             let others = uses.iter().filter(|other| *other != used && *other != package);
-            used == package || !linked[package].contains(used) && reached(&linked, others.flat_map(|it| &linked[it])).contains(used)
+            used == package
+                || !linked[package].contains(used) && reached(&linked, others.flat_map(|it| &linked[it])).contains(used)
         };
         let uses: Vec<_> = uses.iter().filter(|used| !is_implied(used)).collect();
         match ARROWS.iter().find(|(name, _)| name == package) {
