@@ -57,7 +57,7 @@ test: ## the tests of CI; TEST=words runs those whose names hold them, ARGS="--o
 	exec scripts/test.py --cargo=--locked $(ARGS) -- $(TEST)
 
 store-demo: ## three members of the store and a prompt to break them with; builds no Kubernetes
-	@$(call prepare,store-demo,debug,22)
+	@$(call prepare,store-demo,debug,28)
 	$(call dev_build,etcd)
 	exec "$(CARGO_TARGET_DIR)/debug/etcd" demo $(ARGS)
 

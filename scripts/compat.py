@@ -46,7 +46,9 @@ def install_tool():
     """Returns the tool's path. Only its query engine is optimized, which shortens the build."""
     tool = TOOLS / "bin/cargo-semver-checks"
     if not tool.exists() or output(tool, "--version").split()[-1] != TOOL_VERSION:
-        profile = ["debug=false", "debug-assertions=false", "incremental=false", "package.trustfall_core.opt-level=1"]
+        profile = ["debug=false", "debug-assertions=false", "incremental=false"]
+        # Its manifest optimizes all dependencies.
+        profile += ['package."*".opt-level=0', "package.trustfall_core.opt-level=1"]
         command = ["cargo", "install", "--locked", "--debug", f"--root={TOOLS}", f"--target-dir={TOOLS}-target"]
         command += [f"--config=profile.dev.{setting}" for setting in profile]
         subprocess.check_call([*command, f"cargo-semver-checks@{TOOL_VERSION}"])
@@ -57,6 +59,7 @@ def document(tree, target):
     """Documents the libraries of a tree, and returns the directory with CRATE.json for each and features.json."""
     packages = metadata(tree)["packages"]
     environment = dict(os.environ, CARGO_TARGET_DIR=str(target), RUSTC_BOOTSTRAP="1", RUSTDOCFLAGS=RUSTDOC_FLAGS)
+    environment["CARGO_INCREMENTAL"] = "0"
     # Cargo compares relative paths and modification times, so it would take one tree's crates for another's.
     last_tree = target.with_name("last-tree")
     if not last_tree.exists() or last_tree.read_text() != str(tree):
