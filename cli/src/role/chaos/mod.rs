@@ -31,6 +31,7 @@ enum Command {
     /// Check a recorded history.
     Check(store::check::Args),
     /// Write HTML, JUnit and JSON reports for a history, a directory of histories, or the output of `run controller`.
+    #[command(mut_arg("path", |arg| arg.help("A history file, a directory of histories, or the output of `run controller`")))]
     Report(store::report::Args),
     /// Repeat a run from its history, with the same faults at the same times.
     Replay(store::run::ReplayArgs),

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use fairlead_chaos_tests::check::Judged;
-use fairlead_chaos_tests::history::{History, is_plane_history};
+use fairlead_chaos_tests::history::History;
 use fairlead_chaos_tests::report::{self, Files};
 use fairlead_chaos_tests::run::minimize::{Bounds, Minimized, minimize};
 use fairlead_chaos_tests::run::{self, Options, Plan};
@@ -15,7 +15,7 @@ use fairlead_chaos_tests::shrink::shrink;
 
 use super::play::{Places, until_interrupted};
 use super::report::histories;
-use super::{INCONCLUSIVE, INTERRUPTED, Usage, reject_plane_history, time};
+use super::{INCONCLUSIVE, INTERRUPTED, Usage, reject_plane_history, skip_plane_history, time};
 
 /// What a smaller history is called: the ending of what it was made of gives way to it.
 const SMALLER: &str = "min.jsonl";
@@ -55,7 +55,7 @@ pub struct Args {
 
 pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
     reject_plane_history(&args.path)?;
-    let (path, violation) = find(args, |path| if is_plane_history(path) { Ok(None) } else { violation(args, path) })?;
+    let (path, violation) = find(args, |path| if skip_plane_history(path) { Ok(None) } else { violation(args, path) })?;
     reduce(args, &path, &violation)
 }
 

@@ -117,6 +117,11 @@ fn reject_plane_history(path: &Path) -> Result<(), Usage> {
     }
 }
 
+/// Whether a history in a directory is the control plane's; if so, says that it is skipped. Both programs write to one by default.
+fn skip_plane_history(path: &Path) -> bool {
+    reject_plane_history(path).inspect_err(|reason| println!("{:8} {reason}", "skipped")).is_err()
+}
+
 pub fn status(verdict: Verdict) -> u8 {
     match verdict {
         Verdict::Pass => 0,

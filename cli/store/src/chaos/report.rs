@@ -8,7 +8,7 @@ use anyhow::Context;
 use fairlead_chaos_tests::report::{self, Files, Summary};
 use fairlead_chaos_tests::run::{self, Verdict};
 
-use super::{Usage, reject_plane_history, say, status};
+use super::{Usage, reject_plane_history, say, skip_plane_history, status};
 
 /// The page that leads to those of several runs.
 const INDEX: &str = "index.html";
@@ -63,18 +63,14 @@ impl Args {
 }
 
 pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
-    let (mut runs, mut worst) = (Vec::new(), None);
-    for path in &args.histories()? {
-        match reject_plane_history(path) {
-            // Both programs write to the same directory by default.
-            Err(reason) if args.path.is_dir() => {
-                println!("{:8} {reason}", "skipped");
-                worst = Some(Verdict::Inconclusive);
-            }
-            _ => runs.push(args.write(path)?),
-        }
+    let histories = args.histories()?;
+    let own: Vec<_> = histories.iter().filter(|path| !(args.path.is_dir() && skip_plane_history(path))).collect();
+    let runs = own.iter().map(|path| args.write(path)).collect::<anyhow::Result<Vec<_>>>()?;
+    let worst = runs.iter().map(|(_, summary)| summary.verdict).max();
+    if own.len() < histories.len() {
+        println!("{:8} no index is written, as it would lack the skipped runs", say::word(Verdict::Inconclusive));
+        return Ok(status(worst.unwrap_or(Verdict::Pass).max(Verdict::Inconclusive)));
     }
-    let worst = worst.max(runs.iter().map(|(_, summary)| summary.verdict).max());
     args.finish(worst, &report::index(&rows(&runs))).map(status)
 }
 

@@ -47,7 +47,7 @@ fn under_any_name_it_tests_itself_suggests_itself_and_is_not_taken_for_etcd() {
     };
     let doctor = run("etcd", &["doctor"]);
     assert!(doctor.contains(&format!(" at {}\n", fs::canonicalize(crate::PROGRAM).unwrap().display())), "{doctor}");
-    assert!(doctor.contains("no   target etcd "), "{doctor}");
+    assert!(doctor.contains("no   target etcd ") && doctor.contains("own etcd does not count"), "{doctor}");
     fs::copy(kept("mixed.jsonl"), directory.path().join("mixed.jsonl")).unwrap();
     run("etcd-new", &["report", "mixed.jsonl"]);
     assert!(fs::read_to_string(directory.path().join("mixed.html")).unwrap().contains("etcd-new chaos check"));
@@ -63,7 +63,8 @@ fn a_history_of_the_control_plane_is_rejected_or_in_a_directory_skipped() {
     }
     fs::copy(kept("mixed.jsonl"), directory.path().join("b.jsonl")).unwrap();
     assert_status(&["report", directory.path().to_str().unwrap()], 3, "skipped");
-    assert!(fs::read_to_string(directory.path().join("index.html")).unwrap().contains("b.html"));
+    assert!(directory.path().join("b.html").exists() && !directory.path().join("index.html").exists());
+    assert_status(&["minimize", "--history", directory.path().to_str().unwrap()], 2, "skipped");
 }
 
 #[test]
