@@ -82,6 +82,8 @@ class Runner(unittest.TestCase):
         (self.outside / "gamma").unlink()
         self.check(["--resume"], 0, ["gamma"], "tests: 3 passed, 0 failed, 0 skipped")
         self.check([], 0, ALL, "; 0 left]")
+        self.check(["--units-last"], 0, ALL)
+        self.assertEqual(self.ran()[0], "gamma")
 
     def test_a_pass_counts_only_for_the_same_binaries_files_and_selection(self):
         self.check(["--", "alpha"], 0, ["alpha"])
