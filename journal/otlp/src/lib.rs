@@ -86,6 +86,10 @@ pub struct Exporter {
     timeout: Duration,
 }
 
+// Part of the released API. Only the channel lacks these, and its state lives in a task of its own.
+impl std::panic::UnwindSafe for Exporter {}
+impl std::panic::RefUnwindSafe for Exporter {}
+
 fn variable(name: &str) -> Option<String> {
     ["TRACES_", ""].iter().find_map(|signal| std::env::var(format!("OTEL_EXPORTER_OTLP_{signal}{name}")).ok())
 }
