@@ -2,10 +2,11 @@
 # Cargo's rustc wrapper in this tree (.cargo/config.toml). FAIRLEAD_RUSTC_WRAPPER is the user's own wrapper, if any.
 arguments=()
 
-# Cargo gives a crate's unit tests the profile of its library. For the optimized libraries that costs more time than the tests gain.
-# FAIRLEAD_BUILD_ONCE also drops the harnesses' incremental state, except the store's, whose harness takes minutes without it.
-# CEL's tests bound its use of the stack, which depends on the optimization that every build gives it.
+# FAIRLEAD_BUILD_ONCE drops the test harnesses' incremental state. The store's is kept: without it, a rebuild takes minutes.
 [[ ${CARGO_CRATE_NAME-} != fairlead_store ]] || unset FAIRLEAD_BUILD_ONCE
+
+# Cargo gives a crate's unit tests the profile of its library. For the optimized libraries that costs more time than the tests gain.
+# CEL's tests bound its use of the stack, which depends on the optimization that every build gives it.
 if [[ " $* " == *' --test '* && ${CARGO_CRATE_NAME-} != fairlead_cel ]]; then
     while (($#)); do
         if [[ $1 == -C && ($2 == opt-level=1 || ($2 == incremental=* && -n ${FAIRLEAD_BUILD_ONCE-})) ]]; then
