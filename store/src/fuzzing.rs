@@ -56,9 +56,15 @@ pub fn peer(data: &[u8]) {
     }
     match which {
         0 => stable(frame, wire::decode_append, wire::encode_append),
-        1 => stable(frame, wire::decode_append_response, wire::encode_append_response),
+        1 => {
+            let prev = wire::get_log_id(&mut frame.clone()).ok().flatten();
+            stable(frame, |bytes| wire::decode_append_response(bytes, prev, prev), wire::encode_append_response);
+        }
         2 => stable(frame, wire::decode_stream_result, wire::encode_stream_result),
-        3 => stable(frame, wire::decode_vote_request, wire::encode_vote_request),
+        3 => {
+            let followed = wire::decode_vote(frame.slice(frame.len() / 2..)).ok();
+            stable(frame, |bytes| wire::decode_vote_request(bytes, followed), wire::encode_vote_request);
+        }
         4 => stable(frame, wire::decode_vote_response, wire::encode_vote_response),
         5 => stable(frame, wire::decode_transfer, wire::encode_transfer),
         6 => stable(frame, wire::decode_transfer_response, wire::encode_transfer_response),

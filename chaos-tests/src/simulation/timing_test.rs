@@ -34,8 +34,6 @@ const ELECTION_TIMEOUT: u64 = 1_000;
 const LEADER_LEASE: u64 = ELECTION_TIMEOUT * 85 / 100;
 /// If no candidate is agreed on, openraft campaigns within this time after the lease.
 const CAMPAIGN_DELAY_MAX: u64 = LEADER_LEASE;
-/// How often openraft checks its timers.
-const TICK: u64 = HEARTBEAT * 13 / 64;
 
 /// The longest latency and the step that handles the message, both ways.
 const ROUND_TRIP: u64 = 2 * (LATENCY_US.1.div_ceil(1_000) + 1);
@@ -205,7 +203,7 @@ fn puts_resume_one_election_timeout_after_the_leader_falls_silent() {
             let (pause, elections) = (cluster.longest_pause(follower, FAULT), cluster.elections(follower));
             assert_eq!(elections, 1, "{blow:?}");
             // A leader that cannot receive goes on sending until its own lease ends.
-            let sending = if blow == Blow::Deaf { LEADER_LEASE + TICK } else { 0 };
+            let sending = if blow == Blow::Deaf { LEADER_LEASE } else { 0 };
             let min = ELECTION_TIMEOUT - STEADY_PAUSE_MAX;
             let max = sending + ELECTION_TIMEOUT + ROUND_TRIP + ELECTION + STEADY_PAUSE_MAX;
             assert!((min..=max).contains(&pause), "{blow:?}: puts paused for {pause} ms, not {min} to {max}");

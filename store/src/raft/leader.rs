@@ -16,7 +16,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::consensus::MemberId;
 use super::node::Node;
-use super::silence::silence;
 use super::types::Vote;
 
 /// A term and its leader.
@@ -206,31 +205,14 @@ pub(crate) struct Followed {
     pub(crate) leader: watch::Sender<Option<MemberId>>,
     /// The term that this member leads, by its own account.
     pub(crate) leading: watch::Sender<Option<u64>>,
-    /// Whether appends wait: no quorum answers.
-    pub(crate) silent: watch::Sender<bool>,
-}
-
-/// Whether this member is a silent leader since it leads, and until when without further news.
-fn silent(node: &Node, led_since: Option<Instant>) -> (bool, Option<Instant>) {
-    let (Some(led_since), metrics) = (led_since, node.raft().metrics()) else { return (false, None) };
-    let metrics = metrics.borrow_watched();
-    if metrics.membership_config.voter_ids().all(|voter| voter == node.identity().member) {
-        return (false, None);
-    }
-    let answered_ago =
-        metrics.last_quorum_acked.map_or(Duration::MAX, |acked| acked.elapsed()).min(led_since.elapsed());
-    let timing = node.timing();
-    let (silent, rest) = silence(answered_ago, timing.lease(), timing.silence());
-    (silent, Some(Instant::now() + rest))
 }
 
 /// Keeps both up to date until shutdown.
 pub(crate) async fn follow(node: Arc<Node>, followed: Followed, shutdown: CancellationToken) {
-    let Followed { leader, leading, silent: hushed } = followed;
+    let Followed { leader, leading } = followed;
     let mut changes = node.raft().server_metrics();
     let mut metrics = node.raft().metrics();
     let mut seen = None;
-    let mut led_since = None;
     loop {
         let belief = believe(&node);
         node.heard().silent.store(belief.leader.is_none(), Ordering::Release);
@@ -250,13 +232,7 @@ pub(crate) async fn follow(node: Arc<Node>, followed: Followed, shutdown: Cancel
             (metrics.state == ServerState::Leader).then_some(metrics.current_term)
         };
         let leads = leads.filter(|_| node.later_leader().is_none());
-        if leading.send_if_modified(|known| std::mem::replace(known, leads) != leads) {
-            led_since = leads.map(|_| Instant::now());
-        }
-        let (silence, turns) = silent(&node, led_since);
-        if hushed.send_if_modified(|known| std::mem::replace(known, silence) != silence) && silence {
-            tracing::warn!(target: "raft", "the leader cannot reach a quorum; pausing appends so that the other members can elect a leader");
-        }
+        leading.send_if_modified(|known| std::mem::replace(known, leads) != leads);
         tokio::select! {
             biased;
             () = shutdown.cancelled() => return,
@@ -265,7 +241,6 @@ pub(crate) async fn follow(node: Arc<Node>, followed: Followed, shutdown: Cancel
             // A leader without a quorum hears of its return only here.
             changed = metrics.changed(), if leads.is_some() && believed.is_none() => if changed.is_err() { return },
             () = at(belief.until) => {}
-            () = at(turns) => {}
         }
     }
 }

@@ -22,10 +22,9 @@ use tonic::transport::Endpoint;
 use tonic::{Request, Response, Status};
 
 use super::network::{Contacts, Factory, Identity, Incarnations, Peers};
-use super::silence::Gate;
 use super::snapshot::Exporter;
 use super::suite_test::{Builder, Storage};
-use super::types::{AppendRequest, AppendResponse, Entry, Membership, Peer, Vote, log_id};
+use super::types::{AppendRequest, Entry, Membership, Peer, Vote, log_id};
 use crate::Store;
 use crate::config::{self, InitialCluster, Url};
 use crate::data_dir::initial_ids;
@@ -126,16 +125,8 @@ async fn a_batch_whose_entry_came_in_a_snapshot_does_not_hold_up_those_behind_it
     });
     let identity = Identity { cluster, member: me, incarnation: 1 };
     let peers = Peers::new(identity, Incarnations::default(), dial, contacts, 1 << 20);
-    let (_open, gate) = Gate::new();
-    let mut factory = Factory {
-        peers,
-        exporter,
-        timing,
-        gate,
-        observed: Arc::default(),
-        voting: log.voting,
-        catch_up: Arc::default(),
-    };
+    let mut factory =
+        Factory { peers, exporter, timing, observed: Arc::default(), voting: log.voting, catch_up: Arc::default() };
     let mut network = factory.new_client(target, &Peer { urls: vec![peer.to_string()] }).await;
     let vote = Vote::new_committed(5, me);
     // Entry 0 is the same for every member that founds this cluster.
@@ -143,10 +134,7 @@ async fn a_batch_whose_entry_came_in_a_snapshot_does_not_hold_up_those_behind_it
     let lead = AppendRequest { vote, prev_log_id: None, entries, leader_commit: None };
     let led = async {
         // Until it listens.
-        while !matches!(
-            network.append_entries(lead.clone(), RPCOption::new(ELECTION)).await,
-            Ok(AppendResponse::Success)
-        ) {
+        while !matches!(network.append_entries(lead.clone(), RPCOption::new(ELECTION)).await, Ok(Ok(_))) {
             tokio::time::sleep(ELECTION / 10).await;
         }
     };

@@ -89,16 +89,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        match self.read(start, end).await {
-            // openraft purges nothing that a live stream still sends: this one has been given up, as by a leader that slept
-            // while another was elected, and an error of it would end the member. Nothing to send is a heartbeat of that
-            // term, on whose answer the stream ends.
-            Err(error) if self.log.state().purged.is_some_and(|purged| purged.index >= start) => {
-                tracing::warn!(target: "raft", start, %error, "an abandoned replication stream requested purged entries");
-                Ok(Vec::new())
-            }
-            read => read,
-        }
+        self.read(start, end).await
     }
 
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = Result<Entry, io::Error>> + OptionalSend

@@ -36,7 +36,6 @@ mod retention;
 mod runtime;
 pub(crate) mod seed;
 mod sequence;
-mod silence;
 mod snapshot;
 mod start;
 mod state_dir;

@@ -454,7 +454,7 @@ impl Node {
             committed_index: next(metrics.cluster_committed.as_ref().map(|id| id.index())).max(applied_index),
             applied_index,
             // Not `ServerState::Learner`: openraft also calls so whoever has no membership yet.
-            learner: metrics.membership_config.membership().learner_ids().any(|id| id == me),
+            learner: metrics.membership_config.membership().non_write_voter_ids().any(|id| id == me),
         }
     }
 }

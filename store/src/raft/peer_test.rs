@@ -17,7 +17,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::Endpoint;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::types::{AppendResponse, LogId, StreamAppendError, StreamAppendResult, Vote, VoteResponse};
+use super::types::{AppendError, AppendResult, LogId, Vote, VoteResponse};
 use super::wire;
 use crate::config::{self, InitialCluster, Url};
 use crate::{Error, Store};
@@ -97,10 +97,10 @@ impl Drop for Held {
 type Answers = Pin<Box<dyn Stream<Item = Result<Frame, Status>> + Send>>;
 
 /// What a follower that has `last` says to an append.
-fn take(last: &mut Option<LogId>, frame: Frame) -> StreamAppendResult {
+fn take(last: &mut Option<LogId>, frame: Frame) -> AppendResult {
     let append = wire::decode_append(frame.body).unwrap();
     if append.prev_log_id > *last {
-        return Err(StreamAppendError::Conflict(append.prev_log_id.unwrap()));
+        return Err(AppendError::Conflict { log_id: append.prev_log_id.unwrap(), hint: None });
     }
     let newest = append.entries.last().map(|entry| entry.log_id);
     *last = newest.or(*last);
@@ -132,15 +132,12 @@ impl Raft for Peer {
 
     async fn append(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
         self.peers.change(|stage| stage.heartbeats += 1);
-        let response = match take(&mut self.last.lock().unwrap(), request.into_inner()) {
-            Ok(_) => AppendResponse::Success,
-            Err(_) => AppendResponse::Conflict,
-        };
+        let response = take(&mut self.last.lock().unwrap(), request.into_inner());
         Ok(Response::new(Frame { body: wire::encode_append_response(&response) }))
     }
 
     async fn vote(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
-        let asked = wire::decode_vote_request(request.into_inner().body).unwrap();
+        let asked = wire::decode_vote_request(request.into_inner().body, None).unwrap();
         let granting = self.peers.change(|stage| {
             stage.vote_terms.push(asked.vote.leader_id.term);
             stage.pre_votes == PreVotes::Grant
@@ -155,7 +152,7 @@ impl Raft for Peer {
     }
 
     async fn pre_vote(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
-        let asked = wire::decode_vote_request(request.into_inner().body).unwrap();
+        let asked = wire::decode_vote_request(request.into_inner().body, None).unwrap();
         let pre_votes = self.peers.change(|stage| {
             stage.pre_vote_terms.push(asked.vote.leader_id.term);
             stage.pre_votes

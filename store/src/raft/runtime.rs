@@ -1,20 +1,17 @@
-//! openraft's runtime: tokio, but for chance and the deadline of vote requests.
+//! openraft's runtime: tokio, but for chance.
 //!
-//! openraft draws election timeouts and the phase of its ticks, and nothing else. It takes a generator from its runtime and not
+//! openraft draws election timeouts, and nothing else. It takes a generator from its runtime and not
 //! from a handle, so a simulation seeds its thread ([`crate::simulated`]).
 
-use std::any::type_name;
 use std::future::Future;
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use openraft::OptionalSend;
-use openraft::errors::RPCError;
 use openraft::rt::AsyncRuntime;
 use openraft::rt::deterministic_rng::DeterministicRng;
 use openraft_rt_tokio::TokioRuntime;
 
-use super::types::{TypeConfig, VoteResponse};
 use crate::simulated;
 
 /// openraft's own generator with a seed, which it makes for futures that have one.
@@ -58,10 +55,7 @@ impl AsyncRuntime for Runtime {
 
     #[track_caller]
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
-        // openraft has no setting for the deadline of a vote request, and its own leaves no time for a slow sync. The
-        // network sets one instead. `R` is not `'static`, so it has no `TypeId`.
-        let is_vote = type_name::<R>() == type_name::<Result<VoteResponse, RPCError<TypeConfig>>>();
-        TokioRuntime::timeout(if is_vote { Duration::MAX } else { duration }, future)
+        TokioRuntime::timeout(duration, future)
     }
 
     #[track_caller]

@@ -17,7 +17,6 @@ use super::network::{self, Dial, Factory, Identity, Incarnations, Peers};
 use super::node::{Handle, Node, Parts};
 use super::reads::{self, Observed};
 use super::retention::Retention;
-use super::silence::Gate;
 use super::snapshot::Exporter;
 use super::state_dir::StateDir;
 use super::state_machine::StateMachine;
@@ -230,7 +229,6 @@ pub(crate) async fn start_with(
     let contacts = network::Contacts::new(member, metrics.network.clone());
     let peers =
         Peers::new(identity, incarnations.clone(), dial, contacts, MESSAGE_BYTES_MAX).with_snapshot_dial(snapshot_dial);
-    let (silent, gate) = Gate::new();
 
     let published = {
         let incarnations = incarnations.clone();
@@ -255,7 +253,6 @@ pub(crate) async fn start_with(
         timing,
         voting: Arc::clone(&voting),
         catch_up: Arc::clone(&catch_up),
-        gate,
         observed: Arc::clone(&observed),
     };
     let log_store = LogStore { log: opened.log.clone(), observed: Arc::clone(&observed), voting: Arc::clone(&voting) };
@@ -290,7 +287,7 @@ pub(crate) async fn start_with(
     let node = Node::new(parts);
     node.voting().attach(&node);
     let mut tasks = JoinSet::new();
-    let followed = leader::Followed { leader, leading, silent };
+    let followed = leader::Followed { leader, leading };
     tasks.spawn_boxed(leader::follow(Arc::clone(&node), followed, shutdown.clone()));
     let members = node.tables().members.clone();
     members.set_initial_names(names);

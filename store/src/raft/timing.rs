@@ -44,11 +44,6 @@ impl Timing {
     pub(crate) fn sync_deadline(&self) -> Duration {
         3 * self.election
     }
-
-    /// How long a leader without a quorum is silent, and then speaks: a lease and the longest election.
-    pub(crate) fn silence(&self) -> Duration {
-        2 * self.lease()
-    }
 }
 
 fn millis(duration: Duration) -> u64 {
@@ -62,8 +57,7 @@ pub(crate) fn openraft_config(config: &config::Config, timing: Timing) -> Result
     let max = election * 85 / 100;
     let min = (election * 4 / 10).max(heartbeat + heartbeat / 4 + 1).min(max.saturating_sub(1));
     // A heartbeat that was suppressed after an append must still come before a follower campaigns.
-    let tick = heartbeat * 13 / 64 + 1;
-    let suppress = heartbeat.min(min.saturating_sub(heartbeat + tick + 1));
+    let suppress = heartbeat.min(min.saturating_sub(heartbeat + 1));
     let openraft = Config {
         cluster_name: config.initial_cluster_token.clone(),
         heartbeat_interval: heartbeat,
@@ -77,7 +71,7 @@ pub(crate) fn openraft_config(config: &config::Config, timing: Timing) -> Result
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: config.snapshot_count + config.snapshot_catchup_entries,
         enable_pre_vote: Some(config.pre_vote && !planted::is(Bug::PreVoteOff)),
-        // A restarted leader would serve reads below what it once acknowledged.
+        // A restarted leader would campaign without a pre-vote, and before it could learn that its disk was rolled back.
         enable_leader_restore: Some(false),
         // A follower that was rolled back gets its entries again; `voting` guards the elections until then.
         allow_log_reversion: Some(true),

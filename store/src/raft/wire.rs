@@ -15,9 +15,9 @@ use openraft::entry::RaftEntry;
 use openraft::vote::RaftLeaderId;
 
 use super::types::{
-    AppendRequest, AppendResponse, Entry, EntryPayload, LeaderId, LogId, Membership, Payload, Peer, StoredMembership,
-    StreamAppendError, StreamAppendResult, TransferError, TransferRequest, TransferResponse, Vote, VoteRequest,
-    VoteResponse, log_id, term_of,
+    AppendError, AppendRequest, AppendResult, Entry, EntryPayload, LeaderId, LogId, Membership, Payload, Peer,
+    StoredMembership, TransferError, TransferRequest, TransferResponse, Vote, VoteRequest, VoteResponse, log_id,
+    term_of,
 };
 use crate::member::{Seat, Seats};
 
@@ -225,16 +225,13 @@ pub(crate) fn decode_append(mut buf: Bytes) -> Result<AppendRequest> {
     Ok(AppendRequest { vote, prev_log_id, entries, leader_commit })
 }
 
-pub(crate) fn encode_append_response(response: &AppendResponse) -> Bytes {
+/// The response to a unary append. Its log id is that of the request.
+pub(crate) fn encode_append_response(result: &AppendResult) -> Bytes {
     let mut out = BytesMut::new();
-    match response {
-        AppendResponse::Success => out.put_u8(0),
-        AppendResponse::PartialSuccess(id) => {
-            out.put_u8(1);
-            put_log_id(id.as_ref(), &mut out);
-        }
-        AppendResponse::Conflict => out.put_u8(2),
-        AppendResponse::HigherVote(vote) => {
+    match result {
+        Ok(_) => out.put_u8(0),
+        Err(AppendError::Conflict { .. }) => out.put_u8(2),
+        Err(AppendError::HigherVote(vote)) => {
             out.put_u8(3);
             put_vote(vote, &mut out);
         }
@@ -242,28 +239,28 @@ pub(crate) fn encode_append_response(response: &AppendResponse) -> Bytes {
     out.freeze()
 }
 
-pub(crate) fn decode_append_response(mut buf: Bytes) -> Result<AppendResponse> {
-    Ok(match get_u8(&mut buf)? {
-        0 => AppendResponse::Success,
-        1 => AppendResponse::PartialSuccess(get_log_id(&mut buf)?),
-        2 => AppendResponse::Conflict,
-        3 => AppendResponse::HigherVote(get_vote(&mut buf)?),
-        tag => return Err(Error::Tag(tag)),
+/// The request had the entries after `prev`, up to `last`.
+pub(crate) fn decode_append_response(mut buf: Bytes, prev: Option<LogId>, last: Option<LogId>) -> Result<AppendResult> {
+    Ok(match (get_u8(&mut buf)?, prev) {
+        (0, _) => Ok(last),
+        (2, Some(log_id)) => Err(AppendError::Conflict { log_id, hint: None }),
+        (3, _) => Err(AppendError::HigherVote(get_vote(&mut buf)?)),
+        (tag, _) => return Err(Error::Tag(tag)),
     })
 }
 
-pub(crate) fn encode_stream_result(result: &StreamAppendResult) -> Bytes {
+pub(crate) fn encode_stream_result(result: &AppendResult) -> Bytes {
     let mut out = BytesMut::new();
     match result {
         Ok(id) => {
             out.put_u8(0);
             put_log_id(id.as_ref(), &mut out);
         }
-        Err(StreamAppendError::Conflict(id)) => {
+        Err(AppendError::Conflict { log_id, hint: _ }) => {
             out.put_u8(1);
-            put_log_id(Some(id), &mut out);
+            put_log_id(Some(log_id), &mut out);
         }
-        Err(StreamAppendError::HigherVote(vote)) => {
+        Err(AppendError::HigherVote(vote)) => {
             out.put_u8(2);
             put_vote(vote, &mut out);
         }
@@ -271,11 +268,11 @@ pub(crate) fn encode_stream_result(result: &StreamAppendResult) -> Bytes {
     out.freeze()
 }
 
-pub(crate) fn decode_stream_result(mut buf: Bytes) -> Result<StreamAppendResult> {
+pub(crate) fn decode_stream_result(mut buf: Bytes) -> Result<AppendResult> {
     Ok(match get_u8(&mut buf)? {
         0 => Ok(get_log_id(&mut buf)?),
-        1 => Err(StreamAppendError::Conflict(get_log_id(&mut buf)?.ok_or(Error::Truncated)?)),
-        2 => Err(StreamAppendError::HigherVote(get_vote(&mut buf)?)),
+        1 => Err(AppendError::Conflict { log_id: get_log_id(&mut buf)?.ok_or(Error::Truncated)?, hint: None }),
+        2 => Err(AppendError::HigherVote(get_vote(&mut buf)?)),
         tag => return Err(Error::Tag(tag)),
     })
 }
@@ -284,13 +281,17 @@ pub(crate) fn encode_vote_request(request: &VoteRequest) -> Bytes {
     let mut out = BytesMut::new();
     put_vote(&request.vote, &mut out);
     put_log_id(request.last_log_id.as_ref(), &mut out);
-    out.put_u8(u8::from(request.leadership_transfer));
+    out.put_u8(u8::from(request.leadership_transfer_from.is_some()));
     out.freeze()
 }
 
-pub(crate) fn decode_vote_request(mut buf: Bytes) -> Result<VoteRequest> {
+/// A transfer does not name the leader that authorized it: that is the leader of the term before. `followed` is the vote of the
+/// receiver's leader.
+pub(crate) fn decode_vote_request(mut buf: Bytes, followed: Option<Vote>) -> Result<VoteRequest> {
     let mut request = VoteRequest::new(get_vote(&mut buf)?, get_log_id(&mut buf)?);
-    request.leadership_transfer = get_u8(&mut buf)? != 0;
+    let transferred_term = request.vote.leader_id.term.checked_sub(1).filter(|_| buf.first() != Some(&0));
+    need(&buf, 1)?;
+    request.leadership_transfer_from = followed.filter(|vote| Some(vote.leader_id.term) == transferred_term);
     Ok(request)
 }
 
@@ -397,25 +398,24 @@ mod tests {
 
     #[test]
     fn small_records_come_back() {
+        let prev_log_id = Some(log_id(3, 4));
         for result in [
-            Ok(None),
-            Ok(Some(log_id(3, 4))),
-            Err(StreamAppendError::Conflict(log_id(3, 4))),
-            Err(StreamAppendError::HigherVote(Vote::new(5, 6))),
+            Ok(prev_log_id),
+            Err(AppendError::Conflict { log_id: log_id(3, 4), hint: None }),
+            Err(AppendError::HigherVote(Vote::new(5, 6))),
         ] {
-            assert_eq!(decode_stream_result(encode_stream_result(&result)), Ok(result));
+            assert_eq!(decode_stream_result(encode_stream_result(&result)), Ok(result.clone()));
+            assert_eq!(decode_append_response(encode_append_response(&result), prev_log_id, prev_log_id), Ok(result));
         }
-        for response in [
-            AppendResponse::Success,
-            AppendResponse::PartialSuccess(Some(log_id(1, 2))),
-            AppendResponse::Conflict,
-            AppendResponse::HigherVote(Vote::new_committed(1, 2)),
+        let (ordinary, leader) = (VoteRequest::new(Vote::new(2, 2), Some(log_id(1, 9))), Vote::new_committed(1, 7));
+        let transfer = VoteRequest { leadership_transfer_from: Some(leader), ..ordinary.clone() };
+        for (sent, followed, received) in [
+            (&ordinary, leader, &ordinary),
+            (&transfer, leader, &transfer),
+            (&transfer, Vote::new_committed(2, 8), &ordinary),
         ] {
-            assert_eq!(decode_append_response(encode_append_response(&response)), Ok(response));
+            assert_eq!(decode_vote_request(encode_vote_request(sent), Some(followed)).as_ref(), Ok(received));
         }
-        let mut request = VoteRequest::new(Vote::new(1, 2), Some(log_id(1, 9)));
-        request.leadership_transfer = true;
-        assert_eq!(decode_vote_request(encode_vote_request(&request)), Ok(request));
         let response = VoteResponse::new(Vote::new(1, 2), None, true);
         assert_eq!(decode_vote_response(encode_vote_response(&response)), Ok(response));
         let transfer = TransferRequest::new(Vote::new_committed(1, 2), 7, Some(log_id(1, 9)));

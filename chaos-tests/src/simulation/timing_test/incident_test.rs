@@ -81,7 +81,7 @@ fn members_with_slow_syncs_elect_a_leader_after_a_restart_and_keep_it() {
             (0..MEMBERS).for_each(|host| cluster.stage.bring_up(host).unwrap());
             cluster.stage.steps(ROUND_TRIP).unwrap();
             // Two syncs for each of: two rounds of votes, the leader's vote, its first entry, the member's join, and the put.
-            let max = 2 * (LEADER_LEASE + CAMPAIGN_DELAY_MAX + TICK + ELECTION) + 12 * delay;
+            let max = 2 * (LEADER_LEASE + CAMPAIGN_DELAY_MAX + ELECTION) + 12 * delay;
             let took = cluster.put_and_get(0, "first".to_owned());
             assert!((delay..=max).contains(&took), "syncs of {delay} ms: the first put took {took} ms, not {max}");
             let elections = cluster.elections(0);

@@ -142,7 +142,7 @@ fn member_without_a_quorum_stops_promptly() {
             cluster.inject(Blow::Partition, host);
             load.run(cluster, REQUEST);
             let took = load.stop(cluster, host);
-            assert!(took <= LEADER_LEASE + TICK + LEADER_WAIT + TASKS_WAIT, "the stop took {took} ms");
+            assert!(took <= LEADER_LEASE + LEADER_WAIT + TASKS_WAIT, "the stop took {took} ms");
         });
     }
 }

@@ -122,7 +122,7 @@ impl Survey {
             && !self.is_connected(self.leader, &|_| true)
     }
 
-    /// The member to hand over to, and why. A leader without a quorum cannot hand over: it falls silent (`silence`).
+    /// The member to hand over to, and why. A leader without a quorum cannot hand over: it falls silent.
     pub(super) fn successor(&self) -> Option<(u64, Problem)> {
         let own = &self.voters.get(&self.leader)?.as_ref().filter(|_| self.hears_quorum)?.vitals;
         let unreachable = self.is_unreachable().then_some(Problem::Unreachable);

@@ -2,10 +2,6 @@
 //!
 //! openraft waits for ever on a stream that hangs while heartbeats pass, so each outstanding reply has a deadline here, and
 //! a late one ends the stream: openraft then probes afresh. An idle stream has none.
-//!
-//! The requests end with the replies. The transport keeps a request stream for as long as its connection lives, and each of
-//! openraft's streams reads from the state that all of them share: one that was polled after openraft had given it up would
-//! steal its successor's entries, or ask the log for entries that were purged meanwhile, which ends the leader.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -17,13 +13,11 @@ use openraft::base::BoxStream;
 use openraft::errors::RPCError;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 
 use super::super::catch_up::CatchUp;
-use super::super::silence::Gate;
 use super::super::timing::Timing;
-use super::super::types::{AppendRequest, LogId, StreamAppendError, StreamAppendResult, TypeConfig, term_of};
+use super::super::types::{AppendError, AppendRequest, AppendResult, LogId, TypeConfig, term_of};
 use super::super::wire;
 use super::client::{Greeted, unreachable};
 use super::contact::Contact;
@@ -69,14 +63,14 @@ impl Outstanding {
     }
 
     /// The end of a stream that has failed.
-    fn failed(&self, error: RPCError<TypeConfig>) -> RpcResult<StreamAppendResult> {
+    fn failed(&self, error: RPCError<TypeConfig>) -> RpcResult<AppendResult> {
         match *self.assumed.lock().expect("no holder panics") {
             None => Err(error),
             assumed => Ok(Ok(assumed)),
         }
     }
 
-    fn unopened<'s>(&self, error: RPCError<TypeConfig>) -> RpcResult<BoxStream<'s, RpcResult<StreamAppendResult>>> {
+    fn unopened<'s>(&self, error: RPCError<TypeConfig>) -> RpcResult<BoxStream<'s, RpcResult<AppendResult>>> {
         let last = self.failed(error)?;
         Ok(Box::pin(stream::iter([Ok(last)])))
     }
@@ -95,14 +89,14 @@ pub(super) struct Follower {
 
 impl Follower {
     /// Records a response to the leader of `term`.
-    fn responded(&self, term: u64, result: StreamAppendResult) -> RpcResult<StreamAppendResult> {
+    fn responded(&self, term: u64, result: AppendResult) -> RpcResult<AppendResult> {
         match &result {
             Ok(Some(id)) if self.catch_up.is_abandoned(id.index()) => {
                 return Err(unreachable("the peer is too far behind for the log to be kept"));
             }
             // Only an entry of the leader's own term counts towards a commit.
             Ok(Some(id)) if term_of(id) == term => self.contact.acknowledge(*id),
-            Err(StreamAppendError::Conflict(id)) => self.contact.report_if_forgotten(self.id, term, *id),
+            Err(AppendError::Conflict { log_id, .. }) => self.contact.report_if_forgotten(self.id, term, *log_id),
             _ => {}
         }
         Ok(result)
@@ -113,15 +107,12 @@ impl Follower {
 pub(super) async fn pipelined<'s>(
     client: &'s mut RaftClient<Greeted>,
     input: impl Stream<Item = AppendRequest> + Send + Unpin + 'static,
-    gate: Gate,
     timing: Timing,
     follower: Follower,
-) -> RpcResult<BoxStream<'s, RpcResult<StreamAppendResult>>> {
+) -> RpcResult<BoxStream<'s, RpcResult<AppendResult>>> {
     let outstanding = Arc::new(Outstanding::default());
     let sent = Arc::clone(&outstanding);
-    let over = CancellationToken::new();
-    let mut requests = Box::pin(gated(input, gate).take_until(over.clone().cancelled_owned()).peekable());
-    // openraft backs off in the request stream: a call that failed before it asked for one would be tried again at once.
+    let mut requests = Box::pin(input.peekable());
     let Some(term) = requests.as_mut().peek().await.map(|first| first.vote.leader_id.term) else {
         return Ok(Box::pin(stream::empty()));
     };
@@ -132,36 +123,22 @@ pub(super) async fn pipelined<'s>(
         sent.assume(&request);
         Frame { body }
     });
-    let over = over.drop_guard();
     let opened = tokio::time::timeout(timing.election, client.stream_append(frames)).await;
     let replies = match opened {
         Ok(Ok(response)) => response.into_inner(),
         Ok(Err(status)) => return outstanding.unopened(unreachable(status.message())),
         Err(_) => return outstanding.unopened(unreachable("timed out opening the append stream")),
     };
-    let state = Some((replies, outstanding, over, follower));
+    let state = Some((replies, outstanding, follower));
     Ok(Box::pin(stream::unfold(state, move |state| async move {
-        let (mut replies, outstanding, over, follower) = state?;
+        let (mut replies, outstanding, follower) = state?;
         let reply = next_reply(&mut replies, &outstanding, timing.sync_deadline()).await?;
         let reply = reply.and_then(|result| follower.responded(term, result));
         let go_on = matches!(reply, Ok(Ok(_)));
         let reply = reply.or_else(|error| outstanding.failed(error));
-        // Otherwise the guard goes before openraft sees the error and may purge.
-        let rest = go_on.then_some((replies, outstanding, over, follower));
+        let rest = go_on.then_some((replies, outstanding, follower));
         Some((reply, rest))
     })))
-}
-
-/// Asks openraft for the next request only while the gate is open.
-fn gated(
-    input: impl Stream<Item = AppendRequest> + Send + Unpin + 'static,
-    gate: Gate,
-) -> impl Stream<Item = AppendRequest> + Send + 'static {
-    stream::unfold((input, gate), |(mut input, mut gate)| async move {
-        gate.pass().await;
-        let request = input.next().await?;
-        Some((request, (input, gate)))
-    })
 }
 
 /// The next reply; `None` where the peer ended the stream with nothing outstanding.
@@ -169,7 +146,7 @@ async fn next_reply(
     replies: &mut Streaming<Frame>,
     outstanding: &Outstanding,
     deadline: Duration,
-) -> Option<RpcResult<StreamAppendResult>> {
+) -> Option<RpcResult<AppendResult>> {
     loop {
         let oldest = outstanding.oldest();
         let due = oldest.map(|sent| sent + deadline);
@@ -230,10 +207,8 @@ mod tests {
         let peer = Peer { urls: vec![format!("http://{}", closed.expect("a free port"))] };
         let mut client = peers.client(2, &peer, false);
         let nothing = stream::pending::<AppendRequest>();
-        let (_open, gate) = Gate::new();
         let follower = Follower { id: 2, contact: peers.contacts().to(2), catch_up: Arc::default() };
-        let called =
-            pipelined(&mut client.raft, nothing, gate, Timing::new(&crate::config::Config::default()), follower);
+        let called = pipelined(&mut client.raft, nothing, Timing::new(&crate::config::Config::default()), follower);
         assert!(tokio::time::timeout(Duration::from_millis(300), called).await.is_err(), "it was called");
     }
 }

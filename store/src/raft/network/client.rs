@@ -15,6 +15,7 @@ use openraft::network::{Backoff, RPCOption, stream_append_sequential};
 use openraft::raft::{SnapshotResponse, TransferLeaderResponse};
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Status};
@@ -22,17 +23,14 @@ use tonic::{Request, Status};
 use super::super::catch_up::CatchUp;
 use super::super::lineage;
 use super::super::reads::Observed;
-use super::super::silence::Gate;
 use super::super::snapshot::{Exporter, SnapshotData};
 use super::super::timing::Timing;
 use super::super::types::{
-    AppendRequest, AppendResponse, Peer, StreamAppendResult, TransferRequest, TypeConfig, Vote, VoteRequest,
-    VoteResponse,
+    AppendError, AppendRequest, AppendResult, Peer, TransferRequest, TypeConfig, Vote, VoteRequest, VoteResponse,
 };
 use super::super::voting::Voting;
 use super::super::wire;
 use super::contact::{Contact, Contacts};
-use super::heartbeat::Heartbeats;
 use super::hello::{self, Identity, Incarnations};
 use super::metered::Called;
 use super::way::Way;
@@ -278,7 +276,6 @@ pub(crate) struct Factory {
     pub(crate) timing: Timing,
     pub(crate) voting: Arc<Voting>,
     pub(crate) catch_up: Arc<CatchUp>,
-    pub(crate) gate: Gate,
     pub(crate) observed: Arc<Observed>,
 }
 
@@ -303,10 +300,9 @@ impl Factory {
             timing: self.timing,
             voting: Arc::clone(&self.voting),
             catch_up: Arc::clone(&self.catch_up),
-            gate: self.gate.clone(),
             observed: Arc::clone(&self.observed),
-            heartbeats: Heartbeats::default(),
             regular: false,
+            timed_out: false,
         }
     }
 }
@@ -328,11 +324,11 @@ pub(crate) struct Network {
     timing: Timing,
     voting: Arc<Voting>,
     catch_up: Arc<CatchUp>,
-    gate: Gate,
     observed: Arc<Observed>,
-    heartbeats: Heartbeats,
-    /// The last heartbeat was answered, so that the next one is due after the interval.
+    /// The last heartbeat was answered in time, so that the next one is due after the interval.
     regular: bool,
+    /// The last heartbeat failed after more than an interval, so the next one may have been due long ago.
+    timed_out: bool,
 }
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
@@ -367,20 +363,25 @@ impl Network {
 impl RaftNetworkV2<TypeConfig> for Network {
     type SnapshotData = SnapshotData;
 
-    async fn append_entries(&mut self, rpc: AppendRequest, option: RPCOption) -> RpcResult<AppendResponse> {
+    async fn append_entries(&mut self, rpc: AppendRequest, option: RPCOption) -> RpcResult<AppendResult> {
+        // openraft sends it even if the leader has lost its quorum meanwhile. That would delay the election.
+        if std::mem::take(&mut self.timed_out) {
+            return Err(unreachable("the heartbeat is out of date"));
+        }
         self.observed.committing(rpc.leader_commit);
         let frame = Frame { body: wire::encode_append(&rpc) };
         let since = self.client.contact.appends();
         if self.regular && since.is_some_and(|since| since > LATE_INTERVALS * self.timing.heartbeat) {
             self.exporter.metrics().server.heartbeat_send_failures_total.inc();
         }
-        let (mut raft, deadline) = (self.client.raft.clone(), self.timing.election);
-        let beat = async move { call(deadline, raft.append(frame), wire::decode_append_response).await };
-        let answer = self.heartbeats.send(option.hard_ttl(), beat).await;
-        if let (Ok(AppendResponse::Conflict), Some(id)) = (&answer, rpc.prev_log_id) {
-            self.client.contact.report_if_forgotten(self.client.target, rpc.vote.leader_id.term, id);
+        let (sent, decode) =
+            (Instant::now(), |body| wire::decode_append_response(body, rpc.prev_log_id, rpc.last_log_id()));
+        let answer = call(self.timing.election, self.client.raft.append(frame), decode).await;
+        if let Ok(Err(AppendError::Conflict { log_id, .. })) = &answer {
+            self.client.contact.report_if_forgotten(self.client.target, rpc.vote.leader_id.term, *log_id);
         }
-        self.regular = answer.is_ok();
+        let is_late = sent.elapsed() > option.hard_ttl();
+        (self.regular, self.timed_out) = (answer.is_ok() && !is_late, answer.is_err() && is_late);
         answer
     }
 
@@ -388,7 +389,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> openraft::base::BoxFuture<'s, RpcResult<openraft::base::BoxStream<'s, RpcResult<StreamAppendResult>>>>
+    ) -> openraft::base::BoxFuture<'s, RpcResult<openraft::base::BoxStream<'s, RpcResult<AppendResult>>>>
     where
         S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
     {
@@ -402,7 +403,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         });
         let contact = Arc::clone(&self.client.contact);
         let follower = append::Follower { id: self.client.target, contact, catch_up: Arc::clone(&self.catch_up) };
-        Box::pin(append::pipelined(&mut self.client.raft, input, self.gate.clone(), self.timing, follower))
+        Box::pin(append::pipelined(&mut self.client.raft, input, self.timing, follower))
     }
 
     async fn vote(&mut self, rpc: VoteRequest, _: RPCOption) -> RpcResult<VoteResponse> {

@@ -11,7 +11,6 @@ mod callback;
 mod client;
 mod contact;
 mod forward;
-mod heartbeat;
 mod hello;
 mod http_calls;
 pub(crate) mod members;

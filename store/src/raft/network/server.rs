@@ -123,7 +123,8 @@ impl raft_server::Raft for PeerService {
     }
 
     async fn vote(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
-        let vote = wire::decode_vote_request(request.into_inner().body).map_err(bad)?;
+        let vote = wire::decode_vote_request(request.into_inner().body, self.node.observed().position().leader_vote());
+        let vote = vote.map_err(bad)?;
         let response = match self.node.voting().reject_if_behind(&vote) {
             Some(rejection) => rejection,
             None => self.node.raft().vote(vote).await.map_err(dead)?,
@@ -132,7 +133,8 @@ impl raft_server::Raft for PeerService {
     }
 
     async fn pre_vote(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
-        let vote = wire::decode_vote_request(request.into_inner().body).map_err(bad)?;
+        let vote = wire::decode_vote_request(request.into_inner().body, self.node.observed().position().leader_vote());
+        let vote = vote.map_err(bad)?;
         let mut response = match self.node.voting().reject_if_behind(&vote) {
             Some(rejection) => rejection,
             None => self.node.raft().pre_vote(vote).await.map_err(dead)?,

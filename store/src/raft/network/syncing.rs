@@ -9,11 +9,11 @@ use openraft::errors::RaftError;
 use tokio::time::timeout;
 
 use super::super::node::Node;
-use super::super::types::{AppendRequest, AppendResponse, TypeConfig};
+use super::super::types::{AppendRequest, AppendResult, TypeConfig};
 
 /// Passes a heartbeat to openraft, which reports a conflict or a higher vote without waiting for the disk.
-pub(super) async fn respond(node: &Node, heartbeat: AppendRequest) -> Result<AppendResponse, RaftError<TypeConfig>> {
-    let leader = heartbeat.vote.leader_id;
+pub(super) async fn respond(node: &Node, heartbeat: AppendRequest) -> Result<AppendResult, RaftError<TypeConfig>> {
+    let (leader, matched) = (heartbeat.vote.leader_id, heartbeat.prev_log_id);
     let mut response = pin!(node.raft().append_entries(heartbeat));
     if let Ok(response) = timeout(node.timing().heartbeat / 2, &mut response).await {
         return response;
@@ -22,7 +22,7 @@ pub(super) async fn respond(node: &Node, heartbeat: AppendRequest) -> Result<App
     // A member whose disk hangs is of no use to a quorum.
     let hangs = node.fitness().vitals().stalled() > node.timing().sync_deadline();
     if (position.term, position.leader) == (leader.term, Some(leader.voted_for)) && !hangs {
-        return Ok(AppendResponse::Success);
+        return Ok(Ok(matched));
     }
     response.await
 }

@@ -7,10 +7,8 @@
 //! with that number and its term, so no response that was sent before a read began can confirm it. No clock takes part in
 //! the proof. Neither side goes through openraft's queue or waits for a disk.
 //!
-//! openraft's own ReadIndex is not used. Its replication stream attributes a response to the last request that ends at the
-//! same log id (`replication/inflight_append_queue.rs`), so a delayed response counts as one to a later request; 0.10.2
-//! corrects that. In both versions the response to a heartbeat waits for the follower's fsync. openraft's leader lease
-//! therefore decides only liveness here: when a leader stops accepting writes, and when a vote is granted.
+//! openraft's own ReadIndex is not used, because the response to its heartbeat waits for the follower's fsync. openraft's leader
+//! lease therefore decides only liveness here: when a leader stops accepting writes, and when a vote is granted.
 
 mod observed;
 mod rounds;

@@ -24,6 +24,13 @@ pub(crate) struct Position {
     pub(super) membership_index: Option<u64>,
 }
 
+impl Position {
+    /// The vote of the term's leader, if that is known.
+    pub(crate) fn leader_vote(&self) -> Option<Vote> {
+        self.leader.map(|leader| Vote::new_committed(self.term, leader))
+    }
+}
+
 /// Shared by the log store, the network and the read rounds.
 #[derive(Debug, Default)]
 pub(crate) struct Observed {

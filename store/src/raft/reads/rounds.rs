@@ -82,7 +82,7 @@ impl View {
     /// None, unless the bug is planted.
     fn miscounted_learners(&self) -> impl Iterator<Item = u64> {
         let learners =
-            planted::is(planted::NamedBug::LearnerCounted).then(|| self.membership.membership().learner_ids());
+            planted::is(planted::NamedBug::LearnerCounted).then(|| self.membership.membership().non_write_voter_ids());
         learners.into_iter().flatten()
     }
 
