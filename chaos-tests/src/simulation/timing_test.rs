@@ -1,6 +1,6 @@
 //! Time bounds of failover, lease expiry and shutdown, in simulated time, where the machine's load cannot affect them.
 //!
-//! The bounds follow from the timeouts (`store/src/raft/timing.rs`) and the number of messages. All times are in milliseconds,
+//! The bounds follow from the timeouts (`store/src/raft/base/timing.rs`) and the number of messages. All times are in milliseconds,
 //! which are also the simulation's steps. `make proof` asserts the real-time figures.
 
 mod failover_test;

@@ -6,7 +6,7 @@
 //! request ─▶ rules ─▶ entry with a Step ─▶ Roster::pending ─▶ the leader appends the membership ─▶ Roster::seats
 //! ```
 //! A change is decided by an ordinary entry, which the old quorum commits. Whichever member leads then appends the raft
-//! membership that follows from it (`raft::reconfigure`). Only one step is pending at a time.
+//! membership that follows from it (`raft::membership`). Only one step is pending at a time.
 
 pub(crate) mod announce;
 mod change;

@@ -5,63 +5,18 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 
-use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver as _;
 
-use super::state_dir::StateDir;
-use super::types::{log_id, term_of};
-use super::{Lineage, Node, wire};
+use super::base::types::{log_id, term_of};
+use super::base::wire;
+use super::leadership::Leadership;
+use super::storage::lineage::Lineage;
+use super::storage::state_dir::StateDir;
+use super::storage::{Replica, lineage};
 use crate::apply::stamp::Stamp;
 use crate::apply::{decode_header, meta};
-use crate::archive::Time;
 use crate::log::{self, Entry, Log, LogId};
-use crate::member::version;
-
-/// Shared by the archive, the appender and the log's retention.
-#[derive(Default)]
-pub(super) struct Archiving {
-    is_configured: AtomicBool,
-    /// Whether changes are archived, and not only backups.
-    is_enabled: AtomicBool,
-    lacks_room: AtomicBool,
-    /// The first entry that the archive may still need.
-    next: AtomicU64,
-    /// The end of the newest segment that is known to have been uploaded, or 0.
-    archived: AtomicU64,
-    revision: AtomicI64,
-}
-
-impl Archiving {
-    pub(super) fn is_configured(&self) -> bool {
-        self.is_configured.load(Relaxed)
-    }
-
-    /// The first entry that the log should keep.
-    pub(super) fn needed_from(&self) -> Option<u64> {
-        (self.is_enabled.load(Relaxed) && !self.lacks_room.load(Relaxed)).then(|| self.next.load(Relaxed))
-    }
-}
-
-impl Node {
-    fn stamps(&self) -> bool {
-        self.archiving.is_enabled.load(Relaxed) && self.cluster_version() >= version::STAMPS
-    }
-
-    /// The entry as the leader appends it.
-    pub(super) fn stamped(&self, entry: &Bytes) -> Bytes {
-        if !self.stamps() {
-            return entry.clone();
-        }
-        Stamp {
-            time: Time::now(),
-            archived: self.archiving.archived.load(Relaxed),
-            revision: self.archiving.revision.load(Relaxed),
-        }
-        .add_to(entry)
-    }
-}
 
 /// A lineage, and the entry that it reaches.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,7 +36,9 @@ impl History {
 
 #[derive(Clone)]
 pub(crate) struct Feed {
-    pub(super) node: Arc<Node>,
+    pub(super) replica: Arc<Replica>,
+    pub(super) leadership: Arc<Leadership>,
+    pub(super) lineage: Arc<lineage::Shared>,
     pub(super) log: Log,
     pub(super) state: Arc<StateDir>,
 }
@@ -93,43 +50,43 @@ impl Feed {
         self.keep_from(state.purged.map_or(0, |id| id.index + 1));
         let last = state.last.and_then(|id| self.read(id.index, id.index + 1, 0).ok()?.pop());
         self.set_archived(last.and_then(|entry| Stamp::of(&entry.payload)).map_or(0, |stamp| stamp.archived));
-        self.node.archiving.is_configured.store(true, Relaxed);
-        self.node.archiving.is_enabled.store(has_changes, Relaxed);
+        self.replica.archiving.is_configured.store(true, Relaxed);
+        self.replica.archiving.is_enabled.store(has_changes, Relaxed);
     }
 
     /// Lets the entries before `next` go.
     pub(crate) fn keep_from(&self, next: u64) {
-        self.node.archiving.next.fetch_max(next, Relaxed);
+        self.replica.archiving.next.fetch_max(next, Relaxed);
     }
 
     pub(crate) fn set_archived(&self, end: u64) {
-        self.node.archiving.archived.fetch_max(end, Relaxed);
+        self.replica.archiving.archived.fetch_max(end, Relaxed);
         self.keep_from(end);
     }
 
     /// The end of the newest segment that any leader is known to have uploaded, or 0.
     pub(crate) fn archived(&self) -> u64 {
-        self.node.archiving.archived.load(Relaxed)
+        self.replica.archiving.archived.load(Relaxed)
     }
 
     /// Reads the newest entry's stamp, and returns the entry if it should have had one. Unless the disk `has_room`, no entry
     /// is kept for the archive. `revision` goes into later stamps.
     pub(crate) fn follow(&self, revision: i64, has_room: bool) -> Option<LogId> {
-        self.node.archiving.revision.store(revision, Relaxed);
-        self.node.archiving.lacks_room.store(!has_room, Relaxed);
-        let applied = self.node.applied();
+        self.replica.archiving.revision.store(revision, Relaxed);
+        self.replica.archiving.lacks_room.store(!has_room, Relaxed);
+        let applied = self.replica.applied();
         let mut newest = self.log.read_cached(applied.saturating_sub(1), applied, usize::MAX)?.pop()?;
         if let Some(stamp) = Stamp::of(&newest.payload) {
             self.set_archived(stamp.archived);
             return None;
         }
         let (_, count) = decode_header(&mut newest.payload).ok()?;
-        (count > 0 && self.node.stamps() && self.leading().is_none()).then_some(newest.id)
+        (count > 0 && self.replica.stamps() && self.leading().is_none()).then_some(newest.id)
     }
 
     /// The term that this member leads.
     pub(crate) fn leading(&self) -> Option<u64> {
-        *self.node.leading().borrow()
+        *self.leadership.leading().borrow()
     }
 
     /// The index after the last applied entry, and the revision there. Blocks.
@@ -146,7 +103,7 @@ impl Feed {
     }
 
     pub(crate) fn history(&self) -> History {
-        let known = self.node.peers().lineage().lock();
+        let known = self.lineage.lock();
         let (term, index) = known.applied.map_or((0, 0), |id| (term_of(&id), id.index()));
         History { lineage: known.own.clone(), applied: LogId { term, index } }
     }
@@ -154,7 +111,7 @@ impl Feed {
     /// The index of the membership, if `--force-new-cluster` has set it.
     pub(crate) fn forced_at(&self) -> Option<u64> {
         let (term, index) =
-            wire::membership_log_id(&self.node.raft().server_metrics().borrow_watched().membership_config)?;
+            wire::membership_log_id(&self.replica.raft.server_metrics().borrow_watched().membership_config)?;
         self.history().lineage.begins_term(term, index).then_some(index)
     }
 }

@@ -21,10 +21,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Endpoint;
 use tonic::{Request, Response, Status};
 
-use super::network::{Contacts, Factory, Identity, Incarnations, Peers};
-use super::snapshot::Exporter;
-use super::suite_test::{Builder, Storage};
-use super::types::{AppendRequest, Entry, Membership, Peer, Vote, log_id};
+use super::base::types::{AppendRequest, Entry, Membership, Peer, Vote, log_id};
+use super::peers::{Contacts, Factory, Identity, Incarnations, Peers};
+use super::storage::snapshot::Exporter;
+use super::storage::suite_test::{Builder, Storage};
 use crate::Store;
 use crate::config::{self, InitialCluster, Url};
 use crate::data_dir::initial_ids;
@@ -107,7 +107,7 @@ async fn a_batch_whose_entry_came_in_a_snapshot_does_not_hold_up_those_behind_it
         election_timeout: ELECTION,
         ..config::Config::default()
     };
-    let (ids, timing) = (initial_ids(&config), super::timing::Timing::new(&config));
+    let (ids, timing) = (initial_ids(&config), super::base::timing::Timing::new(&config));
     let (target, me) = (ids[0].1, ids[1].1);
     let proposals = Proposals(watch::Sender::new(Vec::new()));
     let over = CancellationToken::new();

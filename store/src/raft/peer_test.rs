@@ -17,8 +17,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::Endpoint;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::types::{AppendError, AppendResult, LogId, Vote, VoteResponse};
-use super::wire;
+use super::base::types::{AppendError, AppendResult, LogId, Vote, VoteResponse};
+use super::base::wire;
 use crate::config::{self, InitialCluster, Url};
 use crate::{Error, Store};
 

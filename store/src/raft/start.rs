@@ -7,30 +7,39 @@ use std::time::Duration;
 
 use fairlead_task::SpawnBoxed as _;
 use openraft::Raft;
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::answers::Answers;
-use super::log_store::LogStore;
-use super::network::{self, Dial, Factory, Identity, Incarnations, Peers};
-use super::node::{Handle, Node, Parts};
-use super::reads::{self, Observed};
-use super::retention::Retention;
-use super::snapshot::Exporter;
-use super::state_dir::StateDir;
-use super::state_machine::StateMachine;
-use super::timing::{Timing, openraft_config};
-use super::types::{Peer, StoredMembership, log_id};
-use super::voting::Voting;
-use super::{
-    failover, first_election, fitness, force, leader, proposer, reconfigure, transfer, upgrade, watchdog, wire,
-};
+use super::base::error::Error;
+use super::base::timing::{Timing, openraft_config};
+use super::base::types::{Peer, StoredMembership, log_id};
+use super::base::wire;
+use super::leadership::{Leadership, failover, first_election, fitness, leader, transfer};
+use super::leases::Leases;
+use super::leases::ageing::Periods;
+use super::membership::admission::Admission;
+use super::membership::reconfigure::{self, Reconfiguration};
+use super::node::{Handle, Node};
+use super::peers::{self, Dial, Factory, Identity, Incarnations, Peers};
+use super::reads::{self, Reads};
+use super::service::server;
+use super::storage::answers::Answers;
+use super::storage::log_store::LogStore;
+use super::storage::observed::Observed;
+use super::storage::receiving::Inbox;
+use super::storage::retention::Retention;
+use super::storage::snapshot::Exporter;
+use super::storage::state_dir::StateDir;
+use super::storage::state_machine::StateMachine;
+use super::storage::voting::Voting;
+use super::storage::watchdog::{self, End};
+use super::storage::{Replica, force};
+use super::writes::{Writes, proposer, upgrade};
 use crate::apply::{Applier, Tables, meta};
 use crate::auth::Auth;
 use crate::config::Config;
 use crate::disk::Reserve;
-use crate::engine::{self, Family};
+use crate::engine::Family;
 use crate::log::{self, Log};
 use crate::member::Members;
 use crate::metrics::Metrics;
@@ -44,32 +53,6 @@ const MESSAGE_BYTES_MAX: usize = proposer::LARGEST_ENTRY_BYTES + (2 << 20);
 
 /// How long a stopping leader waits for its successor.
 const STEP_DOWN_MAX: Duration = Duration::from_millis(800);
-
-/// Why a member could not start, or had to end.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    /// The settings cannot be used.
-    #[error("invalid heartbeat interval or election timeout: {0}")]
-    Timing(String),
-    /// The state's folder could not be opened.
-    #[error("failed to open the database: {0}")]
-    State(String),
-    /// The log could not be used.
-    #[error("the raft log failed")]
-    Log(#[from] log::Error),
-    /// The engine failed.
-    #[error(transparent)]
-    Engine(#[from] engine::Error),
-    /// Apply's tables could not be loaded.
-    #[error(transparent)]
-    Apply(#[from] crate::apply::Error),
-    /// openraft refused to start.
-    #[error("failed to start raft: {0}")]
-    Raft(String),
-    /// The member must end, and says why.
-    #[error("{0}")]
-    Ended(String),
-}
 
 /// The applied state, opened before openraft starts.
 pub struct Opened {
@@ -85,13 +68,13 @@ pub struct Opened {
 /// # Errors
 /// [`Error`].
 #[fairlead_task::compiled_once]
-pub async fn open(log: Log, state: PathBuf, engine: super::OpenEngine) -> Result<Opened, Error> {
+pub async fn open(log: Log, state: PathBuf, engine: super::storage::state_dir::OpenEngine) -> Result<Opened, Error> {
     let opened = simulated::blocking(move || StateDir::open(&state, engine)).await;
     let state = opened.map_err(|error| Error::State(error.to_string()))?;
     let state = state.map_err(|error| Error::State(with_cause(&error)))?;
     let applied = state.engine().get_durable(Family::Meta, meta::APPLIED)?.map(meta::decode_applied).transpose()?;
     if let Some((term, index)) = applied {
-        super::align::align(&log, log::LogId { term, index }).await?;
+        super::storage::align::align(&log, log::LogId { term, index }).await?;
     }
     Ok(Opened { state: Arc::new(state), log })
 }
@@ -102,7 +85,7 @@ pub async fn open(log: Log, state: PathBuf, engine: super::OpenEngine) -> Result
 /// [`Error::State`].
 pub fn open_state(
     folder: &std::path::Path,
-    engine: super::OpenEngine,
+    engine: super::storage::state_dir::OpenEngine,
 ) -> Result<Arc<dyn crate::engine::Engine>, Error> {
     let state = StateDir::open(folder, engine).map_err(|error| Error::State(with_cause(&error)))?;
     Ok(state.engine())
@@ -113,7 +96,7 @@ pub fn open_state(
 pub fn restored_membership(index: u64, members: Vec<(u64, Vec<String>)>) -> bytes::Bytes {
     let nodes: BTreeMap<u64, Peer> = members.into_iter().map(|(id, urls)| (id, Peer { urls })).collect();
     let voters = nodes.keys().copied().collect();
-    let membership = super::types::Membership::new(vec![voters], nodes).expect("every voter has a node");
+    let membership = super::base::types::Membership::new(vec![voters], nodes).expect("every voter has a node");
     wire::encode_stored_membership(&StoredMembership::new(Some(log_id(0, index)), membership))
 }
 
@@ -163,9 +146,6 @@ pub struct Rooms {
     /// All families.
     pub metrics: Metrics,
 }
-
-/// Ends the process: what is said about it has been logged. Seam: a simulated member has none of its own.
-pub type End = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// What a member is given of the world.
 pub struct Outside {
@@ -219,14 +199,13 @@ pub(crate) async fn start_with(
     let identity = Identity { cluster, member, incarnation };
     let incarnations = Incarnations::default();
     incarnations.replace(meta::incarnations(&*opened.state.engine().snapshot())?);
-    let request_bytes_max = (config.limits.request_bytes_max as usize).min(proposer::COMMAND_BYTES_MAX);
     let vote = opened.log.state().vote.map(wire::decode_vote).transpose();
     let observed = Arc::new(Observed::new(member, vote.map_err(|error| Error::Raft(error.to_string()))?));
-    observed.committing(opened.log.state().committed.map(super::log_store::from_log));
+    observed.committing(opened.log.state().committed.map(super::storage::log_store::from_log));
     let names: BTreeMap<u64, String> =
         crate::data_dir::initial_ids(config).into_iter().map(|(name, id, _)| (id, name)).collect();
     let Rooms { mvcc, writer, tables, hub, metrics } = rooms;
-    let contacts = network::Contacts::new(member, metrics.network.clone());
+    let contacts = peers::Contacts::new(member, metrics.network.clone());
     let peers =
         Peers::new(identity, incarnations.clone(), dial, contacts, MESSAGE_BYTES_MAX).with_snapshot_dial(snapshot_dial);
 
@@ -259,54 +238,82 @@ pub(crate) async fn start_with(
     let raft = Raft::build(member, raft_config, factory, log_store, machine).await;
     let raft = raft.map_err(|error| Error::Raft(error.to_string()))?;
 
-    let engine = Arc::clone(&opened.state);
-    let (leader, follow_leader) = watch::channel(None);
-    let (leading, follow_leading) = watch::channel(None);
-    let parts = Parts {
+    let (archiving, fatal) = Default::default();
+    let replica = Replica {
+        me: member,
         raft,
-        identity,
-        incarnations,
-        peers,
         observed,
         voting,
-        initial_members: names.keys().copied().collect(),
         answers,
+        archiving,
         tables,
-        state: opened.state,
-        incoming,
         applied,
-        leader: follow_leader,
-        leading: follow_leading,
         timing,
-        request_bytes_max,
-        inflight_bytes_max: proposer::INFLIGHT_BYTES_MAX,
-        strict_reconfig_check: config.strict_reconfig_check,
         metrics,
         shutdown: shutdown.clone(),
+        fatal,
     };
-    let node = Node::new(parts);
-    node.voting().attach(&node);
+    let replica = Arc::new(replica);
+    replica.voting.attach(&replica);
+    let inbox = Inbox::new(Arc::clone(&replica), Arc::clone(&opened.state), incoming);
+    let (node, followed) = assemble(config, &replica, inbox, &peers, names.keys().copied().collect());
     let mut tasks = JoinSet::new();
-    let followed = leader::Followed { leader, leading };
-    tasks.spawn_boxed(leader::follow(Arc::clone(&node), followed, shutdown.clone()));
-    let members = node.tables().members.clone();
+    tasks.spawn_boxed(leader::follow(Arc::clone(&node.leadership), followed, shutdown.clone()));
+    let members = replica.tables.members.clone();
     members.set_initial_names(names);
     // For the calls that are made before raft runs.
-    node.peers().learn(&members.roster().seats);
-    tasks.spawn_boxed(reconfigure::run(Arc::clone(&node), shutdown.clone()));
-    tasks.spawn_boxed(network::members::follow(node.peers().clone(), members, node.raft().clone(), shutdown.clone()));
-    tasks.spawn_boxed(network::probe::run(node.peers().clone(), shutdown.clone()));
-    tasks.spawn_boxed(proposer::run(Arc::clone(&node), shutdown.clone()));
-    let sources = fitness::monitor::Sources { log: opened.log.clone(), state: Arc::clone(&engine), reserve };
-    tasks.spawn_boxed(fitness::monitor::run(Arc::clone(&node), sources));
-    tasks.spawn_boxed(fitness::survey::run(Arc::clone(&node)));
-    tasks.spawn_boxed(failover::run(Arc::clone(&node)));
-    tasks.spawn_boxed(reads::run(Arc::clone(&node), shutdown.clone()));
-    tasks.spawn_boxed(upgrade::run(Arc::clone(&node), shutdown.clone()));
-    tasks.spawn_boxed(Retention::new(config, opened.log.clone(), catch_up).run(Arc::clone(&node), shutdown.clone()));
-    tasks.spawn_boxed(watchdog::watch_engine(engine, Arc::clone(&end), shutdown.clone()));
-    tasks.spawn_boxed(watchdog::watch(Arc::clone(&node), end, shutdown));
-    Ok(Running { handle: Handle(node), exporter, tasks, log: opened.log })
+    peers.learn(&members.roster().seats);
+    tasks.spawn_boxed(reconfigure::run(Arc::clone(&node.reconfiguration), shutdown.clone()));
+    tasks.spawn_boxed(peers::members::follow(peers.clone(), members, replica.raft.clone(), shutdown.clone()));
+    tasks.spawn_boxed(peers::probe::run(peers, shutdown.clone()));
+    tasks.spawn_boxed(proposer::run(Arc::clone(&node.writes), shutdown.clone()));
+    let sources = fitness::monitor::Sources { log: opened.log.clone(), state: Arc::clone(&opened.state), reserve };
+    let (leases, mut periods) = (Arc::clone(&node.leases), Periods::default());
+    let age_leases = Box::new(move |sample| leases.age(&mut periods, sample));
+    tasks.spawn_boxed(fitness::monitor::run(Arc::clone(&node.leadership), sources, age_leases));
+    tasks.spawn_boxed(fitness::survey::run(Arc::clone(&node.leadership)));
+    tasks.spawn_boxed(failover::run(Arc::clone(&node.leadership)));
+    tasks.spawn_boxed(reads::run(Arc::clone(&node.reads), shutdown.clone()));
+    tasks.spawn_boxed(upgrade::run(Arc::clone(&node.writes), shutdown.clone()));
+    tasks.spawn_boxed(Retention::new(config, opened.log.clone(), catch_up).run(Arc::clone(&replica), shutdown.clone()));
+    tasks.spawn_boxed(watchdog::watch_engine(opened.state, Arc::clone(&end), shutdown.clone()));
+    tasks.spawn_boxed(watchdog::watch(replica, end, shutdown));
+    Ok(Running { handle: Handle(Arc::new(node)), exporter, tasks, log: opened.log })
+}
+
+/// Builds each part from those below it.
+fn assemble(
+    config: &Config,
+    replica: &Arc<Replica>,
+    inbox: Inbox,
+    peers: &Peers,
+    initial_members: Vec<u64>,
+) -> (Node, leader::Followed) {
+    let (replica, peers) = (|| Arc::clone(replica), || peers.clone());
+    let (leadership, followed) = Leadership::new(replica(), peers());
+    let leadership = || Arc::clone(&leadership);
+    let reads = Arc::new(Reads::new(replica(), peers(), leadership()));
+    let request_bytes_max = config.limits.request_bytes_max as usize;
+    let writes = Arc::new(Writes::new(replica(), peers(), leadership(), Arc::clone(&reads), request_bytes_max));
+    let leases = Leases::new(replica(), peers(), leadership(), Arc::clone(&reads), Arc::clone(&writes));
+    let node = Node {
+        replica: replica(),
+        inbox,
+        peers: peers(),
+        leadership: leadership(),
+        reads,
+        writes,
+        leases: Arc::new(leases),
+        admission: Arc::new(Admission {
+            replica: replica(),
+            peers: peers(),
+            leadership: leadership(),
+            initial_members,
+        }),
+        reconfiguration: Arc::new(Reconfiguration { replica: replica(), peers: peers(), leadership: leadership() }),
+        strict_reconfig_check: config.strict_reconfig_check,
+    };
+    (node, followed)
 }
 
 impl Running {
@@ -316,14 +323,20 @@ impl Running {
         self.exporter.clone()
     }
 
-    pub(crate) fn feed(&self) -> super::Feed {
-        super::Feed { node: Arc::clone(&self.handle.0), log: self.log.clone(), state: Arc::clone(&self.exporter.state) }
+    pub(crate) fn feed(&self) -> super::feed::Feed {
+        super::feed::Feed {
+            replica: Arc::clone(&self.handle.replica),
+            leadership: Arc::clone(&self.handle.leadership),
+            lineage: Arc::clone(self.handle.peers.lineage()),
+            log: self.log.clone(),
+            state: Arc::clone(&self.exporter.state),
+        }
     }
 
     /// The peer services, for the peer listener.
     #[must_use]
     pub fn peer_routes(&self, _config: &Config) -> tonic::service::Routes {
-        network::services(Arc::clone(&self.handle.0), MESSAGE_BYTES_MAX)
+        server::services(Arc::clone(&self.handle.0), MESSAGE_BYTES_MAX)
     }
 
     /// Lets openraft run, and founds the cluster where it is new. Call once the peer listener answers.
@@ -331,7 +344,7 @@ impl Running {
     /// # Errors
     /// [`Error::Raft`].
     pub async fn go(&self, membership: &Membership) -> Result<(), Error> {
-        let raft = self.handle.raft();
+        let raft = &self.handle.replica.raft;
         raft.run();
         let failed = |error: &dyn std::fmt::Display| Error::Raft(error.to_string());
         let founded = raft.is_initialized().await.map_err(|error| failed(&error))?;
@@ -354,18 +367,18 @@ impl Running {
     pub(crate) fn advance_first_election(&mut self) {
         let node = self.handle.clone();
         self.tasks.spawn_boxed(async move {
-            node.shutdown().run_until_cancelled(first_election::advance(&node)).await;
+            node.replica.shutdown.run_until_cancelled(first_election::advance(&node.leadership)).await;
         });
     }
 
     /// Hands over leadership, ends openraft and the log. Call before cancelling the token of `start`.
     pub async fn step_down(&self) {
-        transfer::step_down(&self.handle, STEP_DOWN_MAX).await;
+        transfer::step_down(&self.handle.leadership, STEP_DOWN_MAX).await;
     }
 
     /// Ends openraft, the tasks and the log; the token of `start` is cancelled.
     pub async fn stop(mut self) {
-        if let Err(error) = self.handle.raft().shutdown().await {
+        if let Err(error) = self.handle.replica.raft.shutdown().await {
             tracing::warn!(target: "raft", %error, "raft did not shut down cleanly");
         }
         while let Some(ended) = self.tasks.join_next().await {

@@ -1,4 +1,4 @@
-//! The alarm that follows the disk of a cluster's only voter. With several, their leader decides (`raft::fitness`).
+//! The alarm that follows the disk of a cluster's only voter. With several, their leader decides (`raft::leadership`).
 //!
 //! Promises: while that disk is low, the NOSPACE alarm of this member is active. It is taken back when there is room again
 //! or another voter, but only if it was raised here for the disk and the

@@ -10,7 +10,7 @@
 //! openraft's own ReadIndex is not used, because the response to its heartbeat waits for the follower's fsync. openraft's leader
 //! lease therefore decides only liveness here: when a leader stops accepting writes, and when a vote is granted.
 
-mod observed;
+pub(super) mod read_links;
 mod rounds;
 #[cfg(test)]
 mod rounds_test;
@@ -24,10 +24,12 @@ use tokio::sync::{Notify, SetOnce};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::network::ReadLinks;
-use super::node::Node;
 use crate::planted::{self, Bug};
-pub(crate) use observed::Observed;
+use crate::raft::base::consensus::Unserved;
+use crate::raft::leadership::Leadership;
+use crate::raft::peers::Peers;
+use crate::raft::storage::Replica;
+use read_links::ReadLinks;
 pub(crate) use rounds::{Event, Transport};
 use rounds::{OVERDUE, Rounds, View};
 
@@ -87,22 +89,57 @@ impl Queue {
     }
 }
 
-impl Node {
-    /// Waits for the next round. There is none while no leader is known, so the caller sets a deadline.
-    pub(super) async fn read_round(&self) -> Option<Proof> {
-        if planted::is(Bug::ReadUnconfirmed) && self.leads() {
-            return Some(Proof { index: self.applied(), led: Some(self.observed().position().term) });
+/// Linearizable reads, and proofs of leadership. Its one task is [`run`].
+pub(crate) struct Reads {
+    replica: Arc<Replica>,
+    peers: Peers,
+    leadership: Arc<Leadership>,
+    queue: Queue,
+}
+
+impl Reads {
+    pub(super) fn new(replica: Arc<Replica>, peers: Peers, leadership: Arc<Leadership>) -> Self {
+        Self { replica, peers, leadership, queue: Queue::default() }
+    }
+
+    /// Proof that this member leads now and has applied everything acknowledged before.
+    pub(super) async fn lead_barrier(&self) -> bool {
+        if !self.leadership.leads() {
+            return false;
         }
-        let batch = self.reads().join()?;
+        let round = tokio::time::timeout(self.replica.timing.election, self.read_round()).await;
+        let Ok(Some(Proof { index, led: Some(term) })) = round else { return false };
+        let applied = tokio::time::timeout(self.replica.timing.election, self.replica.wait_applied(index)).await;
+        matches!(applied, Ok(Ok(()))) && self.replica.observed.position().term == term && self.leadership.leads()
+    }
+
+    pub(super) async fn barrier(&self) -> Result<(), Unserved> {
+        loop {
+            if let Some(proof) = self.read_round().await {
+                return self.replica.wait_applied(proof.index).await;
+            }
+            if self.replica.shutdown.is_cancelled() {
+                return Err(Unserved::Stopped);
+            }
+            self.replica.metrics.server.slow_read_indexes_total.inc();
+        }
+    }
+
+    /// Waits for the next round. There is none while no leader is known, so the caller sets a deadline.
+    async fn read_round(&self) -> Option<Proof> {
+        if planted::is(Bug::ReadUnconfirmed) && self.leadership.leads() {
+            return Some(Proof { index: self.replica.applied(), led: Some(self.replica.observed.position().term) });
+        }
+        let batch = self.queue.join()?;
         *batch.wait().await
     }
 
     /// The read index for another member, if a round proves that this one leads.
     pub(super) async fn read_index_as_leader(&self) -> Option<u64> {
-        if self.observed().position().leader != Some(self.identity().member) {
+        if self.replica.observed.position().leader != Some(self.replica.me) {
             return None;
         }
-        let proof = timeout(self.timing().election, self.read_round()).await.ok()??;
+        let proof = timeout(self.replica.timing.election, self.read_round()).await.ok()??;
         proof.led.map(|_| proof.index)
     }
 
@@ -114,23 +151,23 @@ impl Node {
                 None => self.read_index_as_leader().await.map(Value::Index),
             }
         } else {
-            Some(Value::Term(self.observed().position().term))
+            Some(Value::Term(self.replica.observed.position().term))
         };
         ReadReply { round: request.round, value }
     }
 
     fn read_view(&self) -> View {
-        let position = self.observed().position();
-        let membership = Arc::clone(&self.raft().server_metrics().borrow_watched().membership_config);
-        View::new(self.identity().member, position, membership)
+        let position = self.replica.observed.position();
+        let membership = Arc::clone(&self.replica.raft.server_metrics().borrow_watched().membership_config);
+        View::new(self.replica.me, position, membership)
     }
 }
 
 /// Runs rounds until shutdown.
-pub(super) async fn run(node: Arc<Node>, shutdown: CancellationToken) {
-    let (mut links, mut events) = ReadLinks::new(node.peers().clone(), node.timing().election);
-    let mut rounds = Rounds::new(node.timing().election);
-    let mut changes = node.raft().server_metrics();
+pub(super) async fn run(reads: Arc<Reads>, shutdown: CancellationToken) {
+    let (mut links, mut events) = ReadLinks::new(reads.peers.clone(), reads.replica.timing.election);
+    let mut rounds = Rounds::new(reads.replica.timing.election);
+    let mut changes = reads.replica.raft.server_metrics();
     // One timer that is never cancelled: setting a timer for each round would cost a system call each.
     let (mut tick, mut ticking) = (pin!(sleep(OVERDUE)), false);
     let mut stopped = pin!(shutdown.cancelled());
@@ -139,8 +176,8 @@ pub(super) async fn run(node: Arc<Node>, shutdown: CancellationToken) {
             biased;
             () = &mut stopped => break,
             event = events.recv() => event,
-            () = node.reads().opened.notified() => None,
-            () = node.observed().changed() => None,
+            () = reads.queue.opened.notified() => None,
+            () = reads.replica.observed.changed() => None,
             changed = changes.changed() => if changed.is_err() { break } else { None },
             () = &mut tick, if ticking => {
                 ticking = false;
@@ -148,7 +185,7 @@ pub(super) async fn run(node: Arc<Node>, shutdown: CancellationToken) {
             }
         };
         let now = Instant::now();
-        rounds.step(now, event, node.reads(), || node.read_view(), &mut links);
+        rounds.step(now, event, &reads.queue, || reads.read_view(), &mut links);
         if !ticking && rounds.is_busy() {
             tick.as_mut().reset(now + OVERDUE);
             ticking = true;
@@ -156,6 +193,6 @@ pub(super) async fn run(node: Arc<Node>, shutdown: CancellationToken) {
     }
     // If openraft has ended, the watchdog ends the member. Reads must not retry in a loop until then.
     shutdown.cancelled().await;
-    node.reads().close();
+    reads.queue.close();
     rounds.fail_through(u64::MAX);
 }

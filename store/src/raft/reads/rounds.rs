@@ -14,10 +14,10 @@ use std::time::Duration;
 use fairlead_proto::peer::ReadRequest;
 use tokio::time::Instant;
 
-use super::super::types::{StoredMembership, term_of};
-use super::observed::Position;
 use super::{Batch, Proof, Queue, complete};
 use crate::planted;
+use crate::raft::base::types::{StoredMembership, term_of};
+use crate::raft::storage::observed::Position;
 
 /// A round that has taken this long goes to all voters, and the next round may overlap it. Until then it goes only to the
 /// fastest quorum, and new reads gather for the next.

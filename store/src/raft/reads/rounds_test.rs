@@ -6,9 +6,10 @@ use std::time::Duration;
 use fairlead_proto::peer::ReadRequest;
 use tokio::time::Instant;
 
-use super::super::types::{Membership, StoredMembership, Vote, log_id};
 use super::rounds::{OVERDUE, RESEND, RETRY, ROUNDS_MAX, Rounds, View};
-use super::{Batch, Event, Observed, Proof, Queue, Transport};
+use super::{Batch, Event, Proof, Queue, Transport};
+use crate::raft::base::types::{Membership, StoredMembership, Vote, log_id};
+use crate::raft::storage::observed::Observed;
 
 const TERM: u64 = 5;
 const TIMEOUT: Duration = Duration::from_secs(1);

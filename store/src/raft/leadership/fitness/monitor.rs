@@ -1,0 +1,136 @@
+//! Samples this member's log, apply, disk and database, and reports each sample.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout};
+
+use crate::disk::Reserve;
+use crate::log::Log;
+use crate::raft::leadership::Leadership;
+use crate::raft::peers::vitals::{Problem, Progress, Vitals};
+use crate::raft::storage::state_dir::StateDir;
+
+const SAMPLES_PER_ELECTION: u32 = 10;
+/// A longer time between two samples, in intervals, is a pause of the process: neither a stall nor service.
+const LATE_INTERVALS: u32 = 3;
+/// For how many election timeouts a stall that has ended counts as recent.
+const RECENT_ELECTIONS: u32 = 5;
+/// After a stall of this many election timeouts, a follower sends its clients away until it has caught up.
+const LEFT_BEHIND_ELECTIONS: u32 = 2;
+
+/// What is sampled.
+pub(crate) struct Sources {
+    pub(crate) log: Log,
+    pub(crate) state: Arc<StateDir>,
+    pub(crate) reserve: Reserve,
+}
+
+/// The result of one sample.
+#[derive(Clone, Copy)]
+pub(crate) struct Sample {
+    pub(crate) problem: Option<Problem>,
+    /// The time of the previous sample, if the process has been paused since.
+    pub(crate) paused_at: Option<Instant>,
+    /// The next sample comes within this time, unless the process is paused.
+    pub(crate) valid_for: Duration,
+}
+
+/// Derives a [`Progress`] from samples.
+#[derive(Default)]
+struct Tracker {
+    progress: Progress,
+    waiting_at: Option<u64>,
+    slowest_age: Duration,
+}
+
+impl Tracker {
+    /// `waiting_at` is the number of finished steps, if work is waiting.
+    fn sample(&mut self, position: u64, waiting_at: Option<u64>, passed: Duration, election: Duration) -> Progress {
+        let is_stuck = std::mem::replace(&mut self.waiting_at, waiting_at) == waiting_at && waiting_at.is_some();
+        let stalled = if is_stuck { self.progress.stalled + passed } else { Duration::ZERO };
+        let mut slowest = self.progress.slowest;
+        self.slowest_age += passed;
+        if self.slowest_age > RECENT_ELECTIONS * election {
+            slowest = stalled;
+        }
+        if 2 * stalled >= slowest {
+            self.slowest_age = Duration::ZERO;
+        }
+        self.progress = Progress { position, stalled, slowest: slowest.max(stalled) };
+        self.progress
+    }
+}
+
+/// Runs until shutdown.
+pub(crate) async fn run(leadership: Arc<Leadership>, sources: Sources, mut report: Box<dyn FnMut(Sample) + Send>) {
+    leadership.replica.shutdown.run_until_cancelled(keep_sampling(&leadership, &sources, &mut *report)).await;
+}
+
+async fn keep_sampling(leadership: &Leadership, sources: &Sources, report: &mut (dyn FnMut(Sample) + Send)) {
+    let election = leadership.replica.timing.election;
+    let interval = election / SAMPLES_PER_ELECTION;
+    let (mut syncs, mut applies) = (Tracker::default(), Tracker::default());
+    let (mut leader, mut sampled) = (leadership.watch_live_leader(), Instant::now());
+    loop {
+        let paused_at = (sampled.elapsed() > election).then_some(sampled);
+        let passed = sampled.elapsed().min(LATE_INTERVALS * interval);
+        let (durable, waiting_at) = sources.log.sync_progress();
+        let (sync, lacks_space) = (syncs.sample(durable, waiting_at, passed, election), sources.reserve.low());
+        let applied = leadership.replica.applied();
+        let trails = leadership.live_leader().is_some() && leadership.fitness.state().leader_applied > applied;
+        // A member whose log takes no more entries does not learn that they are committed.
+        let has_work = leadership.replica.observed.position().committed.is_some_and(|id| id.index() >= applied)
+            || (trails && (leadership.is_left_behind() || lacks_space || sync.stalled > election));
+        let apply = applies.sample(applied, has_work.then_some(applied), passed, election);
+        let vitals = Vitals { sync, apply, lacks_space, is_unreadable: sources.state.engine().is_unreadable() };
+        let is_left_behind = is_left_behind(leadership.is_left_behind(), trails, apply, election);
+        let problem = publish(leadership, vitals, is_left_behind);
+        report(Sample { problem, paused_at, valid_for: LATE_INTERVALS * interval });
+        sampled = Instant::now();
+        if let Ok(Err(_)) = timeout(interval, leader.changed()).await {
+            return;
+        }
+    }
+}
+
+fn is_left_behind(was: bool, trails: bool, apply: Progress, election: Duration) -> bool {
+    trails && (was || apply.stalled > LEFT_BEHIND_ELECTIONS * election)
+}
+
+fn publish(leadership: &Leadership, vitals: Vitals, is_left_behind: bool) -> Option<Problem> {
+    let (fitness, leads) = (&leadership.fitness, leadership.leads());
+    fitness.state().vitals = vitals;
+    let unreachable = (leads && fitness.state().is_unreachable).then_some(Problem::Unreachable);
+    let no_quorum = (leads && !leadership.leads_quorum()).then_some(Problem::NoQuorum);
+    let problem = vitals.problem(leadership.replica.timing.election).max(unreachable).max(no_quorum);
+    let has_changed = fitness.problem.send_if_modified(|known| std::mem::replace(known, problem) != problem);
+    // Every leader begins without a quorum; `leader` logs its loss.
+    if let Some(reason) = problem.filter(|problem| has_changed && *problem != Problem::NoQuorum) {
+        tracing::warn!(target: "raft", %reason, "this member is not fit to lead");
+    }
+    if fitness.is_left_behind.send_if_modified(|known| std::mem::replace(known, is_left_behind) != is_left_behind) {
+        if is_left_behind {
+            tracing::warn!(target: "raft", "this member cannot follow the leader; rejecting writes, linearizable reads and watches");
+        } else {
+            tracing::info!(target: "raft", "this member accepts all requests again");
+        }
+    }
+    problem
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recovering_member_is_left_behind_until_it_has_caught_up() {
+        let (election, mut applies, mut is_behind) = (Duration::from_secs(1), Tracker::default(), false);
+        let seen = [1, 1, 1, 1, 2, 8, 9].map(|applied| {
+            let apply = applies.sample(applied, Some(applied), election, election);
+            is_behind = is_left_behind(is_behind, applied < 9, apply, election);
+            is_behind
+        });
+        assert_eq!(seen, [false, false, false, true, true, true, false]);
+    }
+}

@@ -1,0 +1,115 @@
+//! Leadership handed over: by `MoveLeader`, and before this member stops.
+
+use futures::stream::{FuturesUnordered, StreamExt};
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::{Instant as _, ServerState};
+use std::cmp::Reverse;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::Leadership;
+use crate::raft::base::consensus::{MemberId, Unserved};
+
+/// Once a voter has responded, a stopping leader waits this long for a better one.
+const BETTER_VOTER_WAIT: Duration = Duration::from_millis(50);
+
+/// A voter that lacks more entries is chosen only by its log, since writes pause until it has caught up.
+const LAG_ENTRIES_MAX: u64 = 16;
+
+/// Between two questions whether the target of a transfer leads.
+const STATUS_POLL: Duration = Duration::from_millis(5);
+
+/// Hands leadership to `target` and waits until it leads.
+pub(crate) async fn move_leader(leadership: &Leadership, target: MemberId) -> Result<(), Unserved> {
+    if !leadership.leads() {
+        return Err(Unserved::NotLeader);
+    }
+    let voters: Vec<u64> = leadership.replica.raft.voter_ids().collect();
+    if !voters.contains(&target.0) {
+        return Err(Unserved::BadTransferee);
+    }
+    if target.0 == leadership.replica.me {
+        return Ok(());
+    }
+    // openraft cannot cancel a transfer: one to a member that is down leaves the cluster without a leader for an election.
+    let election = leadership.replica.timing.election;
+    let bulletin = leadership.peers.bulletin_of(target.0, election).await.ok_or(Unserved::TransferTimeout)?;
+    let is_stopping = bulletin.as_ref().is_some_and(|it| it.stopping);
+    if let Some(reason) =
+        bulletin.and_then(|it| it.vitals.problem(election)).filter(|it| Some(*it) > leadership.problem())
+    {
+        tracing::warn!(target: "raft", to = %target, %reason, "rejected a leadership transfer to a member that is less fit");
+        return Err(Unserved::BadTransferee);
+    }
+    if is_stopping {
+        tracing::warn!(target: "raft", to = %target, "rejected a leadership transfer to a member that is stopping");
+        return Err(Unserved::BadTransferee);
+    }
+    tracing::info!(target: "raft", to = %target, "starting leadership transfer");
+    leadership.replica.raft.trigger().transfer_leader(target.0).await.map_err(|_| Unserved::Stopped)?;
+    let moved = async {
+        if leadership.wait_for_leader_other_than(leadership.replica.me).await != target.0 {
+            return Err(Unserved::TransferTimeout);
+        }
+        // Clients expect the status of both members to name the new leader from now on.
+        let is_reported = async || {
+            leadership.live_leader() == Some(target.0)
+                && leadership.peers.bulletin_of(target.0, election).await.flatten().is_none_or(|it| it.leads)
+        };
+        while leadership.named_leader().is_none_or(|leader| leader == target.0) && !is_reported().await {
+            sleep(STATUS_POLL).await;
+        }
+        Ok(())
+    };
+    timeout(leadership.replica.timing.budget, moved).await.map_err(|_| Unserved::TransferTimeout)?
+}
+
+/// Hands leadership to the best voter in contact, if this member leads and there is another. Bounded, and tried once in a term.
+pub(crate) async fn step_down(leadership: &Leadership, most: Duration) {
+    let (me, began) = (leadership.replica.me, Instant::now());
+    if leadership.replica.raft.server_metrics().borrow_watched().state == ServerState::Candidate {
+        timeout(most / 4, leadership.wait_for_leader()).await.ok();
+    }
+    let term = leadership.replica.observed.position().term;
+    if !leadership.leads() || leadership.stepped_down_in.swap(term, Ordering::Relaxed) == term {
+        return;
+    }
+    let Some(target) = successor(leadership, most / 2).await else { return };
+    let most = most.saturating_sub(began.elapsed());
+    if leadership.replica.raft.trigger().transfer_leader(target).await.is_err() {
+        return;
+    }
+    let moved = timeout(most, leadership.wait_for_leader_other_than(me)).await.is_ok();
+    tracing::info!(target: "raft", to = %MemberId(target), moved, "transferred leadership before stopping");
+}
+
+/// Of the other voters that respond to a probe within `most` and are not stopping: a fit one, with the highest priority and the
+/// most of the log. If all are slower than that, the one that last acknowledged this leader, within its lease.
+async fn successor(leadership: &Leadership, most: Duration) -> Option<u64> {
+    let (applied, replication) =
+        (leadership.replica.applied(), leadership.replica.raft.metrics().borrow_watched().replication.clone()?);
+    let mut pending: Vec<u64> = leadership.replica.raft.voter_ids().filter(|id| *id != leadership.replica.me).collect();
+    // Longer than the loop waits, so that a slow voter stays pending.
+    let probe = |id| async move { (id, leadership.peers.bulletin_of(id, 2 * most).await) };
+    let mut probes: FuturesUnordered<_> = pending.iter().copied().map(probe).collect();
+    let (mut best, mut deadline) = (None, Instant::now() + most);
+    while let Ok(Some((id, response))) = timeout_at(deadline, probes.next()).await {
+        pending.retain(|other| *other != id);
+        let Some(bulletin) = response.map(Option::unwrap_or_default).filter(|it| !it.stopping) else { continue };
+        let matched = replication.get(&id).copied().flatten();
+        let is_current = matched.is_some_and(|matched| matched.index() + LAG_ENTRIES_MAX >= applied);
+        let standing = is_current
+            .then(|| (Reverse(bulletin.vitals.problem(leadership.replica.timing.election)), bulletin.priority));
+        best = best.max(Some((standing, matched, id)));
+        deadline = deadline.min(Instant::now() + BETTER_VOTER_WAIT);
+    }
+    best.map(|(.., id)| id).or_else(|| last_heard(leadership, pending))
+}
+
+fn last_heard(leadership: &Leadership, voters: Vec<u64>) -> Option<u64> {
+    let acknowledged = leadership.replica.raft.metrics().borrow_watched().heartbeat.clone()?;
+    let ages = voters.into_iter().filter_map(|id| Some((acknowledged.get(&id)?.as_ref()?.elapsed(), id)));
+    ages.filter(|(age, _)| *age < leadership.replica.timing.lease()).min().map(|(_, id)| id)
+}

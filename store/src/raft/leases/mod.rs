@@ -1,0 +1,156 @@
+//! Leadership as leases need it: the term that this member leads, a proof of it, and the requests behind that proof.
+
+pub(super) mod ageing;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::apply::{Applied, Command, Proposal, encode_header};
+use crate::lease;
+use crate::planted::{self, NamedBug};
+use crate::raft::base::consensus::{LeaseTime, Unserved};
+use crate::raft::base::trace::Trace;
+use crate::raft::leadership::Leadership;
+use crate::raft::peers::Forwarded;
+use crate::raft::peers::Peers;
+use crate::raft::reads::Reads;
+use crate::raft::storage::Replica;
+use crate::raft::writes::Writes;
+use crate::raft::writes::appender;
+
+/// The longest time between two tries of a lease request that failed without news of another leader: etcd's.
+const READ_RETRY_MAX: Duration = Duration::from_millis(100);
+
+/// Renewals, here or at the leader. It has no task: the monitor's samples drive [`ageing`].
+pub(crate) struct Leases {
+    replica: Arc<Replica>,
+    peers: Peers,
+    leadership: Arc<Leadership>,
+    reads: Arc<Reads>,
+    writes: Arc<Writes>,
+    /// Each renewal that waits for the log holds a clone.
+    waiting_renewals: Arc<()>,
+}
+
+#[tonic::async_trait]
+impl lease::Leadership for Leases {
+    fn leads(&self) -> watch::Receiver<Option<u64>> {
+        self.leadership.leading()
+    }
+
+    async fn confirm(&self, term: u64) -> bool {
+        let leads = self.leadership.leading();
+        let confirmed = *leads.borrow() == Some(term) && self.reads.lead_barrier().await;
+        confirmed && *leads.borrow() == Some(term)
+    }
+
+    async fn propose(&self, command: Command) -> Result<Applied, Unserved> {
+        self.writes.propose(command, &Trace::default()).await
+    }
+
+    async fn checkpoint(&self, checkpoints: Command) -> Result<(), Unserved> {
+        let mut entry = BytesMut::new();
+        // Batches of clients are numbered from 1.
+        encode_header(self.replica.answers.id(0), 1, &mut entry);
+        Proposal::Command(checkpoints).encode(&mut entry);
+        match appender::append_unchecked(&self.writes, entry.freeze()).await {
+            Ok(Forwarded::Committed(_)) => Ok(()),
+            _ => Err(Unserved::NotLeader),
+        }
+    }
+}
+
+impl Leases {
+    pub(super) fn new(
+        replica: Arc<Replica>,
+        peers: Peers,
+        leadership: Arc<Leadership>,
+        reads: Arc<Reads>,
+        writes: Arc<Writes>,
+    ) -> Self {
+        Self { replica, peers, leadership, reads, writes, waiting_renewals: Arc::default() }
+    }
+
+    /// Extends a lease. `None`: no such lease.
+    pub(super) async fn renew(&self, id: i64) -> Result<Option<i64>, Unserved> {
+        let there = |leader| self.peers.renew_lease(leader, id, self.replica.timing.election);
+        self.ask_leader(|| self.renew_as_leader(id), there).await
+    }
+
+    pub(super) async fn time(&self, id: i64) -> Result<Option<LeaseTime>, Unserved> {
+        let there = |leader| self.peers.lease_time(leader, id, self.replica.timing.election);
+        self.ask_leader(|| self.lease_time_as_leader(id), there).await
+    }
+
+    /// Does here or at the leader what only the leader can do, again until it is confirmed or time is up.
+    async fn ask_leader<T, H, R>(&self, here: impl Fn() -> H, there: impl Fn(u64) -> R) -> Result<T, Unserved>
+    where
+        H: Future<Output = Option<T>>,
+        R: Future<Output = Option<T>>,
+    {
+        let before = self.leadership.named_leader();
+        let ask = async {
+            loop {
+                let leader = self.leadership.wait_for_leader().await;
+                let news = self.leadership.news(READ_RETRY_MAX);
+                let asked = async { if leader == self.replica.me { here().await } else { there(leader).await } };
+                let answer = tokio::select! {
+                    biased;
+                    answer = asked => answer,
+                    _ = self.leadership.wait_for_leader_other_than(leader) => continue,
+                };
+                match answer {
+                    Some(answer) => return answer,
+                    None => news.await,
+                }
+            }
+        };
+        tokio::time::timeout(self.replica.timing.budget, ask).await.map_err(|_| match self.leadership.live_leader() {
+            None => Unserved::NoLeader,
+            Some(_) => self.leadership.timed_out(before),
+        })
+    }
+
+    /// Renews a lease, where this member proves that it leads. `Some(None)`: no such lease, or its end is applied.
+    pub(super) async fn renew_as_leader(&self, id: i64) -> Option<Option<i64>> {
+        // It must not run out while the renewal waits. To extend a lease is safe without proof; to report that is not.
+        if self.leadership.leads() && !planted::is(NamedBug::LeasesAgeUnserved) {
+            self.replica.tables.lessor.lock().expect("no holder panics").renew(id, Instant::now());
+        }
+        if !self.reads.lead_barrier().await {
+            return None;
+        }
+        let renewed = self.replica.tables.lessor.lock().expect("no holder panics").renew(id, Instant::now());
+        let Some(renewed) = renewed else {
+            return lease::is_gone(&self.replica.tables.lessor, id).await.then_some(None);
+        };
+        if renewed.clears_checkpoint {
+            fail::fail_point!("beforeCheckpointInLeaseRenew");
+            let _waiting = Arc::clone(&self.waiting_renewals);
+            let checkpointing = self.replica.tables.lessor.lock().expect("no holder panics").checkpointing();
+            drop(checkpointing.read().await);
+            let checkpoints = vec![fairlead_proto::served::etcdserverpb::LeaseCheckpoint { id, remaining_ttl: 0 }];
+            let request = fairlead_proto::served::etcdserverpb::LeaseCheckpointRequest { checkpoints };
+            if let Err(error) = self.writes.propose(Command::LeaseCheckpoint(request), &Trace::default()).await {
+                tracing::warn!(target: "lease", lease = %format_args!("{id:016x}"), %error, "failed to clear the lease checkpoint");
+                // The next leader would give less than what was acknowledged here.
+                return None;
+            }
+        }
+        Some(Some(renewed.ttl))
+    }
+
+    /// A lease's time, where this member proves that it leads.
+    pub(super) async fn lease_time_as_leader(&self, id: i64) -> Option<Option<LeaseTime>> {
+        if !self.reads.lead_barrier().await {
+            return None;
+        }
+        let lessor = self.replica.tables.lessor.lock().expect("no holder panics");
+        let time = lessor.remaining(id, Instant::now());
+        Some(time.map(|(remaining, granted)| LeaseTime { remaining, granted }))
+    }
+}

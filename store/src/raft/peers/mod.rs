@@ -1,0 +1,30 @@
+//! Peers: raft's messages over gRPC, with a channel each for appends, snapshots, read rounds and forwarded requests.
+//!
+//! Every call carries a [`hello`]: which cluster, who calls whom, from which data directory. What does not match is refused,
+//! so that an address that was reused, a wiped disk or a copied one never takes part. Promises: every outstanding reply has
+//! a deadline (openraft gives a hung stream none); a pre-vote is really sent, and a transport error never grants one.
+//! Seam: `Dial` makes ways to addresses, so that a simulation can replace the network. Source: Raft §5.3, §9.6.
+
+mod append;
+pub(super) mod callback;
+mod client;
+pub(super) mod contact;
+pub(super) mod forward;
+pub(super) mod hello;
+mod http_calls;
+pub(super) mod members;
+pub(super) mod messages;
+pub(super) mod metered;
+pub(super) mod probe;
+pub(super) mod snapshot;
+pub(super) mod vitals;
+mod way;
+mod witness;
+
+pub use client::Dial;
+pub(crate) use client::{Factory, Peers};
+pub(crate) use contact::Contacts;
+pub(crate) use forward::{Binding, Forwarded, NotProposed};
+pub(crate) use hello::{Identity, Incarnations, put_version};
+pub(crate) use http_calls::{CLUSTER_ID_HEADER, Fetched, MEMBERS_PATH, fetch_members};
+pub use way::{Failure, InProcess, Way};

@@ -1,0 +1,4 @@
+//! The called side of the peer protocol. It keeps no state, and passes each call to the part that owns its subject.
+
+pub(super) mod server;
+mod syncing;

@@ -1,0 +1,55 @@
+//! How far the archive is, for the stamps that a leader adds to entries and for the log's retention.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
+
+use bytes::Bytes;
+
+use super::Replica;
+use crate::apply::stamp::Stamp;
+use crate::archive::Time;
+use crate::member::version;
+
+/// Shared by the archive, the appender and the log's retention.
+#[derive(Default)]
+pub(crate) struct Archiving {
+    pub(crate) is_configured: AtomicBool,
+    /// Whether changes are archived, and not only backups.
+    pub(crate) is_enabled: AtomicBool,
+    pub(crate) lacks_room: AtomicBool,
+    /// The first entry that the archive may still need.
+    pub(crate) next: AtomicU64,
+    /// The end of the newest segment that is known to have been uploaded, or 0.
+    pub(crate) archived: AtomicU64,
+    pub(crate) revision: AtomicI64,
+}
+
+impl Archiving {
+    pub(crate) fn is_configured(&self) -> bool {
+        self.is_configured.load(Relaxed)
+    }
+
+    /// The first entry that the log should keep.
+    pub(crate) fn needed_from(&self) -> Option<u64> {
+        (self.is_enabled.load(Relaxed) && !self.lacks_room.load(Relaxed)).then(|| self.next.load(Relaxed))
+    }
+}
+
+impl Replica {
+    pub(crate) fn stamps(&self) -> bool {
+        self.archiving.is_enabled.load(Relaxed) && self.cluster_version() >= version::STAMPS
+    }
+
+    /// The entry as the leader appends it.
+    pub(crate) fn stamped(&self, entry: &Bytes) -> Bytes {
+        if !self.stamps() {
+            return entry.clone();
+        }
+        Stamp {
+            time: Time::now(),
+            archived: self.archiving.archived.load(Relaxed),
+            revision: self.archiving.revision.load(Relaxed),
+        }
+        .add_to(entry)
+    }
+}

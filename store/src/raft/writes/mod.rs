@@ -1,0 +1,76 @@
+//! Writes: commands are packed into batches, and each batch is brought into the log in order and once.
+//!
+//! Tasks: `proposer` sends this member's batches, and `upgrade` raises the cluster version.
+
+pub(super) mod appender;
+pub(super) mod proposer;
+mod resend;
+mod sequence;
+pub(super) mod upgrade;
+mod window;
+
+use std::sync::Arc;
+
+use tokio::sync::OnceCell;
+
+use crate::apply::{Applied, Command, Proposal, Reply};
+use crate::raft::base::consensus::Unserved;
+use crate::raft::base::trace::Trace;
+use crate::raft::leadership::Leadership;
+use crate::raft::peers::Peers;
+use crate::raft::reads::Reads;
+use crate::raft::storage::Replica;
+use proposer::{Pending, Queue};
+
+/// This member's waiting commands, and what it has appended for all members as their leader.
+pub(crate) struct Writes {
+    replica: Arc<Replica>,
+    peers: Peers,
+    leadership: Arc<Leadership>,
+    reads: Arc<Reads>,
+    queue: Queue,
+    appended: appender::Appended,
+    /// Set once this member has tried to found its cluster at this binary's version.
+    founded: OnceCell<()>,
+    request_bytes_max: usize,
+}
+
+impl Writes {
+    pub(super) fn new(
+        replica: Arc<Replica>,
+        peers: Peers,
+        leadership: Arc<Leadership>,
+        reads: Arc<Reads>,
+        request_bytes_max: usize,
+    ) -> Self {
+        let request_bytes_max = request_bytes_max.min(proposer::COMMAND_BYTES_MAX);
+        let (queue, (appended, founded)) = (Queue::new(proposer::INFLIGHT_BYTES_MAX), Default::default());
+        Self { replica, peers, leadership, reads, queue, appended, founded, request_bytes_max }
+    }
+
+    pub(super) async fn propose(&self, command: Command, trace: &Trace) -> Result<Applied, Unserved> {
+        if command.body_len() > self.request_bytes_max {
+            return Err(Unserved::TooLarge);
+        }
+        let reply = self.submit(Proposal::Command(command), trace).await?;
+        reply.into_applied().ok_or(Unserved::Timeout)
+    }
+
+    /// Replicates a proposal and waits until this member has applied it. The caller has checked its size, and that the
+    /// cluster version allows it.
+    pub(crate) async fn submit(&self, command: Proposal, trace: &Trace) -> Result<Reply, Unserved> {
+        let before = self.leadership.named_leader();
+        let led = self.leadership.live_leader().is_some();
+        let pending = Pending::new(&self.replica.metrics.server);
+        let answer = self.queue.push(&command, trace)?;
+        match tokio::time::timeout(self.replica.timing.budget, answer).await {
+            Ok(Ok(answer)) => {
+                pending.answered();
+                answer
+            }
+            Ok(Err(_)) if self.replica.shutdown.is_cancelled() => Err(Unserved::Stopped),
+            Ok(Err(_)) | Err(_) if !led && self.leadership.live_leader().is_none() => Err(Unserved::DeadlineExceeded),
+            Ok(Err(_)) | Err(_) => Err(self.leadership.timed_out(before)),
+        }
+    }
+}
