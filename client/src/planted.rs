@@ -87,9 +87,27 @@ pub const AVAILABLE: bool = cfg!(feature = "planted");
 
 static SELECTED: std::sync::OnceLock<Bug> = std::sync::OnceLock::new();
 
+#[cfg(test)]
+thread_local! {
+    static OF_THREAD: std::cell::Cell<Option<Bug>> = const { std::cell::Cell::new(None) };
+}
+
+/// Runs `work` with `bug` switched on for this thread alone.
+#[cfg(test)]
+pub(crate) fn with<T>(bug: Option<Bug>, work: impl FnOnce() -> T) -> T {
+    let before = OF_THREAD.replace(bug);
+    let result = work();
+    OF_THREAD.set(before);
+    result
+}
+
 /// Whether this bug is switched on.
 #[inline]
 pub fn is(bug: Bug) -> bool {
+    #[cfg(test)]
+    if OF_THREAD.get() == Some(bug) {
+        return true;
+    }
     AVAILABLE && SELECTED.get() == Some(&bug)
 }
 

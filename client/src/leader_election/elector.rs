@@ -6,6 +6,7 @@ use tokio::time::Instant;
 
 use super::Election;
 use super::record::Record;
+use super::rules::{self, Candidate};
 use super::term::Term;
 use super::watch::{Notice, watch};
 use crate::clock;
@@ -19,13 +20,11 @@ const LEASES: Resource = Resource::namespaced("coordination.k8s.io", "v1", "leas
 pub struct Elector {
     pub(super) leases: Api,
     pub(super) election: Election,
-    /// What the Lease said last, and when we first saw it say so.
-    seen: Option<(Record, Instant)>,
+    candidate: Candidate,
     /// When we first found the Lease deleted.
     missing_since: Option<Instant>,
     /// When the Lease becomes free, if the last attempt found it held.
     free_at: Option<Instant>,
-    allows_takeover: bool,
 }
 
 impl Elector {
@@ -38,7 +37,7 @@ impl Elector {
         assert!(election.renew_deadline < election.lease_duration, "a leader has to stop before the others begin");
         assert!(election.retry_period < election.renew_deadline, "a leader has to renew before it must stop");
         let leases = client.api(&LEASES).within(&election.namespace);
-        Elector { leases, election, seen: None, missing_since: None, free_at: None, allows_takeover: false }
+        Elector { leases, election, candidate: Candidate::default(), missing_since: None, free_at: None }
     }
 
     /// Lets others [take over](super::takeover) as soon as this process seems dead. Implies [`Election::fenced`].
@@ -47,7 +46,7 @@ impl Elector {
     /// is a write of an object, through a client that has the term's permit.
     #[must_use]
     pub fn allowing_takeover(mut self) -> Elector {
-        (self.election.fenced, self.allows_takeover) = (true, true);
+        (self.election.fenced, self.candidate.allows_takeover) = (true, true);
         self
     }
 
@@ -122,45 +121,33 @@ impl Elector {
         };
         self.missing_since = None;
         let record = Record::of(&lease);
-        let since = match &self.seen {
-            // Only that it changes counts, and not the times in it: they are from another clock.
-            Some((seen, since)) if *seen == record => *since,
-            _ => self.seen.insert((record.clone(), Instant::now())).1,
-        };
-        // It is the holder who says how long it may act.
-        if self.is_held(&record, since + record.wait()) {
+        self.free_at = self.candidate.observe(&record, &self.election, Instant::now());
+        if self.free_at.is_some() {
             return Ok(None);
         }
-        self.claimed(&record).write(&mut lease);
+        self.candidate.claim(&record, &self.election, clock::now()).write(&mut lease);
         won(self.leases.update(&lease).await)
     }
 
     /// Creates the Lease. Deleting it does not end its holder's term, so a holder that we have seen gets its time to recreate it.
     async fn create(&mut self) -> Result<Option<Object>, Error> {
         let since = *self.missing_since.get_or_insert_with(Instant::now);
-        let record = match self.seen.clone() {
+        let record = match self.candidate.seen.clone() {
             // A mark does not count here, since no compare-and-swap would show that it still stands.
             Some((last, _)) if self.is_held(&last, since + last.duration) => return Ok(None),
-            Some((last, _)) => self.claimed(&last),
+            Some((last, _)) => self.candidate.claim(&last, &self.election, clock::now()),
             None => {
                 let mut first = Record::first(&self.election, clock::now());
-                first.is_fenced = self.allows_takeover;
+                first.is_fenced = self.candidate.allows_takeover;
                 first
             }
         };
         won(self.leases.create(&record.lease(&self.election)).await)
     }
 
-    /// Consent is given only with a new epoch. In an old one, unfenced writes may still be under way.
-    fn claimed(&self, last: &Record) -> Record {
-        let mut record = last.claimed(&self.election, clock::now());
-        record.is_fenced = self.allows_takeover && (record.is_fenced || last.holder != self.election.identity);
-        record
-    }
-
     /// Whether another candidate holds the Lease and `until` is still to come. Notes that time for the next attempt.
     fn is_held(&mut self, record: &Record, until: Instant) -> bool {
-        let is_held = !record.holder.is_empty() && record.holder != self.election.identity && Instant::now() < until;
+        let is_held = rules::is_held(record, &self.election, until, Instant::now());
         self.free_at = is_held.then_some(until);
         is_held
     }

@@ -18,6 +18,7 @@
 
 mod elector;
 mod record;
+mod rules;
 pub mod takeover;
 mod term;
 mod watch;
@@ -69,5 +70,7 @@ impl Election {
 
 #[cfg(test)]
 mod leader_election_test;
+#[cfg(test)]
+mod model_test;
 #[cfg(test)]
 mod takeover_test;

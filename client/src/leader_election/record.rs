@@ -15,7 +15,7 @@ use super::takeover::{
 use crate::planted::{self, Bug};
 
 /// Who leads, since when, and for how long at most without a renewal.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, Hash, PartialEq)]
 pub(super) struct Record {
     /// Empty when nobody does.
     pub(super) holder: String,
@@ -27,7 +27,7 @@ pub(super) struct Record {
     /// Whether an apiserver has seen the holder's connection close.
     pub(super) is_disconnected: bool,
     acquired: String,
-    renewed: String,
+    pub(super) renewed: String,
 }
 
 impl Record {
@@ -52,6 +52,11 @@ impl Record {
 
     pub(super) fn allows_takeover(&self) -> bool {
         self.is_fenced || planted::is(Bug::TakeoverWithoutConsent)
+    }
+
+    /// Whether the disconnection of the leader of `term` is to be marked in this record.
+    pub(super) fn accepts_mark(&self, term: i64) -> bool {
+        self.transitions == term && self.allows_takeover() && !self.is_disconnected
     }
 
     /// How long a candidate must see this record unchanged before it replaces it.

@@ -28,8 +28,7 @@ pub const GRACE: Duration = Duration::from_millis(500);
 
 /// Adds [`DISCONNECTED_LABEL`] if the leader of `term` holds the Lease and consents. Returns whether the Lease has changed.
 pub fn mark_disconnected(lease: &mut Object, term: i64) -> bool {
-    let record = Record::of(lease);
-    let is_due = record.transitions == term && record.allows_takeover() && !record.is_disconnected;
+    let is_due = Record::of(lease).accepts_mark(term);
     if is_due {
         set_label(lease, DISCONNECTED_LABEL, Some(term));
     }

@@ -1,7 +1,7 @@
 //! The time in which we lead: kept by renewals, over by our own clock.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use fairlead_api::object::Object;
 use futures::future::BoxFuture;
@@ -13,10 +13,9 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::Election;
 use super::record::Record;
-use super::takeover::GRACE;
+use super::rules::Leader;
 use super::watch::{Notice, watch};
 use crate::clock;
-use crate::planted::{self, Bug};
 use crate::rest::{Api, Error, Permit, chain};
 
 /// The right to act, as long as it lasts; for [`crate::rest::Client::permitted`]. Cheap to clone.
@@ -25,15 +24,13 @@ pub struct Leadership(Arc<Right>);
 
 #[derive(Debug)]
 struct Right {
-    until: Mutex<Instant>,
+    leader: Mutex<Leader>,
     given_up: AtomicBool,
     /// When a write last ended with an unknown outcome.
     abandoned: Mutex<Option<Instant>>,
     fence: Option<HeaderValue>,
     holder: Option<HeaderValue>,
-    /// Whether renewals consent to a takeover. It never becomes true again.
-    consents: AtomicBool,
-    /// Cancelled once the stored Lease has no such consent, so that writes need not be fenced.
+    /// Cancelled once the stored Lease no longer consents to a takeover, so that writes need not be fenced.
     unfenced: CancellationToken,
     /// When a renewal is due ahead of its period.
     early_renewal: Sender<Option<Instant>>,
@@ -42,15 +39,22 @@ struct Right {
 impl Leadership {
     /// Whether we may act now. Asks the clock, not the network.
     pub fn is_valid(&self) -> bool {
-        !self.0.given_up.load(Ordering::Acquire) && Instant::now() < self.until()
+        !self.0.given_up.load(Ordering::Acquire) && self.leader().is_valid(Instant::now())
+    }
+
+    fn leader(&self) -> MutexGuard<'_, Leader> {
+        self.0.leader.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn until(&self) -> Instant {
-        *self.0.until.lock().unwrap_or_else(PoisonError::into_inner)
+        self.leader().until
     }
 
-    fn extend(&self, until: Instant) {
-        *self.0.until.lock().unwrap_or_else(PoisonError::into_inner) = until;
+    /// Wakes the writes that wait to be sent unfenced, if they now may be.
+    fn wake_unfenced(&self) {
+        if !self.requires_fence() {
+            self.0.unfenced.cancel();
+        }
     }
 
     fn renew_by(&self, due: Instant) {
@@ -58,7 +62,7 @@ impl Leadership {
     }
 
     fn withdraw_consent(&self) {
-        if self.0.consents.swap(false, Ordering::AcqRel) {
+        if self.leader().withdraw_consent() {
             tracing::info!("a server does not fence writes; if this leader dies, its Lease will have to expire");
             self.renew_by(Instant::now());
         }
@@ -68,12 +72,12 @@ impl Leadership {
     async fn hold(self, leases: Api, election: Election, term: i64) {
         let tell = |notice| match notice {
             Notice::Unsupported => self.withdraw_consent(),
-            _ if planted::is(Bug::MarkUnanswered) => {}
-            Notice::Changed(record)
-                if !record.is_disconnected && record.transitions == term && record.holder == election.identity => {}
-            Notice::Changed(_) => self.renew_by(Instant::now()),
-            // The next watch may come too late to show the mark.
-            Notice::Broken => self.renew_by(Instant::now() + GRACE / 2),
+            notice => {
+                let delay = self.leader().early_renewal(&notice, &election);
+                if let Some(delay) = delay {
+                    self.renew_by(Instant::now() + delay);
+                }
+            }
         };
         match watch(&leases, &election, Some(term), &tell).await {}
     }
@@ -96,7 +100,7 @@ impl Permit for Leadership {
     }
 
     fn requires_fence(&self) -> bool {
-        !self.0.unfenced.is_cancelled()
+        self.leader().requires_fence()
     }
 
     fn fence_refused(&self) -> BoxFuture<'_, ()> {
@@ -122,8 +126,6 @@ pub struct Term {
     leases: Api,
     election: Election,
     lease: Object,
-    /// The Lease's transitions when the term began.
-    transitions: i64,
     next_renewal: Instant,
     leadership: Leadership,
     _hold: Option<AbortOnDropHandle<()>>,
@@ -131,26 +133,24 @@ pub struct Term {
 
 impl Term {
     pub(super) fn new(leases: Api, election: Election, lease: Object, asked: Instant) -> Term {
-        let Record { transitions, is_fenced, .. } = Record::of(&lease);
+        let record = Record::of(&lease);
+        let Record { transitions, is_fenced, .. } = record;
         let fence = format!("{}/{}/{transitions}", election.namespace, election.name);
         let holder: String = form_urlencoded::byte_serialize(election.identity.as_bytes()).collect();
         let right = Right {
-            until: Mutex::new(asked + election.renew_deadline),
+            leader: Mutex::new(Leader::new(&record, &election, asked)),
             given_up: AtomicBool::new(false),
             abandoned: Mutex::default(),
             fence: election.fenced.then(|| HeaderValue::from_str(&fence).ok()).flatten(),
             holder: HeaderValue::try_from(holder).ok(),
-            consents: AtomicBool::new(is_fenced),
             unfenced: CancellationToken::new(),
             early_renewal: Sender::new(None),
         };
-        if !is_fenced {
-            right.unfenced.cancel();
-        }
         let (leadership, next_renewal) = (Leadership(Arc::new(right)), asked + election.retry_period);
+        leadership.wake_unfenced();
         let hold = is_fenced.then(|| leadership.clone().hold(leases.clone(), election.clone(), transitions));
         let _hold = hold.map(|hold| AbortOnDropHandle::new(fairlead_task::spawn(hold)));
-        Term { leases, election, lease, transitions, next_renewal, leadership, _hold }
+        Term { leases, election, lease, next_renewal, leadership, _hold }
     }
 
     /// The right that goes with it.
@@ -178,23 +178,22 @@ impl Term {
             }
             match tokio::time::timeout_at(until.min(asked + self.election.attempt_timeout()), self.renew()).await {
                 Ok(Ok(None)) => {
-                    self.leadership.extend(asked + self.election.renew_deadline);
-                    if !self.leadership.0.consents.load(Ordering::Acquire) && !Record::of(&self.lease).is_fenced {
-                        self.leadership.0.unfenced.cancel();
-                    }
+                    self.leadership.leader().renewal_succeeded(&Record::of(&self.lease), &self.election, asked);
+                    self.leadership.wake_unfenced();
                 }
                 Ok(Ok(Some(other))) => break Loss::Replaced(other),
-                _ if planted::is(Bug::FailedRenewalIgnored) => {
-                    self.leadership.extend(asked + self.election.renew_deadline)
-                }
                 Ok(Err(error)) => {
+                    self.leadership.leader().renewal_failed(&self.election, asked);
                     tracing::warn!(
                         lease = self.election.name,
                         error = chain(&error),
                         "failed to renew the leader lease"
                     );
                 }
-                Err(_) => tracing::warn!(lease = self.election.name, "renewal of the Lease timed out"),
+                Err(_) => {
+                    self.leadership.leader().renewal_failed(&self.election, asked);
+                    tracing::warn!(lease = self.election.name, "renewal of the Lease timed out");
+                }
             }
             self.next_renewal = asked + self.election.retry_period;
         };
@@ -215,11 +214,10 @@ impl Term {
         self.leadership.0.early_renewal.send_replace(None);
     }
 
-    /// The holder of `lease`, if this term is over by it. Compares what the server's fence compares.
+    /// The holder of `lease`, if this term is over by it.
     fn successor(&self, lease: &Object) -> Option<String> {
         let record = Record::of(lease);
-        let is_fenced_off = self.election.fenced && record.transitions != self.transitions;
-        (record.holder != self.election.identity || is_fenced_off).then_some(record.holder)
+        self.leadership.leader().is_replaced(&record, &self.election).then_some(record.holder)
     }
 
     /// `Some` is the holder of a later term.
@@ -254,8 +252,7 @@ impl Term {
 
     fn renewed(&self) -> Object {
         let mut renewed = self.lease.clone();
-        let mut record = Record::of(&renewed).claimed(&self.election, clock::now());
-        record.is_fenced = self.leadership.0.consents.load(Ordering::Acquire);
+        let record = self.leadership.leader().renewal(&Record::of(&renewed), &self.election, clock::now());
         record.write(&mut renewed);
         renewed
     }
