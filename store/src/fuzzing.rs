@@ -12,6 +12,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use prost::Message;
 
 use crate::alarm::Alarms;
+use crate::apply::batches::{Batches, Tracked};
 use crate::apply::requests::{self, Requests};
 use crate::apply::{Proposal, decode_header, encode_header, meta};
 use crate::auth::Auth;
@@ -29,6 +30,9 @@ const TXN_OPS_MAX: usize = 128;
 pub fn entry(data: &[u8]) {
     let mut rest = Bytes::copy_from_slice(data);
     let valid = crate::apply::entry::validate(rest.clone(), crate::member::version::CURRENT, usize::MAX).is_ok();
+    if let Some(tracked) = Tracked::of(&rest) {
+        assert_eq!(Tracked::of(&tracked.without_commands()), Some(tracked));
+    }
     let Ok((id, count)) = decode_header(&mut rest) else { return assert!(!valid) };
     let mut again = BytesMut::new();
     encode_header(id, count, &mut again);
@@ -135,7 +139,7 @@ fn load_state(mut script: &[u8]) {
     drop(Members::load(snapshot).map(|members| members.list()));
     drop(Alarms::load(snapshot));
     drop(AUTH.reload(snapshot));
-    drop((Requests::load(snapshot), requests::epoch(snapshot)));
+    drop((Requests::load(snapshot), requests::epoch(snapshot), Batches::load(snapshot)));
     drop(mvcc::removal_of(snapshot));
     let view = mvcc::View::at(snapshot);
     drop(view.events(view.compact_revision(), usize::MAX, usize::MAX));

@@ -24,6 +24,8 @@ pub mod log;
 pub mod member;
 pub mod metrics;
 pub mod migration;
+#[cfg(test)]
+mod model_check;
 pub mod mvcc;
 pub mod net;
 mod options;

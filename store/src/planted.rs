@@ -78,6 +78,16 @@ pub enum NamedBug {
     ArchiveSkipsEntry,
     /// restore-whole-batch: a restore to a revision also applies the later requests of that log entry.
     RestoreWholeBatch,
+    /// refusal-means-unsent: a batch whose established connection fails with `ECONNREFUSED` counts as never sent.
+    RefusalMeansUnsent,
+    /// batch-applied-again: apply does not skip a batch that it has applied.
+    BatchAppliedAgain,
+    /// restart-checkpoints-leases: a leader that has seen a short term checkpoints leases that are not overdue.
+    RestartCheckpointsLeases,
+    /// renewal-keeps-checkpoint: a renewal is acknowledged although the lease has a checkpoint.
+    RenewalKeepsCheckpoint,
+    /// priority-ignores-links: leadership moves to a preferred member that reaches only the leader.
+    PriorityIgnoresLinks,
 }
 
 impl NamedBug {
@@ -102,6 +112,11 @@ impl NamedBug {
         ("only-last-batch-remembered", NamedBug::OnlyLastBatchRemembered),
         ("archive-skips-entry", NamedBug::ArchiveSkipsEntry),
         ("restore-whole-batch", NamedBug::RestoreWholeBatch),
+        ("refusal-means-unsent", NamedBug::RefusalMeansUnsent),
+        ("batch-applied-again", NamedBug::BatchAppliedAgain),
+        ("restart-checkpoints-leases", NamedBug::RestartCheckpointsLeases),
+        ("renewal-keeps-checkpoint", NamedBug::RenewalKeepsCheckpoint),
+        ("priority-ignores-links", NamedBug::PriorityIgnoresLinks),
     ];
 }
 

@@ -224,6 +224,7 @@ fn fill(snapshot: &Path, form: Form, config: &Config, engine: OpenEngine, option
         // As after a backup in etcd's form. Raising the version again starts a new epoch, which no earlier request ID has.
         batch.put(Family::Meta, meta::CLUSTER_VERSION, version::OPERATIONS.to_be_bytes().to_vec());
         requests::clear(&mut batch);
+        crate::apply::batches::clear(&mut batch);
         // The rows keep their format.
         if let Some(format) = engine.get(Family::Meta, schema::META_FORMAT)? {
             batch.put(Family::Meta, schema::META_FORMAT, format);

@@ -404,7 +404,7 @@ impl Client {
             headers.insert(cause::HEADER, value);
         }
         if let Some(permit) = self.permit.as_ref().filter(|_| call.method != Method::GET) {
-            if permit.requires_fence() && !planted::is(Bug::FenceNotRequired) {
+            if permit.requires_fence() {
                 headers.insert(ACCEPT, HeaderValue::from_static(FENCED_MEDIA_TYPE));
             }
             // The last thing before the request leaves.

@@ -8,15 +8,17 @@
 //! command does); an invalid command is an answer, a broken engine ends the process. Does not: know openraft.
 
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use fairlead_proto::served::etcdserverpb as pb;
 
+use super::batches::{Batches, Tracked};
 use super::command::{self, BatchId, Command};
 use super::outcome::{Applied, Outcome, Refusal};
 use super::proposal::{Answer, Proposal, Reply};
 use super::requests::{self, Attempt, Kept, Requests};
+use super::stopwatch::Stopwatch;
 use super::tally::{self, Tally};
 use super::{entry, meta};
 use crate::alarm::{self, Alarms};
@@ -26,7 +28,7 @@ use crate::lease::{self, Lessor};
 use crate::member::{self, Members, version};
 use crate::metrics::Metrics;
 use crate::mvcc::{self, Group, Mvcc, Writer};
-use crate::planted::{self, Bug, NamedBug};
+use crate::planted::{self, NamedBug};
 use crate::watch::{Hub, RevisionEvents};
 
 /// What ends the member: the state cannot be written, or an entry cannot be understood.
@@ -113,6 +115,13 @@ fn load_auth(auth: &Auth, engine: &dyn Engine) -> Result<(), Error> {
     auth.reload(&*engine.snapshot()).map_err(|reason| Error::Load { what: "users and roles", reason })
 }
 
+fn loaded<'a>(batches: &'a mut Option<Batches>, group: &Group<'_>) -> Result<&'a mut Batches, Error> {
+    Ok(match batches {
+        Some(batches) => batches,
+        unloaded => unloaded.insert(Batches::load(group.view().snapshot())?),
+    })
+}
+
 impl crate::rpc::Leases for Tables {
     fn ids_by_expiry(&self) -> Vec<i64> {
         self.lessor.lock().expect("no holder panics").ids_by_expiry()
@@ -134,6 +143,8 @@ pub struct Applier {
     auth: Auth,
     /// Loaded when an entry first needs it.
     requests: Option<Requests>,
+    /// Likewise.
+    batches: Option<Batches>,
 }
 
 /// Called for each member that publishes itself: id and incarnation.
@@ -152,7 +163,7 @@ impl Applier {
         published: Published,
     ) -> Applier {
         let (tally, auth) = (Tally::new(metrics), Auth::default());
-        Applier { writer, mvcc, tables, hub, tally, slow, published, auth, requests: None }
+        Applier { writer, mvcc, tables, hub, tally, slow, published, auth, requests: None, batches: None }
     }
 
     /// Keeps `auth` equal to the state, from which it is loaded now.
@@ -167,9 +178,9 @@ impl Applier {
 
     /// Starts a group of entries that take effect together.
     pub fn begin(&mut self) -> Applying<'_> {
-        let Applier { writer, tables, hub, tally, slow, published, auth, requests, .. } = self;
+        let Applier { writer, tables, hub, tally, slow, published, auth, requests, batches, .. } = self;
         let watch = Stopwatch::start(*slow);
-        Applying { group: writer.begin(), tables, hub, tally, watch, published, auth, requests }
+        Applying { group: writer.begin(), tables, hub, tally, watch, published, auth, requests, batches }
     }
 
     /// Takes over a state that was installed as a snapshot: counters, tables and caches are read from it, and watchers go
@@ -185,7 +196,7 @@ impl Applier {
         }
         self.mvcc.replace_engine(&mut self.writer, Arc::clone(&engine))?;
         self.tables.reload(&*engine)?;
-        self.requests = None;
+        (self.requests, self.batches) = (None, None);
         for (member, incarnation) in meta::incarnations(&*engine.snapshot())? {
             (self.published)(member, incarnation);
         }
@@ -204,50 +215,7 @@ pub struct Applying<'a> {
     published: &'a Published,
     auth: &'a Auth,
     requests: &'a mut Option<Requests>,
-}
-
-/// What a group's applying takes.
-struct Stopwatch {
-    begun: Instant,
-    /// The end of the last command.
-    lap: Instant,
-    commands: usize,
-    slow: Duration,
-}
-
-impl Stopwatch {
-    fn start(slow: Duration) -> Stopwatch {
-        let now = Instant::now();
-        Stopwatch { begun: now, lap: now, commands: 0, slow }
-    }
-
-    /// What the command that has just ended took.
-    fn lap(&mut self) -> Duration {
-        let now = Instant::now();
-        self.commands += 1;
-        now - std::mem::replace(&mut self.lap, now)
-    }
-
-    /// Logs the group if it was slow.
-    fn stop(&self, tally: &Tally, index: u64) {
-        let took = self.begun.elapsed();
-        if took <= self.slow {
-            return;
-        }
-        tally.slow();
-        let commands = self.lap - self.begun;
-        let commit = took - commands;
-        tracing::warn!(
-            target: "apply",
-            index,
-            commands = self.commands,
-            took_ms = took.as_millis() as u64,
-            guilty = if commit > commands { "commit" } else { "commands" },
-            commands_ms = commands.as_millis() as u64,
-            commit_ms = commit.as_millis() as u64,
-            "apply request took too long"
-        );
-    }
+    batches: &'a mut Option<Batches>,
 }
 
 impl Applying<'_> {
@@ -260,10 +228,17 @@ impl Applying<'_> {
         Ok((id, replies.into_iter().filter_map(Reply::into_applied).collect()))
     }
 
-    /// Applies one entry's proposals.
+    /// Applies one entry's proposals. A batch that is skipped has no replies.
     pub(crate) fn proposals(&mut self, term: u64, index: u64, mut body: Bytes) -> Result<(BatchId, Vec<Reply>), Error> {
         fail::fail_point!("beforeApplyOneEntryNormal");
         let bad = |source| Error::Command { term, index, source };
+        if let Some(tracked) = Tracked::of(&body) {
+            let batches = loaded(self.batches, &self.group)?;
+            if !batches.admit(tracked, index, self.group.batch()) {
+                tracing::info!(target: "apply", index, "skipped a batch of writes that was sent again");
+                return Ok((tracked.id, Vec::new()));
+            }
+        }
         let (id, count) = command::decode_header(&mut body).map_err(bad)?;
         let mut answers = Vec::with_capacity(count.min(4096) as usize);
         for _ in 0..count {
@@ -286,11 +261,18 @@ impl Applying<'_> {
             };
             answers.push(Reply { revision: self.group.revision(), index, answer });
         }
+        Tracked::take(&mut body);
         super::stamp::Stamp::take(&mut body);
         if let Some(raised) = entry::cluster_version(body).map_err(bad)? {
             self.raise_cluster_version(supported(raised)?, id);
         }
         Ok((id, answers))
+    }
+
+    /// Whether [`Applying::proposals`] would skip this entry.
+    pub(crate) fn skips(&mut self, entry: &Bytes) -> Result<bool, Error> {
+        let Some(tracked) = Tracked::of(entry) else { return Ok(false) };
+        Ok(loaded(self.batches, &self.group)?.skips(tracked))
     }
 
     fn raise_cluster_version(&mut self, version: u32, id: BatchId) {
@@ -413,7 +395,7 @@ impl Applying<'_> {
             Command::LeaseGrant(grant) => self.lease_grant(&grant),
             Command::LeaseRevoke(revoke) => self.lease_revoke(revoke.id)?,
             // A leader that was deposed meanwhile may not have seen a renewal: what it found expired does not count.
-            Command::LeaseExpire { term: found_in, .. } if found_in != term && !planted::is(Bug::ExpiryUnconfirmed) => {
+            Command::LeaseExpire { term: found_in, .. } if !lease::expiry_counts(found_in, term) => {
                 Ok(Outcome::LeaseRevoke)
             }
             Command::LeaseExpire { id, .. } => self.lease_revoke(id)?,

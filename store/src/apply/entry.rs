@@ -7,6 +7,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
+use super::batches::Tracked;
 use super::command::{self, BatchId, decode_header, encode_header};
 use super::proposal::Proposal;
 use crate::member::version;
@@ -34,6 +35,9 @@ pub(crate) fn validate(mut entry: Bytes, cluster: u32, bytes_max: usize) -> Resu
     let mut needed = version::FIRST;
     for _ in 0..count {
         needed = needed.max(Proposal::decode(&mut entry)?.version_needed());
+    }
+    if Tracked::take(&mut entry).is_some() {
+        needed = version::TRACKED_BATCHES;
     }
     if let Some(raised) = cluster_version(entry)? {
         needed = needed.max(version::VERSION_RECORD).max(raised);
@@ -99,5 +103,7 @@ mod tests {
         assert_eq!(check(2, 1), Err(Invalid::NeedsVersion { needed: 2, cluster: 1 }));
         assert_eq!(check(3, 2), Err(Invalid::NeedsVersion { needed: 3, cluster: 2 }));
         assert_eq!(check(2, 2), Ok(()));
+        let tracked = |cluster| validate(Tracked { id: ID, since: 1 }.without_commands(), cluster, 100);
+        assert_eq!([6, 7].map(tracked), [Err(Invalid::NeedsVersion { needed: 7, cluster: 6 }), Ok(())]);
     }
 }

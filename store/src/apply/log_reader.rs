@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 
+use super::batches::{Batches, Tracked};
 use super::command::{Command, Error, decode_header};
 use super::proposal::Proposal;
 use super::requests::{Attempt, Kept, Requests};
@@ -22,7 +23,8 @@ pub enum Logged {
     Auth,
     /// A change of the cluster's own tables.
     Cluster,
-    /// A Txn that had no effect, because its request ID was applied before or has expired.
+    /// A Txn that had no effect, because its request ID was applied before or has expired; or any request of a batch that was
+    /// applied before.
     Skipped,
 }
 
@@ -31,6 +33,7 @@ pub enum Logged {
 pub struct LogReader {
     auth: Auth,
     requests: Requests,
+    batches: Batches,
 }
 
 impl LogReader {
@@ -39,7 +42,11 @@ impl LogReader {
     /// # Errors
     /// When the entry is malformed.
     pub fn read(&mut self, index: u64, mut entry: Bytes) -> Result<Vec<Logged>, Error> {
+        let is_skipped = Tracked::of(&entry).is_some_and(|it| !self.batches.admit(it, index, &mut Batch::default()));
         let (_, count) = decode_header(&mut entry)?;
+        if is_skipped {
+            return Ok(vec![Logged::Skipped; count as usize]);
+        }
         let mut logged = |proposal| match proposal {
             Proposal::Command(command) => self.command(None, command),
             Proposal::Stamped(identity, command) => self.command(Some(identity), command),

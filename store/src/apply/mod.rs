@@ -1,6 +1,7 @@
 //! Apply: the single writer. Commands in log order go in; answers and events come out.
 
 mod applier;
+pub(crate) mod batches;
 mod command;
 pub(crate) mod entry;
 mod log_reader;
@@ -9,6 +10,7 @@ mod outcome;
 mod proposal;
 pub(crate) mod requests;
 pub(crate) mod stamp;
+mod stopwatch;
 mod tally;
 pub(crate) mod txn;
 

@@ -34,7 +34,7 @@ const TABLE_END: &[u8] = b"request0";
 pub(crate) const RECORD_HEAD_BYTES: usize = 32;
 
 /// What all attempts of one request have in common.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct RequestId {
     pub(crate) slot: u128,
     pub(crate) sequence: u64,
@@ -58,7 +58,7 @@ impl RequestId {
 }
 
 /// What is kept of a Txn's response.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Kept {
     /// The Txn was refused, or its response is too large.
     Nothing,
@@ -91,7 +91,7 @@ pub(crate) enum Skipped {
 }
 
 /// The last request of a slot.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Hash)]
 struct Record {
     sequence: u64,
     index: u64,
@@ -141,7 +141,7 @@ impl Attempt {
 }
 
 /// The table, as of the last entry that was applied.
-#[derive(Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
 pub(crate) struct Requests {
     slots: BTreeMap<u128, Record>,
     horizon: u64,
@@ -185,13 +185,14 @@ impl Requests {
         batch.put(Family::Meta, key(id.slot), record.encode());
         self.slots.insert(id.slot, record);
         if self.slots.len() > SLOTS_MAX {
-            self.evict(batch);
+            self.evict(SLOTS_MAX / 4, batch);
         }
     }
 
-    fn evict(&mut self, batch: &mut Batch) {
+    /// Evicts more than `count` slots, those that have been idle longest.
+    fn evict(&mut self, count: usize, batch: &mut Batch) {
         let mut indexes: Vec<u64> = self.slots.values().map(|record| record.index).collect();
-        let horizon = *indexes.select_nth_unstable(SLOTS_MAX / 4).1;
+        let horizon = *indexes.select_nth_unstable(count).1;
         self.slots.retain(|slot, record| {
             if record.index <= horizon {
                 batch.delete(Family::Meta, key(*slot));
@@ -226,6 +227,10 @@ fn number(snapshot: &dyn Snapshot, key: &[u8]) -> Result<u64, engine::Error> {
 fn malformed() -> engine::Error {
     engine::Error::Io { operation: "read", reason: "a record of the request IDs is malformed".to_owned() }
 }
+
+#[cfg(test)]
+#[path = "requests_model_test.rs"]
+mod model_test;
 
 #[cfg(test)]
 mod tests {

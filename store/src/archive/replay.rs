@@ -11,6 +11,7 @@ use super::catalog::Part;
 use super::point::Visit;
 use super::segment::{Segment, damaged};
 use super::{Change, Point, Time};
+use crate::apply::batches::Tracked;
 use crate::apply::stamp::{Stamp, commands_length};
 use crate::apply::{Applier, decode_header, encode_header};
 use crate::engine::Engine;
@@ -116,6 +117,12 @@ impl<'a, 'v> Replay<'a, 'v> {
         let may_end = matches!(self.point, Point::Revision(revision) if at_most >= revision);
         self.time = time;
         if may_end && !planted::is(NamedBug::RestoreWholeBatch) {
+            // The single requests below are not tracked, so their batch is checked and recorded here.
+            self.flush()?;
+            if self.applier.begin().skips(&entry.payload).map_err(failed)? {
+                return Ok(ControlFlow::Continue(()));
+            }
+            self.group.extend(Tracked::of(&entry.payload).map(|it| (entry.id, time, it.without_commands())));
             for _ in 0..count {
                 let length =
                     commands_length(&commands, 1).ok_or_else(|| io::Error::other("a log entry is truncated"))?;
@@ -177,4 +184,43 @@ pub(crate) fn fuzz(data: &[u8]) {
     let mut replay = Replay::new(&engine, &backup, point, &mut visit).expect("an empty state opens");
     drop(replay.segment("", &part, segment));
     assert!(!matches!(point, Point::Revision(revision) if replay.revision() > revision));
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_proto::served::etcdserverpb as pb;
+
+    use super::super::catalog::Kind;
+    use super::*;
+    use crate::apply::{BatchId, Command};
+    use crate::engine::mem::MemEngine;
+
+    fn entry(index: u64, batch: u64, keys: &[&'static str]) -> Entry {
+        let (id, mut payload) = (BatchId { member: 1, boot: 1, batch }, BytesMut::new());
+        encode_header(id, keys.len() as u32, &mut payload);
+        for key in keys {
+            Command::Put(pb::PutRequest { key: (*key).into(), ..Default::default() }).encode(&mut payload);
+        }
+        Tracked { id, since: 1 }.add_to(&mut payload);
+        Entry { id: LogId { term: 1, index }, payload: payload.freeze() }
+    }
+
+    #[test]
+    fn a_restore_to_any_revision_skips_the_batches_that_the_live_apply_skipped() {
+        let (first, second) = (["a", "b", "c"], ["d", "e"]);
+        let entries = [entry(1, 1, &first), entry(2, 1, &first), entry(3, 2, &second), entry(4, 1, &first)];
+        for revision in 2..=7 {
+            let (engine, mut keys): (Arc<dyn Engine>, _) = (Arc::new(MemEngine::new()), Vec::new());
+            let mut visit = |change: Change| {
+                keys.extend(change.key);
+                Ok(())
+            };
+            let backup = Part { first: 0, end: 1, time: Time(0), revision: 1, kind: Kind::Backup, bytes: 0 };
+            let mut replay = Replay::new(&engine, &backup, Point::Revision(revision), &mut visit).unwrap();
+            _ = entries.iter().try_for_each(|entry| replay.entry(entry, Time(0)).unwrap());
+            replay.flush().unwrap();
+            drop(replay);
+            assert_eq!(keys, b"abcde"[..5.min(revision as usize - 1)], "to revision {revision}");
+        }
+    }
 }

@@ -20,24 +20,24 @@ use tokio::sync::{Notify, RwLock};
 use tokio::time::Instant;
 
 use super::clock::Clock;
+use super::idle::{self, Idle};
 use super::record::Record;
+use crate::planted::{self, NamedBug};
 
 /// Leases with more than this left are checkpointed this often. Source: etcd `server/lease/lessor.go`.
 pub(super) const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Under frequent elections, a lease that is not renewed is checkpointed at this age, and whenever its age has doubled.
-const FIRST_IDLE_CHECKPOINT: Duration = Duration::from_secs(1);
-
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Lease {
     granted: i64,
     /// At the last checkpoint; 0 none.
     remaining: i64,
+    idle: Idle,
     /// Leader only. Before promotion: when the last renewal runs out.
     expiry: Option<Instant>,
     /// Leader only: when its last renewal here runs out.
     renewed_until: Option<Instant>,
-    /// Leader only, while it is checkpointed as idle: its expiry without the extension.
+    /// Leader only, while it is written as idle: its expiry without the extension.
     idle_until: Option<Instant>,
     /// Leader only: when it is checkpointed next.
     checkpoint: Option<Instant>,
@@ -57,6 +57,8 @@ pub struct Lessor {
     /// Every lease by when its end is to be proposed. Empty unless leading.
     expiries: BTreeSet<(Instant, i64)>,
     checkpoints: BTreeSet<(Instant, i64)>,
+    /// The renewed leases whose note is still to be removed.
+    outdated_notes: BTreeSet<i64>,
     sooner: Arc<Notify>,
     settled: Arc<Notify>,
     /// All instants here and in the leases are its readings.
@@ -117,7 +119,7 @@ impl Lessor {
     }
 
     /// Renewals are possible again, so the leases start anew, as at a promotion. Those that could not have run out within
-    /// `previous_period`, the last time of service, are checkpointed early: further interruptions must not keep them for ever.
+    /// `previous_period`, the last time of service, are written early (`idle`): further interruptions must not keep them for ever.
     pub(crate) fn resume(&mut self, now: Instant, previous_period: Duration) {
         self.previous_period = Some(previous_period);
         if let Some((_, extension)) = self.restarted {
@@ -148,6 +150,7 @@ impl Lessor {
     /// Removes a lease. `false`: there is none.
     pub fn revoke(&mut self, id: i64) -> bool {
         self.unschedule(id);
+        self.outdated_notes.remove(&id);
         let removed = self.leases.remove(&id).is_some();
         self.settled.notify_waiters();
         removed
@@ -183,6 +186,7 @@ impl Lessor {
     pub fn checkpointed(&mut self, id: i64, remaining: i64) -> Option<i64> {
         let lease = self.leases.get_mut(&id)?;
         lease.remaining = remaining.clamp(0, lease.granted);
+        lease.idle.applied(remaining);
         let granted = lease.granted;
         if remaining == 0 {
             lease.checkpoint_proposed &= self.checkpointing.try_read().is_err();
@@ -201,7 +205,9 @@ impl Lessor {
     pub fn promote(&mut self, now: Instant, extension: Duration) {
         // What was renewed here after the election and before this call keeps that.
         let renewed: Vec<Option<Instant>> = self.leases.values().map(|lease| lease.renewed_until).collect();
+        let outdated_notes = std::mem::take(&mut self.outdated_notes);
         self.demote();
+        self.outdated_notes = outdated_notes;
         self.leases.values_mut().zip(renewed).for_each(|(lease, until)| lease.renewed_until = until);
         self.leading = true;
         self.restart(self.clock.read(now), extension);
@@ -217,6 +223,7 @@ impl Lessor {
             let given = if lease.remaining == 1 { left.max(extension) } else { left + extension };
             let is_hurried = self.previous_period.is_some_and(|period| period <= given);
             lease.idle_until = is_hurried.then(|| renewed.max(now + left));
+            lease.idle.restart();
             expiries.push((*id, renewed.max(now + given)));
         }
         for (id, expiry) in expiries {
@@ -232,8 +239,9 @@ impl Lessor {
         self.restarted = None;
         self.expiries.clear();
         self.checkpoints.clear();
+        self.outdated_notes.clear();
         for lease in self.leases.values_mut() {
-            *lease = Lease::new(lease.granted, lease.remaining);
+            *lease = Lease { idle: lease.idle.replicated(), ..Lease::new(lease.granted, lease.remaining) };
         }
         self.settled.notify_waiters();
     }
@@ -253,7 +261,12 @@ impl Lessor {
         let (leading, now) = (self.leading, self.clock.read(now));
         let lease = self.leases.get_mut(&id)?;
         let ttl = lease.granted;
-        let clears_checkpoint = lease.remaining != 0 || lease.checkpoint_proposed;
+        let has_checkpoint = lease.remaining != 0 || lease.checkpoint_proposed;
+        let clears_checkpoint = has_checkpoint && !planted::is(NamedBug::RenewalKeepsCheckpoint);
+        if lease.idle.renewed() && !has_checkpoint {
+            self.outdated_notes.insert(id);
+            self.sooner.notify_one();
+        }
         // A new leader's extension is not taken back.
         let expiry = lease.expiry.map_or(now + seconds(ttl), |expiry| expiry.max(now + seconds(ttl)));
         (lease.renewed_until, lease.idle_until) = (Some(now + seconds(ttl)), None);
@@ -307,7 +320,8 @@ impl Lessor {
     /// When the next lease is to be checkpointed.
     #[must_use]
     pub fn next_checkpoint(&self) -> Option<Instant> {
-        self.checkpoints.first().map(|(due, _)| self.clock.real(*due))
+        let overdue = self.restarted.filter(|_| !self.outdated_notes.is_empty()).map(|(at, _)| at);
+        overdue.or(self.checkpoints.first().map(|(due, _)| *due)).map(|due| self.clock.real(due))
     }
 
     /// When there is next something to do.
@@ -320,12 +334,23 @@ impl Lessor {
     /// after them in the log.
     pub fn due_checkpoints(&mut self, now: Instant, max: usize) -> Vec<(i64, i64)> {
         let now = self.clock.read(now);
-        let ids: Vec<i64> = self.checkpoints.range(..=(now, i64::MAX)).take(max).map(|(_, id)| *id).collect();
-        let mut due = Vec::new();
+        let mut due: Vec<_> =
+            std::iter::from_fn(|| self.outdated_notes.pop_first()).take(max).map(|id| (id, 0)).collect();
+        let ids = self.checkpoints.range(..=(now, i64::MAX)).take(max - due.len());
+        let ids: Vec<i64> = ids.map(|(_, id)| *id).collect();
+        let age = self.restarted.map_or(Duration::ZERO, |(at, _)| now - at);
         for id in ids {
             let expiry = self.leases[&id].expiry.expect("what is scheduled has an expiry");
             self.schedule(id, expiry, now);
             let lease = self.leases.get_mut(&id).expect("a scheduled lease exists");
+            let is_unbound = lease.idle_until.is_some() && lease.remaining == 0 && !lease.checkpoint_proposed;
+            if is_unbound
+                && age < CHECKPOINT_INTERVAL
+                && let Some(note) = lease.idle.note(age, lease.granted)
+            {
+                due.push((id, note));
+                continue;
+            }
             let remaining = whole_seconds(lease.idle_until.unwrap_or(expiry).saturating_duration_since(now));
             // A lease that has an extension may still have more than its TTL.
             if remaining > 0 && remaining < lease.granted {
@@ -344,8 +369,10 @@ impl Lessor {
         self.expiries.insert((expiry, id));
         let due = match lease.idle_until.zip(self.restarted) {
             Some((until, (at, _))) => {
-                let doubled = now + (now - at).clamp(FIRST_IDLE_CHECKPOINT, CHECKPOINT_INTERVAL);
-                doubled.min(until - FIRST_IDLE_CHECKPOINT)
+                let step = idle::step(now - at, self.previous_period.unwrap_or_default(), lease.granted);
+                // Counted from the restart, so that delays do not add up.
+                let due = at + Duration::from_secs((now - at).as_secs()) + step.min(CHECKPOINT_INTERVAL);
+                due.min(until - idle::STEP_MIN)
             }
             None => now + CHECKPOINT_INTERVAL,
         };
@@ -368,7 +395,7 @@ impl Lessor {
 
 impl Lease {
     fn new(granted: i64, remaining: i64) -> Lease {
-        Lease { granted, remaining, ..Lease::default() }
+        Lease { granted, remaining: remaining.max(0), idle: Idle::stored(remaining), ..Lease::default() }
     }
 
     /// Seconds that a new leader gives it.
@@ -386,3 +413,7 @@ fn whole_seconds(left: Duration) -> i64 {
     let whole = left.as_secs() + u64::from(left.subsec_nanos() > 0);
     i64::try_from(whole).unwrap_or(i64::MAX)
 }
+
+#[cfg(test)]
+#[path = "model_test.rs"]
+mod model_test;

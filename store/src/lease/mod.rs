@@ -3,6 +3,7 @@
 //! Which leases there are is replicated state (`record`, through apply); when they end is known to the leader alone
 //! (`lessor`), who proposes their end (`expiry`). A renewal is not replicated. See `lessor` for the rules.
 
+pub(crate) mod ageing;
 mod checkpoint;
 mod clock;
 mod config;
@@ -10,6 +11,7 @@ mod expiry;
 #[cfg(test)]
 mod expiry_test;
 mod gone;
+mod idle;
 mod lessor;
 #[cfg(test)]
 mod lessor_test;
@@ -30,6 +32,11 @@ pub const TTL_MAX: i64 = 9_000_000_000;
 pub fn ttl_min(election_timeout: std::time::Duration) -> i64 {
     let seconds = election_timeout.as_millis().saturating_mul(3).div_ceil(2000);
     i64::try_from(seconds).unwrap_or(TTL_MAX).clamp(1, TTL_MAX)
+}
+
+/// Whether an expiry that the leader of `found_in` proposed takes effect in an entry of `term`.
+pub(crate) fn expiry_counts(found_in: u64, term: u64) -> bool {
+    found_in == term || crate::planted::is(crate::planted::Bug::ExpiryUnconfirmed)
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! key: id, 8 bytes       value: granted TTL, 8 bytes | remaining TTL at the last checkpoint, 8 bytes, 0 for none
+//!                                                       or, negative, the seconds for which it was idle (`idle`)
 //! ```
 //! Integers are big-endian, two's complement; TTLs are in seconds. Does not: hold a moment in time.
 
@@ -18,7 +19,7 @@ pub struct Record {
     pub id: i64,
     /// Granted TTL, seconds.
     pub granted: i64,
-    /// Remaining TTL at the last checkpoint, seconds; 0 for none.
+    /// Remaining TTL at the last checkpoint, seconds; 0 or less for none.
     pub remaining: i64,
 }
 

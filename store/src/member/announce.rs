@@ -34,9 +34,20 @@ pub(crate) async fn publish(
         match proposed {
             Ok(_) => break,
             // The proposal itself waited for a leader for its whole budget.
+            Err(error) if !handle.locked_out_peers().is_empty() => tracing::warn!(
+                target: "store",
+                %error,
+                cause = "the other members cannot connect to this member's peer URLs; check the firewall",
+                "failed to publish the local member to the cluster; retrying"
+            ),
             Err(error) => {
                 tracing::warn!(target: "store", %error, "failed to publish the local member to the cluster; retrying")
             }
+        }
+    }
+    while let Err(error) = handle.confirmed().await {
+        if error == raft::Unserved::Stopped {
+            return Ok(());
         }
     }
     context.recovered();

@@ -15,5 +15,7 @@ pub(crate) const OPERATIONS: u32 = 3;
 pub(crate) const REQUEST_IDS: u32 = 4;
 /// From this version on, a member applies entries with a leader's stamp.
 pub(crate) const STAMPS: u32 = 6;
+/// From this version on, a member skips a tracked batch that it has applied.
+pub(crate) const TRACKED_BATCHES: u32 = 7;
 /// The version of this binary. From 5 on, a member reads states of format 3.
-pub(crate) const CURRENT: u32 = 6;
+pub(crate) const CURRENT: u32 = 7;

@@ -15,6 +15,8 @@ pub(super) const LEASE: &str = "lease";
 pub(super) const MEMBERS: &str = "members";
 pub(super) const MEMBERS_REMOVED: &str = "members_removed";
 pub(super) const META: &str = "meta";
+/// Our own, which etcd ignores: the table of applied batches.
+pub(super) const BATCHES: &str = "fairlead_batches";
 /// Our own, which etcd ignores: the table of request IDs, without the responses.
 pub(super) const REQUESTS: &str = "fairlead_requests";
 

@@ -12,7 +12,7 @@ use prost::Message;
 
 use super::buckets::{self, ours};
 use crate::alarm::Alarms;
-use crate::apply::{meta, requests};
+use crate::apply::{batches, meta, requests};
 use crate::engine::{Direction, Family, Snapshot};
 use crate::lease;
 use crate::member::Members;
@@ -37,9 +37,11 @@ pub(crate) fn export(state: &dyn Snapshot, file: &mut File) -> io::Result<()> {
         database.bucket(name.as_bytes(), |out| scan_prefix(state, prefix, |name, value| out.put(name, value)))?;
     }
     database.bucket(buckets::CLUSTER.as_bytes(), |_| Ok(()))?;
-    let requests = request_records(state)?;
-    if !requests.is_empty() {
-        database.bucket(buckets::REQUESTS.as_bytes(), |out| write_sorted(requests, out))?;
+    for (name, table) in [(buckets::BATCHES, batches::TABLE), (buckets::REQUESTS, requests::TABLE)] {
+        let records = replay_records(state, table)?;
+        if !records.is_empty() {
+            database.bucket(name.as_bytes(), |out| write_sorted(records, out))?;
+        }
     }
     database.bucket(buckets::KEY.as_bytes(), |out| write_versions(state, out).map(|found| compacted = found))?;
     database.bucket(buckets::LEASE.as_bytes(), |out| write_leases(state, out))?;
@@ -79,9 +81,9 @@ fn flow(result: &io::Result<()>) -> ControlFlow<()> {
 }
 
 /// A salvage needs these to replay the log on top of the backup.
-fn request_records(state: &dyn Snapshot) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
+fn replay_records(state: &dyn Snapshot, table: &[u8]) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
     let mut records = Vec::new();
-    scan_prefix(state, requests::TABLE, |key, value| {
+    scan_prefix(state, table, |key, value| {
         records.push((key.to_vec(), value[..value.len().min(requests::RECORD_HEAD_BYTES)].to_vec()));
         Ok(())
     })?;
@@ -124,6 +126,8 @@ fn write_versions(state: &dyn Snapshot, out: &mut Bucket<'_, '_>) -> io::Result<
 
 fn write_leases(state: &dyn Snapshot, out: &mut Bucket<'_, '_>) -> io::Result<()> {
     for lease::Record { id, granted, remaining } in lease::load(state).map_err(io::Error::other)? {
+        // etcd has no notes of idle leases.
+        let remaining = remaining.max(0);
         out.put(&id.to_be_bytes(), &buckets::Lease { id, granted, remaining }.encode_to_vec())?;
     }
     Ok(())

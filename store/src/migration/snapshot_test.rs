@@ -199,17 +199,20 @@ fn status_counts_live_keys_from_storage_version_3_6_on() {
 
 #[test]
 fn request_ids_are_saved_without_responses_for_a_replay_and_no_restore_keeps_them() {
-    use crate::apply::{meta, requests};
+    use crate::apply::{batches, meta, requests};
     use crate::member::version;
     let (case, mut batch) = (Case::new(), engine::Batch::default());
     let (slot, head) = ([requests::TABLE, &[7; 16]].concat(), [1; requests::RECORD_HEAD_BYTES]);
     batch.put(Family::Meta, slot.clone(), [&head[..], b"\x02response"].concat());
+    let process = [batches::TABLE, &[7; 16]].concat();
+    batch.put(Family::Meta, process.clone(), vec![3; 16]);
     batch.put(Family::Meta, requests::EPOCH, vec![9; 8]);
     batch.put(Family::Meta, meta::CLUSTER_VERSION, version::REQUEST_IDS.to_be_bytes().to_vec());
     case.state.write(batch).unwrap();
     let assert_none_restored = || {
         let restored = case.restore(0, false).unwrap();
         assert_eq!(restored.get(Family::Meta, &slot).unwrap(), None);
+        assert_eq!(restored.get(Family::Meta, &process).unwrap(), None);
         assert_eq!(requests::epoch(&*restored.snapshot()).unwrap(), 0);
         assert_eq!(meta::cluster_version(&*restored.snapshot()).unwrap(), Some(version::OPERATIONS));
     };
@@ -218,6 +221,7 @@ fn request_ids_are_saved_without_responses_for_a_replay_and_no_restore_keeps_the
     let base = MemEngine::new();
     base.write(load::rows_for_replay(&case.path).unwrap()).unwrap();
     assert_eq!(base.get(Family::Meta, &slot).unwrap().as_deref(), Some(&head[..]));
+    assert_eq!(base.get(Family::Meta, &process).unwrap().as_deref(), Some(&[3; 16][..]));
     assert_none_restored();
 
     let header =

@@ -1,6 +1,6 @@
 //! The node: the parts of `raft` as one thing that the services can ask.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -85,6 +85,30 @@ impl Node {
         self.replica.voting.begin_stop();
     }
 
+    /// Waits while this member may be an old copy of a cluster's founder. Every request of a client passes here.
+    pub(crate) async fn confirmed(&self) -> Result<(), Unserved> {
+        let probation = &self.admission.probation;
+        if !probation.is_on() {
+            return Ok(());
+        }
+        // Boxed, so that the rare wait does not enlarge the future of every request.
+        let passed = self.replica.shutdown.run_until_cancelled(probation.passed());
+        match Box::pin(tokio::time::timeout(self.replica.timing.budget, passed)).await {
+            Ok(passed) => passed.ok_or(Unserved::Stopped),
+            Err(_) => Err(Unserved::Timeout),
+        }
+    }
+
+    /// The peers that this member cannot connect to, and those of them that connect to it.
+    pub(crate) fn unreachable_peers(&self) -> (BTreeSet<u64>, BTreeSet<u64>) {
+        (self.peers.unreachable(), self.peers.only_dialling())
+    }
+
+    /// The peers that report that they cannot connect to this member.
+    pub(crate) fn locked_out_peers(&self) -> BTreeSet<u64> {
+        self.peers.locked_out()
+    }
+
     pub(crate) fn cluster_version(&self) -> u32 {
         self.replica.cluster_version()
     }
@@ -124,6 +148,7 @@ impl Node {
     }
 
     pub(crate) async fn submit(&self, command: Proposal, trace: &Trace) -> Result<Reply, Unserved> {
+        self.confirmed().await?;
         self.writes.submit(command, trace).await
     }
 
@@ -171,14 +196,19 @@ impl std::ops::Deref for Handle {
 #[tonic::async_trait]
 impl Consensus for Handle {
     async fn propose(&self, command: Command) -> Result<Applied, Unserved> {
-        self.writes.propose(command, &Trace::default()).await
+        self.propose_traced(command, &Trace::default()).await
     }
 
     async fn propose_traced(&self, command: Command, trace: &Trace) -> Result<Applied, Unserved> {
+        // A restored member ends if the old cluster calls before it has published itself.
+        if !matches!(command, Command::MemberPublish { .. }) {
+            self.confirmed().await?;
+        }
         self.writes.propose(command, trace).await
     }
 
     async fn read_barrier(&self) -> Result<(), Unserved> {
+        self.confirmed().await?;
         match tokio::time::timeout(self.replica.timing.budget, self.reads.barrier()).await {
             Ok(done) => done,
             Err(_) => {
@@ -190,10 +220,12 @@ impl Consensus for Handle {
     }
 
     async fn renew_lease(&self, id: i64) -> Result<Option<i64>, Unserved> {
+        self.confirmed().await?;
         self.leases.renew(id).await
     }
 
     async fn lease_time(&self, id: i64) -> Result<Option<LeaseTime>, Unserved> {
+        self.confirmed().await?;
         self.leases.time(id).await
     }
 

@@ -16,7 +16,6 @@ use super::base::types::{Peer, StoredMembership, log_id};
 use super::base::wire;
 use super::leadership::{Leadership, failover, first_election, fitness, leader, transfer};
 use super::leases::Leases;
-use super::leases::ageing::Periods;
 use super::membership::admission::Admission;
 use super::membership::reconfigure::{self, Reconfiguration};
 use super::node::{Handle, Node};
@@ -40,6 +39,7 @@ use crate::auth::Auth;
 use crate::config::Config;
 use crate::disk::Reserve;
 use crate::engine::Family;
+use crate::lease::ageing::Periods;
 use crate::log::{self, Log};
 use crate::member::Members;
 use crate::metrics::Metrics;
@@ -215,6 +215,8 @@ pub(crate) async fn start_with(
     };
     let applier = Applier::new(mvcc, writer, tables.clone(), hub, &metrics, config.warning_apply_duration, published);
     let applier = applier.with_auth(auth, &*opened.state.engine()).map_err(|error| Error::State(error.to_string()))?;
+    // Apply would skip the batches of a run that has the number of an earlier one, as a seeded member does.
+    let boot = boot.wrapping_add(opened.log.state().last.or(opened.log.state().purged).map_or(0, |id| id.index));
     let answers = Arc::new(Answers::new(member, boot));
     let (machine, applied) =
         StateMachine::new(applier, Arc::clone(&opened.state), Arc::clone(&answers), metrics.clone())
@@ -309,6 +311,7 @@ fn assemble(
             peers: peers(),
             leadership: leadership(),
             initial_members,
+            probation: Default::default(),
         }),
         reconfiguration: Arc::new(Reconfiguration { replica: replica(), peers: peers(), leadership: leadership() }),
         strict_reconfig_check: config.strict_reconfig_check,
@@ -360,6 +363,11 @@ impl Running {
                 Err(error) => return Err(failed(&error)),
             }
         }
+        let me = membership.member;
+        let is_alone = raft.with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([me]));
+        let is_alone = is_alone.await.map_err(|error| failed(&error))?;
+        let probation = if is_alone { self.handle.replica.timing.probation() } else { Duration::ZERO };
+        self.handle.admission.probation.extend(probation);
         Ok(())
     }
 

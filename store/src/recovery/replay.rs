@@ -50,6 +50,7 @@ pub(super) fn apply(base: &Base, entries: &[&Entry], how: Salvage) -> io::Result
         let mut content = content(entry).map_err(failed)?;
         if let Content::Commands(commands) = &mut content
             && !base.lost_values.is_empty()
+            && !applier.begin().skips(commands).map_err(failed)?
         {
             let skipped = remove_undecidable(commands, &base.lost_values, &mvcc)?;
             if skipped > 0 && how == Salvage::Exact {

@@ -22,16 +22,18 @@ pub(super) struct Cell {
 
 impl Cell {
     /// The encoded event with `prev_kv`, or without where there was no value before or it is compacted away. May block.
-    pub(super) fn with_previous(&self, source: &dyn Source) -> Result<Bytes, SourceError> {
-        self.with_previous.get_or_init(|| splice_previous(&self.event, source)).clone()
+    fn with_previous(&self, revision: i64, source: &dyn Source) -> Result<Bytes, SourceError> {
+        self.with_previous.get_or_init(|| splice_previous(&self.event, revision, source)).clone()
     }
 }
 
-fn splice_previous(event: &Event, source: &dyn Source) -> Result<Bytes, SourceError> {
+fn splice_previous(event: &Event, revision: i64, source: &dyn Source) -> Result<Bytes, SourceError> {
     /// Field 3, length-delimited: `mvccpb.Event.prev_kv`.
     const PREV_KV: u8 = 3 << 3 | 2;
     let created = matches!(event.kind, Kind::Put { created: true });
-    let Some(previous) = event.previous.filter(|_| !created) else { return Ok(event.encoded.clone()) };
+    // A compaction that is still running may not have removed it yet.
+    let is_compacted = revision <= source.compact_revision();
+    let Some(previous) = event.previous.filter(|_| !created && !is_compacted) else { return Ok(event.encoded.clone()) };
     let Some(kv) = source.previous(&event.key, previous)? else { return Ok(event.encoded.clone()) };
     let mut whole = BytesMut::with_capacity(event.encoded.len() + kv.len() + 11);
     whole.put_slice(&event.encoded);
@@ -88,7 +90,7 @@ impl Batch {
 
     /// Makes the form with `prev_kv` of every event. Blocks.
     pub(super) fn read_previous(&self, source: &dyn Source) -> Result<(), SourceError> {
-        self.cells.iter().try_for_each(|(_, cell)| cell.with_previous(source).map(drop))
+        self.cells.iter().try_for_each(|(revision, cell)| cell.with_previous(*revision, source).map(drop))
     }
 
     fn encoded(&self, from: usize) -> Vec<encoded::Event> {
@@ -110,7 +112,7 @@ impl Batch {
             read.unwrap_or_else(|error| Err(SourceError::Failed(format!("reading previous values: {error}"))))
         };
         self.previous_read.get_or_try_init(read).await?;
-        let whole = |(_, cell): &(i64, Arc<Cell>)| cell.with_previous(&**source).map(encoded::Event);
+        let whole = |(revision, cell): &(i64, Arc<Cell>)| cell.with_previous(*revision, &**source).map(encoded::Event);
         self.cells[from..].iter().map(whole).collect()
     }
 }
@@ -206,5 +208,26 @@ impl Addressed {
             Output::Events(delivery) => delivery.batch.bytes,
             Output::Progress { .. } | Output::Compacted { .. } => 0,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_proto::etcd::mvccpb;
+    use prost::Message as _;
+
+    use super::*;
+    use crate::watch::fake::Fake;
+
+    #[test]
+    fn an_event_at_the_compact_revision_has_no_previous_value_although_that_is_still_stored() {
+        let source = Fake::default();
+        let [_, at, after] = ["a", "b", "c"].map(|value| source.put("k", value));
+        source.compact(at.revision);
+        let previous = [at, after].map(|made| {
+            let encoded = splice_previous(&made.events[0], made.revision, &source).unwrap();
+            mvccpb::Event::decode(encoded).unwrap().prev_kv.map(|kv| kv.value)
+        });
+        assert_eq!(previous, [None, Some("b".into())]);
     }
 }

@@ -196,7 +196,7 @@ fn batch_that_was_committed_unbeknown_to_its_member_is_not_sent_again() {
 }
 
 #[test]
-fn batch_that_a_snapshot_may_contain_is_not_sent_again() {
+fn batch_that_a_snapshot_may_contain_is_not_applied_again() {
     holds_unless(
         "resend-over-snapshot",
         |config| config.log_retained_bytes_max = 64 << 10,

@@ -40,6 +40,11 @@ impl Timing {
         self.election * 85 / 100
     }
 
+    /// How long a lone voter serves no client after its start. A leader elsewhere sends it at least two heartbeats meanwhile.
+    pub(crate) fn probation(&self) -> Duration {
+        self.election / 2
+    }
+
     /// The longest wait for a response that needs the peer's disk: a round trip, the sync under way, and its own.
     pub(crate) fn sync_deadline(&self) -> Duration {
         3 * self.election

@@ -48,6 +48,8 @@ pub(super) struct Links {
     pub(super) held_path: Option<&'static str>,
     /// Calls to these members wait in both directions. Their own calls pass.
     pub(super) closed_ports: BTreeSet<usize>,
+    /// Entries for these members wait. Heartbeats pass.
+    pub(super) held_appends: BTreeSet<usize>,
     /// How many calls of each path have found their member listening.
     pub(super) calls: BTreeMap<String, usize>,
     /// Members that appear to be of version 1: they report no version and do not serve the read stream.
@@ -70,6 +72,7 @@ impl Host {
         let held = |links: &Links| {
             links.closed_ports.contains(&callee)
                 || links.held.contains(&link)
+                || (links.held_appends.contains(&callee) && path.ends_with("/StreamAppend"))
                 || links.held_path.is_some_and(|it| path.starts_with(it))
         };
         while held(&self.1.lock().unwrap()) {

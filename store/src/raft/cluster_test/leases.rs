@@ -2,7 +2,8 @@
 
 use fairlead_proto::etcd::etcdserverpb as pb;
 use pb::lease_client::LeaseClient;
-use tokio::time::{Instant, advance, sleep};
+use pb::maintenance_client::MaintenanceClient;
+use tokio::time::{Instant, advance, sleep, timeout};
 
 use super::MS;
 use super::harness::Cluster;
@@ -96,4 +97,39 @@ async fn under_frequent_elections_an_abandoned_lease_expires_and_a_renewed_one_s
             cluster.stop(member).await;
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_rolling_restart_no_renewal_waits_for_the_disk() {
+    let mut cluster = Cluster::simulated(3);
+    let first = cluster.start(0..3).await;
+    for id in 1..=20 {
+        cluster.grant(first, id, 10).await;
+    }
+    for restarted in (1..=6).map(|step| (first + step) % 3) {
+        cluster.stop(restarted).await;
+        cluster.start(restarted..restarted + 1).await;
+        sleep(3_300 * MS).await;
+        let healthy = replace_disk_faults(DiskFaults { syncs_hang: true, ..DiskFaults::default() });
+        for id in 1..=20 {
+            assert_eq!(timeout(10 * MS, cluster.renew(restarted, id)).await, Ok(10), "lease {id}");
+        }
+        replace_disk_faults(healthy);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_renewal_is_not_acknowledged_while_apply_refuses_to_clear_its_checkpoint() {
+    let mut cluster = Cluster::simulated(1);
+    cluster.start(0..1).await;
+    cluster.grant(0, 1, 3_600).await;
+    sleep(301_000 * MS).await;
+    let alarm = async |action: pb::alarm_request::AlarmAction| {
+        let request = pb::AlarmRequest { action: action.into(), member_id: 1, alarm: pb::AlarmType::Corrupt.into() };
+        MaintenanceClient::new(cluster.client(0)).alarm(request).await.unwrap();
+    };
+    alarm(pb::alarm_request::AlarmAction::Activate).await;
+    assert!(timeout(2_000 * MS, cluster.renew(0, 1)).await.is_err());
+    alarm(pb::alarm_request::AlarmAction::Deactivate).await;
+    assert_eq!(cluster.renew(0, 1).await, 3_600);
 }

@@ -1,12 +1,15 @@
 //! Clusters whose members differ in flags, version or distance, on a paused clock.
 
 mod apply;
+mod batches;
 mod checks;
+mod hand_over;
 mod harness;
 mod joining;
 mod leases;
 mod majority;
 mod membership;
+mod old_copies;
 mod request_ids;
 
 use std::sync::Arc;

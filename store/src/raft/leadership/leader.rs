@@ -72,6 +72,10 @@ impl Leadership {
             return;
         }
         let (heard, sender) = (&self.heard, (vote.leader_id.term, vote.leader_id.voted_for));
+        // A deposed leader's message says nothing of the present one.
+        if sender.0 < heard.newest.borrow().0.max(self.replica.observed.position().term) {
+            return;
+        }
         heard.now();
         if heard.newest.send_if_modified(|newest| std::mem::replace(newest, sender.max(*newest)) < sender) {
             heard.news.notify_one();
@@ -221,6 +225,9 @@ pub(crate) async fn follow(leadership: Arc<Leadership>, followed: Followed, shut
                 leadership.fitness.deposed(deposed);
             }
             leadership.replica.metrics.server.leader_changes_seen_total.inc();
+        }
+        if let Some(term) = leadership.named_term() {
+            leadership.fitness.elected(term.number, term.leader);
         }
         let leads = {
             let metrics = leadership.replica.raft.metrics();

@@ -4,6 +4,7 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Instant as _, ServerState};
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::Leadership;
 use crate::raft::base::consensus::{MemberId, Unserved};
+use crate::raft::peers::callback::Dials;
 
 /// Once a voter has responded, a stopping leader waits this long for a better one.
 const BETTER_VOTER_WAIT: Duration = Duration::from_millis(50);
@@ -20,6 +22,40 @@ const LAG_ENTRIES_MAX: u64 = 16;
 
 /// Between two questions whether the target of a transfer leads.
 const STATUS_POLL: Duration = Duration::from_millis(5);
+
+/// Begins a transfer, which pauses writes. `false`: openraft has ended.
+pub(super) async fn begin(leadership: &Leadership, target: u64) -> bool {
+    leadership.transferring(leadership.replica.observed.position().term, target);
+    leadership.replica.raft.trigger().transfer_leader(target).await.is_ok()
+}
+
+/// Waits until `target` gets what is committed so quickly that a transfer would not pause writes for long. `false`: this
+/// member no longer leads. The caller sets the deadline.
+pub(super) async fn catch_up(leadership: &Leadership, target: u64) -> bool {
+    let replica = &leadership.replica;
+    let quick = replica.timing.election / 4 + leadership.peers.least_round_trip(target).unwrap_or_default();
+    let mut metrics = replica.raft.metrics();
+    loop {
+        let (began, committed) = (Instant::now(), replica.observed.position().committed);
+        loop {
+            let matched = metrics.borrow_and_update().replication.as_ref().and_then(|all| all.get(&target).copied());
+            match matched {
+                Some(matched) if matched >= committed => break,
+                Some(_) if metrics.changed().await.is_ok() => {}
+                _ => return false,
+            }
+        }
+        if began.elapsed() <= quick {
+            return true;
+        }
+    }
+}
+
+/// Whether a member that cannot dial the `unreachable` ones could be elected.
+fn reaches_majority(leadership: &Leadership, unreachable: &BTreeSet<u64>) -> bool {
+    let voters: Vec<u64> = leadership.replica.raft.voter_ids().collect();
+    2 * voters.iter().filter(|id| !unreachable.contains(id)).count() > voters.len()
+}
 
 /// Hands leadership to `target` and waits until it leads.
 pub(crate) async fn move_leader(leadership: &Leadership, target: MemberId) -> Result<(), Unserved> {
@@ -37,6 +73,7 @@ pub(crate) async fn move_leader(leadership: &Leadership, target: MemberId) -> Re
     let election = leadership.replica.timing.election;
     let bulletin = leadership.peers.bulletin_of(target.0, election).await.ok_or(Unserved::TransferTimeout)?;
     let is_stopping = bulletin.as_ref().is_some_and(|it| it.stopping);
+    let seems_connected = bulletin.as_ref().is_none_or(|it| reaches_majority(leadership, &it.unreachable));
     if let Some(reason) =
         bulletin.and_then(|it| it.vitals.problem(election)).filter(|it| Some(*it) > leadership.problem())
     {
@@ -47,8 +84,26 @@ pub(crate) async fn move_leader(leadership: &Leadership, target: MemberId) -> Re
         tracing::warn!(target: "raft", to = %target, "rejected a leadership transfer to a member that is stopping");
         return Err(Unserved::BadTransferee);
     }
+    if !seems_connected {
+        // Its probes may be a few seconds old.
+        let survey = leadership.peers.survey(target.0, &leadership.bulletin(), Dials::All, election / 2).await;
+        if !reaches_majority(leadership, &survey.ok_or(Unserved::TransferTimeout)?.0) {
+            tracing::warn!(target: "raft", to = %target, "rejected a leadership transfer to a member that cannot connect to a majority");
+            return Err(Unserved::BadTransferee);
+        }
+    }
+    match timeout(leadership.replica.timing.budget, catch_up(leadership, target.0)).await {
+        Ok(true) => {}
+        Ok(false) => return Err(Unserved::NotLeader),
+        Err(_) => {
+            tracing::warn!(target: "raft", to = %target, "gave up a leadership transfer to a member that has not caught up");
+            return Err(Unserved::TransferTimeout);
+        }
+    }
     tracing::info!(target: "raft", to = %target, "starting leadership transfer");
-    leadership.replica.raft.trigger().transfer_leader(target.0).await.map_err(|_| Unserved::Stopped)?;
+    if !begin(leadership, target.0).await {
+        return Err(Unserved::Stopped);
+    }
     let moved = async {
         if leadership.wait_for_leader_other_than(leadership.replica.me).await != target.0 {
             return Err(Unserved::TransferTimeout);
@@ -78,15 +133,15 @@ pub(crate) async fn step_down(leadership: &Leadership, most: Duration) {
     }
     let Some(target) = successor(leadership, most / 2).await else { return };
     let most = most.saturating_sub(began.elapsed());
-    if leadership.replica.raft.trigger().transfer_leader(target).await.is_err() {
+    if !begin(leadership, target).await {
         return;
     }
     let moved = timeout(most, leadership.wait_for_leader_other_than(me)).await.is_ok();
     tracing::info!(target: "raft", to = %MemberId(target), moved, "transferred leadership before stopping");
 }
 
-/// Of the other voters that respond to a probe within `most` and are not stopping: a fit one, with the highest priority and the
-/// most of the log. If all are slower than that, the one that last acknowledged this leader, within its lease.
+/// Of the other voters that respond to a probe within `most` and are not stopping: a fit one that reaches a majority, with the
+/// highest priority and the most of the log. If all are slower than that, the one that last acknowledged this leader, within its lease.
 async fn successor(leadership: &Leadership, most: Duration) -> Option<u64> {
     let (applied, replication) =
         (leadership.replica.applied(), leadership.replica.raft.metrics().borrow_watched().replication.clone()?);
@@ -102,7 +157,7 @@ async fn successor(leadership: &Leadership, most: Duration) -> Option<u64> {
         let is_current = matched.is_some_and(|matched| matched.index() + LAG_ENTRIES_MAX >= applied);
         let standing = is_current
             .then(|| (Reverse(bulletin.vitals.problem(leadership.replica.timing.election)), bulletin.priority));
-        best = best.max(Some((standing, matched, id)));
+        best = best.max(Some((reaches_majority(leadership, &bulletin.unreachable), standing, matched, id)));
         deadline = deadline.min(Instant::now() + BETTER_VOTER_WAIT);
     }
     best.map(|(.., id)| id).or_else(|| last_heard(leadership, pending))

@@ -1,7 +1,5 @@
 //! Leadership as leases need it: the term that this member leads, a proof of it, and the requests behind that proof.
 
-pub(super) mod ageing;
-
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,12 +9,15 @@ use tokio::time::Instant;
 
 use crate::apply::{Applied, Command, Proposal, encode_header};
 use crate::lease;
+use crate::lease::ageing::{Periods, Service};
 use crate::planted::{self, NamedBug};
 use crate::raft::base::consensus::{LeaseTime, Unserved};
 use crate::raft::base::trace::Trace;
 use crate::raft::leadership::Leadership;
+use crate::raft::leadership::fitness::monitor::Sample;
 use crate::raft::peers::Forwarded;
 use crate::raft::peers::Peers;
+use crate::raft::peers::vitals::Problem;
 use crate::raft::reads::Reads;
 use crate::raft::storage::Replica;
 use crate::raft::writes::Writes;
@@ -25,7 +26,7 @@ use crate::raft::writes::appender;
 /// The longest time between two tries of a lease request that failed without news of another leader: etcd's.
 const READ_RETRY_MAX: Duration = Duration::from_millis(100);
 
-/// Renewals, here or at the leader. It has no task: the monitor's samples drive [`ageing`].
+/// Renewals, here or at the leader. It has no task: the monitor's samples drive [`Leases::age`].
 pub(crate) struct Leases {
     replica: Arc<Replica>,
     peers: Peers,
@@ -73,6 +74,24 @@ impl Leases {
         writes: Arc<Writes>,
     ) -> Self {
         Self { replica, peers, leadership, reads, writes, waiting_renewals: Arc::default() }
+    }
+
+    /// Takes in a sample of this member's fitness.
+    pub(super) fn age(&self, periods: &mut Periods, Sample { problem, paused_at, valid_for }: Sample) {
+        if let Some(last) = paused_at {
+            periods.paused(last);
+        }
+        let me = self.replica.me;
+        // Such a renewal also holds up the later ones of its stream. Leases do not restart for it: a slow disk would keep them for ever.
+        let is_blocked = problem == Some(Problem::Sync) && Arc::strong_count(&self.waiting_renewals) > 1;
+        let service = match self.leadership.live_leader() {
+            Some(leader) if leader != me => Service::Elsewhere(leader),
+            Some(_) if self.leadership.leads() && problem < Some(Problem::Apply) => {
+                Service::Here { me, valid_for: if is_blocked { Duration::ZERO } else { valid_for } }
+            }
+            _ => Service::Interrupted,
+        };
+        periods.sample(&mut self.replica.tables.lessor.lock().expect("no holder panics"), service, Instant::now());
     }
 
     /// Extends a lease. `None`: no such lease.
@@ -135,7 +154,11 @@ impl Leases {
             drop(checkpointing.read().await);
             let checkpoints = vec![fairlead_proto::served::etcdserverpb::LeaseCheckpoint { id, remaining_ttl: 0 }];
             let request = fairlead_proto::served::etcdserverpb::LeaseCheckpointRequest { checkpoints };
-            if let Err(error) = self.writes.propose(Command::LeaseCheckpoint(request), &Trace::default()).await {
+            let failure = match self.writes.propose(Command::LeaseCheckpoint(request), &Trace::default()).await {
+                Ok(applied) => applied.outcome.err().map(|refusal| refusal.to_string()),
+                Err(error) => Some(error.to_string()),
+            };
+            if let Some(error) = failure {
                 tracing::warn!(target: "lease", lease = %format_args!("{id:016x}"), %error, "failed to clear the lease checkpoint");
                 // The next leader would give less than what was acknowledged here.
                 return None;

@@ -13,13 +13,12 @@ use tonic::body::Body;
 use tonic::server::NamedService;
 use tower::Service;
 
+use super::probation::Probation;
 use crate::member::version;
+use crate::raft::base::consensus::MemberId;
 use crate::raft::leadership::Leadership;
-use crate::raft::peers::Peers;
-use crate::raft::peers::callback;
-use crate::raft::peers::hello;
-use crate::raft::peers::hello::Caller;
-use crate::raft::peers::hello::{Refused, Standing};
+use crate::raft::peers::hello::{self, Caller, Refused, Standing};
+use crate::raft::peers::{Peers, callback};
 use crate::raft::storage::Replica;
 
 /// Decides which callers are members, and ends this member if a caller shows that it is not the one that they know.
@@ -29,6 +28,7 @@ pub(crate) struct Admission {
     pub(crate) leadership: Arc<Leadership>,
     /// The members by `--initial-cluster`; they count until this member has a membership.
     pub(crate) initial_members: Vec<u64>,
+    pub(crate) probation: Probation,
 }
 
 impl Admission {
@@ -36,8 +36,8 @@ impl Admission {
     pub(crate) fn admit(&self, headers: &HeaderMap) -> Result<u64, Refused> {
         let standing = |id| self.standing(id, headers);
         let caller = hello::check(&hello::of(headers), self.peers.identity(), self.peers.incarnations(), standing);
-        if matches!(caller, Err(Refused::NotMember(_))) {
-            self.end_if_outgrown(headers);
+        if matches!(caller, Ok(_) | Err(Refused::NotMember(_))) {
+            self.check_outgrown(headers, caller.is_ok());
         }
         // An emptied member that founded its cluster alone has founded it again, and knows none of those that joined.
         let caller = caller.map_err(|refused| match refused {
@@ -83,20 +83,50 @@ impl Admission {
         hello::membership(headers).is_some_and(|theirs| Some(theirs) < self.replica.effective_log_id())
     }
 
-    /// A copy from before the cluster grew leads itself, and knows none of the later members. It ends when their leader calls,
-    /// unless `--force-new-cluster` has set its membership.
-    fn end_if_outgrown(&self, headers: &HeaderMap) {
+    /// A copy from before the cluster grew leads itself, and may know none of the later members. It serves no client while they
+    /// call, and ends when their leader does.
+    fn check_outgrown(&self, headers: &HeaderMap, is_known: bool) {
+        // openraft reports a membership a little after it has sent it.
+        let position = self.replica.observed.position();
+        let appended = position.membership_index.map(|index| (position.term, index));
         let own = self.replica.effective_log_id();
-        let is_forced = own.is_some_and(|(term, index)| self.peers.lineage().lock().own.begins_term(term, index));
-        if !is_forced
-            && hello::membership(headers) > own
-            && let Ok(caller) =
-                hello::check(&hello::of(headers), self.peers.identity(), self.peers.incarnations(), |_| {
-                    Standing::Member
-                })
-        {
-            self.check_lineage(caller, headers).ok();
+        if hello::membership(headers) <= own.max(appended) || self.was_forced_apart(own, headers) {
+            return;
         }
+        let as_member = |_| Standing::Member;
+        let Ok(caller) = hello::check(&hello::of(headers), self.peers.identity(), self.peers.incarnations(), as_member)
+        else {
+            return;
+        };
+        if !self.replica.effective_membership().voter_ids().eq([self.replica.me]) {
+            if !is_known {
+                self.check_lineage(caller, headers).ok();
+            }
+            return;
+        }
+        self.probation.extend(self.replica.timing.election);
+        // A member that does not lead may have a membership that was never committed.
+        if callback::bulletin(headers).is_some_and(|it| it.leads) {
+            return self.replica.end(format!(
+                "this member is its cluster's only voter, but member {} leads it with a newer membership: members must not \
+                 start from old copies of their disks; {}",
+                MemberId(caller),
+                super::join::REPLACE_ADVICE
+            ));
+        }
+        tracing::warn!(
+            target: "raft",
+            peer = %MemberId(caller),
+            "a peer has a newer membership: is this data directory an old copy? Holding client requests"
+        );
+    }
+
+    /// Whether `--force-new-cluster` has set this member's membership, whose log id is `own`, and the caller's history lacks that.
+    fn was_forced_apart(&self, own: Option<(u64, u64)>, headers: &HeaderMap) -> bool {
+        let known = self.peers.lineage().lock();
+        own.is_some_and(|(term, index)| {
+            known.own.begins_term(term, index) && !known.own.shares_term(term, &hello::lineage(headers))
+        })
     }
 
     /// Whether its membership is still the first entry of a cluster of one. A restored one has a later index.

@@ -4,4 +4,5 @@
 
 pub(super) mod admission;
 pub(super) mod join;
+pub(super) mod probation;
 pub(super) mod reconfigure;

@@ -18,6 +18,10 @@ use super::{Peers, hello};
 
 /// In the request: the milliseconds that the peer may take.
 pub(crate) const CALL_BACK_KEY: &str = "fairlead-call-back";
+/// In the request, beside that: the peer dials all members, not only the caller.
+pub(crate) const CALL_ALL_KEY: &str = "fairlead-call-all";
+/// In any response: the peer gets the caller's probes, but cannot connect to it.
+pub(crate) const ONE_WAY_KEY: &str = "fairlead-one-way";
 /// In the response, if the call back failed: the ids of all members that the peer cannot dial.
 pub(crate) const UNREACHABLE_KEY: &str = "fairlead-unreachable";
 /// In the request, and then in the response: a [`Bulletin`] as JSON.
@@ -36,17 +40,29 @@ pub(crate) fn put_bulletin(metadata: &mut MetadataMap, bulletin: &Bulletin) {
     metadata.insert(BULLETIN_KEY, text.parse().expect("the JSON is ASCII"));
 }
 
+/// Whom a surveyed member dials.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Dials {
+    /// The others too, but only if that fails.
+    Caller,
+    All,
+}
+
 impl Peers {
-    /// The members that `peer` cannot dial within `deadline`, none if it can dial this one; and its bulletin, if its release
+    /// The members that `peer` tries and cannot dial within `deadline`, and its bulletin, if its release
     /// has one. `None`: it did not respond.
     pub(crate) async fn survey(
         &self,
         peer: u64,
         own: &Bulletin,
+        dials: Dials,
         deadline: Duration,
     ) -> Option<(BTreeSet<u64>, Option<Bulletin>)> {
         let mut request = Request::new(ProbeRequest {});
         request.metadata_mut().insert(CALL_BACK_KEY, u64::try_from(deadline.as_millis()).ok()?.into());
+        if dials == Dials::All {
+            request.metadata_mut().insert(CALL_ALL_KEY, 1.into());
+        }
         put_bulletin(request.metadata_mut(), own);
         hello::put_lineage(request.metadata_mut(), self.lineage());
         let response = timeout(2 * deadline, self.forward(peer)?.probe(request)).await.ok()?.ok()?;
@@ -70,6 +86,12 @@ impl Peers {
         put_bulletin(request.metadata_mut(), &Bulletin::default());
         // One that misses this finds out by its own probes.
         Some(async move { drop(timeout(NOTICE_TIMEOUT, client.probe(request)).await) })
+    }
+
+    /// The members that this one cannot dial within `deadline`.
+    pub(crate) async fn call_all(&self, deadline: Duration) -> Vec<u64> {
+        let unreachable = |id| async move { timeout(deadline, self.reach(id)).await.is_err().then_some(id) };
+        join_all(self.known().into_iter().map(unreachable)).await.into_iter().flatten().collect()
     }
 
     /// The other members are tried only once the caller is late.

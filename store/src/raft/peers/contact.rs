@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use prometheus::{Histogram, IntCounter, IntGauge};
@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::links::Link;
 use crate::member::version;
 use crate::metrics;
 use crate::raft::base::types::{LogId, term_of};
@@ -39,8 +40,7 @@ pub(crate) struct Contact {
     url: AtomicUsize,
     /// A call to that URL has failed, and there are others.
     pub(super) url_failed: Notify,
-    /// Since when it has responded to every probe.
-    connected: Mutex<Option<Instant>>,
+    link: Mutex<Link>,
     /// The last entry that it acknowledged while this member led the entry's term.
     acknowledged: Mutex<Option<LogId>>,
     /// Cancelled when a peer responds that this member has been removed. Shared by all contacts.
@@ -66,20 +66,14 @@ impl Contact {
             version: AtomicU32::new(version::FIRST),
             url: AtomicUsize::new(0),
             url_failed: Notify::new(),
-            connected: Mutex::new(None),
+            link: Mutex::default(),
             acknowledged: Mutex::new(None),
             removed,
         }
     }
 
-    /// Records the result of a probe.
-    pub(super) fn probed(&self, responded: bool) {
-        let mut since = self.connected.lock().expect("no holder panics");
-        *since = responded.then(|| since.unwrap_or_else(Instant::now));
-    }
-
-    pub(super) fn connected_for(&self) -> Duration {
-        self.connected.lock().expect("no holder panics").map_or(Duration::ZERO, |since| since.elapsed())
+    pub(super) fn link(&self) -> MutexGuard<'_, Link> {
+        self.link.lock().expect("no holder panics")
     }
 
     pub(super) fn acknowledge(&self, id: LogId) {

@@ -6,9 +6,10 @@ use bytes::Bytes;
 use fairlead_proto::peer::{
     LeaseRemainingRequest, ProposeRequest, ReadIndexRequest, RenewLeaseRequest, propose_reply::Outcome,
 };
-use tonic::{Code, Request};
+use tonic::{Code, ConnectError, Request, Status};
 
 use super::client::Peers;
+use crate::planted::{self, NamedBug};
 use crate::raft::base::consensus::LeaseTime;
 
 /// In a call of `Failover.Propose`: the only term in which the batch may be appended.
@@ -27,7 +28,7 @@ pub(crate) enum NotProposed {
 }
 
 /// Where a batch may be appended.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Binding {
     /// Only in this term.
     pub(crate) term: u64,
@@ -70,12 +71,7 @@ impl Peers {
                 Outcome::NotAppended => Forwarded::NotAppended,
                 Outcome::Unknown => Forwarded::Unknown,
             }),
-            Err(status) if never_sent(&status) => Ok(Forwarded::NotAppended),
-            Err(status) => match status.code() {
-                Code::Unimplemented => Err(NotProposed::Unsupported),
-                Code::InvalidArgument | Code::OutOfRange => Err(NotProposed::Invalid(status.message().to_owned())),
-                _ => Ok(Forwarded::Unknown),
-            },
+            Err(status) => outcome_of(&status),
         }
     }
 
@@ -103,20 +99,26 @@ impl Peers {
     }
 }
 
-/// Whether a failed call surely never reached the peer's handler.
-fn never_sent(status: &tonic::Status) -> bool {
-    // The peer's hello check comes before any handler.
-    is_refused(status) || status.code() == Code::FailedPrecondition
+/// What the error of a forwarded proposal proves.
+pub(crate) fn outcome_of(status: &Status) -> Result<Forwarded, NotProposed> {
+    match status.code() {
+        _ if is_refused(status) => Ok(Forwarded::NotAppended),
+        // The peer's hello check comes before any handler.
+        Code::FailedPrecondition => Ok(Forwarded::NotAppended),
+        Code::Unimplemented => Err(NotProposed::Unsupported),
+        Code::InvalidArgument | Code::OutOfRange => Err(NotProposed::Invalid(status.message().to_owned())),
+        _ => Ok(Forwarded::Unknown),
+    }
 }
 
-/// Whether a call failed because nothing listens at the peer's address.
-pub(super) fn is_refused(status: &tonic::Status) -> bool {
-    let mut cause = std::error::Error::source(status);
-    while let Some(error) = cause {
-        if error.downcast_ref::<std::io::Error>().is_some_and(|io| io.kind() == std::io::ErrorKind::ConnectionRefused) {
-            return true;
-        }
-        cause = error.source();
-    }
-    false
+/// Whether a call failed because the peer's address refused a new connection. Linux also gives `ECONNREFUSED` for an established
+/// one, if that has met a firewall's REJECT and then times out.
+pub(super) fn is_refused(status: &Status) -> bool {
+    let causes = std::iter::successors(std::error::Error::source(status), |error| error.source());
+    let mut of_connect = causes.skip_while(|it| !it.is::<ConnectError>() && !planted::is(NamedBug::RefusalMeansUnsent));
+    of_connect.any(is_connection_refused)
+}
+
+pub(super) fn is_connection_refused(error: &(dyn std::error::Error + 'static)) -> bool {
+    error.downcast_ref::<std::io::Error>().is_some_and(|io| io.kind() == std::io::ErrorKind::ConnectionRefused)
 }

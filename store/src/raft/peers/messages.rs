@@ -1,5 +1,6 @@
 //! The JSON messages of surveys and of fail-over.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -28,6 +29,8 @@ pub(crate) struct Bulletin {
     pub(crate) priority: u32,
     pub(crate) uptime: Duration,
     pub(crate) full_voters: Option<Vec<u64>>,
+    /// The members that did not respond to the sender's last probe. Releases up to 0.4.0 name none.
+    pub(crate) unreachable: BTreeSet<u64>,
 }
 
 /// What a voter believes of the leader of a term.

@@ -12,6 +12,7 @@ pub(super) mod contact;
 pub(super) mod forward;
 pub(super) mod hello;
 mod http_calls;
+mod links;
 pub(super) mod members;
 pub(super) mod messages;
 pub(super) mod metered;

@@ -13,7 +13,9 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::callback::ONE_WAY_KEY;
 use super::{Peers, hello};
+use crate::raft::base::consensus::MemberId;
 
 /// Between two probes of a peer, and the longest wait for its answer: etcd's.
 const PROBE_INTERVAL: Duration = Duration::from_secs(4);
@@ -92,6 +94,9 @@ impl Peers {
                 if let Ok(reply) = client.probe(ProbeRequest {}).await {
                     contact.took(sent.elapsed());
                     contact.select_url(url);
+                    if contact.link().reported(reply.metadata().contains_key(ONE_WAY_KEY)) {
+                        tracing::warn!(target: "raft", peer = %MemberId(member), "the peer cannot connect to this member's peer URLs; check the firewall");
+                    }
                     return Some(hello::version(reply.metadata().as_ref()));
                 }
                 if !several {
@@ -102,12 +107,12 @@ impl Peers {
         });
         let version =
             timeout(deadline, attempts.collect::<FuturesUnordered<_>>().next()).await.ok().flatten().flatten();
-        contact.probed(version.is_some());
+        contact.link().probed(version.is_some(), Instant::now());
         version
     }
 
     /// For how long `member` has responded to every probe.
     pub(crate) fn connected_for(&self, member: u64) -> Duration {
-        self.contacts().to(member).connected_for()
+        self.contacts().to(member).link().connected_for()
     }
 }

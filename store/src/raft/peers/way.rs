@@ -43,7 +43,15 @@ impl Service<Request<Body>> for Way {
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         match self {
             Way::Connection(channel) => channel.call(request).err_into().left_future(),
-            Way::InProcess(service) => service.call(request).right_future(),
+            Way::InProcess(service) => service.call(request).map_err(as_failed_connect).boxed().right_future(),
         }
     }
+}
+
+/// A call in this process has no established connection, so a refusal is that of a new one.
+fn as_failed_connect(failure: Failure) -> Failure {
+    let first: &(dyn std::error::Error + 'static) = &*failure;
+    let is_refused =
+        std::iter::successors(Some(first), |error| error.source()).any(super::forward::is_connection_refused);
+    if is_refused { Box::new(tonic::ConnectError(failure)) } else { failure }
 }

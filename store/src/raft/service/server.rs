@@ -21,7 +21,7 @@ use super::syncing;
 use crate::raft::base::wire;
 use crate::raft::membership::admission::Admitting;
 use crate::raft::node::Node;
-use crate::raft::peers::callback::{self, CALL_BACK_KEY, DEADLINE_MAX, UNREACHABLE_KEY};
+use crate::raft::peers::callback::{self, CALL_ALL_KEY, CALL_BACK_KEY, DEADLINE_MAX, ONE_WAY_KEY, UNREACHABLE_KEY};
 use crate::raft::peers::forward::{AFTER_KEY, Forwarded, TERM_KEY};
 use crate::raft::peers::hello;
 use crate::raft::peers::hello::Caller;
@@ -75,10 +75,18 @@ fn note_leader(node: &Node, headers: &http::HeaderMap) -> bool {
 async fn respond_to_probe(node: &Node, caller: u64, request: Request<ProbeRequest>) -> Response<ProbeReply> {
     let (mut response, theirs) = (Response::new(ProbeReply {}), callback::bulletin(request.metadata().as_ref()));
     let wants_bulletin = theirs.is_some();
+    if node.peers.probed_by(caller) {
+        response.metadata_mut().insert(ONE_WAY_KEY, 1.into());
+    }
     let millis = request.metadata().get(CALL_BACK_KEY).and_then(|millis| millis.to_str().ok()?.parse().ok());
     if let Some(deadline) = millis.map(Duration::from_millis) {
         node.leadership.surveyed(theirs);
-        for id in node.peers.call_back(caller, deadline.min(DEADLINE_MAX)).await {
+        let deadline = deadline.min(DEADLINE_MAX);
+        let unreachable = match request.metadata().contains_key(CALL_ALL_KEY) {
+            true => node.peers.call_all(deadline).await,
+            false => node.peers.call_back(caller, deadline).await,
+        };
+        for id in unreachable {
             response.metadata_mut().append(UNREACHABLE_KEY, id.into());
         }
     }
@@ -168,6 +176,7 @@ impl raft_server::Raft for PeerService {
 
     async fn transfer_leader(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
         let transfer = wire::decode_transfer(request.into_inner().body).map_err(bad)?;
+        self.node.leadership.transferring(transfer.from_leader().leader_id.term, *transfer.to_node_id());
         let response = self.node.replica.raft.handle_transfer_leader(transfer).await.map_err(dead)?;
         Ok(Response::new(Frame { body: wire::encode_transfer_response(&response) }))
     }

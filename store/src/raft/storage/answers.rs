@@ -59,7 +59,7 @@ impl Answers {
         }
     }
 
-    /// Hands out the answers of an applied batch, if it is one of ours.
+    /// Hands out the answers of an applied batch, if it is one of ours. One that was skipped has none: its outcome is unknown.
     pub(crate) fn complete(&self, id: BatchId, answers: Vec<Reply>) {
         if id.member != self.member || id.boot != self.boot {
             return;

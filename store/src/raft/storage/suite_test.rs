@@ -36,21 +36,21 @@ use crate::raft::base::types::{Entry, LogId, Membership, TypeConfig, log_id, ter
 use crate::watch::{self, Hub};
 
 /// A member's storage, as it is put together for a server, on memory.
-pub(super) struct Storage {
-    pub(super) folder: TempDir,
-    pub(super) log: LogStore,
-    pub(super) machine: StateMachine,
-    pub(super) state: Arc<StateDir>,
-    pub(super) metrics: Metrics,
+pub(crate) struct Storage {
+    pub(crate) folder: TempDir,
+    pub(crate) log: LogStore,
+    pub(crate) machine: StateMachine,
+    pub(crate) state: Arc<StateDir>,
+    pub(crate) metrics: Metrics,
 }
 
 /// Builds storages whose log was purged up to an entry.
-pub(super) struct Builder {
-    pub(super) purged: Option<LogId>,
+pub(crate) struct Builder {
+    pub(crate) purged: Option<LogId>,
 }
 
 impl Builder {
-    pub(super) async fn storage(&self) -> Storage {
+    pub(crate) async fn storage(&self) -> Storage {
         let folder = tempfile::tempdir().unwrap();
         let config = log::Config { segment_bytes: 16 << 10, ..log::Config::default() };
         let disk = Arc::new(MemDisk::new(true));

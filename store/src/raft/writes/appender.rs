@@ -13,9 +13,9 @@ use tokio::sync::oneshot;
 
 use super::Writes;
 use super::proposer::LARGEST_ENTRY_BYTES;
+use super::rules;
 use super::sequence::{Log, Sequence, Write};
 use crate::apply::{BatchId, decode_header, entry};
-use crate::planted::{self, NamedBug};
 use crate::raft::base::types::{Payload, log_id};
 use crate::raft::peers::Forwarded;
 use crate::raft::peers::{Binding, NotProposed};
@@ -56,9 +56,11 @@ impl Appended {
 
 /// Appends a batch if this member leads the term and has not appended it yet. The outcome is that of the one append.
 pub(crate) async fn append_once(writes: &Writes, Binding { term, after }: Binding, entry: Bytes) -> Outcome {
-    check(writes, &entry).await?;
+    if !check(writes, &entry).await? {
+        return Ok(Forwarded::NotAppended);
+    }
     let position = writes.replica.observed.position();
-    let term = if planted::is(NamedBug::ResendUnbound) { position.term } else { term };
+    let term = rules::term_to_append_in(term, position.term);
     if (position.term, position.leader) != (term, Some(writes.replica.me)) {
         return Ok(Forwarded::NotAppended);
     }
@@ -72,7 +74,9 @@ pub(crate) async fn append_once(writes: &Writes, Binding { term, after }: Bindin
 
 /// Appends a batch in whichever term this member leads.
 pub(crate) async fn append(writes: &Writes, entry: Bytes) -> Outcome {
-    check(writes, &entry).await?;
+    if !check(writes, &entry).await? {
+        return Ok(Forwarded::NotAppended);
+    }
     append_unchecked(writes, entry).await
 }
 
@@ -83,10 +87,19 @@ pub(crate) async fn append_unchecked(writes: &Writes, entry: Bytes) -> Outcome {
     outcome.await
 }
 
-/// Whether every member can receive and apply the entry.
-async fn check(writes: &Writes, entry: &Bytes) -> Result<(), NotProposed> {
+/// Fails unless every member can receive and apply the entry. `false`: this member cannot tell, because it does not lead.
+async fn check(writes: &Writes, entry: &Bytes) -> Result<bool, NotProposed> {
     writes.found_at_current_version().await;
-    entry::validate(entry.clone(), writes.replica.cluster_version(), LARGEST_ENTRY_BYTES).map_err(|error| {
+    let validate = || entry::validate(entry.clone(), writes.replica.cluster_version(), LARGEST_ENTRY_BYTES);
+    let mut validated = validate();
+    if matches!(validated, Err(entry::Invalid::NeedsVersion { .. })) {
+        // The sender may have applied the raise of the cluster version before this member.
+        if !Box::pin(writes.reads.lead_barrier()).await {
+            return Ok(false);
+        }
+        validated = validate();
+    }
+    validated.map(|()| true).map_err(|error| {
         tracing::warn!(target: "raft", %error, "rejected a proposal");
         NotProposed::Invalid(error.to_string())
     })

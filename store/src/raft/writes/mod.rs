@@ -3,8 +3,11 @@
 //! Tasks: `proposer` sends this member's batches, and `upgrade` raises the cluster version.
 
 pub(super) mod appender;
+#[cfg(test)]
+mod model_test;
 pub(super) mod proposer;
 mod resend;
+mod rules;
 mod sequence;
 pub(super) mod upgrade;
 mod window;

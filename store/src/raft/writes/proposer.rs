@@ -14,8 +14,10 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Writes;
-use super::resend::{Place, Sender, Submitted};
+use super::resend::{Place, Sender};
+use super::rules::{self, Submitted};
 use super::window::{Distance, Window};
+use crate::apply::batches::{self, Tracked};
 use crate::apply::{HEADER_BYTES, Proposal, Reply, encode_header};
 use crate::metrics::Server;
 use crate::raft::base::consensus::Unserved;
@@ -32,7 +34,7 @@ pub(super) const INFLIGHT_BYTES_MAX: usize = 64 << 20;
 pub(super) const COMMAND_BYTES_MAX: usize = INFLIGHT_BYTES_MAX - 5;
 
 /// The largest entry that a member can propose.
-pub(crate) const LARGEST_ENTRY_BYTES: usize = HEADER_BYTES + INFLIGHT_BYTES_MAX;
+pub(crate) const LARGEST_ENTRY_BYTES: usize = HEADER_BYTES + INFLIGHT_BYTES_MAX + batches::RECORD_BYTES;
 
 /// An entry that is being packed: room for the header, then encoded commands.
 struct Pack {
@@ -85,6 +87,8 @@ impl Queue {
             packs.waiting.push_back(Pack::new());
         }
         let pack = packs.waiting.back_mut().expect("one was just made sure of");
+        // So that the last record does not make a large entry move.
+        pack.entry.reserve(bytes + batches::RECORD_BYTES);
         command.encode(&mut pack.entry);
         pack.waiters.push(waiter);
         trace.follow(&pack.progress);
@@ -193,7 +197,13 @@ async fn propose(writes: &Writes, place: Place<'_>, mut pack: Pack) {
     let mut header = BytesMut::with_capacity(HEADER_BYTES);
     encode_header(writes.replica.answers.id(batch), count, &mut header);
     pack.entry[..HEADER_BYTES].copy_from_slice(&header);
-    let entry = pack.entry.freeze();
+    let is_tracked = rules::tracks(writes.replica.cluster_version());
+    if is_tracked {
+        // The cluster version can be seen just before its entry counts as applied.
+        let since = writes.replica.applied().max(1);
+        Tracked { id: writes.replica.answers.id(batch), since }.add_to(&mut pack.entry);
+    }
+    let entry = (pack.entry.freeze(), is_tracked);
     let applied = writes.replica.answers.expect(batch, pack.waiters, pack.progress);
     let deadline = Instant::now() + writes.replica.timing.budget;
     match tokio::time::timeout_at(deadline, place.submit(writes, entry, applied)).await {

@@ -1,16 +1,7 @@
 //! Brings batches into the log in order and exactly once, across broken connections and changes of leader.
 //!
-//! Each attempt is bound to a term, whose leader appends the batch at most once (`appender`). So within a term, a call
-//! whose outcome is unknown is simply repeated. The terms in a log never decrease: once this member has applied an entry of a
-//! later term without meeting the batch, no attempt of the earlier term can commit, and the batch goes to the new leader.
-//! No clock and no failure detector takes part.
-//!
-//! A batch enters a term only after the batches before it have, or have ended. Each attempt names the last of those that is still
-//! in flight, and the leader keeps that order (`sequence`). So a term commits a prefix of them, and the rest move on in order.
-//!
-//! The outcome stays unknown if a snapshot was installed meanwhile, or if the leader is of 0.3.0 or earlier, which binds nothing.
+//! This file does the calls and the waiting; `rules` decides.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,57 +10,18 @@ use tokio::sync::watch;
 
 use super::Writes;
 use super::appender;
-use crate::planted::{self, NamedBug};
+use super::rules::{self, Attempts, InFlight, Next, Submitted, Turn};
 use crate::raft::peers::Forwarded;
+use crate::raft::peers::NotProposed;
 use crate::raft::peers::messages::Term;
-use crate::raft::peers::{Binding, NotProposed};
 
 /// The pause between two attempts in one term doubles from the first to the second, unless there is news of a leader.
 const RETRY_MIN: Duration = Duration::from_millis(5);
 const RETRY_MAX: Duration = Duration::from_millis(100);
 
-/// What became of a batch.
-pub(super) enum Submitted {
-    /// Applied here, or no client waits for it any more.
-    Resolved,
-    Unknown,
-    /// Committed, but a snapshot came in place of the entry.
-    Covered,
-    Dead,
-}
-
 /// Sends the batches of one member.
 #[derive(Default)]
 pub(super) struct Sender(watch::Sender<InFlight>);
-
-#[derive(Default)]
-struct InFlight {
-    /// The last term that each batch was sent in, by its number; 0 before its first attempt. Bounded by `window`.
-    terms: BTreeMap<u64, u64>,
-    /// A term whose leader has responded that it cannot bind an attempt.
-    unbound_term: Option<u64>,
-}
-
-impl InFlight {
-    /// How `batch` may be sent in `term`; `None` while it has to wait for an earlier one.
-    fn turn(&self, batch: u64, term: u64) -> Option<Turn> {
-        let before = self.terms.range(..batch).next_back();
-        if self.unbound_term == Some(term) {
-            return before.is_none().then_some(Turn::Unbound);
-        }
-        match before {
-            Some((after, sent_in)) if *sent_in >= term => Some(Turn::Bound(Binding { term, after: *after })),
-            Some(_) if !planted::is(NamedBug::ResendOutOfOrder) => None,
-            _ => Some(Turn::Bound(Binding { term, after: 0 })),
-        }
-    }
-}
-
-#[derive(Clone, Copy)]
-enum Turn {
-    Bound(Binding),
-    Unbound,
-}
 
 /// A batch's place in the order. Later batches no longer wait for it once this is dropped.
 pub(super) struct Place<'a> {
@@ -98,12 +50,18 @@ impl Sender {
 
 impl Place<'_> {
     /// Returns when `applied` has fired, or the outcome cannot be known. The caller sets the deadline.
-    pub(super) async fn submit(&self, writes: &Writes, entry: Bytes, mut applied: oneshot::Receiver<()>) -> Submitted {
+    pub(super) async fn submit(
+        &self,
+        writes: &Writes,
+        (entry, is_tracked): (Bytes, bool),
+        mut applied: oneshot::Receiver<()>,
+    ) -> Submitted {
         let answers = &writes.replica.answers;
         loop {
             let (term, installed) = (writes.leadership.wait_for_term(&|_| true).await, answers.last_installed());
-            match self.send_in_term(writes, term, &entry).await {
-                Ok(Forwarded::Committed(index)) => {
+            let mut attempts = Attempts::default();
+            match self.send_in_term(writes, term, &entry, &mut attempts).await {
+                Next::Await(index) => {
                     return tokio::select! {
                         biased;
                         // An error: the batch was swept, since nobody waits for it.
@@ -111,10 +69,9 @@ impl Place<'_> {
                         () = answers.covered(index) => Submitted::Covered,
                     };
                 }
-                Ok(Forwarded::NotAppended) => continue,
-                Ok(Forwarded::Unknown) if planted::is(NamedBug::ResendUnproven) => continue,
-                Ok(Forwarded::Unknown) => {}
-                Err(end) => return end,
+                Next::End(end) => return end,
+                Next::Send | Next::SendUnbound if attempts.need_proof() => {}
+                Next::Send | Next::SendUnbound => continue,
             }
             let mut applied_term = answers.watch_term();
             tokio::select! {
@@ -126,43 +83,37 @@ impl Place<'_> {
             if applied.try_recv() != Err(TryRecvError::Empty) {
                 return Submitted::Resolved;
             }
-            if answers.last_installed() != installed && !planted::is(NamedBug::ResendOverSnapshot) {
+            if !rules::resends(answers.last_installed() != installed, is_tracked) {
                 return Submitted::Unknown;
             }
             tracing::info!(target: "raft", term = term.number, "a batch of writes was lost with its term");
         }
     }
 
-    /// Tries until the batch is committed or the term is over. `NotAppended` holds for all attempts, and `Unknown` only for
-    /// attempts that were bound.
-    async fn send_in_term(&self, writes: &Writes, term: Term, entry: &Bytes) -> Result<Forwarded, Submitted> {
-        let (mut so_far, mut pause) = (Forwarded::NotAppended, RETRY_MIN);
+    /// Tries until the batch is committed or has ended. `Send`: the term is over.
+    async fn send_in_term(&self, writes: &Writes, term: Term, entry: &Bytes, attempts: &mut Attempts) -> Next {
+        let mut pause = RETRY_MIN;
         while let Some(turn) = self.wait_for_turn(writes, term).await {
             if !writes.replica.answers.is_awaited(self.batch) {
-                return Err(Submitted::Resolved);
+                return Next::End(Submitted::Resolved);
             }
             self.in_flight.send_if_modified(|it| it.terms.insert(self.batch, term.number) != Some(term.number));
-            let (news, is_bound) = (writes.leadership.news(pause), matches!(turn, Turn::Bound(_)));
-            match attempt(writes, term, turn, entry.clone()).await {
-                Ok(committed @ Forwarded::Committed(_)) => return Ok(committed),
-                Ok(Forwarded::NotAppended) => {}
-                Ok(Forwarded::Unknown) if is_bound => so_far = Forwarded::Unknown,
-                Err(NotProposed::Unsupported) if is_bound => {
-                    self.in_flight.send_modify(|it| it.unbound_term = Some(term.number));
-                    if so_far == Forwarded::NotAppended {
-                        continue;
-                    }
-                    return Err(Submitted::Unknown);
-                }
-                Err(NotProposed::Dead) => return Err(Submitted::Dead),
-                Ok(Forwarded::Unknown) | Err(_) => return Err(Submitted::Unknown),
+            let news = writes.leadership.news(pause);
+            let result = attempt(writes, term, turn, entry.clone()).await;
+            if result == Err(NotProposed::Unsupported) && turn != Turn::Unbound {
+                self.in_flight.send_modify(|it| it.unbound_term = Some(term.number));
+            }
+            match attempts.respond(turn, &result) {
+                Next::Send => {}
+                Next::SendUnbound => continue,
+                done => return done,
             }
             if writes.leadership.named_term() == Some(term) {
                 news.await;
             }
             pause = RETRY_MAX.min(2 * pause);
         }
-        Ok(so_far)
+        Next::Send
     }
 
     /// `None` if the term is over.

@@ -12,8 +12,8 @@ use tokio::sync::{Mutex, Notify};
 use tokio::time::{Instant, timeout_at};
 
 use super::appender::Outcome;
+use super::rules::{self, Arrival};
 use super::window::BATCHES_MAX;
-use crate::planted::{self, NamedBug};
 use crate::raft::base::types::LogId;
 use crate::raft::peers::Forwarded;
 use crate::raft::peers::NotProposed;
@@ -89,17 +89,19 @@ impl Sequence {
             let written = self.written.notified();
             let mut writes = self.writes.lock().await;
             writes.settle(log).await?;
-            let last = writes.last();
-            if batch == last || (batch < last && !planted::is(NamedBug::OnlyLastBatchRemembered)) {
-                let Some(earlier) = writes.find(batch) else { return Ok(Forwarded::Unknown) };
-                break earlier.outcome.clone();
-            }
-            if after <= last || planted::is(NamedBug::AppendOutOfOrder) {
-                let write = log.write().await?;
-                let outcome = write.outcome.clone();
-                writes.push(batch, write);
-                self.written.notify_waiters();
-                break outcome;
+            match rules::arrival(batch, after, writes.last()) {
+                Arrival::Passed => {
+                    let Some(earlier) = writes.find(batch) else { return Ok(Forwarded::Unknown) };
+                    break earlier.outcome.clone();
+                }
+                Arrival::Due => {
+                    let write = log.write().await?;
+                    let outcome = write.outcome.clone();
+                    writes.push(batch, write);
+                    self.written.notify_waiters();
+                    break outcome;
+                }
+                Arrival::Early => {}
             }
             drop(writes);
             if timeout_at(deadline, written).await.is_err() {

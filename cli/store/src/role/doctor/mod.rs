@@ -6,6 +6,7 @@
 mod certificates;
 mod cluster;
 mod data;
+mod links;
 mod machine;
 mod network;
 mod replicas;

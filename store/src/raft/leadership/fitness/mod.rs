@@ -55,6 +55,11 @@ impl Fitness {
     pub(super) fn deposed(&self, member: u64) {
         self.state().losses.record(member, Instant::now());
     }
+
+    /// `leader` leads `term`.
+    pub(super) fn elected(&self, term: u64, leader: u64) {
+        self.state().losses.elected(term, leader, Instant::now());
+    }
 }
 
 impl Leadership {
@@ -64,7 +69,9 @@ impl Leadership {
         let leaderless_term = position.leader.is_none().then_some(position.term);
         let state = self.fitness.state();
         let (vitals, priority, full_voters) = (state.vitals, state.priority, state.full_voters.clone());
-        Bulletin { vitals, leads, leaderless_term, stopping, priority, uptime: self.heard.uptime(), full_voters }
+        drop(state);
+        let (uptime, unreachable) = (self.heard.uptime(), self.peers.unreachable());
+        Bulletin { vitals, leads, leaderless_term, stopping, priority, uptime, full_voters, unreachable }
     }
 
     pub(crate) fn vitals(&self) -> Vitals {
@@ -78,6 +85,11 @@ impl Leadership {
                 (bulletin.unwrap_or_default(), self.fitness.state());
             (state.leader_applied, state.full_voters) = (vitals.apply.position, full_voters);
         }
+    }
+
+    /// The leader of `term` is handing over to `target`.
+    pub(crate) fn transferring(&self, term: u64, target: u64) {
+        self.fitness.state().losses.transferring(term, target);
     }
 
     /// Sets `--leader-priority`.

@@ -13,22 +13,26 @@ use crate::raft::peers::vitals::{Problem, Vitals};
 #[derive(Clone, Debug, Default)]
 pub(super) struct Report {
     pub(super) vitals: Vitals,
-    /// The members that it cannot dial. It tries the others only if it cannot dial the leader.
+    /// The members that it cannot dial.
     pub(super) unreachable: BTreeSet<u64>,
     /// It has applied what the leader had one survey earlier.
     pub(super) keeps_up: bool,
     pub(super) stopping: bool,
+    /// A transfer to it has just failed.
+    pub(super) is_held_back: bool,
     pub(super) priority: u32,
     pub(super) uptime: Duration,
 }
 
 /// The voters as their leader sees them.
+#[derive(Clone)]
 pub(super) struct Survey {
     pub(super) leader: u64,
     pub(super) hears_quorum: bool,
     pub(super) election: Duration,
     /// The leader is among them, unless it is being removed. `None`: it did not respond.
     pub(super) voters: BTreeMap<u64, Option<Report>>,
+    pub(super) learners: BTreeMap<u64, Option<Report>>,
 }
 
 impl Survey {
@@ -73,16 +77,33 @@ impl Survey {
     fn could_succeed(&self, id: u64, report: &Report) -> bool {
         // A vote needs a sync.
         let can_vote = |it: &Report| it.vitals.sync.stalled <= self.election;
-        id != self.leader && report.keeps_up && !report.stopping && self.is_connected(id, &can_vote)
+        id != self.leader
+            && report.keeps_up
+            && !report.stopping
+            && !report.is_held_back
+            && self.is_connected(id, &can_vote)
     }
 
-    /// The voters that outrank the leader, could take over, and have not stalled recently.
+    /// The members that the leader serves: each can dial the other.
+    pub(super) fn served(&self) -> impl Iterator<Item = (u64, &Report)> {
+        let all = self.voters.iter().chain(&self.learners).filter_map(|(id, report)| Some((*id, report.as_ref()?)));
+        all.filter(|(_, it)| !it.unreachable.contains(&self.leader))
+    }
+
+    /// Whether `id` would serve every member that the leader does.
+    fn cuts_nobody_off(&self, id: u64, own: &Report) -> bool {
+        !own.unreachable.contains(&self.leader)
+            && self.served().all(|(other, it)| !it.unreachable.contains(&id) && !own.unreachable.contains(&other))
+    }
+
+    /// The voters that outrank the leader, could take over without cutting a member off, and have not stalled recently.
     pub(super) fn preferred(&self) -> Vec<(u64, &Report)> {
         let Some(Some(own)) = self.voters.get(&self.leader).filter(|_| self.hears_quorum) else { return Vec::new() };
         let is_fit =
             |it: &Vitals| it.problem(self.election).is_none() && it.sync.slowest.max(it.apply.slowest) <= self.election;
         self.reports()
             .filter(|(id, it)| it.priority > own.priority && is_fit(&it.vitals) && self.could_succeed(*id, it))
+            .filter(|(id, it)| self.cuts_nobody_off(*id, it))
             .collect()
     }
 

@@ -32,7 +32,7 @@ fn report(condition: &str) -> Option<Report> {
 /// The first voter leads.
 fn survey(conditions: &str) -> Survey {
     let voters = (0..).zip(conditions.split(' ').map(report)).collect();
-    Survey { leader: 0, hears_quorum: true, election: ELECTION, voters }
+    Survey { leader: 0, hears_quorum: true, election: ELECTION, voters, learners: [].into() }
 }
 
 #[test]
@@ -84,4 +84,24 @@ fn growth_stops_only_if_a_quorum_needs_a_full_disk() {
     {
         assert_eq!(survey(conditions).full_voters(), full, "{conditions}");
     }
+}
+
+#[test]
+fn a_preferred_member_leads_only_if_it_would_serve_all_that_the_leader_does() {
+    for (conditions, learner, is_preferred) in [
+        ("fit fit fit", "fit", true),
+        ("fit 2 down", "down", true),
+        ("fit 2 fit", "fit", false),
+        ("fit fit 1", "fit", false),
+        ("fit 2 01", "fit", true),
+        ("fit 0 fit", "fit", false),
+        ("fit fit fit", "1", false),
+        ("fit 234 1 1 1", "down", false),
+    ] {
+        let mut survey = Survey { learners: [(9, report(learner))].into(), ..survey(conditions) };
+        survey.voters.get_mut(&1).unwrap().as_mut().unwrap().priority = 1;
+        assert_eq!(!survey.preferred().is_empty(), is_preferred, "{conditions}, {learner}");
+    }
+    assert_eq!(survey("hung 2 1").successor().map(|(id, _)| id), None, "a hung leader cannot vote");
+    assert_eq!(survey("full 2 1").successor().map(|(id, _)| id), Some(1), "a sick leader needs only a majority");
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, timeout};
@@ -14,7 +15,8 @@ use super::priority::Preferred;
 use super::rule::{Report, Survey};
 use crate::planted::{self, NamedBug};
 use crate::raft::base::consensus::MemberId;
-use crate::raft::leadership::Leadership;
+use crate::raft::leadership::{Leadership, transfer};
+use crate::raft::peers::callback::Dials;
 use crate::raft::peers::messages::Bulletin;
 use crate::raft::peers::vitals::{Problem, Vitals};
 
@@ -42,7 +44,8 @@ async fn keep_surveying(leadership: &Leadership) {
     let (me, election) = (leadership.replica.me, leadership.replica.timing.election);
     let membership = Arc::clone(&leadership.replica.raft.server_metrics().borrow_watched().membership_config);
     let voters = membership.voter_ids().map(|id| (id, Some(Report::default()))).collect();
-    let mut survey = Survey { leader: me, hears_quorum: false, election, voters };
+    let learners = membership.membership().non_write_voter_ids().map(|id| (id, None)).collect();
+    let mut survey = Survey { leader: me, hears_quorum: false, election, voters, learners };
     let mut unheard: BTreeSet<u64> = membership.voter_ids().filter(|id| *id != me).collect();
     if unheard.is_empty() {
         leadership.fitness.state().full_voters = None;
@@ -53,7 +56,10 @@ async fn keep_surveying(leadership: &Leadership) {
         others.map(|id| ask(leadership, id, leadership.replica.timing.heartbeat)).collect();
     while let Some((id, report)) = asking.next().await.filter(|_| leadership.leads()) {
         asking.push(ask(leadership, id, election / 2));
-        let Some(known) = survey.voters.get_mut(&id) else { continue };
+        let Some(known) = survey.voters.get_mut(&id) else {
+            survey.learners.insert(id, report);
+            continue;
+        };
         let complains = |report: &Option<Report>| report.as_ref().is_some_and(|it| it.unreachable.contains(&me));
         if complains(&report) && !complains(known) {
             tracing::warn!(target: "raft", peer = %MemberId(id), "the peer cannot connect to this member's peer URLs; check the firewall");
@@ -76,15 +82,39 @@ async fn keep_surveying(leadership: &Leadership) {
 
 /// Asks a member after `pause`, or as soon as this member's own fitness changes.
 async fn ask(leadership: &Leadership, id: u64, pause: Duration) -> (u64, Option<Report>) {
-    let (election, applied) = (leadership.replica.timing.election, leadership.fitness.vitals().apply.position);
+    let applied = leadership.fitness.vitals().apply.position;
     timeout(pause, leadership.fitness.problem.subscribe().changed()).await.ok();
-    let response = leadership.peers.survey(id, &leadership.bulletin(), election).await;
-    let report = response.map(|(unreachable, bulletin)| {
-        let Bulletin { vitals, stopping, priority, uptime, .. } =
-            bulletin.unwrap_or_else(|| Bulletin { vitals: Vitals::assumed(election), ..Bulletin::default() });
-        Report { vitals, unreachable, keeps_up: vitals.apply.position >= applied, stopping, priority, uptime }
-    });
-    (id, report)
+    (id, report_of(leadership, id, applied, Dials::Caller).await)
+}
+
+/// The member keeps up if it has `applied` entries.
+async fn report_of(leadership: &Leadership, id: u64, applied: u64, dials: Dials) -> Option<Report> {
+    let (me, election) = (leadership.replica.me, leadership.replica.timing.election);
+    let deadline = if dials == Dials::All { election / 2 } else { election };
+    let (mut unreachable, bulletin) = leadership.peers.survey(id, &leadership.bulletin(), dials, deadline).await?;
+    let Bulletin { vitals, stopping, priority, uptime, unreachable: by_probes, .. } =
+        bulletin.unwrap_or_else(|| Bulletin { vitals: Vitals::assumed(election), ..Bulletin::default() });
+    // Its probes are older than the calls that it has just made.
+    if dials == Dials::Caller && unreachable.is_empty() && !planted::is(NamedBug::PriorityIgnoresLinks) {
+        unreachable.extend(by_probes.into_iter().filter(|other| *other != me));
+    }
+    let is_held_back = leadership.fitness.state().losses.holds_back(id, Instant::now(), election);
+    let keeps_up = vitals.apply.position >= applied;
+    Some(Report { vitals, unreachable, keeps_up, stopping, is_held_back, priority, uptime })
+}
+
+/// Whether `successor` is still preferred after every member has dialled every other, and has caught up.
+async fn is_confirmed(leadership: &Leadership, survey: &Survey, successor: u64) -> bool {
+    let others = survey.served().map(|(id, _)| id).filter(|id| *id != survey.leader);
+    let report = async |id| (id, report_of(leadership, id, 0, Dials::All).await);
+    let mut fresh = survey.clone();
+    for (id, report) in join_all(others.map(report).collect::<Vec<_>>()).await {
+        let Some(report) = report else { return false };
+        let members = if fresh.voters.contains_key(&id) { &mut fresh.voters } else { &mut fresh.learners };
+        members.insert(id, Some(report));
+    }
+    fresh.preferred().iter().any(|(id, _)| *id == successor)
+        && timeout(survey.election, transfer::catch_up(leadership, successor)).await == Ok(true)
 }
 
 fn publish(leadership: &Leadership, survey: &Survey, is_complete: bool) {
@@ -104,13 +134,18 @@ fn publish(leadership: &Leadership, survey: &Survey, is_complete: bool) {
 
 /// Returns whether a transfer has begun.
 async fn hand_over(leadership: &Leadership, survey: &Survey, preferred: &mut Preferred) -> bool {
-    let preferred = preferred.successor(survey, &leadership.fitness.state().losses, Instant::now());
-    let (successor, problem) = match (survey.successor(), preferred) {
+    let due = preferred.successor(survey, &leadership.fitness.state().losses, Instant::now());
+    let (successor, problem) = match (survey.successor(), due) {
         (Some((_, problem)), _) if problem != Problem::Unreachable && planted::is(NamedBug::SickLeaderStays) => {
             return false;
         }
         (Some((fitter, problem)), _) => (fitter, Some(problem)),
-        (None, Some(preferred)) => (preferred, None),
+        (None, Some(due)) if planted::is(NamedBug::PriorityIgnoresLinks) => (due, None),
+        (None, Some(due)) if is_confirmed(leadership, survey, due).await => (due, None),
+        (None, Some(due)) => {
+            preferred.postpone(due);
+            return false;
+        }
         (None, None) => return false,
     };
     // Its report may be older than its failure, and openraft cannot cancel a transfer.
@@ -123,5 +158,5 @@ async fn hand_over(leadership: &Leadership, survey: &Survey, preferred: &mut Pre
         Some(reason) => tracing::warn!(target: "raft", %to, %reason, "transferring leadership to a fitter member"),
         None => tracing::info!(target: "raft", %to, "transferring leadership to a member with a higher priority"),
     }
-    leadership.replica.raft.trigger().transfer_leader(successor).await.is_ok()
+    transfer::begin(leadership, successor).await
 }
