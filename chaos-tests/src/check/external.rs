@@ -16,7 +16,7 @@ pub(super) fn verdict(invariant: InvariantId, evidence: &Evidence<'_>) -> Option
     let external = evidence.external.as_ref()?;
     let reason = match invariant.0 {
         12 => return Some(liveness(evidence)),
-        5 | 14 | 15 | 18 | 19 | 36..=42 => "needs a fault that the suite injects itself",
+        5 | 14 | 15 | 18 | 19 | 36..=43 | 45 => "needs a fault that the suite injects itself",
         7 => "the run does not compact",
         9 => "HashKV would read other clients' data",
         13 | 29 | 33 => "needs the members' processes, metrics or logs",

@@ -18,6 +18,7 @@ mod external;
 mod hash;
 mod incident;
 mod key_versions;
+mod leader_stays;
 mod lease;
 mod listings;
 mod liveness;
@@ -220,7 +221,19 @@ const CHECKERS: &[Checker] = &[
         "an archive covers the run, and restores to exactly the history at a revision or time",
         archive::check,
     ),
+    checker(
+        43,
+        "leader stays",
+        "no term is raised while a preferred member reaches only the leader",
+        leader_stays::check,
+    ),
     checker(44, "learner", "a learner does not count toward a quorum", membership::learner),
+    checker(
+        45,
+        "serial renewals",
+        "leases that are renewed one by one survive a rolling restart on slow disks, and renewals wait for no sync",
+        lease::serial::check,
+    ),
     checker(47, "terms", "a member's term never decreases, even across restarts and power cuts", terms::check),
     checker(
         48,
@@ -338,6 +351,8 @@ pub fn guarantees() -> impl Iterator<Item = (InvariantId, &'static str, &'static
 mod backup_test;
 #[cfg(test)]
 mod check_test;
+#[cfg(test)]
+mod kernel_faults_test;
 #[cfg(test)]
 mod operations_test;
 #[cfg(test)]

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::ledger::Process;
 use super::{Damage, clock, corrupt};
-use crate::cluster::process::Disks;
+use crate::cluster::process::{Disks, Network};
 use crate::cluster::proxy::{LinkState, Links, OUTSIDE, Proxy, Roster};
 
 /// One thing that was tried.
@@ -35,6 +35,7 @@ pub fn examine() -> Vec<Finding> {
     vec![
         finding("F-01 F-02 F-03", "signals: stop, continue, kill", signals()),
         finding("F-20 to F-30", "a fault proxy holds back traffic", proxy()),
+        finding("F-45 F-46 F-47", "network namespaces with a firewall each", network()),
         finding("F-55 F-56", "strace delays a running process's fsync", strace()),
         finding("F-50 F-52", "a disk for each member: power cut and disk full", disk()),
         finding("F-40", "libfaketime moves a wall clock", faketime()),
@@ -164,6 +165,10 @@ fn attach(pid: u32) -> Result<std::process::Child, String> {
         std::thread::sleep(Duration::from_millis(5));
     }
     Ok(tracer)
+}
+
+fn network() -> Result<String, String> {
+    Network::create(2).map(|_| "connected two namespaces, and ran nft".to_owned()).map_err(words)
 }
 
 fn disk() -> Result<String, String> {

@@ -7,6 +7,7 @@ use crate::history::Figures;
 
 pub(crate) const DIALLING: &str = "F-23";
 pub(crate) const SLOW_SNAPSHOT: &str = "F-38";
+pub(crate) const ROLLING_RENEWALS: &str = "F-48";
 pub(crate) const ROLLBACK: &str = "F-63";
 pub(crate) const DAMAGED_FILE: &str = "F-66";
 pub(crate) const SLOW_SYNCS: &str = "F-67";
@@ -53,6 +54,13 @@ pub enum Incident {
         victims: Victims,
         /// What is wrong with them.
         sickness: Sickness,
+    },
+    /// Every sync is delayed, and the members restart with SIGTERM, the leader last. One client renews leases one after the other.
+    RollingRenewals {
+        /// How many leases.
+        leases: u16,
+        /// The delay of one sync.
+        delay_ms: u64,
     },
 }
 
@@ -107,6 +115,7 @@ impl Incident {
             Incident::SlowSnapshot => SLOW_SNAPSHOT,
             Incident::StaggeredStart | Incident::IsolatedStart => LONE_START,
             Incident::Sick { .. } => SICK,
+            Incident::RollingRenewals { .. } => ROLLING_RENEWALS,
         }
     }
 
@@ -114,6 +123,9 @@ impl Incident {
         match self {
             Incident::Dialling { leader, inbound } => figures([("leader", leader.into()), ("inbound", inbound.into())]),
             Incident::SlowSyncs { delay_ms, restart } => figures([("delay_ms", delay_ms), ("restart", restart.into())]),
+            Incident::RollingRenewals { leases, delay_ms } => {
+                figures([("leases", leases.into()), ("delay_ms", delay_ms)])
+            }
             _ => Figures::new(),
         }
     }

@@ -17,6 +17,7 @@ mod disk_full;
 pub mod doctor;
 mod error;
 mod fail_fsync;
+pub(crate) mod firewall;
 mod flags;
 mod ground;
 mod half_open;
@@ -51,6 +52,7 @@ use std::time::Duration;
 
 pub(crate) use clock::environment as clock_environment;
 pub use error::Error;
+pub use firewall::{Firewall, FirewallAction};
 pub(crate) use flags::ELECTION_MS_DEFAULT;
 pub use flags::MemberFlags;
 pub(crate) use ground::Ground;

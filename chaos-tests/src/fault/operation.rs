@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Incident, archive, figures};
+use super::{Firewall, Incident, archive, figures};
 use crate::history::Figures;
 
-/// What an operator does. Only a backup acts on the members that the schedule names; the others choose when it is their turn.
+/// What an operator does. Only a backup and a firewall act on the members that the schedule names; the others choose when it is their turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 #[non_exhaustive]
@@ -62,6 +62,8 @@ pub enum Operation {
         /// Log to write during the outage, before the fault's time begins. More than members keep causes a gap.
         flood_mib: u32,
     },
+    /// A fault of the kernel's firewall. The members then run in network namespaces. Not in simulation.
+    Firewall(Firewall),
 }
 
 impl Operation {
@@ -75,6 +77,7 @@ impl Operation {
             Operation::Incident(incident) => incident.id(),
             Operation::Archive { .. } => archive::ARCHIVE,
             Operation::ArchiveOutage { .. } => archive::OUTAGE,
+            Operation::Firewall(firewall) => firewall.id(),
             _ => "F-71",
         }
     }
@@ -109,6 +112,7 @@ impl Operation {
             }
             Operation::ArchiveOutage { flood_mib } => figures([("flood_mib", flood_mib.into())]),
             Operation::Auth => Figures::new(),
+            Operation::Firewall(firewall) => firewall.figures(),
             Operation::Incident(incident) => incident.figures(),
             Operation::Restore { bump } => figures([("bump", bump.into())]),
         }

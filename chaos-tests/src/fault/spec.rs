@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Fault, MemberFlags, Operation, archive, backup, bandwidth, clock, compaction, corrupt, delay, disk_full,
+    Fault, Firewall, MemberFlags, Operation, archive, backup, bandwidth, clock, compaction, corrupt, delay, disk_full,
     fail_fsync, figures, flags, half_open, kill, lag, late_link, no_space, one_way, partition, pause, power_cut, reset,
     ring, round_trip, slow_fsync, stale_replies, terminate, transfer, upgrade,
 };
@@ -146,6 +146,10 @@ pub const NAMES: &[(&str, &str)] = &[
     ("F-38", "slow snapshot transfer"),
     ("F-39", "outage of the archive's destination"),
     ("F-40", "clock jump"),
+    ("F-45", "firewall rule on one direction of a link"),
+    ("F-46", "REJECT after a forwarded write"),
+    ("F-47", "preferred member reaches only the leader"),
+    ("F-48", "rolling restart on slow disks"),
     ("F-50", "power cut"),
     ("F-52", "disk full"),
     ("F-55", "fsync fails"),
@@ -239,6 +243,7 @@ impl Spec {
                 | Spec::StaleReplies { .. }
                 | Spec::Upgrade { .. }
                 | Spec::Operation(Operation::ArchiveOutage { flood_mib: 1.. })
+                | Spec::Operation(Operation::Firewall(Firewall::RejectedForward | Firewall::PreferredCutOff))
         ) || matches!(self, Spec::Operation(Operation::Incident(incident)) if incident.stops_members())
     }
 
@@ -280,6 +285,7 @@ impl Spec {
             }
             Spec::Operation(Operation::Archive { .. }) => Box::new(archive::Archive),
             Spec::Operation(Operation::ArchiveOutage { flood_mib }) => Box::new(archive::Outage::new(*flood_mib)),
+            Spec::Operation(Operation::Firewall(firewall)) => firewall.build(number),
             Spec::Operation(_) => return None,
             Spec::Upgrade { .. } => Box::new(upgrade::Upgrade::default()),
         })
@@ -323,6 +329,12 @@ mod tests {
             Spec::Operation(Operation::AddVoter),
             Spec::Operation(Operation::Archive { revisions: 1, times: 1 }),
             Spec::Operation(Operation::ArchiveOutage { flood_mib: 1 }),
+            Spec::Operation(Operation::Firewall(Firewall::Link {
+                action: crate::fault::FirewallAction::Reject,
+                inbound: true,
+            })),
+            Spec::Operation(Operation::Firewall(Firewall::RejectedForward)),
+            Spec::Operation(Operation::Firewall(Firewall::PreferredCutOff)),
             Spec::Operation(Operation::Auth),
             Spec::Operation(Operation::Restore { bump: true }),
             Spec::Upgrade { from: PathBuf::new() },

@@ -2,6 +2,8 @@
 //!
 //! A script records what is due and sends requests. Whether the cluster met the deadline is left to the checkers.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 /// The prefix of the store's keys that incidents write. Each is written once and never deleted.
@@ -10,6 +12,12 @@ pub(crate) const KEYS: &str = "incident/";
 pub(crate) const KEYS_END: &str = "incident0";
 /// By fault: the store's key that is watched across a restart.
 pub(crate) const WATCHED_KEY: &str = "watched/";
+/// By lease: the store's key of a lease that one client renews in turn with many others.
+pub(crate) const RENEWED_KEYS: &str = "renewed/";
+/// The end of the range of [`RENEWED_KEYS`].
+pub(crate) const RENEWED_KEYS_END: &str = "renewed0";
+/// The TTL of the leases of [`RENEWED_KEYS`].
+pub(crate) const RENEWED_TTL: Duration = Duration::from_secs(10);
 
 /// By fault: a [`Deadline`] as JSON.
 pub(crate) const DEADLINE: &str = "deadline/";

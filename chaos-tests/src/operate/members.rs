@@ -144,6 +144,7 @@ pub(super) async fn change(
             bail!("it is no membership change")
         }
         Operation::Archive { .. } | Operation::ArchiveOutage { .. } => bail!("an archive needs real processes"),
+        Operation::Firewall(_) => bail!("a firewall needs real processes"),
     };
     Ok(figures([
         ("member", member as u64 + 1),

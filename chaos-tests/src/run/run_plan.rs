@@ -12,9 +12,9 @@ use tokio::time::{Instant, sleep};
 use super::outcome::{is_logged, judge_history};
 use super::target::Candidate;
 use super::{Error, Plan, Ran, archive, finals, left, liveness, logs, restore, watcher};
-use crate::cluster::process::{Cluster, Config, State, Target};
+use crate::cluster::process::{Cluster, Config, Network, State, Target};
 use crate::fault::ledger::{Ledger, Process, Undo, undo_abandoned};
-use crate::fault::{self, Ground, Incident, Operation, Sickness};
+use crate::fault::{self, Firewall, Ground, Incident, Operation, Sickness};
 use crate::history::archive::Listing;
 use crate::history::external::External;
 use crate::history::{Entry, Event, Header, MemberStep, Phase, SCHEMA};
@@ -162,6 +162,9 @@ fn first_program(plan: &Plan, candidate: &Candidate) -> Result<Target, Error> {
             (Operation::Incident(Incident::DamagedFile { .. } | Incident::SlowSnapshot), _) if !candidate.is_ours() => {
                 return missing("it depends on fairlead's files and log retention".to_owned());
             }
+            (Operation::Firewall(Firewall::PreferredCutOff), _) if !candidate.is_ours() => {
+                return missing(format!("{} has no --leader-priority", candidate.name));
+            }
             _ => {}
         }
     }
@@ -179,6 +182,10 @@ fn first_program(plan: &Plan, candidate: &Candidate) -> Result<Target, Error> {
 }
 
 pub(super) async fn start(plan: &Plan, program: Target, options: &Options) -> Result<Cluster, Error> {
+    let spares = plan.operations().map(Operation::spares).sum();
+    let has_firewall = plan.operations().any(|operation| matches!(operation, Operation::Firewall(_)));
+    let network = has_firewall.then(|| Network::create(plan.members + spares)).transpose();
+    let network = network.map_err(|error| Error::Precondition { what: format!("{}: {error}", plan.scenario) })?;
     let mut config = Config::new(program);
     config.members = plan.members;
     config.args = plan.flags.clone();
@@ -204,7 +211,7 @@ pub(super) async fn start(plan: &Plan, program: Target, options: &Options) -> Re
         }
         config.dir = Some(dir);
     }
-    match Cluster::start_with_spares(config, plan.operations().map(Operation::spares).sum()).await {
+    match Cluster::start_in(network, config, spares).await {
         Err(error @ crate::cluster::process::Error::Disk { .. }) => {
             Err(Error::Precondition { what: error.to_string() })
         }

@@ -70,6 +70,11 @@ pub(super) fn slow_syncs(setting: &Setting) -> Plan {
     Plan { request_ms: 5 * delay_ms, ..incidents("slow-syncs", setting, rows) }
 }
 
+/// A round of renewals that each wait for a sync would take twice the TTL.
+pub(super) fn rolling_renewals(setting: &Setting) -> Plan {
+    incidents("rolling-renewals", setting, [(0, Incident::RollingRenewals { leases: 100, delay_ms: 200 })])
+}
+
 pub(super) fn slow_snapshot(setting: &Setting) -> Plan {
     let mut plan = incidents("slow-snapshot", setting, [(10_000, Incident::SlowSnapshot)]);
     plan.flags.extend(snapshots_often(setting));

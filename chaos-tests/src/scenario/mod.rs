@@ -7,6 +7,7 @@ mod aliases;
 mod archive;
 mod build;
 mod expected;
+mod firewall;
 mod incidents;
 mod operations;
 mod profile;

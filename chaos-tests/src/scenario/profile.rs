@@ -87,6 +87,12 @@ pub static PROFILES: &[Profile] = &[
         is_control: false,
     },
     Profile {
+        name: "kernel-faults",
+        about: "before a release, as root: real firewalls, and a rolling restart on slow disks; at most 5 minutes",
+        scenarios: &["rejected-forward", "firewall", "preferred-cut-off", "preferred-link-down", "rolling-renewals"],
+        is_control: false,
+    },
+    Profile {
         name: "control",
         about: "runs on etcd, whose known bugs must be detected; at most 10 minutes",
         scenarios: &["short", "S-01", "S-08", "S-12", "S-17"],

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::build::{Setting, crowd, everybody, lag, plan, schedule, snapshots_often, some};
-use super::{How, Scenario, archive, incidents, operations, uneven};
+use super::{How, Scenario, archive, firewall, incidents, operations, uneven};
 use crate::fault::{Damage, Sickness, Spec};
 use crate::model::random::Random;
 use crate::nemesis::{Menu, Planned, Role, expand};
@@ -146,6 +146,23 @@ pub static ALL: &[Scenario] = &[
         "long-outage",
         "no process runs for longer than a TTL: at the leader, a follower, a learner and a majority",
         |setting| incidents::sick("long-outage", setting, Sickness::Down),
+    ),
+    planned("firewall", "random DROP, REJECT and reset rules on single directions of links", firewall::random),
+    planned(
+        "rejected-forward",
+        "REJECT cuts a follower off after its forwarded put is committed",
+        firewall::rejected_forward,
+    ),
+    planned("preferred-cut-off", "the preferred one of five members reaches only the leader", |setting| {
+        firewall::preferred("preferred-cut-off", setting, 5)
+    }),
+    planned("preferred-link-down", "the link between two followers is down, and one is preferred", |setting| {
+        firewall::preferred("preferred-link-down", setting, 3)
+    }),
+    planned(
+        "rolling-renewals",
+        "a rolling restart on slow disks, while one client renews 100 leases in turn",
+        incidents::rolling_renewals,
     ),
 ];
 

@@ -1,8 +1,9 @@
-//! I-30 to I-33 and I-41: what a lease promises. A file each.
+//! I-30 to I-33, I-41 and I-45: what a lease promises. A file each.
 
 pub(super) mod atomic;
 pub(super) mod kept;
 pub(super) mod renewal;
+pub(super) mod serial;
 pub(super) mod survives;
 pub(super) mod term;
 

@@ -15,7 +15,9 @@ use tonic::transport::Endpoint;
 use super::disk::Disks;
 use super::guard::Guard;
 use super::member::{Member, Parts, url};
+use super::network::Network;
 use super::ports::Port;
+use super::relay::Relay;
 use super::supervised::{State, Supervised};
 use super::{Error, Target};
 use crate::cluster::proxy::{LinkState, Links, OUTSIDE, Proxy, Roster};
@@ -77,6 +79,8 @@ pub struct Cluster {
     links: Links,
     roster: Roster,
     disks: Option<Disks>,
+    network: Option<Network>,
+    _relays: Vec<Relay>,
     dir: PathBuf,
     guard: Arc<Guard>,
 }
@@ -88,13 +92,14 @@ impl Cluster {
     /// When ports, folder, processes or proxies cannot be had, or a member does not get ready.
     #[fairlead_task::compiled_once]
     pub async fn start(config: Config) -> Result<Cluster, Error> {
-        Cluster::start_with_spares(config, 0).await
+        Cluster::start_in(None, config, 0).await
     }
 
     /// As [`start`](Self::start), with further members that have addresses and proxies, and are not part of the cluster yet.
-    pub(crate) async fn start_with_spares(config: Config, spares: usize) -> Result<Cluster, Error> {
+    /// With a network, each member runs in its namespace there.
+    pub(crate) async fn start_in(network: Option<Network>, config: Config, spares: usize) -> Result<Cluster, Error> {
         let founders = config.members;
-        let cluster = Cluster::prepare_with_spares(config, spares).await?;
+        let cluster = Cluster::prepare_in(network, config, spares).await?;
         for member in &cluster.members[..founders] {
             member.spawn()?;
         }
@@ -107,10 +112,10 @@ impl Cluster {
     /// # Errors
     /// When ports, folder or proxies cannot be had.
     pub async fn prepare(config: Config) -> Result<Cluster, Error> {
-        Cluster::prepare_with_spares(config, 0).await
+        Cluster::prepare_in(None, config, 0).await
     }
 
-    async fn prepare_with_spares(config: Config, spares: usize) -> Result<Cluster, Error> {
+    async fn prepare_in(network: Option<Network>, config: Config, spares: usize) -> Result<Cluster, Error> {
         let (dir, temporary) = folder(config.dir.as_deref(), config.target.name())?;
         let guard = Arc::new(Guard::start(temporary.then_some(dir.as_path()))?);
         let links = Links::default();
@@ -147,13 +152,23 @@ impl Cluster {
                 name,
             }));
         }
+        let mut relays = Vec::new();
+        if let Some(network) = &network {
+            for (index, member) in members.iter_mut().enumerate() {
+                let namespace = network.namespace(index);
+                member.wrapper.splice(0..0, namespace.wrapper());
+                member.namespaced_peer = Some(Network::peer_address(index));
+                let relay = Relay::start(member.client.address(), namespace.clone()).await;
+                relays.push(relay.map_err(|source| Error::Proxy { member: member.name().to_owned(), source })?);
+            }
+        }
         let token = format!("{}-{}", config.target.name(), dir.display());
         let peers: Vec<_> =
             members[..config.members].iter().map(|member| format!("{}={}", member.name(), member.peer_url())).collect();
         for member in &mut members {
             member.args = arguments(member, &peers.join(","), &token, &config.args);
         }
-        Ok(Cluster { members, links, roster, disks, dir, guard })
+        Ok(Cluster { members, links, roster, disks, network, _relays: relays, dir, guard })
     }
 
     /// The member of that name.
@@ -206,6 +221,11 @@ impl Cluster {
     /// The members' own disks, if they have such.
     pub fn disks(&self) -> Option<&Disks> {
         self.disks.as_ref()
+    }
+
+    /// The members' network namespaces, if they run in such.
+    pub(crate) fn network(&self) -> Option<&Network> {
+        self.network.as_ref()
     }
 
     /// The directed links, for any fault that the methods here do not name.
@@ -378,7 +398,7 @@ fn folder(wanted: Option<&Path>, target: &str) -> Result<(PathBuf, bool), Error>
 }
 
 fn arguments(member: &Member, peers: &str, token: &str, further: &[String]) -> Vec<OsString> {
-    let (client, peer) = (member.client_url(), url(member.peer.address()));
+    let (client, peer) = (member.client_url(), url(member.namespaced_peer.unwrap_or(member.peer.address())));
     let flags = [
         ("--name", member.name().to_owned()),
         ("--data-dir", member.data_dir.display().to_string()),

@@ -123,4 +123,11 @@ pub enum Error {
         /// How long was waited.
         within: Duration,
     },
+    /// The members' network namespaces could not be created.
+    #[error("cannot create the members' network: {cause}; firewall faults need root, unshare, nsenter, ip and nft")]
+    #[non_exhaustive]
+    Network {
+        /// The step that failed, and its message.
+        cause: String,
+    },
 }

@@ -36,6 +36,8 @@ pub struct Member {
     pub(super) peer_proxy: Proxy,
     pub(super) client_proxy: Proxy,
     pub(super) roster: Roster,
+    /// Its peer address, if it runs in a network namespace. Peers then use no proxy.
+    pub(super) namespaced_peer: Option<SocketAddrV4>,
 }
 
 /// The parts of a member that the cluster prepares.
@@ -73,6 +75,7 @@ impl Member {
             peer_proxy: parts.peer_proxy,
             client_proxy: parts.client_proxy,
             roster: parts.roster,
+            namespaced_peer: None,
         }
     }
 
@@ -98,7 +101,11 @@ impl Member {
 
     /// Where peers reach the member: its fault proxy, unless the cluster has [`direct_peers`](super::Config::direct_peers).
     pub fn peer_url(&self) -> String {
-        url(if self.direct_peers { self.peer.address() } else { self.peer_proxy.address() })
+        url(self.namespaced_peer.unwrap_or(if self.direct_peers {
+            self.peer.address()
+        } else {
+            self.peer_proxy.address()
+        }))
     }
 
     /// The pid of the process that runs now.

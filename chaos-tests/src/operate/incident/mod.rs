@@ -9,6 +9,7 @@ pub(crate) mod hosts;
 mod lone_start;
 mod majority;
 mod rollback;
+mod rolling;
 mod sick;
 mod snapshot;
 
@@ -74,7 +75,12 @@ pub(super) async fn play(
     incident: Incident,
     time: Duration,
 ) -> Result<Figures> {
-    let delay = Duration::from_millis(if let Incident::SlowSyncs { delay_ms, .. } = incident { delay_ms } else { 0 });
+    let delay = match incident {
+        Incident::SlowSyncs { delay_ms, .. } | Incident::RollingRenewals { delay_ms, .. } => {
+            Duration::from_millis(delay_ms)
+        }
+        _ => Duration::ZERO,
+    };
     let script = Script {
         operator,
         hosts,
@@ -95,6 +101,7 @@ pub(super) async fn play(
         Incident::StaggeredStart => lone_start::staggered(&script).await,
         Incident::IsolatedStart => lone_start::isolated(&script).await,
         Incident::Sick { victims, sickness } => sick::play(&script, victims, sickness).await,
+        Incident::RollingRenewals { leases, .. } => rolling::play(&script, leases, delay).await,
     }
 }
 
