@@ -122,6 +122,23 @@ known_bugs() {
     return "$status"
 }
 
+# Runs scenarios on the development build, whose members inherit FAIRLEAD_PLANTED. Each has to find its bug within three seeds.
+kernel_planted() {
+    local row bug scenario guarantee seed log status=0
+    for row in refusal-means-unsent:rejected-forward:I-11 restart-checkpoints-leases:rolling-renewals:I-45 \
+        priority-ignores-links:preferred-cut-off:I-43; do
+        IFS=: read -r bug scenario guarantee <<<"$row"
+        log=$out/planted-$bug.txt
+        for seed in 1 2 3; do
+            FAIRLEAD_PLANTED=$bug FAIRLEAD_BIN=$PROOF_DIR/bin/fairlead-dev \
+                program fairlead-dev chaos run "$scenario" --seed "$seed" --out "$out/$bug" >"$log" 2>&1
+            if grep -E "$guarantee.*invalid" "$log"; then echo "found $bug" && continue 2; fi
+        done
+        echo "missed $bug; see $log" && status=1
+    done
+    return "$status"
+}
+
 # Runs tests one at a time. The first argument names their binary, and the others are filters.
 serially() {
     cargo test "${dev[@]}" --no-fail-fast --test "$1" -- --nocapture --test-threads 1 "${@:2}" 2>/dev/null
@@ -142,6 +159,8 @@ say() {
     incidents) CHAOS_SEEDS=${CHAOS_SEEDS:-5} CHAOS_JOBS=${CHAOS_JOBS:-2} seeds incidents ;;
     incidents-control) known_bugs ;;
     sick-members) CHAOS_SEEDS=${CHAOS_SEEDS:-3} CHAOS_JOBS=${CHAOS_JOBS:-1} seeds sick-members ;;
+    kernel-faults) CHAOS_SEEDS=${CHAOS_SEEDS:-3} CHAOS_JOBS=${CHAOS_JOBS:-1} seeds kernel-faults ;;
+    kernel-planted) kernel_planted ;;
     sick-simulation) tests simulation-tests every_cell ;;
     lying-detector) tests simulation-tests lying_detector ;;
     hung-leader) scripts/hung-leader.py "$FAIRLEAD_BIN" "$out/$1" ;;

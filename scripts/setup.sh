@@ -46,6 +46,9 @@ find_missing_for_store_tests() {
     python3 -c 'import ensurepip, venv' 2>/dev/null || need python3-venv
     # Faults of the clock and of the disk: `chaos doctor` says what they need.
     compgen -G '/usr/lib*/*/faketime/libfaketimeMT.so.1' >/dev/null || need libfaketime
+    # Faults of the firewall, in network namespaces.
+    has ip || need iproute2
+    has nft || [ -x /usr/sbin/nft ] || need nftables
 }
 
 find_missing() {

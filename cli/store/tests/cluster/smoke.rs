@@ -85,6 +85,25 @@ async fn a_planted_bug_in_restores_from_an_archive_is_found() -> anyhow::Result<
     Ok(())
 }
 
+/// One round of `rejected-forward`, which has a DROP, a REJECT and a reset rule. Each has to stop packets.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forwarded_put_is_applied_once_behind_a_rejecting_firewall() -> anyhow::Result<()> {
+    if !rustix::process::geteuid().is_root() {
+        fairlead_dev::skip!("network namespaces need root");
+        return Ok(());
+    }
+    let folder = tempfile::tempdir()?;
+    let plan = find("rejected-forward").and_then(|it| it.plan(&Setting { seed: SEED, ours: true }, None));
+    let mut plan = plan.expect("there is a plan");
+    plan.schedule.truncate(1);
+    plan.limits.rate_floor = 0;
+    plan.safety_ms = plan.schedule[0].at_ms + 1_000;
+    let ran = run(&plan, &candidate(folder.path())?, &options("firewall", folder.path())).await?;
+    let not_valid: Vec<_> = ran.judged.iter().filter(|it| !it.verdict.is_valid()).collect();
+    assert_eq!(ran.verdict(), Verdict::Pass, "{:?} {not_valid:#?}", ran.doubts);
+    Ok(())
+}
+
 fn candidate(cache: &Path) -> anyhow::Result<Candidate> {
     Ok(Candidate::find(&format!("fairlead={}", crate::settings::ours().program().display()), cache)?)
 }
