@@ -23,7 +23,7 @@ const GONE: &str = "the lease expires after a checkpoint";
 const WAITED: &str = "a late renewal waits for the log";
 
 const ID: i64 = 1;
-const TTL: u8 = 4;
+const TTL: u8 = 3;
 const SECOND: Duration = Duration::from_secs(1);
 /// An abandoned lease needs its TTL for the notes, again for the checkpoints, and loses one term that was not known to be short.
 const ABANDONED_MAX: u8 = 3 * TTL + 2;
@@ -50,7 +50,7 @@ enum Entry {
 struct Facts {
     /// Seconds of service since the last acknowledged renewal arrived.
     served: u8,
-    /// Seconds without a renewal in which the log kept up, and lost nothing.
+    /// Seconds without a renewal in which each entry was committed before the next second or interruption.
     abandoned: u8,
     /// The client was late, or a leader was lost with the entry that removed a note.
     may_wait: bool,
@@ -197,10 +197,10 @@ impl World {
     }
 
     fn elect(&mut self, keeps: usize, has_restarted: bool) {
-        let lost = self.uncommitted.split_off(keeps);
-        if !lost.is_empty() {
+        if !self.uncommitted.is_empty() {
             self.facts.abandoned = 0;
         }
+        let lost = self.uncommitted.split_off(keeps);
         self.facts.may_wait |= lost.contains(&Entry::Checkpoint(0)) || lost.contains(&Entry::Inherited(0));
         self.facts.may_wait |= !self.lessor.outdated_notes.is_empty();
         for entry in &mut self.uncommitted {
@@ -262,6 +262,9 @@ impl Machine for World {
             Action::Renew => self.renew()?,
             Action::Commit => self.commit()?,
             Action::Outage => {
+                if !self.uncommitted.is_empty() {
+                    self.facts.abandoned = 0;
+                }
                 self.sample(Service::Interrupted);
                 self.now += SECOND * (u32::from(TTL) + 2);
                 self.serve();

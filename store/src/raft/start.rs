@@ -349,6 +349,7 @@ impl Running {
     pub async fn go(&self, membership: &Membership) -> Result<(), Error> {
         let raft = &self.handle.replica.raft;
         raft.run();
+        first_election::forget_lease(&self.handle.leadership).await;
         let failed = |error: &dyn std::fmt::Display| Error::Raft(error.to_string());
         let founded = raft.is_initialized().await.map_err(|error| failed(&error))?;
         if let Some(initial) = membership.initial.as_ref().filter(|_| !founded) {

@@ -125,7 +125,7 @@ impl Admission {
     fn was_forced_apart(&self, own: Option<(u64, u64)>, headers: &HeaderMap) -> bool {
         let known = self.peers.lineage().lock();
         own.is_some_and(|(term, index)| {
-            known.own.begins_term(term, index) && !known.own.shares_term(term, &hello::lineage(headers))
+            known.own.begins_term(term, index) && !known.own.shares_since(term, &hello::lineage(headers))
         })
     }
 

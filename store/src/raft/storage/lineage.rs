@@ -80,9 +80,9 @@ impl Lineage {
         term > 0 && self.0.iter().any(|it| (it.term, it.first_index) == (term, index))
     }
 
-    /// Whether both are known to have the same first two entries of `term`.
-    pub(crate) fn shares_term(&self, term: u64, other: &Lineage) -> bool {
-        self.0.iter().any(|ours| ours.term == term && ours.digest != 0 && other.0.contains(ours))
+    /// Whether both are known to have the same first two entries of `term`, or of a later one.
+    pub(crate) fn shares_since(&self, term: u64, other: &Lineage) -> bool {
+        self.0.iter().any(|ours| ours.term >= term && ours.digest != 0 && other.0.contains(ours))
     }
 
     /// A term of `other` that cannot be in the history of this lineage, which reaches `applied`.

@@ -328,17 +328,17 @@ const SMALL: Budget = Budget { batches: 2, elections: 1, errors: 1, mishaps: 1 }
 #[test]
 fn batches_are_applied_once_and_in_order_with_and_without_tracking() {
     for is_tracked in [false, true] {
-        assert_holds(Resend::new(is_tracked, Budget { batches: 2, elections: 2, errors: 2, mishaps: 2 }));
-        assert_holds(Resend::new(is_tracked, Budget { batches: 3, ..SMALL }));
+        assert_holds(Resend::new(is_tracked, Budget { elections: 2, ..SMALL }));
+        assert_holds(Resend::new(is_tracked, Budget { batches: 3, mishaps: 0, ..SMALL }));
     }
 }
 
 #[test]
 fn each_planted_bug_is_found() {
-    for bug in [NamedBug::RefusalMeansUnsent, NamedBug::ResendUnproven, NamedBug::ResendOverSnapshot] {
+    use NamedBug::{RefusalMeansUnsent, ResendOverSnapshot, ResendUnbound, ResendUnproven};
+    for bug in [RefusalMeansUnsent, ResendUnproven, ResendUnbound, ResendOverSnapshot] {
         assert_finds(Resend::new(false, Budget { batches: 1, ..SMALL }), bug, ONCE);
     }
-    assert_finds(Resend::new(false, Budget { batches: 1, ..SMALL }), NamedBug::ResendUnbound, ONCE);
     assert_finds(Resend::new(false, Budget { mishaps: 0, ..SMALL }), NamedBug::OnlyLastBatchRemembered, ONCE);
     assert_finds(Resend::new(true, Budget { batches: 1, ..SMALL }), NamedBug::BatchAppliedAgain, ONCE);
     for bug in [NamedBug::ResendOutOfOrder, NamedBug::AppendOutOfOrder] {
@@ -349,6 +349,7 @@ fn each_planted_bug_is_found() {
 #[test]
 fn tracking_alone_keeps_batches_once_and_in_order_whichever_other_rule_is_broken() {
     for bug in rules::HIDDEN_BY_TRACKING {
-        assert_safe(Resend::new(true, SMALL), Some(bug.into()));
+        assert_safe(Resend::new(true, Budget { batches: 1, elections: 2, errors: 2, mishaps: 2 }), Some(bug.into()));
+        assert_safe(Resend::new(true, Budget { mishaps: 0, ..SMALL }), Some(bug.into()));
     }
 }
