@@ -13,10 +13,11 @@ pub(crate) enum Service {
     Interrupted,
     /// This other member leads.
     Elsewhere(u64),
-    /// This member leads, and is sampled again within that time.
+    /// This member leads, and is sampled again within that time. It writes no notes if a member may misread them.
     Here {
         me: u64,
         valid_for: Duration,
+        may_note: bool,
     },
 }
 
@@ -39,9 +40,9 @@ impl Periods {
         };
         let is_new = self.enter(leader, now);
         match service {
-            Service::Here { valid_for, .. } => {
+            Service::Here { valid_for, may_note, .. } => {
                 if is_new {
-                    lessor.resume(now, self.previous);
+                    lessor.resume(now, if may_note { self.previous } else { Duration::MAX });
                 }
                 lessor.age_for(now, valid_for);
             }

@@ -4,7 +4,7 @@
 //! *notes* in the log for how long a lease has been idle. A note ends no lease, and a renewal does not wait for its removal.
 //! Once the notes add up to the TTL, the lease is overdue, and is checkpointed.
 //!
-//! A note is a checkpoint of minus the idle seconds. Releases up to 0.4.0, and etcd, take that for no checkpoint.
+//! A note is a checkpoint of minus the idle seconds. Releases up to 0.4.0 end no lease for it, but may make its renewal wait.
 
 use std::time::Duration;
 

@@ -25,8 +25,9 @@ const WAITED: &str = "a late renewal waits for the log";
 const ID: i64 = 1;
 const TTL: u8 = 3;
 const SECOND: Duration = Duration::from_secs(1);
-/// An abandoned lease needs its TTL for the notes, again for the checkpoints, and loses one term that was not known to be short.
-const ABANDONED_MAX: u8 = 3 * TTL + 2;
+/// An abandoned lease needs its TTL for the notes and again for the checkpoints, each with a second that is not written. Before
+/// that, up to a TTL goes unnoted in the term of its last renewal, and in the first short term.
+const ABANDONED_MAX: u8 = 4 * TTL + 2;
 /// Longer times are all alike.
 const SECONDS_MAX: u64 = TTL as u64 + 2;
 
@@ -138,7 +139,7 @@ impl World {
     }
 
     fn serve(&mut self) {
-        self.sample(Service::Here { me: 1, valid_for: 2 * SECOND });
+        self.sample(Service::Here { me: 1, valid_for: 2 * SECOND, may_note: true });
     }
 
     /// A leader proves that it leads, and has applied the earlier terms, before it renews or proposes.

@@ -17,5 +17,7 @@ pub(crate) const REQUEST_IDS: u32 = 4;
 pub(crate) const STAMPS: u32 = 6;
 /// From this version on, a member skips a tracked batch that it has applied.
 pub(crate) const TRACKED_BATCHES: u32 = 7;
+/// From this version on, a member does not take the note of an idle lease for a checkpoint.
+pub(crate) const LEASE_NOTES: u32 = 7;
 /// The version of this binary. From 5 on, a member reads states of format 3.
 pub(crate) const CURRENT: u32 = 7;

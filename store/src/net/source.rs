@@ -5,10 +5,14 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use tokio::net::{TcpSocket, TcpStream};
+use tokio::time::{sleep, timeout};
 
 use crate::config::Url;
+
+const REDIAL: Duration = Duration::from_millis(200);
 
 /// Selects the source address among the advertised peer URLs, and logs the result.
 pub(crate) fn source_address(advertised: &[Url]) -> Option<IpAddr> {
@@ -37,7 +41,26 @@ fn bound(source: IpAddr) -> io::Result<TcpSocket> {
 }
 
 /// Connects from `source`, unless it is of the other IP family or this machine lacks it, as behind a NAT.
+///
+/// The kernel repeats a connection request only after a second or more. A peer that returns, above all one that starts from an
+/// old copy, must be reached sooner, so a second attempt begins anew every [`REDIAL`].
 pub(super) async fn connect(source: Option<IpAddr>, target: SocketAddr) -> io::Result<TcpStream> {
+    let again = async {
+        sleep(REDIAL).await;
+        loop {
+            if let Ok(connected) = timeout(REDIAL, connect_once(source, target)).await {
+                return connected;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        connected = connect_once(source, target) => connected,
+        connected = again => connected,
+    }
+}
+
+async fn connect_once(source: Option<IpAddr>, target: SocketAddr) -> io::Result<TcpStream> {
     match source.filter(|source| source.is_ipv4() == target.is_ipv4()).map(bound) {
         Some(Ok(socket)) => socket.connect(target).await,
         Some(Err(error)) if error.kind() != io::ErrorKind::AddrNotAvailable => Err(error),

@@ -23,17 +23,19 @@ pub(super) struct Cell {
 impl Cell {
     /// The encoded event with `prev_kv`, or without where there was no value before or it is compacted away. May block.
     fn with_previous(&self, revision: i64, source: &dyn Source) -> Result<Bytes, SourceError> {
-        self.with_previous.get_or_init(|| splice_previous(&self.event, revision, source)).clone()
+        // A compaction that is still running may not have removed it yet, and it may have been read before.
+        if revision <= source.compact_revision() {
+            return Ok(self.event.encoded.clone());
+        }
+        self.with_previous.get_or_init(|| splice_previous(&self.event, source)).clone()
     }
 }
 
-fn splice_previous(event: &Event, revision: i64, source: &dyn Source) -> Result<Bytes, SourceError> {
+fn splice_previous(event: &Event, source: &dyn Source) -> Result<Bytes, SourceError> {
     /// Field 3, length-delimited: `mvccpb.Event.prev_kv`.
     const PREV_KV: u8 = 3 << 3 | 2;
     let created = matches!(event.kind, Kind::Put { created: true });
-    // A compaction that is still running may not have removed it yet.
-    let is_compacted = revision <= source.compact_revision();
-    let Some(previous) = event.previous.filter(|_| !created && !is_compacted) else { return Ok(event.encoded.clone()) };
+    let Some(previous) = event.previous.filter(|_| !created) else { return Ok(event.encoded.clone()) };
     let Some(kv) = source.previous(&event.key, previous)? else { return Ok(event.encoded.clone()) };
     let mut whole = BytesMut::with_capacity(event.encoded.len() + kv.len() + 11);
     whole.put_slice(&event.encoded);
@@ -223,11 +225,13 @@ mod tests {
     fn an_event_at_the_compact_revision_has_no_previous_value_although_that_is_still_stored() {
         let source = Fake::default();
         let [_, at, after] = ["a", "b", "c"].map(|value| source.put("k", value));
-        source.compact(at.revision);
-        let previous = [at, after].map(|made| {
-            let encoded = splice_previous(&made.events[0], made.revision, &source).unwrap();
+        let [at, after] = [at, after].map(Recorded::from);
+        let previous = |made: &Recorded| {
+            let encoded = made.cells[0].with_previous(made.revision, &source).unwrap();
             mvccpb::Event::decode(encoded).unwrap().prev_kv.map(|kv| kv.value)
-        });
-        assert_eq!(previous, [None, Some("b".into())]);
+        };
+        assert_eq!(previous(&at), Some("a".into()));
+        source.compact(at.revision);
+        assert_eq!([&at, &after].map(previous), [None, Some("b".into())]);
     }
 }

@@ -1,37 +1,26 @@
 //! A tracked batch takes effect once, however often a leader appends it.
 
 use bytes::BytesMut;
+use fairlead_proto::peer::ProposeRequest;
 use fairlead_proto::peer::forward_client::ForwardClient;
-use fairlead_proto::peer::{Hello, ProposeRequest};
 use fairlead_proto::served::etcdserverpb as pb;
-use prost::Message as _;
 use tokio::time::sleep;
-use tonic::Request;
-use tonic::metadata::BinaryMetadataValue;
 
 use super::harness::{Cluster, peer_url};
-use super::{MS, incarnation};
+use super::{MS, call_of};
 use crate::apply::batches::Tracked;
 use crate::apply::{BatchId, Command, encode_header};
-use crate::member::version;
 
 /// Has the leader append a put, by the call that binds nothing.
 async fn append(cluster: &Cluster, batch: u64, is_tracked: bool) {
     let leader = cluster.leader(0..3).await.0;
-    let (from, to) = (cluster.id((leader + 1) % 3), cluster.id(leader));
-    let cluster_id = cluster.status(leader).await.unwrap().header.unwrap().cluster_id;
-    let incarnation = incarnation(&cluster.members[leader].engine, from);
-    let hello = Hello { cluster_id, from, to, incarnation, to_incarnation: 0 };
-
     let (id, mut payload) = (BatchId { member: 1, boot: 1, batch }, BytesMut::new());
     encode_header(id, 1, &mut payload);
     Command::Put(pb::PutRequest { key: "k".into(), value: "first".into(), ..Default::default() }).encode(&mut payload);
     if is_tracked {
         Tracked { id, since: 1 }.add_to(&mut payload);
     }
-    let mut request = Request::new(ProposeRequest { payload: payload.freeze() });
-    request.metadata_mut().insert_bin("fairlead-hello-bin", BinaryMetadataValue::from_bytes(&hello.encode_to_vec()));
-    request.metadata_mut().insert("fairlead-version", version::CURRENT.into());
+    let request = call_of(cluster, (leader + 1) % 3, leader, ProposeRequest { payload: payload.freeze() }).await;
     let reply = ForwardClient::new(cluster.way(&peer_url(leader))).propose(request).await.unwrap();
     assert!(reply.into_inner().index > 0, "it is committed");
 }

@@ -7,6 +7,7 @@ mod hand_over;
 mod harness;
 mod joining;
 mod leases;
+mod links;
 mod majority;
 mod membership;
 mod old_copies;
@@ -148,6 +149,17 @@ async fn a_peer_is_reached_at_any_of_its_urls() {
 
 fn incarnation(engine: &Arc<dyn Engine>, member: u64) -> u64 {
     meta::incarnations(&*engine.snapshot()).unwrap().get(&member).copied().unwrap_or(1)
+}
+
+/// A peer call as member `from` would make it.
+async fn call_of<T>(cluster: &Cluster, from: usize, to: usize, message: T) -> Request<T> {
+    let cluster_id = cluster.status(to).await.unwrap().header.unwrap().cluster_id;
+    let incarnation = incarnation(&cluster.members[to].engine, cluster.id(from));
+    let hello = Hello { cluster_id, from: cluster.id(from), to: cluster.id(to), incarnation, to_incarnation: 0 };
+    let mut request = Request::new(message);
+    request.metadata_mut().insert_bin("fairlead-hello-bin", BinaryMetadataValue::from_bytes(&hello.encode_to_vec()));
+    request.metadata_mut().insert("fairlead-version", crate::member::version::CURRENT.into());
+    request
 }
 
 #[tokio::test(start_paused = true)]

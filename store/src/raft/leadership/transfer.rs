@@ -29,12 +29,12 @@ pub(super) async fn begin(leadership: &Leadership, target: u64) -> bool {
     leadership.replica.raft.trigger().transfer_leader(target).await.is_ok()
 }
 
-/// Waits until `target` gets what is committed so quickly that a transfer would not pause writes for long. `false`: this
-/// member no longer leads. The caller sets the deadline.
+/// Waits until `target` gets what is committed quickly, or as quickly as its disk allows. `false`: this member no longer
+/// leads. The caller sets the deadline.
 pub(super) async fn catch_up(leadership: &Leadership, target: u64) -> bool {
     let replica = &leadership.replica;
     let quick = replica.timing.election / 4 + leadership.peers.least_round_trip(target).unwrap_or_default();
-    let mut metrics = replica.raft.metrics();
+    let (mut metrics, mut previous) = (replica.raft.metrics(), Duration::MAX);
     loop {
         let (began, committed) = (Instant::now(), replica.observed.position().committed);
         loop {
@@ -45,9 +45,13 @@ pub(super) async fn catch_up(leadership: &Leadership, target: u64) -> bool {
                 _ => return false,
             }
         }
-        if began.elapsed() <= quick {
+        // A backlog shrinks or grows from round to round. A slow disk takes up to two syncs each time.
+        let took = began.elapsed();
+        let is_steady = took >= previous / 2 && took <= 2 * replica.timing.election;
+        if took <= quick || is_steady {
             return true;
         }
+        previous = took;
     }
 }
 

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use crate::apply::{Applied, Command, Proposal, encode_header};
 use crate::lease;
 use crate::lease::ageing::{Periods, Service};
+use crate::member::version;
 use crate::planted::{self, NamedBug};
 use crate::raft::base::consensus::{LeaseTime, Unserved};
 use crate::raft::base::trace::Trace;
@@ -87,11 +88,19 @@ impl Leases {
         let service = match self.leadership.live_leader() {
             Some(leader) if leader != me => Service::Elsewhere(leader),
             Some(_) if self.leadership.leads() && problem < Some(Problem::Apply) => {
-                Service::Here { me, valid_for: if is_blocked { Duration::ZERO } else { valid_for } }
+                let valid_for = if is_blocked { Duration::ZERO } else { valid_for };
+                Service::Here { me, valid_for, may_note: self.may_note() }
             }
             _ => Service::Interrupted,
         };
         periods.sample(&mut self.replica.tables.lessor.lock().expect("no holder panics"), service, Instant::now());
+    }
+
+    /// Whether all members know notes of idle leases. A founder that has never started keeps the cluster version down.
+    fn may_note(&self) -> bool {
+        let knows =
+            |id| self.peers.incarnations().of(id).is_none() || self.peers.last_version(id) >= version::LEASE_NOTES;
+        self.replica.cluster_version() >= version::LEASE_NOTES || self.peers.known().into_iter().all(knows)
     }
 
     /// Extends a lease. `None`: no such lease.

@@ -90,7 +90,7 @@ impl Admission {
         let position = self.replica.observed.position();
         let appended = position.membership_index.map(|index| (position.term, index));
         let own = self.replica.effective_log_id();
-        if hello::membership(headers) <= own.max(appended) || self.was_forced_apart(own, headers) {
+        if hello::membership(headers) <= own.max(appended) || !self.may_descend(own, headers) {
             return;
         }
         let as_member = |_| Standing::Member;
@@ -121,12 +121,11 @@ impl Admission {
         );
     }
 
-    /// Whether `--force-new-cluster` has set this member's membership, whose log id is `own`, and the caller's history lacks that.
-    fn was_forced_apart(&self, own: Option<(u64, u64)>, headers: &HeaderMap) -> bool {
-        let known = self.peers.lineage().lock();
-        own.is_some_and(|(term, index)| {
-            known.own.begins_term(term, index) && !known.own.shares_since(term, &hello::lineage(headers))
-        })
+    /// Whether the caller's cluster may have grown from this member's membership, whose log id is `own`. The cluster that
+    /// `--force-new-cluster` has left behind has not, whatever has changed since.
+    fn may_descend(&self, own: Option<(u64, u64)>, headers: &HeaderMap) -> bool {
+        let since_term = own.filter(|(term, _)| *term > 0);
+        since_term.is_none_or(|id| self.peers.lineage().lock().own.may_lead_to(id, &hello::lineage(headers)))
     }
 
     /// Whether its membership is still the first entry of a cluster of one. A restored one has a later index.

@@ -80,9 +80,14 @@ impl Lineage {
         term > 0 && self.0.iter().any(|it| (it.term, it.first_index) == (term, index))
     }
 
-    /// Whether both are known to have the same first two entries of `term`, or of a later one.
-    pub(crate) fn shares_since(&self, term: u64, other: &Lineage) -> bool {
-        self.0.iter().any(|ours| ours.term >= term && ours.digest != 0 && other.0.contains(ours))
+    /// Whether `other` may continue this history from the entry at `term` and `index` on. If it no longer has that term, only an
+    /// entry that begins a term, as that of `--force-new-cluster` does, counts against it.
+    pub(crate) fn may_lead_to(&self, (term, index): (u64, u64), other: &Lineage) -> bool {
+        let is_shared = self.0.iter().any(|ours| ours.term >= term && ours.digest != 0 && other.0.contains(ours));
+        // A full lineage has dropped terms after its first.
+        let theirs_since = other.0.get(usize::from(other.0.len() == TERMS_MAX));
+        let would_show = [self.0.first(), theirs_since].iter().all(|since| since.is_some_and(|it| it.term <= term));
+        is_shared || !(would_show || other.0.is_empty() || self.begins_term(term, index))
     }
 
     /// A term of `other` that cannot be in the history of this lineage, which reaches `applied`.
@@ -155,6 +160,22 @@ mod tests {
             assert!(prefixes.iter().all(|(other, _)| own.conflict(*last, other).is_none()));
         }
         assert_eq!(prefixes.last().unwrap().0.0.len(), TERMS_MAX);
+    }
+
+    #[test]
+    fn a_history_leads_to_those_that_share_its_terms_since_an_entry() {
+        let long: String = (3..80).map(|term| format!(" {term}x")).collect();
+        for (own, entry, other, leads_to) in [
+            ("1a 1b 1c 2a 2b", (1, 3), "1a 1b 1c 1d 2a 2c", true),
+            ("1a 1b 2f 3a 3b", (2, 3), "1a 1b 2a 2b 3a", false),
+            ("1a 1b 2f 3a 3b 3c", (3, 6), "1a 1b 2a 2b 3a 3x 4a", false),
+            ("1a 1b 2f 3a 3b 4a", (2, 3), "1a 1b 2f 3a 3b 3c 4a", true),
+            ("1a 1b 2a 2b", (2, 4), "", false),
+            ("1a 1b 2a 2b", (2, 4), &format!("1a 1b 2a 2b{long}"), true),
+            ("1a 1b 2f", (2, 3), &format!("1a 1b{long}"), false),
+        ] {
+            assert_eq!(applied(own).0.may_lead_to(entry, &applied(other).0), leads_to, "{own} / {other}");
+        }
     }
 
     #[test]

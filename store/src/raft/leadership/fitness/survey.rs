@@ -114,7 +114,7 @@ async fn is_confirmed(leadership: &Leadership, survey: &Survey, successor: u64) 
         members.insert(id, Some(report));
     }
     fresh.preferred().iter().any(|(id, _)| *id == successor)
-        && timeout(survey.election, transfer::catch_up(leadership, successor)).await == Ok(true)
+        && timeout(3 * survey.election, transfer::catch_up(leadership, successor)).await == Ok(true)
 }
 
 fn publish(leadership: &Leadership, survey: &Survey, is_complete: bool) {
@@ -143,6 +143,7 @@ async fn hand_over(leadership: &Leadership, survey: &Survey, preferred: &mut Pre
         (None, Some(due)) if planted::is(NamedBug::PriorityIgnoresLinks) => (due, None),
         (None, Some(due)) if is_confirmed(leadership, survey, due).await => (due, None),
         (None, Some(due)) => {
+            tracing::info!(target: "raft", to = %MemberId(due), "postponed a leadership transfer to a preferred member that lags, or lacks a link");
             preferred.postpone(due);
             return false;
         }
