@@ -27,6 +27,7 @@ impl ClientRouters {
         let settings = &ctx.extras().options.http;
         let mut added = Router::new()
             .route("/debug/vars", any(vars::show))
+            .route(super::LINKS_PATH, get(super::links::serve))
             .route(POSITION_PATH, get(super::position::serve))
             .with_state(ctx.clone());
         if settings.gateway {

@@ -7,6 +7,7 @@ mod cors;
 #[cfg(feature = "failpoints")]
 pub mod failpoints;
 mod health;
+mod links;
 mod metrics;
 mod position;
 mod pprof;
@@ -25,6 +26,7 @@ pub(crate) use self::client::ClientRouters;
 pub use self::settings::{Settings, Tracing};
 pub(crate) use self::traces::Traces;
 use crate::rpc::Context;
+pub use links::{LINKS_PATH, Links};
 
 /// The client port's pages.
 pub fn router(ctx: &Context) -> Router {

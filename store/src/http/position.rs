@@ -20,10 +20,7 @@ pub(super) async fn serve(State(ctx): State<Context>) -> Response {
     let name = ctx.members.list().into_iter().find(|it| it.id == status.member).unwrap_or_default().name;
     let (term, index) = (last.map_or(0, |last| last.term), after(last));
     let (cluster, member, incarnations) = (status.cluster, status.member, node.incarnations_of(&voters));
-    let (unreachable, only_dialling) = node.unreachable_peers();
-    let unreachable = Some(unreachable);
-    let position =
-        Position { cluster, member, name, term, index, voters, has_quorum, incarnations, unreachable, only_dialling };
+    let position = Position { cluster, member, name, term, index, voters, has_quorum, incarnations };
     let body = serde_json::to_string(&position).expect("numbers and strings have a JSON form");
     ([(header::CONTENT_TYPE, "application/json")], body).into_response()
 }

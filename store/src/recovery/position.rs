@@ -3,7 +3,7 @@
 //! A running member serves it as JSON without a login, which would need a quorum. `Maintenance.Status` has only the commit index,
 //! and that lags behind the writes that a follower has acknowledged.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
@@ -31,12 +31,6 @@ pub struct Position {
     /// The random number of each member's data directory as far as this member knows it, and that of its own.
     #[serde(default)]
     pub incarnations: BTreeMap<u64, u64>,
-    /// The members that it cannot connect to. `None` from releases up to 0.4.0, and for a stopped member.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub unreachable: Option<BTreeSet<u64>>,
-    /// Those of them whose own connections arrive.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub only_dialling: BTreeSet<u64>,
 }
 
 impl Position {

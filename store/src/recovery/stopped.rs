@@ -173,7 +173,6 @@ impl Stopped {
             voters: members.iter().filter(|it| !it.is_learner).map(|it| it.id).collect(),
             has_quorum: false,
             incarnations: roster.incarnations,
-            ..Position::default()
         })
     }
 }

@@ -8,9 +8,9 @@ use tower::ServiceExt as _;
 
 use super::harness::{Cluster, peer_url};
 use super::{MS, call_of};
+use crate::http::{LINKS_PATH, Links};
 use crate::raft::base::types::{AppendRequest, Vote};
 use crate::raft::wire;
-use crate::recovery::{POSITION_PATH, Position};
 
 #[tokio::test(start_paused = true)]
 async fn heartbeats_of_a_deposed_leader_are_no_sign_of_the_present_one() {
@@ -39,10 +39,10 @@ async fn the_others_report_a_member_that_can_only_dial_out_until_its_port_opens(
     cluster.launch(2).await.unwrap();
     let reported = async || {
         sleep(5_000 * MS).await;
-        let request = http::Request::get(POSITION_PATH).body(tonic::body::Body::empty()).unwrap();
+        let request = http::Request::get(LINKS_PATH).body(tonic::body::Body::empty()).unwrap();
         let page = cluster.client(0).oneshot(request).await.unwrap().into_body().collect().await.unwrap();
-        let position: Position = serde_json::from_slice(&page.to_bytes()).unwrap();
-        [position.unreachable.unwrap(), position.only_dialling].map(Vec::from_iter)
+        let links: Links = serde_json::from_slice(&page.to_bytes()).unwrap();
+        [links.unreachable, links.only_dialling].map(Vec::from_iter)
     };
     assert_eq!(reported().await, [[cluster.id(2)]; 2]);
     cluster.links().closed_ports.clear();

@@ -1,7 +1,7 @@
 //! Checks which members can connect to each other's peer URLs, as each running member reports it.
 
 use fairlead_store::config::Url;
-use fairlead_store::recovery::{POSITION_PATH, Position};
+use fairlead_store::http::{LINKS_PATH, Links};
 use futures::future::join_all;
 
 use super::report::{Check, Level};
@@ -11,21 +11,21 @@ use crate::role::member::survey::{Survey, label};
 
 /// Members that do not report their links, as etcd's, get no check.
 pub(super) async fn check(survey: &Survey, connection: &Connection) -> Vec<Check> {
-    let position = async |url: &str| {
-        let page = sampling::get(&Url::parse(url.trim_end_matches('/')).ok()?, POSITION_PATH, connection).await.ok()?;
-        serde_json::from_slice::<Position>(&page).ok()
+    let fetch = async |url: &str| {
+        let page = sampling::get(&Url::parse(url.trim_end_matches('/')).ok()?, LINKS_PATH, connection).await.ok()?;
+        serde_json::from_slice::<Links>(&page).ok()
     };
     let urls = survey.members.iter().filter_map(|each| Some(each.status.as_ref().ok()?.0.as_str()));
-    let positions = join_all(urls.map(position).collect::<Vec<_>>()).await;
+    let reported = join_all(urls.map(fetch).collect::<Vec<_>>()).await;
     let members: Vec<_> = survey.members.iter().map(|each| (each.member.id, label(&each.member))).collect();
-    positions.iter().flatten().flat_map(|position| grade(position, &members)).collect()
+    reported.iter().flatten().flat_map(|links| grade(links, &members)).collect()
 }
 
-fn grade(position: &Position, members: &[(u64, String)]) -> Vec<Check> {
-    let own = members.iter().find(|(id, _)| *id == position.member).filter(|_| members.len() > 1);
-    let (Some((_, subject)), Some(unreachable)) = (own, &position.unreachable) else { return Vec::new() };
-    let broken = members.iter().filter(|(id, _)| unreachable.contains(id)).map(|(id, peer)| {
-        if position.only_dialling.contains(id) {
+fn grade(links: &Links, members: &[(u64, String)]) -> Vec<Check> {
+    let own = members.iter().find(|(id, _)| *id == links.member).filter(|_| members.len() > 1);
+    let Some((_, subject)) = own else { return Vec::new() };
+    let broken = members.iter().filter(|(id, _)| links.unreachable.contains(id)).map(|(id, peer)| {
+        if links.only_dialling.contains(id) {
             Check::new("link", subject, format!("cannot connect to {peer}, whose own connections arrive")).raise(
                 Level::Fail,
                 format!("opening the peer port in the firewall of {peer}, or correcting its peer URLs"),
@@ -48,15 +48,14 @@ mod tests {
     #[test]
     fn a_broken_link_warns_and_a_member_that_can_only_dial_out_fails() {
         let members = [1, 2, 3].map(|id| (id, format!("n{id}")));
-        let levels = |unreachable: Option<&[u64]>, only_dialling: &[u64]| {
-            let mut position = Position::default();
-            position.member = 1;
-            position.unreachable = unreachable.map(|ids| ids.iter().copied().collect());
-            position.only_dialling = only_dialling.iter().copied().collect();
-            grade(&position, &members).into_iter().map(|check| check.level).collect::<Vec<_>>()
+        let levels = |unreachable: &[u64], only_dialling: &[u64]| {
+            let mut links = Links::default();
+            links.member = 1;
+            links.unreachable = unreachable.iter().copied().collect();
+            links.only_dialling = only_dialling.iter().copied().collect();
+            grade(&links, &members).into_iter().map(|check| check.level).collect::<Vec<_>>()
         };
-        assert_eq!(levels(None, &[]), []);
-        assert_eq!(levels(Some(&[]), &[]), [Level::Ok]);
-        assert_eq!(levels(Some(&[2, 3]), &[3]), [Level::Warn, Level::Fail]);
+        assert_eq!(levels(&[], &[]), [Level::Ok]);
+        assert_eq!(levels(&[2, 3], &[3]), [Level::Warn, Level::Fail]);
     }
 }
