@@ -65,3 +65,22 @@ async fn writes_go_on_while_the_target_of_move_leader_catches_up() {
     tokio::join!(cluster.move_leader(leader, target), meanwhile).0.unwrap();
     assert_eq!(cluster.leader(0..3).await, (target, term + 1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_transfer_whose_target_cannot_get_the_last_entries_is_given_up_without_an_election() {
+    let mut cluster = Cluster::simulated(3);
+    cluster.start(0..3).await;
+    sleep(1_000 * MS).await;
+    let (leader, term) = cluster.leader(0..3).await;
+    // The target has all that is committed, and gets nothing more.
+    cluster.links().held_appends.extend(0..3);
+    let moving = async {
+        sleep(10 * MS).await;
+        let moved = cluster.move_leader(leader, (leader + 1) % 3).await;
+        cluster.links().held_appends.clear();
+        moved
+    };
+    let (put, moved) = tokio::join!(cluster.put(leader, "k", "v"), moving);
+    assert!(put.is_ok() && moved.unwrap_err().message().contains("transfer took too long"));
+    assert_eq!(cluster.leader(0..3).await, (leader, term));
+}

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::sync::watch;
+use tokio::sync::{RwLock, RwLockReadGuard, watch};
 
 use crate::raft::base::consensus::{MemberId, Unserved};
 use crate::raft::peers::Peers;
@@ -31,6 +31,8 @@ pub(crate) struct Leadership {
     leading: watch::Receiver<Option<u64>>,
     /// The last term in which this member has tried to hand over before it stops.
     stepped_down_in: AtomicU64,
+    /// Locked for writing while the target of a transfer gets the rest of the log.
+    appends: RwLock<()>,
 }
 
 impl Leadership {
@@ -38,8 +40,16 @@ impl Leadership {
     pub(super) fn new(replica: Arc<Replica>, peers: Peers) -> (Arc<Self>, leader::Followed) {
         let followed = leader::Followed { leader: watch::Sender::new(None), leading: watch::Sender::new(None) };
         let (live_leader, leading) = (followed.leader.subscribe(), followed.leading.subscribe());
-        let (heard, (fitness, streams, stepped_down_in)) = (leader::Heard::new(), Default::default());
-        (Arc::new(Self { replica, peers, heard, fitness, streams, live_leader, leading, stepped_down_in }), followed)
+        let (heard, (fitness, streams, stepped_down_in, appends)) = (leader::Heard::new(), Default::default());
+        (
+            Arc::new(Self { replica, peers, heard, fitness, streams, live_leader, leading, stepped_down_in, appends }),
+            followed,
+        )
+    }
+
+    /// Waits while a transfer is being prepared. Hold the result until the entry is queued.
+    pub(super) async fn permit_append(&self) -> RwLockReadGuard<'_, ()> {
+        self.appends.read().await
     }
 
     /// Counts an append stream of `peer` as open until the result is dropped.

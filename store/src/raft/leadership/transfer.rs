@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::Leadership;
 use crate::raft::base::consensus::{MemberId, Unserved};
+use crate::raft::base::types::LogId;
 use crate::raft::peers::callback::Dials;
 
 /// Once a voter has responded, a stopping leader waits this long for a better one.
@@ -31,27 +32,52 @@ pub(super) async fn begin(leadership: &Leadership, target: u64) -> bool {
 
 /// Waits until `target` gets what is committed quickly, or as quickly as its disk allows. `false`: this member no longer
 /// leads. The caller sets the deadline.
-pub(super) async fn catch_up(leadership: &Leadership, target: u64) -> bool {
+async fn catch_up(leadership: &Leadership, target: u64) -> bool {
     let replica = &leadership.replica;
     let quick = replica.timing.election / 4 + leadership.peers.least_round_trip(target).unwrap_or_default();
-    let (mut metrics, mut previous) = (replica.raft.metrics(), Duration::MAX);
+    let mut previous = Duration::MAX;
     loop {
         let (began, committed) = (Instant::now(), replica.observed.position().committed);
-        loop {
-            let matched = metrics.borrow_and_update().replication.as_ref().and_then(|all| all.get(&target).copied());
-            match matched {
-                Some(matched) if matched >= committed => break,
-                Some(_) if metrics.changed().await.is_ok() => {}
-                _ => return false,
-            }
+        if !has_matched(leadership, target, committed).await {
+            return false;
         }
         // A backlog shrinks or grows from round to round. A slow disk takes up to two syncs each time.
         let took = began.elapsed();
-        let is_steady = took >= previous / 2 && took <= 2 * replica.timing.election;
+        let is_steady = took >= previous / 10 * 9 && took <= 2 * replica.timing.election;
         if took <= quick || is_steady {
             return true;
         }
         previous = took;
+    }
+}
+
+/// Begins a transfer once `target` has the whole log. It has `patience` to catch up while writes go on, and then two election
+/// timeouts while they wait. Unlike the transfer, both can be given up without an election.
+pub(super) async fn begin_when_ready(leadership: &Leadership, target: u64, patience: Duration) -> Result<(), Unserved> {
+    let (raft, election) = (&leadership.replica.raft, leadership.replica.timing.election);
+    if !timeout(patience, catch_up(leadership, target)).await.map_err(|_| Unserved::TransferTimeout)? {
+        return Err(Unserved::NotLeader);
+    }
+    let drained = async {
+        let paused = leadership.appends.write().await;
+        let last = raft.with_raft_state(|state| state.log_ids.last().copied()).await.ok()?;
+        has_matched(leadership, target, last).await.then_some(paused)
+    };
+    let _paused =
+        timeout(2 * election, drained).await.map_err(|_| Unserved::TransferTimeout)?.ok_or(Unserved::NotLeader)?;
+    if begin(leadership, target).await { Ok(()) } else { Err(Unserved::Stopped) }
+}
+
+/// Waits until `target` has the log up to `id`. `false`: this member no longer leads.
+async fn has_matched(leadership: &Leadership, target: u64, id: Option<LogId>) -> bool {
+    let mut metrics = leadership.replica.raft.metrics();
+    loop {
+        let matched = metrics.borrow_and_update().replication.as_ref().and_then(|all| all.get(&target).copied());
+        match matched {
+            Some(matched) if matched >= id => return true,
+            Some(_) if metrics.changed().await.is_ok() => {}
+            _ => return false,
+        }
     }
 }
 
@@ -96,20 +122,14 @@ pub(crate) async fn move_leader(leadership: &Leadership, target: MemberId) -> Re
             return Err(Unserved::BadTransferee);
         }
     }
-    match timeout(leadership.replica.timing.budget, catch_up(leadership, target.0)).await {
-        Ok(true) => {}
-        Ok(false) => return Err(Unserved::NotLeader),
-        Err(_) => {
-            tracing::warn!(target: "raft", to = %target, "gave up a leadership transfer to a member that has not caught up");
-            return Err(Unserved::TransferTimeout);
-        }
-    }
     tracing::info!(target: "raft", to = %target, "starting leadership transfer");
-    if !begin(leadership, target.0).await {
-        return Err(Unserved::Stopped);
+    let term = leadership.replica.observed.position().term;
+    if let Err(error) = begin_when_ready(leadership, target.0, leadership.replica.timing.budget).await {
+        tracing::warn!(target: "raft", to = %target, %error, "gave up a leadership transfer before its target had caught up");
+        return Err(error);
     }
     let moved = async {
-        if leadership.wait_for_leader_other_than(leadership.replica.me).await != target.0 {
+        if leadership.wait_for_term(&|named| named.number > term).await.leader != target.0 {
             return Err(Unserved::TransferTimeout);
         }
         // Clients expect the status of both members to name the new leader from now on.

@@ -15,12 +15,12 @@ use openraft::network::{Backoff, RPCOption, stream_append_sequential};
 use openraft::raft::{SnapshotResponse, TransferLeaderResponse};
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use tokio::sync::{Notify, watch};
-use tokio::time::Instant;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Status};
 
 use super::contact::{Contact, Contacts};
+use super::heartbeat::Heartbeats;
 use super::hello;
 use super::hello::{Identity, Incarnations};
 use super::metered::Called;
@@ -311,7 +311,7 @@ impl Factory {
             catch_up: Arc::clone(&self.catch_up),
             observed: Arc::clone(&self.observed),
             regular: false,
-            timed_out: false,
+            heartbeats: Heartbeats::default(),
         }
     }
 }
@@ -334,10 +334,9 @@ pub(crate) struct Network {
     voting: Arc<Voting>,
     catch_up: Arc<CatchUp>,
     observed: Arc<Observed>,
-    /// The last heartbeat was answered in time, so that the next one is due after the interval.
+    /// The last heartbeat was answered, so that the next one is due after the interval.
     regular: bool,
-    /// The last heartbeat failed after more than an interval, so the next one may have been due long ago.
-    timed_out: bool,
+    heartbeats: Heartbeats,
 }
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
@@ -373,24 +372,23 @@ impl RaftNetworkV2<TypeConfig> for Network {
     type SnapshotData = SnapshotData;
 
     async fn append_entries(&mut self, rpc: AppendRequest, option: RPCOption) -> RpcResult<AppendResult> {
-        // openraft sends it even if the leader has lost its quorum meanwhile. That would delay the election.
-        if std::mem::take(&mut self.timed_out) {
-            return Err(unreachable("the heartbeat is out of date"));
-        }
         self.observed.committing(rpc.leader_commit);
         let frame = Frame { body: wire::encode_append(&rpc) };
         let since = self.client.contact.appends();
         if self.regular && since.is_some_and(|since| since > LATE_INTERVALS * self.timing.heartbeat) {
             self.exporter.metrics().server.heartbeat_send_failures_total.inc();
         }
-        let (sent, decode) =
-            (Instant::now(), |body| wire::decode_append_response(body, rpc.prev_log_id, rpc.last_log_id()));
-        let answer = call(self.timing.election, self.client.raft.append(frame), decode).await;
+        let (mut raft, deadline, (prev, last)) =
+            (self.client.raft.clone(), self.timing.election, (rpc.prev_log_id, rpc.last_log_id()));
+        let beat = async move {
+            call(deadline, raft.append(frame), |body| wire::decode_append_response(body, prev, last)).await
+        };
+        // The response may be that to an earlier heartbeat, of which openraft uses only that it is a success.
+        let answer = self.heartbeats.send(option.hard_ttl(), beat).await.map(|result| result.map(|_| last));
         if let Ok(Err(AppendError::Conflict { log_id, .. })) = &answer {
             self.client.contact.report_if_forgotten(self.client.target, rpc.vote.leader_id.term, *log_id);
         }
-        let is_late = sent.elapsed() > option.hard_ttl();
-        (self.regular, self.timed_out) = (answer.is_ok() && !is_late, answer.is_err() && is_late);
+        self.regular = answer.is_ok();
         answer
     }
 

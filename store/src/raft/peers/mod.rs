@@ -10,6 +10,7 @@ pub(super) mod callback;
 mod client;
 pub(super) mod contact;
 pub(super) mod forward;
+mod heartbeat;
 pub(super) mod hello;
 mod http_calls;
 mod links;

@@ -16,8 +16,10 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use crate::apply::HEADER_BYTES;
 use crate::raft::base::types::{Entry, EntryPayload, LogId, Payload, term_of};
 
-/// The oldest term is kept, and the newest ones.
+/// The oldest term is kept, those of `--force-new-cluster`, and the newest ones.
 const TERMS_MAX: usize = 64;
+/// In place of a digest: the term is that of the one entry that `--force-new-cluster` appends.
+const FORCED: u32 = u32::MAX;
 const TERM_BYTES: usize = 20;
 /// An entry's header without the count of its commands.
 const BATCH_ID_BYTES: usize = HEADER_BYTES - 4;
@@ -60,9 +62,11 @@ impl Lineage {
         let (term, index) = (term_of(&entry.log_id), entry.log_id.index());
         if term > previous.as_ref().map_or(0, term_of) {
             if self.0.len() == TERMS_MAX {
-                self.0.remove(1);
+                self.0.remove(self.0.iter().skip(1).position(|it| it.digest != FORCED).map_or(1, |at| at + 1));
             }
-            self.0.push(Term { term, first_index: index, digest: 0 });
+            // A leader's term begins with a blank entry.
+            let digest = if matches!(entry.payload, EntryPayload::Membership(_)) { FORCED } else { 0 };
+            self.0.push(Term { term, first_index: index, digest });
             return true;
         }
         let Some(last) = self.0.last_mut().filter(|it| (it.term, it.first_index + 1) == (term, index)) else {
@@ -80,14 +84,17 @@ impl Lineage {
         term > 0 && self.0.iter().any(|it| (it.term, it.first_index) == (term, index))
     }
 
-    /// Whether `other` may continue this history from the entry at `term` and `index` on. If it no longer has that term, only an
-    /// entry that begins a term, as that of `--force-new-cluster` does, counts against it.
+    /// Whether `other` may continue this history from the membership at `term` and `index` on. It does not if it lacks the last
+    /// `--force-new-cluster` of this one.
     pub(crate) fn may_lead_to(&self, (term, index): (u64, u64), other: &Lineage) -> bool {
-        let is_shared = self.0.iter().any(|ours| ours.term >= term && ours.digest != 0 && other.0.contains(ours));
-        // A full lineage has dropped terms after its first.
+        let shares_since = |term| self.0.iter().any(|it| it.term >= term && it.digest != 0 && other.0.contains(it));
+        if let Some(forced) = self.0.iter().rfind(|it| it.digest == FORCED) {
+            return shares_since(forced.term);
+        }
+        // Releases up to 0.4.0 have not recorded a force, so it has to be inferred.
         let theirs_since = other.0.get(usize::from(other.0.len() == TERMS_MAX));
         let would_show = [self.0.first(), theirs_since].iter().all(|since| since.is_some_and(|it| it.term <= term));
-        is_shared || !(would_show || other.0.is_empty() || self.begins_term(term, index))
+        shares_since(term) || !(would_show || other.0.is_empty() || self.begins_term(term, index))
     }
 
     /// A term of `other` that cannot be in the history of this lineage, which reaches `applied`.
@@ -137,12 +144,19 @@ mod tests {
     use super::*;
     use crate::raft::base::types::log_id;
 
-    /// Applies entries, each written as its term and a letter for its content.
+    /// Applies entries, each written as its term and a letter for its content. `F` is a forced membership.
     fn applied(entries: &str) -> (Lineage, Option<LogId>) {
         let (mut lineage, mut last) = (Lineage::default(), None);
         for (index, text) in (1..).zip(entries.split_whitespace()) {
             let id = log_id(text[..text.len() - 1].parse().unwrap(), index);
-            lineage.apply(last.replace(id), &Entry::new(id, EntryPayload::Normal(Payload(text.to_owned().into()))));
+            let payload = match text.ends_with('F') {
+                true => EntryPayload::Membership(crate::raft::base::types::Membership::new_with_defaults(
+                    vec![[1].into()],
+                    [],
+                )),
+                false => EntryPayload::Normal(Payload(text.to_owned().into())),
+            };
+            lineage.apply(last.replace(id), &Entry::new(id, payload));
         }
         (Lineage::decode(&lineage.encode()), last)
     }
@@ -173,6 +187,9 @@ mod tests {
             ("1a 1b 2a 2b", (2, 4), "", false),
             ("1a 1b 2a 2b", (2, 4), &format!("1a 1b 2a 2b{long}"), true),
             ("1a 1b 2f", (2, 3), &format!("1a 1b{long}"), false),
+            ("1a 1b 2F 3a 3b", (2, 3), &format!("1a 1b 2F{long}"), true),
+            ("1a 1b 2F 3a 3b", (3, 5), &format!("1a 1b 2a{long}"), false),
+            ("1a 1b 2F 3a 3b", (3, 5), "1a 1b 2a 3a 3x", false),
         ] {
             assert_eq!(applied(own).0.may_lead_to(entry, &applied(other).0), leads_to, "{own} / {other}");
         }

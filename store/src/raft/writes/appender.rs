@@ -114,6 +114,7 @@ struct Call<'a> {
 
 impl Log for Call<'_> {
     async fn write(&self) -> Result<Write, NotProposed> {
+        let _permit = self.writes.leadership.permit_append().await;
         let (responder, committed, complete) = ProgressResponder::new();
         let mut request =
             self.writes.replica.raft.write(Payload(self.writes.replica.stamped(&self.entry))).responder(responder);

@@ -55,6 +55,10 @@ impl Losses {
         self.transfer = Some((term, target)).filter(|_| !planted::is(NamedBug::PriorityIgnoresLinks));
     }
 
+    pub(super) fn gave_up(&mut self, target: u64, now: Instant) {
+        self.failed.record(target, now);
+    }
+
     pub(super) fn elected(&mut self, term: u64, leader: u64, now: Instant) {
         if let Some((_, target)) = self.transfer.take_if(|(from, _)| *from < term).filter(|(_, to)| *to != leader) {
             self.failed.record(target, now);

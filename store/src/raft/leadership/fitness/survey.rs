@@ -103,7 +103,7 @@ async fn report_of(leadership: &Leadership, id: u64, applied: u64, dials: Dials)
     Some(Report { vitals, unreachable, keeps_up, stopping, is_held_back, priority, uptime })
 }
 
-/// Whether `successor` is still preferred after every member has dialled every other, and has caught up.
+/// Whether `successor` is still preferred after every member has dialled every other.
 async fn is_confirmed(leadership: &Leadership, survey: &Survey, successor: u64) -> bool {
     let others = survey.served().map(|(id, _)| id).filter(|id| *id != survey.leader);
     let report = async |id| (id, report_of(leadership, id, 0, Dials::All).await);
@@ -114,7 +114,6 @@ async fn is_confirmed(leadership: &Leadership, survey: &Survey, successor: u64) 
         members.insert(id, Some(report));
     }
     fresh.preferred().iter().any(|(id, _)| *id == successor)
-        && timeout(3 * survey.election, transfer::catch_up(leadership, successor)).await == Ok(true)
 }
 
 fn publish(leadership: &Leadership, survey: &Survey, is_complete: bool) {
@@ -143,7 +142,7 @@ async fn hand_over(leadership: &Leadership, survey: &Survey, preferred: &mut Pre
         (None, Some(due)) if planted::is(NamedBug::PriorityIgnoresLinks) => (due, None),
         (None, Some(due)) if is_confirmed(leadership, survey, due).await => (due, None),
         (None, Some(due)) => {
-            tracing::info!(target: "raft", to = %MemberId(due), "postponed a leadership transfer to a preferred member that lags, or lacks a link");
+            tracing::info!(target: "raft", to = %MemberId(due), "postponed a leadership transfer to a preferred member that lacks a link");
             preferred.postpone(due);
             return false;
         }
@@ -155,9 +154,16 @@ async fn hand_over(leadership: &Leadership, survey: &Survey, preferred: &mut Pre
         return false;
     }
     let to = MemberId(successor);
-    match problem {
-        Some(reason) => tracing::warn!(target: "raft", %to, %reason, "transferring leadership to a fitter member"),
-        None => tracing::info!(target: "raft", %to, "transferring leadership to a member with a higher priority"),
+    if let Some(reason) = problem {
+        tracing::warn!(target: "raft", %to, %reason, "transferring leadership to a fitter member");
+        return transfer::begin(leadership, successor).await;
     }
-    transfer::begin(leadership, successor).await
+    tracing::info!(target: "raft", %to, "transferring leadership to a member with a higher priority");
+    let begun = transfer::begin_when_ready(leadership, successor, 3 * survey.election).await;
+    if let Err(error) = &begun {
+        tracing::warn!(target: "raft", %to, %error, "gave up a leadership transfer before its target had caught up");
+        leadership.fitness.state().losses.gave_up(successor, Instant::now());
+        preferred.postpone(successor);
+    }
+    begun.is_ok()
 }
