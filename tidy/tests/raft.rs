@@ -8,7 +8,8 @@ const PARTS: [&str; 10] =
     ["base", "storage", "peers", "leadership", "reads", "writes", "leases", "membership", "node", "service"];
 
 fn files(directory: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    let paths =
+        fs::read_dir(directory).expect("a readable folder").map(|entry| entry.expect("a readable folder").path());
     paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
