@@ -94,6 +94,8 @@ find_missing() {
     has promtool || need prometheus
     has bird || [ -x /usr/sbin/bird ] || need bird2
     [ -x /usr/sbin/nginx ] || need nginx
+    # Runs packaging/haproxy/haproxy.cfg in front of the apiservers.
+    has haproxy || [ -x /usr/sbin/haproxy ] || need haproxy
     has dig || need bind9-dnsutils
     has openssl || need openssl
     # The dashboard's tests drive a browser.
@@ -157,7 +159,7 @@ install_missing() {
     fi
     # Tests start these themselves. Left enabled, they would start at the next boot, the registry on an open port.
     local service
-    for service in bird containerd docker-registry nginx patroni postgresql prometheus; do
+    for service in bird containerd docker-registry haproxy nginx patroni postgresql prometheus; do
         if [[ " ${missing[*]} " == *" ${service/bird/bird2} "* ]] && has systemctl; then
             as_root systemctl disable "$service" >&2 || printf 'setup: could not disable the service %s\n' "$service" >&2
         fi
