@@ -21,6 +21,7 @@ mod schedule;
 mod settings;
 mod status;
 mod subject;
+mod table;
 
 pub use faults::{Faults, Role};
 pub use inject::{inject_faults, recovery};
@@ -29,3 +30,4 @@ pub use run::run;
 pub use schedule::Schedule;
 pub use settings::Settings;
 pub use subject::{Probe, Subject, Target};
+pub use table::{Row, Sample, Table};

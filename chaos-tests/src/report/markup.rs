@@ -3,7 +3,7 @@
 use std::fmt::{self, Write};
 
 /// A text in which nothing is markup, in an element or in a quoted attribute.
-pub(super) struct Escaped<'t>(pub(super) &'t str);
+pub(crate) struct Escaped<'t>(pub(crate) &'t str);
 
 impl fmt::Display for Escaped<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -30,7 +30,7 @@ pub(super) fn seconds(nanoseconds: u64) -> String {
 }
 
 /// A length of time in milliseconds, with the digits that matter.
-pub(super) fn ms(milliseconds: f64) -> String {
+pub(crate) fn ms(milliseconds: f64) -> String {
     match milliseconds {
         it if it < 10.0 => format!("{it:.2} ms"),
         it if it < 1_000.0 => format!("{it:.0} ms"),

@@ -13,7 +13,7 @@ mod example;
 mod facts;
 mod index;
 mod junit;
-mod markup;
+pub(crate) mod markup;
 mod measure;
 mod page;
 mod summary;
