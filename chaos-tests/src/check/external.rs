@@ -1,21 +1,96 @@
 //! What changes for the history of an external store, of which only the clients' side is known.
 //!
 //! A guarantee that needs more is reported as not checked, with the reason. A store that does not recover makes the run
-//! inconclusive and not violated, because the user's fault may still be active.
+//! inconclusive and not violated, because the user's fault may still be active. Outside faults, requests have to succeed
+//! ([`requests`]), events have to arrive ([`events`]) and abandoned leases have to expire ([`expiry`]), all within one bound.
 
+mod attempts;
+mod calm;
+mod cases;
+mod events;
+mod expiry;
+mod requests;
+
+pub(crate) use calm::Calm;
+pub(crate) use requests::NEVER_SUCCEEDED;
+
+use super::Checker;
 use super::evidence::{Evidence, Op};
 use super::verdict::{InvariantId, Verdict};
-use crate::history::Phase;
-use crate::history::external::SEVERAL_MEMBERS;
+use crate::external::{Row, Table};
+use crate::history::external::{External, SEVERAL_MEMBERS};
+use crate::history::names::Names;
+use crate::history::{History, Phase};
 
 /// With fewer acknowledged writes a run is inconclusive.
 const WRITES_MIN: usize = 20;
+/// Nanoseconds.
+const SECOND: u64 = 1_000_000_000;
 
-/// The verdict that replaces the usual checker's, if there is one.
-pub(super) fn verdict(invariant: InvariantId, evidence: &Evidence<'_>) -> Option<Verdict> {
-    let external = evidence.external.as_ref()?;
-    let reason = match invariant.0 {
-        12 => return Some(liveness(evidence)),
+/// A checker's verdict on an external store, with the store's own names.
+pub(super) fn verdict(checker: &Checker, evidence: &Evidence<'_>, external: &External) -> Verdict {
+    if let Some(reason) = out_of_reach(checker.invariant, external) {
+        return Verdict::Valid { judged: 0, note: Some(reason.to_owned()) };
+    }
+    let (usual, calm) = (|| (checker.check)(evidence), || Calm::of(evidence));
+    let mut verdict = match (checker.invariant.0, bound(external)) {
+        (12, Some(bound)) => requests::check(evidence, &calm(), bound).and(liveness(evidence)),
+        (12, None) => liveness(evidence),
+        (27, Some(bound)) => events::check(evidence, &calm(), bound).and(usual()),
+        (30, Some(bound)) => usual().and(expiry::check(evidence, &calm(), bound)),
+        _ => usual(),
+    };
+    let sentence = match &mut verdict {
+        Verdict::Valid { .. } => {
+            let lacking = cases::lacking(checker.name, evidence);
+            return lacking.map_or(verdict, |reason| Verdict::Valid { judged: 0, note: Some(reason.to_owned()) });
+        }
+        Verdict::Invalid(violation) => &mut violation.explanation,
+        Verdict::Unknown { why } => why,
+    };
+    if let Some(names) = Names::of(evidence.history) {
+        *sentence = names.rewrite(sentence);
+    }
+    verdict
+}
+
+/// The statement of a guarantee, where it differs on an external store.
+pub(crate) fn promise(invariant: InvariantId, external: &External) -> Option<&'static str> {
+    external.bound_ms?;
+    match invariant.0 {
+        12 => Some("each kind of request succeeds at each endpoint, except during faults"),
+        27 => Some("every open watch receives each event in time, not counting faults"),
+        _ => None,
+    }
+}
+
+/// The successes and delays of each kind of request, of watch events and of lease expiry. `None` for other histories.
+pub(crate) fn table(history: &History) -> Option<Table> {
+    let bound = bound(&External::of(history.header())?).unwrap_or(u64::MAX);
+    let evidence = Evidence::gather(history);
+    let attempts = attempts::attempts(&evidence);
+    let mut rows = Vec::new();
+    for kind in attempts::Kind::ALL {
+        let samples: Vec<_> = attempts.iter().filter(|it| it.kind == kind).map(|it| it.sample).collect();
+        rows.push(Row::new(&kind.to_string(), &samples));
+    }
+    rows.push(Row::new("watch event", &events::samples(&evidence, &Calm::of(&evidence), bound)));
+    rows.push(Row::new("lease expiry, after the TTL", &expiry::samples(&evidence)));
+    Some(Table::new(rows))
+}
+
+/// Nanoseconds.
+fn bound(external: &External) -> Option<u64> {
+    Some(external.bound_ms?.saturating_mul(SECOND / 1_000))
+}
+
+fn seconds(nanoseconds: u64) -> String {
+    format!("{:.1} s", nanoseconds as f64 / SECOND as f64)
+}
+
+/// Why a guarantee cannot be checked from the clients' side.
+fn out_of_reach(invariant: InvariantId, external: &External) -> Option<&'static str> {
+    Some(match invariant.0 {
         5 | 14 | 15 | 18 | 19 | 36..=43 | 45 => "needs a fault that the suite injects itself",
         7 => "the run does not compact",
         9 => "HashKV would read other clients' data",
@@ -23,8 +98,7 @@ pub(super) fn verdict(invariant: InvariantId, evidence: &Evidence<'_>) -> Option
         16 | 17 | 44 | 48 | 49 => "the run changes no users or members",
         25 if !external.progress => "progress notifications are requested only from version 3.6.2 on (etcd#20221)",
         _ => return None,
-    };
-    Some(Verdict::Valid { judged: 0, note: Some(reason.to_owned()) })
+    })
 }
 
 /// Whether several members responded at an endpoint, so that what holds for one member need not hold there.
@@ -59,3 +133,6 @@ fn liveness(evidence: &Evidence<'_>) -> Verdict {
     }
     Verdict::Valid { judged: endpoints.len() as u64, note: None }
 }
+
+#[cfg(test)]
+mod external_test;

@@ -46,10 +46,13 @@ use std::time::{Duration, Instant};
 
 use evidence::Evidence;
 pub(crate) use evidence::{Op, Run, operations, runs};
+pub(crate) use external::{Calm, NEVER_SUCCEEDED, promise as external_promise, table};
+pub(crate) use lease::kept::EXPIRED_EARLY;
 pub(crate) use liveness::ELECTIONS_MAX;
 pub use verdict::{COUNTER_EXAMPLE_MAX, COVERAGE, InvariantId, Judged, Verdict, Violation};
 
 use crate::history::History;
+use crate::history::external::External;
 
 /// A checker: its guarantee, its name, what it promises in a line, and the check.
 struct Checker {
@@ -61,7 +64,10 @@ struct Checker {
 
 impl Checker {
     fn verdict(&self, evidence: &Evidence<'_>) -> Verdict {
-        external::verdict(self.invariant, evidence).unwrap_or_else(|| (self.check)(evidence))
+        match &evidence.external {
+            Some(external) => external::verdict(self, evidence, external),
+            None => (self.check)(evidence),
+        }
     }
 }
 
@@ -251,9 +257,13 @@ const WATCHES: InvariantId = InvariantId(20);
 #[must_use]
 pub fn judge(history: &History) -> Vec<Judged> {
     let about = &history.header().limits.about;
-    let told = |judged: Judged| match judged.verdict {
-        Verdict::Valid { judged: 0, .. } if about.contains(&judged.invariant.0) => {
-            let why = "the scenario targets this guarantee, but the history has nothing to check it against".to_owned();
+    let is_external = External::of(history.header()).is_some();
+    let told = |judged: Judged| match &judged.verdict {
+        Verdict::Valid { judged: 0, note } if about.contains(&judged.invariant.0) => {
+            let why = match is_external {
+                true => format!("not checked: {}", note.as_deref().unwrap_or("the history has no such case")),
+                false => "the scenario targets this guarantee, but the history has nothing to check it against".into(),
+            };
             Judged { verdict: Verdict::Unknown { why }, ..judged }
         }
         _ => judged,

@@ -6,13 +6,16 @@ use std::time::Duration;
 
 use fairlead_etcd_client::{self as etcd, kv};
 use fairlead_task::SpawnBoxed as _;
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::preflight::{self, Endpoint};
-use super::{Probe, Probes, Role, Schedule, Settings, Subject, Target, finish, inject_faults, recovery, status};
+use super::{
+    Probe, Probes, Role, Schedule, Settings, Subject, Table, Target, closing, finish, inject_faults, recovery, status,
+};
 use crate::history::admin::{self, ADMIN_FROM, SET};
-use crate::history::external::{External, SCENARIO, SEVERAL_MEMBERS};
+use crate::history::external::{External, GAPS, SCENARIO, SEVERAL_MEMBERS};
 use crate::history::{Answer, Answered, Event, FaultStep, Header, Limits, MemberStep, Outcome, Phase, SCHEMA};
 use crate::record::{Counted, Recorder};
 use crate::report::{self, Files};
@@ -32,8 +35,13 @@ const CLIENTS: [(Kind, u32); 9] = [
     (Kind::Election, 2),
     (Kind::Watch, 3),
 ];
-/// Guarantees without which a run is inconclusive: linearizability, durability and reliable watches.
-const REQUIRED: [u8; 3] = [1, 4, 23];
+/// Guarantees without which a run is inconclusive: linearizability, durability, served requests, reliable and prompt watches,
+/// lease expiry, and locks.
+const REQUIRED: [u8; 7] = [1, 4, 12, 23, 27, 30, 34];
+/// Required too if watches request progress notifications.
+const BOOKMARKABLE: u8 = 25;
+/// The fault-free time for which a kind of request may fail, an event may take, and a lease may outlive its TTL.
+pub(super) const BOUND: Duration = Duration::from_secs(10);
 /// How long watches may take to deliver the last event.
 const WATCHES_WITHIN: Duration = Duration::from_secs(30);
 /// The store's election timeout is not known, so the checkers assume twice the largest that etcd accepts.
@@ -63,6 +71,8 @@ impl Context {
             prefix: format!("{prefix}load/"),
             start_revision: endpoints.iter().map(|it| it.header.revision).max().unwrap_or(0),
             progress: endpoints.iter().all(Endpoint::has_reliable_progress),
+            lease_base: Some(id),
+            bound_ms: Some(BOUND.as_secs() * 1_000),
         };
         let history = settings.schedule.out.join(format!("{SCENARIO}-{id:x}.jsonl"));
         std::fs::create_dir_all(&settings.schedule.out)
@@ -144,6 +154,7 @@ fn prefix(settings: &Settings, id: i64) -> String {
 
 fn header(settings: &Settings, endpoints: &[Endpoint], external: &External) -> Header {
     let watch_ms = WATCHES_WITHIN.as_secs() * 1_000;
+    let about = REQUIRED.into_iter().chain(external.progress.then_some(BOOKMARKABLE)).collect();
     Header {
         schema: SCHEMA,
         seed: settings.schedule.seed,
@@ -151,7 +162,7 @@ fn header(settings: &Settings, endpoints: &[Endpoint], external: &External) -> H
         version: endpoints.iter().find_map(|it| it.version.clone()).unwrap_or_default(),
         argv: settings.argv(),
         members: endpoints.iter().map(|it| it.seat.member).collect(),
-        limits: Limits { election_ms: ELECTION_MS, watch_ms, about: REQUIRED.to_vec(), ..Limits::default() },
+        limits: Limits { election_ms: ELECTION_MS, watch_ms, about, ..Limits::default() },
         plan: Some(external.plan()),
     }
 }
@@ -162,6 +173,15 @@ fn header(settings: &Settings, endpoints: &[Endpoint], external: &External) -> H
 /// [`Error::Precondition`] for invalid settings, an unusable endpoint or a missing right; others if a file cannot be written.
 #[fairlead_task::compiled_once]
 pub async fn run(settings: &Settings, interrupt: &CancellationToken) -> Result<Ran, Error> {
+    Ok(run_with_table(settings, interrupt).await?.0)
+}
+
+/// Like [`run`], and also returns the table of successes and delays that ends the report.
+///
+/// # Errors
+/// [`Error::Precondition`] for invalid settings, an unusable endpoint or a missing right; others if a file cannot be written.
+#[fairlead_task::compiled_once]
+pub async fn run_with_table(settings: &Settings, interrupt: &CancellationToken) -> Result<(Ran, Table), Error> {
     let unmet = |what| Error::Precondition { what };
     settings.validate().map_err(unmet)?;
     // Names the prefix and is the first lease ID. It does not come from the seed, so that two runs never share either.
@@ -221,18 +241,24 @@ async fn record(context: &Arc<Context>, interrupt: &CancellationToken) -> Result
         recovery(&**context, &probes).await
     };
     let ((), recovered) = tokio::join!(load, faults);
-    probing.shutdown().await;
-    probes.show_longest_gaps();
+    if recovered.is_ok() && !context.stop.is_cancelled() {
+        closing::run(context, &probes).await;
+    }
     let patience = if recovered.is_ok() { settings.schedule.recovery_timeout } else { Duration::ZERO };
     recovered.unwrap_or_else(|why| context.doubt(why));
     if interrupt.is_cancelled() {
         context.doubt("the run was interrupted".to_owned());
     }
-    conclude(context, watches, patience).await
+    conclude(context, watches, (&probes, probing), patience).await
 }
 
-/// The phase `end`.
-async fn conclude(context: &Context, mut watches: Scribes, patience: Duration) -> Result<(), Error> {
+/// The phase `end`. The probes run until its last request, so that the history has every gap.
+async fn conclude(
+    context: &Context,
+    mut watches: Scribes,
+    (probes, mut probing): (&Probes, JoinSet<()>),
+    patience: Duration,
+) -> Result<(), Error> {
     context.recorder.phase(Phase::End);
     let are_watches_due = match finish::audit(context, patience).await {
         Some(revision) => match context.stop.run_until_cancelled(watches.reach(revision, WATCHES_WITHIN)).await {
@@ -242,11 +268,14 @@ async fn conclude(context: &Context, mut watches: Scribes, patience: Duration) -
         },
         None => false,
     };
+    probing.shutdown().await;
+    probes.show_longest_gaps();
+    for (from, to) in probes.outages() {
+        set_register(&context.recorder, format!("{GAPS}{}-{}", from.as_nanos(), to.as_nanos()));
+    }
     for endpoint in context.scope.with_several_members() {
         context.show(&format!("several members responded at endpoint {endpoint}, so its reads and terms may go back"));
-        let change = admin::change([(admin::register(SEVERAL_MEMBERS, endpoint), Some(SET))]);
-        let op = context.recorder.invoke(context.recorder.client(), ADMIN_FROM, change);
-        context.recorder.returned(op, Outcome::Ok(Answered { revision: 0, term: 0, answer: Answer::Done }));
+        set_register(&context.recorder, admin::register(SEVERAL_MEMBERS, endpoint));
     }
     // I-27 checks the watches that are open at the end of the history.
     if are_watches_due {
@@ -256,12 +285,18 @@ async fn conclude(context: &Context, mut watches: Scribes, patience: Duration) -
     Ok(context.recorder.finish()?)
 }
 
+fn set_register(recorder: &Recorder, register: String) {
+    let op = recorder.invoke(recorder.client(), ADMIN_FROM, admin::change([(register, Some(SET))]));
+    recorder.returned(op, Outcome::Ok(Answered { revision: 0, term: 0, answer: Answer::Done }));
+}
+
 /// Checks the history and writes the reports. `left` says what the clean-up could not remove.
-fn check(context: &Context, left: Option<String>) -> Result<Ran, Error> {
+fn check(context: &Context, left: Option<String>) -> Result<(Ran, Table), Error> {
     let (history, judged) = judge_history(&context.history)?;
     let files = Files::beside(&context.history);
-    let summary = report::write(&files, &context.history, &history, &judged)?;
-    Ok(Ran {
+    let table = crate::check::table(&history).unwrap_or_default();
+    let summary = report::write_with(&files, &context.history, &history, &judged, Some(&table))?;
+    let ran = Ran {
         scenario: SCENARIO.to_owned(),
         seed: context.settings.schedule.seed,
         history: context.history.clone(),
@@ -271,5 +306,6 @@ fn check(context: &Context, left: Option<String>) -> Result<Ran, Error> {
         doubts: Vec::from_iter(left),
         logged: false,
         judged,
-    })
+    };
+    Ok((ran, table))
 }

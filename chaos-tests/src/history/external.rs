@@ -5,12 +5,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Header;
+use super::{Event, Header, History, Line, admin};
 
 /// The scenario's name in the plan.
 pub(crate) const SCENARIO: &str = "endpoints";
 /// A register of [`super::admin`], by endpoint: set if more than one member responded there, as behind a load balancer.
 pub(crate) const SEVERAL_MEMBERS: &str = "several-members/";
+/// Registers of [`super::admin`], one for each gap in the probes: its start and its end in nanoseconds, with a dash between.
+pub(crate) const GAPS: &str = "gaps/";
 
 /// The field `external` of the header's plan.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -22,6 +24,13 @@ pub(crate) struct External {
     pub(crate) start_revision: i64,
     /// Whether watches requested progress notifications.
     pub(crate) progress: bool,
+    /// The store's ID of a lease is this plus the history's. Histories of older releases lack it.
+    #[serde(default)]
+    pub(crate) lease_base: Option<i64>,
+    /// The fault-free time that requests, events and expiries may take. Histories of older releases lack it, and also the gaps
+    /// and the last requests that checking it needs.
+    #[serde(default)]
+    pub(crate) bound_ms: Option<u64>,
 }
 
 impl External {
@@ -34,4 +43,29 @@ impl External {
     pub(crate) fn plan(&self) -> serde_json::Value {
         serde_json::json!({ "scenario": SCENARIO, "external": self })
     }
+}
+
+/// A time in which an endpoint served no probe of one kind. It counts as a fault, because the user may cause one by hand.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Gap {
+    pub(crate) from: u64,
+    pub(crate) to: u64,
+    /// Gaps are recorded at the end of the run.
+    pub(crate) line: Line,
+}
+
+/// The gaps of all endpoints. They may overlap.
+pub(crate) fn gaps(history: &History) -> Vec<Gap> {
+    let mut gaps = Vec::new();
+    for record in history.records() {
+        let Event::Invoke(invoke) = &record.event else { continue };
+        if invoke.member != admin::ADMIN_FROM {
+            continue;
+        }
+        gaps.extend(admin::writes(&invoke.request).into_iter().filter_map(|(register, _)| {
+            let (from, to) = register.strip_prefix(GAPS)?.split_once('-')?;
+            Some(Gap { from: from.parse().ok()?, to: to.parse().ok()?, line: record.line })
+        }));
+    }
+    gaps
 }

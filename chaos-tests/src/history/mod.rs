@@ -17,6 +17,7 @@ mod event;
 pub(crate) mod external;
 mod file;
 pub(crate) mod incident;
+pub(crate) mod names;
 mod plane;
 mod request;
 mod watch;

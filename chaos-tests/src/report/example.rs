@@ -8,9 +8,11 @@ use std::collections::{BTreeMap, HashMap};
 
 use serde::Serialize;
 
+use super::external::active_faults;
 use super::facts::Facts;
 use super::words;
 use crate::check::{Op, Violation};
+use crate::history::names::Names;
 use crate::history::{Event, Line, Record, Request, WatchStep, covers};
 
 /// Records of one counter-example.
@@ -46,8 +48,8 @@ pub struct Shown {
     pub words: String,
 }
 
-/// The counter-example, in the order of time.
-pub(super) fn example(facts: &Facts<'_>, by_op: &ByOp, violation: &Violation) -> Vec<Shown> {
+/// The counter-example, in the order of time. An external store's has its `names`, and the faults that were active.
+pub(super) fn example(facts: &Facts<'_>, by_op: &ByOp, names: Option<&Names>, violation: &Violation) -> Vec<Shown> {
     let history = facts.history;
     let mut parts: BTreeMap<Line, Part> = BTreeMap::new();
     let mut add = |line: Line, part: Part| {
@@ -67,9 +69,14 @@ pub(super) fn example(facts: &Facts<'_>, by_op: &ByOp, violation: &Violation) ->
     }
     let shown = |(line, part): (Line, Part)| {
         let record = history.line(line)?;
-        Some(Shown { line, at: record.at, part, words: cut(&words::record(record)) })
+        Some(Shown { line, at: record.at, part, words: words::record(record) })
     };
     let mut shown: Vec<Shown> = parts.into_iter().filter_map(shown).collect();
+    if let (Some(names), Some(first)) = (names, history.line(violation.first)) {
+        shown.splice(..0, active_faults(facts, first.at));
+        shown.iter_mut().for_each(|it| it.words = names.rewrite(&it.words));
+    }
+    shown.iter_mut().for_each(|it| it.words = cut(&it.words));
     // What is only around gives way first.
     while shown.len() > SHOWN_MAX {
         let last = shown.iter().rposition(|it| it.part == Part::Around).unwrap_or(shown.len() - 1);

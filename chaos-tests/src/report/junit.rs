@@ -8,6 +8,7 @@ use std::fmt::Write;
 use super::markup::Escaped;
 use super::summary::{Guarantee, Summary, Word};
 use crate::check::Verdict;
+use crate::history::external::SCENARIO;
 
 /// A case's element inside, if it is no pass.
 enum Case<'s> {
@@ -17,9 +18,11 @@ enum Case<'s> {
     Unknown(String),
 }
 
-fn case(guarantee: &Guarantee) -> Case<'_> {
+/// On a user's store a known bug is a failure like any other.
+fn case(guarantee: &Guarantee, is_external: bool) -> Case<'_> {
     match (guarantee.word, &guarantee.verdict) {
         (Word::Broken, Verdict::Invalid(violation)) => match &guarantee.known {
+            Some(why) if is_external => Case::Failed(format!("{}; {why}", violation.explanation), guarantee),
             Some(why) => Case::Skipped(format!("known bug of this version: {why}")),
             None => Case::Failed(violation.explanation.clone(), guarantee),
         },
@@ -32,7 +35,8 @@ fn case(guarantee: &Guarantee) -> Case<'_> {
 
 /// The document.
 pub(super) fn junit(summary: &Summary) -> String {
-    let cases: Vec<(&Guarantee, Case<'_>)> = summary.guarantees.iter().map(|it| (it, case(it))).collect();
+    let cases: Vec<(&Guarantee, Case<'_>)> =
+        summary.guarantees.iter().map(|it| (it, case(it, summary.scenario == SCENARIO))).collect();
     let many = |is: fn(&Case<'_>) -> bool| cases.iter().filter(|(_, case)| is(case)).count();
     let counts = format!(
         "tests=\"{}\" failures=\"{}\" errors=\"{}\" skipped=\"{}\" time=\"{:.3}\"",

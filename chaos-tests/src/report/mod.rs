@@ -10,6 +10,7 @@
 //! Does not: judge ([`crate::check`]), or make a counter-example smaller ([`crate::shrink`]).
 
 mod example;
+mod external;
 mod facts;
 mod index;
 mod junit;
@@ -29,7 +30,8 @@ pub use index::index;
 pub use measure::{Band, Ends, Gaps};
 pub use summary::{Disturbed, Guarantee, Reproduce, SUMMARY_SCHEMA, Summary, Word};
 
-use crate::check::Judged;
+use crate::check::{self, Judged};
+use crate::external::Table;
 use crate::history::History;
 use crate::run::Error;
 use facts::Facts;
@@ -65,11 +67,21 @@ impl Report {
     /// # Errors
     /// When the summary cannot be written as JSON.
     pub fn of(history: &History, judged: &[Judged], file: &str) -> Result<Report, serde_json::Error> {
+        Report::with(history, judged, file, check::table(history).as_ref())
+    }
+
+    /// `table` ends the page of a run on an external store.
+    fn with(
+        history: &History,
+        judged: &[Judged],
+        file: &str,
+        table: Option<&Table>,
+    ) -> Result<Report, serde_json::Error> {
         let facts = Facts::of(history);
         let measured = Measured::of(&facts);
         let summary = Summary::of(&facts, &measured, judged, file);
         Ok(Report {
-            html: page::page(&facts, &measured, &summary),
+            html: page::page(&facts, &measured, &summary, table),
             junit: junit::junit(&summary),
             json: serde_json::to_string_pretty(&summary)?,
             summary,
@@ -101,8 +113,19 @@ impl Files {
 /// # Errors
 /// When a file cannot be written.
 pub fn write(files: &Files, path: &Path, history: &History, judged: &[Judged]) -> Result<Summary, Error> {
+    write_with(files, path, history, judged, check::table(history).as_ref())
+}
+
+/// Like [`write()`], for a caller that already has the history's table of successes and delays.
+pub(crate) fn write_with(
+    files: &Files,
+    path: &Path,
+    history: &History,
+    judged: &[Judged],
+    table: Option<&Table>,
+) -> Result<Summary, Error> {
     let failed = |path: &Path, source: io::Error| Error::File { path: path.to_owned(), source };
-    let report = Report::of(history, judged, &path.display().to_string());
+    let report = Report::with(history, judged, &path.display().to_string(), table);
     let report = report.map_err(|error| failed(&files.json, error.into()))?;
     for (to, text) in files.all().into_iter().zip([&report.html, &report.junit, &report.json]) {
         fs::write(to, text).map_err(|source| failed(to, source))?;

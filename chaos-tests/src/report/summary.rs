@@ -5,10 +5,12 @@
 use serde::Serialize;
 
 use super::example::{ByOp, Shown, example};
+use super::external::known_bug;
 use super::facts::{Facts, Injected};
 use super::measure::{Band, Ends, Gaps, Measured};
 use crate::check::{self, InvariantId, Judged, guarantees};
 use crate::history::external::External;
+use crate::history::names::Names;
 use crate::history::{Line, SIMULATION};
 use crate::run::{Verdict, overall};
 use crate::scenario::Expected;
@@ -113,14 +115,21 @@ impl Summary {
         let scenario = plan.and_then(|plan| plan.get("scenario")?.as_str()).unwrap_or("-").to_owned();
         let expected = Expected::of(&header.version);
         let by_op = ByOp::of_facts(facts);
+        let (external, names) = (External::of(header), Names::of(facts.history));
         let guarantee = |it: &Judged| Guarantee {
             id: it.invariant,
             checker: it.checker,
-            promise: promise(it),
+            promise: external
+                .as_ref()
+                .and_then(|run| check::external_promise(it.invariant, run))
+                .unwrap_or(promise(it)),
             word: word(it, judged, facts.logged),
             verdict: it.verdict.clone(),
-            known: it.verdict.violation().and_then(|_| expected.known(&scenario, it.invariant)),
-            example: it.verdict.violation().map(|it| example(facts, &by_op, it)).unwrap_or_default(),
+            known: it.verdict.violation().and_then(|violation| match external {
+                Some(_) => known_bug(facts, violation),
+                None => expected.known(&scenario, it.invariant),
+            }),
+            example: it.verdict.violation().map(|it| example(facts, &by_op, names.as_ref(), it)).unwrap_or_default(),
         };
         let disturbed =
             |fault: &Injected| Disturbed { gaps: measured.gaps.get(&fault.number).copied(), fault: fault.clone() };

@@ -12,6 +12,9 @@ use crate::check::evidence::{Evidence, Mark};
 use crate::check::verdict::{Findings, Verdict};
 use crate::history::{Answer, MemberStep, Phase, Request};
 
+/// In the explanation of an expiry that came too early.
+pub(crate) const EXPIRED_EARLY: &str = "after a renewal was sent";
+
 /// A renewal that was acknowledged, or the grant.
 struct Renewed {
     asked: Mark,
@@ -32,7 +35,7 @@ pub(crate) fn check(evidence: &Evidence<'_>) -> Verdict {
             if over.at < until && over.at > renewed.told.at {
                 findings.broken(over, &[renewed.asked.line, renewed.told.line], || {
                     format!(
-                        "lease {lease} expired {} ms after a renewal was sent, but its TTL is {} s",
+                        "lease {lease} expired {} ms {EXPIRED_EARLY}, but its TTL is {} s",
                         (over.at - renewed.asked.at) / 1_000_000,
                         renewed.ttl
                     )

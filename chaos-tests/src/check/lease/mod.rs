@@ -13,14 +13,14 @@ use super::evidence::{Cause, Evidence, Mark, Sort};
 use crate::history::{Request, WatchStep};
 
 /// The end of a lease that took keys with it: its revision, and whether a client asked for it.
-struct End {
-    lease: i64,
-    revision: i64,
+pub(super) struct End {
+    pub(super) lease: i64,
+    pub(super) revision: i64,
     asked: bool,
 }
 
 /// Every such end that the log tells of. An external store has no log, so its watches take that place.
-fn ends(evidence: &Evidence<'_>) -> Vec<End> {
+pub(super) fn ends(evidence: &Evidence<'_>) -> Vec<End> {
     if evidence.external.is_some() {
         return watched_ends(evidence);
     }
@@ -51,7 +51,7 @@ fn watched_ends(evidence: &Evidence<'_>) -> Vec<End> {
 }
 
 /// The first moment at which anybody was told of a revision, of each revision in ascending order of moments.
-fn sightings(evidence: &Evidence<'_>) -> Vec<(Mark, i64)> {
+pub(super) fn sightings(evidence: &Evidence<'_>) -> Vec<(Mark, i64)> {
     let mut seen: Vec<(Mark, i64)> =
         evidence.ops.iter().filter_map(|op| op.ok().map(|(mark, answered)| (mark, answered.revision))).collect();
     for run in &evidence.watches {

@@ -76,7 +76,7 @@ fn owners(findings: &mut Findings, evidence: &Evidence<'_>) {
         if owner.create_revision != holding.held.token || owner.lease != holding.lease {
             findings.broken(holding.since, &others, || {
                 format!(
-                    "token {} under lease {}, but {:?} was created at {} under {}",
+                    "token {} under lease {}, but {:?} was created at {} under lease {}",
                     holding.held.token, holding.lease, owner.key, owner.create_revision, owner.lease
                 )
             });

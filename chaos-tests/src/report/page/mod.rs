@@ -13,6 +13,8 @@ use super::facts::Facts;
 use super::markup::{Escaped, count, percent, seconds};
 use super::measure::Measured;
 use super::summary::Summary;
+use crate::external::Table;
+use crate::history::external::External;
 use crate::run::Verdict;
 use crate::scenario;
 
@@ -45,12 +47,12 @@ pub(super) fn document(title: &str, body: &str) -> String {
 }
 
 /// The page of a run.
-pub(super) fn page(facts: &Facts<'_>, measured: &Measured, summary: &Summary) -> String {
+pub(super) fn page(facts: &Facts<'_>, measured: &Measured, summary: &Summary, table: Option<&Table>) -> String {
     let (_, said) = word(summary.verdict);
     let title =
         format!("{said}: {} on {} {}, seed {}", summary.scenario, summary.target, summary.version, summary.seed);
     let body = [
-        header(summary),
+        header(summary, External::of(facts.history.header())),
         verdicts::broken(summary),
         verdicts::doubtful(summary),
         verdicts::all(summary),
@@ -60,16 +62,17 @@ pub(super) fn page(facts: &Facts<'_>, measured: &Measured, summary: &Summary) ->
         tables::faults(summary),
         tables::members(facts),
         tables::made_of(facts),
+        table.map(Table::html).unwrap_or_default(),
     ];
     document(&title, &body.concat())
 }
 
-fn header(summary: &Summary) -> String {
+fn header(summary: &Summary, external: Option<External>) -> String {
     let (class, said) = word(summary.verdict);
     let about = scenario::find(&summary.scenario).map(|it| it.about).unwrap_or_default();
     let ends = summary.operations;
     let seen = summary.faults.iter().filter(|it| it.fault.witnessed.is_some()).count();
-    let facts = [
+    let mut facts = vec![
         ("Target", format!("{} {}", summary.target, summary.version)),
         ("Members", summary.members.to_string()),
         ("Seed", summary.seed.to_string()),
@@ -81,6 +84,12 @@ fn header(summary: &Summary) -> String {
         ("Watches", count(summary.watches as u64)),
         ("Faults with an observed effect", format!("{seen} of {}", summary.faults.len())),
     ];
+    if let Some(External { endpoints, prefix, .. }) = external {
+        let numbered: Vec<String> = endpoints.iter().zip(1..).map(|(url, number)| format!("{number}: {url}")).collect();
+        facts.extend([("Endpoints", numbered.join(", ")), ("Key prefix", prefix)]);
+    }
+    let cause = summary.likeliest_cause();
+    let cause = cause.map(|cause| format!("<p><strong>Likeliest cause:</strong> {}</p>\n", Escaped(&cause)));
     let facts: Vec<String> =
         facts.iter().map(|(name, fact)| format!("<div><dt>{name}</dt><dd>{}</dd></div>", Escaped(fact))).collect();
     let commands: Vec<String> = summary
@@ -89,11 +98,12 @@ fn header(summary: &Summary) -> String {
         .map(|it| format!("<li>{}<code>{}</code></li>", Escaped(it.what), Escaped(&it.command)))
         .collect();
     format!(
-        "<header>\n<p><span class=\"pill {class}\">{said}</span></p>\n<h1>{} on {} {}</h1>\n<p class=\"soft\">{}</p>\n\
+        "<header>\n<p><span class=\"pill {class}\">{said}</span></p>\n<h1>{} on {} {}</h1>\n{}<p class=\"soft\">{}</p>\n\
          <dl class=\"facts\">{}</dl>\n<details{}><summary>Reproduce</summary><ul class=\"commands\">{}</ul></details>\n</header>\n",
         Escaped(&summary.scenario),
         Escaped(&summary.target),
         Escaped(&summary.version),
+        cause.unwrap_or_default(),
         Escaped(about),
         facts.concat(),
         if summary.verdict == Verdict::Pass { "" } else { " open=\"open\"" },

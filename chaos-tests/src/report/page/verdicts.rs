@@ -1,6 +1,7 @@
 //! What was broken with its counter-example, what could not be judged, and every checker's word.
 
 use crate::check::Verdict;
+use crate::history::external::SCENARIO;
 use crate::report::example::{Part, Shown};
 use crate::report::markup::{Escaped, count, seconds};
 use crate::report::summary::{Guarantee, Summary, Word};
@@ -76,7 +77,7 @@ pub(super) fn doubtful(summary: &Summary) -> String {
 
 /// Every checker's word.
 pub(super) fn all(summary: &Summary) -> String {
-    let rows: Vec<String> = summary.guarantees.iter().map(verdict).collect();
+    let rows: Vec<String> = summary.guarantees.iter().map(|it| verdict(it, summary.scenario == SCENARIO)).collect();
     format!(
         "<section aria-labelledby=\"verdicts\">\n<h2 id=\"verdicts\">Guarantees</h2>\n<table class=\"stack verdicts\"><thead><tr>\
          <th scope=\"col\">Guarantee</th><th scope=\"col\">Verdict</th><th scope=\"col\">Statement and result</th></tr></thead>\
@@ -85,9 +86,10 @@ pub(super) fn all(summary: &Summary) -> String {
     )
 }
 
-fn verdict(guarantee: &Guarantee) -> String {
+fn verdict(guarantee: &Guarantee, is_external: bool) -> String {
     let (class, said) = match guarantee.word {
         Word::Kept => ("ok", "✓ held"),
+        Word::Silent | Word::Excused if is_external => ("mute", "– not checked"),
         Word::Silent => ("mute", "– not exercised"),
         Word::Broken => ("bad", "✗ violated"),
         Word::Unknown => ("unk", "? inconclusive"),

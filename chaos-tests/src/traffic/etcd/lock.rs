@@ -48,13 +48,17 @@ pub(super) async fn guard(worker: &mut Worker, name: &str, held: &Held, lease: i
         tokio::time::sleep(PAUSED).await;
     }
     for _ in 0..=worker.random.below(WRITES_MAX) {
-        let key = format!("fenced/{name}");
-        let value = format!("{}:{}", held.token, worker.value());
-        let owner = Compare { key: held.key.clone(), is: Relation::Equal, to: Target::Create(held.token) };
-        let put = Request::Put(Put { key, value, ..Put::default() });
-        let txn = Txn { compares: vec![owner], success: vec![put], failure: Vec::new() };
-        worker.session.ask(Request::Txn(txn)).await;
+        let write = fenced_write(name, held, &worker.value());
+        worker.session.ask(write).await;
         worker.session.ask(Request::KeepAlive(KeepAlive { lease })).await;
         worker.rest().await;
     }
+}
+
+/// Writes the token and a value to the resource behind a lock or an election, if the owner key still exists.
+pub(super) fn fenced_write(name: &str, held: &Held, value: &str) -> Request {
+    let (key, value) = (format!("fenced/{name}"), format!("{}:{value}", held.token));
+    let owner = Compare { key: held.key.clone(), is: Relation::Equal, to: Target::Create(held.token) };
+    let put = Request::Put(Put { key, value, ..Put::default() });
+    Request::Txn(Txn { compares: vec![owner], success: vec![put], failure: Vec::new() })
 }

@@ -16,6 +16,7 @@ mod register;
 mod scope;
 mod session;
 mod standing;
+mod sweep;
 pub(crate) mod token;
 mod txn;
 mod watch;
@@ -35,6 +36,7 @@ pub(crate) use rate::Rate;
 pub(crate) use scope::Scope;
 pub(crate) use session::{Seat, Session, Told};
 pub(crate) use standing::{Stage, Standing};
+pub(crate) use sweep::Sweeper;
 pub(crate) use watch::{Scribes, first_event};
 
 use crate::model::random::Random;

@@ -27,6 +27,8 @@ use crate::record::Recorder;
 
 /// How long a server may take to say that a watch exists (etcd's robustness tests: 500 ms).
 const CREATED_WITHIN: Duration = Duration::from_millis(500);
+/// The limit on an external store, which may be far away, and where a late watch counts as a failure.
+const EXTERNAL_CREATED_WITHIN: Duration = Duration::from_secs(2);
 /// A scribe has to have one on a member that is slow, too.
 const SCRIBE_CREATED_WITHIN: Duration = Duration::from_secs(5);
 /// Between two tries of a scribe.
@@ -92,6 +94,7 @@ async fn open(
 ) -> Option<Following> {
     let scope = seat.scope.clone();
     open.progress &= scope.as_ref().is_none_or(|scope| scope.progress);
+    let within = if scope.is_some() { within.max(EXTERNAL_CREATED_WITHIN) } else { within };
     let mut sent = open.clone();
     if let Some(scope) = &scope {
         scope.range(&mut sent.key, &mut sent.end);
@@ -308,6 +311,20 @@ pub(crate) async fn first_event(recorder: &Arc<Recorder>, seat: &Seat, key: &str
         }
         tokio::time::sleep(REOPEN_PAUSE).await;
     }
+}
+
+/// Watches a key that is never written, and requests progress if the scope allows that. Returns whether both were served.
+pub(super) async fn idle(recorder: &Arc<Recorder>, seat: &Seat) -> bool {
+    let Ok(channel) = channel(seat) else { return false };
+    let watch = Open { client: recorder.client(), member: seat.member, key: "idle/".to_owned(), ..Open::default() };
+    let Some(mut following) = open(recorder, seat, channel, watch, CREATED_WITHIN).await else { return false };
+    let mut is_served = seat.scope.as_ref().is_some_and(|scope| !scope.progress);
+    let until = Instant::now() + EXTERNAL_CREATED_WITHIN;
+    while !is_served && !following.over && Instant::now() < until {
+        following.ask_progress().await;
+        following.follow(Instant::now() + LOOK, |_| is_served = true).await;
+    }
+    is_served
 }
 
 /// Follows for `time`, asking for progress now and then.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use fairlead_chaos_tests::check;
-use fairlead_chaos_tests::external::{Schedule, Settings};
+use fairlead_chaos_tests::external::{Schedule, Settings, Table};
 use fairlead_chaos_tests::run::{Ran, Verdict};
 use tokio_util::sync::CancellationToken;
 
@@ -30,14 +30,14 @@ pub(super) fn run(settings: &Settings) -> anyhow::Result<u8> {
     settings.validate().map_err(Usage)?;
     let (interrupt, begun) = (CancellationToken::new(), Instant::now());
     let work = async {
-        let ran = fairlead_chaos_tests::external::run(settings, &interrupt).await?;
-        print(&mut io::stdout().lock(), &ran, begun.elapsed()).unwrap_or_default();
+        let (ran, table) = fairlead_chaos_tests::external::run_with_table(settings, &interrupt).await?;
+        print(&mut io::stdout().lock(), &ran, &table, begun.elapsed()).unwrap_or_default();
         Ok(ran.verdict())
     };
     external::run(Box::pin(work), &interrupt, "keys")
 }
 
-fn print(out: &mut impl Write, ran: &Ran, took: Duration) -> io::Result<()> {
+fn print(out: &mut impl Write, ran: &Ran, table: &Table, took: Duration) -> io::Result<()> {
     let mut unchecked: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for it in ran.judged.iter().filter(|it| it.invariant != check::COVERAGE) {
         if let check::Verdict::Valid { judged: 0, note } = &it.verdict {
@@ -49,9 +49,12 @@ fn print(out: &mut impl Write, ran: &Ran, took: Duration) -> io::Result<()> {
     for (reason, guarantees) in unchecked {
         writeln!(out, "  {}: {reason}", guarantees.join(", "))?;
     }
-    say::ran(out, ran, took)?;
-    match &ran.report {
-        Some(report) if ran.verdict() == Verdict::Pass => writeln!(out, "report: {}", report.0.html.display()),
-        _ => Ok(()),
+    if let Some(cause) = ran.report.as_ref().and_then(|report| report.1.likeliest_cause()) {
+        writeln!(out, "\nlikeliest cause: {cause}\n")?;
     }
+    say::ran(out, ran, took)?;
+    if let Some(report) = ran.report.as_ref().filter(|_| ran.verdict() == Verdict::Pass) {
+        writeln!(out, "report: {}", report.0.html.display())?;
+    }
+    write!(out, "\n{table}")
 }
