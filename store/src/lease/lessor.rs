@@ -320,8 +320,8 @@ impl Lessor {
     /// When the next lease is to be checkpointed.
     #[must_use]
     pub fn next_checkpoint(&self) -> Option<Instant> {
-        let overdue = self.restarted.filter(|_| !self.outdated_notes.is_empty()).map(|(at, _)| at);
-        overdue.or(self.checkpoints.first().map(|(due, _)| *due)).map(|due| self.clock.real(due))
+        let restarted = self.restarted.filter(|_| !self.outdated_notes.is_empty()).map(|(at, _)| at);
+        restarted.or(self.checkpoints.first().map(|(due, _)| *due)).map(|due| self.clock.real(due))
     }
 
     /// When there is next something to do.

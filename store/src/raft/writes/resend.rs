@@ -18,6 +18,8 @@ use crate::raft::peers::messages::Term;
 /// The pause between two attempts in one term doubles from the first to the second, unless there is news of a leader.
 const RETRY_MIN: Duration = Duration::from_millis(5);
 const RETRY_MAX: Duration = Duration::from_millis(100);
+/// How long a deposed leader that takes one batch at a time may still respond.
+const LATE_RESPONSE_HEARTBEATS: u32 = 2;
 
 /// Sends the batches of one member.
 #[derive(Default)]
@@ -142,7 +144,7 @@ async fn attempt(writes: &Writes, term: Term, turn: Turn, entry: Bytes) -> Resul
         writes.leadership.wait_for_term(&|named| named.number > term.number).await;
         if matches!(turn, Turn::Unbound) {
             // Only its response can allow another attempt.
-            tokio::time::sleep(2 * writes.replica.timing.heartbeat).await;
+            tokio::time::sleep(LATE_RESPONSE_HEARTBEATS * writes.replica.timing.heartbeat).await;
         }
     };
     // A leader that hangs never responds.
