@@ -11,13 +11,14 @@
 //! Source: etcd `server/etcdserver/api/v3rpc/watch.go`.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use bytes::Bytes;
 use fairlead_proto::encoded;
 use fairlead_proto::served::etcdserverpb as pb;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use futures::{Stream as Items, StreamExt, stream};
+use futures::{FutureExt as _, Stream as Items, StreamExt, stream};
 use pb::watch_create_request::FilterType;
 use pb::watch_request::RequestUnion;
 use pb::watch_server::Watch;
@@ -42,6 +43,9 @@ const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
 /// its keys; what a put still has to do passes before a thousand of them. Measured with 50 puts a second and 1,000 streams:
 /// a put's median is 3.7 ms instead of 7.1, an event's 6.8 ms instead of 6.2; more turns gain nothing.
 const TURNS_GIVEN: u32 = 3;
+
+/// How long a member that stops goes on sending what is queued for a stream, up to its last progress notification.
+const LAST_PROGRESS_WITHIN: Duration = Duration::from_millis(100);
 
 /// The service.
 #[derive(Clone)]
@@ -80,6 +84,12 @@ struct Session {
     /// The client has said that it has no more requests.
     half_closed: bool,
     watchers: Stream,
+    /// Whether the client has asked for the progress of the whole stream. Other clients do not expect such a response.
+    has_requested_progress: bool,
+    /// Whether it has created a watcher with `progress_notify`.
+    has_notified_watcher: bool,
+    /// Set once the member stops: when the stream ends at the latest.
+    ends_at: Option<Instant>,
     /// Key and range end of the watchers that were created while auth was off on this member.
     unchecked: BTreeMap<i64, (Bytes, Bytes)>,
     ticks: Interval,
@@ -102,6 +112,7 @@ enum Happened {
     Requested(Option<Result<pb::WatchRequest, Status>>),
     Came(Output),
     Ticked,
+    Stopping,
 }
 
 impl Session {
@@ -120,6 +131,9 @@ impl Session {
             requests,
             half_closed: false,
             watchers,
+            has_requested_progress: false,
+            has_notified_watcher: false,
+            ends_at: None,
             unchecked: BTreeMap::new(),
             ticks,
             leaderless,
@@ -145,7 +159,7 @@ impl Session {
             self.observe_sent();
             let happened = tokio::select! {
                 biased;
-                () = self.ctx.stopping().draining.cancelled() => return Err(STOPPED.into()),
+                () = self.ctx.stopping().draining.cancelled() => Happened::Stopping,
                 () = &mut self.leaderless => return Err(NO_LEADER.into()),
                 () = &mut self.left_behind => return Err(TRY_ANOTHER_MEMBER.into()),
                 request = self.requests.next(), if !self.half_closed => Happened::Requested(request),
@@ -172,6 +186,12 @@ impl Session {
                     let events = self.ready.iter().map(|response| response.events.len()).sum();
                     self.sending = Some((Sending::Watcher { events }, begun));
                 }
+                Happened::Stopping => {
+                    let output = self.last_output().ok_or(STOPPED)?;
+                    if self.authorize_late(&output) {
+                        self.came(output).await?;
+                    }
+                }
                 Happened::Ticked => {
                     let begun = Instant::now();
                     self.watchers.tick();
@@ -179,6 +199,25 @@ impl Session {
                 }
             }
         }
+    }
+
+    /// What a stream still gets when the member stops. A last progress notification lets a quiet watcher resume at another member
+    /// even if its last revision has been compacted.
+    fn last_output(&mut self) -> Option<Output> {
+        if !self.has_requested_progress && !self.has_notified_watcher {
+            return None;
+        }
+        let ends_at = *self.ends_at.get_or_insert_with(|| {
+            if self.has_requested_progress {
+                self.watchers.request_progress();
+            } else {
+                // The first tick only starts the quiet period of a watcher that has had events.
+                self.watchers.tick();
+                self.watchers.tick();
+            }
+            Instant::now() + LAST_PROGRESS_WITHIN
+        });
+        tokio::task::unconstrained(self.watchers.next()).now_or_never().filter(|_| Instant::now() < ends_at)
     }
 
     /// Records how long the last responses took, now that the transport has taken them and polls for more.
@@ -203,7 +242,10 @@ impl Session {
                 self.ready.push_back(answer);
             }
             Some(RequestUnion::CancelRequest(cancel)) => self.cancel(cancel.watch_id),
-            Some(RequestUnion::ProgressRequest(_)) => self.watchers.request_progress(),
+            Some(RequestUnion::ProgressRequest(_)) => {
+                self.has_requested_progress = true;
+                self.watchers.request_progress();
+            }
             None => {}
         }
     }
@@ -237,6 +279,7 @@ impl Session {
         };
         match self.watchers.create(r.watch_id, spec) {
             Ok(made) => {
+                self.has_notified_watcher |= r.progress_notify;
                 self.unchecked.extend(unchecked.map(|range| (made.watch_id, range)));
                 let header = Some(self.ctx.header(made.revision));
                 pb::WatchResponse { header, watch_id: made.watch_id, created: true, ..Default::default() }

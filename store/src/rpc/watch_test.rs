@@ -205,6 +205,29 @@ async fn a_quiet_watcher_that_asked_is_told_its_progress_from_time_to_time() {
 }
 
 #[tokio::test]
+async fn planned_stop_sends_a_last_progress_notification_to_the_clients_that_use_them() {
+    let (ctx, _) = context();
+    let quiet = pb::WatchCreateRequest { key: "quiet".into(), ..Default::default() };
+    let [mut plain, mut notified, mut requesting, mut busy] = [(); 4].map(|()| Client::new(ctx.clone()));
+    plain.create(quiet.clone()).await;
+    notified.create(pb::WatchCreateRequest { progress_notify: true, ..quiet.clone() }).await;
+    requesting.create(quiet).await;
+    requesting.send(RequestUnion::ProgressRequest(pb::WatchProgressRequest {})).await;
+    requesting.next().await;
+    busy.create(everything()).await;
+    let newest = busy.put("other", "1").await;
+    busy.next().await;
+    ctx.stopping().draining.cancel();
+    for (client, watch_id) in [(&mut notified, 0), (&mut requesting, NO_WATCH_ID)] {
+        let last = client.next().await;
+        assert_eq!((revision(&last), last.watch_id, last.events.len()), (newest, watch_id, 0));
+    }
+    for mut client in [plain, notified, requesting] {
+        assert_eq!(client.responses.next().await.unwrap().unwrap_err().message(), "etcdserver: server stopped");
+    }
+}
+
+#[tokio::test]
 async fn a_stream_ends_as_its_client_or_its_cluster_ends_it() {
     let (ctx, _) = context();
     let mut client = Client::with(ctx.clone(), Box::pin(std::future::ready(())));
