@@ -68,7 +68,7 @@ stage() (
     chmod 644 "$work/out/$name.debug"
     objcopy --strip-all --add-gnu-debuglink="$work/out/$name.debug" "$work/named" "$prefix/bin/$program"
     chmod 755 "$prefix/bin/$program"
-    install -Dm644 -t "$prefix/share/fairlead" docs/alerts.yml docs/dashboard.json
+    install -Dm644 -t "$prefix/share/fairlead" docs/alerts.yml docs/alerts-kubernetes.yml docs/dashboard.json
     install -Dm644 -t "$docs" README.md ARCHITECTURE.md CONTRIBUTING.md CHANGELOG.md LICENSE
     cp -r --no-preserve=mode docs "$docs"
     scripts/notices.py $program "$docs" "${linked[@]}"
@@ -87,6 +87,7 @@ stage() (
     for other in "${other_names[@]}"; do ln -s ../../../bin/fairlead "$prefix/lib/fairlead/bin/$other"; done
     for other in why trace history; do ln -s fairlead "$prefix/bin/kubectl-$other"; done
     install -Dm644 -t "$units" packaging/systemd/*.service
+    install -Dm644 -t "$prefix/share/fairlead" packaging/haproxy/haproxy.cfg
     cd "$prefix/share"
     "$binary" man man/man1
     gzip -9n man/man1/*.1

@@ -77,6 +77,12 @@ bugs! {
     LeaseEventsIgnored = "lease-events-ignored",
     /// A leader does not renew early when its connection is cut or its Lease is marked.
     MarkUnanswered = "mark-unanswered",
+    /// Clients stay on a connection that only fails, an apiserver without a store keeps them, and a stuck leader keeps its Lease.
+    StayOnFailingConnection = "stay-on-failing-connection",
+    /// A watch fails with 500 at a revision that it cannot deliver, and clients resume there for ever.
+    WatchFailsOnReplacedRevision = "watch-fails-on-replaced-revision",
+    /// A cache that cannot follow the store keeps its watches open, and sends bookmarks.
+    CacheOutlivesStore = "cache-outlives-store",
 }
 
 /// The environment variable that names the bug of a process.

@@ -14,9 +14,13 @@ pub(crate) async fn get(ask: &Ask, definition: &Definition) -> Result<Response<B
     let showing = ask.showing(definition, false)?;
     let at = match parameters::version(&ask.parameters)? {
         Asked::Unset => At::MostRecent,
+        _ if showing.store.is_stalled() => At::MostRecent,
         Asked::Any => At::Any,
         Asked::At(version) => At::NotOlderThan(Revision::new(version.get())),
     };
     let object = showing.store.get(&ask.place(&showing.kind), at).await?;
-    respond::output(&showing, &ask.parameters, 200, Output::Stored(object)).await
+    match at {
+        At::MostRecent => respond::output(&showing, &ask.parameters, 200, Output::Stored(object)).await,
+        _ => respond::cached(&showing, &ask.parameters, 200, object).await,
+    }
 }

@@ -114,7 +114,16 @@ pub(crate) async fn output(
         let code = if status.code == 0 { code } else { status.code };
         return Ok(made(code, &status.to_object(), Wish { shown: Shown::Object, ..showing.wish }));
     }
-    let object = showing.held(output)?;
+    cached(showing, parameters, code, showing.store.unconverted(showing.held(output)?, &showing.kind)).await
+}
+
+/// Like [`output`], but an earlier conversion of the object may be reused.
+pub(crate) async fn cached(
+    showing: &Showing,
+    parameters: &Parameters,
+    code: u16,
+    object: Held,
+) -> Result<Response<Body>, Status> {
     let converted = showing.by_webhook(std::slice::from_ref(&object)).await?.and_then(|mut one| one.pop());
     object_of(showing, parameters, code, &converted.unwrap_or(object))
 }

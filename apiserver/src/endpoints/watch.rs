@@ -20,6 +20,7 @@ use fairlead_api::protobuf::envelope;
 use fairlead_api::resource_version::Asked;
 use fairlead_api::schema::Definition;
 use fairlead_api::status::Status;
+use fairlead_client::planted::{self, Bug};
 use futures::{FutureExt as _, StreamExt as _, stream};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response};
@@ -42,6 +43,8 @@ use crate::websocket::{self, Messages};
 const INITIAL_EVENTS_END: &str = "k8s.io/initial-events-end";
 /// How long after a watch's deadline the client may take to read the rest, before the response is aborted.
 const DEADLINE_GRACE: Duration = Duration::from_secs(2);
+/// A client that still reads has this long for each event, also beyond that. Socket buffers hide its progress for many seconds.
+const EVENT_GRACE: Duration = Duration::from_secs(30);
 /// The longest that a watch runs, whatever its `timeoutSeconds`.
 const LIFE_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
@@ -81,6 +84,7 @@ pub(crate) async fn watch(ask: &Ask, definition: &Definition) -> Result<Response
         has_told_columns: false,
         has_bookmarks: options.bookmarks,
         asked,
+        is_past_state: !has_end && matches!(from, WatchFrom::After(_)),
         deadline: Box::pin(sleep_until(deadline)),
         is_over: false,
         pace: Pace::default(),
@@ -121,6 +125,8 @@ struct Watching {
     has_bookmarks: bool,
     /// The resourceVersion that the client named; 0 for none.
     asked: u64,
+    /// Whether the events are known to be changes, and no longer the initial state.
+    is_past_state: bool,
     deadline: Pin<Box<Sleep>>,
     is_over: bool,
     sent: Sent,
@@ -135,14 +141,18 @@ impl Watching {
                 Ok(event) => match self.encode(&event) {
                     Ok(bytes) => {
                         let is_end = matches!(event, Event::Bookmark { initial_events_end: true, .. });
+                        self.is_past_state |= is_end;
+                        let cutoff = (self.deadline.deadline() + DEADLINE_GRACE).max(Instant::now() + EVENT_GRACE);
+                        SendLimit::Until(cutoff).start();
                         self.pace.count_event();
                         self.sent.count(bytes.len(), is_end);
                         return Some((Ok(bytes), self));
                     }
-                    Err(status) => return self.fail(&status),
+                    Err(status) => return self.undeliverable(&status),
                 },
                 // The client goes on from where it is.
                 Err(Error::TooSlow | Error::Ended) => return None,
+                Err(error @ Error::Undecodable(_)) => return self.undeliverable(&explain(&error, 0)),
                 Err(error) => {
                     let status = explain(&error, self.asked);
                     return self.fail(&status);
@@ -176,6 +186,15 @@ impl Watching {
             }
         })
         .await
+    }
+
+    /// Ends the watch before an event that cannot be sent. Resuming would fail at the same revision even after the object is
+    /// repaired, so the client is sent to list. The initial state is such a list, and fails as one.
+    fn undeliverable(self: Box<Self>, cause: &Status) -> Option<(Result<Bytes, Infallible>, Box<Self>)> {
+        if !self.is_past_state || planted::is(Bug::WatchFailsOnReplacedRevision) {
+            return self.fail(cause);
+        }
+        self.fail(&Status::expired(format!("the watch cannot deliver its next event: {}", cause.message)))
     }
 
     /// The last event: what has gone wrong.
@@ -246,6 +265,11 @@ impl Watching {
     }
 }
 
+/// Upstream's response while a cache does not follow the store.
+pub(super) fn not_ready() -> Status {
+    Status::too_many_requests("storage is (re)initializing", 1)
+}
+
 /// What the last event says; `asked` is the resourceVersion that the client named, 0 for none.
 fn explain(error: &Error, asked: u64) -> Status {
     match error {
@@ -255,9 +279,7 @@ fn explain(error: &Error, asked: u64) -> Status {
             Status::expired(format!("too old resource version: {asked} ({oldest})"))
         }
         // Informers come again from where they are. After any other error, and after a watch that ended at once, they list.
-        Error::NotReady { .. } | Error::Unavailable { .. } => {
-            Status::too_many_requests("storage is (re)initializing", 1)
-        }
+        Error::NotReady { .. } | Error::Unavailable { .. } => not_ready(),
         Error::TooLargeRevision { requested, current } => {
             Status::too_large_resource_version(requested.get(), current.get(), 1)
         }

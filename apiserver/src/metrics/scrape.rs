@@ -13,7 +13,7 @@ use fairlead_apiserver_base::metrics::Found;
 use fairlead_client::etcd::Client;
 use futures::future::join_all;
 use http::Response;
-use prometheus::Registry;
+use prometheus::{GaugeVec, Opts, Registry};
 use tokio::time::timeout;
 
 use super::show;
@@ -63,6 +63,13 @@ impl Scrape {
             let is_away = !aggregator::is_available(&service);
             found.unavailable.with_label_values(&[service.name()]).set(is_away.into());
         }
+        let help = "Seconds since a watch cache was last known to be current.";
+        let staleness =
+            GaugeVec::new(Opts::new("fairlead_watch_cache_staleness_seconds", help), &["group", "resource"])?;
+        for (resource, cache) in self.stores.caches() {
+            staleness.with_label_values(&[&*resource.group, &*resource.resource]).set(cache.staleness().as_secs_f64());
+        }
+        registry.register(Box::new(staleness))?;
         if let Some(bytes) = bytes {
             found.store_bytes.with_label_values(&[STORE]).set(bytes);
         }

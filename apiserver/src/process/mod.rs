@@ -19,6 +19,8 @@ mod reload;
 mod runtime_config;
 mod sizes;
 mod starting;
+mod stop;
+mod store_contact;
 mod synced;
 mod tasks;
 mod who;
@@ -71,8 +73,6 @@ use starting::Starting;
 use synced::Synced;
 use tasks::{Tasks, Until};
 
-/// How long the shutdown delay waits for the apiserver to leave its Service.
-const LEAVE_MAX: Duration = Duration::from_secs(2);
 const ROLES_HOOK: &str = "poststarthook/rbac/bootstrap-roles";
 const CRDS_HOOK: &str = "poststarthook/crd-informer-synced";
 
@@ -172,6 +172,8 @@ impl Process {
         let encryption = encryption(&config.etcd, &metrics, &mut tasks)?;
         let stores = stores(&config, &client, &metrics, encryption.clone());
         stores.bypass_cache(uncached);
+        let backend = stores.backend();
+        tasks.add(Until::Drained, |end| store_contact::run(backend, end));
         registry.register(Box::new(Gauges::new(Arc::clone(&stores))))?;
         let objects = Arc::clone(&stores) as Arc<dyn Objects>;
         let allocation = allocation(&config, &stores);
@@ -294,17 +296,18 @@ impl Process {
         tracing::info!(address = %self.address, admin, "serving securely");
         let running = self.tasks.start(&self.lifecycle.stopping);
         let draining = self.lifecycle.draining.clone();
-        let serving = server::serve(self.listener, self.tls, self.handler, self.options, self.metrics, draining);
-        let stages = async {
-            if !self.shutdown_delay.is_zero() {
-                shutdown.cancelled().await;
-                self.lifecycle.stopping.cancel();
-                // The delay is for the nodes' proxies too, which can react only from then on.
-                tokio::time::timeout(LEAVE_MAX, self.left.cancelled()).await.ok();
-            }
-            self.lifecycle.follow(shutdown, self.shutdown_delay).await;
-        };
-        tokio::join!(stages, serving);
+        let outage = store_contact::outage(&*self.stores.backend());
+        let serving = server::serve_with_outage(
+            self.listener,
+            self.tls,
+            self.handler,
+            self.options,
+            self.metrics,
+            draining,
+            outage,
+        );
+        let stopping = stop::follow(shutdown, self.shutdown_delay, &self.lifecycle, &self.left, &self.stores);
+        tokio::join!(stopping, serving);
         running.end().await;
         self.stores.close().await;
         if let Some(journal) = self.journal {

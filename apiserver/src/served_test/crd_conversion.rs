@@ -10,13 +10,13 @@ use crate::endpoints::testing::{Answer, Server};
 use crate::remote::mock::{self, Ca, Call, Mock};
 use crate::remote::testing::{self, Server as Hook};
 
-const OLD: &str = "/apis/a.b/v1beta1/namespaces/default/hosts";
-const NEW: &str = "/apis/a.b/v1/namespaces/default/hosts";
+pub(super) const OLD: &str = "/apis/a.b/v1beta1/namespaces/default/hosts";
+pub(super) const NEW: &str = "/apis/a.b/v1/namespaces/default/hosts";
 const DEFINITION: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/hosts.a.b";
 const MERGE: [&str; 1] = ["content-type: application/merge-patch+json"];
 
 /// `v1` has a host and a port where `v1beta1` has both in one.
-fn definition(hook: &Hook, stored: &str) -> String {
+pub(super) fn definition(hook: &Hook, stored: &str) -> String {
     let version = |name: &str, first: &str, fields: &str| {
         format!(
             "{{name: {name}, served: true, storage: {}, schema: {{openAPIV3Schema: {{type: object, properties: {{
@@ -46,7 +46,7 @@ spec:
 }
 
 /// Converts; `broken` refuses. Notes what was asked for.
-fn converted(question: &[u8], asked: &Mutex<Vec<String>>) -> String {
+pub(super) fn converted(question: &[u8], asked: &Mutex<Vec<String>>) -> String {
     let review: Value = serde_json::from_slice(question).unwrap();
     let request = &review["request"];
     let (to, mut objects) =

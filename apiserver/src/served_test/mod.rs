@@ -8,5 +8,6 @@ mod crd_upstream_cases;
 mod fence;
 mod gauges;
 mod quantities;
+mod repairs;
 mod reserve;
 mod undecodable;

@@ -9,6 +9,7 @@ use axum::body::Body;
 use fairlead_http::server::{self, Server};
 use fairlead_http::{Stream, tls};
 use fairlead_proto::gather::Gather;
+use fairlead_stall::Stall;
 use fairlead_task::SpawnBoxed as _;
 use http::header::CONNECTION;
 use http::{HeaderValue, Request, Response, Version};
@@ -42,6 +43,10 @@ const FIRST_REQUEST_MAX: Duration = Duration::from_secs(32);
 const IDLE_MAX: Duration = Duration::from_secs(90);
 /// How long an idle connection may take to close in order, before it is dropped.
 const CLOSE_MAX: Duration = Duration::from_secs(5);
+/// How long an outage lasts before clients are sent elsewhere. An election in the store takes less.
+const OUTAGE_PATIENCE: Duration = Duration::from_secs(2);
+/// A younger connection is not sent away, which bounds the handshakes when no server is better off.
+const LIFE_MIN: Duration = Duration::from_secs(5);
 /// Header fields of an HTTP/1.1 request. hyper reserves space for as many on each request.
 const HEADER_FIELDS_MAX: usize = 1_000;
 /// A silent HTTP/2 connection is asked whether it is there, and has this long to say so.
@@ -67,6 +72,7 @@ pub(super) struct Serving {
     closed: CancellationToken,
     /// Ends what is left when the time to drain is up, or when the server is dropped.
     cut: CancellationToken,
+    outage: Stall,
 }
 
 fn http(options: &Options) -> Server {
@@ -92,10 +98,11 @@ impl Serving {
         options: &Options,
         metrics: Metrics,
         draining: CancellationToken,
+        outage: Stall,
     ) -> Serving {
         let slots = Arc::new(Semaphore::new(options.connections_max));
         let (closed, cut) = Default::default();
-        Serving { tls, handler, http: http(options), slots, metrics, draining, closed, cut }
+        Serving { tls, handler, http: http(options), slots, metrics, draining, closed, cut, outage }
     }
 
     pub(super) async fn run(self, listener: TcpListener, options: Options) {
@@ -197,6 +204,7 @@ impl Serving {
             tokio::select! {
                 () = self.closed.cancelled() => IDLE_MAX,
                 () = leave.cancelled() => IDLE_MAX,
+                () = async { tokio::time::sleep(LIFE_MIN).await; self.outage.exceeds(OUTAGE_PATIENCE).await } => IDLE_MAX,
                 () = activity.timed_out(FIRST_REQUEST_MAX, IDLE_MAX) => CLOSE_MAX,
             }
         };

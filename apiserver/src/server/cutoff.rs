@@ -44,7 +44,7 @@ impl SendLimit {
     pub(crate) const IN_MEMORY: SendLimit = SendLimit::Stall(STALL_MAX);
 
     /// Applies the limit to the current task, from now on.
-    pub(super) fn start(self) {
+    pub(crate) fn start(self) {
         set(Some(match self {
             SendLimit::Until(deadline) => deadline,
             SendLimit::Stall(longest) => Instant::now() + longest,

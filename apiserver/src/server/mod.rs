@@ -19,6 +19,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_stall::Stall;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -59,11 +60,26 @@ pub async fn serve(
     metrics: Metrics,
     draining: CancellationToken,
 ) {
-    connection::Serving::new(tls, handler, &options, metrics, draining).run(listener, options).await;
+    serve_with_outage(listener, tls, handler, options, metrics, draining, Stall::default()).await;
+}
+
+/// Like [`serve`]. During an `outage` it asks clients to connect again, so that a load balancer can lead them elsewhere.
+pub(crate) async fn serve_with_outage(
+    listener: TcpListener,
+    tls: Tls,
+    handler: Arc<dyn Handler>,
+    options: Options,
+    metrics: Metrics,
+    draining: CancellationToken,
+    outage: Stall,
+) {
+    connection::Serving::new(tls, handler, &options, metrics, draining, outage).run(listener, options).await;
 }
 
 /// Files of a certificate and its key.
 pub type Files = (PathBuf, PathBuf);
 
+#[cfg(test)]
+mod cutoff_test;
 #[cfg(test)]
 mod server_test;

@@ -88,6 +88,7 @@ struct World {
     address: SocketAddr,
     handler: Arc<Tell>,
     draining: CancellationToken,
+    outage: Stall,
     task: JoinHandle<()>,
 }
 
@@ -108,8 +109,10 @@ impl World {
             (listener.local_addr().unwrap(), Arc::<Tell>::default(), CancellationToken::new());
         let (metrics, options) = (Metrics::new(&Registry::new()).unwrap(), Options::default());
         let serving = Arc::clone(&handler) as Arc<dyn Handler>;
-        let task = fairlead_task::spawn(serve(listener, tls.unwrap(), serving, options, metrics, draining.clone()));
-        World { folder: place, address, handler, draining, task }
+        let outage = Stall::default();
+        let serving =
+            serve_with_outage(listener, tls.unwrap(), serving, options, metrics, draining.clone(), outage.clone());
+        World { folder: place, address, handler, draining, outage, task: fairlead_task::spawn(serving) }
     }
 
     async fn connect(&self, ca: &Path, host: &'static str, protocol: &[u8]) -> std::io::Result<Stream> {
@@ -287,6 +290,22 @@ async fn idle_connection_is_closed_after_90_seconds_and_a_busy_one_is_not() {
     world.handler.go_on.notify_one();
     slow.await.unwrap().unwrap();
     busy.send_request(get("/")).await.unwrap();
+}
+
+#[tokio::test]
+async fn long_outage_sends_clients_elsewhere_after_their_requests() {
+    let world = World::new().await;
+    let ((mut idle, idle_connection), (mut busy, _)) = (world.http2().await, world.http2().await);
+    idle.send_request(get("/")).await.unwrap();
+    let slow = fairlead_task::spawn(busy.send_request(get("/slow")));
+    world.handler.is_there.notified().await;
+    skip(10).await;
+    idle.send_request(get("/")).await.unwrap();
+    world.outage.begin();
+    skip(3).await;
+    tokio::time::timeout(Duration::from_secs(30), idle_connection).await.unwrap().unwrap().unwrap();
+    world.handler.go_on.notify_one();
+    assert_eq!(slow.await.unwrap().unwrap().status(), 200);
 }
 
 #[tokio::test]

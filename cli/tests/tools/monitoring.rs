@@ -15,6 +15,7 @@ use crate::node::{Node, cluster, eventually, url};
 
 /// The tests run in the crate's directory.
 const RULES: &str = "../docs/alerts.yml";
+const KUBERNETES_RULES: &str = "../docs/alerts-kubernetes.yml";
 const DASHBOARD: &str = "../docs/dashboard.json";
 
 /// Longer than the longest `for` clause and range of the rules.
@@ -127,7 +128,7 @@ fn evaluate(phases: &[Scrape], metrics: &BTreeSet<String>, expected: &[(usize, S
     });
     let (input, checks): (Vec<_>, Vec<_>) = (input.collect(), checks.collect());
     let tests = json!({
-        "rule_files": [std::path::absolute(RULES).unwrap()],
+        "rule_files": ([RULES, KUBERNETES_RULES].map(|rules| std::path::absolute(rules).unwrap())),
         "tests": [{"interval": "1m", "input_series": input, "promql_expr_test": checks}],
     });
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -251,4 +252,25 @@ fn archive_alerts_go_by_the_member_that_led_last() {
         (PHASE_MINUTES + 7, behind.to_owned(), vec!["{}".to_owned()]),
     ];
     evaluate(&[scrape(0), scrape(1)], &metrics([std::fs::read_to_string(RULES).unwrap().as_str()]), &expected);
+}
+
+#[test]
+fn staleness_alerts_fire_for_a_stale_cache_or_informer_but_not_for_quiet_events() {
+    if !has_promtool() {
+        return;
+    }
+    let named: BTreeSet<_> = metrics([std::fs::read_to_string(KUBERNETES_RULES).unwrap().as_str()]);
+    let series = |of, at, resource| {
+        format!(r#"fairlead_{of}_staleness_seconds{{job="k",instance="m{at}",group="",resource="{resource}"}}"#)
+    };
+    let scrape = |cache: u32, informer: u32| {
+        let values =
+            [("watch_cache", 0, "pods", cache), ("informer", 1, "pods", informer), ("informer", 2, "events", 900)];
+        Scrape::from(values.map(|(of, at, resource, value)| (series(of, at, resource), value.to_string())))
+    };
+    let expected = [
+        alerts(PHASE_MINUTES - 1, "pending|firing", &[]),
+        alerts(PHASE_MINUTES + 1, "firing", &[("FairleadWatchCacheStale", 0), ("FairleadInformerStale", 1)]),
+    ];
+    evaluate(&[scrape(12, 65), scrape(90, 400)], &named, &expected);
 }

@@ -1,17 +1,25 @@
 //! Runs a component in one of its replicas at a time.
 //!
 //! Guarantees: the component starts only after the election, with a permit that ends at the term's deadline. The Lease is
-//! released only when the component has stopped. A replica that loses its Lease stands again, without a restart.
+//! released only when the component has stopped. A replica that loses its Lease stands again, without a restart. One whose
+//! work is stuck while its Lease renews resigns, and lets the others go first.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use fairlead_client::events::{self, Severity};
 use fairlead_client::leader_election::{Election, Elector, Term};
 use fairlead_client::rest::{self, Client, Permit};
 use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::{Error, LeaderElection, Metrics};
+
+/// How long a leader's work may stay stuck on new connections. It doubles with each resignation, up to the maximum, so that
+/// replicas which are all stuck take turns ever more rarely.
+const PATIENCE_MIN: Duration = Duration::from_secs(10);
+const PATIENCE_MAX: Duration = Duration::from_secs(320);
 
 /// A replica that stands for election.
 #[derive(Clone, Copy, Debug)]
@@ -78,6 +86,7 @@ impl Candidate<'_> {
         if allows_takeover {
             elector = elector.allowing_takeover();
         }
+        let mut patience = PATIENCE_MIN;
         while !shutdown.is_cancelled() {
             self.metrics.set_leading(&settings.name, false);
             let mut term = tokio::select! {
@@ -89,25 +98,55 @@ impl Candidate<'_> {
             recorder.record(term.lease(), Severity::Normal, "LeaderElection", format!("{us} became leader"));
             let stop = shutdown.child_token();
             let leading = lead(Some(Arc::new(term.permit().clone())), stop.clone());
-            let served = serve_term(&mut term, &stop, leading).await;
+            let elected = Instant::now();
+            let (served, has_resigned) = serve_term(&mut term, &stop, patience, leading).await;
             if let Err(error) = term.release().await {
                 tracing::warn!(error = rest::chain(&error), "failed to release the leader lease; it will expire");
             }
             served?;
+            if elected.elapsed() > 2 * PATIENCE_MAX {
+                patience = PATIENCE_MIN;
+            }
+            if has_resigned {
+                self.metrics.set_leading(&settings.name, false);
+                patience = PATIENCE_MAX.min(2 * patience);
+                // The Lease may have been left to expire, and its last holder could take it first.
+                shutdown.run_until_cancelled(sleep(settings.lease_duration + 2 * settings.retry_period)).await;
+            }
         }
         self.metrics.set_leading(&settings.name, false);
         Ok(())
     }
 }
 
-/// Until the term is lost, or the shutdown. Everything has stopped when it returns.
-async fn serve_term<T>(term: &mut Term, stop: &CancellationToken, leading: impl Future<Output = T>) -> T {
+/// Until the term is lost, the leader resigns, or the shutdown. Everything has stopped when it returns, with whether it resigned.
+async fn serve_term<T>(
+    term: &mut Term,
+    stop: &CancellationToken,
+    patience: Duration,
+    leading: impl Future<Output = T>,
+) -> (T, bool) {
     tokio::pin!(leading);
-    tokio::select! {
-        result = &mut leading => return result,
-        _ = term.keep() => stop.cancel(),
+    let (stuck, mut has_resigned) = (term.stuck(patience), false);
+    let resigning = async {
+        stuck.await;
+        tracing::error!("most watches of the leader fail although its Lease renews; resigning");
+        has_resigned = true;
+        // The Lease is renewed until the writes in flight have completed.
+        stop.cancel();
+        std::future::pending::<()>().await;
+    };
+    let ended = tokio::select! {
+        biased;
+        _ = term.keep() => None,
+        result = &mut leading => Some(result),
+        () = resigning => None,
+    };
+    stop.cancel();
+    match ended {
+        Some(result) => (result, has_resigned),
+        None => (leading.await, has_resigned),
     }
-    leading.await
 }
 
 impl LeaderElection {
@@ -133,4 +172,45 @@ impl LeaderElection {
 fn identity() -> String {
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     format!("{}_{:032x}", host.trim(), rand::random::<u128>())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+
+    use fairlead_client::cache::Reflector;
+    use fairlead_client::fake::Server;
+    use fairlead_client::rest::{Resource, Selection};
+
+    use super::*;
+
+    const LEASES: Resource = Resource::namespaced("coordination.k8s.io", "v1", "leases", "Lease");
+    const PODS: Resource = Resource::namespaced("", "v1", "pods", "Pod");
+
+    #[tokio::test(start_paused = true)]
+    async fn leader_whose_work_cannot_reach_the_api_gives_way_to_the_standby_for_good() {
+        let (server, terms, start) = (Server::new([LEASES, PODS]), Mutex::new(Vec::new()), Instant::now());
+        let replica = async |name: &'static str, is_reachable: bool| {
+            let (settings, metrics, link) = (LeaderElection::named("test"), Metrics::new().unwrap(), server.link());
+            link.set_reachable(is_reachable);
+            let candidate =
+                Candidate { component: name, settings: &settings, client: &server.client(1), metrics: &metrics };
+            let (terms, link) = (&terms, &link);
+            let lead = |permit: Option<Arc<dyn Permit>>, stop: CancellationToken| async move {
+                terms.lock().unwrap().push((name, start.elapsed().as_secs()));
+                let pods = link.client(2).permitted(permit.unwrap()).api(&PODS);
+                let mut reflector = Reflector::new(pods, Selection::default());
+                while stop.run_until_cancelled(reflector.next()).await.is_some() {}
+                Ok::<_, Error>(())
+            };
+            candidate.run(&CancellationToken::new(), lead).await
+        };
+        let standby = async {
+            sleep(Duration::from_secs(1)).await;
+            replica("healthy", true).await
+        };
+        let both = async { tokio::join!(replica("stuck", false), standby) };
+        assert!(tokio::time::timeout(Duration::from_secs(300), both).await.is_err());
+        assert_eq!(*terms.lock().unwrap(), [("stuck", 0), ("healthy", 16)]);
+    }
 }

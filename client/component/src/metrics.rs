@@ -126,7 +126,8 @@ impl Metrics {
             self.unfinished.with_label_values(&[name]).set(load.unfinished.as_secs_f64());
             self.longest.with_label_values(&[name]).set(load.longest.as_secs_f64());
         }
-        Ok(TextEncoder::new().encode_to_string(&self.registry.gather())? + &fairlead_client::events::dropped_metric())
+        let of_process = fairlead_client::events::dropped_metric() + &fairlead_client::cache::staleness_metric();
+        Ok(TextEncoder::new().encode_to_string(&self.registry.gather())? + &of_process)
     }
 }
 

@@ -5,6 +5,7 @@
 //! [`super::Error`]). Does not: choose between members ([`super::endpoints`]).
 
 use std::future::Future;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -59,6 +60,8 @@ pub struct Channel {
     service: BoxCloneSyncService<Request<Body>, Response<Body>, BoxError>,
     token: Option<HeaderValue>,
     transfer: Option<Transfer>,
+    /// Set to have the next request open a new connection. Only a channel to an address has it.
+    is_left: Option<Arc<AtomicBool>>,
 }
 
 impl Channel {
@@ -76,17 +79,19 @@ impl Channel {
             let target = target.clone();
             Self::connector(target.origin(), options, move || target.clone().connect(options.timeout))
         };
-        let Some(tls) = tls else { return Ok(open()) };
-        let current = Arc::new(Mutex::new((tls.config(), open())));
+        let is_left = Arc::new(AtomicBool::new(false));
+        let (current, left) = (Arc::new(Mutex::new((tls.as_ref().map(Tls::config), open()))), Arc::clone(&is_left));
         let service = tower::service_fn(move |request: Request<Body>| {
             let mut current = current.lock().unwrap_or_else(PoisonError::into_inner);
-            let config = tls.config();
-            if !Arc::ptr_eq(&current.0, &config) {
+            let config = tls.as_ref().map(Tls::config);
+            if left.swap(false, Ordering::AcqRel)
+                || current.0.as_ref().map(Arc::as_ptr) != config.as_ref().map(Arc::as_ptr)
+            {
                 *current = (config, open());
             }
             current.1.clone().oneshot(request)
         });
-        Ok(Channel { service: BoxCloneSyncService::new(service), token: None, transfer: None })
+        Ok(Channel { service: BoxCloneSyncService::new(service), token: None, transfer: None, is_left: Some(is_left) })
     }
 
     /// Over whatever `connect` makes: one half of a [`tokio::io::duplex`], a Unix socket, a stream with faults.
@@ -144,12 +149,17 @@ impl Channel {
         B::Error: Into<BoxError>,
     {
         let service = service.map_response(|response: Response<B>| response.map(Body::new)).map_err(Into::into);
-        Channel { service: BoxCloneSyncService::new(service), token: None, transfer: None }
+        Channel { service: BoxCloneSyncService::new(service), token: None, transfer: None, is_left: None }
+    }
+
+    /// Sends later requests over a new connection. Open streams go on.
+    pub(super) fn reconnect(&self) {
+        self.is_left.iter().for_each(|is_left| is_left.store(true, Ordering::Release));
     }
 
     /// The same connection, with this auth token in every request.
     pub(super) fn with_token(&self, token: Option<HeaderValue>) -> Self {
-        Channel { service: self.service.clone(), token, transfer: None }
+        Channel { service: self.service.clone(), token, transfer: None, is_left: None }
     }
 
     /// Reports the progress of its responses to `transfer`.

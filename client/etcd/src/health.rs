@@ -2,13 +2,18 @@
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
 
+use fairlead_stall::Stall;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::channel::Channel;
 use super::cluster_check::Reported;
 use super::transfer::Arrival;
+
+/// How long a connection may only fail. The address may be a load balancer's, which leads a new connection to another member.
+const RECONNECT_AFTER: Duration = Duration::from_secs(3);
 
 /// How well a member serves, best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +37,8 @@ pub(crate) struct Endpoint {
     /// A [`Health`].
     health: AtomicU8,
     last_response: Mutex<Instant>,
+    /// Runs from a failure until the next response.
+    stall: Stall,
     cluster: Mutex<Option<Reported>>,
     /// Wakes the probe task when a request fails.
     failure: Notify,
@@ -42,8 +49,8 @@ pub(crate) struct Endpoint {
 impl Endpoint {
     pub(super) fn new(name: String, channel: Channel, changes: watch::Sender<()>) -> Self {
         let (health, last_response) = (AtomicU8::new(Health::Serving as u8), Mutex::new(Instant::now()));
-        let (bulk, cluster, failure) = Default::default();
-        Endpoint { name, channel, bulk, health, last_response, cluster, failure, changes }
+        let (bulk, cluster, failure, stall) = Default::default();
+        Endpoint { name, channel, bulk, health, last_response, stall, cluster, failure, changes }
     }
 
     pub(super) fn health(&self) -> Health {
@@ -60,6 +67,11 @@ impl Endpoint {
 
     /// Records that a request or a stream has failed. Only a probe makes the member [`Health::Serving`] again.
     pub(crate) fn failed(&self) {
+        self.stall.begin();
+        if self.stall.takes_step(RECONNECT_AFTER) {
+            tracing::info!(endpoint = self.name, "the connection to the store only fails; opening another");
+            self.channel.reconnect();
+        }
         if self.health.fetch_max(Health::Failing as u8, Ordering::AcqRel) == Health::Serving as u8 {
             self.failure.notify_one();
         }
@@ -71,6 +83,7 @@ impl Endpoint {
 
     /// Records a response.
     pub(crate) fn answered(&self) {
+        self.stall.end();
         *self.last_response.lock().expect("nothing panics under this lock") = Instant::now();
     }
 

@@ -4,6 +4,7 @@
 //! common requests. Any number of end-points, taken in turn:
 //!
 //! - of several members, one that fails or stops responding gets no requests until a probe succeeds, unless all are as bad;
+//! - a connection on which every request has failed for 3 s is replaced, in case the end-point is a load balancer;
 //! - a **read** that gets no answer is asked again of the next end-point;
 //! - a **write** is sent once. Only a connection that could not be made lets the next end-point have it. Errors tell
 //!   "refused" from "outcome unknown" ([`Error`]). [`Client::with_request_ids`] lets a Txn be sent again safely;

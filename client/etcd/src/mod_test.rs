@@ -253,3 +253,27 @@ async fn a_call_tries_another_member_before_the_same_one_again() {
     let tried = endpoints.next();
     assert!((0..2).all(|_| endpoints.next_after(&[tried]).name != tried.name));
 }
+
+#[tokio::test]
+async fn a_connection_that_only_fails_is_replaced() {
+    // A load balancer, whose first connection leads to a member without a leader.
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client = Client::connect([listener.local_addr().unwrap().to_string()], Options::default()).unwrap();
+    let _balancer = fairlead_task::spawn(async move {
+        for member in [Member::Refuses(Code::Unavailable, "etcdserver: no leader"), Member::Answers] {
+            let (socket, _) = listener.accept().await.unwrap();
+            let fake = KvServer::new(Fake { member, received: Arc::default() });
+            let handler = fairlead_http::server::Handler::new(move |request| fake.clone().oneshot(request));
+            fairlead_task::spawn(fairlead_http::server::Server::default().serve_http2(Box::new(socket), handler));
+        }
+    });
+    for _ in 0..3 {
+        client.range(kv::key("a")).await.unwrap_err();
+    }
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(3)).await;
+    tokio::time::resume();
+    // This failure is the last on that connection.
+    client.range(kv::key("a")).await.unwrap_err();
+    client.range(kv::key("a")).await.unwrap();
+}

@@ -16,6 +16,7 @@ mod key;
 mod lister;
 mod processor;
 mod reflector;
+mod staleness;
 
 pub use delta_fifo::Delta;
 pub use indexer::Index;
@@ -24,6 +25,7 @@ pub use key::Key;
 pub use lister::Lister;
 pub use processor::{HandlerFailed, Processor};
 pub use reflector::{Change, Reflector};
+pub use staleness::staleness_metric;
 
 #[cfg(test)]
 mod cache_test;

@@ -14,6 +14,7 @@
 //! Does not: compare states; a reader of its changes does. Source: client-go `tools/cache/reflector.go`.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_api::object::Object;
@@ -22,9 +23,10 @@ use fairlead_api::status::Reason;
 use tokio::time::Instant;
 
 use super::key::Key;
+use super::staleness::Staleness;
 use crate::chance::Backoff;
 use crate::planted::{self, Bug};
-use crate::rest::{Api, AsOf, Error, Event, Events, Gap, ListOptions, Selection, Watch, WatchOptions, chain};
+use crate::rest::{Api, AsOf, Error, Event, Events, Gap, ListOptions, Reporter, Selection, Watch, WatchOptions, chain};
 
 /// How long a state that is being streamed may pause before it is listed instead.
 const STREAMED_PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -63,6 +65,10 @@ pub struct Reflector {
     not_before: Option<Instant>,
     /// A gap after this moment is not part of a series.
     stable_at: Instant,
+    /// While there is no watch, which reports for itself.
+    listing: Option<Reporter>,
+    /// From the first call of [`Reflector::next`] on.
+    staleness: Option<Arc<Staleness>>,
 }
 
 impl Reflector {
@@ -87,6 +93,8 @@ impl Reflector {
             backoff,
             not_before: None,
             stable_at,
+            listing: None,
+            staleness: None,
         }
     }
 
@@ -96,6 +104,13 @@ impl Reflector {
     /// Nothing is lost when the future is dropped; a list that was under way begins anew.
     #[fairlead_task::compiled_once]
     pub async fn next(&mut self) -> Change {
+        let staleness = self.staleness.get_or_insert_with(|| Staleness::register(self.api.resource())).clone();
+        let change = self.receive().await;
+        staleness.reset();
+        change
+    }
+
+    async fn receive(&mut self) -> Change {
         loop {
             if let Some(watch) = &mut self.watch {
                 match watch.next().await {
@@ -106,6 +121,7 @@ impl Reflector {
                     Err(gap) => self.lost(&gap),
                 }
             }
+            self.listing.get_or_insert_with(|| Reporter::new(self.api.client()));
             if let Some(at) = self.not_before {
                 tokio::time::sleep_until(at).await;
             }
@@ -115,7 +131,7 @@ impl Reflector {
                     self.stable_at = Instant::now() + LIST_USABLE_MIN.max(begun.elapsed() * LIST_COST_FACTOR);
                     self.not_before = None;
                     watch.resource_version().clone_into(&mut self.last);
-                    self.watch = Some(watch);
+                    (self.watch, self.listing) = (Some(watch), None);
                     return Change::Replaced(objects);
                 }
                 Err(error) if error.needs_json() => {}
@@ -143,6 +159,7 @@ impl Reflector {
     }
 
     fn failed(&mut self, error: &Error) {
+        self.listing.iter_mut().for_each(|listing| listing.report(Some(error)));
         if matches!(error, Error::Unreachable { .. }) {
             self.not_before = Some(Instant::now() + self.backoff.unreachable());
             if self.backoff.is_news() {

@@ -87,6 +87,12 @@ impl Link {
         }
     }
 
+    /// Leaves its open connections alone.
+    #[cfg(test)]
+    pub(crate) fn refuse_new_connections(&self) {
+        lock(&self.state).reachable = false;
+    }
+
     /// Each request takes so long to arrive.
     pub fn set_delay(&self, delay: Duration) {
         lock(&self.state).delay = delay;

@@ -19,6 +19,7 @@
 mod elector;
 mod record;
 mod rules;
+mod stuck;
 pub mod takeover;
 mod term;
 mod watch;
@@ -72,5 +73,7 @@ impl Election {
 mod leader_election_test;
 #[cfg(test)]
 mod model_test;
+#[cfg(test)]
+mod stuck_test;
 #[cfg(test)]
 mod takeover_test;

@@ -2,11 +2,12 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use fairlead_api::object::Object;
 use futures::future::BoxFuture;
 use http::HeaderValue;
-use tokio::sync::watch::Sender;
+use tokio::sync::watch::{Receiver, Sender};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -14,9 +15,10 @@ use tokio_util::task::AbortOnDropHandle;
 use super::Election;
 use super::record::Record;
 use super::rules::Leader;
+use super::stuck::{self, Renewals};
 use super::watch::{Notice, watch};
 use crate::clock;
-use crate::rest::{Api, Error, Permit, chain};
+use crate::rest::{Activity, Api, Error, Permit, chain};
 
 /// The right to act, as long as it lasts; for [`crate::rest::Client::permitted`]. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -34,6 +36,8 @@ struct Right {
     unfenced: CancellationToken,
     /// When a renewal is due ahead of its period.
     early_renewal: Sender<Option<Instant>>,
+    renewals: Sender<Renewals>,
+    work: Arc<Activity>,
 }
 
 impl Leadership {
@@ -44,6 +48,19 @@ impl Leadership {
 
     fn leader(&self) -> MutexGuard<'_, Leader> {
         self.0.leader.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn work(&self) -> &Activity {
+        &self.0.work
+    }
+
+    pub(super) fn renewals(&self) -> Receiver<Renewals> {
+        self.0.renewals.subscribe()
+    }
+
+    fn renewal_failed(&self, election: &Election, asked: Instant) {
+        self.leader().renewal_failed(election, asked);
+        self.0.renewals.send_modify(|renewals| renewals.troubled = Instant::now());
     }
 
     fn until(&self) -> Instant {
@@ -107,6 +124,10 @@ impl Permit for Leadership {
         self.withdraw_consent();
         Box::pin(async { drop(tokio::time::timeout_at(self.until(), self.0.unfenced.cancelled()).await) })
     }
+
+    fn activity(&self) -> Option<Arc<Activity>> {
+        Some(Arc::clone(&self.0.work))
+    }
 }
 
 /// How a term has ended.
@@ -145,6 +166,8 @@ impl Term {
             holder: HeaderValue::try_from(holder).ok(),
             unfenced: CancellationToken::new(),
             early_renewal: Sender::new(None),
+            renewals: Sender::new(Renewals { sent: asked, troubled: asked }),
+            work: Arc::default(),
         };
         let (leadership, next_renewal) = (Leadership(Arc::new(right)), asked + election.retry_period);
         leadership.wake_unfenced();
@@ -161,6 +184,13 @@ impl Term {
     /// The Lease as we wrote it last.
     pub fn lease(&self) -> &Object {
         &self.lease
+    }
+
+    /// Supervises the clients that have this term's permit; await it beside [`Term::keep`]. When they have made no progress for
+    /// 5 s, renewals move to a new connection. The future ends when most of their watches have then failed for `patience`
+    /// while no renewal has: the leader should stop its work, [release](Term::release) the Lease, and let another replica try.
+    pub fn stuck(&self, patience: Duration) -> BoxFuture<'static, ()> {
+        Box::pin(stuck::stuck(self.leadership.clone(), self.leases.client().clone(), patience))
     }
 
     /// Renews until that is no longer possible. When it returns, the permit is gone already.
@@ -180,10 +210,11 @@ impl Term {
                 Ok(Ok(None)) => {
                     self.leadership.leader().renewal_succeeded(&Record::of(&self.lease), &self.election, asked);
                     self.leadership.wake_unfenced();
+                    self.leadership.0.renewals.send_modify(|renewals| renewals.succeeded(asked, &self.election));
                 }
                 Ok(Ok(Some(other))) => break Loss::Replaced(other),
                 Ok(Err(error)) => {
-                    self.leadership.leader().renewal_failed(&self.election, asked);
+                    self.leadership.renewal_failed(&self.election, asked);
                     tracing::warn!(
                         lease = self.election.name,
                         error = chain(&error),
@@ -191,7 +222,7 @@ impl Term {
                     );
                 }
                 Err(_) => {
-                    self.leadership.leader().renewal_failed(&self.election, asked);
+                    self.leadership.renewal_failed(&self.election, asked);
                     tracing::warn!(lease = self.election.name, "renewal of the Lease timed out");
                 }
             }

@@ -13,13 +13,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use fairlead_api::body::{self, Form};
-use fairlead_api::json::Unknown;
-use fairlead_api::protobuf::envelope;
-use fairlead_api::status::{Reason, Status};
+use fairlead_api::status::Reason;
 use fairlead_http::client::is_unprocessed;
 use fairlead_task::SpawnBoxed as _;
-use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue, RETRY_AFTER, USER_AGENT};
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue, USER_AGENT};
 use http::{HeaderMap, Method, Request, Response, StatusCode, Uri};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -27,6 +24,7 @@ use hyper_util::client::legacy;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
+use super::Activity;
 use super::config::{Config, Extras};
 use super::connect::{Connector, Network, Pipe};
 use super::deadline::Deadline;
@@ -35,6 +33,7 @@ use super::impersonation::impersonate;
 use super::lanes::{Lanes, Place};
 use super::login::Credentials;
 use super::permit::{FENCE_HEADER, FENCE_HOLDER_HEADER, FENCED_MEDIA_TYPE, Permit};
+use super::refusal::refusal;
 use super::response::{self, BodyError, ERROR_MIB_MAX, SUCCESS_MIB_MAX};
 use super::retry;
 use crate::cause::{self, Cause};
@@ -209,6 +208,11 @@ impl Client {
         self.shared.lanes.renew();
     }
 
+    /// Keeps a connection on which requests only fail, as client-go does, until [`Client::reconnect`]. Applies to all clones.
+    pub fn stay_on_failing_connections(&self) {
+        self.shared.lanes.stays.store(true, Ordering::Relaxed);
+    }
+
     /// Runs the credential plugin, or refreshes the OIDC token, if that is due. Every request does so first. If the future is
     /// dropped the login goes on, and the next call waits for it.
     ///
@@ -231,6 +235,10 @@ impl Client {
             self.shared.login.fetch_max(serial, Ordering::Release);
         }
         Ok(serial)
+    }
+
+    pub(super) fn activity(&self) -> Option<Arc<Activity>> {
+        self.permit.as_ref()?.activity()
     }
 
     /// Where chance comes from.
@@ -425,6 +433,11 @@ impl Client {
     ) -> Result<Response<Incoming>, Error> {
         let code = response.as_ref().ok().map(Response::status);
         self.observe(call, started, code.as_ref().map_or(NO_CODE, StatusCode::as_str));
+        match (self.activity(), &response) {
+            (Some(activity), Ok(_)) => activity.connecting.end(),
+            (Some(activity), Err(error)) if error.is_connect() => activity.connecting.begin(),
+            _ => {}
+        }
         let is_repeatable = call.method == Method::GET || call.body.as_ref().is_some_and(|(_, body)| !body.is_empty());
         let is_unsent = |error: &legacy::Error| error.is_connect() || is_repeatable && is_unprocessed(error);
         let response = response.map_err(|error| match is_unsent(&error) {
@@ -449,36 +462,6 @@ impl Client {
             observer.answered(&call.method, host, code, started.elapsed());
         }
     }
-}
-
-/// What an answer that says no means; one that holds no Status is told in its own words.
-fn refusal(code: StatusCode, headers: &HeaderMap, body: &[u8]) -> Status {
-    let form = if body.starts_with(envelope::MAGIC) { Form::Protobuf } else { Form::Json };
-    let decoded = body::decode(body, form, None, Unknown::Ignore).ok();
-    let mut status = decoded.and_then(|body| Status::of_object(&body.object)).unwrap_or_else(|| {
-        let reason = match code.as_u16() {
-            401 => Reason::Unauthorized,
-            403 => Reason::Forbidden,
-            404 => Reason::NotFound,
-            405 => Reason::MethodNotAllowed,
-            406 => Reason::NotAcceptable,
-            410 => Reason::Expired,
-            415 => Reason::UnsupportedMediaType,
-            429 => Reason::TooManyRequests,
-            503 => Reason::ServiceUnavailable,
-            504 => Reason::Timeout,
-            _ => Reason::Unknown,
-        };
-        let text = String::from_utf8_lossy(body);
-        let text = text.trim();
-        let message = if text.is_empty() { code.to_string() } else { format!("{code}: {text}") };
-        Status { code: code.as_u16(), ..Status::failure(reason, message, None) }
-    });
-    let after = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
-    if let Some(seconds) = after {
-        status.details.get_or_insert_default().retry_after_seconds = seconds;
-    }
-    status
 }
 
 pub(super) fn unanswered(call: &Call, source: impl Into<BoxError>) -> Error {

@@ -22,7 +22,7 @@ use super::proxy::Proxy;
 use crate::tls::{Identity, Trust, client_config};
 
 /// A connection that is not there after this time will not come.
-const CONNECT_TIME_MAX: Duration = Duration::from_secs(30);
+const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Where distributions keep the certificates that everybody trusts. Source: Go `crypto/x509/root_linux.go`.
 const SYSTEM_CA: [&str; 5] = [

@@ -92,6 +92,17 @@ impl Error {
         self.status().is_some_and(|status| status.code == 406)
     }
 
+    /// Whether the server cannot serve the request for now, whatever it asks for.
+    pub(crate) fn is_unavailable(&self) -> bool {
+        match self {
+            Error::Unreachable { .. } | Error::Unanswered { .. } => true,
+            Error::Refused(status) => {
+                matches!(status.code, 429 | 502..=504) || status.reason == Some(Reason::ServerTimeout)
+            }
+            _ => false,
+        }
+    }
+
     /// The object has changed, or is another one, since it was read.
     pub fn is_conflict(&self) -> bool {
         self.reason() == Some(Reason::Conflict)

@@ -3,16 +3,19 @@
 //! An HTTP/2 server takes a hundred streams on a connection, or a few more, and lets the next one wait until another ends;
 //! a watch does not end. So short requests share one lane, and watches go to others, [`WATCHES_MAX`] to each.
 //! Promises: no watch makes a request wait; a connection whose other end is silent for [`PING_INTERVAL`] + [`PING_TIME_MAX`]
-//! while streams are open is given up. Does not: retry.
-//! Source: client-go `util/net/http.go` (ping times), RFC 9113 §6.5.2 (the hundred).
+//! while streams are open is given up; one on which requests have only failed or hung for [`LEAVE_AFTER`] gets no more, since a
+//! load balancer may lead a new one to another server. Does not: retry.
+//! Source: client-go `util/net/http.go` (pings), RFC 9113 §6.5.2 (the hundred).
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use fairlead_http::Body;
 use fairlead_http::client::{self, Pool};
-use http::{Request, Response};
+use fairlead_stall::Stall;
+use http::{Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper_util::client::legacy::{self, Client};
@@ -20,15 +23,19 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 
 use super::connect::Connector;
 use super::dials::Dials;
+use crate::planted::{self, Bug};
 
 /// Watches on one connection.
 const WATCHES_MAX: usize = 90;
 
 /// How long a connection may be silent before the other end is asked whether it is there.
-const PING_INTERVAL: Duration = Duration::from_secs(30);
+const PING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long its answer may take.
-const PING_TIME_MAX: Duration = Duration::from_secs(15);
+const PING_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// How long a connection may bring no good response.
+const LEAVE_AFTER: Duration = Duration::from_secs(3);
 
 /// What a stream may send before it is read.
 const STREAM_WINDOW: u32 = 2 << 20;
@@ -44,6 +51,19 @@ struct Lane {
     client: Pool,
     /// As many clones as there are streams, and one.
     streams: Arc<()>,
+    /// Runs from a request until the next good response. It outlasts the connections that are left meanwhile.
+    stall: Stall,
+}
+
+impl Lane {
+    async fn request(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>, legacy::Error> {
+        self.stall.begin();
+        let response = self.client.request(request.map(Body::new)).await?;
+        if !response.status().is_server_error() && response.status() != StatusCode::TOO_MANY_REQUESTS {
+            self.stall.end();
+        }
+        Ok(response)
+    }
 }
 
 /// A stream's place in its lane; free again when dropped.
@@ -57,11 +77,13 @@ pub(super) struct Lanes {
     connector: Connector,
     /// The first is for short requests.
     lanes: Mutex<Vec<Lane>>,
+    /// Whether a connection that only fails is kept.
+    pub(super) stays: AtomicBool,
 }
 
 impl Lanes {
     pub(super) fn new(connector: Connector) -> Lanes {
-        Lanes { lanes: Mutex::new(vec![lane(connector.clone())]), connector }
+        Lanes { lanes: Mutex::new(vec![lane(connector.clone())]), connector, stays: AtomicBool::new(false) }
     }
 
     /// New requests get new connections, and so new certificates; streams that are open go on.
@@ -71,8 +93,8 @@ impl Lanes {
 
     /// Sends a request that will be answered soon.
     pub(super) async fn send(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>, legacy::Error> {
-        let lane = self.lanes.lock().unwrap_or_else(PoisonError::into_inner)[0].clone();
-        lane.client.request(request.map(Body::new)).await
+        let lane = self.usable(&mut self.lanes.lock().unwrap_or_else(PoisonError::into_inner)[0]);
+        lane.request(request).await
     }
 
     /// Sends a request whose answer goes on and on, for as long as its place is kept.
@@ -81,8 +103,7 @@ impl Lanes {
         request: Request<Full<Bytes>>,
     ) -> (Result<Response<Incoming>, legacy::Error>, Place) {
         let lane = self.roomy();
-        let place = Place { _stream: lane.streams };
-        (lane.client.request(request.map(Body::new)).await, place)
+        (lane.request(request).await, Place { _stream: lane.streams })
     }
 
     /// Sends a request on a new HTTP/1.1 connection, which can be upgraded.
@@ -95,10 +116,20 @@ impl Lanes {
         lane.client.request(request.map(Body::new)).await
     }
 
+    /// This lane, on a new connection if its present one only fails. Open streams go on.
+    fn usable(&self, slot: &mut Lane) -> Lane {
+        let stays = self.stays.load(Ordering::Relaxed) || planted::is(Bug::StayOnFailingConnection);
+        if slot.stall.takes_step(LEAVE_AFTER) && !stays {
+            tracing::info!(duration = ?slot.stall.duration(), "no request to the apiserver succeeds; opening another connection");
+            *slot = Lane { stall: slot.stall.clone(), ..lane(self.connector.clone()) };
+        }
+        slot.clone()
+    }
+
     fn roomy(&self) -> Lane {
         let mut lanes = self.lanes.lock().unwrap_or_else(PoisonError::into_inner);
-        let roomy = lanes.iter().skip(1).find(|lane| Arc::strong_count(&lane.streams) <= WATCHES_MAX).cloned();
-        roomy.unwrap_or_else(|| {
+        let roomy = lanes.iter_mut().skip(1).find(|lane| Arc::strong_count(&lane.streams) <= WATCHES_MAX);
+        roomy.map(|lane| self.usable(lane)).unwrap_or_else(|| {
             let lane = lane(self.connector.clone());
             lanes.push(lane.clone());
             lane
@@ -122,5 +153,5 @@ fn lane(connector: Connector) -> Lane {
         async move { dials.dial(Box::pin(connector.open(uri))).await }
     };
     let client = Pool::new(&builder, client::Connector::negotiating(dial));
-    Lane { client, streams: Arc::new(()) }
+    Lane { client, streams: Arc::new(()), stall: Stall::default() }
 }

@@ -25,6 +25,7 @@
 //!
 //! Does not: cache ([`crate::cache`] does).
 
+mod activity;
 mod api;
 mod client;
 mod config;
@@ -41,12 +42,16 @@ mod permit;
 mod protobuf;
 mod proxy;
 mod raw;
+mod refusal;
 mod resource;
 mod response;
 mod retry;
 mod unknown_fields;
 mod watch;
 
+#[doc(hidden)]
+pub use activity::Activity;
+pub(crate) use activity::Reporter;
 pub use api::{Api, List};
 pub use client::{Client, Observer, Options};
 pub use config::{Config, ConfigError, Context, Impersonation, Kubeconfig, Login, Plugin, Source, TokenSource, Tokens};
@@ -69,6 +74,8 @@ pub fn fuzz(bytes: &[u8]) {
     }
 }
 
+#[cfg(test)]
+mod balancer_test;
 #[cfg(test)]
 mod login_test;
 #[cfg(test)]

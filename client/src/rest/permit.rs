@@ -1,9 +1,12 @@
 //! What a leader's client asks before each write, and the headers with which a server fences that write.
 
 use std::fmt;
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use http::header::{HeaderName, HeaderValue};
+
+use super::Activity;
 
 /// The header of writes that a leader sends: the Lease it holds and how often that changed hands, as
 /// `namespace/name/transitions`. A server that knows it refuses those of former leaders.
@@ -41,5 +44,11 @@ pub trait Permit: Send + Sync + fmt::Debug {
     /// Called when a server has rejected a write for that reason. The write is tried again when the future ends.
     fn fence_refused(&self) -> BoxFuture<'_, ()> {
         Box::pin(std::future::pending())
+    }
+
+    /// Where the clients with this permit report whether they reach the API.
+    #[doc(hidden)]
+    fn activity(&self) -> Option<Arc<Activity>> {
+        None
     }
 }

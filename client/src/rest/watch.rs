@@ -16,17 +16,20 @@ use fairlead_api::object::{Object, Value};
 use fairlead_api::resource_version::{Asked, ResourceVersion};
 use fairlead_api::schema::Schema;
 use fairlead_api::status::Status;
+use fairlead_stall::Stall;
 use http::Method;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use tokio::time::Instant;
 
+use super::Reporter;
 use super::api::Api;
 use super::error::{BoxError, Error, chain};
 use super::lanes::Place;
 use super::options::{Selection, WatchOptions};
 use super::protobuf::{Protobuf, take_frame};
 use crate::chance::Backoff;
+use crate::planted::{self, Bug};
 
 /// An event's bytes; an object of the store has a few MB at most.
 const EVENT_BYTES_MAX: usize = 64 << 20;
@@ -42,6 +45,9 @@ const STREAM_TIME_LEAST: Duration = Duration::from_secs(1);
 
 /// How often in a row an event may be unreadable before the changes count as lost.
 const UNREADABLE_MAX: u32 = 3;
+
+/// How long the server may fail every attempt to resume with an internal error, before the changes count as lost.
+const RESUME_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The annotation of the bookmark behind the initial events.
 const INITIAL_EVENTS_END: &str = "k8s.io/initial-events-end";
@@ -223,7 +229,7 @@ pub enum Gap {
         /// The last one known.
         after: String,
     },
-    /// The same event could not be read again and again.
+    /// The same event could not be read again and again, by this client or by the server.
     #[error("an event after resource version {after} cannot be read")]
     Unreadable {
         /// The last one known.
@@ -254,6 +260,9 @@ pub struct Watch {
     not_before: Option<Instant>,
     backoff: Backoff,
     unreadable: u32,
+    /// Runs from an internal error of the server until the next event.
+    resuming: Stall,
+    reporter: Reporter,
 }
 
 #[derive(Debug)]
@@ -269,7 +278,19 @@ impl Watch {
     pub fn new(api: Api, selection: Selection, after: String) -> Watch {
         let backoff = Backoff::of_informers(api.client().chance().clone());
         let is_ordered = matches!(ResourceVersion::parse(&after), Ok(Asked::At(_)));
-        Watch { api, selection, after, is_ordered, stream: None, not_before: None, backoff, unreadable: 0 }
+        let (reporter, resuming) = (Reporter::new(api.client()), Stall::default());
+        Watch {
+            api,
+            selection,
+            after,
+            is_ordered,
+            stream: None,
+            not_before: None,
+            backoff,
+            unreadable: 0,
+            resuming,
+            reporter,
+        }
     }
 
     /// The same, where a stream is open already.
@@ -315,7 +336,10 @@ impl Watch {
                     self.stream = None;
                     self.wait("the server closed the watch immediately");
                 }
-                Ok(None) => self.stream = None,
+                Ok(None) => {
+                    self.stream = None;
+                    self.resuming.end();
+                }
                 Err(_) => {
                     self.stream = None;
                     tracing::warn!(resource = %self.api.resource().name, "a watch outlasted its timeout; reopening it");
@@ -336,6 +360,7 @@ impl Watch {
         version.clone_into(&mut self.after);
         self.backoff.succeeded();
         self.unreadable = 0;
+        self.resuming.end();
         Ok(event)
     }
 
@@ -354,6 +379,7 @@ impl Watch {
         match self.api.watch(&options).await {
             Ok(events) => {
                 self.not_before = None;
+                self.reporter.report(None);
                 Ok(Some(Stream { events, opened, given_up: opened + length + STREAM_TIME_GRACE, empty: true }))
             }
             Err(error) => self.failed(error).map(|()| None),
@@ -365,6 +391,7 @@ impl Watch {
         if error.needs_json() {
             return Ok(());
         }
+        self.reporter.report(Some(&error));
         if error.is_expired() {
             return Err(Gap::Expired { after: self.after.clone() });
         }
@@ -374,13 +401,19 @@ impl Watch {
                 return Err(Gap::Unreadable { after: self.after.clone(), source: Box::new(error) });
             }
         }
-        // Resuming a stream that broke is cheap for the server too.
-        if matches!(error, Error::Unreachable { .. } | Error::Unanswered { .. }) {
+        // Resuming is cheap for the server too, and a long back-off would outlast its outage.
+        if error.is_unavailable() {
             self.not_before = Some(Instant::now() + self.backoff.unreachable());
             if self.backoff.is_news() {
                 tracing::info!(resource = %self.api.resource().name, error = chain(&error), "failed to watch; retrying");
             }
             return Ok(());
+        }
+        if error.status().is_some_and(|status| status.code >= 500) && !planted::is(Bug::WatchFailsOnReplacedRevision) {
+            self.resuming.begin();
+            if self.resuming.takes_step(RESUME_PATIENCE) {
+                return Err(Gap::Unreadable { after: self.after.clone(), source: Box::new(error) });
+            }
         }
         self.wait(&chain(&error));
         Ok(())

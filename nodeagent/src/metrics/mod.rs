@@ -136,4 +136,5 @@ pub(crate) fn text(host: &NodeHost) -> String {
     TextEncoder::new().encode_to_string(&prometheus::gather()).unwrap_or_default()
         + &out.to_string()
         + &fairlead_client::events::dropped_metric()
+        + &fairlead_client::cache::staleness_metric()
 }

@@ -242,6 +242,11 @@ impl Follower for Following {
                     match error {
                         Error::TooSlow | Error::Ended => {}
                         Error::Expired { .. } => self.after = None,
+                        // Resuming would fail at the same revision even after the object is repaired.
+                        error @ Error::Undecodable(_) => {
+                            self.after = None;
+                            self.wait(&error).await;
+                        }
                         error => self.wait(&error).await,
                     }
                 }

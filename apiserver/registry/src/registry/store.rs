@@ -168,6 +168,12 @@ impl Store {
         self.0.storage.list(&options).await.map_err(|error| about.explain(error))
     }
 
+    /// Whether its cache has been unable to follow the store for so long that clients should read elsewhere.
+    #[doc(hidden)]
+    pub fn is_stalled(&self) -> bool {
+        self.0.storage.is_stalled()
+    }
+
     /// How many there are in the store.
     ///
     /// # Errors

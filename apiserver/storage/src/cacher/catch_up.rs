@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use super::replay::{Batch, Replay};
 use super::shared::Shared;
 use super::watcher::CacheWatch;
-use crate::storage::bookmark::{self, Bookmarks};
+use crate::storage::bookmark::Bookmarks;
 use crate::storage::restore::Restore;
 use crate::storage::{Error, Event, Object, Revision, Watch, WatchOptions};
 
@@ -104,7 +104,7 @@ impl Watch for CatchUp {
             }
             tokio::select! {
                 biased;
-                () = bookmark::due(self.bookmarks.as_mut()), if self.position > self.start => {
+                () = self.shared.currency().bookmark_due(self.bookmarks.as_mut()), if self.position > self.start => {
                     self.bookmarks.iter_mut().for_each(Bookmarks::sent);
                     return Ok((Event::Bookmark { revision: self.position, initial_events_end: false }, None));
                 }

@@ -36,6 +36,11 @@ impl Queued {
     pub(crate) fn of(change: &Arc<Change>) -> Self {
         Queued { revision: change.revision, change: Arc::downgrade(change) }
     }
+
+    /// Whether it is no change, but from [`Outlets::request_bookmarks`].
+    pub(crate) fn is_bookmark_request(&self) -> bool {
+        self.revision == Revision::ZERO
+    }
 }
 
 /// All watchers of a resource, by what they watch: those of one object or node cost nothing when another one changes.
@@ -126,6 +131,13 @@ impl Outlets {
     pub(crate) fn end_all(&mut self, reason: &Error) {
         for outlet in self.by_scope.drain().flat_map(|(_, outlets)| outlets) {
             outlet.end.get_or_init(|| reason.clone());
+        }
+    }
+
+    /// Has every watcher that wants bookmarks send one now. One whose buffer is full is about to send newer revisions anyway.
+    pub(crate) fn request_bookmarks(&self) {
+        for outlet in self.by_scope.values().flatten() {
+            outlet.changes.try_send(Queued { revision: Revision::ZERO, change: Weak::new() }).ok();
         }
     }
 

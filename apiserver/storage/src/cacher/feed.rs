@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::budget::Budget;
+use super::currency;
 use super::dispatch::dispatch;
 use super::freshness::ProgressSchedule;
 use super::load::{Loaded, load};
@@ -53,6 +54,7 @@ impl Feed {
             () = shutdown.cancelled() => {}
             () = self.keep() => {}
             () = self.learn_trust() => {}
+            () = currency::run(&self.shared) => {}
         }
         self.shared.ready().stop();
         self.shared.replays().wake();
@@ -107,6 +109,7 @@ impl Feed {
     fn suspend(&self) {
         let cache = self.shared.cache_mut();
         self.shared.set_reloading(true);
+        self.shared.currency().stream.end();
         let end = if self.shared.is_stale() { self.shared.restores().expired(cache.revision()) } else { Error::Ended };
         self.shared.outlets().end_all(&end);
     }
@@ -142,9 +145,7 @@ impl Feed {
 
     /// Follows the store until changes are lost, or what was closed can be opened.
     async fn watch(&self, from: Revision, mut keys: Option<watch::Receiver<()>>) {
-        let scope = self.shared.collection().everything();
-        let mut watch = self.shared.backend().watch(&scope, from);
-        watch.omit_previous();
+        let mut watch = self.open(from);
         let mut progress = ProgressSchedule::new(Instant::now());
         let mut budget = Budget::full(Instant::now());
         let mut pause = Pause::default();
@@ -153,6 +154,12 @@ impl Feed {
                 biased;
                 () = self.reopened(&mut keys) => return,
                 update = self.step(&mut watch, &mut progress) => update,
+                () = self.shared.currency().reopen.notified() => {
+                    tracing::warn!(collection = %self.shared.collection().prefix(), "the store's watch is silent although the store responds; opening another");
+                    let from = self.shared.cache().revision().next();
+                    watch = self.open(from);
+                    continue;
+                }
             };
             match update {
                 Ok(update) => {
@@ -169,8 +176,7 @@ impl Feed {
                         tracing::info!(collection = %self.shared.collection().prefix(), "watch cache missed events; relisting");
                         return;
                     };
-                    watch = self.shared.backend().watch(&scope, from);
-                    watch.omit_previous();
+                    watch = self.open(from);
                 }
                 Err(error) => {
                     tracing::warn!(collection = %self.shared.collection().prefix(), %error, "watch cache failed to watch the store; retrying");
@@ -178,6 +184,13 @@ impl Feed {
                 }
             }
         }
+    }
+
+    fn open(&self, from: Revision) -> Box<dyn BackendWatch> {
+        let mut watch = self.shared.backend().watch(&self.shared.collection().everything(), from);
+        watch.omit_previous();
+        watch.report_to(self.shared.currency().stream.clone());
+        watch
     }
 
     /// Returns when other keys are in force and something is still closed.
@@ -231,6 +244,9 @@ impl Feed {
         };
         self.shared.snapshots().changed(&changes);
         let revision = self.shared.cache().revision();
+        if revision > self.shared.freshness().cached() {
+            self.shared.currency().advanced();
+        }
         self.shared.freshness().reached(revision);
         dispatch(self.shared.outlets_lock(), &changes, budget).await;
         self.shared.counts().dispatched.add(changes.len());

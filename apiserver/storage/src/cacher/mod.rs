@@ -18,6 +18,7 @@ mod by_node;
 mod catch_up;
 mod consistency;
 mod counts;
+mod currency;
 mod digest;
 mod dispatch;
 mod feed;
@@ -141,6 +142,27 @@ impl Cacher {
         self.shared.is_loaded()
     }
 
+    /// The time since it was last known to have every acknowledged write, or since its start.
+    #[must_use]
+    pub fn staleness(&self) -> Duration {
+        self.shared.currency().staleness()
+    }
+
+    /// For a planned stop: catches up with the store for at most `within`, then has every watcher send a bookmark. Its client
+    /// can so resume elsewhere, even if the store has just been compacted.
+    pub async fn send_last_bookmarks(&self, within: Duration) {
+        let catching_up = async {
+            let Ok(revision) = self.shared.direct().revision().await else { return };
+            if self.shared.freshness().within(revision, within).await {
+                self.shared.dispatched_from(revision).await;
+            }
+        };
+        if self.shared.is_progress_trusted() && self.shared.outlets().len() > 0 {
+            tokio::time::timeout(within, catching_up).await.ok();
+        }
+        self.shared.outlets().request_bookmarks();
+    }
+
     /// What it holds.
     #[must_use]
     pub fn stats(&self) -> Stats {
@@ -213,6 +235,10 @@ impl Storage for Cacher {
         Ok(())
     }
 
+    fn is_stalled(&self) -> bool {
+        self.shared.currency().is_stalled()
+    }
+
     fn codec(&self) -> &dyn Codec {
         self.shared.direct().codec()
     }
@@ -245,6 +271,8 @@ impl Storage for Cacher {
 
 #[cfg(test)]
 mod cacher_test;
+#[cfg(test)]
+mod outage_test;
 #[cfg(test)]
 mod slow_link_test;
 #[cfg(test)]

@@ -176,6 +176,9 @@ impl Cacher {
     }
 
     pub(super) async fn open_watch(&self, options: WatchOptions) -> Result<Box<dyn Watch>, Error> {
+        if self.is_stalled() {
+            return Err(self.not_ready());
+        }
         let (restore, mut initial) = (self.shared.restores().latest(), Vec::new());
         let is_ready = self.is_ready_soon().await && !self.shared.is_reloading();
         let after = match options.from {

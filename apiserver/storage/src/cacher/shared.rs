@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::Config;
 use super::counts::Counts;
+use super::currency::Currency;
 use super::dispatch::{End, Outlets, Queued};
 use super::freshness::Freshness;
 use super::ready::Ready;
@@ -37,6 +38,7 @@ pub(crate) struct Shared {
     outlets: Mutex<Outlets>,
     ready: Ready,
     freshness: Arc<Freshness>,
+    currency: Currency,
     /// Everything up to this revision lies in the watchers' buffers.
     dispatched: watch::Sender<Revision>,
     is_progress_trusted: AtomicBool,
@@ -61,6 +63,7 @@ impl Shared {
             outlets: Mutex::new(Outlets::new(Arc::clone(collection.prefix()))),
             ready: Ready::pending(),
             freshness: Arc::new(Freshness::new()),
+            currency: Currency::new(),
             dispatched: watch::channel(Revision::ZERO).0,
             is_progress_trusted: AtomicBool::new(false),
             is_reloading: AtomicBool::new(false),
@@ -107,6 +110,10 @@ impl Shared {
         &self.freshness
     }
 
+    pub(super) fn currency(&self) -> &Currency {
+        &self.currency
+    }
+
     pub(super) fn written(&self) -> &Written {
         &self.written
     }
@@ -143,7 +150,7 @@ impl Shared {
     }
 
     /// Whether the cache is loaded, and gets the store's changes.
-    fn is_following(&self) -> bool {
+    pub(super) fn is_following(&self) -> bool {
         self.is_loaded() && !self.is_reloading()
     }
 
@@ -248,6 +255,9 @@ impl Shared {
         if self.restores().latest() != restore {
             return Err(self.restores().expired(after));
         }
+        if self.currency.is_stalled() {
+            return Err(Error::Ended);
+        }
         if !self.is_following() {
             return if self.ready.is_stopped() { Err(Error::Ended) } else { Ok(None) };
         }
@@ -267,7 +277,7 @@ impl Shared {
     /// A watcher that begins with the state.
     pub(crate) fn join_with_state(self: &Arc<Self>, options: &WatchOptions) -> Result<CacheWatch, Error> {
         let cache = self.cache();
-        if self.ready.is_stopped() {
+        if self.ready.is_stopped() || self.currency.is_stalled() {
             return Err(Error::Ended);
         }
         let objects = cache.list(&options.scope, options.predicate.node_name());

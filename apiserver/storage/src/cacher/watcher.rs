@@ -18,7 +18,7 @@ use tokio::sync::mpsc::error::TryRecvError;
 use super::dispatch::{End, Queued};
 use super::shared::Shared;
 use super::snapshots::Snapshot;
-use crate::storage::bookmark::{self, Bookmarks};
+use crate::storage::bookmark::Bookmarks;
 use crate::storage::{Codec, Error, Event, Object, Predicate, Revision, Scope, Watch, WatchOptions};
 
 /// What a watcher begins with.
@@ -126,6 +126,10 @@ impl CacheWatch {
             self.look_how_far();
             let next = self.held.take().map_or_else(|| self.registration.buffer.try_recv(), Ok);
             let change = match next {
+                Ok(change) if change.is_bookmark_request() && self.bookmarks.is_some() => {
+                    self.want_bookmark();
+                    continue;
+                }
                 Ok(change) if change.revision <= self.upto => continue,
                 Ok(change) => change,
                 Err(TryRecvError::Empty) => return Ok(self.bookmark_before(None)),
@@ -153,6 +157,10 @@ impl CacheWatch {
             **previous = change.replaced();
         }
         Ok(event)
+    }
+
+    fn want_bookmark(&mut self) {
+        self.wanted = Some(Wanted { from: self.position.max(self.upto), dispatched: None });
     }
 
     /// For a bookmark that is wanted: how far has been dispatched.
@@ -191,10 +199,7 @@ impl CacheWatch {
                     None => return Err(self.registration.ended()),
                 },
                 _ = shared.dispatched_from(least.unwrap_or_default()), if least.is_some() => {}
-                () = bookmark::due(bookmarks) => {
-                    let from = self.position.max(self.upto);
-                    self.wanted = Some(Wanted { from, dispatched: None });
-                }
+                () = shared.currency().bookmark_due(bookmarks) => self.want_bookmark(),
             }
         }
     }

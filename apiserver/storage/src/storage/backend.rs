@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use fairlead_stall::Stall;
+use tokio::time::Instant;
 
 use super::{Error, Key, Record, Restores, Revision, Scope};
 
@@ -42,6 +44,16 @@ pub struct Latest {
     pub changed: Option<Revision>,
     /// The store's revision when it was asked.
     pub revision: Revision,
+}
+
+/// What a probe of a store has found.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Probed {
+    /// It includes every write that was acknowledged before `sent`.
+    pub revision: Revision,
+    /// When the read began.
+    pub sent: Instant,
 }
 
 /// What to do with a key.
@@ -166,6 +178,20 @@ pub trait Backend: fmt::Debug + Send + Sync {
     fn restores(&self) -> Restores {
         Restores::default()
     }
+
+    /// Like [`Backend::revision`], but callers may share one recent read. A backend that wraps another passes it on.
+    ///
+    /// # Errors
+    /// That the store cannot be asked.
+    async fn probe(&self) -> Result<Probed, Error> {
+        let sent = Instant::now();
+        Ok(Probed { revision: self.revision().await?, sent })
+    }
+
+    /// Runs while [probes](Backend::probe) fail or are slow; by default never. A backend that wraps another passes it on.
+    fn outage(&self) -> Stall {
+        Stall::default()
+    }
 }
 
 /// A store's watch. It survives lost connections without a gap or a repeat.
@@ -184,6 +210,11 @@ pub trait BackendWatch: Send {
     /// Allows later changes to come without their previous state, which saves the store a read and half of the bytes. It may
     /// reconnect.
     fn omit_previous(&mut self) {}
+
+    /// Has `stall` run whenever the watch is without a stream to the store.
+    fn report_to(&mut self, stall: Stall) {
+        let _ = stall;
+    }
 
     /// Asks for an [`Update::Progress`]. It may not come while changes are on their way, or when the connection is lost.
     ///

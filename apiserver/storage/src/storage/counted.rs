@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use fairlead_api::gvk::GroupResource;
+use fairlead_stall::Stall;
 use prometheus::{Histogram, IntCounter, IntGauge};
 use tokio::time::Instant;
 
-use super::backend::{Backend, BackendWatch, Latest, Range, Ranged, Swapped, Unchanged, Update, Write};
+use super::backend::{Backend, BackendWatch, Latest, Probed, Range, Ranged, Swapped, Unchanged, Update, Write};
 use super::{Error, Key, Record, Restores, Revision, Scope};
 use crate::metrics;
 
@@ -134,6 +135,14 @@ impl Backend for Counted {
     fn restores(&self) -> Restores {
         self.backend.restores()
     }
+
+    async fn probe(&self) -> Result<Probed, Error> {
+        self.backend.probe().await
+    }
+
+    fn outage(&self) -> Stall {
+        self.backend.outage()
+    }
 }
 
 struct CountedWatch {
@@ -155,6 +164,10 @@ impl BackendWatch for CountedWatch {
 
     fn omit_previous(&mut self) {
         self.watch.omit_previous();
+    }
+
+    fn report_to(&mut self, stall: Stall) {
+        self.watch.report_to(stall);
     }
 
     async fn request_progress(&mut self) -> Result<(), Error> {

@@ -136,6 +136,7 @@ impl Direct {
     }
 
     async fn open_watch(&self, options: WatchOptions) -> Result<Box<dyn Watch>, Error> {
+        super::outage::admit(&*self.backend, &options.scope).await?;
         let (restore, mut initial) = (self.restores.latest(), Vec::new());
         let after = match options.from {
             WatchFrom::After(after) if !options.initial_events => {

@@ -6,6 +6,7 @@
 //! Does not: start compactions by itself ([`super::compactor`]).
 //! Source: apiserver `storage/etcd3/store.go`, `storage/feature/feature_support_checker.go`.
 
+mod contact;
 mod timeline;
 mod watch;
 
@@ -19,12 +20,14 @@ use fairlead_client::etcd::pb::compare::{CompareResult, CompareTarget, TargetUni
 use fairlead_client::etcd::pb::request_op::Request;
 use fairlead_client::etcd::pb::response_op::Response;
 use fairlead_client::etcd::{self, Client, mvccpb, pb};
+use fairlead_stall::Stall;
 use tokio::time::Instant;
 
-use super::backend::{Backend, BackendWatch, Latest, Range, Ranged, RawChange, Swapped, Unchanged, Write};
+use super::backend::{Backend, BackendWatch, Latest, Probed, Range, Ranged, RawChange, Swapped, Unchanged, Write};
 use super::lease::{Lease, LeasePool};
 use super::rounds::Rounds;
 use super::{Error, Key, Record, Restores, Revision, Scope};
+use contact::Contact;
 use timeline::Timeline;
 use watch::EtcdWatch;
 
@@ -51,6 +54,7 @@ pub struct Etcd {
     /// What the members' versions say of progress, once all have been asked.
     is_progress_trusted: OnceLock<bool>,
     timeline: Arc<Timeline>,
+    contact: Contact,
     /// A key that no object has, which is read to learn the store's revision.
     absent: Key,
 }
@@ -67,6 +71,7 @@ impl Etcd {
             rounds: Rounds::default(),
             is_progress_trusted: OnceLock::new(),
             timeline: Arc::default(),
+            contact: Contact::default(),
             absent: Key::new("\0"),
         }
     }
@@ -291,6 +296,14 @@ impl Backend for Etcd {
 
     fn restores(&self) -> Restores {
         self.timeline.restores()
+    }
+
+    async fn probe(&self) -> Result<Probed, Error> {
+        self.contact.probe(self.revision()).await
+    }
+
+    fn outage(&self) -> Stall {
+        self.contact.outage.clone()
     }
 }
 

@@ -32,6 +32,7 @@ mod lease;
 pub mod memory;
 mod object;
 mod options;
+pub(crate) mod outage;
 mod page_size;
 mod paging;
 pub(crate) mod read_ahead;
@@ -149,6 +150,12 @@ pub trait Storage: fmt::Debug + Send + Sync {
     /// # Errors
     /// [`Error::Expired`] when it is gone already.
     async fn compact(&self, revision: Revision) -> Result<(), Error>;
+
+    /// Whether its cache has been unable to follow the store for so long that clients should read elsewhere. Reads that accept
+    /// any state still get the old one.
+    fn is_stalled(&self) -> bool {
+        false
+    }
 
     /// How objects of this resource are read.
     fn codec(&self) -> &dyn Codec;

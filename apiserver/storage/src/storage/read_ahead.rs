@@ -9,11 +9,13 @@
 
 use std::sync::Arc;
 
+use fairlead_stall::Stall;
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::backend::{Backend, RawChange, Update};
 use super::backlog::{Backlog, Backlogs, Item};
+use super::outage::{UNCACHED_PATIENCE, cut_off};
 use super::restore::{Restore, Restores};
 use super::{Error, Event, Revision, Scope};
 use crate::recover;
@@ -69,7 +71,8 @@ impl ReadAhead {
     /// What comes next.
     ///
     /// # Errors
-    /// Those of the store's watch; [`Error::Expired`] after a restore; [`Error::TooSlow`] when the backlog was evicted.
+    /// Those of the store's watch; [`Error::Expired`] after a restore; [`Error::TooSlow`] when the backlog was evicted;
+    /// [`Error::Ended`] when the store is away.
     ///
     /// # Cancel safety
     /// Nothing is lost.
@@ -99,19 +102,22 @@ impl ReadAhead {
 
 impl Reader {
     async fn run(self: Arc<Self>, after: Revision) {
+        let stream = Stall::default();
         let read = tokio::select! {
             biased;
             () = self.restores.after(self.source.restore) => Some(Err(self.restores.expired(after))),
-            read = recover::catching(self.read(after)) => read,
+            read = recover::catching(self.read(after, stream.clone())) => read,
+            () = cut_off(&*self.source.backend, &stream, UNCACHED_PATIENCE) => Some(Err(Error::Ended)),
         };
         let read = read.unwrap_or_else(|| Err(Error::unavailable("reading the store's watch panicked")));
         self.backlog.push([read.map_or_else(Item::Failed, |()| Item::Paused)]);
     }
 
     /// Reads one stream until the backlog is full.
-    async fn read(&self, mut position: Revision) -> Result<(), Error> {
+    async fn read(&self, mut position: Revision, stream: Stall) -> Result<(), Error> {
         let Source { backend, scope, restore, is_progress_trusted } = &self.source;
         let mut watch = backend.watch(scope, position.next());
+        watch.report_to(stream);
         loop {
             let update = tokio::select! {
                 biased;

@@ -1,6 +1,6 @@
 //! Reads of custom resources that a webhook converts. Selectors see each object in the version that the client asked for.
 //!
-//! An object is converted once for each revision and version. The result stays with the object for as long as that is cached, and
+//! For lists and watches, an object is converted once for each revision and version. The result stays with the object for as long as that is cached, and
 //! concurrent readers share one call, which runs in a task of its own so that none of them can stall or cancel it.
 
 mod list;
@@ -19,7 +19,7 @@ pub(super) use watch::Followed;
 
 use super::store::Store;
 use super::{conversions, views};
-use crate::storage::Object;
+use crate::storage::{Memo, Object};
 
 /// Bytes of the objects of one call, unless a single one is larger.
 const CALL_BYTES_MAX: usize = 1 << 20;
@@ -141,6 +141,17 @@ impl Store {
             }
             return Ok(objects);
         }
+    }
+
+    /// The same object without the conversions that readers have made of it, so that the webhook is called again. A client may
+    /// write back what it gets, and must not get what an earlier, faulty webhook made of it.
+    #[doc(hidden)]
+    pub fn unconverted(&self, object: Arc<Object>, kind: &GroupVersionKind) -> Arc<Object> {
+        if self.model().converter().is_none() || self.holds(&object, kind) {
+            return object;
+        }
+        let (key, encoded, attributes) = (object.key.clone(), object.encoded.clone(), object.attributes.clone());
+        Arc::new(Object { key, encoded, attributes, memo: Memo::default(), ..*object })
     }
 
     /// For each object that is in another version: its position, its conversion, and the task that makes that.

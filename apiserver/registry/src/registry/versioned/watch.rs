@@ -1,12 +1,17 @@
 //! Watches that convert their events, many in one call, and then apply their selector.
+//!
+//! While the webhook fails, a watch holds its events back and tries again, so that it outlasts a restart of the webhook.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use fairlead_api::gvk::GroupVersionKind;
 use fairlead_api::status::Status;
+use fairlead_stall::Stall;
 use futures::FutureExt as _;
+use tokio::time::{Instant, sleep_until};
 
 use super::CALL_BYTES_MAX;
 use crate::registry::store::Store;
@@ -15,6 +20,12 @@ use crate::registry::{codec, views};
 use crate::storage::{
     Error, Event, Everything, Key, Object, Predicate, Revision, Undecodable, Watch, WatchFrom, WatchOptions,
 };
+
+/// How long a watch waits for a webhook that fails. A short watch waits half its life, or its client would never see the error.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// The pause after a failure is a quarter of the time waited so far, within these bounds.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The versions whose changes are converted as they happen.
 #[derive(Clone, Debug, Default)]
@@ -44,7 +55,12 @@ impl Store {
             return self.watch(place, options).await;
         }
         let predicate = std::mem::replace(&mut options.predicate, Arc::new(Everything));
+        let life = options.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
         Ok(Box::new(Converting {
+            patience: life.map_or(PATIENCE, |life| PATIENCE.min(life / 2)),
+            is_initial: options.initial_events || !matches!(options.from, WatchFrom::After(_)),
+            stall: Stall::default(),
+            not_before: None,
             watch: self.watch(place, options).await?,
             store: Store(self.0.clone()),
             kind: place.kind.clone(),
@@ -96,6 +112,12 @@ struct Converting {
     kind: GroupVersionKind,
     predicate: Arc<dyn Predicate>,
     is_optional: bool,
+    patience: Duration,
+    /// Whether it still sends the state that takes the place of a list. That fails at once, as a list does.
+    is_initial: bool,
+    /// Runs while the received events are being converted.
+    stall: Stall,
+    not_before: Option<Instant>,
     received: Vec<Received>,
     ready: VecDeque<Event>,
     /// What follows the received events.
@@ -105,7 +127,12 @@ struct Converting {
 impl Converting {
     /// Waits for an event, and takes those behind it that are at hand.
     async fn receive(&mut self) {
-        let (mut next, mut bytes) = (Some(self.watch.next_with_previous().await), 0);
+        let (mut next, mut bytes) = (self.watch.next_with_previous().now_or_never(), 0);
+        if next.is_none() {
+            // The initial state is always at hand.
+            self.is_initial = false;
+            next = Some(self.watch.next_with_previous().await);
+        }
         while let Some(result) = next {
             let Ok((event, previous)) = result.map_err(|error| self.end = Some(error)) else { return };
             let (before, after) = match &event {
@@ -152,6 +179,7 @@ impl Watch for Converting {
     async fn next(&mut self) -> Result<Event, Error> {
         loop {
             if let Some(event) = self.ready.pop_front() {
+                self.is_initial &= !matches!(event, Event::Bookmark { initial_events_end: true, .. });
                 return Ok(event);
             }
             let Some(revision) = self.received.first().map(|first| first.event.revision()) else {
@@ -161,9 +189,23 @@ impl Watch for Converting {
                 }
                 continue;
             };
-            if let Err(status) = self.convert().await {
-                let key = Key::new(Arc::clone(self.store.0.collection.prefix()));
-                return Err(Error::Undecodable(Arc::new(Undecodable { key, revision, source: status.into() })));
+            if let Some(at) = self.not_before {
+                sleep_until(at).await;
+            }
+            self.stall.begin();
+            match self.convert().await {
+                Ok(()) => {
+                    self.stall.end();
+                    self.not_before = None;
+                }
+                // Without received events the failure came after the webhook's call, and events would be lost.
+                Err(_) if !self.is_initial && !self.received.is_empty() && self.stall.duration() < self.patience => {
+                    self.not_before = Some(Instant::now() + (self.stall.duration() / 4).clamp(PAUSE_MIN, PAUSE_MAX));
+                }
+                Err(status) => {
+                    let key = Key::new(Arc::clone(self.store.0.collection.prefix()));
+                    return Err(Error::Undecodable(Arc::new(Undecodable { key, revision, source: status.into() })));
+                }
             }
         }
     }

@@ -4,11 +4,13 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use fairlead_stall::Stall;
 use tokio::time::{Instant, timeout_at};
 
 use super::Replay;
 use crate::recover;
 use crate::storage::backend::{BackendWatch, RawChange, Update};
+use crate::storage::outage::{CACHED_PATIENCE, cut_off};
 use crate::storage::{Change, Decoded, Error, Key, Object, Record, Revision, decode};
 
 /// Each segment wakes all watchers, so the more there are, the longer its first change waits for others.
@@ -24,11 +26,13 @@ const RECENT_MAX: usize = 10_000;
 pub(super) async fn run(replay: Arc<Replay>, slot: usize, position: Revision) {
     let shared = &replay.shared;
     let mut reader = Reader { replay: &replay, slot, position, unasked: 0, recent: HashMap::new() };
+    let stream = Stall::default();
     let result = tokio::select! {
         biased;
         () = shared.ready().stopped() => Some(Err(Error::Ended)),
         () = shared.restores().after(replay.restore) => Some(Err(shared.restores().expired(position))),
-        result = recover::catching(reader.read()) => result,
+        result = recover::catching(reader.read(stream.clone())) => result,
+        () = cut_off(shared.backend(), &stream, CACHED_PATIENCE) => Some(Err(Error::Ended)),
     };
     let error = result.unwrap_or_else(|| Err(Error::unavailable("reading the store's watch panicked"))).err();
     let mut state = replay.state();
@@ -66,8 +70,9 @@ struct Gathered {
 
 impl Reader<'_> {
     /// Reads until the cache or another segment takes over, or no watcher follows.
-    async fn read(&mut self) -> Result<(), Error> {
+    async fn read(&mut self, stream: Stall) -> Result<(), Error> {
         let mut watch = self.replay.shared.backend().watch(&self.replay.scope, self.position.next());
+        watch.report_to(stream);
         self.request_progress(&mut *watch).await?;
         let (mut gathered, mut advanced) = (Gathered::default(), Instant::now());
         let mut due = Instant::now() + PROGRESS_INTERVAL;

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use fairlead_stall::Stall;
 
-use super::super::backend::{Backend, BackendWatch, Latest, Range, Ranged, Swapped, Unchanged, Update, Write};
+use super::super::backend::{Backend, BackendWatch, Latest, Probed, Range, Ranged, Swapped, Unchanged, Update, Write};
 use super::super::object::Seal;
 use super::super::{Error, Key, Record, Restores, Revision, Scope};
 
@@ -97,6 +98,14 @@ impl Backend for AtHand {
     fn restores(&self) -> Restores {
         self.backend.restores()
     }
+
+    async fn probe(&self) -> Result<Probed, Error> {
+        self.backend.probe().await
+    }
+
+    fn outage(&self) -> Stall {
+        self.backend.outage()
+    }
 }
 
 struct WatchAtHand {
@@ -124,6 +133,10 @@ impl BackendWatch for WatchAtHand {
 
     fn omit_previous(&mut self) {
         self.watch.omit_previous();
+    }
+
+    fn report_to(&mut self, stall: Stall) {
+        self.watch.report_to(stall);
     }
 
     async fn request_progress(&mut self) -> Result<(), Error> {

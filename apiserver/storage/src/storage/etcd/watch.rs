@@ -11,6 +11,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use fairlead_client::etcd::mvccpb::event::EventType;
 use fairlead_client::etcd::{self, Client, WatchOptions, kv, mvccpb, pb};
+use fairlead_stall::Stall;
 use futures::future::BoxFuture;
 
 use super::timeline::{Timeline, Witness};
@@ -46,6 +47,8 @@ pub(super) struct EtcdWatch {
     deletion: Option<Witness>,
     /// Whether the witnesses have been checked since the current stream was opened.
     is_verified: bool,
+    /// Runs while there is no verified stream.
+    stall: Stall,
     /// Steps that go on where a caller stopped waiting. On a slow link they might otherwise never end.
     opening: Option<BoxFuture<'static, (etcd::Watch, Result<(), etcd::Error>)>>,
     verifying: Option<BoxFuture<'static, Result<(), etcd::Error>>>,
@@ -70,6 +73,7 @@ impl EtcdWatch {
             put: timeline.record(restore, Revision::ZERO, None),
             deletion: None,
             is_verified: false,
+            stall: Stall::default(),
             opening: None,
             verifying: None,
         }
@@ -84,6 +88,7 @@ impl EtcdWatch {
             }
             if !self.watch.is_open() {
                 (self.is_verified, self.verifying) = (false, None);
+                self.stall.begin();
                 let opening = self.opening.get_or_insert_with(|| {
                     let mut watch = std::mem::replace(&mut self.watch, self.client.watch(self.options.clone()));
                     watch.restart_from(self.witnessed.next().to_wire());
@@ -105,7 +110,10 @@ impl EtcdWatch {
                 let verified = verifying.await;
                 self.verifying = None;
                 match verified {
-                    Ok(()) => self.is_verified = true,
+                    Ok(()) => {
+                        self.is_verified = true;
+                        self.stall.end();
+                    }
                     Err(error) if error.is_transient() => {
                         tokio::time::sleep(pause).await;
                         pause = RETRY_PAUSE_MAX.min(2 * pause);
@@ -206,6 +214,10 @@ impl BackendWatch for EtcdWatch {
 
     fn omit_previous(&mut self) {
         (self.watch, self.opening) = (self.client.watch(self.options.clone()), None);
+    }
+
+    fn report_to(&mut self, stall: Stall) {
+        self.stall = stall;
     }
 
     async fn request_progress(&mut self) -> Result<(), Error> {
