@@ -66,6 +66,10 @@ fn for_each_wait(evidence: &Evidence<'_>, visit: &mut dyn FnMut(&Run<'_>, Wait))
     for run in &evidence.watches {
         let opened = run.open.resumes.and_then(|earlier| first_opened.get(&earlier).copied()).unwrap_or(run.opened);
         first_opened.insert(run.watch, opened);
+        // The load stopped while this watch was being opened, so its client is gone.
+        if run.items.is_empty() {
+            continue;
+        }
         let Some(first) = run.from().or((run.open.from > 0).then_some(run.open.from)) else { continue };
         let ended = run.ended().map_or(last, |(mark, _)| mark);
         let mut responses = run.items.iter().filter_map(|(mark, step)| Some((*mark, reached(step)?))).peekable();

@@ -247,6 +247,14 @@ fn resuming_a_watch_does_not_restart_its_clock() {
     script.expect("completion", "watch 4 at http://db1:2379 still lacked the event of revision 2 after 11.9 s");
 }
 
+#[test]
+fn watch_that_was_being_opened_when_the_load_stopped_waits_for_nothing() {
+    let mut script = Script::new();
+    let open = Open { member: 1, key: "r/0".to_owned(), from: 2, ..Open::default() };
+    script.put(0, &created("r/0", 2)).step(100, 1, WatchStep::Open(open)).at(20_000, Event::Phase(Phase::End));
+    script.expect("completion", "valid (0 checked)");
+}
+
 /// A lease of 2 s that exists until `expiry`. Its deletion reaches the watch at 40 s.
 fn abandoned(expiry: u64, term_from_9_s: u64) -> Script {
     let mut script = Script::new();
