@@ -182,7 +182,7 @@ say() {
         ;;
     plane-soak) "${chaos[@]}" plane --for "${CHAOS_SOAK:-1h}" ;;
     200-elections) "${chaos[@]}" "$1" ;;
-    archive | overload) CHAOS_SEEDS=${CHAOS_SEEDS:-3} CHAOS_JOBS=${CHAOS_JOBS:-1} seeds "$1" ;;
+    archive | matrix | overload) CHAOS_SEEDS=${CHAOS_SEEDS:-3} CHAOS_JOBS=${CHAOS_JOBS:-1} seeds "$1" ;;
     plane-planted) FAIRLEAD_BIN=$PROOF_DIR/bin/fairlead-dev program fairlead-dev chaos planted --out "$out/$1" ;;
     plane-simulation) simulate 500 ${SIMULATION_WAVES:+--waves "$SIMULATION_WAVES"} ;;
     federation) federation_planted && say federation-faults && say federation-edits && "${chaos[@]}" federation --seeds 2 ;;

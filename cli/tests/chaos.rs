@@ -81,6 +81,12 @@ fn a_run_of_the_control_plane_passes_and_its_history_is_checked_and_reported() {
 }
 
 #[test]
+fn work_goes_on_behind_the_manuals_haproxy_when_a_member_dies() {
+    let folder = tempfile::tempdir().unwrap();
+    assert_status(&["run", "haproxy-short", "--out", folder.path().to_str().unwrap()], 0, "1 fault");
+}
+
+#[test]
 fn a_planted_bug_of_the_control_plane_is_found() {
     let folder = tempfile::tempdir().unwrap();
     assert_status(&["planted", "nonsense"], 2, "unknown planted bug");

@@ -97,6 +97,7 @@ def table():
         proof("planted", FOUND, PLANTED),
         Row("200-elections", PLANE_RUNS, [chaos("200-elections", PLANE_RUN, seeds=0)]),
         proof("power", ROUNDS, "power" + NONE_LOST),
+        Row("matrix", PLANE_RUNS, scenarios(PLANE_RUN, "matrix")),
         Row("plane-soak", PLANE_RUNS, [chaos("plane-soak", PLANE_RUN, "plane --for 5m", seeds=100)]),
         proof("federation-planted", "{count} of {count} found", r"^found "),
         Row("soak", STORE_RUNS, [chaos("soak", STORE_RUN, "soak --for 5m", seeds=100)]),

@@ -11,6 +11,7 @@ mod content;
 mod event;
 mod file;
 mod header;
+mod matrix;
 mod object;
 
 pub use api::{EventType, List, Request, Response, Scope, Side, Verb, Version, Watch, WatchStep};
@@ -21,6 +22,7 @@ pub use event::{
 };
 pub use file::{History, LINE_BYTES_MAX, RECORDS_MAX, ReadError, Recorder};
 pub use header::{EXTERNAL, FORMAT, Header, Limits};
+pub use matrix::{BAD_OBJECT, Cell, Mode, Part, WATCH_PROBE};
 pub use object::{
     CronJob, DaemonSet, Deployment, Facts, Item, Job, Key, Lease, Node, ONCE_LABEL, Object, Owner, Pod, PodPhase,
     ReplicaSet, ReplicaStatus, Resources, SIDE_LABEL, StatefulSet, Taint, WIDGETS, resource_name,

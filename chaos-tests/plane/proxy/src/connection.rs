@@ -5,8 +5,8 @@
 
 use std::io;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use fairlead_client::tls::{Trust, client_config};
@@ -72,6 +72,14 @@ impl Tls {
     }
 }
 
+/// The apiserver that a client connection has reached.
+#[derive(Default)]
+struct Peer {
+    name: OnceLock<String>,
+    /// Cancelled when the connection to it has closed, which the client learns even if the apiserver is partitioned.
+    lost: CancellationToken,
+}
+
 /// Accepts a client's connections until the proxy shuts down.
 pub(crate) async fn accept(socket: TcpListener, route: Arc<Route>, tls: Arc<Tls>) {
     loop {
@@ -82,9 +90,9 @@ pub(crate) async fn accept(socket: TcpListener, route: Arc<Route>, tls: Arc<Tls>
         };
         let Ok(permit) = route.connections.clone().try_acquire_owned() else { continue };
         let (near, far) = tokio::io::duplex(BUFFER_BYTES);
-        let closed = route.connection_token();
-        let (relayed, served) =
-            (relay(tcp, far, route.clone()), serve(near, route.clone(), tls.clone(), closed.clone()));
+        let (closed, peer) = (route.connection_token(), Arc::<Peer>::default());
+        let relayed = relay(tcp, far, route.clone(), peer.clone());
+        let served = serve(near, route.clone(), tls.clone(), closed.clone(), peer);
         fairlead_task::spawn(closed.run_until_cancelled_owned(async move {
             if let (Err(error), _) | (_, Err(error)) = tokio::join!(relayed, served) {
                 tracing::debug!(%error, "a client connection failed");
@@ -94,11 +102,12 @@ pub(crate) async fn accept(socket: TcpListener, route: Arc<Route>, tls: Arc<Tls>
     }
 }
 
-/// Moves bytes both ways, except while the client is partitioned.
-async fn relay(mut tcp: TcpStream, inner: DuplexStream, route: Arc<Route>) -> io::Result<()> {
+/// Moves bytes both ways, except while the client or its apiserver is partitioned.
+async fn relay(mut tcp: TcpStream, inner: DuplexStream, route: Arc<Route>, peer: Arc<Peer>) -> io::Result<()> {
     tcp.set_nodelay(true)?;
     let ((from_client, to_client), (from_inner, to_inner)) = (tcp.split(), tokio::io::split(inner));
-    let (inbound, mut outbound) = (copy(from_client, to_inner, &route), pin!(copy(from_inner, to_client, &route)));
+    let inbound = copy(from_client, to_inner, &route, None);
+    let mut outbound = pin!(copy(from_inner, to_client, &route, Some(&peer)));
     tokio::select! {
         // The server may have closed first, with a response still to be flushed.
         _ = inbound => outbound.await,
@@ -106,11 +115,20 @@ async fn relay(mut tcp: TcpStream, inner: DuplexStream, route: Arc<Route>) -> io
     }
 }
 
-async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, route: &Route) -> io::Result<()> {
+/// `source` is set for the bytes that go to the client.
+async fn copy(
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+    route: &Route,
+    source: Option<&Peer>,
+) -> io::Result<()> {
     let (mut buffer, mut busy_until) = (vec![0; BUFFER_BYTES], Instant::now());
     loop {
         let length = from.read(&mut buffer).await.unwrap_or(0);
         route.shared.rules.connected(&route.client).await;
+        if let Some((peer, name)) = source.and_then(|peer| Some((peer, peer.name.get()?))) {
+            peer.lost.run_until_cancelled(route.shared.rules.reachable(name)).await;
+        }
         if length == 0 {
             return to.shutdown().await;
         }
@@ -123,7 +141,13 @@ async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin,
     }
 }
 
-async fn serve(io: DuplexStream, route: Arc<Route>, tls: Arc<Tls>, closed: CancellationToken) -> io::Result<()> {
+async fn serve(
+    io: DuplexStream,
+    route: Arc<Route>,
+    tls: Arc<Tls>,
+    closed: CancellationToken,
+    peer: Arc<Peer>,
+) -> io::Result<()> {
     let start = LazyConfigAcceptor::new(Acceptor::default(), Box::new(io) as Stream).await?;
     let offers_h2 = start.client_hello().alpn().is_some_and(|mut offered| offered.any(|protocol| protocol == H2));
     let protocol = if offers_h2 { H2 } else { HTTP1 };
@@ -133,6 +157,7 @@ async fn serve(io: DuplexStream, route: Arc<Route>, tls: Arc<Tls>, closed: Cance
     if session.peer_certificates.first() != tls.certificate.as_ref() {
         upstream = Upstream::connect(route.clone(), tls.upstream(false, protocol)).await?;
     }
+    peer.name.get_or_init(|| upstream.backend.clone());
     let connection = Arc::new(Connection { route, upstream, closed });
     let service = Handler::new(|request| exchange::handle(connection.clone(), request));
     let mut server = Server::default();
@@ -142,5 +167,6 @@ async fn serve(io: DuplexStream, route: Arc<Route>, tls: Arc<Tls>, closed: Cance
         done = &mut serving => return done.map_err(io::Error::other),
         () = connection.upstream.lost() => serving.graceful_shutdown(),
     }
+    peer.lost.cancel();
     serving.await.map_err(io::Error::other)
 }

@@ -50,7 +50,16 @@ fn nest(sum: u32, inner: u32) -> u32 {
 fn of_map(map: &Map, skipped: &[&str]) -> Option<u32> {
     let mut sum = None;
     for (name, value) in map.iter().filter(|(name, _)| !skipped.contains(name)) {
-        if let Some(inner) = of_value(value) {
+        let inner = match value {
+            // A custom resource has it decoded, and its metadata alone has it as embedded JSON.
+            Value::Map(_) if name == "fieldsV1" => {
+                let mut json = Vec::new();
+                fairlead_api::json::encode_value(&mut json, value);
+                of_value(&Value::Raw(String::from_utf8_lossy(&json).as_ref().into()))
+            }
+            _ => of_value(value),
+        };
+        if let Some(inner) = inner {
             sum = Some(nest(text(sum.unwrap_or(0), name), inner));
         }
     }
@@ -102,5 +111,17 @@ mod tests {
         assert_eq!(differences("x", "y"), (false, false));
         assert_eq!(differences("X", "y"), (true, false));
         assert_eq!(differences("x", "Y"), (false, true));
+    }
+
+    #[test]
+    fn metadata_of_a_custom_resource_has_the_same_digest_alone() {
+        let digest = |api_version: &str, kind: &str, field: &str| {
+            let metadata = format!(r#"{{"name":"a","managedFields":[{{"fieldsV1":{{"f:{field}":{{}}}}}}]}}"#);
+            let json = format!(r#"{{"apiVersion":"{api_version}","kind":"{kind}","metadata":{metadata}}}"#);
+            content_digest(&decode(json.as_bytes()).unwrap())
+        };
+        let stored = digest("example.com/v1", "Widget", "spec");
+        assert!(!digest("meta.k8s.io/v1", "PartialObjectMetadata", "spec").metadata_differs(&stored));
+        assert!(digest("meta.k8s.io/v1", "PartialObjectMetadata", "status").metadata_differs(&stored));
     }
 }

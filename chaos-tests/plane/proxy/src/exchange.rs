@@ -179,9 +179,12 @@ impl Exchange {
         self.connection.route.shared.record(history::Response { id: self.id, side, ..response }, &content);
     }
 
+    pub(crate) fn candidate(&self) -> Candidate<'_> {
+        Candidate::request(&self.connection.route.client, &self.connection.upstream.backend, &self.info)
+    }
+
     fn select(&self, relevant: impl Fn(Action) -> bool) -> Option<Arc<Active>> {
-        let route = &self.connection.route;
-        route.shared.rules.select(Candidate::request(&route.client, &self.info), relevant)
+        self.connection.route.shared.rules.select(self.candidate(), relevant)
     }
 
     fn inject(&self, status: &Status) -> Outcome {
@@ -197,7 +200,7 @@ impl Exchange {
     /// Applies the rules that act before the request is forwarded.
     async fn outcome(&self, mut request: Request<Bytes>) -> Outcome {
         let route = &self.connection.route;
-        if let Some((rule, revision)) = route.shared.rules.stale_cache(Candidate::request(&route.client, &self.info)) {
+        if let Some((rule, revision)) = route.shared.rules.stale_cache(self.candidate()) {
             let outcome = self.read_stale(request, rule, revision).await;
             return outcome.unwrap_or_else(|error| Outcome::Failed(error, Side::Client));
         }

@@ -82,9 +82,16 @@ impl Rules {
 
     /// Waits while the client is partitioned; each wait is an effect.
     pub(crate) async fn connected(&self, client: &str) {
-        while let Some(partition) =
-            self.find(|active| active.action() == Action::Partition && active.rule.selects_client(client))
-        {
+        self.outlast(|rule| rule.partitions_client(client)).await;
+    }
+
+    /// Waits while the server is partitioned; each wait is an effect.
+    pub(crate) async fn reachable(&self, server: &str) {
+        self.outlast(|rule| rule.partitions_server(server)).await;
+    }
+
+    async fn outlast(&self, applies: impl Fn(&Rule) -> bool) {
+        while let Some(partition) = self.find(|active| applies(&active.rule)) {
             partition.count_effect();
             partition.ended().await;
         }

@@ -12,6 +12,7 @@ mod content;
 mod digest;
 mod exchange;
 mod frames;
+mod impostor;
 mod injected;
 mod pipe;
 mod proxy;
@@ -31,9 +32,11 @@ pub use fairlead_client::tls::Identity;
 pub use fairlead_plane_history::Verb;
 #[cfg(any(test, fuzzing))]
 pub use frames::fuzz;
+pub use impostor::fail_grpc_calls;
 pub use injected::Injected;
 pub use proxy::{Listener, Proxy};
 pub use rule::{Action, EventType, Failure, Rule};
+pub use webhook::WEBHOOK;
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)

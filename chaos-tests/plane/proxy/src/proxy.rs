@@ -47,6 +47,8 @@ pub(crate) struct Shared {
     /// By the name of a Lease: the revision of its last write, and the client that holds it since.
     pub(crate) holders: Mutex<BTreeMap<String, (u64, Option<String>)>>,
     backends: Mutex<BTreeMap<String, SocketAddr>>,
+    /// The backend that is a load balancer.
+    pub(crate) balancer: OnceLock<String>,
     stop: CancellationToken,
 }
 
@@ -124,6 +126,7 @@ impl Proxy {
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
             holders: Mutex::default(),
             backends: Mutex::default(),
+            balancer: OnceLock::new(),
             stop: stop.clone(),
         };
         Proxy { shared: Arc::new(shared), routes: Arc::default(), _stop: Arc::new(stop.drop_guard()) }
@@ -132,6 +135,12 @@ impl Proxy {
     /// Adds an apiserver, or changes its address for new connections.
     pub fn set_backend(&self, name: &str, address: SocketAddr) {
         locked(&self.shared.backends).insert(name.to_owned(), address);
+    }
+
+    /// Adds the one backend that is a TCP load balancer. Records and rules name a connection through it by the common name in its
+    /// apiserver's certificate. The proxy leaves it to the client to give up on such a connection, or to replace it.
+    pub fn set_balancer(&self, name: &str, address: SocketAddr) {
+        self.set_backend(self.shared.balancer.get_or_init(|| name.to_owned()), address);
     }
 
     /// Opens a client's listener on a free loopback port.

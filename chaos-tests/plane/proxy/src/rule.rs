@@ -1,5 +1,6 @@
 //! Fault rules as data: which requests or watch events are selected, and what happens to them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fairlead_api::gvk::GroupResource;
@@ -93,6 +94,7 @@ pub enum Action {
         revision: u64,
     },
     /// Stops all bytes between a client and the proxy, without closing anything. Only the client selector applies.
+    /// With a server selector, it stops instead what that server's connections send to any client, the proxy's own pings included.
     Partition,
     /// Drops events; the watch continues.
     DropEvents,
@@ -126,6 +128,8 @@ pub struct Rule {
     pub action: Action,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     client: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    server: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     verbs: Vec<Verb>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -138,6 +142,9 @@ pub struct Rule {
     namespace: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     name: Option<String>,
+    /// Query parameters, each with its value, or `None` for any value. An absent parameter has the empty value.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    parameters: BTreeMap<String, Option<String>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     events: Vec<EventType>,
     #[serde(default)]
@@ -156,6 +163,7 @@ pub struct Rule {
 #[derive(Clone, Copy)]
 pub(crate) struct Candidate<'a> {
     pub(crate) client: &'a str,
+    pub(crate) server: &'a str,
     pub(crate) request: &'a RequestInfo,
     pub(crate) namespace: &'a str,
     pub(crate) name: &'a str,
@@ -163,8 +171,8 @@ pub(crate) struct Candidate<'a> {
 }
 
 impl<'a> Candidate<'a> {
-    pub(crate) fn request(client: &'a str, request: &'a RequestInfo) -> Candidate<'a> {
-        Candidate { client, request, namespace: &request.namespace, name: &request.name, event: None }
+    pub(crate) fn request(client: &'a str, server: &'a str, request: &'a RequestInfo) -> Candidate<'a> {
+        Candidate { client, server, request, namespace: &request.namespace, name: &request.name, event: None }
     }
 }
 
@@ -178,12 +186,14 @@ impl Rule {
         Rule {
             action,
             client: None,
+            server: None,
             verbs: Vec::new(),
             resources: Vec::new(),
             except_resources: Vec::new(),
             subresource: None,
             namespace: None,
             name: None,
+            parameters: BTreeMap::new(),
             events: Vec::new(),
             skip: 0,
             every: 1,
@@ -196,6 +206,11 @@ impl Rule {
     /// Selects a client by name, or by prefix if the pattern ends in `*`.
     pub fn client(self, pattern: impl Into<String>) -> Rule {
         Rule { client: Some(pattern.into()), ..self }
+    }
+
+    /// Selects the server that a connection has reached by name, or by prefix if the pattern ends in `*`.
+    pub fn server(self, pattern: impl Into<String>) -> Rule {
+        Rule { server: Some(pattern.into()), ..self }
     }
 
     /// Selects verbs.
@@ -271,20 +286,29 @@ impl Rule {
         self.unfenced
     }
 
-    pub(crate) fn selects_client(&self, client: &str) -> bool {
-        glob(self.client.as_deref(), client)
+    pub(crate) fn partitions_client(&self, client: &str) -> bool {
+        self.action == Action::Partition && self.server.is_none() && glob(self.client.as_deref(), client)
+    }
+
+    pub(crate) fn partitions_server(&self, server: &str) -> bool {
+        self.action == Action::Partition && self.server.is_some() && glob(self.server.as_deref(), server)
     }
 
     pub(crate) fn selects(&self, candidate: Candidate<'_>) -> bool {
         let request = candidate.request;
         let names = |resource: &String| *resource == request.resource || *resource == request.group_resource();
-        self.selects_client(candidate.client)
+        glob(self.client.as_deref(), candidate.client)
+            && glob(self.server.as_deref(), candidate.server)
             && (self.verbs.is_empty() || self.verbs.contains(&request.verb))
             && (self.resources.is_empty() || self.resources.iter().any(names))
             && !self.except_resources.iter().any(names)
             && self.subresource.as_ref().is_none_or(|wanted| *wanted == request.subresource)
             && glob(self.namespace.as_deref(), candidate.namespace)
             && glob(self.name.as_deref(), candidate.name)
+            && self.parameters.iter().all(|(name, wanted)| match wanted {
+                Some(wanted) => request.parameter(name) == wanted,
+                None => !request.parameter(name).is_empty(),
+            })
             && (self.events.is_empty() || candidate.event.is_some_and(|event| self.events.contains(&event)))
     }
 
@@ -313,12 +337,13 @@ mod tests {
     fn every_selector_must_match() {
         let uri = "/apis/apps/v1/namespaces/web/replicasets/front-1/status".parse().unwrap();
         let request = RequestInfo::parse(&http::Method::PUT, &uri).unwrap();
-        let selects = |rule: Rule| rule.selects(Candidate::request("controllers-2", &request));
+        let selects = |rule: Rule| rule.selects(Candidate::request("controllers-2", "apiserver-1", &request));
         let rule = || Rule::new(Action::Hang);
         assert!(selects(rule().client("controllers-*").writes().resource("replicasets.apps").name("front-*")));
         assert!(selects(rule().resource("pods").resource("replicasets").subresource("status").namespace("web")));
         for other in [
             rule().client("controllers"),
+            rule().server("apiserver-2"),
             rule().verbs(&[Verb::Get]),
             rule().resource("pods"),
             rule().except_resource("replicasets"),

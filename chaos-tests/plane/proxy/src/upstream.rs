@@ -1,7 +1,7 @@
 //! The connection to an apiserver that serves one client connection, in the same HTTP version and with the same identity.
 //!
 //! It goes to the first of the client's backends that completes a handshake. If it is lost, requests that are still held
-//! open another. No request is sent twice.
+//! open another, unless it went through a load balancer. No request is sent twice.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,12 +11,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use fairlead_client::rest;
 use fairlead_http::{Body, client, tls};
+use fairlead_tls::Certificate;
 use futures::future::Either;
 use http::header::HOST;
 use http::{HeaderValue, Request, Response, Uri, Version};
 use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::client::conn::http2;
+use hyper::client::conn::{TrySendError, http2};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -28,12 +29,19 @@ use crate::proxy::Route;
 
 /// A paused apiserver accepts connections and never completes the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Longer than any client waits for a handshake.
+const BALANCED_CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The client's pings end at the proxy, so the proxy sends its own, at client-go's intervals.
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(15);
 /// Streams per client connection.
 pub(crate) const STREAMS_MAX: u32 = 250;
 const STREAM_WINDOW: u32 = 256 << 10;
+
+/// How soon a client behind a load balancer learns of its apiserver's GOAWAY.
+const GOAWAY_WITHIN: Duration = Duration::from_millis(50);
+
+type Sent = Result<Response<Incoming>, TrySendError<Request<Body>>>;
 
 enum Sender {
     Http1(client::Http1Sender),
@@ -42,6 +50,7 @@ enum Sender {
 
 struct Link {
     backend: String,
+    is_balanced: bool,
     address: SocketAddr,
     sender: Sender,
 }
@@ -84,35 +93,57 @@ impl Upstream {
     }
 
     pub(crate) async fn send(&self, request: Request<Full<Bytes>>) -> io::Result<Response<Incoming>> {
-        let (dialer, mut link) = match &self.transport {
-            Transport::Dialed(dialer, link) => (dialer, link.lock().await),
+        let (dialer, link) = match &self.transport {
+            Transport::Dialed(dialer, link) => (dialer, link),
             Transport::Remote(client) => {
                 return client.forward(request).await.map_err(|error| io::Error::other(rest::chain(&error)));
             }
         };
-        let usable = match &mut link.sender {
-            Sender::Http1(sender) => sender.ready().await.is_ok(),
-            Sender::Http2(sender) => !sender.is_closed(),
+        let response = match dialer.send(link, request.clone()).await? {
+            // hyper has noticed a GOAWAY, and has not sent the request.
+            Err(error) if error.message().is_some() => dialer.send(link, request).await?,
+            response => response,
         };
-        if !usable {
-            *link = dialer.connect().await?;
-        }
-        let (address, request) = (link.address, request.map(Body::new));
-        let response = match &mut link.sender {
-            Sender::Http1(sender) => Either::Left(sender.send_request(addressed(request, address, Version::HTTP_11)?)),
-            Sender::Http2(sender) => Either::Right(sender.send_request(addressed(request, address, Version::HTTP_2)?)),
-        };
-        drop(link);
-        response.await.map_err(io::Error::other)
+        response.map_err(|error| io::Error::other(error.into_error()))
     }
 }
 
 impl Dialer {
+    async fn send(&self, link: &Mutex<Link>, request: Request<Full<Bytes>>) -> io::Result<Sent> {
+        let mut link = link.lock().await;
+        let usable = match &mut link.sender {
+            Sender::Http1(sender) => sender.ready().await.is_ok(),
+            Sender::Http2(sender) => !sender.is_closed(),
+        };
+        if !usable && link.is_balanced {
+            return Err(io::Error::other("the connection through the load balancer was lost"));
+        }
+        if !usable {
+            *link = self.connect().await?;
+        }
+        let (address, request) = (link.address, request.map(Body::new));
+        let response = match &mut link.sender {
+            Sender::Http1(sender) => {
+                Either::Left(sender.try_send_request(addressed(request, address, Version::HTTP_11)?))
+            }
+            Sender::Http2(sender) => {
+                Either::Right(sender.try_send_request(addressed(request, address, Version::HTTP_2)?))
+            }
+        };
+        drop(link);
+        Ok(response.await)
+    }
+
     async fn connect(&self) -> io::Result<Link> {
         let mut failure = io::Error::other("the client has no known backend");
         for (backend, address) in self.route.backends() {
-            match tokio::time::timeout(CONNECT_TIMEOUT, self.handshake(address)).await {
-                Ok(Ok(sender)) => return Ok(Link { backend, address, sender }),
+            let is_balanced = self.route.shared.balancer.get() == Some(&backend);
+            let within = if is_balanced { BALANCED_CONNECT_TIMEOUT } else { CONNECT_TIMEOUT };
+            match tokio::time::timeout(within, self.handshake(address)).await {
+                Ok(Ok((sender, common_name))) => {
+                    let backend = common_name.filter(|_| is_balanced).unwrap_or(backend);
+                    return Ok(Link { backend, is_balanced, address, sender });
+                }
                 Ok(Err(error)) => failure = io::Error::other(format!("{backend}: {error}")),
                 Err(_) => failure = io::Error::other(format!("{backend}: the handshake timed out")),
             }
@@ -120,24 +151,36 @@ impl Dialer {
         Err(failure)
     }
 
-    fn drive(&self, connection: client::Driver) {
-        let lost = self.lost.clone();
+    fn drive(&self, mut connection: client::Driver) {
+        let (lost, has_balancer) = (self.lost.clone(), self.route.shared.balancer.get().is_some());
         self.route.shared.spawn(async move {
-            if let Err(error) = connection.await {
+            // A GOAWAY does not wake hyper's connection, which notices it only when it is polled again.
+            let ended = loop {
+                if !has_balancer {
+                    break connection.await;
+                }
+                if let Ok(ended) = tokio::time::timeout(GOAWAY_WITHIN, &mut connection).await {
+                    break ended;
+                }
+            };
+            if let Err(error) = ended {
                 tracing::debug!(%error, "the connection to an apiserver failed");
             }
             lost.cancel();
         });
     }
 
-    async fn handshake(&self, address: SocketAddr) -> io::Result<Sender> {
+    /// Also returns the common name in the server's certificate.
+    async fn handshake(&self, address: SocketAddr) -> io::Result<(Sender, Option<String>)> {
         let tcp = TcpStream::connect(address).await?;
         tcp.set_nodelay(true)?;
         let (stream, session) = tls::connect(self.tls.clone(), ServerName::from(address.ip()), Box::new(tcp)).await?;
+        let leaf = session.peer_certificates.first().and_then(|leaf| Certificate::from_der(leaf).ok());
+        let common_name = leaf.map(|leaf| leaf.common_name().to_owned());
         if !session.is_http2 {
             let (sender, connection) = client::http1(stream).await.map_err(io::Error::other)?;
             self.drive(connection);
-            return Ok(Sender::Http1(sender));
+            return Ok((Sender::Http1(sender), common_name));
         }
         // The connection window covers all streams, so a withheld watch never stalls another request.
         let mut builder = http2::Builder::new(TokioExecutor::new());
@@ -149,7 +192,7 @@ impl Dialer {
             .initial_connection_window_size(STREAM_WINDOW * (STREAMS_MAX + 1));
         let (sender, connection) = client::http2_with(&builder, stream).await.map_err(io::Error::other)?;
         self.drive(connection);
-        Ok(Sender::Http2(sender))
+        Ok((Sender::Http2(sender), common_name))
     }
 }
 

@@ -233,9 +233,9 @@ impl Pump<'_> {
             self.queue_overtaken();
             return Ok(());
         }
-        let (route, request) = (&self.exchange.connection.route, &self.exchange.info);
+        let route = &self.exchange.connection.route;
         let (namespace, name) = (object.namespace(), object.name());
-        let candidate = Candidate { client: &route.client, request, namespace, name, event: Some(event) };
+        let candidate = Candidate { namespace, name, event: Some(event), ..self.exchange.candidate() };
         let Some(rule) = route.shared.rules.select(candidate, |action| acts_on(action, &step)) else {
             return self.pass(output).await;
         };

@@ -15,7 +15,11 @@ use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
 use crate::connection::Tls;
+use crate::proxy::Shared;
 use crate::{Identity, Listener, Proxy};
+
+/// The name of every webhook as a server. A [`crate::Action::Partition`] that selects it holds its responses.
+pub const WEBHOOK: &str = "webhook";
 
 const CONNECTIONS_MAX: usize = 256;
 const REVIEW_BYTES_MAX: usize = 64 << 20;
@@ -40,9 +44,10 @@ impl Proxy {
                 let (handshake, review) =
                     (fairlead_http::tls::accept(tls.serving.clone(), Box::new(tcp)), review.clone());
                 // The apiserver reports a connection that fails.
+                let rules = shared.clone();
                 shared.spawn(async move {
                     if let Ok((stream, _)) = handshake.await {
-                        let handler = Handler::new(move |request| respond(review.clone(), request));
+                        let handler = Handler::new(move |request| respond(rules.clone(), review.clone(), request));
                         drop(Server::default().serve(stream, handler).await);
                     }
                     drop(permit);
@@ -53,7 +58,12 @@ impl Proxy {
     }
 }
 
-async fn respond(review: Review, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, BoxError> {
+async fn respond(
+    shared: Arc<Shared>,
+    review: Review,
+    request: Request<Incoming>,
+) -> Result<Response<Full<Bytes>>, BoxError> {
+    shared.rules.reachable(WEBHOOK).await;
     let body = review(&Limited::new(request.into_body(), REVIEW_BYTES_MAX).collect().await?.to_bytes());
     let response = Response::builder().status(if body.is_some() { 200 } else { 500 });
     Ok(response.header(CONTENT_TYPE, "application/json").body(Full::new(body.unwrap_or_default().into()))?)

@@ -2,7 +2,7 @@
 
 use fairlead_chaos_tests::fault::Spec;
 use fairlead_chaos_tests::nemesis::Role;
-use fairlead_plane_history::{Header, Limits};
+use fairlead_plane_history::{Cell, Header, Limits, Verb};
 use fairlead_plane_proxy::Rule;
 use fairlead_plane_workload::Workload;
 use serde::{Deserialize, Serialize};
@@ -123,6 +123,15 @@ pub enum Who {
     Holder(String),
     /// The target of the step during which this one runs.
     Same,
+    /// The apiserver behind a load balancer that a leader's last request of some kind has reached.
+    ServerOf {
+        /// The name of the leader's Lease.
+        lease: String,
+        /// The request's verb.
+        verb: Verb,
+        /// The request's resource.
+        resource: String,
+    },
 }
 
 impl From<&str> for Who {
@@ -187,4 +196,8 @@ pub enum Fault {
     FailConversion,
     /// The Widgets are stored in their second version from now on.
     ChangeStorageVersion,
+    /// A part of a cluster behind a load balancer fails. The target of a member's fault is the apiserver that uses it.
+    Matrix(Cell),
+    /// An object of the target resource is stored that watches cannot deliver, and is deleted at the end.
+    BadObject,
 }

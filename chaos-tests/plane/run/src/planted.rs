@@ -59,6 +59,9 @@ pub const PLANTED: &[Planted] = &[
     row(Bug::DisconnectUnmarked, "prompt-takeover", "prompt-takeover"),
     row(Bug::LeaseEventsIgnored, "prompt-takeover", "prompt-takeover"),
     row(Bug::MarkUnanswered, "false-death", "live-leader-stays"),
+    row(Bug::StayOnFailingConnection, "matrix-member", "work-goes-on"),
+    row(Bug::WatchFailsOnReplacedRevision, "matrix-bad-objects", "watch-passes-bad-object"),
+    row(Bug::CacheOutlivesStore, "matrix-member", "stale-cache-gives-way"),
 ];
 
 /// A run that is asked to clean up and exit when this is dropped.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fairlead_client::rest;
 use fairlead_plane_check::unconverged;
-use fairlead_plane_history::{ChangeJournal, Container, Content, Event, Phase, Recorder};
+use fairlead_plane_history::{ChangeJournal, Container, Content, Event, Phase, Recorder, Verb};
 use fairlead_plane_proxy::Proxy;
 use fairlead_plane_workload::{Context, Environment, Running, client_names};
 use futures::future::{LocalBoxFuture, join_all};
@@ -16,7 +16,7 @@ use crate::cluster::{Journals, Observer};
 use crate::error::During as _;
 use crate::fault::{Injection, run_track};
 use crate::scenario::{has_containers, objects};
-use crate::{Error, Layout, Plan};
+use crate::{Error, Fault, Layout, Plan};
 
 /// A started cluster, real or simulated, on which a plan can run.
 pub trait Testbed {
@@ -37,6 +37,16 @@ pub trait Testbed {
 
     /// Called when the workloads have created their objects.
     fn after_setup(&self, _plan: &Plan) {}
+
+    /// Called when a fault has been healed.
+    fn after_fault<'a>(&'a self, _fault: &'a Fault) -> LocalBoxFuture<'a, Result<(), Error>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Behind a load balancer, the apiserver that a client's last request of this kind has reached.
+    fn server_of(&self, _client: &str, _verb: Verb, _resource: &str) -> Option<String> {
+        None
+    }
 
     /// The apiservers' change journal, if it is checked.
     fn change_journal(&self) -> LocalBoxFuture<'_, Result<Option<ChangeJournal>, Error>> {

@@ -218,6 +218,14 @@ impl Cluster {
         process.spawn(command, |pid| self.roster.enter(process.name(), pid), move || roster.leave(&name))
     }
 
+    /// Starts a fault proxy before the port of another server. Connections through it obey the links to and from `name`.
+    ///
+    /// # Errors
+    /// When no port can be bound.
+    pub async fn link_to(&self, name: &str, server: std::net::SocketAddrV4) -> std::io::Result<Proxy> {
+        Proxy::start(name, server, self.links.clone(), self.roster.clone()).await
+    }
+
     /// The members' own disks, if they have such.
     pub fn disks(&self) -> Option<&Disks> {
         self.disks.as_ref()

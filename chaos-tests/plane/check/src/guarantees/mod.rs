@@ -4,6 +4,7 @@ mod api;
 mod controller;
 mod election;
 mod informer;
+mod matrix;
 mod node;
 mod process;
 mod scheduler;
@@ -99,6 +100,11 @@ static CATALOGUE: &[&Guarantee] = &[
     &node::deleted_pods_never_start::GUARANTEE,
     &node::finished_pods_stay_finished::GUARANTEE,
     &node::deleted_pods_stop::GUARANTEE,
+    &matrix::work_goes_on::GUARANTEE,
+    &matrix::stale_cache_gives_way::GUARANTEE,
+    &matrix::watch_passes_bad_object::GUARANTEE,
+    &matrix::watch_outlasts_webhook::GUARANTEE,
+    &matrix::leaders_stay::GUARANTEE,
     &process::no_crash::GUARANTEE,
     &process::memory_is_flat::GUARANTEE,
     &process::workload_assertions::GUARANTEE,

@@ -27,6 +27,25 @@ async fn only_the_clients_own_certificate_is_forwarded() {
 }
 
 #[tokio::test]
+async fn partition_of_a_server_behind_a_balancer_holds_only_what_goes_to_the_client() {
+    let rig = Rig::start().await;
+    rig.proxy.set_balancer("one", rig.backends[0]);
+    let client = rig.client().await;
+    let partition = |server| rig.proxy.inject(Rule::new(Action::Partition).server(server));
+    // The rig's certificate has the common name `server`.
+    let _other = partition("one");
+    assert_eq!(client.update().await, 200);
+    let held = partition("server");
+    let mut update = std::pin::pin!(client.update());
+    tokio::select! {
+        _ = &mut update => panic!("the response passed the partition"),
+        _ = async { tokio::join!(held.triggered(), rig.until_received(2)) } => held.release(),
+    }
+    assert_eq!(update.await, 200);
+    assert!(rig.events().iter().any(|event| matches!(event, Event::Request(request) if request.server == "server")));
+}
+
+#[tokio::test]
 async fn writes_are_recorded_with_preconditions_and_epoch() {
     let rig = Rig::start().await;
     let (client, target) = (rig.client().await, format!("{MAPS}/m"));

@@ -121,6 +121,7 @@ impl std::io::Write for Buffer {
 
 pub(super) struct Rig {
     pub(super) proxy: Proxy,
+    pub(super) backends: Vec<SocketAddr>,
     address: SocketAddr,
     ca: Vec<u8>,
     user: Identity,
@@ -134,14 +135,17 @@ impl Rig {
         let (serving, user, seen, history) =
             (identity("server"), identity("user"), Arc::<Seen>::default(), Buffer::default());
         let proxy = Proxy::new(Arc::new(Recorder::new(history.clone(), &Header::new("test", 0), || 0).unwrap()));
+        let mut servers = Vec::new();
         for name in ["one", "two"] {
-            proxy.set_backend(name, apiserver(name, &serving, seen.clone()).await);
+            let address = apiserver(name, &serving, seen.clone()).await;
+            proxy.set_backend(name, address);
+            servers.push(address);
         }
         let (ca, backends) = (serving.certificate.clone(), vec!["one".to_owned()]);
         let listener =
             Listener { client: "user".into(), serving, ca: ca.clone(), identity: Some(user.clone()), backends };
         let address = proxy.listen(listener).await.unwrap();
-        Rig { proxy, address, ca, user, seen, history }
+        Rig { proxy, backends: servers, address, ca, user, seen, history }
     }
 
     pub(super) async fn client(&self) -> Client {
@@ -168,6 +172,12 @@ impl Rig {
 
     pub(super) fn received(&self) -> Vec<String> {
         self.seen.requests.lock().unwrap().clone()
+    }
+
+    pub(super) async fn until_received(&self, count: usize) {
+        while self.received().len() < count {
+            tokio::time::sleep(std::time::Duration::from_millis(2)).await;
+        }
     }
 
     pub(super) fn events(&self) -> Vec<Event> {

@@ -15,7 +15,7 @@ const ENTRIES_MAX: usize = 50_000;
 impl Cluster {
     /// The merged journal, from the first apiserver. `None` if the apiservers have none.
     pub(crate) async fn change_journal(&self) -> Result<Option<ChangeJournal>, Error> {
-        let apiservers = &self.components()[..self.layout.apiservers];
+        let apiservers = self.apiservers();
         if !apiservers[0].flags.iter().any(|flag| flag.starts_with("--journal-dir")) {
             return Ok(None);
         }

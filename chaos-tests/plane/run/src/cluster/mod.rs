@@ -1,9 +1,10 @@
 //! A cluster of processes on loopback: store members, apiservers, controller managers, schedulers and node agents.
 //!
 //! Every client reaches the apiservers through its own listener of the decoding proxy. A client whose name ends in a number
-//! prefers the apiserver of that number, counted round. Dropping the cluster kills every process, and a guard process does so
-//! if this one dies.
+//! prefers the apiserver of that number, counted round, unless the scenario has a load balancer. Dropping the cluster kills every
+//! process, and a guard process does so if this one dies.
 
+mod balancer;
 mod change_journal;
 mod component;
 pub mod flags;
@@ -34,6 +35,7 @@ use fairlead_plane_proxy::{Listener, Proxy};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+pub(crate) use balancer::{BALANCER, Balancer, Balancing};
 pub use component::Component;
 pub(crate) use component::{find_panic, status_field};
 pub(crate) use flags::MANIFESTS;
@@ -41,6 +43,7 @@ pub use journal::Journals;
 pub(crate) use journal::STATIC_POD;
 pub use layout::{Layout, Timing};
 pub(crate) use machine::Machine;
+pub(crate) use observer::UNDECODABLE_KEY;
 pub use observer::{Observer, State};
 pub use pki::Pki;
 pub use raw::RawClient;
@@ -57,6 +60,7 @@ type Recorder = Arc<fairlead_plane_history::Recorder>;
 /// [`Supervised`] waits for a line of the log that has this. Readiness is checked through the API instead.
 const ANY_LINE: &str = "\n";
 const POLL_EVERY: Duration = Duration::from_millis(25);
+const READYZ_EVERY: Duration = Duration::from_millis(100);
 
 /// Where a run keeps its files, and what its processes inherit.
 #[derive(Clone, Debug, Default)]
@@ -76,6 +80,7 @@ pub struct Options {
 /// A running cluster.
 pub struct Cluster {
     monitor: JoinSet<()>,
+    balancer: Option<Balancer>,
     parts: Arc<Parts>,
     pub(crate) observer: Observer,
     pub(crate) layout: Layout,
@@ -151,7 +156,7 @@ pub fn admin_config(pki: &Pki, server: SocketAddr) -> rest::Config {
     }
 }
 
-fn unlimited(config: rest::Config) -> Result<rest::Client, Error> {
+pub(crate) fn unlimited(config: rest::Config) -> Result<rest::Client, Error> {
     rest::Client::new(config, rest::Options { rate: 0.0, ..rest::Options::default() }).during("set up a client")
 }
 
@@ -187,12 +192,28 @@ impl Cluster {
         Ok(admin_config(&self.pki, address.ok_or_else(|| Error::Harness(format!("{apiserver} is no apiserver")))?))
     }
 
-    async fn listener(&self, client: &str) -> Result<SocketAddr, Error> {
+    pub(crate) fn balancer(&self) -> Result<&Balancer, Error> {
+        self.balancer.as_ref().ok_or_else(|| Error::Harness("the scenario has no load balancer".to_owned()))
+    }
+
+    pub(crate) fn apiservers(&self) -> &[Component] {
+        &self.components()[..self.layout.apiservers]
+    }
+
+    pub(crate) fn raw(&self) -> &RawClient {
+        &self.raw
+    }
+
+    /// The address of an administrator's listener of the proxy, which is opened at the first call.
+    pub(crate) async fn listener(&self, client: &str) -> Result<SocketAddr, Error> {
         let mut listeners = self.listeners.lock().await;
         if let Some(address) = listeners.get(client) {
             return Ok(*address);
         }
         let address = listen(&self.proxy, &self.pki, &self.layout, client, &self.pki.admin).await?;
+        if self.balancer.is_some() {
+            self.proxy.move_client(client, &[BALANCER]);
+        }
         listeners.insert(client.to_owned(), address);
         Ok(address)
     }
@@ -320,6 +341,9 @@ impl Cluster {
             component.kill().await?;
         }
         self.proxy.shutdown();
+        if let Some(balancer) = &self.balancer {
+            balancer.process.kill().await.during("kill haproxy")?;
+        }
         self.parts.record_containers();
         // The store's own history may have ended earlier, or not be kept.
         for member in self.store().members() {
@@ -348,7 +372,7 @@ impl Cluster {
         self.observer.suspend().await;
         self.recorder().finish().during("write the history").and(ended)?;
         let parts = Arc::into_inner(self.parts).ok_or_else(|| Error::Harness("the monitor still runs".to_owned()))?;
-        drop((parts.components, parts.machines));
+        drop((self.balancer, parts.components, parts.machines));
         parts.host.stop().await?;
         if self.layout.store_clients {
             return Ok(());

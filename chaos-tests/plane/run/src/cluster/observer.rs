@@ -21,6 +21,8 @@ use crate::error::During as _;
 
 /// A key that is watched and holds no object.
 const BARRIER: &str = "/registry/ranges/chaos-barrier";
+/// Where a fault stores bytes that are no object. Its changes are not recorded.
+pub(crate) const UNDECODABLE_KEY: &str = "/registry/namespaces/chaos-undecodable";
 const SYNC_WITHIN: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
@@ -131,7 +133,7 @@ fn apply(state: &mut State, events: &[mvccpb::Event], recorder: &Recorder) {
         let Some(kv) = event.kv.as_ref().filter(|kv| kv.mod_revision.unsigned_abs() > seen) else { continue };
         let revision = kv.mod_revision.unsigned_abs();
         state.revision = revision;
-        if kv.key.starts_with(FLOOD_KEYS.as_bytes()) {
+        if kv.key.starts_with(FLOOD_KEYS.as_bytes()) || kv.key == UNDECODABLE_KEY.as_bytes() {
             continue;
         }
         let Some(key) = Key::from_store_path(&String::from_utf8_lossy(&kv.key)) else { continue };

@@ -64,6 +64,11 @@ impl Pki {
         Ok(path)
     }
 
+    /// Issues a certificate for a server on 127.0.0.1, with its name as the common name.
+    pub(super) fn server(&self, name: &str) -> Result<Identity, Error> {
+        issue(&self.authority, &Subject::server(name, &["127.0.0.1"]))
+    }
+
     /// Issues a client certificate.
     pub fn client(&self, user: &str, group: Option<&str>) -> Result<Identity, Error> {
         issue(&self.authority, &Subject::client(user, group))

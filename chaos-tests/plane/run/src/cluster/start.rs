@@ -5,7 +5,6 @@ use std::fs;
 use std::net::SocketAddr;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use fairlead_chaos_tests::cluster::process::{Member, Port, State};
 use fairlead_plane_history::{Header, Phase, ProcessInfo, Recorder};
@@ -14,17 +13,15 @@ use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 
 use super::{
-    ANY_LINE, Cluster, Component, Journals, Layout, Machine, Observer, Options, Parts, Pki, ProcessSpec, READY_WITHIN,
-    RawClient, admin_config, is_standby, is_working, machine, monitor, prepare_processes, store, unlimited, until,
-    until_serving,
+    ANY_LINE, BALANCER, Balancer, Cluster, Component, Journals, Layout, Machine, Observer, Options, Parts, Pki,
+    ProcessSpec, READY_WITHIN, READYZ_EVERY, RawClient, admin_config, balancer, is_standby, is_working, machine,
+    monitor, prepare_processes, store, unlimited, until, until_serving,
 };
 use crate::error::During as _;
 use crate::fault::clock;
-use crate::scenario::{ENDURANCE, endurance, has_containers};
+use crate::scenario::{ENDURANCE, balancing, endurance, has_containers};
 use crate::target::Kind;
 use crate::{Error, Target};
-
-const READYZ_EVERY: Duration = Duration::from_millis(100);
 
 impl Cluster {
     /// Starts a cluster and its history. On return the apiservers are ready, the leaders are elected, and the nodes take pods.
@@ -35,6 +32,10 @@ impl Cluster {
         layout.validate()?;
         if let Some(used) = options.keep.as_ref().filter(|keep| keep.join("pki").exists()) {
             return Err(Error::Precondition(format!("{} holds the data of an earlier run", used.display())));
+        }
+        let balancing = balancing(&header.scenario);
+        if balancing.is_some() {
+            balancer::find_haproxy()?;
         }
         let targets = target.versions(layout.kinds().map(|(kind, _)| kind))?;
         let has_journals = layout.nodes > 0 && target.program(Kind::Node).output("--help")?.contains("fake-state-dir");
@@ -58,6 +59,11 @@ impl Cluster {
         let journals = (has_journals && image.is_none()).then_some(directory.as_path());
         let specs = prepare_processes(layout, &pki, &proxy, &members, &apiservers, store.dir(), journals).await?;
 
+        let balancer = match balancing {
+            Some(balancing) => Some(Balancer::prepare(balancing, store, &pki, &proxy, &ports).await?),
+            None => None,
+        };
+
         let (mut ports, mut components, mut listeners) = (ports.into_iter(), Vec::new(), BTreeMap::new());
         let mut machines = Vec::new();
         for spec in specs {
@@ -73,6 +79,11 @@ impl Cluster {
             let (program, mut env) = (target.program(kind), options.env.clone());
             if kind == Kind::Apiserver && program.is_ours() && program.output("--help")?.contains("--journal-dir") {
                 flags.push(format!("--journal-dir={}", store.dir().join(format!("{name}.changes")).display()));
+            }
+            if balancer.is_some() && kind == Kind::Apiserver {
+                balancer::confine(&mut flags, &name, &members[components.len() % members.len()], &pki)?;
+            } else if balancer.is_some() {
+                proxy.move_client(&name, &[BALANCER]);
             }
             if header.scenario == ENDURANCE {
                 flags.extend(endurance::retention_flags(kind, program.is_ours()).into_iter().map(str::to_owned));
@@ -99,6 +110,7 @@ impl Cluster {
         let journals = Journals::new(directory, layout.node_names());
         let mut cluster = Cluster {
             monitor: JoinSet::new(),
+            balancer,
             parts: Arc::new(Parts { components, machines, journals: Mutex::new(journals), recorder, host }),
             layout: layout.clone(),
             store_history: store::store_history(&options.history),
@@ -119,6 +131,9 @@ impl Cluster {
         apiservers.iter().try_for_each(|apiserver| apiserver.spawn(self.store()))?;
         for apiserver in apiservers {
             self.wait_until_serving(apiserver).await?;
+        }
+        if let Some(balancer) = &self.balancer {
+            balancer.start(self.store(), &self.raw).await?;
         }
         let (others, firsts): (Vec<_>, Vec<_>) = clients.iter().partition(|it| is_standby(it.name(), &it.info));
         firsts.iter().try_for_each(|component| component.spawn(self.store()))?;
@@ -141,7 +156,7 @@ impl Cluster {
     }
 
     /// Waits for an apiserver's `/readyz`; other components return at once.
-    pub(super) async fn wait_until_serving(&self, component: &Component) -> Result<(), Error> {
+    pub(crate) async fn wait_until_serving(&self, component: &Component) -> Result<(), Error> {
         let Some(address) = component.address() else { return Ok(()) };
         let is_alive = || component.process.state() != State::Stopped;
         if until_serving(&self.raw, address, READYZ_EVERY, is_alive).await { Ok(()) } else { Err(not_ready(component)) }

@@ -1,11 +1,14 @@
 //! The CRD of the Widgets, its conversion webhook, and the faults of both.
 
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use base64::Engine as _;
+use fairlead_chaos_tests::cluster::proxy::Proxy as Link;
 use fairlead_client::rest::Resource;
 use fairlead_plane_history::WIDGETS;
+use fairlead_plane_proxy::WEBHOOK;
 use fairlead_plane_workload::WIDGET_FIELDS;
 use serde_json::{Value, json};
 
@@ -15,6 +18,9 @@ use crate::{Cluster, Error};
 
 const DEFINITIONS: Resource =
     Resource::cluster("apiextensions.k8s.io", "v1", "customresourcedefinitions", "CustomResourceDefinition");
+
+/// The name of the Widget that the webhook rejects.
+pub(super) const UNCONVERTIBLE: &str = "unconvertible";
 
 #[derive(Default)]
 struct Switch {
@@ -26,6 +32,7 @@ struct Switch {
 pub(super) struct Conversion {
     url: String,
     switch: Arc<Switch>,
+    _link: Link,
 }
 
 impl Conversion {
@@ -39,9 +46,21 @@ impl Conversion {
             convert(review).filter(|_| !is_failing)
         });
         let address = cluster.proxy().webhook(pki.serving.clone(), pki.ca.clone(), review).await;
-        let conversion = Conversion { url: format!("https://{}/", address.during("listen as a webhook")?), switch };
+        let address = SocketAddrV4::new(Ipv4Addr::LOCALHOST, address.during("listen as a webhook")?.port());
+        let link = cluster.store().link_to(WEBHOOK, address).await.during("listen for the webhook")?;
+        let conversion = Conversion { url: format!("https://{}/", link.address()), switch, _link: link };
         conversion.define(cluster, WIDGET_FIELDS[0].0).await?;
         Ok(conversion)
+    }
+
+    /// Makes the webhook respond with 500, or work again.
+    pub(super) fn set_failing(&self, is_failing: bool) {
+        self.switch.is_failing.store(is_failing, Ordering::Relaxed);
+    }
+
+    /// How often it has responded with 500.
+    pub(super) fn failures(&self) -> u64 {
+        self.switch.failures.load(Ordering::Relaxed)
     }
 
     async fn define(&self, cluster: &Cluster, stored: &str) -> Result<(), Error> {
@@ -94,20 +113,23 @@ fn convert(review: &[u8]) -> Option<Vec<u8>> {
             spec.insert(to.to_owned(), value);
         }
     }
-    let response = json!({ "uid": request["uid"], "result": { "status": "Success" }, "convertedObjects": objects });
+    let response = match objects.iter().any(|object| object["metadata"]["name"] == UNCONVERTIBLE) {
+        true => json!({ "uid": request["uid"], "result": { "status": "Failure", "message": "injected rejection" } }),
+        false => json!({ "uid": request["uid"], "result": { "status": "Success" }, "convertedObjects": objects }),
+    };
     Some(json!({ "apiVersion": review["apiVersion"], "kind": review["kind"], "response": response }).to_string().into())
 }
 
-fn of<'a>(active: &Active<'a>) -> Result<&'a Conversion, Error> {
+pub(super) fn of<'a>(active: &Active<'a>) -> Result<&'a Conversion, Error> {
     active.conversion.ok_or_else(|| no_effect("the scenario has no Widgets"))
 }
 
 pub(super) async fn fail(active: &Active<'_>) -> Result<String, Error> {
-    let switch = &of(active)?.switch;
-    switch.failures.store(0, Ordering::Relaxed);
-    switch.is_failing.store(true, Ordering::Relaxed);
-    let stayed = active.stay(|| switch.failures.load(Ordering::Relaxed)).await;
-    switch.is_failing.store(false, Ordering::Relaxed);
+    let conversion = of(active)?;
+    let before = conversion.failures();
+    conversion.set_failing(true);
+    let stayed = active.stay(|| conversion.failures() - before).await;
+    conversion.set_failing(false);
     Ok(format!("{} conversions failed", stayed?))
 }
 

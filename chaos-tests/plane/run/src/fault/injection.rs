@@ -49,6 +49,11 @@ async fn run_step(testbed: &dyn Testbed, step: &Step, outer_target: &str) -> Res
         Who::Named(pattern) => pattern.clone(),
         Who::Holder(lease) => holder(testbed, lease).await?,
         Who::Same => outer_target.to_owned(),
+        Who::ServerOf { lease, verb, resource } => {
+            let server = || testbed.server_of(&testbed.proxy().lease_holder(lease)?, *verb, resource);
+            until(EFFECT_WITHIN, || server().is_some()).await;
+            server().ok_or_else(|| no_effect(format!("the holder of {lease} has sent no request for {resource}")))?
+        }
     };
     let id = testbed.recorder().next_id();
     let record = |step| testbed.recorder().record(history::Fault { id, step });
@@ -57,7 +62,8 @@ async fn run_step(testbed: &dyn Testbed, step: &Step, outer_target: &str) -> Res
     let witness = testbed.inject(&Injection { step, target, testbed, id, epoch }).await;
     let result = witness.map(|witness| record(FaultStep::Witness(witness)));
     record(FaultStep::Healed);
-    result
+    result?;
+    testbed.after_fault(&step.fault).await
 }
 
 async fn holder(testbed: &dyn Testbed, lease: &str) -> Result<String, Error> {

@@ -5,6 +5,7 @@ pub(crate) mod clock;
 mod conversion;
 mod injection;
 mod machine;
+mod matrix;
 mod names;
 mod node;
 mod overload;
@@ -16,7 +17,7 @@ use std::ops::Deref;
 use std::sync::{Arc, MutexGuard};
 
 use fairlead_client::rest;
-use fairlead_plane_history::{ChangeJournal, Container, Recorder};
+use fairlead_plane_history::{ChangeJournal, Container, Recorder, Verb};
 use fairlead_plane_proxy::Proxy;
 use fairlead_plane_workload::{Backlog, Objects};
 use futures::future::LocalBoxFuture;
@@ -88,6 +89,14 @@ impl Testbed for Nemesis<'_> {
         }
     }
 
+    fn after_fault<'a>(&'a self, fault: &'a Fault) -> LocalBoxFuture<'a, Result<(), Error>> {
+        Box::pin(matrix::finish_work(self.cluster, fault))
+    }
+
+    fn server_of(&self, client: &str, verb: Verb, resource: &str) -> Option<String> {
+        self.cluster.balancer().ok()?.server_of(client, verb, resource)
+    }
+
     fn change_journal(&self) -> LocalBoxFuture<'_, Result<Option<ChangeJournal>, Error>> {
         Box::pin(self.cluster.change_journal())
     }
@@ -130,6 +139,8 @@ impl Active<'_> {
             Fault::SilentWebhook => api::silent_webhook(self).await,
             Fault::FailConversion => conversion::fail(self).await,
             Fault::ChangeStorageVersion => conversion::change_storage_version(self).await,
+            Fault::Matrix(cell) => matrix::inject(self, *cell).await,
+            Fault::BadObject => matrix::bad_object(self).await,
             Fault::TouchReplicaSet => api::touch_replica_set(self).await,
             Fault::Kill => match self.cluster.machine(&self.target) {
                 Some(machine) => machine::kill_agent(self, machine).await,

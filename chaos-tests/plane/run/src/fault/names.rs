@@ -2,7 +2,7 @@
 
 use fairlead_chaos_tests::fault::{NAMES, Spec};
 use fairlead_chaos_tests::nemesis::Role;
-use fairlead_plane_history::Impact;
+use fairlead_plane_history::{BAD_OBJECT, Impact};
 use fairlead_plane_proxy::{Action, Failure};
 
 use crate::Fault;
@@ -10,6 +10,7 @@ use crate::Fault;
 /// The faults of the control plane, by their ids.
 pub const FAULTS: &[(&str, &str)] = &[
     ("F-07", "an apiserver is starved of CPU"),
+    ("F-100", "behind haproxy, a part dies, hangs, is cut off or only fails; or a bad object is stored and deleted"),
     ("F-80", "an apiserver's cache is frozen, and still serves"),
     ("F-81", "a client is moved to another apiserver"),
     ("F-82", "watch events are withheld, delayed or lost, or a watch is cut or falls silent"),
@@ -83,6 +84,8 @@ impl Fault {
             Fault::SilentWebhook => "silent-webhook",
             Fault::FailConversion => "fail-conversion",
             Fault::ChangeStorageVersion => "change-storage-version",
+            Fault::Matrix(cell) => return cell.to_string(),
+            Fault::BadObject => BAD_OBJECT,
             Fault::FlipOwner => "flip-owner",
             Fault::DeleteNode => "delete-node",
             Fault::ForceDeletePods => "force-delete-pods",
@@ -102,6 +105,8 @@ impl Fault {
         match self {
             Fault::Store(Role::Follower(_), Spec::Pause | Spec::Kill) => Impact::Targets,
             Fault::Store(..) | Fault::Restore(_) | Fault::SilentWebhook => Impact::Cluster,
+            // Any client may have a connection to the part that fails.
+            Fault::Matrix(_) | Fault::BadObject => Impact::Cluster,
             _ => Impact::Targets,
         }
     }

@@ -8,6 +8,7 @@ mod control;
 mod election;
 pub(crate) mod endurance;
 mod list_watch;
+mod matrix;
 mod nodes;
 mod random;
 mod table;
@@ -18,6 +19,7 @@ use fairlead_plane_workload::Objects;
 
 pub use endurance::ENDURANCE;
 pub use fairlead_chaos_tests::scenario::ALIASES as STORE_NAMES;
+pub(crate) use matrix::balancing;
 pub use random::add_false_deaths;
 pub use table::{ALL, PROFILES};
 
@@ -85,7 +87,7 @@ pub(crate) fn has_containers(name: &str) -> bool {
 pub fn objects(name: &str) -> Objects {
     match name {
         "large-objects" => Objects::Large,
-        "converted-kinds" => Objects::Widgets,
+        "converted-kinds" | "matrix-webhook" | "matrix-bad-objects" => Objects::Widgets,
         _ => Objects::Small,
     }
 }

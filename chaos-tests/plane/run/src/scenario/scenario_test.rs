@@ -57,6 +57,8 @@ fn plans_survive_json_and_name_what_exists() {
                 Fault::Store(..)
                     | Fault::Restore(_)
                     | Fault::FlipOwner
+                    | Fault::Matrix(_)
+                    | Fault::BadObject
                     | Fault::StalledWatchers(_)
                     | Fault::Overload { .. }
             );

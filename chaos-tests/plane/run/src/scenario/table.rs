@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use super::{How, Profile, SMOKE, Scenario, control, election, list_watch, nodes, random};
+use fairlead_plane_history::Part;
+
+use super::{How, Profile, SMOKE, Scenario, control, election, list_watch, matrix, nodes, random};
 
 macro_rules! scenarios {
     ($($name:expr, $aliases:literal, $how:expr, $about:literal;)*) => {
@@ -132,6 +134,22 @@ pub static ALL: &[Scenario] = scenarios! {
         "a container runtime hangs, also across a restart of the agent";
     "drain-and-flap", "", Fixed(nodes::drain_and_flap),
         "nodes are drained, flap, pause and are cut off";
+    "matrix-member", "", Seeded(|seed| matrix::row(Part::Member, seed)),
+        "behind haproxy, the only member of an apiserver dies, hangs, is cut off and only fails (kubernetes#89488)";
+    "matrix-apiserver", "", Seeded(|seed| matrix::row(Part::Apiserver, seed)),
+        "behind haproxy, an apiserver dies, hangs, is cut off and only fails";
+    "matrix-balancer", "", Seeded(|seed| matrix::row(Part::Balancer, seed)),
+        "haproxy dies, hangs, is cut off and only fails";
+    "matrix-webhook", "", Seeded(|seed| matrix::row(Part::Webhook, seed)),
+        "behind haproxy, a conversion webhook dies, hangs, is cut off and only fails";
+    "matrix-store", "", Seeded(|seed| matrix::row(Part::Store, seed)),
+        "behind haproxy, all members die, hang, are cut off and only fail";
+    "matrix-bad-objects", "", Fixed(matrix::bad_objects),
+        "behind haproxy, objects that cannot be decoded or converted are stored and deleted";
+    "haproxy", "", Seeded(matrix::haproxy),
+        "with the manual's configuration of haproxy, a member or an apiserver dies, hangs or is cut off";
+    "haproxy-short", "", Seeded(matrix::haproxy_short),
+        "with the manual's configuration of haproxy, a member dies";
     "containers-agent-crash", "", Fixed(nodes::containers_agent_crash),
         "real containers are killed and their pods deleted, also while their agent is down";
     "containers-node-lost", "", Fixed(nodes::containers_node_lost),
@@ -211,6 +229,19 @@ pub static PROFILES: &[Profile] = &[
             "hanging-runtime",
             "drain-and-flap",
             "plane-mixed",
+        ],
+    },
+    Profile {
+        name: "matrix",
+        about: "each apiserver on its own store member, behind a load balancer; needs haproxy; at most 25 minutes",
+        scenarios: &[
+            "matrix-member",
+            "matrix-apiserver",
+            "matrix-balancer",
+            "matrix-webhook",
+            "matrix-store",
+            "matrix-bad-objects",
+            "haproxy",
         ],
     },
     Profile {

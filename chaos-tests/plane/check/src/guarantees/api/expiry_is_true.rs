@@ -6,12 +6,13 @@ use fairlead_plane_history::{Item, Request, Verb, Version, WatchStep};
 
 use crate::Guarantee;
 use crate::findings::Findings;
-use crate::run::{Call, Run};
+use crate::guarantees::matrix::spoils_revisions;
+use crate::run::{Call, FaultSpan, Run};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-56",
     name: "expiry-is-true",
-    statement: "Fairlead's apiserver sends 410 only when the store has lost the revision.",
+    statement: "Fairlead's apiserver sends 410 only when the store has lost the revision, or a watch cannot deliver it.",
     check,
 };
 
@@ -29,6 +30,14 @@ fn check(run: &Run<'_>, found: &mut Findings) {
             continue;
         }
         let (revision, Request { server, client, key, .. }) = (reached(call), call.request);
+        let spoils = |fault: &FaultSpan<'_>| {
+            fault.pos < pos
+                && spoils_revisions(fault, &key.resource)
+                && !run.epoch_at(pos).is_future(revision, run.pos_at(fault.end_at))
+        };
+        if call.is_watch() && run.faults.iter().any(spoils) {
+            continue;
+        }
         let next = run.calls[index + 1..].iter().find(|it| it.request.client == *client && it.pos > pos);
         let listed = next.filter(|it| {
             (it.request.verb, &it.request.server, it.is_accepted()) == (Verb::List, server, true)
