@@ -54,6 +54,7 @@ EXTENDED = {
     "kubernetes::client_go_": "kubernetes::python_s_client",
     "chaos_controller::a_kubebuilder_project": "chaos_controller::a_built_in_controller",
     "chaos_controller::the_example_operators": "chaos_controller::a_built_in_controller",
+    "chaos_kubeconfig::healthy::": "chaos_kubeconfig::cluster_passes",
     "upstream::upstream_s_controllers": "swap::the_script",
     "dev::federation::upstreams_control_plane": "dev::federation::nine_replicas",
     "dev::federation::edits_cost_no_claim": "dev::federation::claims_services_orphans",
@@ -63,6 +64,7 @@ EXTENDED = {
     "etcdctl::etcd_can_play": "etcdctl::etcdctl_says_the_same_of_keys",
     "conformance::etcd_answers": "conformance::fairlead_answers",
     "chaos_endpoints::etcd_passes": "chaos_endpoints::our_store_passes",
+    "chaos_endpoints::broken::no_broken_kind": "chaos_endpoints::broken::short_run",
     "migration::kubernetes::": "cli/store:process migration::directories::",
     "manual::a_rolling_restart": "manual::a_server_and_two_agents",
 }

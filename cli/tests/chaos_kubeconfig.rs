@@ -6,6 +6,10 @@
 #[path = "../store/tests/process/chaos_endpoints/support.rs"]
 mod support;
 
+mod balancer;
+mod broken;
+mod healthy;
+
 use std::path::Path;
 
 use fairlead_plane_history::Header;
@@ -19,6 +23,10 @@ use crate::PROGRAM;
 use support::{HOLD, Run};
 
 async fn start() -> (Cluster, TempDir) {
+    start_on(&Target::ours(Path::new(PROGRAM)).unwrap()).await
+}
+
+async fn start_on(target: &Target) -> (Cluster, TempDir) {
     let directory = tempfile::tempdir().unwrap();
     let controller_flags = vec!["--leader-elect=false".to_owned()];
     let layout = Layout {
@@ -31,9 +39,8 @@ async fn start() -> (Cluster, TempDir) {
         ..Layout::default()
     };
     let [history, ledgers] = ["cluster.plane.jsonl", "ledgers"].map(|name| directory.path().join(name));
-    let (target, options) =
-        (Target::ours(Path::new(PROGRAM)).unwrap(), Options { history, ledgers, ..Options::default() });
-    (Cluster::start(&layout, &target, &options, Header::new("test", 1)).await.unwrap(), directory)
+    let options = Options { history, ledgers, ..Options::default() };
+    (Cluster::start(&layout, target, &options, Header::new("test", 1)).await.unwrap(), directory)
 }
 
 fn run(kubeconfig: &Path, faults: Option<&str>, flags: &[&str]) -> Run {
@@ -70,6 +77,7 @@ async fn cluster_passes_across_a_restart_and_beside_a_run_that_is_interrupted() 
     held.until(|run| run.read("output").contains("writes have stopped")).await;
     cluster.start_component("apiserver-1").await.unwrap();
     held.finish(0, &["the leader is", "writes resumed after a gap", "not checked:", "I-13 no-crash"]).await;
+    broken::assert_table_has_each_kind(&held);
     assert_eq!([held.again("check").await, held.again("replay").await], [0, 4]);
     let (summary, history) = (serde_json::from_str::<Value>(&held.saved("json")).unwrap(), held.saved("jsonl"));
     assert!(history.contains("kube-root-ca.crt"), "no other client has written to the namespace");

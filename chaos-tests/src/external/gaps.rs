@@ -13,6 +13,11 @@ pub(super) struct Gaps {
 }
 
 impl Gaps {
+    /// The gaps of probes that begin at `start`. The run's set-up before that is no gap.
+    pub(super) fn since(start: Duration) -> Gaps {
+        Gaps { last_success: start, ..Gaps::default() }
+    }
+
     /// Returns the length of the gap that this success ends.
     pub(super) fn succeeded(&mut self, sent: Duration, now: Duration) -> Duration {
         let gap = self.current(now);
@@ -36,5 +41,17 @@ impl Gaps {
 
     pub(super) fn longest_in_window(&self, now: Duration) -> Duration {
         self.longest_in_window.max(self.current(now))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn first_gap_begins_with_the_probes() {
+        let [start, sent, now] = [900, 905, 920].map(Duration::from_millis);
+        let mut gaps = Gaps::since(start);
+        assert_eq!([gaps.succeeded(sent, now), gaps.longest(now)], [Duration::from_millis(20); 2]);
     }
 }

@@ -57,7 +57,7 @@ impl Probes {
         // A store also gets a Status request in each interval.
         let requests = (count * (KINDS.len() + 1)) as u32;
         let interval = (Duration::from_secs(1) * requests * RATE_SHARE / subject.schedule().rate).max(INTERVAL_MIN);
-        let state = Mutex::new(State { gaps: vec![Default::default(); count], ..State::default() });
+        let state = Mutex::new(State { gaps: vec![[Gaps::since(subject.now()); 2]; count], ..State::default() });
         let (probes, mut tasks) = (Arc::new(Probes { subject, endpoints, interval, state }), JoinSet::new());
         for index in 0..count {
             for (kind, name) in KINDS {

@@ -4,7 +4,10 @@
 //! injected responses and stale caches are given the benefit of the doubt, and time bounds come from the header and
 //! run only while no fault is active. `docs/chaos-guarantees.md` lists the guarantees.
 
+mod cause;
 mod describe;
+#[cfg(test)]
+mod external_test;
 mod findings;
 mod guarantees;
 #[cfg(test)]
@@ -13,7 +16,9 @@ pub mod report;
 mod run;
 #[cfg(test)]
 mod script;
+mod tally;
 mod verdict;
 
-pub use guarantees::{Guarantee, guarantees, unconverged};
+pub use guarantees::{FINAL_CHECK, Guarantee, guarantees, unconverged};
+pub use tally::{Tally, tallies};
 pub use verdict::{Checked, Link, Report, Status, Verdict, Violation, check, check_recording};

@@ -74,7 +74,7 @@ pub fn write_report(path: &Path, out: Option<&Path>) -> Result<Ran, Error> {
         _ => Files::beside(path),
     };
     let files = files_of(path);
-    for (file, render) in files.all().into_iter().zip([report::html, report::junit, report::json]) {
+    for (file, render) in files.all().into_iter().zip([crate::external::html, report::junit, report::json]) {
         fs::write(file, render(&recording.history, &ran.report)).during(format_args!("write {}", file.display()))?;
     }
     if ran.store.is_some() {

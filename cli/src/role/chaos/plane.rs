@@ -86,6 +86,9 @@ pub(super) fn print(out: &mut impl Write, ran: &Ran) -> io::Result<()> {
     if ran.verdict() == Verdict::Pass {
         return Ok(());
     }
+    if let Some(cause) = ran.report.likeliest_cause().filter(|_| scenario == fairlead_plane_history::EXTERNAL) {
+        writeln!(out, "         likeliest cause: {cause}")?;
+    }
     for line in ran.report.text().lines() {
         writeln!(out, "         {line}")?;
     }

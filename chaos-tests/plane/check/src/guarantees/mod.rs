@@ -9,6 +9,9 @@ mod node;
 mod process;
 mod scheduler;
 
+pub(crate) use api::event_delays::event_delays;
+pub use api::request_kinds::FINAL_CHECK;
+pub(crate) use api::request_kinds::{Outcome, by_kind};
 pub use controller::workloads_converge::unconverged;
 pub(crate) use election::leases::{elections, identities, is_contested, is_marking, lease_facts};
 pub(crate) use node::containers::executions;

@@ -12,7 +12,7 @@ use std::fmt;
 use fairlead_plane_history::History;
 use serde_json::{Value, json};
 
-pub use page::html;
+pub use page::{html, html_with_section};
 
 use crate::run::seconds;
 use crate::{Checked, Report, Status, Verdict, Violation};
@@ -35,7 +35,7 @@ pub fn escaped(text: &str) -> impl fmt::Display {
 }
 
 /// Replaces what XML forbids or a terminal would interpret.
-fn printable(c: char) -> char {
+pub(crate) fn printable(c: char) -> char {
     if c != '\n' && c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}') { '\u{fffd}' } else { c }
 }
 

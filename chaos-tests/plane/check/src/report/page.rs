@@ -14,6 +14,11 @@ const STYLE: &str = concat!(
 
 /// The report as a self-contained HTML page.
 pub fn html(history: &History, report: &Report) -> String {
+    html_with_section(history, report, "")
+}
+
+/// The page of [`html`], which ends with `section`. That is markup, whose text the caller has escaped.
+pub fn html_with_section(history: &History, report: &Report, section: &str) -> String {
     let (run, header) = (Run::new(history), &history.header);
     let body = [heading(&run, report), problems(report), lanes::timeline(&run, report), table(report), faults(&run)];
     format!(
@@ -24,7 +29,7 @@ pub fn html(history: &History, report: &Report) -> String {
         report.verdict.as_str(),
         Escaped(&header.scenario),
         header.seed,
-        body.concat()
+        body.concat() + section
     )
 }
 
@@ -66,8 +71,10 @@ fn heading(run: &Run<'_>, report: &Report) -> String {
     let command: Vec<_> = header.argv.iter().map(|argument| quoted(argument)).collect();
     let command =
         if command.is_empty() { String::new() } else { format!("<pre>{}</pre>\n", Escaped(&command.join(" "))) };
+    let cause = report.likeliest_cause().filter(|_| run.is_external());
+    let cause = cause.map(|cause| format!("<p><b>Likeliest cause:</b> {}</p>\n", Escaped(&cause))).unwrap_or_default();
     format!(
-        "<header>\n<p><span class=\"pill {class}\">{verdict}</span></p>\n<h1>{}</h1>\n<p class=\"soft\">{}</p>\n\
+        "<header>\n<p><span class=\"pill {class}\">{verdict}</span></p>\n<h1>{}</h1>\n{cause}<p class=\"soft\">{}</p>\n\
          <dl class=\"facts\">{facts}</dl>\n{command}</header>\n",
         Escaped(&header.scenario),
         Escaped(&targets.join(" · ")),

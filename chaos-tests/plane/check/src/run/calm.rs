@@ -95,6 +95,11 @@ impl Calm {
         parts.take_while(|(start, end)| start < end)
     }
 
+    /// The length of the calm parts of `from..to` together.
+    pub(crate) fn total(&self, from: u64, to: u64) -> u64 {
+        self.within(from, to).map(|(start, end)| end - start).sum()
+    }
+
     /// The time at which something that was pending during `from..to` had been so for `bound` without a fault.
     pub(crate) fn overdue(&self, from: u64, to: u64, bound: u64) -> Option<u64> {
         if to.saturating_sub(from) <= bound {

@@ -7,6 +7,7 @@ use std::fs::File;
 use std::io::BufWriter;
 use std::time::Duration;
 
+use fairlead_chaos_tests::external::Table;
 use fairlead_plane_history::{Content, Event, Fault, FaultStep, Phase, Record, Recording, WatchStep};
 
 use super::context::{Context, fault_start};
@@ -23,24 +24,25 @@ pub(super) struct Observed {
 
 type Line = (u64, Event, Content);
 
-/// Writes the history, and returns whether it has a complete streamed list.
-pub(super) fn write(context: &Context, observed: Observed) -> Result<bool, Error> {
+/// Writes the history, and returns its table and whether it has a complete streamed list.
+pub(super) fn write(context: &Context, observed: Observed) -> Result<(Table, bool), Error> {
     context.recorder.record(Phase::End);
     context.recorder.finish().during("write the history")?;
     let mut recording = Recording::open(&context.partial()).during("read the history")?;
-    merge(&mut recording, observed);
+    merge(&mut recording, observed, &context.server);
     let written = File::create(&context.history).and_then(|file| recording.write(BufWriter::new(file)));
     written.during(format_args!("write {}", context.history.display()))?;
-    Ok(recording.history.records.iter().any(|record| {
+    let has_streamed = recording.history.records.iter().any(|record| {
         matches!(&record.event, Event::Watch(it) if matches!(it.step, WatchStep::Bookmark { initial_events_end: true, .. }))
-    }))
+    });
+    Ok((super::summary::table(&recording.history), has_streamed))
 }
 
-fn merge(recording: &mut Recording, Observed { mut changes, horizon, outages }: Observed) {
+fn merge(recording: &mut Recording, Observed { mut changes, horizon, outages }: Observed, server: &str) {
     let records = std::mem::take(&mut recording.history.records).into_iter().enumerate();
     let mut lines: Vec<Line> =
         records.map(|(pos, it)| (it.at, it.event, recording.contents.remove(&pos).unwrap_or_default())).collect();
-    lines.extend(gaps(outages));
+    lines.extend(gaps(outages, server));
     let (mut committed, last) = horizon.map_or((u64::MAX, u64::MAX), |horizon| cut(&mut lines, horizon));
     changes.retain(|(_, change, _)| change.revision <= last);
     changes.sort_by_key(|(_, change, _)| change.revision);
@@ -58,7 +60,7 @@ fn merge(recording: &mut Recording, Observed { mut changes, horizon, outages }: 
 }
 
 /// A gap counts as a fault, since the user may have caused it by hand.
-fn gaps(mut outages: Vec<(Duration, Duration)>) -> Vec<Line> {
+fn gaps(mut outages: Vec<(Duration, Duration)>, server: &str) -> Vec<Line> {
     outages.sort_unstable();
     outages.dedup_by(|later, earlier| {
         let overlaps = later.0 <= earlier.1;
@@ -67,8 +69,8 @@ fn gaps(mut outages: Vec<(Duration, Duration)>) -> Vec<Line> {
     });
     // The user's faults count from 1.
     let faults = outages.into_iter().zip(1_000_000..).flat_map(|((from, to), id)| {
-        let witness = FaultStep::Witness(format!("no probe succeeded for {:.2?}", to - from));
-        let steps = [(from, fault_start("gap".to_owned())), (to, witness), (to, FaultStep::Healed)];
+        let witness = FaultStep::Witness(format!("a connection of the load did not serve for {:.2?}", to - from));
+        let steps = [(from, fault_start("gap".to_owned(), server)), (to, witness), (to, FaultStep::Healed)];
         steps.map(|(at, step)| (at.as_nanos() as u64, Fault { id, step }.into(), Content::default()))
     });
     faults.collect()
@@ -118,7 +120,7 @@ mod tests {
                 }
             }
         }
-        merge(&mut whole, Observed { changes, horizon, outages: Vec::new() });
+        merge(&mut whole, Observed { changes, horizon, outages: Vec::new() }, "apiserver");
         let report = check_recording(&whole);
         assert_eq!(report.violated(), [""; 0], "{}", report.text());
         report.verdict

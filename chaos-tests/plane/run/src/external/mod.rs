@@ -1,15 +1,20 @@
 //! Checks lists, watches and Lease elections on a cluster that the user has started, and that may be in use.
 //!
 //! ```text
-//! preflight ─▶ namespace ─▶ load, probes and the user's faults ─▶ recovery ─▶ clean-up ─▶ checkers ─▶ reports
+//! preflight ─▶ namespace ─▶ load, probes and the user's faults ─▶ recovery ─▶ final check ─▶ clean-up ─▶ checkers ─▶ reports
 //! ```
 //! Guarantees: the run reads and writes only a new namespace, at a bounded rate, and removes it. It opens no port, and records
 //! no credential. Non-goals: pods, CRDs, and injecting faults by itself.
 
 mod assemble;
+mod audit;
+mod connections;
 mod context;
+mod final_check;
 mod namespace;
 mod observer;
+mod seen;
+mod summary;
 mod unchecked;
 
 use std::sync::Arc;
@@ -17,6 +22,7 @@ use std::time::Duration;
 
 use fairlead_chaos_tests::external::{Probes, Schedule, Subject as _, inject_faults, recovery};
 use fairlead_client::rest;
+use fairlead_plane_check::FINAL_CHECK;
 use fairlead_plane_history::{Event, Phase};
 use fairlead_plane_workload::{self as workload, Electing, Environment, Kind, Running, Workload, client_names};
 use tokio::time::sleep;
@@ -24,7 +30,8 @@ use tokio_util::sync::CancellationToken;
 
 use assemble::Observed;
 use context::Context;
-use observer::Observer;
+use observer::{OBSERVER, Observer};
+pub(crate) use summary::html;
 
 use crate::error::During as _;
 use crate::scenario::build::list_watch;
@@ -34,6 +41,8 @@ use crate::{Error, Ran, write_report};
 const DEFAULT_PERIODS_RATE: u64 = 90;
 /// The part of the load's rate that electors and informers need, whatever the rate is.
 const FIXED_RATE: u64 = 8;
+/// After a failure, the observer is still waited for if the probes have had no gap for this long.
+const SERVED_MIN: Duration = Duration::from_secs(1);
 
 fn workloads(schedule: &Schedule) -> Vec<Workload> {
     let rate = u64::from(schedule.load_rate()).saturating_sub(FIXED_RATE).max(1);
@@ -65,7 +74,8 @@ pub async fn run(config: &rest::Config, schedule: &Schedule, interrupt: &Cancell
     let version =
         version.unwrap_or_else(|| Err("interrupted before any load".to_owned())).map_err(Error::Precondition)?;
     let workloads = workloads(schedule);
-    let context = Arc::new(Context::new(config, schedule, name, &version, &client_names(&workloads), interrupt)?);
+    let clients = client_names(&workloads).into_iter().chain([OBSERVER, FINAL_CHECK].map(str::to_owned)).collect();
+    let context = Arc::new(Context::new(config, schedule, name, &version, clients, interrupt)?);
     let Context { server, namespace, .. } = &*context;
     context.show(&format!("{server} is {version:?}"));
     context.show(&format!("sending at most {} requests a second, in the namespace {namespace}", schedule.rate));
@@ -83,9 +93,10 @@ pub async fn run(config: &rest::Config, schedule: &Schedule, interrupt: &Cancell
         let assembled = observed.and_then(|observed| assemble::write(&context, observed));
         // What cannot be removed is only a redundant file.
         std::fs::remove_file(context.partial()).ok();
-        let has_streamed = assembled?;
+        let (table, has_streamed) = assembled?;
         let ran = write_report(&context.history, None)?;
         unchecked::show(&context, &ran.report, has_streamed);
+        table.to_string().lines().for_each(context.schedule.show);
         Ok(ran)
     };
     fairlead_task::spawn_blocking(check).await.during("check the history")?
@@ -93,13 +104,15 @@ pub async fn run(config: &rest::Config, schedule: &Schedule, interrupt: &Cancell
 
 async fn record(context: &Arc<Context>, workloads: &[Workload]) -> Result<Observed, Error> {
     namespace::create(context).await.map_err(Error::Precondition)?;
+    context.stop.run_until_cancelled(context.connections.open()).await;
     let observer = Observer::start(context).await?;
     let (probes, mut probing) = Probes::start(context.clone());
     let loaded = load(context, &probes, workloads).await;
+    let is_serving = loaded.is_ok() || probes.outages().iter().all(|&(_, end)| end + SERVED_MIN < context.now());
     probing.shutdown().await;
     probes.show_longest_gaps();
     context.proxy.shutdown();
-    let (outages, is_serving) = (probes.outages(), loaded.is_ok());
+    let outages = probes.outages();
     loaded.unwrap_or_else(|why| context.doubt(why));
     let (changes, horizon) = observer.finish(context, is_serving).await;
     Ok(Observed { changes, horizon, outages })
@@ -113,10 +126,14 @@ async fn load(context: &Context, probes: &Probes, workloads: &[Workload]) -> Res
     let clients =
         workload::Context { recorder: recorder.clone(), seed: schedule.seed, nodes: Vec::new(), configs: [].into() };
     recorder.record(Phase::Faults);
-    let Some(running) = stop.run_until_cancelled(Running::start_in(workloads, clients, &environment)).await else {
-        return Ok(());
+    let mut running = match stop.run_until_cancelled(Running::start_in(workloads, clients, &environment)).await {
+        Some(Ok(running)) => running,
+        unstarted => {
+            recorder.record(Phase::Final);
+            return unstarted.transpose().map(drop).map_err(|error| error.to_string());
+        }
     };
-    let (mut running, load_over) = (running.map_err(|error| error.to_string())?, stop.child_token());
+    let load_over = stop.child_token();
     let load = async {
         load_over.run_until_cancelled(sleep(schedule.load_max())).await;
         stop.run_until_cancelled(running.stop()).await;
@@ -125,6 +142,7 @@ async fn load(context: &Context, probes: &Probes, workloads: &[Workload]) -> Res
         let _stops_load = load_over.clone().drop_guard();
         inject_faults(context, probes).await?;
         recovery(context, probes).await?;
+        stop.run_until_cancelled(final_check::run(context)).await.transpose()?;
         recorder.record(Phase::Healed);
         Ok(())
     };

@@ -79,15 +79,15 @@ async fn is_allowed(client: &Client, attributes: &serde_json::Value) -> Result<b
 
 /// Creates the namespace and the probes' objects, which shows what admission rejects.
 pub(super) async fn create(context: &Context) -> Result<(), String> {
-    let name = &context.namespace;
+    let (name, client) = (&context.namespace, &context.client);
     let revisions = async {
         Api::new(&context.client).create(&Namespace::named("", name)).await?;
-        context.api(Probe::Write).create(&ConfigMap::named(name, PROBE)).await?;
-        context.api(Probe::Renewal).create(&Lease::named(name, PROBE)).await?;
+        context.api(client, Probe::Write).create(&ConfigMap::named(name, PROBE)).await?;
+        context.api(client, Probe::Renewal).create(&Lease::named(name, PROBE)).await?;
         Ok([
-            context.touch(Probe::Write).await?,
-            context.touch(Probe::Renewal).await?,
-            context.touch(Probe::Write).await?,
+            context.touch(client, Probe::Write).await?,
+            context.touch(client, Probe::Renewal).await?,
+            context.touch(client, Probe::Write).await?,
         ])
     };
     let revisions = revisions

@@ -1,6 +1,7 @@
 //! Collects every change of the namespace's ConfigMaps and Leases through the apiserver, in place of a watch of the store.
 //!
 //! A restarted upstream apiserver answers a resumed watch with 410. The missed changes are then found by lists at exact revisions.
+//! Such lists also find the changes that a watch skips. The watches are recorded like the load's, so the checkers report that.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -8,17 +9,24 @@ use std::time::Duration;
 
 use fairlead_api::object::Object;
 use fairlead_chaos_tests::external::{Probe, Subject as _};
-use fairlead_client::rest::{self, ListOptions, WatchOptions, chain};
+use fairlead_client::rest::{self, Client, ListOptions, WatchOptions, chain};
 use fairlead_plane_history::{self as history, Change, Content, Event, Facts, Key};
 use fairlead_plane_proxy::{decode, digest, stored_content};
 use fairlead_task::SpawnBoxed as _;
+use futures::FutureExt as _;
+use futures::future::join_all;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use super::audit::{Audit, Skipped, find_skipped};
 use super::context::{Context, ELECTION, REQUEST_TIME_MAX, lock};
 use crate::Error;
 use crate::error::During as _;
 
+/// The observer's name as a client.
+pub(super) const OBSERVER: &str = "observer";
+/// Changes are compared with lists this often, and this long after they came, so that the responses to their writes are in.
+const AUDIT_EVERY: Duration = Duration::from_secs(5);
 const RETRY_AFTER: Duration = Duration::from_millis(250);
 /// The probes change both resources several times a second, so a watch that is silent for this long is opened again.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
@@ -40,8 +48,13 @@ struct State {
 struct Follower {
     context: Arc<Context>,
     kind: Probe,
+    /// Its requests are not recorded.
     api: rest::Api,
     state: Mutex<State>,
+    /// Locked after `state`.
+    audit: Mutex<Audit>,
+    /// Held during a comparison with lists.
+    auditing: tokio::sync::Mutex<()>,
 }
 
 pub(super) struct Observer {
@@ -49,19 +62,36 @@ pub(super) struct Observer {
     tasks: JoinSet<()>,
 }
 
-fn revision_of(object: &Object) -> u64 {
+pub(super) fn revision_of(object: &Object) -> u64 {
     object.resource_version().parse().unwrap_or(0)
+}
+
+/// The objects at an exact revision.
+pub(super) async fn list_at(api: &rest::Api, namespace: &str, revision: u64) -> Result<Vec<Object>, rest::Error> {
+    let (resource, query) = (api.resource(), format!("resourceVersionMatch=Exact&resourceVersion={revision}"));
+    let path = resource.path(namespace, "", "");
+    let list = decode(&api.client().get_raw(path.clone(), query, "application/json").await?);
+    let list =
+        list.map_err(|error| rest::Error::Unreadable { method: Default::default(), path, source: error.into() })?;
+    let items = list.fields.list("items").iter().filter_map(|item| item.as_map());
+    Ok(items.map(|fields| Object { kind: resource.gvk(), fields: fields.clone() }).collect())
 }
 
 impl Observer {
     pub(super) async fn start(context: &Arc<Context>) -> Result<Observer, Error> {
         let mut observer = Observer { followers: Vec::new(), tasks: JoinSet::new() };
+        let recorded = context.recorded(OBSERVER)?;
+        let connection = context.connections.all.iter().find(|it| it.name == OBSERVER);
+        let client = connection.map_or(&context.client, |it| &it.client);
         for kind in [Probe::Write, Probe::Renewal] {
-            let (api, context) = (context.api(kind), Arc::clone(context));
-            let follower = Arc::new(Follower { context, kind, api, state: Mutex::default() });
+            let (api, context) = (context.api(client, kind), Arc::clone(context));
+            let (state, audit, auditing) = Default::default();
+            let follower = Arc::new(Follower { context, kind, api, state, audit, auditing });
             let (revision, objects) = follower.list().await.during("list the namespace's objects")?;
             follower.adopt(revision, &objects);
-            observer.tasks.spawn_boxed(Arc::clone(&follower).run());
+            lock(&follower.audit).advance(revision);
+            observer.tasks.spawn_boxed(Arc::clone(&follower).run(Some(recorded.clone())));
+            observer.tasks.spawn_boxed(Arc::clone(&follower).keep_auditing());
             observer.followers.push(follower);
         }
         Ok(observer)
@@ -71,8 +101,14 @@ impl Observer {
     pub(super) async fn finish(mut self, context: &Context, is_serving: bool) -> (Vec<Timed>, Option<u64>) {
         let is_patient = is_serving && !context.stop.is_cancelled();
         let patience = if is_patient { context.schedule.recovery_timeout } else { REQUEST_TIME_MAX };
-        let synced = futures::future::join_all(self.followers.iter().map(|it| timeout(patience, it.sync()))).await;
+        // The proxy has shut down, and has ended the recorded watches.
         self.tasks.shutdown().await;
+        for follower in self.followers.iter().filter(|it| !lock(&it.state).is_lost) {
+            self.tasks.spawn_boxed(Arc::clone(follower).run(None));
+        }
+        let synced = join_all(self.followers.iter().map(|it| timeout(patience, it.sync()))).await;
+        self.tasks.shutdown().await;
+        join_all(self.followers.iter().map(|it| timeout(patience, it.audit(it.revision())))).await;
         if synced.iter().any(Result::is_err) {
             context.doubt(format!("the last changes were not delivered within {patience:?}"));
         }
@@ -94,17 +130,52 @@ impl Follower {
             match written {
                 Some(revision) if revision <= self.revision() => return true,
                 Some(_) => {}
-                None => written = self.context.touch(self.kind).await.ok(),
+                None => written = self.context.touch(self.api.client(), self.kind).await.ok(),
             }
             sleep(RETRY_AFTER).await;
         }
         false
     }
 
-    async fn run(self: Arc<Self>) {
+    async fn keep_auditing(self: Arc<Self>) {
+        loop {
+            let revision = self.revision();
+            sleep(AUDIT_EVERY).await;
+            self.audit(revision).await;
+        }
+    }
+
+    /// Adds the changes up to a revision that the watch has skipped. If lists fail, the next call tries again.
+    async fn audit(&self, last: u64) {
+        let _auditing = self.auditing.lock().await;
+        let first = lock(&self.audit).revision();
+        let seen = lock(&self.context.seen).revisions(self.kind).range(first..).copied().collect();
+        let list_at = |revision| self.list_at(revision).boxed();
+        loop {
+            match find_skipped(&self.audit, &seen, last, &list_at).await {
+                Ok(Some(skipped)) => self.add(skipped),
+                Err(error) if error.is_expired() => return lock(&self.audit).advance(last),
+                Ok(None) | Err(_) => return,
+            }
+        }
+    }
+
+    fn add(&self, Skipped { revision, name, object }: Skipped) {
+        let (state, resource) = (&mut *lock(&self.state), &self.api.resource().name);
+        self.context.show(&format!("a watch has skipped the change of {resource}/{name} at revision {revision}"));
+        let current = state.objects.get(&name).cloned();
+        self.apply(state, revision, &name, object.as_ref());
+        if lock(&self.audit).has_changed_after(revision, &name) {
+            state.objects.remove(&name);
+            state.objects.extend(current.map(|current| (name, current)));
+        }
+    }
+
+    /// Watches through `recorded`, or without a record.
+    async fn run(self: Arc<Self>, recorded: Option<Client>) {
         loop {
             // Lists also stand in for a watch that is silent or rejected, so that the checkers can report such watches.
-            if self.watch().await.is_none_or(|error| error.status().is_some())
+            if self.watch(recorded.as_ref()).await.is_none_or(|error| error.status().is_some())
                 && let Err(error) = self.search().await
                 && error.is_expired()
             {
@@ -118,10 +189,13 @@ impl Follower {
     }
 
     /// Returns the error with which the watch ends, if any.
-    async fn watch(&self) -> Option<rest::Error> {
-        self.context.rate.take().await;
+    async fn watch(&self, recorded: Option<&Client>) -> Option<rest::Error> {
+        if recorded.is_none() {
+            self.context.rate.take().await;
+        }
+        let api = self.context.api(recorded.unwrap_or(self.api.client()), self.kind);
         let options = WatchOptions { after: self.revision().to_string(), ..WatchOptions::default() };
-        let mut events = match self.api.watch(&options).await {
+        let mut events = match timeout(SILENCE_MAX, api.watch(&options)).await.ok()? {
             Ok(events) => events,
             Err(error) => return Some(error),
         };
@@ -146,6 +220,7 @@ impl Follower {
     fn apply(&self, state: &mut State, revision: u64, name: &str, new: Option<&Object>) {
         let key = Key::new(self.api.resource().name.to_string(), &self.context.namespace, name);
         let object = history::Object { key, ..new.map(digest).unwrap_or_default() };
+        lock(&self.audit).note(revision, name, new);
         let old = state.objects.remove(name);
         state.objects.extend(new.map(|_| (name.to_owned(), object.clone())));
         if let Facts::Lease(lease) = &object.facts
@@ -177,13 +252,15 @@ impl Follower {
     /// Equal states could hide an object that came and went. So the revisions that the load has seen in responses and
     /// events are visited too.
     async fn search(&self) -> Result<(), rest::Error> {
+        // The search would put a deletion that was skipped earlier at the wrong revision.
+        self.audit(self.revision()).await;
         let mut pending = vec![self.list().await?];
         while let Some((revision, objects)) = pending.pop_if(|(revision, _)| *revision > self.revision()) {
             let (known, count) = {
                 let state = lock(&self.state);
                 (state.revision, state.objects.len())
             };
-            let seen = lock(&self.context.seen).revisions.range(known + 1..revision).next().copied();
+            let seen = lock(&self.context.seen).revisions(self.kind).range(known + 1..revision).next().copied();
             let written = objects.iter().map(revision_of).filter(|&it| it > known).min().map(|it| it.min(revision - 1));
             let deleted = (objects.len() != count).then(|| known.midpoint(revision));
             match seen.or(written).or(deleted).filter(|&earlier| earlier > known) {
@@ -202,12 +279,6 @@ impl Follower {
 
     async fn list_at(&self, revision: u64) -> Result<Vec<Object>, rest::Error> {
         self.context.rate.take().await;
-        let (resource, query) = (self.api.resource(), format!("resourceVersionMatch=Exact&resourceVersion={revision}"));
-        let path = resource.path(&self.context.namespace, "", "");
-        let list = decode(&self.context.client.get_raw(path.clone(), query, "application/json").await?);
-        let list =
-            list.map_err(|error| rest::Error::Unreadable { method: Default::default(), path, source: error.into() })?;
-        let items = list.fields.list("items").iter().filter_map(|item| item.as_map());
-        Ok(items.map(|fields| Object { kind: resource.gvk(), fields: fields.clone() }).collect())
+        list_at(&self.api, &self.context.namespace, revision).await
     }
 }

@@ -16,6 +16,9 @@ fn reason(guarantee: &Guarantee, is_foreign: bool) -> Option<&'static str> {
         "isolation" | "overload-keeps-leaders" | "watch-ends-after-restore" => {
             "that needs one of the suite's own faults"
         }
+        "stale-cache-gives-way" | "watch-passes-bad-object" | "watch-outlasts-webhook" | "leaders-stay" => {
+            "that needs one of the suite's own faults"
+        }
         "watch-keeps-up" => "no time without a gap was longer than half of --recovery-timeout",
         _ => "the history has no such case",
     })

@@ -2,6 +2,8 @@
 //!
 //! An apiserver is healthy from the catch-up time after the last fault on it or on the store. A fault on clients excuses only
 //! their waiting. Whether a 404, 409 or 410 is true is left to other guarantees.
+//!
+//! On an external cluster only a lasting failure counts, so the catch-up time is not granted a second time after a fault.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -10,6 +12,7 @@ use std::mem::discriminant;
 use fairlead_plane_history::{Impact, Phase, Request, Role, Side, Verb, Version, WatchStep};
 
 use super::errors_are_true::TOO_LARGE;
+use super::request_kinds::{FINAL_CHECK, Kind, is_streaming_off, require_successes};
 use crate::Guarantee;
 use crate::describe::action;
 use crate::findings::Findings;
@@ -24,7 +27,7 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 };
 
 /// So many failures in a row, over more than the catch-up time, are a lasting failure.
-const FAILURES_MIN: usize = 3;
+pub(super) const FAILURES_MIN: usize = 3;
 
 /// Consecutive requests of one kind by one client that were not served.
 struct Streak {
@@ -36,18 +39,23 @@ struct Streak {
 }
 
 fn check(run: &Run<'_>, found: &mut Findings) {
-    check_streaks(run, found, |_| ());
+    if run.is_external() {
+        require_successes(run, found);
+    }
+    if found.violation_count == 0 {
+        check_streaks(run, found, |_| ());
+    }
     // Only lasting failures count there, and lists that succeed would hide that all of another form fail.
     if run.is_external() && found.violation_count == 0 {
         found.cases = 0;
         check_streaks(run, found, |it| {
-            (discriminant(&it.version), it.initial_events, it.labels.is_empty(), it.if_rv.is_some())
+            (Kind::of(it), discriminant(&it.version), it.labels.is_empty(), it.if_rv.is_some())
         });
     }
 }
 
 /// Requests are of one kind if they have the same client, verb, resource and `form`.
-fn check_streaks<F: Copy + Eq + Hash>(run: &Run<'_>, found: &mut Findings, form: impl Fn(&Request) -> F) {
+fn check_streaks<'h, F: Copy + Eq + Hash>(run: &Run<'h>, found: &mut Findings, form: impl Fn(&'h Request) -> F) {
     let (bound, mut healthy, mut streaks) = (ms(run.limits.catch_up_ms), HashMap::new(), HashMap::new());
     for call in &run.calls {
         let Request { client, server, verb, key, .. } = call.request;
@@ -56,11 +64,14 @@ fn check_streaks<F: Copy + Eq + Hash>(run: &Run<'_>, found: &mut Findings, form:
             |from: u64, to: u64| healthy.within(from, to.saturating_add(1)).eq([(from, to.saturating_add(1))]);
         let (failure, kind) = (failure(run, call), (client, verb, &key.resource, form(call.request)));
         if failure.is_none() && call.sent.is_some() {
-            found.cases += u64::from(is_healthy(call.at, call.at));
+            let could_fail = !run.is_external() || client == FINAL_CHECK || healthy.total(call.at, u64::MAX) > bound;
+            found.cases += u64::from(could_fail && is_healthy(call.at, call.at));
         }
         let streak = streaks.entry(kind).or_insert(Streak { first: call.pos, waited: 0, failures: Vec::new() });
         let gone = run.life(client, call.pos).map_or(usize::MAX, |life| life.stop);
-        let ended = call.sent.or(call.delivered).map_or(gone, |reply| reply.pos);
+        // An external apiserver that was paused responds long after its client has left it for another one.
+        let given_up = call.delivered.filter(|_| run.is_external());
+        let ended = given_up.or(call.sent).or(call.delivered).map_or(gone, |reply| reply.pos);
         let calm = run.calm.within(call.at, run.at(ended)).flat_map(|(from, to)| healthy.within(from, to));
         streak.waited = calm.fold(streak.waited, |sum, (from, to)| sum.saturating_add(to - from));
         let first = streak.first;
@@ -69,6 +80,15 @@ fn check_streaks<F: Copy + Eq + Hash>(run: &Run<'_>, found: &mut Findings, form:
         let is_lasting = failed_at.is_some()
             && streak.failures.len() >= FAILURES_MIN
             && healthy.overdue(streak.failures[0], call.at, bound).is_some();
+        if let Some((_, problem)) = failure.as_ref().filter(|_| failed_at.is_some() && !is_lasting)
+            && run.is_external()
+            && streak.failures.len() >= FAILURES_MIN
+            && healthy.total(streak.failures[0], call.at) > bound
+            && !found.is_in_doubt
+        {
+            let (kind, bound) = (Kind::of(call.request).name(), seconds(bound));
+            found.doubt(format!("between faults, {client}'s requests to {kind} got {problem} for over {bound} in all"));
+        }
         let problem = match &failure {
             _ if streak.waited > bound => Some((call.pos, format!("no response within {}", seconds(bound)))),
             // Not even an overloaded machine explains this.
@@ -86,14 +106,14 @@ fn check_streaks<F: Copy + Eq + Hash>(run: &Run<'_>, found: &mut Findings, form:
             streaks.remove(&kind);
         }
         if let Some((pos, problem)) = problem {
-            let summary =
-                format!("without a fault, {client} asked {server} to {} and got {problem}", action(call.request));
+            let action = if run.is_external() { Kind::of(call.request).name() } else { action(call.request) };
+            let summary = format!("without a fault, {client} asked {server} to {action} and got {problem}");
             found.violation(pos, [first], summary);
         }
     }
 }
 
-fn healthy_periods(run: &Run<'_>, server: &str) -> Calm {
+pub(super) fn healthy_periods(run: &Run<'_>, server: &str) -> Calm {
     let spares_it = |fault: &FaultSpan<'_>| {
         let mut targets = run.processes.iter().filter(|(name, _)| fault.targets(name)).peekable();
         // A target that is no process of the history is the store, or a flood.
@@ -102,12 +122,13 @@ fn healthy_periods(run: &Run<'_>, server: &str) -> Calm {
             && targets.all(|(name, log)| *name != server && log.lives.iter().all(|it| it.info.role != Role::Store))
     };
     let faults = run.faults.iter().filter(|fault| !spares_it(fault));
-    let disturbed = faults.map(|fault| (fault.at, fault.end_at.saturating_add(ms(run.limits.catch_up_ms))));
+    let recovery = if run.is_external() { 0 } else { ms(run.limits.catch_up_ms) };
+    let disturbed = faults.map(|fault| (fault.at, fault.end_at.saturating_add(recovery)));
     Calm::between(disturbed.collect(), run.phase(Phase::Faults).map_or(u64::MAX, |pos| run.at(pos)), run.final_at)
 }
 
 /// The position and the description of a failure that the request itself does not explain.
-fn failure(run: &Run<'_>, call: &Call<'_>) -> Option<(usize, String)> {
+pub(super) fn failure(run: &Run<'_>, call: &Call<'_>) -> Option<(usize, String)> {
     let (request, epoch) = (call.request, run.epoch_at(call.pos));
     let Some(reply) = call.sent else {
         let broken = call.delivered.filter(|reply| reply.response.side == Side::Both);
@@ -125,7 +146,7 @@ fn failure(run: &Run<'_>, call: &Call<'_>) -> Option<(usize, String)> {
         410 => call.is_watch() || !matches!(request.version, Version::Latest | Version::Any),
         404 => !is_stored || response.object.is_some() && !matches!(request.verb, Verb::List | Verb::Watch),
         // Upstream has streamed lists only with a feature gate and a recent etcd.
-        _ if is_foreign && request.initial_events => true,
+        _ if is_streaming_off(run, call) || is_foreign && request.initial_events && !run.is_external() => true,
         // A disruption budget, or upstream's cache of a kind that is read for the first time.
         429 => request.subresource == "eviction" || is_foreign && !run.is_external(),
         _ if reason == TOO_LARGE => match request.version {
@@ -155,6 +176,66 @@ mod tests {
         let id = h.request("user", Verb::List, &map("").key, |_| {});
         h.wait(took_ms);
         h.respond(id, code, |it| it.side = side);
+    }
+
+    /// A successful list by the final check.
+    fn serve(h: &mut Script, version: Version) {
+        let id = h.request(FINAL_CHECK, Verb::List, &map("").key, |it| it.version = version);
+        h.respond(id, 200, |it| it.list = Some(Default::default()));
+    }
+
+    /// Later pages that fail once a second, with a gap after every `calm` seconds.
+    fn failing_pages(has_succeeded: bool, seconds: u32, calm: u32) -> crate::Status {
+        let result = checked(&GUARANTEE, |h| {
+            h.history.header.scenario = EXTERNAL.into();
+            h.outage(900);
+            if has_succeeded {
+                serve(h, Version::Continue);
+            }
+            for second in 1..=seconds {
+                let id = h.request("ctl", Verb::List, &map("").key, |it| it.version = Version::Continue);
+                h.respond(id, 500, |_| {});
+                h.wait(1_000);
+                if second % calm == 0 {
+                    h.outage(1_000);
+                }
+            }
+        });
+        result.status
+    }
+
+    #[test]
+    fn gaps_do_not_hide_a_kind_that_keeps_failing() {
+        use crate::Status::{Held, Inconclusive, Violated};
+        assert_eq!([failing_pages(false, 2, 99), failing_pages(false, 4, 2)], [Inconclusive, Violated]);
+        assert_eq!([failing_pages(true, 4, 2), failing_pages(true, 8, 2)], [Held, Inconclusive]);
+        assert_eq!(failing_pages(true, 7, 99), Violated);
+    }
+
+    #[test]
+    fn external_request_without_time_to_fail_is_no_case() {
+        let cases = [4_000, 6_000].map(|later_ms| {
+            let result = checked(&GUARANTEE, |h| {
+                h.history.header.scenario = EXTERNAL.into();
+                h.write("user", map("a"));
+                h.wait(later_ms);
+            });
+            result.cases
+        });
+        assert_eq!(cases, [0, 1]);
+    }
+
+    #[test]
+    fn late_response_of_an_abandoned_external_apiserver_is_no_wait() {
+        allows(&GUARANTEE, |h| {
+            h.history.header.scenario = EXTERNAL.into();
+            let id = h.send("user", &map("a"), |_| {});
+            h.outage(3_000);
+            h.respond(id, 0, |it| it.side = Side::Client);
+            h.write("user", map("b"));
+            h.wait(60_000);
+            h.respond(id, 409, |it| it.side = Side::Server);
+        });
     }
 
     #[test]
@@ -204,6 +285,7 @@ mod tests {
                 h.write("user", map("a"));
                 h.wait(1_000);
             }
+            serve(h, Version::Latest);
         });
     }
 
@@ -218,6 +300,7 @@ mod tests {
                     h.list(Version::AtLeast(1), 1, &[]);
                     h.wait(1_000);
                 }
+                serve(h, failing);
             });
         }
     }

@@ -1,5 +1,7 @@
 //! Compares each watch stream, as the apiserver sent it, with a replay of the store.
 
+use std::collections::BTreeMap;
+
 use fairlead_plane_history::{EventType, WatchStep};
 
 use super::stream::{Flaw, replay};
@@ -17,6 +19,8 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 };
 
 fn check(run: &Run<'_>, found: &mut Findings) {
+    // On an external cluster, the watches that skipped one revision share a violation.
+    let mut lost = BTreeMap::new();
     for (call, _, epoch) in run.answered().filter(|(call, ..)| call.is_watch() && call.is_accepted()) {
         let replayed = replay(call, epoch, |_, _| found.case());
         let (server, client) = (&call.request.server, &call.request.client);
@@ -36,6 +40,9 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                     found.violation(pos, cause, format!("{server} sent {client} {}, {problem}", item(got)));
                 }
             }
+            Some((pos, Flaw::Skipped(version))) if run.is_external() => {
+                lost.entry(version.revision).or_insert((pos, replayed.last_pos, version, server, 0)).4 += 1;
+            }
             Some((pos, Flaw::Skipped(version))) => {
                 let (key, revision) = (&version.object.key, version.revision);
                 let summary = format!("{server} never sent {client} the change of {key} at revision {revision}");
@@ -51,6 +58,14 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 found.violation(pos, replayed.last_pos.into_iter().chain(stored), summary);
             }
         }
+    }
+    for (revision, (pos, last_pos, version, server, watches)) in lost {
+        let key = &version.object.key;
+        let summary = format!(
+            "an event was lost: the store has the change of {key} at revision {revision}, but {server} skipped it in \
+             {watches} of the run's watches"
+        );
+        found.violation(pos, last_pos.into_iter().chain([version.pos]), summary);
     }
 }
 

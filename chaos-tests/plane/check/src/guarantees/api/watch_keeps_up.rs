@@ -1,7 +1,11 @@
 //! Measures how long after a change an open watch sends it.
+//!
+//! An external cluster's gaps may leave no calm period as long as the bound. A delay that exceeds it only in several calm
+//! periods together makes the run inconclusive.
 
 use fairlead_plane_history::Request;
 
+use super::event_delays::committed_at;
 use super::stream::{has_sent_state, replay, start};
 use crate::Guarantee;
 use crate::findings::Findings;
@@ -17,7 +21,9 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 fn check(run: &Run<'_>, found: &mut Findings) {
     let bound = ms(run.limits.catch_up_ms);
     for (call, reply, epoch) in run.answered().filter(|(call, ..)| call.is_watch() && call.is_accepted()) {
-        let due = |version: &Version<'_>, until| run.calm.overdue(version.at.max(reply.at), until, bound);
+        let since = |version: &Version<'_>| committed_at(run, version).max(reply.at);
+        let due = |version: &Version<'_>, until| run.calm.overdue(since(version), until, bound);
+        let is_slow = |version: &Version<'_>, until| run.is_external() && run.calm.total(since(version), until) > bound;
         let closed_at = call.end().map_or(u64::MAX, |end| end.at).min(epoch.end_at);
         let gone_at = run.life(&call.request.client, call.pos).map_or(u64::MAX, |life| run.at(life.stop));
         // Until the replay starts, a watch without a version has sent only additions.
@@ -35,17 +41,21 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 found.violation(reply.pos, [call.pos], summary);
             }
         }
-        let mut late = None;
+        let (mut late, mut slow) = (None, None);
         let replayed = replay(call, epoch, |version, step| {
             // The event counts only if the watch lived long enough to be late with it.
             found.cases += u64::from(due(version, closed_at.min(gone_at)).is_some());
             late = late.or_else(|| due(version, step.at).map(|due| (version, due)));
+            slow = slow.or(is_slow(version, step.at).then_some(version));
         });
         let unsent = replayed.unsent.and_then(|version| Some((version, due(version, closed_at.min(gone_at))?)));
         if let Some((version, due)) = late.or(unsent) {
             let (server, client, key) = (&call.request.server, &call.request.client, &version.object.key);
             let summary = format!("{server} had not sent {client} the change of {key} by {}", seconds(due));
             found.violation(version.pos, [call.pos], summary);
+        } else if let Some(version) = slow.or(replayed.unsent.filter(|it| is_slow(it, closed_at.min(gone_at)))) {
+            let (client, key, bound) = (&call.request.client, &version.object.key, seconds(bound));
+            found.doubt(format!("between faults, {client} waited over {bound} in all for the change of {key}"));
         }
     }
 }
@@ -69,6 +79,24 @@ mod tests {
             h.event(id, EventType::Added, &a);
             h.wait(6_000);
         });
+    }
+
+    #[test]
+    fn gaps_of_an_external_cluster_do_not_hide_a_late_event() {
+        let statuses = [2, 3].map(|periods| {
+            let result = checked(&GUARANTEE, |h| {
+                h.history.header.scenario = fairlead_plane_history::EXTERNAL.into();
+                let id = h.watch(|_| {});
+                let a = h.put(map("a"));
+                for _ in 0..periods {
+                    h.wait(2_000);
+                    h.outage(1_000);
+                }
+                h.event(id, EventType::Added, &a);
+            });
+            result.status
+        });
+        assert_eq!(statuses, [crate::Status::NotExercised, crate::Status::Inconclusive]);
     }
 
     #[test]
