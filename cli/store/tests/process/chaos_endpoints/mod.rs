@@ -1,5 +1,7 @@
 //! `fairlead chaos run --endpoints` on stores that the tests start: no false alarm, no missed fault, and no harm to others.
 
+mod broken;
+mod proxy;
 mod support;
 
 use fairlead_chaos_tests::cluster::process::{Config, PATIENT, Port, Target};
