@@ -11,8 +11,8 @@ use crate::history::{Event, FaultStep};
 const DURABILITY: InvariantId = InvariantId(4);
 /// A fault that ended at most this many nanoseconds before a violation may have caused it.
 const AFTERMATH: u64 = 10_000_000_000;
-const OLD_LEADER_EXPIRES_LEASES: &str = "like etcd#15247: a leader that resumes after a pause expires leases that the new \
-    leader has renewed. It has been seen on etcd 3.4.23 and 3.5.30";
+const OLD_LEADER_EXPIRES_LEASES: &str = "like etcd#15247: a leader that resumes after a pause still acts on its old \
+    leases, so it expires live ones or reports them as expired. It has been seen on etcd 3.4.23 and 3.5.30";
 
 impl Summary {
     /// Why a run on an external store did not pass, in one sentence. `None` if it passed, and for other runs.
