@@ -15,6 +15,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("gocompat", &[]),
     ("http", &[]),
     ("metrics", &[]),
+    ("stall", &[]),
     ("task", &["task-macros"]),
     ("task-macros", &[]),
     ("proto", &[]),
@@ -283,7 +284,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 ];
 
 /// Small crates without dependencies of ours, which any other may use.
-const SHARED: [&str; 5] = ["gocompat", "http", "metrics", "task", "task-macros"];
+const SHARED: [&str; 6] = ["gocompat", "http", "metrics", "stall", "task", "task-macros"];
 
 /// The crates of `make store` and `make store-test`, besides the shared ones.
 const STORE_ONLY: &[&str] = &[
