@@ -95,11 +95,13 @@ async fn try_cell(cluster: &Cluster, client: String, cell: Cell, flags: &[&str])
     let (status, output) = (exited.ok().and_then(|it| it.unwrap().code()), run.read("output"));
     let cause = output.lines().find_map(|line| line.trim().strip_prefix("likeliest cause: ")).unwrap_or_default();
     println!("{kind}, {action}: status {status:?}: {cause}");
-    let names = match action == "withhold-events" {
-        true => vec!["had not sent".to_owned(), "did not send".to_owned(), "initial events".to_owned()],
-        false => Vec::new(),
+    let (never, lasting) = (format!("to {kind} succeeded"), format!("to {kind} and got"));
+    let others: &[&str] = match kind {
+        _ if action == "withhold-events" => &["had not sent", "did not send", "initial events"],
+        "patch configmaps (by the leader)" => &["no new leader was elected and wrote"],
+        _ => &[],
     };
-    let is_named = names.iter().chain([&format!("to {kind} succeeded")]).any(|name| cause.contains(name));
+    let is_named = others.iter().chain(&[&*never, &*lasting]).any(|name| cause.contains(name));
     (!(matches!(status, Some(1 | 3)) && is_named)).then(|| format!("{kind}, {action}: status {status:?}\n{output}"))
 }
 
