@@ -106,6 +106,10 @@ impl Health {
         let mut excluded: Vec<(&str, bool)> =
             parameters.iter().filter(|(name, _)| name == "exclude").map(|(_, name)| (name.as_str(), false)).collect();
         let (mut said, mut failed) = (String::new(), Vec::new());
+        // Side by side, so that a load balancer waits for one time-out of the store and not for their sum.
+        let due = self.of(question).filter(|check| excluded.iter().all(|(name, _)| *name != check.name()));
+        let due: Vec<_> = due.map(|check| check.check()).collect();
+        let mut results = futures::future::join_all(due).await.into_iter();
         for check in self.of(question) {
             let name = check.name();
             if let Some((_, is_known)) = excluded.iter_mut().find(|(each, _)| *each == name) {
@@ -113,7 +117,7 @@ impl Health {
                 say(&mut said, format_args!("[+]{name} excluded: ok"));
                 continue;
             }
-            let result = check.check().await;
+            let result = results.next().expect("each check that is not excluded has run");
             self.count(name, question, result.is_ok());
             match result {
                 Ok(()) => say(&mut said, format_args!("[+]{name} ok")),

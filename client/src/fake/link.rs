@@ -48,7 +48,7 @@ impl Link {
         Client::piped(Arc::new(move || link.connect()), options).expect("the options are good")
     }
 
-    fn connect(&self) -> std::io::Result<DuplexStream> {
+    pub(crate) fn connect(&self) -> std::io::Result<DuplexStream> {
         let state = lock(&self.state);
         if !state.reachable {
             return Err(std::io::ErrorKind::ConnectionRefused.into());

@@ -10,6 +10,7 @@ use fairlead_http::Body;
 use fairlead_http::server::{Handler, Server};
 use http::Response;
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::cache::{Change, Reflector, staleness_metric};
@@ -63,6 +64,30 @@ async fn client_leaves_a_connection_that_only_fails_or_hangs() {
             assert_eq!(connections.load(Ordering::Relaxed), expected, "{code}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_connection_to_a_server_that_hangs_is_closed_before_it_is_needed() {
+    let server = crate::fake::Server::new([]);
+    let (link, first) = (server.link(), CancellationToken::new());
+    let (hangs, connections) = (first.clone(), AtomicUsize::new(0));
+    let pipe = move || {
+        let (near, mut far) = tokio::io::duplex(1 << 16);
+        let mut upstream = link.connect()?;
+        let hangs =
+            if connections.fetch_add(1, Ordering::Relaxed) == 0 { hangs.clone() } else { CancellationToken::new() };
+        fairlead_task::spawn(async move {
+            hangs.run_until_cancelled(tokio::io::copy_bidirectional(&mut far, &mut upstream)).await;
+            std::future::pending::<()>().await;
+        });
+        Ok(near)
+    };
+    let client = Client::piped(Arc::new(pipe), Options::default()).unwrap();
+    let get = || client.get_raw("/api".into(), String::new(), "*/*");
+    get().await.unwrap();
+    first.cancel();
+    sleep(17 * SECOND).await;
+    timeout(SECOND, get()).await.unwrap().unwrap();
 }
 
 #[tokio::test(start_paused = true)]

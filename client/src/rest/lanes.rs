@@ -3,7 +3,7 @@
 //! An HTTP/2 server takes a hundred streams on a connection, or a few more, and lets the next one wait until another ends;
 //! a watch does not end. So short requests share one lane, and watches go to others, [`WATCHES_MAX`] to each.
 //! Promises: no watch makes a request wait; a connection whose other end is silent for [`PING_INTERVAL`] + [`PING_TIME_MAX`]
-//! while streams are open is given up; one on which requests have only failed or hung for [`LEAVE_AFTER`] gets no more, since a
+//! is given up; one on which requests have only failed or hung for [`LEAVE_AFTER`] gets no more, since a
 //! load balancer may lead a new one to another server. Does not: retry.
 //! Source: client-go `util/net/http.go` (pings), RFC 9113 §6.5.2 (the hundred).
 
@@ -29,10 +29,10 @@ use crate::planted::{self, Bug};
 const WATCHES_MAX: usize = 90;
 
 /// How long a connection may be silent before the other end is asked whether it is there.
-const PING_INTERVAL: Duration = Duration::from_secs(10);
+const PING_INTERVAL: Duration = Duration::from_secs(8);
 
 /// How long its answer may take.
-const PING_TIME_MAX: Duration = Duration::from_secs(10);
+const PING_TIME_MAX: Duration = Duration::from_secs(8);
 
 /// How long a connection may bring no good response.
 const LEAVE_AFTER: Duration = Duration::from_secs(3);
@@ -145,6 +145,8 @@ fn lane(connector: Connector) -> Lane {
         .pool_idle_timeout(IDLE_TIME_MAX)
         .http2_initial_stream_window_size(STREAM_WINDOW)
         .http2_initial_connection_window_size(CONNECTION_WINDOW)
+        // Or each idle lane would find out by itself, one after the other, that the same server is silent.
+        .http2_keep_alive_while_idle(true)
         .http2_keep_alive_interval(PING_INTERVAL)
         .http2_keep_alive_timeout(PING_TIME_MAX);
     let dials = Arc::new(Dials::default());

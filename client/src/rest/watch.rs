@@ -49,6 +49,9 @@ const UNREADABLE_MAX: u32 = 3;
 /// How long the server may fail every attempt to resume with an internal error, before the changes count as lost.
 const RESUME_PATIENCE: Duration = Duration::from_secs(5);
 
+/// The longest `Retry-After` that is honoured.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
+
 /// The annotation of the bookmark behind the initial events.
 const INITIAL_EVENTS_END: &str = "k8s.io/initial-events-end";
 
@@ -403,7 +406,9 @@ impl Watch {
         }
         // Resuming is cheap for the server too, and a long back-off would outlast its outage.
         if error.is_unavailable() {
-            self.not_before = Some(Instant::now() + self.backoff.unreachable());
+            let details = error.status().and_then(|status| status.details.as_ref());
+            let asked = Duration::from_secs(details.map_or(0, |details| details.retry_after_seconds).into());
+            self.not_before = Some(Instant::now() + self.backoff.unreachable().max(asked.min(RETRY_AFTER_MAX)));
             if self.backoff.is_news() {
                 tracing::info!(resource = %self.api.resource().name, error = chain(&error), "failed to watch; retrying");
             }

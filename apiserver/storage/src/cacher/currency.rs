@@ -43,12 +43,14 @@ pub(super) struct Currency {
     /// Asks the feed for another stream.
     pub(super) reopen: Notify,
     is_stalled: AtomicBool,
+    /// Whether the store has ever responded to the feed's requests for progress.
+    pub(super) has_got_progress: AtomicBool,
 }
 
 impl Currency {
     pub(super) fn new() -> Self {
-        let (check, stream, reopen, is_stalled) = Default::default();
-        Currency { current_at: Mutex::new(Instant::now()), check, stream, reopen, is_stalled }
+        let (check, stream, reopen, is_stalled, has_got_progress) = Default::default();
+        Currency { current_at: Mutex::new(Instant::now()), check, stream, reopen, is_stalled, has_got_progress }
     }
 
     pub(super) fn staleness(&self) -> Duration {
@@ -106,12 +108,11 @@ async fn check(shared: &Shared) {
             Ok(probed) => {
                 // A cache that is always a little behind a busy store reaches an earlier probe. A restore undoes that one.
                 let probed = *target.insert(target.filter(|it| it.revision <= probed.revision).unwrap_or(probed));
-                let is_current = match shared.is_progress_trusted() {
-                    true => shared.freshness().within(probed.revision, RETRY).await,
-                    // Such a store cannot be asked how far a quiet watch is.
-                    false => !currency.stream.is_running(),
-                };
-                if is_current && !currency.stream.is_running() {
+                let is_trusted = shared.is_progress_trusted();
+                let has_reached = is_trusted && shared.freshness().within(probed.revision, RETRY).await;
+                // An old etcd, or a proxy that drops progress requests, cannot be asked how far a quiet watch is.
+                let can_tell = is_trusted && currency.has_got_progress.load(Ordering::Relaxed);
+                if (has_reached || !can_tell) && !currency.stream.is_running() {
                     *currency.current_at.lock().unwrap_or_else(PoisonError::into_inner) = probed.sent;
                     return;
                 }

@@ -11,6 +11,7 @@
 //! watchers. Source: apiserver `storage/cacher/cacher.go` (`startCaching`), client-go `tools/cache/reflector.go`.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fairlead_client::planted::{self, Bug};
@@ -236,6 +237,7 @@ impl Feed {
                 self.shared.cache_mut().apply(incoming)
             }
             Update::Progress(revision) => {
+                self.shared.currency().has_got_progress.store(true, Ordering::Relaxed);
                 if self.shared.is_progress_trusted() {
                     self.shared.cache_mut().progress(revision);
                 }

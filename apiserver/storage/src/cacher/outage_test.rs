@@ -23,6 +23,8 @@ enum Link {
     Down,
     /// Reads succeed, and the watches that began before this one deliver nothing.
     SilentBefore(usize),
+    /// As etcd's gRPC proxy.
+    DropsProgressRequests,
 }
 
 #[derive(Debug)]
@@ -45,7 +47,7 @@ impl BackendWatch for Stream {
         let number = self.number;
         let delivers = |link: &Link| match link {
             Link::SilentBefore(first) => number >= *first,
-            link => *link == Link::Up,
+            link => *link != Link::Down,
         };
         loop {
             self.link.wait_for(delivers).await.map(drop).unwrap();
@@ -58,6 +60,9 @@ impl BackendWatch for Stream {
     }
 
     async fn request_progress(&mut self) -> Result<(), Error> {
+        if *self.link.borrow() == Link::DropsProgressRequests {
+            return Ok(());
+        }
         self.watch.request_progress().await
     }
 }
@@ -121,7 +126,11 @@ struct Setting {
 
 impl Setting {
     async fn new(store: Memory) -> Setting {
-        let (link, outage, watches) = (watch::Sender::new(Link::Up), Stall::default(), AtomicUsize::new(0));
+        Setting::over(store, Link::Up).await
+    }
+
+    async fn over(store: Memory, link: Link) -> Setting {
+        let (link, outage, watches) = (watch::Sender::new(link), Stall::default(), AtomicUsize::new(0));
         let (remote, collection) = (Arc::new(Remote { store, link, outage, watches }), Collection::new("/r", "things"));
         let (cacher, feed) = Cacher::new(remote.clone(), Arc::new(ThingCodec), collection.clone(), Config::default());
         let _feed = AbortOnDropHandle::new(fairlead_task::spawn(feed.run(CancellationToken::new())));
@@ -200,6 +209,15 @@ async fn silent_stream_is_replaced_and_the_cache_gives_way_if_all_are_silent() {
         assert_eq!(matches!(next, Ok(Event::Added(_))), is_delivered, "{next:?}");
         assert_eq!(setting.cacher.is_stalled(), !is_delivered);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn quiet_cache_keeps_its_watchers_behind_a_proxy_that_drops_progress_requests() {
+    let setting = Setting::over(Memory::default(), Link::DropsProgressRequests).await;
+    let mut watch = setting.cacher.watch(WatchOptions { bookmarks: false, ..setting.options() }).await.unwrap();
+    setting.create(&Collection::new("/r", "others"), "a").await;
+    assert!(timeout(60 * SECOND, watch.next()).await.is_err());
+    assert_eq!(setting.remote.watches.load(Ordering::Relaxed), 1);
 }
 
 #[tokio::test(start_paused = true)]
