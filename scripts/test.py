@@ -35,7 +35,7 @@ REPORTED_JOBS = 15
 # Binaries whose tests each start their own servers. Each of these tests gets a process.
 SPLIT = r"^(cli:integration|cli/store:(process|cluster))$"
 # Whole Kubernetes clusters. Their load comes in bursts that BUSY_MAX does not foresee, so at most one runs per core.
-CLUSTERS = r"^cli:integration (swap|upstream|differential|kubectl|dashboard|dev::network)::"
+CLUSTERS = r"^cli:integration (swap|upstream|differential|kubectl|dashboard|dev::network|chaos_kubeconfig)::"
 # They read Rust sources, such as examples, so any change of those ends their pass.
 READS_RUST = r"^(tidy:|cli:integration$)"
 # Long jobs start first, in this order, so that none is left to run alone at the end.
