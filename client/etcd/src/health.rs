@@ -14,6 +14,8 @@ use super::transfer::Arrival;
 
 /// How long a connection may only fail. The address may be a load balancer's, which leads a new connection to another member.
 const RECONNECT_AFTER: Duration = Duration::from_secs(3);
+/// A balancer may lead one new connection after another to the same server, so this many are tried before they become rarer.
+const QUICK_RECONNECTS: u32 = 8;
 
 /// How well a member serves, best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,7 +70,7 @@ impl Endpoint {
     /// Records that a request or a stream has failed. Only a probe makes the member [`Health::Serving`] again.
     pub(crate) fn failed(&self) {
         self.stall.begin();
-        if self.stall.takes_step(RECONNECT_AFTER) {
+        if self.stall.takes_step(RECONNECT_AFTER, QUICK_RECONNECTS) {
             tracing::info!(endpoint = self.name, "the connection to the store only fails; opening another");
             self.channel.reconnect();
         }

@@ -125,3 +125,21 @@ async fn a_leader_withdraws_its_consent_if_its_watch_is_not_accepted() {
     assert!(timeout(Duration::from_millis(10), term.keep()).await.is_err());
     assert!(!term.permit().requires_fence() && !mark(&server, 0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn each_broken_watch_is_followed_by_a_renewal_late_enough_to_remove_its_mark() {
+    let server = Server::new([LEASES]);
+    let link = server.link();
+    let mut term = elector(&link, "a").acquire().await;
+    let cutting = async {
+        sleep(Duration::from_millis(1_100)).await;
+        link.cut();
+        sleep(GRACE * 2 / 5).await;
+        link.cut();
+        sleep(GRACE * 3 / 5).await;
+    };
+    tokio::select! {
+        loss = term.keep() => panic!("{loss}"),
+        () = cutting => assert_eq!(server.requests("PUT").len(), 2),
+    }
+}

@@ -34,8 +34,8 @@ struct Right {
     holder: Option<HeaderValue>,
     /// Cancelled once the stored Lease no longer consents to a takeover, so that writes need not be fenced.
     unfenced: CancellationToken,
-    /// When a renewal is due ahead of its period.
-    early_renewal: Sender<Option<Instant>>,
+    /// The first and the last time at which a renewal is due ahead of its period. The first may precede the mark that the last is for.
+    early_renewal: Sender<Option<(Instant, Instant)>>,
     renewals: Sender<Renewals>,
     work: Arc<Activity>,
 }
@@ -75,7 +75,9 @@ impl Leadership {
     }
 
     fn renew_by(&self, due: Instant) {
-        self.0.early_renewal.send_modify(|early| *early = Some(early.map_or(due, |early| early.min(due))));
+        self.0.early_renewal.send_modify(|early| {
+            *early = Some(early.map_or((due, due), |(first, last)| (first.min(due), last.max(due))))
+        });
     }
 
     fn withdraw_consent(&self) {
@@ -237,12 +239,13 @@ impl Term {
     async fn until_due(&self, latest: Instant) {
         let mut early = self.leadership.0.early_renewal.subscribe();
         loop {
-            let due = early.borrow_and_update().map_or(latest, |early| early.min(latest));
+            let due = early.borrow_and_update().map_or(latest, |(first, _)| first.min(latest));
             if tokio::time::timeout_at(due, early.changed()).await.is_err() {
                 break;
             }
         }
-        self.leadership.0.early_renewal.send_replace(None);
+        let still_due = |(_, last)| (last > Instant::now()).then_some((last, last));
+        self.leadership.0.early_renewal.send_modify(|early| *early = early.and_then(still_due));
     }
 
     /// The holder of `lease`, if this term is over by it.

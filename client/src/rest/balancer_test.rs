@@ -58,7 +58,8 @@ async fn client_leaves_a_connection_that_only_fails_or_hangs() {
         for code in [Some(500), Some(504), Some(429), None] {
             assert_eq!(first_success(&client(1, code).0, is_watch).await, Some(3), "{code:?}");
         }
-        for (code, expected) in [(404, 1), (409, 1), (500, 5)] {
+        assert_eq!(first_success(&client(8, Some(500)).0, is_watch).await, Some(24));
+        for (code, expected) in [(404, 1), (409, 1), (500, 11)] {
             let (client, connections) = client(usize::MAX, Some(code));
             assert_eq!(first_success(&client, is_watch).await, None);
             assert_eq!(connections.load(Ordering::Relaxed), expected, "{code}");

@@ -37,6 +37,9 @@ const PING_TIME_MAX: Duration = Duration::from_secs(8);
 /// How long a connection may bring no good response.
 const LEAVE_AFTER: Duration = Duration::from_secs(3);
 
+/// A balancer may lead one new connection after another to the same server, so this many are tried before they become rarer.
+const QUICK_RECONNECTS: u32 = 8;
+
 /// What a stream may send before it is read.
 const STREAM_WINDOW: u32 = 2 << 20;
 
@@ -119,7 +122,7 @@ impl Lanes {
     /// This lane, on a new connection if its present one only fails. Open streams go on.
     fn usable(&self, slot: &mut Lane) -> Lane {
         let stays = self.stays.load(Ordering::Relaxed) || planted::is(Bug::StayOnFailingConnection);
-        if slot.stall.takes_step(LEAVE_AFTER) && !stays {
+        if slot.stall.takes_step(LEAVE_AFTER, QUICK_RECONNECTS) && !stays {
             tracing::info!(duration = ?slot.stall.duration(), "no request to the apiserver succeeds; opening another connection");
             *slot = Lane { stall: slot.stall.clone(), ..lane(self.connector.clone()) };
         }

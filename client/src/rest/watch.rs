@@ -416,7 +416,7 @@ impl Watch {
         }
         if error.status().is_some_and(|status| status.code >= 500) && !planted::is(Bug::WatchFailsOnReplacedRevision) {
             self.resuming.begin();
-            if self.resuming.takes_step(RESUME_PATIENCE) {
+            if self.resuming.takes_step(RESUME_PATIENCE, 1) {
                 return Err(Gap::Unreadable { after: self.after.clone(), source: Box::new(error) });
             }
         }

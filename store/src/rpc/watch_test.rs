@@ -222,6 +222,8 @@ async fn planned_stop_sends_a_last_progress_notification_to_the_clients_that_use
         let last = client.next().await;
         assert_eq!((revision(&last), last.watch_id, last.events.len()), (newest, watch_id, 0));
     }
+    // A watcher that was quiet already is notified by both ticks.
+    assert_eq!(revision(&notified.next().await), newest);
     for mut client in [plain, notified, requesting] {
         assert_eq!(client.responses.next().await.unwrap().unwrap_err().message(), "etcdserver: server stopped");
     }

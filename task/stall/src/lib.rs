@@ -65,15 +65,16 @@ impl Stall {
         }
     }
 
-    /// Whether the caller is to take its next step now. That is so after `patience`, and then after two, four and eight times
-    /// as long, so that a long outage causes little work.
-    pub fn takes_step(&self, patience: Duration) -> bool {
+    /// Whether the caller is to take its next step now. The first `quick` steps are `patience` apart, for a step that succeeds
+    /// only by chance. Later ones come after two, four and eight times as long, so that a long outage causes little work.
+    pub fn takes_step(&self, patience: Duration, quick: u32) -> bool {
         let mut is_due = false;
         self.0.send_if_modified(|state| {
             if let Some(running) = state
-                && running.stepped.elapsed() >= patience * (1 << running.steps)
+                && running.stepped.elapsed()
+                    >= patience * (1 << DOUBLINGS_MAX.min((running.steps + 1).saturating_sub(quick)))
             {
-                (running.stepped, running.steps) = (Instant::now(), DOUBLINGS_MAX.min(running.steps + 1));
+                (running.stepped, running.steps) = (Instant::now(), (running.steps + 1).min(quick + DOUBLINGS_MAX));
                 is_due = true;
             }
             false
@@ -139,9 +140,9 @@ mod tests {
                 stall.end();
             }
             stall.begin();
-            steps.extend(stall.takes_step(SECOND).then_some(second));
+            steps.extend(stall.takes_step(SECOND, 3).then_some(second));
             sleep(SECOND).await;
         }
-        assert_eq!(steps, [1, 3, 7, 15, 23, 31, 36, 38]);
+        assert_eq!(steps, [1, 2, 3, 5, 9, 17, 25, 33, 36, 37, 38]);
     }
 }

@@ -120,7 +120,7 @@ async fn check(shared: &Shared) {
                     silence.end();
                 }
                 silence.begin();
-                if silence.takes_step(SILENCE) {
+                if silence.takes_step(SILENCE, 1) {
                     currency.reopen.notify_waiters();
                 }
             }
