@@ -16,6 +16,7 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -63,6 +64,14 @@ trait Backend: Send + Sync {
     fn put(&self, name: &str, bytes: Bytes) -> io::Result<()>;
     fn upload(&self, name: &str, file: &File, existing: Existing) -> io::Result<()>;
     fn delete(&self, names: &[String]) -> io::Result<()>;
+    /// None if the backend makes no requests.
+    fn patient(&self, _patience: Duration, _notify: Option<fn(&str)>) -> Option<Arc<dyn Backend>> {
+        None
+    }
+    /// None if the backend makes no requests.
+    fn with_stall_limit(&self, _limit: Duration) -> Option<Arc<dyn Backend>> {
+        None
+    }
 }
 
 impl Destination {
@@ -72,7 +81,17 @@ impl Destination {
     /// # Errors
     /// `InvalidInput` for a bad location or setting.
     pub fn open(location: &str) -> io::Result<Destination> {
-        Destination::new(Location::parse(location)?, &s3::Settings::from_env())
+        Destination::open_with(location, &[])
+    }
+
+    /// As [`Destination::open`], with `variables` taking precedence over the environment: `AWS_*` and
+    /// `FAIRLEAD_S3_SETTINGS`. An empty value unsets a variable. A given secret key also unsets an inherited session
+    /// token, and a given endpoint the other variables for it.
+    ///
+    /// # Errors
+    /// As [`Destination::open`].
+    pub fn open_with(location: &str, variables: &[(String, String)]) -> io::Result<Destination> {
+        Destination::new(Location::parse(location)?, &s3::Settings::from_env(variables))
     }
 
     /// Opens the parent of an object, and returns it with the object's name.
@@ -80,8 +99,39 @@ impl Destination {
     /// # Errors
     /// As [`Destination::open`], and if `url` names no object.
     pub fn of_object(url: &str) -> io::Result<(Destination, String)> {
+        Destination::of_object_with(url, &[])
+    }
+
+    /// As [`Destination::of_object`], with the `variables` of [`Destination::open_with`].
+    ///
+    /// # Errors
+    /// As [`Destination::of_object`].
+    pub fn of_object_with(url: &str, variables: &[(String, String)]) -> io::Result<(Destination, String)> {
         let (parent, name) = Location::parse_object(url)?;
-        Ok((Destination::new(parent, &s3::Settings::from_env())?, name))
+        Ok((Destination::new(parent, &s3::Settings::from_env(variables))?, name))
+    }
+
+    /// A copy whose operations outlast an outage of `patience` since their last progress: throttling, server errors,
+    /// and connections that break or hang. `notify` gets one sentence for each pause, with the cause and the time left.
+    ///
+    /// Errors that no wait repairs are returned as before, and so is an unknown host or a refused connection until the
+    /// server has been reached once. A directory is not affected.
+    #[must_use]
+    pub fn patient(&self, patience: Duration, notify: Option<fn(&str)>) -> Destination {
+        self.with_backend(self.backend.patient(patience, notify))
+    }
+
+    /// A copy whose requests fail with `TimedOut` after `limit` without progress, or after `AWS_TIMEOUT` if that is set
+    /// and shorter. It shares the original's connections. A directory is not affected.
+    ///
+    /// A slow server may always need longer, so repeat a request that has timed out on the original.
+    #[must_use]
+    pub fn with_stall_limit(&self, limit: Duration) -> Destination {
+        self.with_backend(self.backend.with_stall_limit(limit))
+    }
+
+    fn with_backend(&self, backend: Option<Arc<dyn Backend>>) -> Destination {
+        Destination { location: self.location.clone(), backend: backend.unwrap_or_else(|| self.backend.clone()) }
     }
 
     fn new(location: Location, settings: &s3::Settings) -> io::Result<Destination> {

@@ -14,9 +14,10 @@ const RETRIES_MAX: usize = 3;
 pub(crate) struct Settings(BTreeMap<String, String>);
 
 impl Settings {
-    pub(crate) fn from_env() -> Settings {
+    pub(crate) fn from_env(given: &[(String, String)]) -> Settings {
         let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
-        Settings::new(std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect())
+        let inherited = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
+        Settings::new(inherited.chain(given.iter().cloned()).collect())
     }
 
     /// An empty variable counts as unset. Values are trimmed, since one that came from a file often ends in a newline.
