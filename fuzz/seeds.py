@@ -385,6 +385,11 @@ def hosts():
     return ["n1.test\0# a comment\n127.0.0.1\tn1.test n1 # n2\r\n::1 N1.test\n"]
 
 
+def aws_profile():
+    text = "\ufeff[default] ; a\r\naws_access_key_id = 'b' # c\r\ns3 =\r\n  region: d\r\n[profile e]\r\nregion=f"
+    return text, text.encode("utf-16-le")
+
+
 def passwd():
     return (user + "\0web:x:1000:2::/srv:/bin/sh\n\0logs:x:7:web\n" for user in ("web", "web:logs", "1000:7"))
 

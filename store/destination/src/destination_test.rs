@@ -1,7 +1,7 @@
 //! One contract for directories and buckets, and what each does on a bad day.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::thread::sleep;
@@ -14,10 +14,10 @@ use crate::location::Location;
 use crate::mock_test::{Bucket, Request, error, listen, ok, response, serve};
 use crate::s3::{PART_BYTES, Settings};
 
-const PREFIX: &str = "a b+%20#é";
-const NO_KEYS: [(&str, &str); 2] = [("AWS_ACCESS_KEY_ID", ""), ("AWS_SECRET_ACCESS_KEY", "")];
+pub(crate) const PREFIX: &str = "a b+%20#é";
+pub(crate) const NO_KEYS: [(&str, &str); 2] = [("AWS_ACCESS_KEY_ID", ""), ("AWS_SECRET_ACCESS_KEY", "")];
 
-fn open(endpoint: &str, more: &[(&str, &str)]) -> io::Result<Destination> {
+pub(crate) fn open(endpoint: &str, more: &[(&str, &str)]) -> io::Result<Destination> {
     let usual = [
         ("AWS_ENDPOINT_URL", endpoint),
         ("AWS_ENDPOINT_URL_STS", endpoint),
@@ -32,23 +32,23 @@ fn open(endpoint: &str, more: &[(&str, &str)]) -> io::Result<Destination> {
     Destination::new(Location::parse(&format!("s3://backups//{PREFIX}/"))?, &settings)
 }
 
-fn file(bytes: &[u8]) -> NamedTempFile {
+pub(crate) fn file(bytes: &[u8]) -> NamedTempFile {
     let mut file = NamedTempFile::new().unwrap();
     file.write_all(bytes).unwrap();
     file
 }
 
 /// Two parts.
-fn large() -> Vec<u8> {
+pub(crate) fn large() -> Vec<u8> {
     b"0123456".repeat(PART_BYTES as usize / 7 + 9)
 }
 
-fn names(destination: &Destination, directory: &str, after: &str) -> Vec<String> {
+pub(crate) fn names(destination: &Destination, directory: &str, after: &str) -> Vec<String> {
     destination.list(directory, after).unwrap().iter().map(|it| format!("{}:{}", it.name, it.bytes)).collect()
 }
 
 #[track_caller]
-fn assert_says(error: io::Error, expected: &str) {
+pub(crate) fn assert_says(error: io::Error, expected: &str) {
     assert!(error.to_string().contains(expected) && error.to_string().lines().count() == 1, "{error}");
     assert!(!format!("{error:?}").contains("hidden"), "{error:?}");
     assert!(
@@ -57,7 +57,7 @@ fn assert_says(error: io::Error, expected: &str) {
     );
 }
 
-fn check_contract(it: &Destination) {
+pub(crate) fn check_contract(it: &Destination) {
     assert!(it.directories().unwrap().is_empty() && names(it, "t/c", "").is_empty());
     for (name, text) in [("t/c/b +%2F", "old"), ("t/c/b +%2F", "22"), ("t/c/a", ""), ("t/c/d/e", "1"), ("top", "1")] {
         it.put(name, text.into()).unwrap();
@@ -303,26 +303,14 @@ fn a_dead_or_hanging_server_is_an_error() {
 }
 
 #[test]
-fn a_transfer_may_take_longer_than_the_timeout() {
+fn a_download_may_take_longer_than_the_timeout() {
     const STEPS: usize = 32;
-    let (pause, settings) = (Duration::from_millis(100), [("AWS_TIMEOUT", "3s"), ("AWS_UNSIGNED_PAYLOAD", "true")]);
-    let reader = listen(move |mut stream| {
-        for _ in 0..STEPS {
-            sleep(pause);
-            stream.read_exact(&mut vec![0; 2 << 20]).unwrap();
-        }
-        stream.write_all(&ok("")).unwrap();
-        let _ = io::copy(&mut stream, &mut io::sink());
-    });
     let writer = listen(move |mut stream| {
         Request::read(&mut stream);
         for chunk in response(200, "", &[0; STEPS * 100]).chunks(100) {
-            sleep(pause);
+            sleep(Duration::from_millis(100));
             stream.write_all(chunk).unwrap();
         }
     });
-    std::thread::scope(|scope| {
-        scope.spawn(|| open(&reader, &settings).unwrap().put("a", vec![0; STEPS * (2 << 20)].into()).unwrap());
-        assert_eq!(open(&writer, &settings).unwrap().get("a", u64::MAX).unwrap().len(), STEPS * 100);
-    });
+    assert_eq!(open(&writer, &[("AWS_TIMEOUT", "3s")]).unwrap().get("a", u64::MAX).unwrap().len(), STEPS * 100);
 }

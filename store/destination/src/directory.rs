@@ -5,15 +5,16 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, ErrorKind, Read, Seek, Write};
+use std::io::{self, ErrorKind, Read, Seek};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::access::{Group, explain};
 use crate::location::parent;
-use crate::{Backend, Existing, Listing, Object, already_exists, check_size, invalid};
+use crate::{Backend, Existing, Listing, Object, Sink, already_exists, check_size, invalid};
 
 const PARTIAL_PREFIX: &str = ".fairlead-partial-";
 const PARTIAL_RANDOM_CHARS: usize = 16;
@@ -29,10 +30,15 @@ pub(crate) struct Directory {
 impl Directory {
     fn write(&self, name: &str, content: &mut dyn Read, existing: Existing) -> io::Result<()> {
         let path = self.root.join(name);
-        create_directories(parent(&path))?;
+        let group = Group::of(&self.root);
+        create_directories(parent(&path), group).map_err(|error| explain(error, parent(&path)))?;
         self.remove_abandoned();
-        let mut partial =
-            tempfile::Builder::new().prefix(PARTIAL_PREFIX).rand_bytes(PARTIAL_RANDOM_CHARS).tempfile_in(&self.root)?;
+        let partial =
+            tempfile::Builder::new().prefix(PARTIAL_PREFIX).rand_bytes(PARTIAL_RANDOM_CHARS).tempfile_in(&self.root);
+        let mut partial = partial.map_err(|error| explain(error, &self.root))?;
+        if let Some(group) = group {
+            group.share_file(partial.as_file());
+        }
         while io::copy(&mut content.take(UNSYNCED_BYTES_MAX), partial.as_file_mut())? == UNSYNCED_BYTES_MAX {
             partial.as_file().sync_data()?;
         }
@@ -44,7 +50,7 @@ impl Directory {
         match renamed {
             Ok(_) => sync_directory(parent(&path)),
             Err(failed) if failed.error.kind() == ErrorKind::AlreadyExists => Err(already_exists()),
-            Err(failed) => Err(failed.error),
+            Err(failed) => Err(explain(failed.error, parent(&path))),
         }
     }
 
@@ -62,13 +68,14 @@ impl Directory {
 impl Backend for Directory {
     fn list(&self, directory: &str, after: &str) -> io::Result<Listing> {
         let mut listing = Listing::default();
-        for entry in if_present(fs::read_dir(self.root.join(directory)))?.into_iter().flatten() {
+        let path = self.root.join(directory);
+        for entry in if_present(fs::read_dir(&path)).map_err(|error| explain(error, &path))?.into_iter().flatten() {
             let entry = entry?;
             let Ok(name) = entry.file_name().into_string() else { continue };
             if name.as_str() <= after || is_partial(&name) {
                 continue;
             }
-            match if_present(fs::metadata(entry.path()))? {
+            match if_present(metadata(&entry.path()))? {
                 Some(found) if found.is_dir() => listing.directories.push(name),
                 Some(found) if found.is_file() => listing.objects.push(Object { name, bytes: found.len() }),
                 _ => {}
@@ -78,16 +85,17 @@ impl Backend for Directory {
     }
 
     fn exists(&self, name: &str) -> io::Result<bool> {
-        Ok(if_present(fs::metadata(self.root.join(name)))?.is_some_and(|found| found.is_file()))
+        Ok(if_present(metadata(&self.root.join(name)))?.is_some_and(|found| found.is_file()))
     }
 
-    fn read(&self, name: &str, bytes_max: u64, into: &mut dyn Write) -> io::Result<()> {
+    fn read(&self, name: &str, bytes_max: u64, into: &mut dyn Sink) -> io::Result<()> {
         let path = self.root.join(name);
         // Opening a named pipe would block.
-        if !fs::metadata(&path)?.is_file() {
+        if !metadata(&path)?.is_file() {
             return Err(invalid("it is not a regular file"));
         }
-        check_size(io::copy(&mut File::open(path)?.take(bytes_max.saturating_add(1)), into)?, bytes_max)
+        let file = File::open(&path).map_err(|error| explain(error, &path))?;
+        check_size(io::copy(&mut file.take(bytes_max.saturating_add(1)), into)?, bytes_max)
     }
 
     fn put(&self, name: &str, bytes: Bytes) -> io::Result<()> {
@@ -103,7 +111,7 @@ impl Backend for Directory {
         let mut changed = BTreeSet::new();
         for name in names {
             let path = self.root.join(name);
-            let removed = if_present(fs::remove_file(&path));
+            let removed = if_present(fs::remove_file(&path)).map_err(|error| explain(error, parent(&path)));
             if removed.map_err(|error| io::Error::new(error.kind(), format!("{name}: {error}")))?.is_some() {
                 changed.insert(parent(&path).to_owned());
             }
@@ -124,13 +132,22 @@ fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-fn create_directories(path: &Path) -> io::Result<()> {
+fn metadata(path: &Path) -> io::Result<fs::Metadata> {
+    fs::metadata(path).map_err(|error| explain(error, path))
+}
+
+fn create_directories(path: &Path, group: Option<Group>) -> io::Result<()> {
     let missing: Vec<&Path> = path.ancestors().take_while(|it| !it.as_os_str().is_empty() && !it.is_dir()).collect();
     match DirBuilder::new().recursive(true).mode(0o700).create(path) {
         // To callers, `AlreadyExists` is about the object.
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Err(ErrorKind::NotADirectory.into()),
         Err(error) => Err(error),
-        Ok(()) => missing.into_iter().try_for_each(|created| sync_directory(parent(created))),
+        Ok(()) => {
+            if let Some(group) = group {
+                missing.iter().for_each(|created| group.share_directory(created));
+            }
+            missing.into_iter().try_for_each(|created| sync_directory(parent(created)))
+        }
     }
 }
 

@@ -3,17 +3,22 @@
 //! An object appears whole or not at all. Errors name the operation and the location, and never hold a credential.
 //! Operations block, so async code must not call them; opening and dropping are safe anywhere.
 
+mod access;
 #[cfg(test)]
 mod destination_test;
 mod directory;
 mod location;
 #[cfg(test)]
 mod mock_test;
+#[cfg(test)]
+mod outage_test;
 mod s3;
+#[cfg(test)]
+mod setup_test;
 
 use std::fmt;
 use std::fs::File;
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, Seek, SeekFrom, Write};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +28,8 @@ use bytes::Bytes;
 use crate::directory::Directory;
 pub use crate::location::is_url;
 use crate::location::{Location, check_name};
+#[doc(hidden)]
+pub use crate::s3::parse_profile;
 
 /// A directory, or a prefix in a bucket. Object names are relative to it, and may contain `/`.
 #[derive(Clone)]
@@ -55,12 +62,33 @@ enum Existing {
     Keep,
 }
 
+/// What a read fills.
+trait Sink: Write {
+    /// Takes back the last `bytes` that were written, so that a download can start again.
+    fn discard(&mut self, bytes: u64) -> io::Result<()>;
+}
+
+impl Sink for Vec<u8> {
+    fn discard(&mut self, bytes: u64) -> io::Result<()> {
+        self.truncate(self.len() - bytes as usize);
+        Ok(())
+    }
+}
+
+impl Sink for File {
+    fn discard(&mut self, bytes: u64) -> io::Result<()> {
+        let end = self.stream_position()?;
+        let start = self.seek(SeekFrom::Start(end.saturating_sub(bytes)))?;
+        if self.metadata()?.len() == end { self.set_len(start) } else { Ok(()) }
+    }
+}
+
 /// Names are valid by the time they get here.
 trait Backend: Send + Sync {
     /// May include names up to `after`.
     fn list(&self, directory: &str, after: &str) -> io::Result<Listing>;
     fn exists(&self, name: &str) -> io::Result<bool>;
-    fn read(&self, name: &str, bytes_max: u64, into: &mut dyn Write) -> io::Result<()>;
+    fn read(&self, name: &str, bytes_max: u64, into: &mut dyn Sink) -> io::Result<()>;
     fn put(&self, name: &str, bytes: Bytes) -> io::Result<()>;
     fn upload(&self, name: &str, file: &File, existing: Existing) -> io::Result<()>;
     fn delete(&self, names: &[String]) -> io::Result<()>;
@@ -75,8 +103,8 @@ trait Backend: Send + Sync {
 }
 
 impl Destination {
-    /// Takes a path, `file:///path` or `s3://bucket[/prefix]`, with S3 settings from the environment. It contacts and
-    /// creates nothing.
+    /// Takes a path, `file:///path` or `s3://bucket[/prefix]`, with S3 settings from the environment. Without a key
+    /// there, it reads the files in `~/.aws`. It contacts and creates nothing.
     ///
     /// # Errors
     /// `InvalidInput` for a bad location or setting.
@@ -139,7 +167,7 @@ impl Destination {
             Location::Directory(root) => Arc::new(Directory { root: root.clone() }),
             Location::Bucket { bucket, prefix } => Arc::new(
                 s3::Bucket::new(bucket, prefix, settings)
-                    .map_err(|reason| invalid(format!("cannot open {location}: {reason}")))?,
+                    .map_err(|reason| invalid(format!("cannot open {location}: {}", settings.reword(&reason))))?,
             ),
         };
         Ok(Destination { location, backend })
@@ -173,7 +201,7 @@ impl Destination {
         Ok(objects)
     }
 
-    /// Whether there is such an object. A directory is not one.
+    /// Whether there is such an object. A directory is not one, even if the credentials reach only what is in it.
     pub fn exists(&self, name: &str) -> io::Result<bool> {
         self.check("look up", name)?;
         self.backend.exists(name).map_err(|error| self.failed("look up", name, &error))
@@ -199,7 +227,8 @@ impl Destination {
         self.backend.read(name, u64::MAX, into).map_err(|error| self.failed("download", name, &error))
     }
 
-    /// Creates or replaces an object, atomically and durably. New files and directories are for their owner alone.
+    /// Creates or replaces an object, atomically and durably. New files and directories are for their owner alone,
+    /// and also for the root's group if the root is group-writable or setgid.
     pub fn put(&self, name: &str, bytes: Bytes) -> io::Result<()> {
         self.check("write", name)?;
         self.backend.put(name, bytes).map_err(|error| self.failed("write", name, &error))
@@ -215,7 +244,7 @@ impl Destination {
     /// succeed if they are multipart, or if the server has no conditional writes.
     ///
     /// # Errors
-    /// `AlreadyExists` if the object does.
+    /// `AlreadyExists` if the object does, unless a response was lost and the object has the file's content.
     pub fn upload_new(&self, name: &str, file: &File) -> io::Result<()> {
         self.check("create", name)?;
         self.backend.upload(name, file, Existing::Keep).map_err(|error| self.failed("create", name, &error))

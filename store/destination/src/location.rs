@@ -42,6 +42,26 @@ pub(crate) fn check_name(name: &str) -> Result<(), &'static str> {
 
 impl Location {
     pub(crate) fn parse(text: &str) -> io::Result<Location> {
+        Location::parse_any(text)?.unless_remote()
+    }
+
+    /// Rejects a path that is meant for another machine, since backups would silently stay on this one. A directory
+    /// that exists is accepted: earlier releases created it.
+    fn unless_remote(self) -> io::Result<Location> {
+        let Location::Directory(path) = &self else { return Ok(self) };
+        let text = path.to_string_lossy();
+        let first = text.split('/').next().unwrap_or_default();
+        if (first.contains(':') || first.starts_with(r"\\")) && !path.is_dir() {
+            return Err(invalid(
+                "the location looks like one on another machine: for a network file system, give the path where it is \
+                 mounted; for an S3 server, give s3://BUCKET/PREFIX and set AWS_ENDPOINT_URL; for a local directory \
+                 with this name, put ./ before it",
+            ));
+        }
+        Ok(self)
+    }
+
+    fn parse_any(text: &str) -> io::Result<Location> {
         let Some((scheme, rest)) = split_scheme(text) else {
             return match text {
                 "" => Err(invalid("the location is empty")),
@@ -60,9 +80,12 @@ impl Location {
 
     /// The parent and the last segment.
     pub(crate) fn parse_object(text: &str) -> io::Result<(Location, String)> {
-        let whole = Location::parse(text)?;
+        let whole = Location::parse_any(text)?;
         let split = whole.split_last().filter(|(_, name)| !name.is_empty() && !text.ends_with('/'));
-        split.ok_or_else(|| invalid(format!("a file name must follow {whole}")))
+        match split {
+            Some((parent, name)) => Ok((parent.unless_remote()?, name)),
+            None => Err(invalid(format!("a file name must follow {}", whole.unless_remote()?))),
+        }
     }
 
     fn split_last(&self) -> Option<(Location, String)> {

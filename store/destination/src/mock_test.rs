@@ -10,7 +10,7 @@ pub(crate) struct Request {
     pub(crate) key: String,
     pub(crate) query: BTreeMap<String, String>,
     pub(crate) headers: BTreeMap<String, String>,
-    body: Vec<u8>,
+    pub(crate) body: Vec<u8>,
 }
 
 impl Request {
@@ -73,7 +73,8 @@ pub(crate) fn serve(mut respond: impl FnMut(Request) -> Vec<u8> + Send + 'static
 #[derive(Default)]
 pub(crate) struct Bucket {
     pub(crate) objects: BTreeMap<String, Vec<u8>>,
-    pub(crate) upload: Option<Vec<u8>>,
+    /// The parts, by their numbers.
+    pub(crate) upload: Option<BTreeMap<u32, Vec<u8>>>,
 }
 
 impl Bucket {
@@ -84,7 +85,7 @@ impl Bucket {
         (serve(move |request| fault(&request).unwrap_or_else(|| shared.lock().unwrap().respond(request))), bucket)
     }
 
-    fn respond(&mut self, request: Request) -> Vec<u8> {
+    pub(crate) fn respond(&mut self, request: Request) -> Vec<u8> {
         let has = |name| request.query.contains_key(name);
         match (request.method.as_str(), self.objects.get(&request.key)) {
             ("GET", _) if has("list-type") => return self.list(&request.query),
@@ -94,10 +95,16 @@ impl Bucket {
                 self.objects.retain(|key, _| !keys.contains(&format!("<Key>{key}</Key>")));
                 return ok("<DeleteResult><Deleted><Key>k</Key></Deleted></DeleteResult>");
             }
-            ("POST", _) if has("uploads") => self.upload = Some(Vec::new()),
-            ("PUT", _) if has("uploadId") => self.upload.as_mut().unwrap().extend(request.body),
+            ("POST", _) if has("uploads") => self.upload = Some(BTreeMap::new()),
+            ("PUT", _) if has("uploadId") => {
+                self.upload.as_mut().unwrap().insert(request.query["partNumber"].parse().unwrap(), request.body);
+            }
             ("DELETE", _) if has("uploadId") => self.upload = None,
-            ("POST", _) => drop(self.objects.insert(request.key, self.upload.take().unwrap())),
+            ("POST", _) if self.upload.is_none() => return error(&request, 404, "NoSuchUpload"),
+            ("POST", _) => {
+                let parts: Vec<Vec<u8>> = self.upload.take().unwrap().into_values().collect();
+                self.objects.insert(request.key, parts.concat());
+            }
             ("PUT", _) => drop(self.objects.insert(request.key, request.body)),
             ("DELETE", Some(_)) => drop(self.objects.remove(&request.key)),
             _ => return error(&request, 404, "NoSuchKey"),
@@ -122,6 +129,7 @@ impl Bucket {
             }
         }
         if page.len() < keys.len() {
+            rest += "<IsTruncated>true</IsTruncated>";
             rest += &format!("<NextContinuationToken>{}</NextContinuationToken>", page.last().unwrap());
         }
         ok(&format!("<ListBucketResult>{objects}{rest}</ListBucketResult>"))

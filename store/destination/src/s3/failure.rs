@@ -18,39 +18,70 @@ pub(super) struct Failure {
     pub(super) kind: ErrorKind,
     /// None if there was no response.
     pub(super) status: Option<StatusCode>,
-    /// Tells `object_store` whether to retry.
-    retry: HttpErrorKind,
+    pub(super) retry: Retry,
+    /// Whether it points to a wrong setting if the server has never been reached, as an unknown host name does.
+    pub(super) is_unreachable: bool,
     message: String,
 }
 
-const RETRY: HttpErrorKind = HttpErrorKind::Request;
-const RETRY_IF_IDEMPOTENT: HttpErrorKind = HttpErrorKind::Interrupted;
-const NO_RETRY: HttpErrorKind = HttpErrorKind::Unknown;
+/// Whether the request is worth repeating.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Retry {
+    Never,
+    /// The failure has taken long already.
+    IfPatient,
+    Always,
+}
+
+/// The resolver's error.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct LookupFailed(pub(super) io::Error);
 
 impl Failure {
+    fn new(kind: ErrorKind, status: Option<StatusCode>, retry: Retry, message: String) -> Failure {
+        Failure { kind, status, retry, is_unreachable: false, message }
+    }
+
     pub(super) fn stalled(limit: Duration) -> Failure {
         let message = format!("timed out: the server made no progress for {limit:?}");
-        Failure { kind: ErrorKind::TimedOut, status: None, retry: NO_RETRY, message }
+        Failure::new(ErrorKind::TimedOut, None, Retry::IfPatient, message)
     }
 
     pub(super) fn not_s3() -> Failure {
         let message = "the response is not valid S3: check AWS_ENDPOINT_URL".into();
-        Failure { kind: ErrorKind::Other, status: Some(StatusCode::OK), retry: NO_RETRY, message }
+        Failure::new(ErrorKind::Other, Some(StatusCode::OK), Retry::Never, message)
+    }
+
+    pub(super) fn cut_listing() -> Failure {
+        let message = "the listing is incomplete, and has no new continuation token: the server needs ListObjectsV2";
+        Failure { message: message.into(), ..Failure::not_s3() }
+    }
+
+    /// `object_store` has made the quick retries already. `note` tells why no file gave a key.
+    pub(super) fn of_credentials(cause: &Failure, note: &str) -> Failure {
+        let message = format!("AWS_ACCESS_KEY_ID is not set, and getting a role's credentials failed: {cause}{note}");
+        let retry = if cause.retry == Retry::Never { Retry::Never } else { Retry::IfPatient };
+        Failure { is_unreachable: true, ..Failure::new(ErrorKind::PermissionDenied, None, retry, message) }
     }
 
     pub(super) fn of_connection(host: &str, error: reqwest::Error) -> Failure {
         let error = error.without_url();
         let cause = causes(&error).last().map(ToString::to_string).unwrap_or_default();
         let (kind, retry, cause) = if error.is_timeout() {
-            (ErrorKind::TimedOut, NO_RETRY, "timed out".into())
+            (ErrorKind::TimedOut, Retry::IfPatient, "timed out".into())
         } else if cause.contains("certificate") {
-            (ErrorKind::Other, NO_RETRY, format!("{cause}; a private CA belongs in AWS_CA_BUNDLE"))
+            (ErrorKind::Other, Retry::Never, format!("{cause}; a private CA belongs in AWS_CA_BUNDLE"))
         } else if cause.contains("corrupt message") && error.is_connect() {
-            (ErrorKind::Other, NO_RETRY, "the server does not use TLS: check AWS_ENDPOINT_URL".into())
+            (ErrorKind::Other, Retry::Never, "the server does not use TLS: check AWS_ENDPOINT_URL".into())
         } else {
-            (ErrorKind::Other, if error.is_connect() { RETRY } else { RETRY_IF_IDEMPOTENT }, cause)
+            (ErrorKind::Other, Retry::Always, cause)
         };
-        Failure { kind, status: None, retry, message: format!("the connection to {host} failed: {cause}") }
+        let is_refusal = |error: &io::Error| error.kind() == ErrorKind::ConnectionRefused;
+        let is_unreachable =
+            causes(&error).any(|it| it.is::<LookupFailed>() || it.downcast_ref().is_some_and(is_refusal));
+        let message = format!("the connection to {host} failed: {cause}");
+        Failure { is_unreachable, ..Failure::new(kind, None, retry, message) }
     }
 
     pub(super) fn of_response(status: StatusCode, region: Option<&str>, body: &str) -> Failure {
@@ -66,16 +97,18 @@ impl Failure {
             (401 | 403, _) => ErrorKind::PermissionDenied,
             _ => ErrorKind::Other,
         };
-        let is_transient = matches!(status.as_u16(), 408 | 429 | 500 | 502..=504)
-            || matches!(code, "RequestTimeout" | "ConditionalRequestConflict");
+        // Completing an upload can fail with the status 200.
+        let is_transient = matches!(status.as_u16(), 408 | 429 | 500 | 502..=504 | 506..)
+            || matches!(code, "RequestTimeout" | "ConditionalRequestConflict" | "OperationAborted")
+            || matches!(code, "SlowDown" | "InternalError" | "ServiceUnavailable");
         let detail = if code.is_empty() { format!("HTTP {status}") } else { code.into() };
-        let retry = if is_transient { RETRY } else { NO_RETRY };
-        Failure { kind, status: Some(status), retry, message: format!("{reason} ({detail})") }
+        let retry = if is_transient { Retry::Always } else { Retry::Never };
+        Failure::new(kind, Some(status), retry, format!("{reason} ({detail})"))
     }
 
     /// Whether a different request would fail too.
     pub(super) fn is_outage(&self) -> bool {
-        self.status.is_none() || self.retry != NO_RETRY
+        self.status.is_none() || self.retry != Retry::Never
     }
 }
 
@@ -93,12 +126,13 @@ fn explain(status: StatusCode, code: &str) -> &'static str {
             "wrong region or endpoint: check AWS_REGION and AWS_ENDPOINT_URL"
         }
         (401 | 403, "" | "AccessDenied") => "access is denied: check the credentials and their permissions",
+        (_, "SlowDown") => "the server is throttling requests",
         (500.., _) => "the server failed",
         _ => "the server rejected the request",
     }
 }
 
-fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+pub(super) fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     Some(xml.split_once(&format!("<{name}>"))?.1.split_once('<')?.0.trim())
 }
 
@@ -134,12 +168,15 @@ impl From<object_store::Error> for Failure {
 
 impl From<Failure> for HttpError {
     fn from(failure: Failure) -> HttpError {
-        HttpError::new(failure.retry, failure)
+        // `object_store` retries only the requests for credentials.
+        let kind = if failure.retry == Retry::Always { HttpErrorKind::Request } else { HttpErrorKind::Unknown };
+        HttpError::new(kind, failure)
     }
 }
 
-impl From<Failure> for io::Error {
-    fn from(failure: Failure) -> io::Error {
-        io::Error::new(failure.kind, failure.message)
+/// An error that arose on this machine.
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Failure {
+        Failure::new(error.kind(), None, Retry::Never, error.to_string())
     }
 }

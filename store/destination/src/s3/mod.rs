@@ -1,45 +1,69 @@
 //! A bucket as a destination, through `object_store`, on a runtime of its own.
 
 mod failure;
+mod profile;
+mod read;
+mod retry;
 mod settings;
 mod transport;
+mod wording;
+mod write;
 
+use std::collections::HashSet;
 use std::fs::File;
-use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::FileExt;
-use std::sync::OnceLock;
-use std::time::Duration;
+use std::io::{self, ErrorKind};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use http::StatusCode;
-use object_store::aws::{AmazonS3, AmazonS3ConfigKey};
-use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedListStore};
 use object_store::path::Path;
-use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, PutMode};
+use object_store::{ObjectStore, ObjectStoreExt, RetryConfig};
 use tokio::runtime::Runtime;
-use tokio::time::timeout;
 
 use self::failure::Failure;
+pub use self::profile::parse_profile;
+use self::retry::Retries;
 pub(crate) use self::settings::Settings;
 use self::transport::Transport;
-use crate::{Backend, Existing, Listing, Object, already_exists, check_size, invalid};
+use self::wording::Wording;
+use self::write::Content;
+#[cfg(test)]
+pub(crate) use self::write::PART_BYTES;
+use crate::{Backend, Existing, Listing, Object, Sink, invalid};
 
-/// A larger file is uploaded in parts, one at a time.
-pub(crate) const PART_BYTES: u64 = 8 << 20;
-/// S3's limit. Parts grow to stay within it.
-const PARTS_MAX: u64 = 10_000;
 /// Ten million objects. It also ends a listing whose pages never do.
 const PAGES_MAX: usize = 10_000;
-const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// S3's limit for a bulk deletion.
+const DELETE_KEYS_MAX: usize = 1000;
+/// Without bulk deletion, `object_store` sends this many requests at once.
+const DELETE_SINGLY_KEYS_MAX: usize = 20;
 
+#[derive(Clone)]
 pub(crate) struct Bucket {
+    shared: Arc<Shared>,
+    /// Makes no retries: [`Bucket::pause`] decides on them.
     store: AmazonS3,
     without_bulk_delete: AmazonS3,
+    patience: Option<Duration>,
+    notify: Option<fn(&str)>,
+}
+
+/// What copies with another patience or stall limit have in common.
+struct Shared {
+    builder: AmazonS3Builder,
+    transport: Transport,
+    bucket: String,
     /// Empty, or ends in a slash.
     prefix: String,
     is_anonymous: bool,
-    stall_max: Duration,
+    wording: Wording,
+    profile_note: String,
+    /// Whether any request has got further than an unknown host, a refused connection or missing credentials.
+    was_reached: AtomicBool,
     /// Started by the first request. Its thread notices when the server closes an idle connection.
     runtime: OnceLock<OwnRuntime>,
 }
@@ -55,46 +79,100 @@ impl Drop for OwnRuntime {
     }
 }
 
+/// A client with bulk deletion, and one without.
+fn clients(builder: &AmazonS3Builder, transport: Transport) -> object_store::Result<(AmazonS3, AmazonS3)> {
+    let builder = builder.clone().with_http_connector(transport);
+    Ok((builder.clone().build()?, builder.with_config(AmazonS3ConfigKey::DisableBulkDelete, "true").build()?))
+}
+
 impl Bucket {
     pub(crate) fn new(bucket: &str, prefix: &str, settings: &Settings) -> Result<Bucket, String> {
-        let builder = settings.builder(bucket)?.with_http_connector(Transport::new(settings)?);
+        let (builder, transport) = (settings.builder(bucket)?, Transport::new(settings)?);
         let rejected = |error| settings.redact(format!("an AWS_ variable is invalid: {error}"));
-        let store = builder.clone().build().map_err(rejected)?;
-        let builder = builder.with_credentials(store.credentials().clone());
-        let builder = builder.with_config(AmazonS3ConfigKey::DisableBulkDelete, "true");
-        Ok(Bucket {
-            store,
-            without_bulk_delete: builder.build().map_err(rejected)?,
+        let with_retries = builder.clone().with_http_connector(transport.clone()).build().map_err(rejected)?;
+        let builder = builder.with_credentials(with_retries.credentials().clone());
+        let builder = builder.with_retry(RetryConfig { max_retries: 0, ..Default::default() });
+        let (store, without_bulk_delete) = clients(&builder, transport.clone()).map_err(rejected)?;
+        let shared = Shared {
+            builder,
+            transport,
+            bucket: bucket.into(),
             prefix: if prefix.is_empty() { String::new() } else { format!("{prefix}/") },
             is_anonymous: settings.flag("AWS_SKIP_SIGNATURE")?,
-            stall_max: settings.stall_max()?,
+            wording: settings.wording.clone(),
+            profile_note: settings.profile_note.clone(),
+            was_reached: AtomicBool::new(false),
             runtime: OnceLock::new(),
-        })
+        };
+        Ok(Bucket { shared: Arc::new(shared), store, without_bulk_delete, patience: None, notify: None })
     }
 
     /// Gets credentials first, so that a failure of their source is not taken for the bucket's.
-    fn prepare(&self) -> io::Result<&Runtime> {
-        if self.runtime.get().is_none() {
+    fn prepare(&self) -> Result<&Runtime, Failure> {
+        let shared = &*self.shared;
+        if shared.runtime.get().is_none() {
             let mut builder = tokio::runtime::Builder::new_multi_thread();
             let runtime = builder.worker_threads(1).thread_name("s3").enable_all().build()?;
-            let _ = self.runtime.set(OwnRuntime(Some(runtime)));
+            let _ = shared.runtime.set(OwnRuntime(Some(runtime)));
         }
-        let runtime = self.runtime.get().and_then(|own| own.0.as_ref()).expect("it is set above");
-        if !self.is_anonymous {
-            runtime.block_on(self.store.credentials().get_credential()).map_err(|error| {
-                let cause = Failure::from(error);
-                let message = format!("AWS_ACCESS_KEY_ID is not set, and getting a role's credentials failed: {cause}");
-                io::Error::new(ErrorKind::PermissionDenied, message)
-            })?;
+        let runtime = shared.runtime.get().and_then(|own| own.0.as_ref()).expect("it is set above");
+        if !shared.is_anonymous {
+            let credentials = runtime.block_on(self.store.credentials().get_credential());
+            credentials.map_err(|error| Failure::of_credentials(&error.into(), &shared.profile_note))?;
         }
         Ok(runtime)
     }
 
-    fn key(&self, name: &str) -> io::Result<Path> {
-        // Unlike `Path::from`, this escapes nothing.
-        Path::parse(format!("{}{name}", self.prefix)).map_err(|error| invalid(error.to_string()))
+    fn attempt<T>(&self, request: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+        let result = self.prepare()?.block_on(request);
+        if !result.as_ref().is_err_and(|failure| failure.is_unreachable) {
+            self.shared.was_reached.store(true, Ordering::Relaxed);
+        }
+        result
     }
 
+    /// Waits until the next attempt is due, or returns the failure if there will be none.
+    fn pause(&self, retries: &mut Retries, failure: Failure) -> io::Result<()> {
+        let was_reached = self.shared.was_reached.load(Ordering::Relaxed);
+        let Some(pause) = retries.after(&failure, was_reached, Instant::now()) else {
+            let waited = retries.exhausted().map(|patience| format!("; gave up after {patience:?}"));
+            return Err(self.error(&failure, &waited.unwrap_or_default()));
+        };
+        if let Some((notify, left)) = self.notify.zip(pause.left) {
+            let (length, left) = (pause.length.as_secs_f32(), left.as_secs_f32());
+            let cause = self.error(&failure, &format!("; retrying in {length:.1} s, with {left:.0} s left"));
+            notify(&format!("a request to s3://{} failed: {cause}", self.shared.bucket));
+        }
+        std::thread::sleep(pause.length);
+        Ok(())
+    }
+
+    fn error(&self, failure: &Failure, suffix: &str) -> io::Error {
+        io::Error::new(failure.kind, self.shared.wording.apply(&failure.to_string()) + suffix)
+    }
+
+    /// Repeats a request until it succeeds or is given up.
+    fn request<T, F: Future<Output = Result<T, Failure>>>(&self, request: impl Fn() -> F) -> io::Result<T> {
+        let mut retries = Retries::new(self.patience);
+        loop {
+            match self.attempt(request()) {
+                Ok(value) => return Ok(value),
+                Err(failure) => self.pause(&mut retries, failure)?,
+            }
+        }
+    }
+
+    fn key(&self, name: &str) -> io::Result<Path> {
+        // Unlike `Path::from`, this escapes nothing.
+        Path::parse(format!("{}{name}", self.shared.prefix)).map_err(|error| invalid(error.to_string()))
+    }
+
+    async fn list_first(&self, prefix: &str) -> Result<PaginatedListResult, Failure> {
+        let options = PaginatedListOptions { delimiter: Some("/".into()), max_keys: Some(1), ..Default::default() };
+        Ok(self.store.list_paginated(Some(prefix), options).await?)
+    }
+
+    /// Denied access is an error, never absence.
     async fn has(&self, key: &Path) -> Result<bool, Failure> {
         match self.store.head(key).await.map_err(Failure::from) {
             Ok(found) if found.size > 0 => return Ok(true),
@@ -102,123 +180,89 @@ impl Bucket {
             _ => {}
         }
         // A response to HEAD has no error code, and some servers show a directory as an empty object.
-        let options = PaginatedListOptions { delimiter: Some("/".into()), max_keys: Some(1), ..Default::default() };
-        let page = self.store.list_paginated(Some(key.as_ref()), options).await?;
-        Ok(page.result.objects.iter().any(|object| object.location == *key))
+        self.is_listed(key).await
     }
 
-    async fn check_writable(&self, key: &Path, existing: Existing) -> io::Result<()> {
-        if existing == Existing::Keep && self.has(key).await? { Err(already_exists()) } else { Ok(()) }
-    }
-
-    async fn put_whole(&self, key: &Path, bytes: Bytes, existing: Existing) -> io::Result<()> {
-        if existing == Existing::Keep {
-            match self.store.put_opts(key, bytes.clone().into(), PutMode::Create.into()).await.map_err(Failure::from) {
-                Ok(_) => return Ok(()),
-                Err(failure) => match failure.status {
-                    Some(StatusCode::PRECONDITION_FAILED | StatusCode::NOT_MODIFIED) => return Err(already_exists()),
-                    // The server has no conditional writes.
-                    Some(StatusCode::NOT_IMPLEMENTED | StatusCode::BAD_REQUEST) => {}
-                    _ => return Err(failure.into()),
-                },
-            }
-        }
-        self.store.put(key, bytes.into()).await.map_err(Failure::from)?;
-        Ok(())
-    }
-
-    async fn put_parts(
-        &self,
-        upload: &mut dyn MultipartUpload,
-        key: &Path,
-        file: &File,
-        existing: Existing,
-    ) -> io::Result<()> {
-        let bytes = file.metadata()?.len();
-        let part_bytes = PART_BYTES.max(bytes.div_ceil(PARTS_MAX));
-        for offset in (0..bytes.div_ceil(part_bytes)).map(|part| part * part_bytes) {
-            let part = read_at(file, offset, part_bytes.min(bytes - offset))?;
-            upload.put_part(part.into()).await.map_err(Failure::from)?;
-        }
-        self.check_writable(key, existing).await?;
-        upload.complete().await.map_err(Failure::from)?;
-        Ok(())
+    async fn is_listed(&self, key: &Path) -> Result<bool, Failure> {
+        Ok(self.list_first(key.as_ref()).await?.result.objects.iter().any(|object| object.location == *key))
     }
 }
 
 impl Backend for Bucket {
     fn list(&self, directory: &str, after: &str) -> io::Result<Listing> {
-        let prefix = if directory.is_empty() { self.prefix.clone() } else { format!("{}{directory}/", self.prefix) };
+        let root = &self.shared.prefix;
+        let prefix = if directory.is_empty() { root.clone() } else { format!("{root}{directory}/") };
         // Leaves out the empty object that consoles create for a folder.
         let bare = |key: &Path| key.as_ref().strip_prefix(&prefix).filter(|name| !name.is_empty()).map(str::to_owned);
-        let mut listing = Listing::default();
+        let (mut listing, mut tokens) = (Listing::default(), HashSet::new());
         let (mut offset, mut page_token) = ((!after.is_empty()).then(|| format!("{prefix}{after}")), None);
         for _ in 0..PAGES_MAX {
             let delimiter = Some("/".into());
             let options = PaginatedListOptions { offset: offset.take(), page_token, delimiter, ..Default::default() };
-            let request = self.store.list_paginated(Some(prefix.as_str()).filter(|it| !it.is_empty()), options);
-            let page = self.prepare()?.block_on(request).map_err(Failure::from)?;
+            let filter = Some(prefix.as_str()).filter(|it| !it.is_empty());
+            let page = self.request(|| async { Ok(self.store.list_paginated(filter, options.clone()).await?) })?;
             listing.directories.extend(page.result.common_prefixes.iter().filter_map(bare));
             for object in &page.result.objects {
                 listing.objects.extend(bare(&object.location).map(|name| Object { name, bytes: object.size }));
             }
             page_token = page.page_token.filter(|token| !token.is_empty());
-            if page_token.is_none() {
-                return Ok(listing);
+            let Some(token) = &page_token else { return Ok(listing) };
+            if !tokens.insert(token.clone()) {
+                return Err(self.error(&Failure::cut_listing(), ""));
             }
         }
         Err(io::Error::other(format!("the listing has more than {PAGES_MAX} pages")))
     }
 
     fn exists(&self, name: &str) -> io::Result<bool> {
-        Ok(self.prepare()?.block_on(self.has(&self.key(name)?))?)
+        let key = self.key(name)?;
+        self.request(|| async {
+            match self.has(&key).await {
+                // Credentials that may list `name/` but not `name` are for a directory with that name.
+                Err(failure) if failure.kind == ErrorKind::PermissionDenied => {
+                    self.list_first(&format!("{key}/")).await.map(|_| false)
+                }
+                other => other,
+            }
+        })
     }
 
-    fn read(&self, name: &str, bytes_max: u64, into: &mut dyn Write) -> io::Result<()> {
-        self.prepare()?.block_on(async {
-            let object = self.store.get(&self.key(name)?).await.map_err(Failure::from)?;
-            check_size(object.meta.size, bytes_max)?;
-            let mut chunks = object.into_stream();
-            // The stream resumes after an error, which would multiply the transport's limit.
-            let stalled = |_| Failure::stalled(self.stall_max);
-            while let Some(chunk) = timeout(self.stall_max, chunks.next()).await.map_err(stalled)? {
-                into.write_all(&chunk.map_err(Failure::from)?)?;
-            }
-            Ok(())
-        })
+    fn read(&self, name: &str, bytes_max: u64, into: &mut dyn Sink) -> io::Result<()> {
+        self.download(&self.key(name)?, bytes_max, into)
     }
 
     fn put(&self, name: &str, bytes: Bytes) -> io::Result<()> {
-        self.prepare()?.block_on(self.put_whole(&self.key(name)?, bytes, Existing::Replace))
+        self.write(&self.key(name)?, &Content::Memory(bytes), Existing::Replace)
     }
 
     fn upload(&self, name: &str, file: &File, existing: Existing) -> io::Result<()> {
-        let (key, bytes) = (self.key(name)?, file.metadata()?.len());
-        self.prepare()?.block_on(async {
-            // Some servers ignore the condition of a write.
-            self.check_writable(&key, existing).await?;
-            if bytes <= PART_BYTES {
-                return self.put_whole(&key, read_at(file, 0, bytes)?, existing).await;
-            }
-            let mut upload = self.store.put_multipart(&key).await.map_err(Failure::from)?;
-            let result = self.put_parts(&mut *upload, &key, file, existing).await;
-            if result.is_err() {
-                // If this fails too, the parts are left to the bucket's lifecycle rule.
-                let _ = timeout(ABORT_TIMEOUT, upload.abort()).await;
-            }
-            result
-        })
+        self.write(&self.key(name)?, &Content::File { file, bytes: file.metadata()?.len() }, existing)
     }
 
     fn delete(&self, names: &[String]) -> io::Result<()> {
         let keys = names.iter().map(|name| self.key(name)).collect::<io::Result<Vec<Path>>>()?;
-        self.prepare()?.block_on(async {
-            match delete_all(&self.store, keys.clone()).await {
-                // Servers without bulk deletion reject it in many ways.
-                Err(failure) if !failure.is_outage() => Ok(delete_all(&self.without_bulk_delete, keys).await?),
-                other => Ok(other?),
-            }
+        // Each batch has its own retries, and a failure does not repeat the batches before it.
+        keys.chunks(DELETE_KEYS_MAX).try_for_each(|batch| {
+            let is_deleted = self.request(|| async {
+                match delete_all(&self.store, batch.to_vec()).await {
+                    // Servers without bulk deletion reject it in many ways.
+                    Err(failure) if !failure.is_outage() => Ok(false),
+                    other => other.map(|()| true),
+                }
+            })?;
+            let mut rest = batch.chunks(DELETE_SINGLY_KEYS_MAX).filter(|_| !is_deleted);
+            rest.try_for_each(|keys| self.request(|| delete_all(&self.without_bulk_delete, keys.to_vec())))
         })
+    }
+
+    fn patient(&self, patience: Duration, notify: Option<fn(&str)>) -> Option<Arc<dyn Backend>> {
+        Some(Arc::new(Bucket { patience: Some(patience), notify, ..self.clone() }))
+    }
+
+    fn with_stall_limit(&self, limit: Duration) -> Option<Arc<dyn Backend>> {
+        let built = clients(&self.shared.builder, self.shared.transport.with_stall_limit(limit));
+        let (store, without_bulk_delete) = built.expect("`new` has built clients from the same settings");
+        Some(Arc::new(Bucket { store, without_bulk_delete, ..self.clone() }))
     }
 }
 
@@ -233,10 +277,4 @@ async fn delete_all(store: &AmazonS3, keys: Vec<Path>) -> Result<(), Failure> {
     }
     // Otherwise "no such key" was the response to a whole batch.
     if remaining == 0 { Ok(()) } else { Err(Failure::not_s3()) }
-}
-
-fn read_at(file: &File, offset: u64, bytes: u64) -> io::Result<Bytes> {
-    let mut buffer = vec![0; usize::try_from(bytes).map_err(io::Error::other)?];
-    file.read_exact_at(&mut buffer, offset)?;
-    Ok(buffer.into())
 }

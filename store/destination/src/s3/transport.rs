@@ -13,7 +13,7 @@ use bytes::Bytes;
 use fairlead_tls::client::{Trust, client_config};
 use futures::stream;
 use http::header::CONTENT_LENGTH;
-use http::{Method, StatusCode};
+use http::{Method, StatusCode, Uri};
 use http_body_util::{BodyExt, StreamBody};
 use object_store::ClientOptions;
 use object_store::client::{
@@ -24,6 +24,7 @@ use reqwest::{Body, Client, NoProxy, Proxy};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
+use super::failure::{LookupFailed, element};
 use super::{Failure, Settings};
 
 const CONNECT_TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
@@ -41,16 +42,19 @@ impl Resolve for Resolver {
     fn resolve(&self, name: Name) -> Resolving {
         // reqwest replaces port 0 by the URL's.
         let found = fairlead_http::resolve::lookup(name.as_str(), 0);
-        Box::pin(async move { Ok(Box::new(found.await?.into_iter()) as Addrs) })
+        Box::pin(async move { Ok(Box::new(found.await.map_err(LookupFailed)?.into_iter()) as Addrs) })
     }
 }
 
 #[derive(Clone)]
 pub(super) struct Transport {
     client: Client,
-    /// For the link-local services that hand out a role's credentials.
+    /// For the link-local services that hand out a role's credentials, and for `proxy_excludes`.
     without_proxy: Client,
+    proxy_excludes: Arc<str>,
     stall_max: Duration,
+    /// Whether the user has chosen the limit.
+    is_stall_max_set: bool,
 }
 
 impl Transport {
@@ -76,7 +80,18 @@ impl Transport {
         }
         let failed = |error: reqwest::Error| format!("cannot set up HTTP: {}", error.without_url());
         let without_proxy = builder().no_proxy().build().map_err(failed)?;
-        Ok(Transport { client: client.build().map_err(failed)?, without_proxy, stall_max })
+        Ok(Transport {
+            client: client.build().map_err(failed)?,
+            without_proxy,
+            proxy_excludes: settings.proxy_excludes.as_str().into(),
+            stall_max,
+            is_stall_max_set: settings.sets_stall_max(),
+        })
+    }
+
+    /// A copy that shares the connections.
+    pub(super) fn with_stall_limit(&self, limit: Duration) -> Transport {
+        Transport { stall_max: if self.is_stall_max_set { limit.min(self.stall_max) } else { limit }, ..self.clone() }
     }
 
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
@@ -84,7 +99,8 @@ impl Transport {
         let authority = head.uri.authority().and_then(|authority| authority.as_str().rsplit('@').next());
         let host = authority.unwrap_or_default().to_owned();
         let is_local = host.starts_with("169.254.") || host.starts_with("[fd00:ec2:");
-        let client = if is_local { &self.without_proxy } else { &self.client };
+        let is_direct = is_local || is_excluded(&self.proxy_excludes, &head.uri);
+        let client = if is_direct { &self.without_proxy } else { &self.client };
         let progress = Arc::new(Notify::new());
         let mut request = client.request(head.method.clone(), head.uri.to_string());
         if matches!(head.method, Method::PUT | Method::POST) {
@@ -103,6 +119,16 @@ impl Transport {
         };
         Ok(http::Response::from(response).map(|body| limit_stalls(body, host, self.stall_max)))
     }
+}
+
+/// Matches the entries that reqwest does not: those with a port, and `*` for an IP address.
+fn is_excluded(entries: &str, uri: &Uri) -> bool {
+    let host = uri.host().unwrap_or_default().to_ascii_lowercase();
+    let port = uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
+    let covers = |name: &str| host == name || host.ends_with(&format!(".{name}"));
+    let matches =
+        |entry: &str| entry.strip_suffix(&format!(":{port}")).is_some_and(|it| covers(it.trim_start_matches('.')));
+    entries.to_ascii_lowercase().split(',').map(str::trim).any(|entry| entry == "*" || matches(entry))
 }
 
 fn trust(settings: &Settings) -> Result<Trust<'static>, String> {
@@ -162,9 +188,15 @@ async fn read_document(mut body: HttpResponseBody) -> Result<String, HttpError> 
 
 /// `object_store` takes any web page for an empty listing. It also rejects a whole page if another program has written
 /// `directory//name`; with one slash, that entry is the directory itself, which the caller leaves out.
-fn checked_listing(page: &str) -> Result<String, Failure> {
+///
+/// It ignores `IsTruncated` too, and would take a cut listing for a whole one.
+fn checked_listing(page: &str, needs_all: bool) -> Result<String, Failure> {
     if !page.contains("<ListBucket") && !page.contains("<ListObjects") {
         return Err(Failure::not_s3());
+    }
+    let is_truncated = element(page, "IsTruncated").is_some_and(|it| it.eq_ignore_ascii_case("true") || it == "1");
+    if needs_all && is_truncated && element(page, "NextContinuationToken").is_none_or(str::is_empty) {
+        return Err(Failure::cut_listing());
     }
     Ok(page.replace("//</Prefix>", "/</Prefix>"))
 }
@@ -172,11 +204,14 @@ fn checked_listing(page: &str) -> Result<String, Failure> {
 #[async_trait::async_trait]
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let is_listing = request.uri().query().is_some_and(|query| query.contains("list-type=2"));
+        let has = |pair| request.uri().query().is_some_and(|query| query.split('&').any(|it| it == pair));
+        let (is_listing, needs_all) = (has("list-type=2"), !has("max-keys=1"));
         let is_metadata_token = request.uri().path() == "/latest/api/token";
         let (head, body) = self.send(request).await?.into_parts();
         let body = match head.status {
-            status if status.is_success() && is_listing => checked_listing(&read_document(body).await?)?.into(),
+            status if status.is_success() && is_listing => {
+                checked_listing(&read_document(body).await?, needs_all)?.into()
+            }
             status if status.is_success() => body,
             // AWS_IMDSV1_FALLBACK acts on this status.
             StatusCode::FORBIDDEN if is_metadata_token => String::from("<Code>AccessDenied</Code>").into(),
@@ -199,5 +234,32 @@ impl HttpConnector for Transport {
 impl fmt::Debug for Transport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Transport").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{self, Read, Write};
+
+    use super::*;
+    use crate::mock_test::{listen, ok};
+
+    /// The body is larger than a part, so that the sockets' buffers hold little of it.
+    #[test]
+    fn an_upload_may_take_longer_than_the_timeout() {
+        const STEPS: usize = 32;
+        let url = listen(move |mut stream| {
+            for _ in 0..STEPS {
+                std::thread::sleep(Duration::from_millis(100));
+                stream.read_exact(&mut vec![0; 2 << 20]).unwrap();
+            }
+            stream.write_all(&ok("")).unwrap();
+            let _ = io::copy(&mut stream, &mut io::sink());
+        });
+        let variables = [("AWS_TIMEOUT", "3s"), ("AWS_ALLOW_INVALID_CERTIFICATES", "true"), ("NO_PROXY", "*")];
+        let settings = Settings::new(variables.map(|(name, value)| (name.into(), value.into())).into());
+        let request = http::Request::put(url).body(vec![0; STEPS * (2 << 20)].into()).unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(Transport::new(&settings).unwrap().call(request)).unwrap();
     }
 }
