@@ -17,7 +17,7 @@ pub(super) struct Setting {
     /// The environment variable that it stands in for.
     pub(super) variable: String,
     pub(super) value: String,
-    /// Such as "region in /root/.aws/config".
+    /// Its name and file, as "NAME in PATH".
     pub(super) origin: String,
 }
 
