@@ -2,6 +2,9 @@
 //!
 //! The provisioner requests a deletion by a name in an annotation of the Node, never by a path. So nothing outside the directory
 //! can be deleted, whatever a PersistentVolume says.
+//!
+//! A directory is created once. A restored cluster may have a volume whose data is gone, so the node remembers its deletions, and
+//! creates no directory for a volume that was provisioned before the node lost its records.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, DirBuilder, Permissions};
@@ -24,7 +27,14 @@ use crate::{blocking, mounts, ownership};
 /// A label for the class's topology, and an annotation with the directory.
 const OFFER: &str = "fairlead.io/local-volumes";
 const REQUEST_PREFIX: &str = "local-volume.fairlead.io/";
+/// On the Node, and copied to each new volume by the provisioner: the ID of the node's records in [`MARKERS`].
+const RECORDS: &str = "fairlead.io/local-volume-records";
 const MARKERS: &str = "created-volumes";
+/// In [`MARKERS`]: the file with that ID, and the directory with the markers of deleted volumes.
+const ID_FILE: &str = "id";
+const DELETED: &str = "deleted";
+/// The oldest deletions are forgotten beyond this number.
+const DELETED_MAX: usize = 10_000;
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 fn is_volume_name(name: &str) -> bool {
@@ -32,10 +42,52 @@ fn is_volume_name(name: &str) -> bool {
         .is_some_and(|uid| !uid.is_empty() && uid.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-'))
 }
 
-/// The directory of a volume that was provisioned on this node.
-pub(crate) fn provisioned_path(volume: &PersistentVolume, node: Option<&Node>) -> Option<PathBuf> {
+/// A volume that was provisioned on this node.
+pub(crate) struct Provisioned {
+    path: PathBuf,
+    /// Its [`RECORDS`]. Volumes of earlier releases have none.
+    records: Option<String>,
+}
+
+pub(crate) fn provisioned(volume: &PersistentVolume, node: Option<&Node>) -> Option<Provisioned> {
     let path = Path::new(node?.annotation(OFFER)?).join(volume.name());
-    (is_volume_name(volume.name()) && Path::new(volume.spec().local()?.path()) == path).then_some(path)
+    let is_ours = is_volume_name(volume.name()) && Path::new(volume.spec().local()?.path()) == path;
+    is_ours.then(|| Provisioned { path, records: volume.annotation(RECORDS).map(str::to_owned) })
+}
+
+fn markers(root: &Path) -> io::Result<PathBuf> {
+    DirBuilder::new().recursive(true).mode(0o750).create(root.join(MARKERS)).map(|()| root.join(MARKERS))
+}
+
+fn records_id(root: &Path) -> io::Result<Option<String>> {
+    match fs::read_to_string(root.join(MARKERS).join(ID_FILE)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        read => read.map(|id| Some(id).filter(|id| !id.is_empty())),
+    }
+}
+
+/// The ID of the records, which is `new` if they have none yet.
+fn ensure_records_id(root: &Path, new: String) -> io::Result<String> {
+    if let Some(id) = records_id(root)? {
+        return Ok(id);
+    }
+    let file = markers(root)?.join(ID_FILE);
+    fs::write(&file, &new)?;
+    [&file, &root.join(MARKERS)].into_iter().try_for_each(|path| fs::File::open(path)?.sync_all()).map(|()| new)
+}
+
+/// Records that a volume is deleted, and forgets all but the newest `count_max` deletions.
+pub(crate) fn record_deletion(root: &Path, name: &str, count_max: usize) -> io::Result<()> {
+    let directory = markers(root)?.join(DELETED);
+    fs::create_dir_all(&directory)?;
+    let mut others = fs::read_dir(&directory)?.collect::<io::Result<Vec<_>>>()?;
+    others.retain(|entry| entry.file_name() != name);
+    if others.len() >= count_max {
+        others.sort_by_cached_key(|entry| entry.metadata().and_then(|it| it.modified()).ok());
+        others[..=others.len() - count_max].iter().try_for_each(|entry| fs::remove_file(entry.path()))?;
+    }
+    fs::write(directory.join(name), "")?;
+    fs::File::open(directory)?.sync_all()
 }
 
 /// Any user of a container may write to the directory; its parent keeps the node's users out.
@@ -93,11 +145,28 @@ pub(crate) fn add_user(root: &Path, in_pod: &Path, is_exclusive: bool) -> io::Re
     other.map_or(Ok(()), |_| fs::write(in_pod.join(ownership::SETTLED), ""))
 }
 
+/// Why a volume without a directory is not a new one, if it has no marker either.
+fn cause_of_loss(root: &Path, volume: &Provisioned) -> io::Result<Option<&'static str>> {
+    if root.join(MARKERS).join(DELETED).join(volume.path.file_name().unwrap_or_default()).try_exists()? {
+        Ok(Some("its data was deleted with its claim, and a restore of the cluster does not bring it back"))
+    } else if volume.records.is_some() && volume.records != records_id(root)? {
+        Ok(Some("it was provisioned before this node was reinstalled or replaced"))
+    } else {
+        Ok(None)
+    }
+}
+
 /// Creates a provisioned volume's directory on first use.
-pub(crate) fn open(root: &Path, path: &Path) -> io::Result<()> {
-    let marker = checked_marker(root, path)?;
+pub(crate) fn open(root: &Path, volume: &Provisioned) -> io::Result<()> {
+    let (path, marker) = (&volume.path, checked_marker(root, &volume.path)?);
+    if fs::symlink_metadata(path).is_err()
+        && let Some(cause) = cause_of_loss(root, volume)?
+    {
+        let advice = "copy the directory from a backup, or create it to accept the loss of its data";
+        return Err(io::Error::other(format!("{} is missing: {cause}; {advice}", path.display())));
+    }
     create(path)?;
-    DirBuilder::new().recursive(true).mode(0o750).create(root.join(MARKERS))?;
+    markers(root)?;
     fs::write(marker, "")
 }
 
@@ -120,11 +189,14 @@ pub(crate) fn delete(root: &Path, directory: &Path, name: &str) -> io::Result<()
     if let Some(point) = mounts::mounts_below(&path)?.first() {
         return Err(io::Error::other(format!("{} is a mount point", point.display())));
     }
+    let recorded = record_deletion(root, name, DELETED_MAX);
     ignore_absent(fs::remove_file(marker))?;
     ignore_absent(fs::remove_dir(path.with_extension("new")))?;
     if fs::symlink_metadata(&path).is_ok() {
         fairlead_tree::remove(&path)?;
     }
+    // On a full disk, only the deletion makes room for its record.
+    recorded.or_else(|_| record_deletion(root, name, DELETED_MAX))?;
     fs::File::open(directory)?.sync_all()
 }
 
@@ -155,9 +227,24 @@ async fn reconcile(root: &Path, directory: Option<&Path>, client: &Client, recor
     let (mut metadata, mut is_settled) = (Map::new(), true);
     let offer = directory.map(Path::to_string_lossy);
     let label = offer.as_ref().map(|_| "true");
-    if node.annotation(OFFER) != offer.as_deref() || node.label(OFFER) != label {
+    let mut id = None;
+    if directory.is_some() {
+        let (root, unique) = (root.to_owned(), format!("{}-{}", node.uid(), node.resource_version()));
+        match blocking(move || ensure_records_id(&root, unique)).await {
+            Ok(found) => id = Some(found),
+            Err(error) => {
+                tracing::warn!(%error, "cannot read or create the records of local volumes");
+                is_settled = false;
+            }
+        }
+    }
+    if node.annotation(OFFER) != offer.as_deref()
+        || node.label(OFFER) != label
+        || node.annotation(RECORDS) != id.as_deref()
+    {
         let value = |text: Option<&str>| text.map_or(Value::Null, |text| text.to_owned().into());
         metadata.map_entry("annotations").insert(OFFER, value(offer.as_deref()));
+        metadata.map_entry("annotations").insert(RECORDS, value(id.as_deref()));
         metadata.map_entry("labels").insert(OFFER, value(label));
     }
     // A request that was made for another directory must not be confirmed. The provisioner repeats it if it still applies.

@@ -313,11 +313,11 @@ impl PodVolumes {
         let source = spec.local().ok_or_else(unsupported)?;
         let in_pod = self.path("local-volume", volume.name());
         if let Some(plugins) = &self.plugins {
-            let (root, in_pod, path) = (plugins.root.clone(), in_pod.clone(), local::provisioned_path(&volume, node));
+            let (root, in_pod, provisioned) = (plugins.root.clone(), in_pod.clone(), local::provisioned(&volume, node));
             let is_exclusive = spec.access_modes().contains("ReadWriteOncePod");
             self.on_disk(move || {
                 local::add_user(&root, &in_pod, is_exclusive)?;
-                path.map_or(Ok(()), |path| local::open(&root, &path))
+                provisioned.map_or(Ok(()), |volume| local::open(&root, &volume))
             })
             .await?;
         }

@@ -367,7 +367,13 @@ spec:
     );
     volume.spec_mut().set_claim_ref(claim.object_reference());
     volume.spec_mut().local_mut().set_path(root.join("pvc-1").to_str().unwrap());
+    // A restored cluster's volume, on a machine that has taken a lost one's name.
+    const RECORDS: &str = "fairlead.io/local-volume-records";
+    volume.metadata_mut().annotations_mut().insert(RECORDS, "of-the-lost-disk");
     cluster.create(volume);
+    assert!(volumes().sync(&f.pod, Some(&node)).await[0].contains("reinstalled or replaced") && !root.exists());
+    let id = node.annotation(RECORDS).unwrap();
+    cluster.edit::<PersistentVolume>("pvc-1", |volume| volume.metadata_mut().annotations_mut().insert(RECORDS, id));
     assert_eq!(volumes().sync(&f.pod, Some(&node)).await, [""; 0]);
     assert_eq!([&root, &root.join("pvc-1")].map(|path| fs::metadata(path).unwrap().mode() & 0o777), [0o700, 0o777]);
     fs::write(root.join("pvc-1/file"), "data").unwrap();
@@ -395,6 +401,26 @@ spec:
     assert_eq!(publish().await.annotation(&keys[0]), Some("Deleted"));
     assert_eq!(fs::read_dir(&root).unwrap().count(), 1);
     assert_eq!(read(outside.join("file")), "kept");
+
+    // A restore brings the claim back, and it can be deleted again.
+    assert!(volumes().sync(&f.pod, Some(&node)).await[0].contains("pvc-1 is missing: its data was deleted"));
+    assert!(!root.join("pvc-1").exists());
+    tear_down(&in_pod).unwrap();
+    local::delete(f.directory.path(), &root, "pvc-1").unwrap();
+    fs::create_dir(root.join("pvc-1")).unwrap();
+    assert_eq!(volumes().sync(&f.pod, Some(&node)).await, [""; 0]);
+}
+
+#[test]
+fn only_the_newest_deletions_are_remembered() {
+    let root = TempDir::new().unwrap();
+    let deleted = root.path().join("created-volumes/deleted");
+    for (second, name) in (1..).zip(["pvc-b", "pvc-a", "pvc-c", "pvc-c"]) {
+        local::record_deletion(root.path(), name, 2).unwrap();
+        let time = std::time::UNIX_EPOCH + Duration::from_secs(second);
+        fs::File::open(deleted.join(name)).unwrap().set_modified(time).unwrap();
+    }
+    assert_eq!(["pvc-a", "pvc-b", "pvc-c"].map(|name| deleted.join(name).exists()), [true, false, true]);
 }
 
 /// Mounts with a shell script in place of `mount`, on a kernel with these file systems.

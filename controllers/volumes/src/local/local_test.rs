@@ -8,7 +8,7 @@ fn start(cluster: &Cluster) -> Running {
     cluster.apply(
         "apiVersion: v1
 kind: Node
-metadata: {name: w, labels: {kubernetes.io/hostname: host}, annotations: {fairlead.io/local-volumes: /data}}",
+metadata: {name: w, labels: {kubernetes.io/hostname: host}, annotations: {fairlead.io/local-volumes: /data, fairlead.io/local-volume-records: r}}",
     );
     cluster.start(run)
 }
@@ -51,6 +51,7 @@ async fn a_volume_is_created_once_and_outlives_its_data_through_crashes() {
         assert!(plan::is_default(&cluster.get("local")));
         let volume = cluster.get::<PersistentVolume>(&name);
         assert_eq!(volume.spec().local().unwrap().path(), format!("/data/{name}"));
+        assert_eq!(volume.annotation("fairlead.io/local-volume-records"), Some("r"));
         let selector = volume.spec().node_affinity().unwrap().required().unwrap();
         assert!(selector.matches(&cluster.get("w")) && !selector.matches(&Node::named("", "other")));
         cluster.delete::<PersistentVolumeClaim>("c");

@@ -13,6 +13,8 @@ pub(super) const CLASS: &str = "local";
 pub(super) const FINALIZER: &str = "fairlead.io/local-volume";
 /// On a Node: a label for the class's topology, and an annotation with the directory.
 const OFFER: &str = "fairlead.io/local-volumes";
+/// On a Node, and copied to its new volumes. A node that has another value later does not create their directories again.
+const RECORDS: &str = "fairlead.io/local-volume-records";
 /// On a Node, followed by a volume's name. The provisioner writes [`DELETE`], and the node agent changes it to [`DELETED`].
 pub(super) const REQUEST_PREFIX: &str = "local-volume.fairlead.io/";
 pub(super) const DELETE: &str = "Delete";
@@ -107,7 +109,10 @@ pub(super) fn volume(claim: &PersistentVolumeClaim, class: &StorageClass, node: 
     let host = NodeSelectorRequirement::default().with_key(HOSTNAME).with_operator("In");
     let term = NodeSelectorTerm::default().with_match_expressions([host.with_values([node.label(HOSTNAME)?])]);
     let mut volume = PersistentVolume::named("", &name);
-    volume.metadata_mut().set_annotations([(PROVISIONED_BY, PROVISIONER), (SELECTED_NODE, node.name())]);
+    let annotations = [(PROVISIONED_BY, PROVISIONER), (SELECTED_NODE, node.name())];
+    volume
+        .metadata_mut()
+        .set_annotations(annotations.into_iter().chain(node.annotation(RECORDS).map(|id| (RECORDS, id))));
     volume.metadata_mut().set_finalizers([FINALIZER]);
     let spec = volume.spec_mut();
     spec.set_local(LocalVolumeSource::default().with_path(path(node, &name)?));
