@@ -98,6 +98,8 @@ find_missing() {
     has haproxy || [ -x /usr/sbin/haproxy ] || need haproxy
     has dig || need bind9-dnsutils
     has openssl || need openssl
+    # Reads the archive's files in `make machines` and `make s3`.
+    has zstd || need zstd
     # The dashboard's tests drive a browser.
     has chromium || need chromium
     has chromedriver || need chromium-driver

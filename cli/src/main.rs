@@ -166,7 +166,9 @@ fn dispatch() -> ExitCode {
         }
         _ => {}
     }
-    let arguments = match role::launcher::with_config_file(std::env::args_os().collect()) {
+    let arguments: Vec<_> = std::env::args_os().collect();
+    fairlead_launcher::exec_with_s3_settings(&arguments);
+    let arguments = match role::launcher::with_config_file(arguments) {
         Ok(arguments) => arguments,
         Err(error) => {
             eprintln!("error: {error}");

@@ -4,7 +4,7 @@
 //! repeats a value that may hold a credential. Source of the flags' meaning: k3s's `pkg/etcd/s3/s3.go`.
 
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -18,15 +18,18 @@ use crate::secrets::Secrets;
 use crate::supervisor::Environment;
 use crate::trust;
 
-const CREDENTIALS: [&str; 3] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
+pub(crate) const CREDENTIALS: [&str; 3] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
 const ENDPOINTS: [&str; 3] = ["AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT"];
 const PROXIES: [&str; 5] = ["AWS_PROXY_URL", "HTTPS_PROXY", "HTTP_PROXY", "ALL_PROXY", "NO_PROXY"];
+/// `k3s` makes errors name the `etcd-s3-*` keys. With any value, `fairlead snapshot` reads no server's configuration.
+pub(crate) const SETTINGS_VARIABLE: &str = "FAIRLEAD_S3_SETTINGS";
+pub(crate) const KEY_FILE_VARIABLE: &str = "ETCD_ARCHIVE_KEY_FILE";
 /// k3s's default, which stands for the endpoint of the region.
 const AMAZON: &str = "https://s3.amazonaws.com";
 const CA_FILE: &str = "s3-ca.crt";
-const CA_BYTES_MAX: u64 = 1 << 20;
+const FILE_BYTES_MAX: u64 = 1 << 20;
 /// More backups than a cluster ever makes.
-const RETAIN_ALL: i64 = 1_000_000;
+pub(crate) const RETAIN_ALL: i64 = 1_000_000;
 /// That of 128 bits in hexadecimal.
 const ADVISED_TOKEN_LENGTH: usize = 32;
 
@@ -42,6 +45,9 @@ pub(crate) struct ArchiveOptions {
     /// Archive backups and every change in a directory that all servers share, or at s3://BUCKET/FOLDER.
     #[arg(long, value_name = "LOCATION", conflicts_with = "etcd_s3", help_heading = "Archive")]
     archive_to: Option<String>,
+    /// Encrypt the archive with the age keys in this file. --restore needs an identity in it.
+    #[arg(long, value_name = "FILE", help_heading = "Archive")]
+    archive_key_file: Option<PathBuf>,
     /// Archive backups and every change in --etcd-s3-bucket. Give all servers the same settings.
     #[arg(long, help_heading = "Archive")]
     etcd_s3: bool,
@@ -208,12 +214,12 @@ impl ArchiveOptions {
     }
 
     /// In PEM. Empty if there are none.
-    fn authorities(&self) -> Result<String> {
+    pub(crate) fn authorities(&self) -> Result<String> {
         let has_certificate = |pem: &String| !trust::parse(pem).is_empty();
         let read = |item: &str| {
             let inline = BASE64_STANDARD.decode(item).ok().and_then(|bytes| String::from_utf8(bytes).ok());
             let pem = inline.filter(|text| text.contains("-----BEGIN"));
-            let pem = pem.map_or_else(|| read_limited(Path::new(item), CA_BYTES_MAX), Ok)? + "\n";
+            let pem = pem.map_or_else(|| read_limited(Path::new(item), FILE_BYTES_MAX), Ok)? + "\n";
             Some(pem).filter(has_certificate).ok_or_else(|| Error::permanent("expected certificates in PEM"))
         };
         let items = given(&self.etcd_s3_endpoint_ca).filter(|_| !self.etcd_s3_skip_ssl_verify).unwrap_or_default();
@@ -221,7 +227,8 @@ impl ArchiveOptions {
         all.map_err(|error| Error::permanent(format_args!("--etcd-s3-endpoint-ca: {error}")))
     }
 
-    fn variables(&self) -> Result<Environment> {
+    /// All of [`Self::environment`] but the CAs.
+    pub(crate) fn variables(&self) -> Result<Environment> {
         let mut environment = Environment::default();
         self.add_endpoint(&mut environment)?;
         self.add_credentials(&mut environment)?;
@@ -230,6 +237,8 @@ impl ArchiveOptions {
         environment.set("AWS_ALLOW_HTTP", self.etcd_s3_insecure.then_some("true"));
         environment.set("AWS_ALLOW_INVALID_CERTIFICATES", self.etcd_s3_skip_ssl_verify.then_some("true"));
         environment.set("AWS_TIMEOUT", self.etcd_s3_timeout.map(|it| format!("{}ms", it.as_millis())).as_deref());
+        let is_from_keys = self.etcd_s3 || !environment.is_empty();
+        environment.set(SETTINGS_VARIABLE, Some(if is_from_keys { "k3s" } else { "aws" }));
         Ok(environment)
     }
 
@@ -247,11 +256,26 @@ impl ArchiveOptions {
 }
 
 /// Where the store archives. The operator may have told it directly.
-fn location(options: &ServerOptions) -> Option<String> {
+pub(crate) fn location(options: &ServerOptions) -> Option<String> {
     match options.extra(Component::Store).value("archive-to") {
         Some(own) => Some(own).filter(|it| !it.is_empty()),
         None => options.archive.location().or_else(|| variable("ETCD_ARCHIVE_TO")),
     }
+}
+
+/// The store's `--archive-key-file`. The operator may have told it directly.
+pub(crate) fn key_file(options: &ServerOptions) -> Option<PathBuf> {
+    match options.extra(Component::Store).value("archive-key-file") {
+        Some(own) => Some(own).filter(|it| !it.is_empty()).map(PathBuf::from),
+        None => options.archive.archive_key_file.clone().or_else(|| variable(KEY_FILE_VARIABLE).map(PathBuf::from)),
+    }
+}
+
+/// [`key_file`] for a command that reads the archive, unless it has only recipients, which decrypt nothing.
+pub(crate) fn identity_file(options: &ServerOptions) -> Option<PathBuf> {
+    let is_public = |text: String| text.contains("age1") && !text.contains("AGE-SECRET-KEY-");
+    // A pipe can be read only once.
+    key_file(options).filter(|path| !(path.is_file() && read_limited(path, FILE_BYTES_MAX).is_ok_and(is_public)))
 }
 
 fn uses_bucket(options: &ServerOptions) -> Result<bool> {
@@ -270,6 +294,10 @@ pub(crate) fn check_flags(options: &ServerOptions) -> Result<()> {
             None => "--etcd-s3 needs --etcd-s3-bucket with a bucket's name; a path in it belongs in --etcd-s3-folder",
         }));
     }
+    if let Some(path) = location(options).and(key_file(options)) {
+        read_limited(&path, FILE_BYTES_MAX)
+            .map_err(|error| Error::permanent(format_args!("--archive-key-file: {error}")))?;
+    }
     if uses_bucket(options)? { own.variables().and(own.authorities()).map(drop) } else { Ok(()) }
 }
 
@@ -287,6 +315,7 @@ pub(crate) fn environments(options: &ServerOptions, directory: &Path) -> Result<
 /// What the operator may not expect.
 pub(crate) fn warnings(options: &ServerOptions, secrets: &Secrets) -> Result<Vec<&'static str>> {
     let is_on = location(options).is_some();
+    let is_readable = is_on && key_file(options).is_none();
     let all = [
         (!is_on && options.archive != ArchiveOptions::default(), "nothing is archived without --etcd-s3"),
         (
@@ -294,11 +323,11 @@ pub(crate) fn warnings(options: &ServerOptions, secrets: &Secrets) -> Result<Vec
             "--etcd-s3-config-secret has no effect beside other settings for S3",
         ),
         (
-            is_on && !crate::encryption::is_configured(secrets, options),
-            "without --secrets-encryption, whoever reads the archive may read all Secrets",
+            is_readable && !crate::encryption::is_configured(secrets, options),
+            "without --secrets-encryption or --archive-key-file, whoever reads the archive may read all Secrets",
         ),
         (
-            is_on && options.common.token_text()?.is_some_and(|text| text.trim().len() < ADVISED_TOKEN_LENGTH),
+            is_readable && options.common.token_text()?.is_some_and(|text| text.trim().len() < ADVISED_TOKEN_LENGTH),
             "the configured token is short, and a reader of the archive who guesses it has all keys; see docs/cluster-archive.md#what-to-keep",
         ),
     ];
@@ -338,6 +367,7 @@ mod tests {
             ("--etcd-s3-proxy=http://a:hunter2@proxy.test", "AWS_PROXY_URL", Some("http://a:hunter2@proxy.test")),
             (KEY, "AWS_SECRET_ACCESS_KEY", Some("hunter2")),
             (KEY, "AWS_SESSION_TOKEN", None),
+            (KEY, SETTINGS_VARIABLE, Some("k3s")),
         ] {
             let options = ServerOptions::of_line(&format!("{ON} {flags}"));
             let (store, others) = environments(&options, Path::new("/absent")).unwrap();
@@ -345,6 +375,28 @@ mod tests {
             assert_eq!(seen(&others, name).unwrap(), "inherited");
             assert_eq!(seen(&others, CREDENTIALS[1]).is_some(), flags == KEY);
             assert!(!format!("{options:?}").contains("hunter2"));
+        }
+    }
+
+    #[test]
+    fn errors_name_the_variables_if_no_key_of_k3s_is_set() {
+        for (flags, expected) in [("", "aws"), (" --etcd-s3-region=r", "k3s")] {
+            let options = ServerOptions::of_line(&format!("server --archive-to=s3://b{flags}"));
+            assert_eq!(seen(&options.archive.variables().unwrap(), SETTINGS_VARIABLE).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn a_key_file_with_only_recipients_is_not_used_to_read() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (text, is_used) in [("age1a\n", false), ("# public key: age1a\nAGE-SECRET-KEY-1A\n", true), ("typo", true)]
+        {
+            std::fs::write(&file, text).unwrap();
+            for flag in ["--", "--etcd-arg="] {
+                let options =
+                    ServerOptions::of_line(&format!("server {flag}archive-key-file={}", file.path().display()));
+                assert_eq!(identity_file(&options).is_some(), is_used, "{text}");
+            }
         }
     }
 
@@ -374,6 +426,7 @@ mod tests {
             (ON, "--etcd-s3-endpoint=http://s3.test", "needs --etcd-s3-insecure"),
             (ON, "--etcd-s3-proxy=a:hunter2@proxy.test", "must be none"),
             (ON, "--etcd-s3-access-key=a --etcd-s3-secret-key=hunter2\nb", "line break"),
+            (ON, "--archive-key-file=/absent", "--archive-key-file: cannot read /absent"),
             (ON, "--etcd-s3-endpoint-ca=/dev/null", "expected certificates"),
         ] {
             let error = check_flags(&ServerOptions::of_line(&format!("{start} {flags}"))).unwrap_err().to_string();
@@ -385,6 +438,7 @@ mod tests {
     fn an_absent_or_weakly_protected_archive_gets_a_warning() {
         let warned = |line: &str| warnings(&ServerOptions::of_line(line), &secrets()).unwrap().concat();
         assert_eq!(warned("server") + &warned(&format!("{ON} --secrets-encryption")), "");
+        assert_eq!(warned("server --archive-to=/a --archive-key-file=/k --token=my-cluster-password"), "");
         assert!(warned("server --etcd-s3-bucket=b").contains("nothing is archived"));
         assert!(warned("server --archive-to=/a").contains("all Secrets"));
         assert!(warned(&format!("{ON} --token=my-cluster-password")).contains("token is short"));

@@ -12,7 +12,6 @@ use fairlead_pki::MEMBER_NAME;
 use crate::certificates::{BOOTSTRAP_KUBECONFIG, FRONT_PROXY_USER, signer_file};
 use crate::config::shared::Shared;
 use crate::datastore::Datastore;
-use crate::encryption;
 use crate::error::{During as _, Error, Result};
 use crate::host::{LOOPBACK, PEER_PORT, STORE_METRICS_PORT, STORE_PORT, https, unspecified};
 use crate::objects::SERVER_LABEL;
@@ -20,6 +19,7 @@ use crate::options::{Common, ServerOptions};
 use crate::secrets::{Ca, Secrets};
 use crate::state::{DataDir, STORE, ServerState, Stage};
 use crate::token::hex;
+use crate::{archive, encryption};
 
 /// The node agent's client certificate and key.
 pub(crate) const NODE_IDENTITY: &str = "pki/node/kubelet-client-current.pem";
@@ -43,6 +43,9 @@ pub(crate) fn store(data: &DataDir, state: &ServerState, secrets: &Secrets, opti
         if let Some(count) = options.archive.retention() {
             flags.set("archive-retention", &count.to_string());
         }
+    }
+    if let Some(path) = archive::location(options).and(archive::key_file(options)) {
+        flags.file("archive-key-file", &path);
     }
     let ours = flags
         .set("name", &state.name)

@@ -11,13 +11,14 @@ use tokio_util::sync::CancellationToken;
 
 use crate::agent::{check_archives, update_node, wait_for_node};
 use crate::certificates::{ADMIN_KUBECONFIG, Certificates};
+use crate::config::k3s_variables;
 use crate::config::resolved::Resolved;
 use crate::config::shared::{self, Shared};
 use crate::datastore::{self, Datastore};
 use crate::error::{During as _, Error, Result, repeat, retry};
 use crate::flags::{self, Node};
 use crate::host::{APISERVER_PORT, LOOPBACK, https};
-use crate::options::{Part, ServerOptions};
+use crate::options::{Part, ServerOptions, variable};
 use crate::rotation::{HandoverKey, Keyring};
 use crate::secrets::Secrets;
 use crate::setup::{self, check_address};
@@ -25,7 +26,9 @@ use crate::state::{CLUSTER, DataDir, ServerState, Stage};
 use crate::supervisor::{GiveUp, Supervisor};
 use crate::token::Role;
 use crate::trust::{self, Authorities};
-use crate::{approver, archive, clock, encryption, join, manifests, membership, objects, pool_notice, restore};
+use crate::{
+    approver, archive, archive_health, clock, encryption, join, manifests, membership, objects, pool_notice, restore,
+};
 
 const PUBLISH_WITHIN: Duration = Duration::from_secs(3);
 const RENEWAL_CHECK_MAX: Duration = Duration::from_secs(600);
@@ -63,6 +66,10 @@ pub async fn run_server(
                 .unwrap_or_else(|| Err(Error::permanent("the restore was interrupted")))
         }
         None => {
+            let is_founding = datastore.is_none() && !data.has(CLUSTER)? && options.common.server()?.is_none();
+            for warning in k3s_variables::check(&|name| variable(name).is_some(), is_founding)? {
+                tracing::warn!("{warning}");
+            }
             archive::check_flags(options)?;
             supervisor.environments = archive::environments(options, data.path())?;
             supervisor.run(stop, serve(&data, options, datastore.as_ref(), &supervisor, ready)).await
@@ -220,6 +227,7 @@ async fn serve(
         let (manifests, authorities) =
             (data.file("manifests"), async || Ok(Authorities::of(&keyring.secrets.borrow())));
         let label = async || objects::label_roles(&admin, &state.name, datastore.is_none()).await;
+        let has_archive = datastore.is_none() && archive::location(options).is_some();
         tokio::select! {
             result = announce => result,
             never = keyring.follow() => match never {},
@@ -228,6 +236,7 @@ async fn serve(
             never = trust::follow(data, &admin, &state.name, authorities), if !options.disable_agent => match never {},
             never = repeat("give the Node its roles", ROLE_CHECK_INTERVAL, label), if !options.disable_agent => match never {},
             never = crate::logs::run(data, &admin, &state.name, !options.disable_agent) => match never {},
+            never = archive_health::follow(data, &admin, &state.name, state.address), if has_archive => match never {},
             result = network => result,
             result = pool_notice => result,
             () = approver::run(&admin) => Err(Error::permanent("the approver of serving certificates has ended")),

@@ -107,6 +107,10 @@ impl Environment {
         self.0.extend(names.iter().map(|name| ((*name).to_owned(), None)));
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(crate) fn apply(&self, command: &mut Command) {
         for (name, value) in &self.0 {
             match value {

@@ -220,7 +220,21 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("bench-common", &["typed", "client", "assembly"]),
     (
         "launcher",
-        &["api", "typed", "tls", "pki", "client", "harness", "logs", "net", "nodeagent", "assembly", "federation-api"],
+        // Of batch only the parser of cron schedules.
+        &[
+            "api",
+            "typed",
+            "tls",
+            "pki",
+            "client",
+            "harness",
+            "logs",
+            "net",
+            "nodeagent",
+            "assembly",
+            "federation-api",
+            "batch",
+        ],
     ),
     ("cluster-bench", &["federation-api", "federation", "api", "typed", "client", "assembly", "bench-common"]),
     (

@@ -31,6 +31,7 @@ if [[ " $* " == *' monitoring '* ]]; then
 fi
 [[ ! " $* " =~ \ (listwatch|swap)\  ]] || command -v kubelet >/dev/null || cannot_run "FAIRLEAD_KUBERNETES_BIN lacks Kubernetes' programs"
 [[ ! " $* " =~ \ (logs|swap)\  ]] || command -v containerd >/dev/null || cannot_run 'there is no containerd'
+[[ ! " $* " =~ \ (archive|s3)\  ]] || command -v zstd >/dev/null || cannot_run 'there is no zstd'
 [[ " $* " != *' node '* ]] || type dig dnsmasq &>/dev/null || cannot_run 'there is no dig or no dnsmasq'
 [[ " $* " != *' restart '* ]] || PATH=$PATH:/usr/local/go/bin command -v go >/dev/null || cannot_run 'there is no go'
 weed=${FAIRLEAD_WEED:-${XDG_CACHE_HOME:-$HOME/.cache}/fairlead/seaweedfs/bin/weed}

@@ -5,3 +5,4 @@
 mod dispatch;
 mod monitoring;
 mod reference;
+mod server_settings;

@@ -83,7 +83,8 @@ pub(super) fn server(options: &ServerOptions, check: CheckFlags) -> Result<Vec<S
     let (data, secrets) = (directory()?, Secrets::generate(CLUSTER_CIDR.into(), SERVICE_CIDR.into())?);
     let state = ServerState { name: "server".to_owned(), address: ADDRESS, stage: Stage::Founding };
     // The store's parser would look for the bucket's settings in this process's environment.
-    let store = Extra(flags::store(&data, &state, &secrets, options)).filter(&|name| name != "archive-to").0;
+    let is_checked = |name: &str| !["archive-to", "archive-key-file"].contains(&name);
+    let store = Extra(flags::store(&data, &state, &secrets, options)).filter(&is_checked).0;
     let conflicts = [
         archive::check_flags(options),
         if options.datastore.is_given() { datastore::server::check_flags(options) } else { Ok(()) },
@@ -135,7 +136,7 @@ mod tests {
     fn the_store_gets_the_archives_location_and_no_credential() {
         let options = ServerOptions::of_line(
             "server --etcd-s3 --etcd-s3-bucket=b --etcd-s3-folder=/a//c/ --etcd-s3-retention=0 --etcd-s3-access-key=hunter2 \
-             --etcd-s3-secret-key=hunter2 --etcd-arg=archive-interval=1s",
+             --etcd-s3-secret-key=hunter2 --etcd-arg=archive-interval=1s --archive-key-file=/dev/null",
         );
         let needs_variables: CheckFlags = |_, line| Extra(line).value("archive-to");
         assert_eq!(server(&options, needs_variables).unwrap(), [""; 0]);
@@ -144,7 +145,7 @@ mod tests {
         let line =
             flags::store(&directory().unwrap(), &state, &secrets, &options).join(" ".as_ref()).into_string().unwrap();
         assert!(line.contains("--archive-to=s3://b/a/c ") && line.contains("--archive-retention=1000000"), "{line}");
-        assert!(!line.contains("hunter2"));
+        assert!(line.contains("--archive-key-file=/dev/null ") && !line.contains("hunter2"), "{line}");
         assert!(obstacles("--archive-to=/a --datastore-endpoint=http://a:1").concat().contains("that store itself"));
     }
 

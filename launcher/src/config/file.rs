@@ -105,9 +105,30 @@ impl Settings {
 
     /// The operator's flags for the node agent.
     pub(super) fn node_flags(&self) -> Extra {
+        self.component_flags("kubelet-arg", "nodeagent-arg")
+    }
+
+    /// The operator's flags for the store.
+    pub(super) fn store_flags(&self) -> Extra {
+        self.component_flags("etcd-arg", "store-arg")
+    }
+
+    fn component_flags(&self, k3s_key: &str, own_key: &str) -> Extra {
         let values = |key: &str| self.keys.get(key).map(|(values, _)| values.clone()).unwrap_or_default();
-        let dashed = values("kubelet-arg").into_iter().map(|flag| format!("--{flag}"));
-        Extra(dashed.chain(values("nodeagent-arg")).map(OsString::from).collect())
+        let dashed = values(k3s_key).into_iter().map(|flag| format!("--{flag}"));
+        Extra(dashed.chain(values(own_key)).map(OsString::from).collect())
+    }
+
+    /// The options of a server that has only the keys with one of these prefixes, and no flags.
+    pub(super) fn server_options(mut self, prefixes: &[&str]) -> Result<ServerOptions> {
+        self.keys.retain(|key, _| prefixes.iter().any(|prefix| key.starts_with(prefix)));
+        let rejected = |error| Error::permanent(summary(&error));
+        let parse = |flags: &[String]| command(Role::Server).try_get_matches_from(flags).map_err(rejected);
+        let outcome = Outcome::of(&self, Role::Server, &parse(&[])?);
+        match outcome.obstacles.first() {
+            Some(obstacle) => Err(Error::permanent(obstacle)),
+            None => ServerOptions::from_arg_matches(&parse(&outcome.flags)?).map_err(rejected),
+        }
     }
 
     /// `given`, or else the configured data directory.
@@ -159,7 +180,7 @@ fn problem(key: &str, value: &str) -> Option<String> {
 /// The flags for one key, checked.
 fn flags(command: &Command, key: &str, values: &[String]) -> std::result::Result<Vec<String>, String> {
     let parse = |flags: &[String]| command.clone().try_get_matches_from(flags);
-    if ["config", "restore", "restore-keys", "to-time", "to-revision", "timeline"].contains(&key) {
+    if ["config", "restore", "restore-keys", "to-time", "to-revision", "to-point", "timeline"].contains(&key) {
         return Err(format!("{key} works only on the command line"));
     }
     let Some(argument) = command.get_arguments().find(|argument| argument.get_long() == Some(key)) else {
@@ -309,6 +330,10 @@ pub fn with_checked_config_file(mut arguments: Vec<OsString>, check: CheckFlags)
     let Ok(given) = command(role).try_get_matches_from(&arguments[2..]) else { return Ok(arguments) };
     let mut settings = Settings::load(given.get_one("config").cloned())?;
     settings.keys.retain(|key, _| !off.contains(key));
+    // The interval of backups depends on it.
+    if let Ok(Some(count)) = given.try_get_one::<i64>("etcd_s3_retention") {
+        settings.keys.entry("etcd-s3-retention".to_owned()).or_default().0 = vec![count.to_string()];
+    }
     let Outcome { flags, warnings, mut obstacles } = Outcome::of(&settings, role, &given);
     for warning in warnings {
         drop(writeln!(std::io::stderr(), "warning: {warning}"));
@@ -404,6 +429,22 @@ mod tests {
             ("server", "disable: 'local-storage, metrics-server, helm-controller'", "--disable=local-storage"),
             ("server --disable=dns", "disable-kube-proxy: true\ndisable-network-policy: false", "--disable=proxy"),
             ("server", "etcd-snapshot-schedule-cron: 5 */8 * * *", "--etcd-arg=backup-interval=8h"),
+            (
+                "server",
+                "etcd-snapshot-schedule-cron: '@daily'\nsnapshot-compress: true",
+                "--etcd-arg=backup-interval=24h",
+            ),
+            (
+                "server",
+                "etcd-snapshot-schedule-cron: 0 3 * * 0\netcd-s3-retention: 8",
+                "--etcd-arg=backup-interval=168h --etcd-s3-retention=8",
+            ),
+            // Friday's backup was the newest until Monday.
+            (
+                "server --etcd-s3-retention=1",
+                "etcd-snapshot-schedule-cron: 0 3 * * 1-5",
+                "--etcd-arg=backup-interval=72h",
+            ),
             ("server", "etcd-snapshot-retention: 0", "--etcd-arg=backup-retention=1000000"),
             ("server", "etcd-snapshot-retention: 7", "--etcd-arg=backup-retention=7"),
             ("server", "etcd-s3: true\netcd-s3-bucket: b\netcd-s3-timeout: ''", "--etcd-s3 --etcd-s3-bucket=b"),
@@ -446,6 +487,7 @@ mod tests {
             ("server", "secrets-encryption: ture", "must be true or false"),
             ("server", "restore: backup.db", "only on the command line"),
             ("server", "to-revision: 5", "only on the command line"),
+            ("server", "to-point: a@1.0", "only on the command line"),
             ("server", "token: a\ntoken: b", "\"token\" already set"),
             ("server", "token=a", "expected lines"),
         ] {

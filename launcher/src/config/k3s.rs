@@ -6,6 +6,7 @@
 use std::net::IpAddr;
 
 use super::file::{Settings, switch};
+use super::schedule::{self, Counts};
 use crate::{archive, host};
 
 /// A key, and the key and the prefix under which each of its values is passed on.
@@ -30,7 +31,7 @@ const SWITCHES: [(&str, &str, &str); 4] = [
 ];
 
 /// Keys, and why they have no effect.
-const IGNORED: [(&str, &str); 13] = [
+const IGNORED: [(&str, &str); 14] = [
     (
         "debug v vmodule log alsologtostderr enable-pprof supervisor-metrics",
         "logs and metrics are set for each component",
@@ -44,7 +45,8 @@ const IGNORED: [(&str, &str); 13] = [
         "disable-cloud-controller kube-cloud-controller-manager-arg kube-cloud-controller-arg servicelb-namespace",
         "nodes need no cloud controller, and servicelb has no pods",
     ),
-    ("etcd-snapshot-name etcd-snapshot-compress etcd-snapshot-reconcile-interval", "backups have one name and form"),
+    ("etcd-snapshot-name etcd-snapshot-reconcile-interval", "backups have one name and form"),
+    ("etcd-snapshot-compress snapshot-compress", "the archive is always compressed, and local backups never are"),
     (
         "pause-image snapshotter system-default-registry airgap-extra-registry prefer-bundled-bin nonroot-devices embedded-registry",
         "it is for k3s's bundled programs and images",
@@ -154,10 +156,7 @@ fn special(key: &str, values: &[String], all: &Settings) -> Result<Option<Transl
             let count = archive::retention(&value).map_err(|_| format!("{key} must be a number"))?;
             Translation::to("etcd-arg", vec![format!("backup-retention={count}")])
         }
-        "etcd-snapshot-schedule-cron" => match interval(&value) {
-            Some(interval) => Translation::to("etcd-arg", vec![format!("backup-interval={interval}")]),
-            None => Translation::ignored(key, "backups are saved every 12 hours, or at etcd-arg's backup-interval"),
-        },
+        "etcd-snapshot-schedule-cron" => of_schedule(key, &value, all),
         "tls-san" => Translation::to(key, items(values).map(str::to_owned).collect()),
         "disable" => {
             let (ignored, parts): (Vec<_>, Vec<_>) =
@@ -184,15 +183,23 @@ fn on_interface(addresses: &[IpAddr], node_ip: Option<&str>) -> Result<Translati
     }
 }
 
-/// The interval of a schedule that repeats within a day.
-fn interval(cron: &str) -> Option<String> {
-    let step = |field: &str| if field == "*" { Some(1) } else { field.strip_prefix("*/")?.parse::<u8>().ok() };
-    match cron.split_whitespace().collect::<Vec<_>>()[..] {
-        ["@hourly"] => Some("1h".to_owned()),
-        ["@every", interval] => Some(interval.to_owned()),
-        [minute, hour, "*", "*", "*"] if minute.parse::<u8>().is_ok() => Some(format!("{}h", step(hour)?)),
-        [minute, "*", "*", "*", "*"] => Some(format!("{}m", step(minute)?)),
-        _ => None,
+fn of_schedule(key: &str, cron: &str, all: &Settings) -> Translation {
+    let flags = all.store_flags();
+    if flags.has("backup-interval") {
+        return Translation::ignored(key, "the store's backup-interval replaces it");
+    }
+    let count = |flag: &str, key: &str| {
+        let own = flags.value(flag).and_then(|text| text.parse().ok()).filter(|count| *count > 0);
+        own.or_else(|| archive::retention(all.last(key)?).ok())
+    };
+    let local = count("backup-retention", "etcd-snapshot-retention").unwrap_or(schedule::COUNT_DEFAULT);
+    let counts = Counts { local, archive: count("archive-retention", "etcd-s3-retention").unwrap_or(local) };
+    match schedule::interval(cron, counts) {
+        Ok(interval) => Translation {
+            warnings: vec![format!("{key} becomes an interval: {}", counts.describe(interval))],
+            ..Translation::to("etcd-arg", vec![format!("backup-interval={}", schedule::flag_value(interval))])
+        },
+        Err(error) => Translation::ignored(key, &format!("{error}; {}", counts.describe(schedule::INTERVAL_DEFAULT))),
     }
 }
 

@@ -8,9 +8,13 @@ mod check;
 pub(crate) mod extra;
 pub(crate) mod file;
 mod k3s;
+pub(crate) mod k3s_variables;
 pub(crate) mod resolved;
+mod schedule;
 pub(crate) mod shared;
+mod snapshot;
 
 pub use check::CheckFlags;
 pub use file::{with_checked_config_file, with_config_file};
 pub use resolved::node_root_dirs;
+pub use snapshot::exec_with_s3_settings;

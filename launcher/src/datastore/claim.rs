@@ -168,6 +168,19 @@ impl Datastore {
         ))
     }
 
+    /// Why a server cannot join with a token that does not decrypt the store's keys. The cluster may still be the token's.
+    pub(super) fn wrong_token(&self, content: &Content) -> Error {
+        if !matches!(content, Content::Claimed(claim) if claim.starts_with("server ")) {
+            return Error::permanent(format_args!("the token does not fit: {}", self.occupied(content)));
+        }
+        Error::permanent(format_args!(
+            "the token does not fit: {self} has a cluster's keys under another token, so nothing was changed. If the store was \
+             restored to before `fairlead token rotate`, first start a server that has its data directory, or copy the newest \
+             cluster.json into this one, or give the token of the backup's time; see docs/external-store.md#back-up-and-restore. \
+             Otherwise give the newest token, and check --datastore-endpoint"
+        ))
+    }
+
     /// Fails unless the store holds the cluster that a data directory was made for.
     pub(super) fn verify(&self, content: &Content, claim: &str) -> Result<()> {
         let found = match content {
@@ -199,5 +212,22 @@ impl Datastore {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_store_from_before_a_token_rotation_is_not_called_foreign() {
+        let store = Datastore { endpoints: vec!["http://a:1".into()], ca: None, identity: None };
+        let error = store.wrong_token(&Content::Claimed("server 0a".into())).to_string();
+        assert!(
+            error.contains("restored to before `fairlead token rotate`") && error.contains("cluster.json"),
+            "{error}"
+        );
+        assert!(!error.contains("another cluster") && !error.contains("delete"), "{error}");
+        assert!(store.wrong_token(&Content::Foreign).to_string().contains("another cluster's data"));
     }
 }

@@ -138,7 +138,7 @@ impl Start<'_> {
                 data.check_cluster(Some(&token), &secrets.lineage()).map_err(|_| datastore.occupied(&content))?;
                 self.join(secrets, None).await
             }
-            _ => Err(Error::permanent(format_args!("the token does not fit: {}", datastore.occupied(&content)))),
+            _ => Err(datastore.wrong_token(&content)),
         }
     }
 

@@ -26,8 +26,14 @@ const WITH_CA: [&str; 2] = ["kube-public/cluster-info", "kube-system/kube-root-c
 pub(super) struct Later {
     /// At the end of the point's timeline.
     pub(super) own: Vec<u8>,
-    /// At the ends of other timelines, which may be those of other clusters.
-    pub(super) others: Vec<Vec<u8>>,
+    /// At the ends of the timelines that follow it, with their names.
+    pub(super) successors: Vec<(String, Vec<u8>)>,
+}
+
+impl Later {
+    fn records(&self) -> impl Iterator<Item = &[u8]> {
+        [&self.own].into_iter().chain(self.successors.iter().map(|(_, record)| record)).map(Vec::as_slice)
+    }
 }
 
 /// What the operator has kept: keys, tokens or both.
@@ -108,7 +114,7 @@ impl Held {
     /// Without keys, takes the first that a token opens. `record` is the backup's own.
     pub(super) fn open(self, record: &[u8], later: &Later) -> Result<Keys> {
         let Held { present, newest, tokens } = self;
-        let mut records = [record, &later.own].into_iter().chain(later.others.iter().map(Vec::as_slice));
+        let mut records = [record].into_iter().chain(later.records());
         match newest.or_else(|| records.find_map(|record| unseal(record, &tokens))) {
             Some(newest) => Ok(Keys { present, newest, tokens }),
             None if record.is_empty() && later.own.is_empty() => Err(Error::permanent(format_args!(
@@ -142,11 +148,26 @@ impl Keys {
                  see docs/cluster-archive.md#rotations",
             ));
         }
-        if later.others.iter().any(|record| self.lacks_token_of(record)) {
-            let advice = "if it is this cluster's, restore again with the newest token";
-            tracing::warn!("another timeline has keys that the token does not decrypt; {advice}");
+        for (timeline, _) in later.successors.iter().filter(|(_, record)| self.lacks_token_of(record)) {
+            let advice = "to keep its rotations, restore again with the newest token";
+            tracing::warn!(timeline, "a later timeline has keys that the token does not decrypt; {advice}");
         }
         Ok(())
+    }
+
+    /// The earliest place that has the chosen keys. `timeline` is the restored point's.
+    pub(super) fn origin(&self, stored: &[Vec<u8>], later: &Later, timeline: Option<&str>) -> String {
+        let has_them = |record: &Vec<u8>| self.unseal(record).is_some_and(|keys| keys == self.newest);
+        let own = timeline.unwrap_or("the backup");
+        if stored.first().is_some_and(has_them) {
+            format!("the restored point of {own}")
+        } else if has_them(&later.own) {
+            format!("the end of {own}")
+        } else if let Some((name, _)) = later.successors.iter().rfind(|(_, record)| has_them(record)) {
+            format!("the end of {name}, which follows {own}")
+        } else {
+            format!("the data directory's {CLUSTER} or --restore-keys")
+        }
     }
 
     /// The keys of the store that tell whose a backup is: that of rotations, [`WITH_CA`], and the Secrets of the tokens. The names of
@@ -162,7 +183,7 @@ impl Keys {
 
     pub(super) fn fit(&mut self, data: &DataDir, stored: &[Vec<u8>], later: &Later) -> Result<()> {
         let [record, info, root_ca, tokens @ ..] = stored else { return Err(mismatch("the backup cannot be read")) };
-        [record, &later.own].into_iter().chain(&later.others).for_each(|record| self.advance(record));
+        [&record[..]].into_iter().chain(later.records()).for_each(|record| self.advance(record));
         if self.unseal(record).is_some_and(|stored| !self.newest.follows(&stored)) {
             return Err(mismatch("the backup has keys of another cluster, or of other rotations"));
         } else if self.lacks_token_of(record) {
@@ -254,13 +275,27 @@ mod tests {
         for (case, (holder, point, own, another, expected)) in cases.into_iter().enumerate() {
             let temporary = tempfile::TempDir::new().unwrap();
             let data = DataDir::open(temporary.path(), Role::Server).unwrap();
-            let later = Later { own: own.map(sealed).unwrap_or_default(), others: Vec::from_iter(another.map(sealed)) };
+            let successors = Vec::from_iter(another.map(|keys| ("next".to_owned(), sealed(keys))));
+            let later = Later { own: own.map(sealed).unwrap_or_default(), successors };
             let held = Held::collect(&data, None, Ok(Some(holder.token()))).unwrap();
             match (restore(&data, held, &backup(point), &later), expected) {
                 (result, Ok(_)) => result.unwrap(),
                 (result, Err(text)) => assert!(result.unwrap_err().to_string().contains(text), "{case}"),
             }
             assert!(data.read_json::<Secrets>(CLUSTER).unwrap().as_ref() == expected.ok(), "{case}");
+        }
+    }
+
+    #[test]
+    fn the_timeline_of_the_chosen_keys_is_named() {
+        let mut all = vec![Secrets::generate("10.42.0.0/16".into(), "10.43.0.0/16".into()).unwrap()];
+        (0..3).for_each(|index| all.push(all[index].with_new_encryption_key().unwrap()));
+        let later = Later { own: sealed(&all[1]), successors: vec![("b".into(), sealed(&all[2]))] };
+        let origins = ["the restored point of a", "the end of a", "the end of b, which", "the data directory's"];
+        for (newest, expected) in all.iter().cloned().zip(origins) {
+            let origin =
+                Keys { present: None, newest, tokens: Vec::new() }.origin(&[sealed(&all[0])], &later, Some("a"));
+            assert!(origin.starts_with(expected), "{origin}");
         }
     }
 

@@ -1,19 +1,17 @@
 //! `fairlead server --restore`: replaces the store by a backup, or by a point of an archive. The old store is renamed, never deleted.
 //!
-//! The new revision is the Unix time in microseconds. No store makes a million revisions a second, so it is above all that clients
-//! have seen, whichever backups were restored before and on whichever machine.
+//! `snapshot restore` chooses the new revision. It is given all that is known of the revisions that clients may have seen.
 
 mod keys;
 mod source;
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use fairlead_assembly::{Component, StoreFlags};
 use jiff::Timestamp;
 
-use crate::clock::CLOCK_MIN;
 use crate::config::resolved::Resolved;
 use crate::error::{During as _, Error, Result};
 use crate::host::{self, PEER_PORT, https};
@@ -24,33 +22,36 @@ use keys::{Held, Keys};
 pub(crate) use source::Point;
 use source::{Backup, Source};
 
-/// The bump if the clock cannot be used: more than the writes since the backup. See `docs/backup.md`.
-const FIXED_BUMP: i64 = 1_000_000_000;
-
-/// What to add to a backup's revision.
-fn bump(revision: i64, now: Timestamp) -> i64 {
-    if now >= CLOCK_MIN && now.as_microsecond() > revision {
-        return now.as_microsecond() - revision;
-    }
-    let advice = "if this cluster was restored before, restart all agents and other clients that cache objects";
-    tracing::warn!(revision, %now, "the clock is behind the backup, so the revision is raised by {FIXED_BUMP}; {advice}");
-    FIXED_BUMP
+/// The flags from which `snapshot restore` computes the new revision, and records the new timeline's parent. `replaced` is the
+/// present store, unless the restore is in its directory.
+fn history_flags(backup: &Backup, replaced: Option<&Path>) -> Vec<OsString> {
+    let mut flags = vec![format!("--bump-above={}", backup.newest_revision.max(backup.revision)).into()];
+    flags.extend(backup.point.iter().map(|point| format!("--parent={point}").into()));
+    flags.extend(replaced.into_iter().flat_map(|path| ["--old-data-dir".into(), path.into()]));
+    flags
 }
 
-/// The newest keys that fit the backup.
+/// The new revision in the output of `snapshot restore`.
+fn bumped_revision(output: &[u8]) -> Option<i64> {
+    String::from_utf8_lossy(output).split_once("bumped the revision to ")?.1.split(' ').next()?.parse().ok()
+}
+
+/// The newest keys that fit the backup, and where they are from.
 async fn find_keys(
     data: &DataDir,
     options: &ServerOptions,
     held: Held,
     source: &Source<'_>,
     backup: &Backup,
-) -> Result<Keys> {
+) -> Result<(Keys, String)> {
     let later = source.later_records(&options.point, backup).await?;
     let record = if held.has_keys() { Vec::new() } else { source.record(&backup.file).await? };
     let mut keys = held.open(&record, &later)?;
     let prefix = options.extra(Component::Apiserver).value("etcd-prefix");
     let stored = source.values(&backup.file, &keys.wanted(prefix.as_deref().unwrap_or("/registry"))).await?;
-    keys.fit(data, &stored, &later).map(|()| keys)
+    keys.fit(data, &stored, &later)?;
+    let origin = keys.origin(&stored, &later, backup.timeline.as_deref());
+    Ok((keys, origin))
 }
 
 /// The store's `--wal-dir`: the given one, or that of this server's last start.
@@ -82,11 +83,9 @@ pub(crate) async fn restore(data: &DataDir, options: &ServerOptions, executable:
     let (now, peer) = (Timestamp::now().as_millisecond(), https(address, PEER_PORT));
     let (store, staged) = (data.file(STORE), format!("{STORE}.new-{now}"));
     let disk = if is_on_own_disk(&store) { &store } else { data.path() };
-    let source = Source::new(executable, from, &options.archive, disk)?;
+    let source = Source::new(executable, from, options, disk)?;
     let backup = source.backup(&options.point).await?;
-    let keys = find_keys(data, options, held, &source, &backup).await?;
-    let Backup { file, revision, time, timeline, bump: bump_min } = backup;
-    let bump = bump(revision, Timestamp::now()).max(bump_min);
+    let (keys, origin) = find_keys(data, options, held, &source, &backup).await?;
     let in_place = is_on_own_disk(&store) || wal_dir.is_some();
     let mut flags = StoreFlags::default()
         .data_dir(&data.file(if in_place { STORE } else { &staged }))
@@ -94,20 +93,21 @@ pub(crate) async fn restore(data: &DataDir, options: &ServerOptions, executable:
         .set("initial-advertise-peer-urls", &peer)
         .initial_cluster(&format!("{name}={peer}"))
         .set("initial-cluster-token", &format!("restored-{now}"))
-        .set("bump-revision", &bump.to_string())
-        .extend(&["--mark-compacted".into()])
         .args();
+    flags.extend(history_flags(&backup, (!in_place).then_some(store.as_path())));
     flags.extend(in_place.then(|| "--replace".into()));
     flags.extend(wal_dir.into_iter().flat_map(|path| ["--wal-dir".into(), path.into()]));
     // Its output explains how to start a store by hand, which does not apply here.
-    source.run("snapshot restore", &flags, &[&file]).await?;
+    let output = source.run("snapshot restore", &flags, &[&backup.file]).await?;
     keys.install(data)?;
     data.save(&ServerState { name, address, stage: Stage::Member })?;
     if !in_place {
         exchange(data, &staged, now)?;
     }
-    tracing::info!(from = revision, to = revision + bump, "raised the revision");
-    tracing::info!(time, timeline, "restored the backup; start the server without --restore");
+    let Backup { revision, time, timeline, point, .. } = backup;
+    tracing::info!("took the keys from {origin}");
+    tracing::info!(from = revision, to = bumped_revision(&output), "raised the revision");
+    tracing::info!(time, timeline, point, "restored the backup; start the server without --restore");
     Ok(())
 }
 
@@ -137,22 +137,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_restore_ends_above_the_revisions_of_all_earlier_ones() {
-        let at = |second: i64| Timestamp::from_second(1_800_000_000 + second).unwrap();
-        let restored = |revision: i64, second| revision + bump(revision, at(second));
-        // The cluster makes 100,000 revisions a second after each restore.
-        let first = restored(500, 0);
-        let (mut seen, later_backup) = (first, first + 50);
-        for (second, backup) in (1..).zip([500, later_backup, later_backup, 7]) {
-            assert!(restored(backup, second) > seen + 100_000, "restore {second}");
-            seen = restored(backup, second);
-        }
-    }
-
-    #[test]
-    fn a_wrong_clock_still_raises_the_revision() {
-        assert_eq!(bump(500, Timestamp::from_second(60).unwrap()), FIXED_BUMP);
-        assert_eq!(bump(i64::MAX / 4, CLOCK_MIN), FIXED_BUMP);
+    fn the_child_gets_every_known_revision_and_chooses_the_bump() {
+        let flags = |described: &str, replaced: Option<&str>| {
+            history_flags(&serde_json::from_str(described).unwrap(), replaced.map(Path::new)).join(" ".as_ref())
+        };
+        let extracted = r#"{"revision": 5, "bump": 70, "point": "timeline-a@9.1", "newestRevision": 800}"#;
+        assert_eq!(flags(extracted, Some("/s")), "--bump-above=800 --parent=timeline-a@9.1 --old-data-dir /s");
+        assert_eq!(flags(r#"{"revision": 5}"#, None), "--bump-above=5");
+        let output = b"restored revision 5\nbumped the revision to 900 and marked it as compacted\n";
+        assert_eq!(bumped_revision(output), Some(900));
     }
 
     #[test]

@@ -1,44 +1,47 @@
 //! Reads what `--restore` names, through `fairlead snapshot`: a backup, or a point of an archive. It writes only to a temporary directory.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
+use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use jiff::Timestamp;
 use serde::Deserialize;
 use tempfile::TempDir;
 
 use super::keys::{Later, Stored};
-use crate::archive::{self, ArchiveOptions};
+use crate::archive;
 use crate::error::{During as _, Error, Result};
-use crate::options::TOKEN_VARIABLE;
+use crate::options::{ServerOptions, TOKEN_VARIABLE};
 use crate::rotation;
 use crate::supervisor::Environment;
 
 const JSON: &str = "--write-out=json";
+/// How the files of an archive begin: with a frame of zstd, or with the header of age.
+const PACKED: [&[u8]; 2] = [b"\x28\xb5\x2f\xfd", b"age-"];
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Point {
-    /// With --restore: the moment to go back to, such as 2026-03-01T12:00:00Z [default: the newest].
-    #[arg(long, value_name = "TIME", value_parser = time, requires = "restore")]
-    to_time: Option<Timestamp>,
+    /// With --restore: the moment to go back to, such as 2026-03-01T12:00:00Z or '10m ago' [default: the newest].
+    #[arg(long, value_name = "TIME", requires = "restore")]
+    to_time: Option<String>,
     /// With --restore: the revision to go back to.
     #[arg(long, value_name = "N", requires = "restore", conflicts_with = "to_time")]
     to_revision: Option<u64>,
+    /// With --restore: the point to go back to, as `fairlead snapshot` prints it.
+    #[arg(long, value_name = "POINT", requires = "restore", conflicts_with_all = ["to_time", "to_revision"])]
+    to_point: Option<String>,
     /// With --restore: the archive's timeline, if several have the point.
     #[arg(long, value_name = "ID", requires = "restore")]
     timeline: Option<String>,
 }
 
-fn time(text: &str) -> std::result::Result<Timestamp, &'static str> {
-    text.trim().parse().map_err(|_| "expected a date and time with Z or an offset, such as 2026-03-01T12:00:00Z")
-}
-
 impl Point {
     fn flags(&self) -> Vec<OsString> {
         let flags = [
-            self.to_time.map(|time| format!("--to-time={time}")),
+            self.to_time.as_ref().map(|time| format!("--to-time={time}")),
+            self.to_point.as_ref().map(|point| format!("--to-point={point}")),
             self.to_revision.map(|revision| format!("--to-revision={revision}")),
             self.timeline.as_ref().map(|timeline| format!("--timeline={timeline}")),
         ];
@@ -48,20 +51,31 @@ impl Point {
 
 /// A local snapshot, as `snapshot extract` or `snapshot status` describes it.
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct Backup {
     #[serde(skip)]
     pub(super) file: PathBuf,
     pub(super) revision: i64,
     pub(super) time: Option<String>,
     pub(super) timeline: Option<String>,
-    /// The least that takes the revision above all in the source.
+    pub(super) point: Option<String>,
+    /// The highest in the source. `snapshot status` leaves it out.
     #[serde(default)]
-    pub(super) bump: i64,
+    pub(super) newest_revision: i64,
 }
 
 #[derive(Deserialize)]
 struct Listing {
     ranges: Vec<Range>,
+    #[serde(default)]
+    timelines: Vec<Timeline>,
+}
+
+#[derive(Deserialize)]
+struct Timeline {
+    name: String,
+    /// The timeline that had ended when this one began from it. A drill beside a running cluster has none.
+    follows: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -73,13 +87,36 @@ struct Range {
 }
 
 impl Listing {
-    /// The last range of each timeline that goes beyond `revision`. A restore raises the revision, so those of later restores do.
-    fn ends_after(mut self, revision: i64) -> Vec<Range> {
-        let mut seen = std::collections::BTreeSet::new();
-        self.ranges.sort_by_key(|range| std::cmp::Reverse(range.last_revision));
-        self.ranges.retain(|it| it.last_revision > revision && seen.insert(it.timeline.clone()));
-        self.ranges
+    /// The names of the timelines that follow `own`, directly or not.
+    fn successors<'a>(&'a self, own: Option<&'a str>) -> BTreeSet<&'a str> {
+        let (mut found, mut open) = (BTreeSet::new(), Vec::from_iter(own));
+        while let Some(earlier) = open.pop() {
+            let next = self.timelines.iter().filter(|it| it.follows.as_deref() == Some(earlier));
+            open.extend(next.map(|it| it.name.as_str()).filter(|name| Some(*name) != own && found.insert(*name)));
+        }
+        found
     }
+
+    /// The last range of each timeline that may have newer keys than `backup`, the highest revision first: those whose keys count,
+    /// and the others.
+    fn ends_after(&self, backup: &Backup) -> (Vec<&Range>, Vec<&Range>) {
+        let (successors, mut seen) = (self.successors(backup.timeline.as_deref()), BTreeSet::new());
+        let is_successor = |range: &Range| range.timeline.as_deref().is_some_and(|name| successors.contains(name));
+        let mut ends = Vec::from_iter(&self.ranges);
+        ends.sort_by_key(|range| std::cmp::Reverse(range.last_revision));
+        ends.retain(|it| (it.last_revision > backup.revision || is_successor(it)) && seen.insert(it.timeline.clone()));
+        ends.into_iter().partition(|range| range.timeline == backup.timeline || is_successor(range))
+    }
+}
+
+/// Whether `path` is a snapshot file that needs no unpacking.
+fn is_plain_file(path: &Path) -> bool {
+    let read_start = || {
+        let mut start = [0; 4];
+        std::fs::File::open(path)?.read_exact(&mut start).map(|()| start)
+    };
+    // The child explains why a file cannot be read.
+    path.is_file() && !read_start().is_ok_and(|start| PACKED.contains(&&start[..]))
 }
 
 pub(super) struct Source<'a> {
@@ -87,6 +124,8 @@ pub(super) struct Source<'a> {
     location: &'a Path,
     /// For the commands that read `location`.
     environment: Environment,
+    /// `--key-file`, for the same commands.
+    key: Vec<OsString>,
     scratch: TempDir,
 }
 
@@ -97,13 +136,15 @@ fn private_directory(parent: &Path) -> Result<TempDir> {
 
 impl<'a> Source<'a> {
     /// Temporary files go below `disk`, which must have room for the store anyway.
-    pub(super) fn new(executable: &'a Path, location: &'a Path, s3: &ArchiveOptions, disk: &Path) -> Result<Self> {
+    pub(super) fn new(executable: &'a Path, location: &'a Path, options: &ServerOptions, disk: &Path) -> Result<Self> {
         let scratch = private_directory(disk)?;
         let environment = match archive::is_in_bucket("--restore", &location.to_string_lossy())? {
-            true => s3.environment(scratch.path())?,
+            true => options.archive.environment(scratch.path())?,
             false => archive::without_credentials(),
         };
-        Ok(Source { executable, location, environment, scratch })
+        let key = archive::identity_file(options).filter(|_| !is_plain_file(location));
+        let key = key.into_iter().flat_map(|path| ["--key-file".into(), path.into()]).collect();
+        Ok(Source { executable, location, environment, key, scratch })
     }
 
     /// Runs `fairlead COMMAND`, and returns its output. It prints its own errors.
@@ -124,13 +165,14 @@ impl<'a> Source<'a> {
     }
 
     async fn extract(&self, from: &Path, point: &Point, directory: &TempDir) -> Result<Backup> {
-        let (file, flags) = (directory.path().join("point.db"), [point.flags(), vec![JSON.into()]].concat());
+        let file = directory.path().join("point.db");
+        let flags = [point.flags(), self.key.clone(), vec![JSON.into()]].concat();
         let output = self.run("snapshot extract", &flags, &[from, &file]).await?;
         Ok(Backup { file, ..serde_json::from_slice(&output).during("read the point's revision")? })
     }
 
     pub(super) async fn backup(&self, point: &Point) -> Result<Backup> {
-        if !self.location.is_file() || !point.flags().is_empty() {
+        if !is_plain_file(self.location) || !point.flags().is_empty() {
             return self.extract(self.location, point, &self.scratch).await;
         }
         let output = self.run("snapshot status", &[JSON.into()], &[self.location]).await?;
@@ -170,20 +212,29 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// The sealed keys from after `backup`, so that a restore undoes no rotation.
+    /// The sealed keys from after `backup`, so that a restore undoes no rotation. Those of a drill's copy are not among them.
     pub(super) async fn later_records(&self, point: &Point, backup: &Backup) -> Result<Later> {
         let mut later = Later::default();
-        if point.flags().is_empty() {
+        if point.flags().is_empty() && backup.timeline.is_none() {
             return Ok(later);
         }
         tracing::info!("looking for keys from after the chosen point");
-        let output = self.run("snapshot ls", &[JSON.into()], &[self.location]).await?;
+        let flags = [self.key.clone(), vec![JSON.into()]].concat();
+        let output = self.run("snapshot ls", &flags, &[self.location]).await?;
         let listing: Listing = serde_json::from_slice(&output).during("read the list of timelines")?;
-        for range in listing.ends_after(backup.revision) {
-            if range.timeline == backup.timeline {
-                later.own = self.readable_record(&range).await.unwrap_or_default();
-            } else if range.timeline.is_some() {
-                later.others.extend(self.readable_record(&range).await);
+        let (ends, unrelated) = listing.ends_after(backup);
+        for timeline in unrelated.iter().filter_map(|range| range.timeline.as_deref()) {
+            let advice = "if it is no drill's and has rotated keys, restore again with --restore-keys";
+            tracing::warn!(
+                timeline,
+                "ignoring the keys of a timeline that is not known to follow the point's; {advice}"
+            );
+        }
+        for range in ends {
+            let Some(record) = self.readable_record(range).await else { continue };
+            match &range.timeline {
+                Some(name) if range.timeline != backup.timeline => later.successors.push((name.clone(), record)),
+                _ => later.own = record,
             }
         }
         Ok(later)
@@ -192,16 +243,55 @@ impl<'a> Source<'a> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
-    fn each_timeline_that_goes_beyond_the_point_is_read_once_at_its_end() {
-        let ranges = [("earlier", 5), ("own", 20), ("own", 40), ("restored", 900)].map(|(name, last_revision)| Range {
-            timeline: Some(name.into()),
-            last_revision,
-            backups: Vec::new(),
-        });
-        let ends = Listing { ranges: ranges.into() }.ends_after(10);
-        assert_eq!(ends.iter().map(|range| range.last_revision).collect::<Vec<_>>(), [900, 40]);
+    fn keys_are_read_at_the_ends_of_the_points_timeline_and_its_successors_and_never_from_a_drill() {
+        let timelines = [
+            ("earlier", None, 5),
+            ("own", Some("earlier"), 40),
+            ("restored", Some("own"), 900),
+            ("restored-plainly", Some("restored"), 8),
+            ("drill", None, 2000),
+            ("restored-drill", Some("drill"), 3000),
+        ];
+        let range = |name: &str, last: i64| json!({"timeline": name, "lastRevision": last, "backups": []});
+        let ranges = timelines.iter().map(|(name, _, last)| range(name, *last)).chain([range("own", 20)]);
+        let timelines = timelines.map(|(name, follows, _)| json!({"name": name, "follows": follows}));
+        let mut listing: Listing =
+            serde_json::from_value(json!({"ranges": Vec::from_iter(ranges), "timelines": timelines})).unwrap();
+        let backup: Backup = serde_json::from_value(json!({"revision": 10, "timeline": "own"})).unwrap();
+        let ends = |listing: &Listing| {
+            let (taken, ignored) = listing.ends_after(&backup);
+            [taken, ignored].map(|ranges| Vec::from_iter(ranges.iter().map(|range| range.last_revision)))
+        };
+        assert_eq!(ends(&listing), [vec![900, 40, 8], vec![3000, 2000]]);
+        // Without their records, no timeline is known to follow another.
+        listing.timelines.clear();
+        assert_eq!(ends(&listing), [vec![40], vec![3000, 2000, 900]]);
+    }
+
+    #[test]
+    fn a_point_and_any_spelling_of_a_time_reach_the_child() {
+        for flag in ["--to-time=@1777900859", "--to-point=timeline-a@9.1"] {
+            assert_eq!(ServerOptions::of_line(&format!("server --restore=a {flag}")).point.flags(), [flag]);
+        }
+    }
+
+    #[test]
+    fn the_key_is_given_for_all_but_a_plain_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let (file, options) = (directory.path().join("a.db"), ServerOptions::of_line("server --archive-key-file=/k"));
+        let key =
+            |location: &Path| Source::new(Path::new("fairlead"), location, &options, directory.path()).unwrap().key;
+        assert_eq!(key(directory.path()), ["--key-file", "/k"]);
+        for (start, is_plain) in
+            [(&b"\x28\xb5\x2f\xfd\x04"[..], false), (b"age-encryption.org/v1\n", false), (b"\0\0\0\0\0", true)]
+        {
+            std::fs::write(&file, start).unwrap();
+            assert_eq!((is_plain_file(&file), key(&file).is_empty()), (is_plain, is_plain));
+        }
     }
 }

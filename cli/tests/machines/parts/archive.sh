@@ -1,4 +1,4 @@
-# docs/cluster-archive.md, with a directory: a point before a rotation of the CAs in a later timeline; damage; a lone backup.
+# docs/cluster-archive.md, with a directory: rotations of the CAs in a drill and in a later timeline; damage; a lone backup; encryption.
 readonly DATA=/var/lib/fairlead/server
 boot 1
 profile[1]='export KUBECONFIG=admin.kubeconfig'
@@ -15,7 +15,7 @@ create() {
 }
 restore() {
     rm -r n1$DATA
-    on 1 "fairlead server --restore $*" &>restore.log
+    on 1 "fairlead server --restore $*" &>restore.log || fail "--restore $*"
     serve
 }
 serve
@@ -26,20 +26,33 @@ first=$(create first)
 second=$(create second)
 create third >/dev/null
 on 1 ". $DATA/store.env; fairlead snapshot save lone.db" &>commands.log
-stop 1
 cp -a archive damaged
 
-step 'a lone backup'
-restore lone.db --to-revision "$first"
+step "a drill beside the running cluster does not give it its CAs"
+boot 2
+cp n{1,2}/etc/fairlead/config.yaml
+on 2 'fairlead server --restore archive' &>>commands.log
+start 2 'fairlead server'
+logs 2 'the server is ready'
+on 2 "fairlead certificate rotate-ca; kubectl --kubeconfig $DATA/admin.kubeconfig create secret generic in-the-drill" &>>commands.log
+drill=$(ls archive | grep -vx "$old")
+eventually on 2 "fairlead snapshot changes archive --timeline $drill --prefix /registry/secrets/default/in-the-drill | grep PUT"
+stop 2
+stop 1
+cp n1$DATA/cluster.json .
+restore archive --timeline "$old" --to-revision "$first"
+grep -q "ignoring the keys.*$drill" restore.log
+cmp {n1$DATA/,}cluster.json
 prints 1 'kubectl get secrets -o name' secret/first
+rm -r "archive/$drill"
 
 step 'a second restore keeps the CAs of the timeline in between'
 on 1 'fairlead certificate rotate-ca' &>>commands.log
 cp n1$DATA/{admin.kubeconfig,cluster.json} .
 stop 1
 cp -a archive gap
-rejects 1 'fairlead server --restore archive' --timeline
 restore archive --to-revision "$second"
+grep -q "took the keys from the end of timeline.*, which follows $old" restore.log
 cmp {n1$DATA/,}cluster.json
 prints 1 'kubectl get secrets -o name' 'secret/first secret/second'
 stop 1
@@ -52,9 +65,33 @@ grep -q 'cannot read the keys at the end of a timeline' restore.log
 cmp {n1$DATA/,}cluster.json
 
 step 'damage after the point'
-segment=$(grep -la /registry/secrets/default/third "damaged/$old"/changes/*)
+segment=$(for file in "damaged/$old"/changes/*; do ! grep -qa /registry/secrets/default/third <(zstd -dcf "$file") || echo "$file"; done)
 printf damage | dd of="$segment" bs=1 seek=100 conv=notrunc status=none
 rejects 1 'fairlead server --restore damaged' nearest
 restore damaged --to-revision "$first"
 grep -q 'cannot read the keys at the end of a timeline' restore.log
 prints 1 "kubectl --kubeconfig $DATA/admin.kubeconfig get secrets -o name" secret/first
+stop 1
+
+step 'a lone backup'
+profile[1]="export KUBECONFIG=$DATA/admin.kubeconfig"
+# From here on the archive is a new one, under the key of age's own tests.
+echo AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX >archive.key
+mv archive unencrypted
+echo "archive-key-file: $PWD/archive.key" >>n1/etc/fairlead/config.yaml
+restore lone.db --to-revision "$first"
+prints 1 'kubectl get secrets -o name' secret/first
+
+step 'an encrypted archive, and one of its backups'
+export ETCD_ARCHIVE_KEY_FILE=archive.key
+fourth=$(create fourth)
+unset ETCD_ARCHIVE_KEY_FILE
+stop 1
+backup=$(compgen -G 'archive/*/backups/*' | tail -n 1)
+grep -qa age-encryption.org "$backup"
+rejects 1 'fairlead server --restore archive --archive-key-file absent.key' absent.key
+restore archive --to-revision "$fourth"
+prints 1 'kubectl get secrets -o name' 'secret/first secret/fourth'
+stop 1
+restore "$backup"
+on 1 'kubectl get secret first' >/dev/null

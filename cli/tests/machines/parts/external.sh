@@ -25,6 +25,7 @@ before=$(everything)
 rejects 3 "$SERVER --datastore-endpoint 10.0.0.1:1 --join-timeout 1s" 'cannot reach http://10.0.0.1:1'
 rejects 3 "$SERVER $ETCD --tls-san 'bad näme'" 'tls-san: '
 rejects 3 "$SERVER ${ETCD/2379/2379,https://10.0.0.1:1,https://10.0.0.1:2} --join-timeout 1s" 'do not confirm its cluster'
+rejects 3 "K3S_DATASTORE_ENDPOINT=10.0.0.2:2379 $SERVER" 'set FAIRLEAD_DATASTORE_ENDPOINT'
 rejects 3 "$SERVER $ETCD --restore backup.db" 'restore that store itself'
 for command in "$SERVER" "$DEV"; do
     rejects 3 "$command ${ETCD/ca.crt/other/ca.crt}" 'be issued by --datastore-cafile'
@@ -56,6 +57,7 @@ cp n3/var/lib/fairlead/server/cluster.json outdated
 on 3 'fairlead token rotate --timeout 3m' >>rotation.log
 cp n3/var/lib/fairlead/server/server-token .
 rejects 2 "FAIRLEAD_DATASTORE_ENDPOINT=10.0.0.5:2379 $SERVER --server https://10.0.0.3 --token-file server-token" 'does not hold the cluster'
+rejects 2 "$SERVER --datastore-endpoint 10.0.0.5:2379 --token-file server-token" 'restored to before `fairlead token rotate`'
 rejects 2 "$SERVER $ETCD --data-dir outdated" 'the store has newer keys'
 prints 1 'etcdctl get /fairlead/names/n2 | wc -l' 0
 signal TERM 5

@@ -28,6 +28,7 @@ has_stopped() { [ -z "$(process "$1")" ]; }
 timelines() { operator "fairlead snapshot ls $ARCHIVE" | grep -o 'timeline-[0-9a-f-]*' | sort -u; }
 has_timelines() { [ "$(timelines | wc -l)" = "$1" ]; }
 is_archived() { operator "fairlead snapshot changes $ARCHIVE --prefix /registry/configmaps/default/$1 --timeline $2" | grep PUT; }
+revision() { on 4 'kubectl get --raw /api/v1/namespaces/default/configmaps' | python3 -c 'import json, sys; print(json.load(sys.stdin)["metadata"]["resourceVersion"])'; }
 # download PREFIX DIRECTORY: with another client than ours.
 download() {
     local get=(curl -fsS --aws-sigv4 aws:amz:us-east-1:s3 --user "$ID:$SECRET") key
@@ -56,6 +57,10 @@ run_on_agent shop till
 survivor=$(process survivor)
 [ -n "$survivor" ]
 on 4 'kubectl create token default >account-token'
+
+step "a server's own settings"
+eventually on 1 "$(manual $PAGE 'snapshot status' | grep ^fairlead)"
+grep -q "using this server's settings" attempt.out
 
 step 'single backups in the bucket'
 on 1 "$CLIENT; . $DATA/store.env; fairlead snapshot save s3://backups/single/one.db" &>>commands.log
@@ -97,6 +102,8 @@ changes_nothing() {
     prints 1 "find $DATA -mindepth 1 ! -name pki" ''
 }
 changes_nothing "$RESTORE --etcd-s3-secret-key wrong-$SECRET" 'wrong credentials'
+grep -q 'wrong credentials.*etcd-s3-' rejected.out
+changes_nothing "MOMENT=teatime; $RESTORE" teatime
 changes_nothing "MOMENT=2020-01-01T00:00:00Z; $RESTORE" nearest
 changes_nothing "${RESTORE/--token-file server-token/}" 'give --token-file'
 changes_nothing "${RESTORE/--token-file server-token/--token not-the-token-of-this-cluster}" 'does not decrypt'
@@ -122,7 +129,7 @@ on 4 "curl -fsS --cacert n1$DATA/pki/ca.crt -H 'Authorization: Bearer $(cat acco
 step 'the agent and a watcher follow'
 watch() { on 4 "kubectl get --raw '/api/v1/namespaces/default/configmaps?watch=1&timeoutSeconds=2&resourceVersion=$1'"; }
 watch "$seen" | grep '"code":410' >/dev/null
-listed=$(on 4 'kubectl get --raw /api/v1/namespaces/default/configmaps' | python3 -c 'import json, sys; print(json.load(sys.stdin)["metadata"]["resourceVersion"])')
+listed=$(revision)
 ((listed > seen))
 on 4 'kubectl create configmap afterwards' >/dev/null
 watch "$listed" | grep '"ADDED".*"afterwards"' >/dev/null
@@ -136,13 +143,40 @@ on 4 "$(manual $PAGE 'delete node')" >/dev/null
 join_servers
 eventually prints 2 'fairlead secrets-encrypt status' 'Encryption: enabled Active key: key-2 Secrets not under it: 0 Rotation: none'
 eventually has_timelines 2
-eventually is_archived afterwards "$(timelines | grep -vx "$old")"
+new=$(timelines | grep -vx "$old")
+eventually is_archived afterwards "$new"
 operator "fairlead snapshot status $ARCHIVE" &>>commands.log
 download '' after
 diff -r {before,after}/"prod/$old"
 
+step 'a server with a wrong key reports it'
+prints 4 "$(manual $PAGE ArchiveFailing | grep ^kubectl) -o name" ''
+stop 3
+start_node 3 'fairlead server' --etcd-s3-secret-key=wrong
+logs 3 'the archive is failing'
+eventually prints 4 "$(manual $PAGE ArchiveFailing | grep ^kubectl) -o jsonpath={..involvedObject.name}" n3
+
+step 'the revision never goes back in repeated restores'
+seen=$(revision)
+for machine in 2 3; do stop $machine; done
+restore_again() {
+    stop 1
+    on 1 "$1" &>>commands.log
+    start_node 1 'fairlead server'
+    logs 1 'the server is ready'
+    listed=$(revision)
+    ((listed > seen)) || fail "$1: the revision went from $seen to $listed"
+    seen=$listed
+}
+restore_again "MOMENT='$(date -u -d "$MOMENT" '+%F %T UTC')'; $RESTORE --timeline $old"
+restore_again "$RESTORE --timeline $old"
+restore_again 'fairlead server --restore s3://backups/single/one.db'
+restore_again "fairlead server --restore $(printf '%s\n' after/prod/"$old"/backups/* | tail -n 1)"
+
 step 'the bucket and the logs reveal nothing'
-for part in "prod/$old/changes" "prod/$(timelines | grep -vx "$old")/backups"; do grep -rqa only-in-a-configmap "after/$part"; done
+# A search of the compressed files would find nothing.
+find after/prod -type f -exec sh -c 'zstd -dcf "$1" >"$1.plain"' sh {} \;
+for part in "prod/$old/changes" "prod/$new/backups"; do grep -rqa only-in-a-configmap "after/$part"; done
 {
     printf '%s\n' only-in-a-secret "$encoded" 'PRIVATE KEY' "$SECRET" "$ID"
     cut -d. -f4 first-token server-token
