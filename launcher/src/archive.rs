@@ -327,7 +327,7 @@ pub(crate) fn warnings(options: &ServerOptions, secrets: &Secrets) -> Result<Vec
             "without --secrets-encryption or --archive-key-file, whoever reads the archive may read all Secrets",
         ),
         (
-            is_readable && options.common.token_text()?.is_some_and(|text| text.trim().len() < ADVISED_TOKEN_LENGTH),
+            is_on && options.common.token_text()?.is_some_and(|text| text.trim().len() < ADVISED_TOKEN_LENGTH),
             "the configured token is short, and a reader of the archive who guesses it has all keys; see docs/cluster-archive.md#what-to-keep",
         ),
     ];
@@ -438,7 +438,7 @@ mod tests {
     fn an_absent_or_weakly_protected_archive_gets_a_warning() {
         let warned = |line: &str| warnings(&ServerOptions::of_line(line), &secrets()).unwrap().concat();
         assert_eq!(warned("server") + &warned(&format!("{ON} --secrets-encryption")), "");
-        assert_eq!(warned("server --archive-to=/a --archive-key-file=/k --token=my-cluster-password"), "");
+        assert_eq!(warned("server --archive-to=/a --archive-key-file=/k"), "");
         assert!(warned("server --etcd-s3-bucket=b").contains("nothing is archived"));
         assert!(warned("server --archive-to=/a").contains("all Secrets"));
         assert!(warned(&format!("{ON} --token=my-cluster-password")).contains("token is short"));
