@@ -167,6 +167,13 @@ impl Client {
         Client { patience: Some(patience), ..self }
     }
 
+    /// Gives a read this long, at one endpoint and in all, so that a slow member's response is not given up.
+    #[must_use]
+    pub fn with_read_timeout(self, timeout: Duration) -> Client {
+        let options = Options { request_timeout: timeout, read_attempt_timeout: timeout, ..(*self.options).clone() };
+        Client { options: Arc::new(options), ..self }
+    }
+
     pub(crate) fn transfer(&self, endpoint: &Endpoint) -> Option<Transfer> {
         self.patience.map(|_| Transfer::new(&endpoint.bulk))
     }

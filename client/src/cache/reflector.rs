@@ -121,7 +121,7 @@ impl Reflector {
                     Err(gap) => self.lost(&gap),
                 }
             }
-            self.listing.get_or_insert_with(|| Reporter::new(self.api.client()));
+            self.listing.get_or_insert_with(|| Reporter::new(&self.api));
             if let Some(at) = self.not_before {
                 tokio::time::sleep_until(at).await;
             }

@@ -19,15 +19,23 @@ const WATCHED: [Resource; 3] = [
     Resource::namespaced("", "v1", "services", "Service"),
 ];
 
+/// Of an aggregated API. They outnumber the others.
+const AGGREGATED: [Resource; 4] = [
+    Resource::cluster("a.example", "v1", "ones", "One"),
+    Resource::cluster("a.example", "v1", "twos", "Two"),
+    Resource::cluster("a.other.example", "v1", "ones", "One"),
+    Resource::cluster("a.third.example", "v1", "ones", "One"),
+];
+
 /// Leads for two minutes, of which the server rejects matching requests for `seconds`. Returns when the leader resigned.
 async fn resigns_after(rejected: &str, status: Status, seconds: u64) -> Option<u64> {
-    let server = Server::new(WATCHED.into_iter().chain([LEASES]));
+    let server = Server::new(WATCHED.into_iter().chain(AGGREGATED).chain([LEASES]));
     let (lease_duration, renew_deadline) = (Duration::from_secs(90), Duration::from_secs(60));
     let election = Election { lease_duration, renew_deadline, ..Election::new("test", "a") };
     let mut term = Elector::new(&server.client(1), election).acquire().await;
     let (link, mut informers) = (server.link(), JoinSet::new());
     let work = link.client(2).permitted(Arc::new(term.permit().clone()));
-    for resource in &WATCHED {
+    for resource in WATCHED.iter().chain(&AGGREGATED) {
         let mut reflector = Reflector::new(work.api(resource), Selection::default());
         informers.spawn(async move {
             loop {
@@ -61,6 +69,7 @@ async fn leader_resigns_only_if_most_watches_fail_while_its_lease_renews() {
         ("an outage of the store", "/api", not_ready(), 40),
         ("one resource", "GET /api/v1/pods", not_ready(), 100),
         ("a webhook", "GET /api/v1/", Status::internal("conversion webhook failed"), 100),
+        ("aggregated APIs", "GET /apis/a.", Status::service_unavailable("no endpoints"), 100),
         ("overload", "GET /api/v1/", Status::too_many_requests("Too many requests", 1), 100),
     ] {
         assert_eq!(resigns_after(rejected, status, seconds).await, None, "{why}");

@@ -1,14 +1,16 @@
 //! Whether a leader's work reaches the API, as its clients and watches report it.
 //!
 //! Only failures count that another connection or another replica might not have. A rejected object, a failing webhook and an
-//! overloaded server would stop every leader alike.
+//! overloaded server would stop every leader alike. So would an aggregated API, with any number of resources: only the watches of
+//! built-in kinds count.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use fairlead_api::schema::Schema;
 use fairlead_api::status::Reason;
 use fairlead_stall::Stall;
 
-use super::{Client, Error};
+use super::{Api, Error};
 
 /// How the apiserver, ours and upstream's, rejects a read of a cache that does not follow the store.
 const CACHE_NOT_READY: &str = "storage is (re)initializing";
@@ -19,7 +21,7 @@ const CACHE_NOT_READY: &str = "storage is (re)initializing";
 pub struct Activity {
     /// Runs from a failure to connect until the next response.
     pub(crate) connecting: Stall,
-    /// Runs while more than half of the watches fail.
+    /// Runs while more than half of the watches of built-in kinds fail.
     pub(crate) watching: Stall,
     counts: Mutex<Counts>,
 }
@@ -46,8 +48,8 @@ pub(crate) struct Reporter {
 }
 
 impl Reporter {
-    pub(crate) fn new(client: &Client) -> Reporter {
-        let activity = client.activity();
+    pub(crate) fn new(api: &Api) -> Reporter {
+        let activity = api.client().activity().filter(|_| Schema::builtin().kind(&api.resource().gvk()).is_some());
         activity.iter().for_each(|activity| activity.count(|counts| counts.watches += 1));
         Reporter { activity, is_failing: false }
     }

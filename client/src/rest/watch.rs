@@ -281,7 +281,7 @@ impl Watch {
     pub fn new(api: Api, selection: Selection, after: String) -> Watch {
         let backoff = Backoff::of_informers(api.client().chance().clone());
         let is_ordered = matches!(ResourceVersion::parse(&after), Ok(Asked::At(_)));
-        let (reporter, resuming) = (Reporter::new(api.client()), Stall::default());
+        let (reporter, resuming) = (Reporter::new(&api), Stall::default());
         Watch {
             api,
             selection,

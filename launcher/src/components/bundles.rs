@@ -34,6 +34,8 @@ pub(super) struct Bundles<'a> {
     pub(super) secrets: &'a Secrets,
     /// The URL for nodes and kubectl.
     pub(super) server: &'a str,
+    /// Whether `--server` gave it. Then controllers and schedulers use it too, and outlast their own machine's apiserver.
+    pub(super) is_balanced: bool,
     pub(super) lifetime: Duration,
 }
 
@@ -91,13 +93,15 @@ impl Bundles<'_> {
 
     /// The controllers get no key of a CA, with which they could issue an administrator's certificate.
     pub(super) fn managers(&self, machine: &Machine) -> Result<()> {
+        let local = https(LOOPBACK, APISERVER_PORT);
+        let server = if self.is_balanced { self.server } else { &local };
         for (component, common) in [
             (Component::Controllers, flags::common_controllers(Path::new(PKI), self.secrets)),
             (Component::Scheduler, flags::common_manager(Path::new(PKI), Component::Scheduler.command())),
         ] {
             let bundle = self.bundle(machine, component.command())?;
             let subject = Subject::client(&format!("system:{}", component.upstream()), None);
-            let config = self.kubeconfig(&https(LOOPBACK, APISERVER_PORT), &subject)?;
+            let config = self.kubeconfig(server, &subject)?;
             bundle.write(&format!("{}.kubeconfig", component.command()), &config)?;
             bundle.trust(&[Ca::Kubernetes])?;
             if component == Component::Controllers {
@@ -170,5 +174,25 @@ impl Bundle<'_> {
         }
         print(format_args!("Wrote {}", self.path.display()));
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn managers_use_the_balancer_if_there_is_one_and_else_their_own_machine() {
+        let secrets = Secrets::generate("10.42.0.0/16".to_owned(), "10.43.0.0/16".to_owned()).unwrap();
+        let machine = Machine { name: "n".to_owned(), address: [10, 0, 0, 4].into() };
+        let (root, server) = (tempfile::tempdir().unwrap(), "https://10.0.0.9:6443");
+        let (root, lifetime) = (root.path(), Duration::from_secs(3600));
+        for (is_balanced, expected) in [(false, "https://127.0.0.1:6443"), (true, server)] {
+            Bundles { root, secrets: &secrets, server, is_balanced, lifetime }.managers(&machine).unwrap();
+            for name in ["controllers", "scheduler"] {
+                let config = std::fs::read_to_string(root.join(format!("n/{name}/pki/{name}.kubeconfig"))).unwrap();
+                assert!(config.contains(expected), "{name}");
+            }
+        }
     }
 }

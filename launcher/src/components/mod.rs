@@ -40,7 +40,7 @@ pub struct ComponentsOptions {
     /// Machines that run pods, separated by commas. A machine may be in both lists.
     #[arg(long, value_name = "NAME=IP", value_delimiter = ',')]
     nodes: Vec<Machine>,
-    /// URL by which nodes and kubectl reach an apiserver, such as that of a load balancer [default: the first one's].
+    /// URL of a load balancer for the apiservers [default: nodes and kubectl use the first, controllers and schedulers their own].
     #[arg(long, value_name = "URL")]
     server: Option<String>,
     /// Further DNS names and addresses in the apiservers' certificates, separated by commas.
@@ -151,6 +151,7 @@ pub async fn write_components(options: &ComponentsOptions) -> Result<()> {
         root: &options.directory,
         secrets: &secrets,
         server: &server,
+        is_balanced: options.server.is_some(),
         lifetime: options.certificate_lifetime,
     };
     for machine in &options.control_plane {

@@ -17,14 +17,14 @@ use std::time::Duration;
 
 use fairlead_client::planted::{self, Bug};
 use fairlead_stall::Stall;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
 use super::shared::Shared;
-use crate::storage::Error;
 use crate::storage::backend::Probed;
 use crate::storage::bookmark::{self, Bookmarks};
 use crate::storage::outage::CACHED_PATIENCE;
+use crate::storage::{Error, Revision};
 
 /// The time between checks. A lost stream or a failed probe of the store starts one at once.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -45,12 +45,15 @@ pub(super) struct Currency {
     is_stalled: AtomicBool,
     /// Whether the store has ever responded to the feed's requests for progress.
     pub(super) has_got_progress: AtomicBool,
+    /// The store's revision when the cache last counted as current although its stream could not tell how far it was.
+    assumed: watch::Sender<Revision>,
 }
 
 impl Currency {
     pub(super) fn new() -> Self {
-        let (check, stream, reopen, is_stalled, has_got_progress) = Default::default();
-        Currency { current_at: Mutex::new(Instant::now()), check, stream, reopen, is_stalled, has_got_progress }
+        let (check, stream, reopen, is_stalled, has_got_progress, assumed) = Default::default();
+        let current_at = Mutex::new(Instant::now());
+        Currency { current_at, check, stream, reopen, is_stalled, has_got_progress, assumed }
     }
 
     pub(super) fn staleness(&self) -> Duration {
@@ -59,6 +62,16 @@ impl Currency {
 
     pub(super) fn is_stalled(&self) -> bool {
         self.is_stalled.load(Ordering::Acquire)
+    }
+
+    /// Whether the cache counts as current up to `revision`, which it will not reach while its resource is quiet.
+    pub(super) fn assumes(&self, revision: Revision) -> bool {
+        *self.assumed.borrow() >= revision
+    }
+
+    /// Returns when [`Currency::assumes`] holds.
+    pub(super) async fn until_assumed(&self, revision: Revision) {
+        self.assumed.subscribe().wait_for(|assumed| *assumed >= revision).await.expect("the sender is ours");
     }
 
     /// The cache has reached a later revision.
@@ -106,6 +119,8 @@ async fn check(shared: &Shared) {
         match shared.backend().probe().await {
             Ok(_) if !shared.is_following() => return,
             Ok(probed) => {
+                // The stream of a slow store is as late as its reads.
+                let patience = SILENCE + probed.sent.elapsed();
                 // A cache that is always a little behind a busy store reaches an earlier probe. A restore undoes that one.
                 let probed = *target.insert(target.filter(|it| it.revision <= probed.revision).unwrap_or(probed));
                 let is_trusted = shared.is_progress_trusted();
@@ -114,13 +129,16 @@ async fn check(shared: &Shared) {
                 let can_tell = is_trusted && currency.has_got_progress.load(Ordering::Relaxed);
                 if (has_reached || !can_tell) && !currency.stream.is_running() {
                     *currency.current_at.lock().unwrap_or_else(PoisonError::into_inner) = probed.sent;
+                    if !can_tell {
+                        currency.assumed.send_replace(probed.revision);
+                    }
                     return;
                 }
                 if shared.freshness().cached() != cached || currency.stream.is_running() {
                     silence.end();
                 }
                 silence.begin();
-                if silence.takes_step(SILENCE, 1) {
+                if silence.takes_step(patience, 1) {
                     currency.reopen.notify_waiters();
                 }
             }

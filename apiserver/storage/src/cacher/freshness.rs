@@ -17,7 +17,7 @@ use crate::storage::Revision;
 const ASK_INTERVAL_MIN: Duration = Duration::from_millis(2);
 /// How long an answer that somebody waits for may take: none comes while changes are on their way.
 const ANSWER_WITHIN: Duration = Duration::from_millis(100);
-/// How often an idle resource's progress is asked for.
+/// How often an idle resource's progress is asked for. The response also ages its history, so that continue tokens expire.
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How far a cache is, and who waits for more.

@@ -221,6 +221,27 @@ async fn quiet_cache_keeps_its_watchers_behind_a_proxy_that_drops_progress_reque
 }
 
 #[tokio::test(start_paused = true)]
+async fn cache_that_cannot_ask_for_progress_repeats_the_revision_of_a_list_but_not_of_the_future() {
+    let untrusted = Memory::default().without_trusted_progress();
+    for (store, link) in [(untrusted, Link::Up), (Memory::default(), Link::DropsProgressRequests)] {
+        let setting = Setting::over(store, link).await;
+        let revision = setting.create(&Collection::new("/r", "others"), "a").await;
+        let after = |revision| WatchOptions { from: WatchFrom::After(revision), ..setting.options() };
+        let mut watch = setting.cacher.watch(after(revision)).await.unwrap();
+        let restore = setting.cacher.shared.restores().latest();
+        let ahead = setting.cacher.shared.join(revision.next(), &after(revision.next()), restore);
+        let mut ahead = ahead.unwrap().unwrap();
+        for within in [11, 61] {
+            let next = timeout(within * SECOND, watch.next()).await.unwrap().unwrap();
+            assert_eq!(next, Event::Bookmark { revision, initial_events_end: false });
+        }
+        assert!(timeout(30 * SECOND, ahead.next()).await.is_err());
+        let created = setting.create(&setting.collection, "b").await;
+        assert_eq!(watch.next().await.unwrap().revision(), created);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn uncached_watch_ends_after_three_seconds_and_new_ones_are_rejected() {
     let setting = Setting::new(Memory::default()).await;
     let direct = setting.cacher.shared.direct();

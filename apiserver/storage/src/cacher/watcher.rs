@@ -163,10 +163,13 @@ impl CacheWatch {
         self.wanted = Some(Wanted { from: self.position.max(self.upto), dispatched: None });
     }
 
-    /// For a bookmark that is wanted: how far has been dispatched.
+    /// For a bookmark that is wanted: how far has been dispatched. A quiet cache that cannot ask for progress stays behind the
+    /// list that the watcher began at; the bookmark then repeats that revision.
     fn look_how_far(&mut self) {
         if let Some(wanted) = self.wanted.as_mut().filter(|wanted| wanted.dispatched.is_none()) {
-            let dispatched = self.registration.shared.dispatched_now();
+            let shared = &self.registration.shared;
+            let began_at = if shared.currency().assumes(self.upto) { self.upto } else { Revision::ZERO };
+            let dispatched = shared.dispatched_now().max(began_at);
             wanted.dispatched = (dispatched >= wanted.from.max(self.position)).then_some(dispatched);
         }
     }
@@ -199,6 +202,7 @@ impl CacheWatch {
                     None => return Err(self.registration.ended()),
                 },
                 _ = shared.dispatched_from(least.unwrap_or_default()), if least.is_some() => {}
+                () = shared.currency().until_assumed(self.upto), if least == Some(self.upto) => {}
                 () = shared.currency().bookmark_due(bookmarks) => self.want_bookmark(),
             }
         }

@@ -7,6 +7,8 @@
 //! Source: apiserver `storage/etcd3/store.go`, `storage/feature/feature_support_checker.go`.
 
 mod contact;
+#[cfg(test)]
+mod slow_test;
 mod timeline;
 mod watch;
 
@@ -299,7 +301,15 @@ impl Backend for Etcd {
     }
 
     async fn probe(&self) -> Result<Probed, Error> {
-        self.contact.probe(self.revision()).await
+        let read = async {
+            let request = pb::RangeRequest { keys_only: true, ..etcd::kv::key(self.absent.as_str().to_owned()) };
+            let sent = self.timeline.sent();
+            let response = contact::read_patiently(&self.client, request).await;
+            let header = response.map_err(|error| read_error(error, Revision::ZERO))?.header;
+            self.timeline.check(sent, header.as_ref());
+            Ok(header_revision(header))
+        };
+        self.contact.probe(read).await
     }
 
     fn outage(&self) -> Stall {

@@ -8,14 +8,17 @@ use tokio::time::timeout;
 
 use super::{Backend, Error, Scope};
 
-/// How long an uncached watch waits for the store. An election takes less.
-pub(crate) const UNCACHED_PATIENCE: Duration = Duration::from_secs(3);
+/// A probe that takes longer begins an outage.
+pub(crate) const SLOW: Duration = Duration::from_secs(1);
+/// How long an uncached watch waits for the store. An election takes less, and so does a response that is 4 s late.
+pub(crate) const UNCACHED_PATIENCE: Duration = Duration::from_millis(3500);
 /// How long a cache and its replays wait. An outage of 8 s, with the time to recover from it, takes less.
 pub(crate) const CACHED_PATIENCE: Duration = Duration::from_secs(12);
 /// How long a new watch waits to learn whether an outage is over.
 const RECHECK_MAX: Duration = Duration::from_secs(1);
 
-/// Returns when the store has not responded, or a watch has had no `stream`, for `patience`.
+/// Returns when the store has not responded, or a watch has got no closer to a `stream`, for `patience`. Either counts
+/// from when a response is [`SLOW`].
 pub(crate) async fn cut_off(backend: &dyn Backend, stream: &Stall, patience: Duration) {
     if planted::is(Bug::CacheOutlivesStore) {
         return std::future::pending().await;
@@ -24,7 +27,7 @@ pub(crate) async fn cut_off(backend: &dyn Backend, stream: &Stall, patience: Dur
     tokio::select! {
         biased;
         () = outage.exceeds(patience) => {}
-        () = stream.exceeds(patience) => {}
+        () = stream.exceeds(SLOW + patience) => {}
     }
 }
 

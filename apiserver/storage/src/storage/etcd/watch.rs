@@ -14,6 +14,7 @@ use fairlead_client::etcd::{self, Client, WatchOptions, kv, mvccpb, pb};
 use fairlead_stall::Stall;
 use futures::future::BoxFuture;
 
+use super::contact::read_patiently;
 use super::timeline::{Timeline, Witness};
 use super::{COMPACTED, change, header_revision, read_error};
 use crate::storage::backend::{BackendWatch, Update};
@@ -47,8 +48,10 @@ pub(super) struct EtcdWatch {
     deletion: Option<Witness>,
     /// Whether the witnesses have been checked since the current stream was opened.
     is_verified: bool,
-    /// Runs while there is no verified stream.
+    /// Runs while there is no verified stream. Each response on the way to one is progress, unless a step is being repeated.
     stall: Stall,
+    /// Whether a verification has failed since the last verified stream.
+    is_repeating: bool,
     /// Steps that go on where a caller stopped waiting. On a slow link they might otherwise never end.
     opening: Option<BoxFuture<'static, (etcd::Watch, Result<(), etcd::Error>)>>,
     verifying: Option<BoxFuture<'static, Result<(), etcd::Error>>>,
@@ -74,6 +77,7 @@ impl EtcdWatch {
             deletion: None,
             is_verified: false,
             stall: Stall::default(),
+            is_repeating: false,
             opening: None,
             verifying: None,
         }
@@ -104,11 +108,12 @@ impl EtcdWatch {
                 return Ok(());
             } else {
                 let verifying = self.verifying.get_or_insert_with(|| {
+                    let stall = if self.is_repeating { Stall::default() } else { self.stall.clone() };
                     let (timeline, witnesses) = (Arc::clone(&self.timeline), [self.put.clone(), self.deletion.clone()]);
-                    Box::pin(verify(self.client.clone(), timeline, self.restore, self.key.clone(), witnesses))
+                    Box::pin(verify(self.client.clone(), timeline, self.restore, self.key.clone(), witnesses, stall))
                 });
                 let verified = verifying.await;
-                self.verifying = None;
+                (self.verifying, self.is_repeating) = (None, verified.is_err());
                 match verified {
                     Ok(()) => {
                         self.is_verified = true;
@@ -163,24 +168,29 @@ impl EtcdWatch {
     }
 }
 
-/// Compares the store with what was seen of it, and reports any difference to the timeline.
+/// Compares the store with what was seen of it, and reports any difference to the timeline. Each response advances `stall`,
+/// first that which has opened the stream.
 async fn verify(
     client: Client,
     timeline: Arc<Timeline>,
     restore: Restore,
     scope: Bytes,
     witnesses: [Option<Witness>; 2],
+    stall: Stall,
 ) -> Result<(), etcd::Error> {
+    stall.advance();
     let sent = timeline.sent();
-    let header = client.range(pb::RangeRequest { count_only: true, ..kv::key(scope.clone()) }).await?.header;
+    let request = pb::RangeRequest { count_only: true, ..kv::key(scope.clone()) };
+    let header = read_patiently(&client, request).await?.header;
     timeline.check(sent, header.as_ref());
     let current = header_revision(header);
     for witness in witnesses.into_iter().flatten() {
+        stall.advance();
         let keys_only = witness.bytes > FOREIGN_WITNESS_BYTES_MAX && !witness.key.starts_with(&scope);
         let revision = witness.revision.to_wire();
         let request = pb::RangeRequest { revision, keys_only, ..kv::key(witness.key.clone()) };
         let holds = witness.revision <= current
-            && match client.range(request).await {
+            && match read_patiently(&client, request).await {
                 Ok(found) if keys_only => found.kvs.first().is_some_and(|kv| kv.mod_revision == revision),
                 Ok(found) => witness.holds(found.kvs.first()),
                 Err(error) if error.message() == COMPACTED => true,
