@@ -242,6 +242,22 @@ async fn cache_that_cannot_ask_for_progress_repeats_the_revision_of_a_list_but_n
 }
 
 #[tokio::test(start_paused = true)]
+async fn streamed_list_without_progress_gets_bookmarks_at_its_position() {
+    let setting = Setting::new(Memory::default().without_trusted_progress()).await;
+    let listed = setting.create(&Collection::new("/r", "others"), "a").await;
+    let options = WatchOptions { from: WatchFrom::MostRecent, initial_events: true, ..setting.options() };
+    let mut watch = setting.cacher.watch(options).await.unwrap();
+    let mut next = async || timeout(61 * SECOND, watch.next()).await.unwrap().unwrap();
+    for initial_events_end in [true, false] {
+        assert_eq!(next().await, Event::Bookmark { revision: listed, initial_events_end });
+    }
+    let created = setting.create(&setting.collection, "b").await;
+    setting.create(&Collection::new("/r", "others"), "b").await;
+    assert!(matches!(next().await, Event::Added(_)));
+    assert_eq!(next().await, Event::Bookmark { revision: created, initial_events_end: false });
+}
+
+#[tokio::test(start_paused = true)]
 async fn uncached_watch_ends_after_three_seconds_and_new_ones_are_rejected() {
     let setting = Setting::new(Memory::default()).await;
     let direct = setting.cacher.shared.direct();

@@ -138,9 +138,11 @@ impl Direct {
     async fn open_watch(&self, options: WatchOptions) -> Result<Box<dyn Watch>, Error> {
         super::outage::admit(&*self.backend, &options.scope).await?;
         let (restore, mut initial) = (self.restores.latest(), Vec::new());
+        let mut start = Revision::ZERO;
         let after = match options.from {
             WatchFrom::After(after) if !options.initial_events => {
                 self.restores.check_resumable(&*self.backend, after, Revision::ZERO).await?;
+                start = after;
                 after
             }
             _ => self.initial(&options, &mut initial).await?,
@@ -150,7 +152,9 @@ impl Direct {
         let source = Source { backend, scope, restore, is_progress_trusted: is_marked };
         Ok(Box::new(DirectWatch {
             changes: ReadAhead::new(source, &self.backlogs, initial, after),
-            bookmarks: is_marked.then(|| Bookmarks::new(options.deadline)),
+            bookmarks: options.bookmarks.then(|| Bookmarks::new(options.deadline)),
+            is_marked,
+            start,
             predicate: options.predicate,
             codec: Arc::clone(&self.codec),
             ready: VecDeque::new(),
@@ -179,8 +183,12 @@ struct DirectWatch {
     changes: ReadAhead,
     predicate: Arc<dyn Predicate>,
     codec: Arc<dyn Codec>,
-    /// `None` when none are wanted, or none can be had.
+    /// `None` when none are wanted.
     bookmarks: Option<Bookmarks>,
+    /// Whether the store's progress makes the bookmarks. Otherwise they repeat the watch's position.
+    is_marked: bool,
+    /// The revision that the client resumes after, which the store may not have reached. No bookmark repeats it.
+    start: Revision,
     /// What has come and was not taken yet.
     ready: VecDeque<(Event, Option<Arc<Object>>)>,
 }
@@ -203,8 +211,12 @@ impl Watch for DirectWatch {
                     Next::Update(update) => self.take(update)?,
                 },
                 () = bookmark::due(self.bookmarks.as_mut()) => {
-                    // The answer is the bookmark.
-                    self.changes.request_progress();
+                    if self.is_marked {
+                        // The answer is the bookmark.
+                        self.changes.request_progress();
+                    } else if let Some(revision) = self.changes.position().filter(|position| *position > self.start) {
+                        self.take(Update::Progress(revision))?;
+                    }
                     self.bookmarks.iter_mut().for_each(Bookmarks::sent);
                 }
             }

@@ -63,6 +63,11 @@ impl ReadAhead {
         ReadAhead { reader, task: None, position: after }
     }
 
+    /// The revision up to which changes have been delivered; `None` during an outage of the store.
+    pub(crate) fn position(&self) -> Option<Revision> {
+        (!self.reader.source.backend.outage().is_running()).then_some(self.position)
+    }
+
     /// Asks for an [`Update::Progress`].
     pub(crate) fn request_progress(&self) {
         self.reader.progress_wanted.notify_one();
